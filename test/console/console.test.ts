@@ -6,6 +6,8 @@ import os from "node:os";
 import path from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { connect } from "../../shared/client/client.ts";
 import {
   accessibilityComplaints,
   CHROMIUM,
@@ -260,7 +262,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.getByText("1 key with the prefix shared").waitFor(); // until then the list can change under the click
     await page.locator("#key-list").getByRole("button").hover();
     await page.mouse.down();
-    const loaded = page.waitForEvent("requestfinished", (request) => request.url().includes("/keys?"));
+    const loaded = page.waitForEvent("requestfinished", (request) => request.url().includes("prefix=shared"));
     await page.evaluate("document.getElementById('search').requestSubmit()");
     await loaded;
     await page.mouse.up(); // the list was loaded again during the click, with the same keys
@@ -269,6 +271,38 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByText(/Changed meanwhile/).waitFor();
     expect(await rest("/keys/shared")).toMatchObject({ value: "theirs" });
+  });
+
+  test("queues are shown with their jobs and workers, and one without a worker stands out", async () => {
+    const kv = await connect(nodes.get("A")?.address ?? "", { timeoutMs: WAIT_MS });
+    const backend = bullmqBackend(kv);
+    const job = { name: "welcome", data: "{}", opts: {}, timestamp: Date.now() };
+    const worker = backend("mail", { name: "qe", lockDuration: 3_600_000 }, { withBlockingConnection: true });
+    await worker.waitUntilReady();
+    for (let index = 0; index < 3; index++) await worker.addJob(job, undefined);
+    await worker.addJob({ ...job, delay: 3_600_000, opts: { delay: 3_600_000 } }, undefined);
+    await worker.moveToActive("token");
+    const listener = backend("<b>", {}, { blocking: true });
+    await listener.waitUntilReady();
+    await listener.setName(listener.clientName(":qe"));
+    await listener.addJob({ ...job, opts: { lifo: true } }, undefined);
+    await listener.pause(true);
+    const index = ["bullmq~bull:mail", "bullmq~bull:<b>"];
+    await kv.putMany(index.map((key) => [key, ""]));
+
+    const { page, problems } = await opened(`${standby.http}#queues-card`, sizes[0]);
+    const waited = expect.stringMatching(/^(?:< 1 s|[\d.]+ s|\d min)$/) as string;
+    const rows = [
+      ["<b>", "paused", "no worker", "1", waited, "0", "0", "0", "0"],
+      ["mail", "2", waited, "1", "1", "0", "1"],
+    ];
+    await expect.poll(() => page.locator("#queues :is(.chip > *, td)").allTextContents()).toEqual(rows.flat());
+    await expect.poll(() => overflowOf(page)).toBeLessThanOrEqual(0);
+    expect(await accessibilityComplaints(page)).toEqual([]);
+    expect(problems).toEqual([]);
+    await Promise.all([worker.close(), listener.close()]);
+    await kv.deleteMany(index); // in later tests, the card would move what they click
+    await kv.close();
   });
 
   test("adding a node shows the plan first, then the operation and the new ring", async () => {

@@ -243,6 +243,34 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.getByText("1,250 keys with the prefix b:").waitFor();
   });
 
+  test("only the first queues are counted, and a failed read leaves no numbers", async () => {
+    const { status } = answers;
+    answers["status"] = (message) => ({ ...status?.(message), sortsKeys: true });
+    const counted = new Set<string>();
+    answers["scan"] = ({ prefix, limit }) => {
+      const [queue = "", list] = String(prefix).split("~");
+      if (queue.startsWith("bull:")) counted.add(queue);
+      const isLong = queue === "bullmq" || (queue === "bull:0" && list === "failed/");
+      const keys = Array.from({ length: isLong ? Number(limit) : 0 }, (_, index) => `${String(prefix)}bull:${index}`);
+      return { keys, entries: [], sorted: true, ...(isLong && { cursor: "next" }) };
+    };
+    const page = await opened();
+    await page.setViewportSize({ width: 390, height: 844 });
+    const firstRow = (): Promise<string[]> => page.locator("#queues tr:first-child td").allTextContents();
+    await page.getByRole("link", { name: "Queues" }).click();
+    await expect.poll(firstRow).toEqual(["0", "–", "0", "0", "1,000+", "0"]);
+    await page.getByText("Only the first 20 queues").waitFor();
+
+    answers["scan"] = () => ({ status: "error", code: "NO_QUORUM", message: "too few replicas" });
+    const laterNote = async (): Promise<string | null> => {
+      await page.clock.fastForward(60_000);
+      return await page.locator("#queues-note").textContent();
+    };
+    await expect.poll(laterNote).toBe("Not read: too few replicas");
+    expect(await firstRow()).toEqual(["–", "–", "–", "–", "–", "–"]);
+    expect(counted.size).toBe(20);
+  });
+
   test("while clients write a lot, the page does not ask for every change", async () => {
     values.set("apple", "one");
     let writes = 0;

@@ -98,8 +98,11 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   });
 
   test("with the read token everything is shown, and a change is refused with the reason", async () => {
+    await asAdmin("/keys/bullmq~bull:mail", "PUT", { value: "" });
     const { page } = await signIn(standby, READER);
     await page.locator('tr[data-node="A"]').getByText("up").waitFor();
+    await page.getByRole("link", { name: "Queues" }).click();
+    await page.locator("#queues-note", { hasText: /^Read at [\d:]+$/ }).waitFor();
     await openKey(page, "apple");
     const before = await page.locator("#value").inputValue();
     await page.locator("#value").fill("by a reader");

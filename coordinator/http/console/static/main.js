@@ -10,6 +10,7 @@ import { addNode, knowCluster, knowRole, startManage } from "./manage.js";
 import { markRow, showCoordinators, showFollowers, showNodes } from "./nodes.js";
 import { isOpen, showOperations, timeLeft } from "./operations.js";
 import { startParts } from "./parts.js";
+import { knowQueues, startQueues } from "./queues.js";
 import { choose, showMiddle, showMoved, showRing, showStates, startRing } from "./ring.js";
 import { showSlow } from "./slow.js";
 import { follow } from "./stream.js";
@@ -35,6 +36,7 @@ function showState(state) {
   showSlow(state);
   if (state.leader) markLeader(state.epoch, state.at - state.leader.sinceMs);
   knowTotal(state.keys);
+  knowQueues(state);
   showLink("live");
   showProblems(state);
   setText(
@@ -178,4 +180,5 @@ startParts();
 startCharts();
 startManage();
 startKeys();
+startQueues();
 follow({ onFrame: (name, data) => TAKE[name](data), onLink: showLink });

@@ -1,0 +1,171 @@
+// The job queues of the BullMQ adapter, counted from their keys (see
+// shared/client/adapters/bullmq/model.ts). Each queue has a key such as `bullmq~bull:mail`.
+//
+// Counting means listing keys. So each count stops after one page, only the first queues are
+// counted, and only while somebody can see the card. Numbers that could not be read again disappear.
+import { call, wordsOf } from "./api.js";
+import { byId, clock, count, duration, el, keyText, plural, setText } from "./format.js";
+
+const INDEX = "bullmq~";
+const QUEUES_MAX = 20;
+const COUNT_MAX = 1_000;
+/** After this time, a round of reads begins no further queue. */
+const ROUND_MS = 10_000;
+/** The pause after a round is this many times as long as the round. */
+const REST = 10;
+const PAUSE_MS_MIN = 5_000;
+const LOOK_MS = 250;
+/** As in model.ts. */
+const ORDER_MAX = 9e15;
+const COLUMNS = ["Waiting", "Next waited", "Running", "Delayed", "Failed", "Workers"];
+
+const card = byId("queues-card");
+const link = byId("queues-link");
+let isOnScreen = false;
+let isReading = false;
+let hasNumbers = false;
+/** When the next round may begin. */
+let nextAt = 0;
+/** The latest state of the cluster, and when it came. */
+let cluster;
+/** The keys of the queues that are shown, such as `bull:mail`, and whether there are more. */
+let queues = [];
+let isPart = false;
+/** The number of keys in the cluster when the queues were listed. */
+let listedWith;
+
+export function startQueues() {
+  new IntersectionObserver((entries) => (isOnScreen = entries.at(-1).isIntersecting)).observe(card);
+  setInterval(() => void look(), LOOK_MS);
+}
+
+export function knowQueues({ at, keys, sortsKeys }) {
+  cluster = { at, keys, sortsKeys, heardAt: performance.now() };
+}
+
+/** Reads if it is time to. Never rejects. */
+async function look() {
+  const begin = performance.now();
+  if (hasNumbers && begin > nextAt + ROUND_MS) show("Reading…");
+  if (isReading || begin < nextAt || document.hidden || cluster?.sortsKeys !== true) return;
+  // A first queue adds keys. So without a card, the page leaves an idle cluster alone.
+  if (card.hidden ? cluster.keys === listedWith : !isOnScreen) return;
+  isReading = true;
+  try {
+    await listQueues();
+    if (card.hidden && queues.length > 0) return show("Reading…"); // they are counted when it is on screen
+    await countQueues(begin + ROUND_MS);
+  } catch (error) {
+    show(`Not read: ${wordsOf(error)}`);
+  } finally {
+    isReading = false;
+  }
+  nextAt = performance.now() + Math.max(PAUSE_MS_MIN, REST * (performance.now() - begin));
+}
+
+async function listQueues() {
+  const total = cluster.keys;
+  const { keys, cursor } = await scan(INDEX, { limit: QUEUES_MAX + 1 });
+  queues = keys.slice(0, QUEUES_MAX).map((key) => key.slice(INDEX.length));
+  isPart = keys.length > QUEUES_MAX || cursor !== undefined;
+  listedWith = total;
+}
+
+async function countQueues(until) {
+  const readAt = Date.now();
+  const found = new Map();
+  let problem = "the cluster answers slowly";
+  for (const queue of queues) {
+    if (performance.now() > until) break;
+    try {
+      found.set(queue, await readQueue(queue));
+    } catch (error) {
+      problem = wordsOf(error);
+    }
+  }
+  const missing = queues.length - found.size;
+  show(`Read at ${clock(readAt)}${missing > 0 ? `, except for ${plural(missing, "queue")}: ${problem}` : ""}`, found);
+}
+
+/** With `from`, a cluster refuses a prefix that it would have to look for in all slots. */
+async function scan(prefix, options) {
+  return await call("GET", `/keys?${new URLSearchParams({ prefix, from: "", limit: COUNT_MAX, ...options })}`);
+}
+
+async function readQueue(queue) {
+  const now = cluster.at + performance.now() - cluster.heardAt; // the browser's clock may be wrong
+  const [waiting, delayed, failed, active, clients, meta] = await Promise.all([
+    ...["wait/", "delayed/", "failed/"].map((list) => scan(`${queue}~${list}`)),
+    ...["active/", "clients/", "meta"].map((list) => scan(`${queue}~${list}`, { values: true })),
+  ]);
+  const valuesOf = ({ entries }) => entries.map(({ value }) => JSON.parse(value));
+  const firstOf = ({ keys }) => keys[0]?.slice(queue.length).split("/") ?? [];
+  const locks = valuesOf(active).flatMap((byJob) => Object.values(byJob));
+  // The locks of a dead process stay until another worker takes its jobs back.
+  const running = locks.filter(({ until }) => until > now).length;
+  const workers = valuesOf(clients).flatMap((names) => names.filter((name) => isWorker(name, queue))).length;
+  // It also takes a worker to move a delayed job whose time has come.
+  const hasWork = waiting.keys.length > 0 || locks.length > running || Number(firstOf(delayed)[1]) <= now;
+  return {
+    isPaused: valuesOf(meta)[0]?.paused !== undefined,
+    needsWorker: hasWork && workers === 0 && clients.cursor === undefined,
+    stalled: locks.length > running && `${counted(active, locks.length - running)} stalled`,
+    cells: [
+      counted(waiting),
+      waited(firstOf(waiting)[2], now),
+      counted(active, running),
+      counted(delayed),
+      counted(failed),
+      counted(clients, workers),
+    ],
+  };
+}
+
+/** Workers are `PREFIX:BASE64` or `PREFIX:BASE64:w:NAME`. Listeners for events end in `:qe`. */
+function isWorker(name, queue) {
+  return /^[^:]*(?:$|:w:)/.test(name.slice(queue.lastIndexOf(":") + 1));
+}
+
+function counted({ keys, cursor }, found = keys.length) {
+  return `${count(found)}${cursor === undefined ? "" : "+"}`;
+}
+
+/**
+ * @param order From a key in `wait/`: when the job got there, in microseconds. After a 0, the job
+ *   overtakes others, and the number counts down.
+ */
+function waited(order, now) {
+  if (order === undefined) return "–";
+  const micros = Number(order.slice(1));
+  const ms = now - (order.startsWith("0") ? ORDER_MAX - micros : micros) / 1_000;
+  // The time is from the clock of another machine. If that is far ahead, it tells nothing.
+  return ms >= 1_000 ? duration(ms) : ms > -ROUND_MS ? "< 1 s" : "–";
+}
+
+/** @param found What was read, by queue. The others are shown without numbers. */
+function show(note, found = new Map()) {
+  hasNumbers = found.size > 0;
+  card.hidden = link.hidden = queues.length === 0;
+  if (card.hidden && link.hasAttribute("aria-current")) location.replace("#health"); // a phone would show nothing
+  byId("queues").replaceChildren(...queues.map((queue) => rowOf(queue, found.get(queue))));
+  setText("queues-note", note);
+  const part = isPart ? `Only the first ${plural(queues.length, "queue")} by name are shown. ` : "";
+  setText("queues-limits", `${part}Counts stop at ${count(COUNT_MAX)}. A worker that dies counts for up to a minute.`);
+}
+
+/** Has roles and the names of its columns for narrow screens, as in nodes.js. */
+function rowOf(queue, { isPaused, needsWorker, stalled, cells = [] } = {}) {
+  const name = el(
+    "span.chip",
+    el("span.mono", keyText(queue.replace(/^bull:(?=[^:]+$)/, ""))),
+    isPaused && el("span.badge.paused", "paused"),
+    stalled && el("span.badge.suspect", { title: "Jobs whose worker has not renewed their lock" }, stalled),
+    needsWorker && el("span.badge.down", "no worker"),
+  );
+  return el(
+    needsWorker ? "tr.down" : "tr",
+    { role: "row" },
+    el("th", { scope: "row", role: "rowheader" }, name),
+    ...COLUMNS.map((column, index) => el("td.number", { role: "cell", "data-name": column }, cells[index] ?? "–")),
+  );
+}
