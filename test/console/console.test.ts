@@ -167,7 +167,8 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       const parts = ["Health", "Events", "Keys", "Nodes"]; // a phone shows one at a time
       for (const name of view.width < 760 ? parts : parts.slice(0, 1)) {
         await page.getByRole("link", { name }).click();
-        expect(await overflowOf(page)).toBeLessThanOrEqual(0);
+        if (view.width < 760) await page.locator("nav [aria-current]", { hasText: name }).waitFor();
+        await expect.poll(() => overflowOf(page)).toBeLessThanOrEqual(0);
         expect(await accessibilityComplaints(page)).toEqual([]);
       }
       expect(problems).toEqual([]);
@@ -181,7 +182,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.getByLabel("Prefix").fill("page:");
     await page.getByRole("button", { name: "Search" }).click();
     await page.getByText("1,001 keys with the prefix page:").waitFor();
-    expect(await page.locator("#key-list button.key").first().textContent()).toBe("0");
+    await expect.poll(() => page.locator("#key-list button.key").first().textContent()).toBe("0");
   });
 
   test("a key is stored, found, read with its replicas, changed and deleted", async () => {
@@ -195,10 +196,14 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.getByLabel("Prefix").fill("fruit/");
     await page.getByRole("button", { name: "Search" }).click();
     await page.getByText("1 key with the prefix fruit/").waitFor(); // until then the list can change under the click
+    // The write has only waited for two replicas, and the page asks for them once.
+    await expect
+      .poll(() => rest(`/admin/where?key=${encodeURIComponent("fruit/äpple ?#%")}`))
+      .toMatchObject({ replicas: [{ inSync: true }, { inSync: true }, { inSync: true }] });
     await page.locator("#key-list").getByRole("button").click();
     await page.getByText("Replicas of slot").waitFor();
-    expect(await page.locator("#value").inputValue()).toBe("first");
-    expect(await page.locator("#key-detail .badge", { hasText: "in sync" }).count()).toBe(3);
+    await expect.poll(() => page.locator("#value").inputValue()).toBe("first");
+    await expect.poll(() => page.locator("#key-detail .badge", { hasText: "in sync" }).count()).toBe(3);
     await page.locator("#value").fill("second");
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByText(/Done: version/).waitFor();
@@ -218,7 +223,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.getByLabel("Expires").selectOption("in 1 hour");
     await page.getByRole("button", { name: "Store" }).click();
     await page.getByText(/Done: version/).waitFor();
-    expect(await page.getByLabel("Expires").inputValue()).toMatch(/in (59|60) min/);
+    await expect.poll(() => page.getByLabel("Expires").inputValue()).toMatch(/in (59|60) min/);
     await page.locator("#value").fill("second");
     await page.getByRole("button", { name: "Save" }).click();
     await expect
@@ -311,7 +316,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     const { page, problems } = await opened(standby.http);
     await row(page, "C").getByText("up").waitFor();
     await page.getByRole("button", { name: "Add node…" }).click();
-    expect(await page.getByLabel("Name").inputValue()).toBe("D");
+    await expect.poll(() => page.getByLabel("Name").inputValue()).toBe("D");
     await page.getByLabel("Address").fill(nodes.get("D")?.address ?? "");
     await page.getByRole("button", { name: "Show the plan" }).click();
     await page.getByText("3,072 slots would change hands").waitFor();
@@ -357,7 +362,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     for (const { page } of [stays, goesOn]) {
       await page.locator("#tile-leader", { hasText: address ?? "" }).waitFor();
       await live(page);
-      expect(page.url()).toBe(`${standby.http}/`);
+      await expect.poll(() => page.url()).toBe(`${standby.http}/`);
     }
     await stays.page.getByText(`Coordinator ${address} leads epoch`).first().waitFor();
     // The browser reports every 503, which is the answer while nobody leads.

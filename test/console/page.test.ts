@@ -182,15 +182,14 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     const page = await opened();
     await page.getByText("2,503 keys").waitFor();
     const texts = (items: string): Promise<string[]> => page.locator(items).allTextContents();
-    expect(await texts("#key-list > li")).toEqual(["apple", "orders:2", "product:2,500"]);
+    await expect.poll(() => texts("#key-list > li")).toEqual(["apple", "orders:2", "product:2,500"]);
     await page.locator("summary", { hasText: "product:" }).click();
-    await page.locator("#key-list details button.key").first().waitFor(); // the browser tells of the opening later
-    expect((await texts("#key-list details button.key")).slice(0, 2)).toEqual(["1", "2"]);
+    const firstTwo = async (items: string): Promise<string[]> => (await texts(items)).slice(0, 2);
+    await expect.poll(() => firstTwo("#key-list details button.key")).toEqual(["1", "2"]);
     await page.getByRole("button", { name: "Show 300 more" }).click();
-    expect(await page.locator("#key-list details button.key").count()).toBe(600);
+    await expect.poll(() => page.locator("#key-list details button.key").count()).toBe(600);
     await page.locator("summary", { hasText: "orders:" }).click();
-    await page.locator("#key-list details details button.key").first().waitFor({ state: "attached" });
-    expect((await texts("#key-list details details button.key")).slice(0, 2)).toEqual(["10", "9"]); // as stored
+    await expect.poll(() => firstTwo("#key-list details details button.key")).toEqual(["10", "9"]); // as stored
   });
 
   test("a search finds all keys, also if it begins before the page knows how many there are", async () => {
@@ -293,9 +292,9 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.setViewportSize({ width: 390, height: 844 });
     for (const name of ["Nodes", "Events", "Keys"]) {
       await page.getByRole("link", { name }).click();
-      const place = await page.getByRole("heading", { name, exact: true }).boundingBox();
-      expect(place?.y).toBeLessThan(200);
-      expect(await page.locator("#throughput").isVisible()).toBe(false);
+      const heading = page.getByRole("heading", { name, exact: true });
+      await expect.poll(async () => (await heading.boundingBox())?.y).toBeLessThan(200);
+      await expect.poll(() => page.locator("#throughput").isVisible()).toBe(false);
     }
     for (let steps = 0; steps < 3; steps++) await page.goBack();
     await page.locator("#throughput").waitFor();
@@ -306,9 +305,9 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     const background = (): Promise<unknown> => page.evaluate("getComputedStyle(document.body).backgroundColor");
     const light = await background();
     await page.getByRole("button", { name: "Switch to the dark theme" }).click();
-    expect(await background()).not.toBe(light);
+    await expect.poll(background).not.toBe(light);
     await page.getByRole("button", { name: "Switch to the light theme" }).click();
-    expect(await background()).toBe(light);
+    await expect.poll(background).toBe(light);
   });
 
   test("a value of the maximum size is shown whole, also if it is JSON", async () => {
