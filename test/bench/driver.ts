@@ -6,9 +6,10 @@ import { openRedis } from "./redis-driver.ts";
 import type { Workload } from "./workload.ts";
 
 export interface Target {
-  readonly store: "holdfast" | "redis" | "etcd";
+  readonly store: "holdfast" | "redis" | "etcd" | "postgres";
   /**
-   * `host:port` of coordinators, with commas, or of the Redis primary; the URL of an etcd member.
+   * `host:port` of coordinators, with commas, of the Redis primary or of PostgreSQL; the URL of an
+   * etcd member.
    */
   readonly address: string;
   /**

@@ -4,6 +4,7 @@
 import type { Caller } from "./caller.ts";
 import { ClosedLoop, type LoadRun } from "./closed-loop.ts";
 import { openDriver, type Target } from "./driver.ts";
+import { measureJobs } from "./jobs-load.ts";
 import type { FromLoad, Measured, ToLoad } from "./load-process.ts";
 import { OpenLoop } from "./open-loop.ts";
 import { keyOf, valueOf, workload } from "./workload.ts";
@@ -21,6 +22,8 @@ process.on("SIGINT", () => undefined);
 
 async function carryOut(order: ToLoad): Promise<void> {
   try {
+    if (order.type === "jobs")
+      return tell({ type: "measured", ...(await measureJobs(order, (type) => tell({ type }))) });
     if (order.type === "fill") await fill(order.target, order.keys, order.valueBytes);
     else return tell({ type: "measured", ...(await measure(order)) });
     tell({ type: "filled" });

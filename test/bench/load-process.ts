@@ -4,9 +4,12 @@ import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { cpuByRole, cpuMicros, type Roles } from "./process-figures.ts";
 import type { Target } from "./driver.ts";
+import type { JobOrder } from "./jobs-load.ts";
+import type { Store } from "./store.ts";
 import type { Workload } from "./workload.ts";
 
 export type ToLoad =
+  | ({ readonly type: "jobs" } & JobOrder)
   | { readonly type: "fill"; readonly target: Target; readonly keys: number; readonly valueBytes: number }
   | {
       readonly type: "measure";
@@ -67,12 +70,21 @@ export class LoadProcess {
   }
 
   async measure(order: Omit<Extract<ToLoad, { type: "measure" }>, "type">, roles: Roles): Promise<RunFigures> {
-    const everybody = [...roles, { role: "load", pid: this.pid }];
-    this.#order({ type: "measure", ...order });
+    return await this.#measure({ type: "measure", ...order }, { roles });
+  }
+
+  async measureJobs(order: JobOrder, store: Pick<Store, "roles">): Promise<RunFigures> {
+    return await this.#measure({ type: "jobs", ...order }, store);
+  }
+
+  /** @param store Is asked twice, because PostgreSQL starts a process for each connection. */
+  async #measure(order: ToLoad, store: Pick<Store, "roles">): Promise<RunFigures> {
+    const cpu = () => cpuByRole([...store.roles, { role: "load", pid: this.pid }]);
+    this.#order(order);
     await this.#answer("measuring");
-    const before = cpuByRole(everybody);
+    const before = cpu();
     await this.#answer("measuredUntil");
-    const after = cpuByRole(everybody);
+    const after = cpu();
     const { type: _, ...measured } = await this.#answer("measured");
     return { ...measured, cpu: cpuMicros(before, after, measured.operations) };
   }

@@ -25,6 +25,8 @@
 //                    10000000 keys take minutes to write and gigabytes of disk
 //   --only greedy    memory, and small puts of others, while greedy clients send large puts, never
 //                    read, never finish a line, or get large values; also with --against
+//   --only jobs      BullMQ on Holdfast, Redis and PostgreSQL
+//   --only backlog   BullMQ while a million jobs wait, beside a thousand
 //   --only failover  kills the leader again and again, and measures how long writes stop;
 //                    --kills 20
 //
@@ -41,6 +43,7 @@ import { greedy } from "./greedy.ts";
 import { growth } from "./growth.ts";
 import { largestNodeMiB } from "./holdfast-store.ts";
 import { hasWrk, measureHttp } from "./http-rounds.ts";
+import { backlog, jobs } from "./jobs.ts";
 import { besideRedis } from "./redis-tool.ts";
 import { tableOf } from "./report-text.ts";
 import type { Plan } from "./rounds.ts";
@@ -111,6 +114,8 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   growth: async (flags, systems) => ({ growth: await growth(systems, flags.growth, planOf(flags)) }),
   greedy: async (flags, systems) => ({ greedy: await greedy(systems, flags, note) }),
   failover: async ({ kills }) => ({ singles: await failover(kills, note) }),
+  jobs: async (flags, systems) => await jobs(systems, flags, planOf(flags)),
+  backlog: async (flags, systems) => await backlog(systems, planOf(flags)),
   addnode: ADDNODE,
   expiry: upkeep(expiredKeys),
   "redis-benchmark": async (flags, systems) => await besideRedis(systems, planOf(flags)),

@@ -9,19 +9,26 @@ export type Roles = readonly { readonly role: string; readonly pid: number }[];
 const TICKS_A_SECOND = 100;
 const USER_TICKS = 11;
 
-/** User and system time of all threads, in seconds. 0 if it cannot be read. */
+/** User and system time of all threads and ended children, in seconds. 0 if it cannot be read. */
 export function cpuSeconds(pid: number): number {
-  const { ticks } = statOf(pid);
-  return ticks / TICKS_A_SECOND;
+  const { ticks, reaped } = statOf(pid);
+  return (ticks + reaped) / TICKS_A_SECOND;
 }
 
 /** CPU seconds that all other processes have used, without the descendants of this one. */
 export function othersSeconds(): number {
-  const pids = (existsSync("/proc/stat") ? readdirSync("/proc") : []).map(Number).filter(Number.isInteger);
-  const processes = new Map(pids.map((pid) => [pid, statOf(pid)]));
+  const processes = new Map(allProcesses().map((pid) => [pid, statOf(pid)]));
   const isOwn = (pid: number): boolean => pid === process.pid || (pid > 1 && isOwn(processes.get(pid)?.parent ?? 0));
   const ticks = [...processes].map(([pid, { ticks, reaped }]) => (isOwn(pid) ? 0 : ticks + reaped));
   return ticks.reduce((sum, one) => sum + one, 0) / TICKS_A_SECOND;
+}
+
+export function childrenOf(parent: number): number[] {
+  return allProcesses().filter((pid) => statOf(pid).parent === parent);
+}
+
+function allProcesses(): number[] {
+  return (existsSync("/proc/stat") ? readdirSync("/proc") : []).map(Number).filter(Number.isInteger);
 }
 
 /** CPU time in ticks. `reaped` is that of children that have ended. */

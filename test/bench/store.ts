@@ -1,6 +1,6 @@
 // A store is a system under measurement. The benchmark starts it on free ports of this machine,
 // with temporary directories.
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { type ChildProcess, spawn, type SpawnOptions, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
@@ -21,19 +21,22 @@ export interface Store {
   stop(): Promise<void>;
 }
 
-/** The processes of Redis or etcd and their folder. They end with `stop`, or with this process. */
+/** The processes of another store and their folder. They end with `stop`, or with this process. */
 export class PeerProcesses {
   readonly folder: string;
   readonly #children: ChildProcess[] = [];
+  readonly #signal: NodeJS.Signals;
 
-  constructor(name: string) {
+  /** @param signal Ends a process at once, with all that it has started. */
+  constructor(name: string, signal: NodeJS.Signals = "SIGKILL") {
+    this.#signal = signal;
     this.folder = fs.mkdtempSync(path.join(os.tmpdir(), `holdfast-bench-${name}-`));
     process.on("exit", () => this.#kill());
   }
 
   /** Starts a program and ignores its output. @returns its process id */
-  start(command: string, args: readonly string[]): number {
-    const child = spawn(command, args, { cwd: this.folder, stdio: "ignore" });
+  start(command: string, args: readonly string[], user: Pick<SpawnOptions, "uid" | "gid"> = {}): number {
+    const child = spawn(command, args, { cwd: this.folder, stdio: "ignore", ...user });
     child.on("error", () => {}); // `versionOf` has already checked that the program exists
     this.#children.push(child);
     return child.pid ?? 0;
@@ -48,7 +51,7 @@ export class PeerProcesses {
   }
 
   #kill(): void {
-    for (const child of this.#children) child.kill("SIGKILL");
+    for (const child of this.#children) child.kill(this.#signal);
   }
 }
 

@@ -3,6 +3,7 @@ import { closeClusters } from "../support/cluster-process.ts";
 import { startEtcd } from "./etcd-store.ts";
 import { type HoldfastStore, startHoldfast } from "./holdfast-store.ts";
 import { LoadProcess } from "./load-process.ts";
+import { startPostgres } from "./postgres-store.ts";
 import { startRedis } from "./redis-store.ts";
 import type { Store } from "./store.ts";
 
@@ -28,6 +29,13 @@ export class Systems {
     const store = await startEtcd();
     if (store === undefined)
       note("etcd is not installed (apt-get install etcd-server etcd-client): its column stays empty");
+    return store && this.#kept(store);
+  }
+
+  /** Prints a note and returns undefined if PostgreSQL is not installed. */
+  async postgres(note: (text: string) => void): Promise<Store | undefined> {
+    const store = await startPostgres();
+    if (store === undefined) note("PostgreSQL is not installed (apt-get install postgresql): its column stays empty");
     return store && this.#kept(store);
   }
 

@@ -2,40 +2,10 @@
 // docs/adapters.md.
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
-import { addJob, bullmqBackend, type JobQueue } from "../../shared/client/adapters/bullmq.ts";
+import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { attempt, type KvClient } from "../../shared/client/client.ts";
-import { HAS_PACKAGES, load } from "./packages.ts";
-
-interface Job {
-  readonly id: string;
-  readonly name: string;
-  readonly data: { readonly to?: string };
-  waitUntilFinished(events: Closable, timeoutMs: number): Promise<unknown>;
-}
-interface Closable {
-  waitUntilReady(): Promise<unknown>;
-  close(force?: boolean): Promise<void>;
-}
-interface Queue extends Closable, JobQueue {
-  add(name: string, data: object, options?: object): Promise<Job>;
-  addBulk(jobs: readonly { name: string; data: object; opts?: object }[]): Promise<readonly Job[]>;
-  getJobCounts(...states: string[]): Promise<Readonly<Record<string, number>>>;
-}
-interface Flows extends Closable {
-  add(flow: object): Promise<{ readonly job: Job }>;
-}
-type Work = (job: Job & { getChildrenValues(): Promise<Record<string, string>> }) => Promise<unknown>;
-
-interface BullMq {
-  readonly Queue: new (name: string, options: object) => Queue;
-  readonly Worker: new (
-    name: string,
-    work: Work,
-    options: object,
-  ) => Closable & { on(event: string, heard: () => void): void };
-  readonly QueueEvents: new (name: string, options: object) => Closable;
-  readonly FlowProducer: new (options: object) => Flows;
-}
+import { type BullMq, type Closable, loadBullMq, type Work } from "./bullmq.ts";
+import { HAS_PACKAGES } from "./packages.ts";
 
 /** BullMQ wants a connection, and passes it on. */
 const OPTIONS = { connection: {} };
@@ -51,8 +21,7 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/bullmq (test/clients/install brings the
   beforeAll(async () => {
     cluster = await startCluster({ coordinators: 2 });
     kv = await cluster.connect(PATIENT);
-    const { withBackend } = load<{ readonly withBackend: (factory: unknown) => BullMq }>("bullmq");
-    bull = withBackend(bullmqBackend(kv));
+    bull = loadBullMq().withBackend(bullmqBackend(kv));
   });
   afterAll(async () => {
     await Promise.all(open.map((part) => part.close(true)));

@@ -1,0 +1,76 @@
+// BullMQ on Holdfast, beside BullMQ on Redis and on PostgreSQL. Both peers confirm a step of a job
+// when it is on one disk, and Holdfast when it is on two.
+//
+// In each turn, a producer adds jobs for some seconds. Then a worker with connections of its own
+// finishes as many.
+import { HAS_PACKAGES } from "../clients/packages.ts";
+import { short } from "./figure-text.ts";
+import { rateOf, type Report, type Row, rowOf } from "./figures.ts";
+import type { Flags } from "./flags.ts";
+import type { JobOrder } from "./jobs-load.ts";
+import type { LoadProcess, RunFigures } from "./load-process.ts";
+import type { Plan } from "./rounds.ts";
+import type { Store } from "./store.ts";
+import type { Systems } from "./systems.ts";
+import { undisturbed } from "./undisturbed.ts";
+
+const MANY_AT_ONCE = 50;
+/** A new process spends its first seconds on compiling JavaScript. */
+const WARM_UP_MS = 3_000;
+
+type Figures = Pick<Report, "rows" | "versions">;
+
+export async function jobs(systems: Systems, { alone }: Flags, plan: Plan): Promise<Figures> {
+  needPackages();
+  const peers = alone ? [] : [await systems.redis(plan.note, 0), await systems.postgres(plan.note)];
+  const stores = [await systems.holdfast(), ...peers.filter((store) => store !== undefined)];
+  return await compare(systems.load(), stores, plan);
+}
+
+/** Two clusters: in one of them a million jobs wait all the time, and in the other a thousand. */
+export async function backlog(systems: Systems, plan: Plan): Promise<Figures> {
+  needPackages();
+  const load = systems.load();
+  const [many, few] = [await systems.holdfast(), { ...(await systems.holdfast()), name: "a thousand wait" }];
+  const step = 100_000;
+  for (let waiting = 0; waiting < 1_000_000; waiting += step) {
+    plan.note(`backlog · ${waiting} of a million jobs are added`);
+    await load.measureJobs({ target: many.target, work: "add", atOnce: MANY_AT_ONCE, jobs: step }, many);
+  }
+  await load.measureJobs({ target: few.target, work: "add", atOnce: MANY_AT_ONCE, jobs: 1_000 }, few);
+  return await compare(load, [many, few], plan, false);
+}
+
+function needPackages(): void {
+  if (!HAS_PACKAGES) throw new Error("BullMQ is missing: run test/clients/install <folder>, and set HOLDFAST_CLIENTS");
+}
+
+async function compare(load: LoadProcess, stores: readonly Store[], plan: Plan, isEmpty = true): Promise<Figures> {
+  const { rounds, measureMs, note } = plan;
+  const runs = new Map<string, Record<string, RunFigures[]>>();
+  for (const store of stores) await turn(load, store, MANY_AT_ONCE, WARM_UP_MS);
+  for (const atOnce of [MANY_AT_ONCE, 1, ...(isEmpty ? [0] : [])])
+    for (let round = 1; round <= rounds; round++)
+      for (const store of stores)
+        for (const [name, figures] of await undisturbed(() => turn(load, store, atOnce, measureMs))) {
+          const row = runs.get(name) ?? {};
+          runs.set(name, row);
+          (row[store.name] ??= []).push(figures);
+          note(`${name} · round ${round} · ${store.name}: ${short(rateOf(figures))}/s`);
+        }
+  const rows: Row[] = [...runs].map(([name, row]) => rowOf(name, row));
+  return { rows, versions: Object.fromEntries(stores.map(({ name, version }) => [name, version])) };
+}
+
+/** @param atOnce 0: the worker is idle when a job is added. */
+async function turn(load: LoadProcess, store: Store, atOnce: number, ms: number): Promise<[string, RunFigures][]> {
+  const measure = (order: Omit<JobOrder, "target">): Promise<RunFigures> =>
+    load.measureJobs({ target: store.target, ...order }, store);
+  if (atOnce === 0) return [["from add to start", await measure({ work: "start", atOnce: 1, ms })]];
+  const added = await measure({ work: "add", atOnce, ms });
+  const finished = await measure({ work: "finish", atOnce, jobs: added.operations });
+  return [
+    [`jobs added, ${atOnce} at once`, added],
+    [`jobs finished, ${atOnce} at once`, finished],
+  ];
+}
