@@ -58,6 +58,8 @@ const TAIL_BYTES_MIN = 1024;
 /** With `keepValue`, chunks of this size are kept as they are. All others are copied. */
 const PIECE_BYTES_MIN = 16 * 1024;
 const EMPTY = Buffer.alloc(0);
+/** `includes` would stop at every backslash, and values that are JSON have many. */
+const SURROGATE_ESCAPE = /\\u[dD]/;
 const BYTES_BEHIND = '"bytesBehind":';
 /** For all readers: a line is parsed as soon as it is complete. */
 const assembling = new Scratch();
@@ -206,7 +208,7 @@ export class NdjsonReader {
 
   /** Gives lines that begin with `{` to the parser, and checks the others here. */
   #text(text: string): void {
-    const escapedSurrogates = text.includes("\\ud") || text.includes("\\uD");
+    const escapedSurrogates = text.includes("\\") && SURROGATE_ESCAPE.test(text);
     let runStart = 0;
     for (let start = 0; start < text.length;) {
       const next = text.indexOf("\n", start) + 1;
