@@ -93,6 +93,7 @@ function processFamilies({ gauges, events, clients }: ProcessMetrics, version: s
 const OUTCOMES = ["ok", "failed", "unknown"] as const;
 const MEASURED = [
   ...DATA_NAMES.flatMap((operation) => LEVELS.map((level) => ({ operation, level }))),
+  { operation: "atomic", level: "quorum" },
   { operation: "scan", level: "-" },
 ].flatMap((labels) => OUTCOMES.map((outcome) => ({ ...labels, outcome })));
 

@@ -46,6 +46,7 @@ test("counters exist from 0, so that Prometheus sees a first burst of errors", a
     for (const level of ["one", "quorum", "all"])
       expect(read.value("kv_operations_total", { operation, level, outcome: "unknown" })).toBe(0);
   expect(read.value("kv_operations_total", { operation: "scan", level: "-", outcome: "failed" })).toBe(0);
+  expect(read.value("kv_operations_total", { operation: "atomic", level: "quorum", outcome: "unknown" })).toBe(0);
   expect(read.value("kv_operations_shed_total")).toBe(0);
 });
 
