@@ -30,6 +30,11 @@ import { LockedKey, type OwnVersion } from "./locked-key.ts";
 
 /** Pause before a journal that was refused is written again. */
 const RETRY_MS = 50;
+/**
+ * A transaction that waits for company is written once more, in the next journal. For a larger one
+ * that costs more than a sync of its own.
+ */
+const COMPANY_BYTES_MAX = 8 * 1024;
 const NOTHING: ReadonlyMap<string, Current> = new Map();
 
 export class Transaction implements Ticking {
@@ -228,7 +233,8 @@ export class Transaction implements Ticking {
       this.#keys.get(key)?.commit({ ...content, version }, () => this.#journals.goOn());
     // T4: keeps the lock of the keys that change, so that reads wait until they are written.
     for (const key of this.#keys.values()) if (!after.has(key.key) || this.#isOff("T4")) key.release();
-    if (![...after.keys()].some((key) => epoch.queues.isWanted(key))) yield* wait(this.#journals.company());
+    const isWanted = [...after.keys()].some((key) => epoch.queues.isWanted(key));
+    if (!isWanted && this.operation.bytes < COMPANY_BYTES_MAX) yield* wait(this.#journals.company());
     yield* wait(all([...after].map(([key, content]) => run(this.#apply(key, content, version, owned)))));
     this.#journals.remove(slots, version);
     this.#release();
