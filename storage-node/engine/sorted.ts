@@ -44,7 +44,9 @@ export function insertSorted<Item>(sorted: Item[], added: Item[], compare: (a: I
   // The last one first, so that every item moves only once.
   for (let left = added.length; left > 0; left--) {
     const item = added[left - 1] as Item;
-    const place = firstAfter(sorted, (other) => compare(other, item), end);
+    // New keys often come in runs, such as the next jobs of a queue.
+    const isNeighbour = end > 0 && compare(sorted[end - 1] as Item, item) <= 0;
+    const place = isNeighbour ? end : firstAfter(sorted, (other) => compare(other, item), end);
     for (let at = end - 1; at >= place; at--) sorted[at + left] = sorted[at] as Item;
     sorted[place + left - 1] = item;
     end = place;
