@@ -283,15 +283,14 @@ export class CoordinatorServer {
 
   #wake(at: number | undefined): void {
     if (at === undefined || (at === this.#wakeAt && this.#timer !== undefined)) return;
+    const delayMs = Math.ceil(at - monotonicMs());
+    if (delayMs <= 0) return this.#enqueue({ type: "tick" }); // a timer takes a millisecond at least
     clearTimeout(this.#timer);
     this.#wakeAt = at;
-    this.#timer = setTimeout(
-      () => {
-        this.#timer = undefined;
-        this.#enqueue({ type: "tick" });
-      },
-      Math.max(1, Math.ceil(at - monotonicMs())),
-    );
+    this.#timer = setTimeout(() => {
+      this.#timer = undefined;
+      this.#enqueue({ type: "tick" });
+    }, delayMs);
   }
 
   #execute(effect: CoordinatorEffect): void {
