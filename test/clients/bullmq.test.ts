@@ -88,6 +88,39 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/bullmq (test/clients/install brings the
     expect(await job.waitUntilFinished(events, FINISH_MS)).toEqual(names);
   });
 
+  test("a parent gets large results, also from children that are removed, and leaves none behind", async () => {
+    const flows = await start(new bull.FlowProducer(OPTIONS));
+    const events = await start(new bull.QueueEvents("books", OPTIONS));
+    const opts = { removeOnComplete: true };
+    const lengths: Work = async (job) => Object.values(await job.getChildrenValues()).map(({ length }) => length);
+    await start(new bull.Worker("chapters", async () => "x".repeat(500_000), OPTIONS));
+    await start(new bull.Worker("books", lengths, OPTIONS));
+    const child = { name: "chapter", queueName: "chapters", opts };
+    const { job } = await flows.add({ name: "book", queueName: "books", opts, children: [child, child] });
+    expect(await job.waitUntilFinished(events, FINISH_MS)).toEqual([500_000, 500_000]);
+    await expect.poll(async () => (await kv.scanPage({ prefix: "bull:books~large/" })).keys).toEqual([]);
+  });
+
+  test("a job fails although its errors are too long for a transaction", async () => {
+    const queue = await start(new bull.Queue("verbose", OPTIONS));
+    let attempt = 0;
+    const work: Work = () => Promise.reject(new Error(`attempt ${++attempt} ${"é".repeat(300_000)}`));
+    await start(new bull.Worker("verbose", work, OPTIONS));
+    const { id } = await queue.add("job", {}, { attempts: 5 });
+    await expect.poll(() => queue.getJobCounts("failed")).toEqual({ failed: 1 });
+    const { failedReason, stacktrace } = await queue.getJob(id);
+    expect(failedReason).toMatch(/^attempt 5 é{9989}…$/);
+    expect(stacktrace.map((trace) => trace.slice(0, 16))).toEqual(["Error: attempt 4", "Error: attempt 5"]);
+  });
+
+  test("the queue's rate limit goes before that of a worker", async () => {
+    const queue = await start(new bull.Queue("limited", OPTIONS));
+    await queue.setGlobalRateLimit(1, 3_600_000);
+    await queue.add("job", {});
+    await start(new bull.Worker("limited", async () => {}, { ...OPTIONS, limiter: { max: 100, duration: 10 } }));
+    await expect.poll(() => queue.getRateLimitTtl()).toBeGreaterThan(3_000_000);
+  });
+
   test("each job runs once, although the leader dies", async () => {
     const queue = await start(new bull.Queue("many", OPTIONS));
     const runs = new Map<string, number>();

@@ -17,6 +17,9 @@ export interface Closable {
 export interface Queue extends Closable, JobQueue {
   add(name: string, data: object, options?: object): Promise<Job>;
   addBulk(jobs: readonly { name: string; data: object; opts?: object }[]): Promise<readonly Job[]>;
+  getJob(id: string): Promise<{ readonly failedReason: string; readonly stacktrace: readonly string[] }>;
+  setGlobalRateLimit(max: number, durationMs: number): Promise<number>;
+  getRateLimitTtl(): Promise<number>;
   getJobCounts(...states: string[]): Promise<Readonly<Record<string, number>>>;
 }
 interface Worker extends Closable {

@@ -6,6 +6,7 @@ import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect as connectToday } from "../../shared/client/client.ts";
 import { ask } from "../coordinator/redis/talk.ts";
 import { closeEverything, expectKept, loadOn, PATIENT } from "../support/cluster-checks.ts";
@@ -115,6 +116,11 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
       expect(runtime(TODAY, ["scan", "apple~", "--reverse"]).err).toContain(
         "an older version has created this cluster, and it does not sort keys. Use export, and import into a new cluster",
       );
+
+      const kv = await connectToday(`127.0.0.1:${ports[1]}`, { timeoutMs: 10_000 });
+      const job = { name: "welcome", data: "{}", opts: {}, timestamp: 0 };
+      await expect(bullmqBackend(kv)("mail", {}).addJob(job, "a")).rejects.toThrow("it does not sort keys");
+      await kv.close();
 
       let missing = before;
       for (let attempt = 0; attempt < ATTEMPTS && missing.length > 0; attempt++) {

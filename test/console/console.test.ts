@@ -292,8 +292,6 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await listener.setName(listener.clientName(":qe"));
     await listener.addJob({ ...job, opts: { lifo: true } }, undefined);
     await listener.pause(true);
-    const index = ["bullmq~bull:mail", "bullmq~bull:<b>"];
-    await kv.putMany(index.map((key) => [key, ""]));
 
     const { page, problems } = await opened(`${standby.http}#queues-card`, sizes[0]);
     const waited = expect.stringMatching(/^(?:< 1 s|[\d.]+ s|\d min)$/) as string;
@@ -306,7 +304,8 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     expect(await accessibilityComplaints(page)).toEqual([]);
     expect(problems).toEqual([]);
     await Promise.all([worker.close(), listener.close()]);
-    await kv.deleteMany(index); // in later tests, the card would move what they click
+    // In later tests, the card would move what they click.
+    await kv.deleteMany(["bullmq~bull:mail", "bullmq~bull:<b>"]);
     await kv.close();
   });
 

@@ -133,3 +133,80 @@ test("large values that no job has are orphans after a day", async () => {
   for (const key of [kept, young]) expect(await kv.get(key)).not.toBeNull();
   expect(await backend.getJobData(id)).toMatchObject({ data: "x".repeat(20_000) });
 });
+
+const JOB = { name: "job", data: "{}", opts: {}, timestamp: 0 };
+
+test.each(["a~b", "mail/", "x".repeat(600)])("a queue whose keys would not stay together is refused: %#", (name) => {
+  expect(() => bullmqBackend(kv)(name, {})).toThrow(/needs another name|at most 512 bytes/);
+});
+
+test("every id that is accepted can be finished", async () => {
+  const backend = bullmqBackend(kv)("ids", {});
+  await expect(backend.addJob(JOB, "x".repeat(972))).rejects.toThrow("at most 971 bytes, this one has 972");
+  for (const id of ["x".repeat(971), "__proto__", "a/b~wait/c"]) {
+    await backend.addJob(JOB, id);
+    expect((await backend.moveToActive("token"))[1]).toBe(id);
+    await backend.moveToCompleted({ id, opts: {} }, 1, false, "token", false);
+    expect(await backend.getState(id)).toBe("completed");
+  }
+});
+
+test("a process works on more jobs at once than one transaction has room for", async () => {
+  const backend = bullmqBackend(kv)("wide", {});
+  const token = "t".repeat(1_000);
+  const heard: number[] = [];
+  const entries = Array.from({ length: 300 }, () => ({ job: JOB, jobId: "" }));
+  const ids = await backend.addJobs(entries, (index) => heard.push(index));
+  expect(heard).toEqual([...ids.keys()]);
+  await backend.setQueueMeta({ concurrency: 299 });
+  const started = await Promise.all(ids.map(async () => (await backend.moveToActive(token))[1]));
+  expect(started).toEqual([...ids.slice(0, 299), 0]);
+  expect(await backend.getCounts(["active"])).toEqual([299]);
+  await Promise.all(ids.slice(0, 299).map((id) => backend.moveToCompleted({ id, opts: {} }, 1, true, token, false)));
+  expect((await kv.scanPage({ prefix: "bull:wide~active/" })).keys).toEqual([]);
+});
+
+test("a job's log is not listed for each line", async () => {
+  const backend = bullmqBackend(kv)("logs", {});
+  const id = await backend.addJob(JOB, undefined);
+  const scans = vi.spyOn(kv, "scan");
+  expect(await Promise.all(["a", "b", "c"].map((line) => backend.addLog(id, line)))).toEqual([1, 2, 3]);
+  expect(scans).not.toHaveBeenCalled();
+  scans.mockRestore();
+  expect(await backend.addLog(id, "d", 2)).toBe(2);
+  expect(await backend.addLog(id, "e")).toBe(3);
+  await backend.clearLogs(id, 1);
+  expect(await backend.addLog(id, "f")).toBe(2);
+  expect(await backend.getJobLogs(id, 0, -1, true)).toEqual({ logs: ["e", "f"], count: 2 });
+});
+
+test("an idle worker starts a new job without reading it", async () => {
+  const other = await cluster.connect({ timeoutMs: 30_000 });
+  const worker = bullmqBackend(other)("quick", {}, { blocking: true });
+  await worker.moveToActive("token");
+  const gets = vi.spyOn(other, "get");
+  const id = await bullmqBackend(kv)("quick", {}).addJob(JOB, undefined);
+  await worker.waitForJob(60);
+  expect((await worker.moveToActive("token"))[0]).toMatchObject({ id, name: "job" });
+  expect(gets.mock.calls.filter(([key]) => key.includes("~job/"))).toEqual([]);
+  await worker.close();
+});
+
+test("a worker whose client was closed lets timers run between its attempts", async () => {
+  const closed = await cluster.connect();
+  const worker = bullmqBackend(closed)("closed", {});
+  await closed.close();
+  const first = await Promise.race([worker.moveToActive("token").catch(() => "failed"), turn("timer")]);
+  expect(first).toBe("timer");
+  await worker.close();
+});
+
+test("a queue is in the list of all queues until it is obliterated, and again when it is used", async () => {
+  const backend = bullmqBackend(kv)("listed", {});
+  await backend.pause(true);
+  expect(await kv.get("bullmq~bull:listed")).not.toBeNull();
+  await backend.obliterate();
+  expect(await kv.get("bullmq~bull:listed")).toBeNull();
+  await backend.addJob(JOB, undefined);
+  expect(await kv.get("bullmq~bull:listed")).not.toBeNull();
+});

@@ -16,6 +16,7 @@ import {
 import { type Unique, uniqueKey } from "./deduplication.ts";
 import { Listener, publish, trimEvents } from "./events.ts";
 import type { NewJob } from "./jobs.ts";
+import { checkJobId, failureFields, shortReason } from "./limits.ts";
 import { readJob } from "./listing.ts";
 import { addLog, clearLogs } from "./logs.ts";
 import { countFinished } from "./metrics.ts";
@@ -34,7 +35,6 @@ import {
   trim,
 } from "./removing.ts";
 import { continueScheduler, putScheduler, removeScheduler, type SchedulerOptions } from "./schedulers.ts";
-import { QUORUM } from "./tx.ts";
 import type { BackendNeeds, BackendOptions, Fields, MinimalJob, ParentKeyOptions } from "./options.ts";
 import { BackendQuestions } from "./questions.ts";
 import {
@@ -62,6 +62,7 @@ const ADDED_AT_ONCE = 60;
  * kept.
  */
 const TRIM_SHARE = 0.1;
+const FAILED_PAUSE_MS = 1_000;
 
 export class BullmqBackend extends BackendQuestions {
   readonly keys: Record<string, string> = {};
@@ -168,12 +169,20 @@ export class BullmqBackend extends BackendQuestions {
     return await this.queue.run((tx) => add(tx, this.queue, added));
   }
 
-  async addJobs(entries: readonly { readonly job: JobJson; readonly jobId: string }[]): Promise<string[]> {
+  /** @param added Hears of each job that is stored, also if others fail. */
+  async addJobs(
+    entries: readonly { readonly job: JobJson; readonly jobId: string }[],
+    added?: (index: number, id: string) => void,
+  ): Promise<string[]> {
     const jobs = await Promise.all(entries.map(({ job, jobId }) => this.#newJob(this.queue, job, jobId)));
     const ids: string[] = [];
     for (let at = 0; at < jobs.length; at += ADDED_AT_ONCE) {
-      const some = jobs.slice(at, at + ADDED_AT_ONCE);
-      ids.push(...(await Promise.all(some.map((job) => this.queue.run((tx) => add(tx, this.queue, job))))));
+      const adding = jobs.slice(at, at + ADDED_AT_ONCE).map(async (job, index) => {
+        const id = await this.queue.run((tx) => add(tx, this.queue, job));
+        added?.(at + index, id);
+        return id;
+      });
+      ids.push(...(await Promise.all(adding)));
     }
     return ids;
   }
@@ -197,6 +206,7 @@ export class BullmqBackend extends BackendQuestions {
   }
 
   async #newJob(queue: SharedQueue, job: JobJson, jobId: string | undefined): Promise<NewJob> {
+    if (jobId) checkJobId(queue.key, jobId);
     const largeData = await this.#storeLarge(queue, job.data);
     const stored = largeData === undefined ? { job } : { job: { ...job, data: "" }, largeData };
     return jobId ? { id: jobId, ...stored } : { id: await queue.newId(), isNumbered: true, ...stored };
@@ -206,15 +216,21 @@ export class BullmqBackend extends BackendQuestions {
   async #storeLarge(queue: SharedQueue, text: string): Promise<string | undefined> {
     if (text.length < LARGE_BYTES / 3 || utf8Bytes(text) < LARGE_BYTES) return undefined;
     const name = largeName(this.#site.process);
-    await (await this.#site.kv).put(queue.name(largeKey(name)), text, QUORUM);
+    await queue.putLarge(name, text);
     return name;
   }
 
   // Working
 
   async moveToActive(token: string, name?: string): Promise<unknown[]> {
-    await this.waitUntilReady();
-    return await this.#toNext(await this.queue.run((tx) => claimJob(tx, this.queue, this.#claimer(token, name))));
+    try {
+      await this.waitUntilReady();
+      return await this.#toNext(await this.queue.run((tx) => claimJob(tx, this.queue, this.#claimer(token, name))));
+    } catch (error) {
+      // A worker asks again at once. If that fails without I/O, the whole process stands still.
+      await this.queue.change(FAILED_PAUSE_MS, this.#interruption.signal);
+      throw error;
+    }
   }
 
   #claimer(token: string, name = this.#options.name): Claimer {
@@ -248,7 +264,7 @@ export class BullmqBackend extends BackendQuestions {
     fields?: Fields,
   ): Promise<{ result: void | unknown[]; finishedOn: number }> {
     const { removeOnFail } = this.#options;
-    return await this.#finish(job, "failed", failedReason, keep ?? removeOnFail, token, fetchNext, fields);
+    return await this.#finish(job, "failed", shortReason(failedReason), keep ?? removeOnFail, token, fetchNext, fields);
   }
 
   async #finish(
@@ -270,7 +286,7 @@ export class BullmqBackend extends BackendQuestions {
       largeResult,
       isKept: keep.count !== 0,
       attempts: opts.attempts ?? 0,
-      fields: fields && jobFields(fields),
+      fields: fields && failureFields(fields),
     };
     const points = this.#options.metrics?.maxDataPoints;
     const [claimed, finishedOn] = await this.queue.run(async (tx): Promise<[Claimed | undefined, number]> => {
@@ -278,7 +294,7 @@ export class BullmqBackend extends BackendQuestions {
       if (points) await countFinished(tx, this.queue, state, points);
       if (tx.isContended) return [undefined, tx.nowMs]; // the worker asks for its next job later
       const next = fetchNext && !this.closing ? await claimJob(tx, this.queue, this.#claimer(token)) : undefined;
-      if (!next?.record && !next?.limitMs && !next?.nextAtMs) tellDrained(tx, this.queue);
+      if (!next?.record && !next?.limitMs && !next?.nextAtMs) await tellDrained(tx, this.queue);
       return [next, tx.nowMs];
     });
     await this.#trim(state, keep);
@@ -303,7 +319,7 @@ export class BullmqBackend extends BackendQuestions {
     const claimed = await this.queue.run(async (tx) => {
       const record = await activeJob(tx, this.queue, id, token, "moveToDelayed");
       const attemptsMade = (record.job.attemptsMade ?? 0) + (options.skipAttempt ? 0 : 1);
-      const fields = { ...jobFields(options.fieldsToUpdate), delay, attemptsMade };
+      const fields = { ...failureFields(options.fieldsToUpdate), delay, attemptsMade };
       await putBack(tx, this.queue, id, record, timePlace("delayed", id, timestamp + delay), fields);
       return options.fetchNext && !this.closing && !tx.isContended
         ? await claimJob(tx, this.queue, this.#claimer(token))
@@ -339,7 +355,7 @@ export class BullmqBackend extends BackendQuestions {
       await startDue(tx, this.queue); // they come first
       const record = await activeJob(tx, this.queue, id, token, "retryJob");
       const { priority = 0, attemptsMade = 0 } = record.job;
-      const fields = { ...jobFields(fieldsToUpdate), attemptsMade: attemptsMade + 1 };
+      const fields = { ...failureFields(fieldsToUpdate), attemptsMade: attemptsMade + 1 };
       await putBack(tx, this.queue, id, record, waitPlace(id, priority, lifo && priority === 0), fields);
     });
   }
@@ -580,12 +596,4 @@ export class BullmqBackend extends BackendQuestions {
   async trimEvents(maxLength: number): Promise<number> {
     return await trimEvents(this.queue, maxLength);
   }
-}
-
-/** What a worker may change when it gives a job back. */
-function jobFields({ failedReason, stacktrace }: Fields = {}): Partial<JobJson> {
-  return {
-    ...(typeof failedReason === "string" && { failedReason }),
-    ...(typeof stacktrace === "string" && { stacktrace }),
-  };
 }

@@ -1,7 +1,7 @@
 // The events of a queue, for one listener. They come from the queue's transactions, and are kept
 // for an hour.
 
-import { type EventRecord, type Fields, largeKey, nextOrder } from "./model.ts";
+import { type EventRecord, type Fields, nextOrder } from "./model.ts";
 import type { KnownEvent, SharedQueue } from "./queue.ts";
 
 export class Listener {
@@ -55,8 +55,7 @@ export class Listener {
   async #complete(fields: Fields): Promise<Fields> {
     const { large, ...rest } = fields;
     if (large === undefined) return fields;
-    const entry = await (await this.#queue.site.kv).get(this.#queue.name(largeKey(large)));
-    return { ...rest, returnvalue: entry?.text() ?? "null" };
+    return { ...rest, returnvalue: await this.#queue.getLarge(large) };
   }
 }
 

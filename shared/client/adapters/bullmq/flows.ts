@@ -6,7 +6,16 @@
 // parent fail.
 
 import { jobError } from "./errors.ts";
-import { childrenPrefix, type JobJson, type JobRecord, type Parent, stateOf, timePlace, waitPlace } from "./model.ts";
+import {
+  childrenPrefix,
+  type JobJson,
+  type JobRecord,
+  largeKey,
+  type Parent,
+  stateOf,
+  timePlace,
+  waitPlace,
+} from "./model.ts";
 import { findJob, jobKey, moveJob, nodeKey, tell } from "./places.ts";
 import type { SharedQueue } from "./queue.ts";
 import type { Tx } from "./tx.ts";
@@ -16,6 +25,22 @@ export interface Child {
   readonly state: "unprocessed" | "processed" | "ignored" | "failed";
   /** The result as JSON, or why it has failed */
   readonly value?: string;
+  /** `large/…` in the parent's queue has the result. */
+  readonly largeResult?: string;
+}
+
+/** What a job has ended with. A large result has a key in the job's queue. */
+export interface Result {
+  readonly value: string;
+  readonly largeResult?: string | undefined;
+}
+
+/** The parent gets a copy of a large result, because the child may be removed before it. */
+async function forParent(queue: SharedQueue, parents: SharedQueue, result: Result): Promise<Omit<Child, "state">> {
+  if (result.largeResult === undefined) return { value: result.value };
+  const largeResult = `${result.largeResult}-parent`;
+  await parents.putLarge(largeResult, await queue.getLarge(result.largeResult));
+  return { largeResult };
 }
 
 function childKey(parents: SharedQueue, parentId: string, node: string): string {
@@ -46,7 +71,8 @@ export async function attachToParent(
   const isDone = stateOf(record.place) === "completed";
   const key = childKey(parents, parent.id, nodeKey(queue, id));
   const child = await tx.get<Child>(key, "absent");
-  tx.put(key, isDone ? { state: "processed", value: record.job.returnvalue ?? "null" } : { state: "unprocessed" });
+  const result = { value: record.job.returnvalue ?? "null", largeResult: record.largeResult };
+  tx.put(key, isDone ? { state: "processed", ...(await forParent(queue, parents, result)) } : { state: "unprocessed" });
   const wasPending = child?.state === "unprocessed" ? 1 : 0;
   const pending = (found.pending ?? 0) + (isDone ? 0 : 1) - wasPending;
   tx.put(jobKey(parents, parent.id), { ...found, pending, hasChildren: true });
@@ -78,7 +104,7 @@ export async function childEnded(
   id: string,
   { parent }: JobJson,
   state: "completed" | "failed",
-  value: string,
+  result: Result,
 ): Promise<void> {
   if (parent?.id === undefined) return;
   const outcome = state === "completed" ? "processed" : ofFailure(parent);
@@ -90,7 +116,7 @@ export async function childEnded(
   if (child?.state !== "unprocessed" || !found) return;
 
   if (outcome === "forgotten") tx.delete(key);
-  else tx.put(key, { state: outcome, value });
+  else tx.put(key, { state: outcome, ...(await forParent(queue, parents, result)) });
   const pending = (found.pending ?? 1) - 1;
   const record = { ...found, pending };
   if (outcome === "failed") {
@@ -147,6 +173,7 @@ export async function reattachToParent(tx: Tx, queue: SharedQueue, id: string, {
   const [child, found] = [await tx.get<Child>(key), await findJob(tx, parents, parent.id)];
   if (!child || !found || child.state === "unprocessed") return;
   tx.put(key, { state: "unprocessed" });
+  if (child.largeResult !== undefined) tx.delete(parents.name(largeKey(child.largeResult)));
   const broken = (found.broken ?? 0) - (child.state === "failed" ? 1 : 0);
   tx.put(jobKey(parents, parent.id), { ...found, pending: (found.pending ?? 0) + 1, broken });
 }

@@ -6,7 +6,6 @@ import {
   childrenPrefix,
   idOf,
   type JobRecord,
-  largeKey,
   type Locks,
   logPrefix,
   PLACES,
@@ -105,21 +104,22 @@ const DEFAULTS = { progress: 0, delay: 0, priority: 0, attemptsMade: 0, attempts
 /** The job as BullMQ wants it. */
 export async function readJob(queue: SharedQueue, id: string, record: JobRecord): Promise<WholeJob> {
   const { job, largeData, largeResult } = record;
-  const read = async (name: string): Promise<string> =>
-    (await (await queue.site.kv).get(queue.name(largeKey(name))))?.text() ?? "null";
   return {
     ...DEFAULTS,
     ...job,
     id,
-    ...(largeData !== undefined && { data: await read(largeData) }),
-    ...(largeResult !== undefined && { returnvalue: await read(largeResult) }),
+    ...(largeData !== undefined && { data: await queue.getLarge(largeData) }),
+    ...(largeResult !== undefined && { returnvalue: await queue.getLarge(largeResult) }),
   } as WholeJob;
 }
 
 export async function listChildren(queue: SharedQueue, id: string): Promise<[node: string, child: Child][]> {
   const prefix = childrenPrefix(id);
   const keys = await queue.keys(prefix);
-  const children = await forEach(keys, (key) => queue.get<Child>(key));
+  const children = await forEach(keys, async (key) => {
+    const child = await queue.get<Child>(key);
+    return child?.largeResult === undefined ? child : { ...child, value: await queue.getLarge(child.largeResult) };
+  });
   return keys.flatMap((key, index) => {
     const child = children[index];
     return child ? [[key.slice(prefix.length), child] as [string, Child]] : [];

@@ -4,7 +4,8 @@
 //   job/ID                    the job, and its place: where it waits, or who works on it
 //   wait/PRIORITY/ORDER/ID    waits for a worker
 //   delayed/TIME/ORDER/ID     waits for its time
-//   active/PROCESS            all jobs that a process works on, each with its lock
+//   active/PROCESS            jobs that a process works on, each with its lock. If they are many,
+//                             `active/PROCESS-1` and so on have the later ones
 //   children/TIME/ORDER/ID    waits until its children are finished
 //   completed/TIME/ORDER/ID
 //   failed/TIME/ORDER/ID
@@ -14,7 +15,7 @@
 // A job is in exactly one place. Whatever moves it writes `job/ID` and both places in one
 // transaction.
 // `child/…`, `log/…`, `large/…`, `scheduler/…`, `unique/…`, `next/…`, `metrics/…` and `limit` are
-// described where they are used.
+// described where they are used. `bullmq~bull:mail` says that the queue exists, for the console.
 
 /** BullMQ's own form of a job. Fields that are not named here are stored as they are. */
 export interface JobJson {
@@ -96,6 +97,8 @@ export interface JobRecord {
   /** More children are being added. */
   readonly isHeld?: true;
   readonly hasLogs?: true;
+  /** Lines in `log/ID/…`. Undefined: they have to be counted. */
+  readonly logs?: number;
   /** `large/…` has the data, or the result. */
   readonly largeData?: string;
   readonly largeResult?: string;
@@ -121,6 +124,8 @@ export interface EventRecord {
   /** Keys that were written or deleted, if workers have to know. */
   readonly put?: readonly string[];
   readonly gone?: readonly string[];
+  /** The job, if it is a small one and `put` has no other. An idle worker then need not read it. */
+  readonly job?: JobRecord;
 }
 /** An event as BullMQ reads it: `event` is its name. */
 export type Fields = Readonly<Record<string, string>>;
@@ -219,4 +224,9 @@ export function largeKey(name: string): string {
 /** What keys of the queue `bull:mail` begin with. */
 export function beginning(queueKey: string): string {
   return `${queueKey}~`;
+}
+
+/** These keys are in one slot, too, so that one scan lists all queues. */
+export function listingKey(queueKey: string): string {
+  return `bullmq~${queueKey}`;
 }

@@ -6,6 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { KvClient } from "../../client.ts";
 import type { Watch } from "../../watch.ts";
 import { Fences } from "./fences.ts";
+import type { Child } from "./flows.ts";
+import { checkQueue } from "./limits.ts";
 import { Line } from "./line.ts";
 import {
   beginning,
@@ -81,6 +83,9 @@ export class SharedQueue {
   readonly tallies = new Map<string, Tally>();
   /** Counts that have taken long, and until when they are good enough. */
   readonly slowCounts = new Map<string, { readonly count: number; readonly untilMs: number }>();
+  /** Where this process puts the lock of the next job that it starts. */
+  activePlace: string;
+  #activePlaces = 0;
   readonly #transactions: Transactions;
   /** Others want the same jobs: this process chooses among this many times as many as it needs. */
   #spread = 1;
@@ -100,9 +105,12 @@ export class SharedQueue {
   /** How many events came before `#events`. */
   #dropped = 0;
 
+  /** @throws KvError BAD_REQUEST */
   constructor(site: Site, key: string) {
+    checkQueue(key);
     this.site = site;
     this.key = key;
+    this.activePlace = `active/${site.process}`;
     this.waiting = new Line((limit) => this.keys("wait/", { limit }));
     this.delayed = new Line((limit) => this.keys("delayed/", { limit }));
     this.#transactions = new Transactions(
@@ -124,6 +132,11 @@ export class SharedQueue {
 
   run<Result>(move: Move<Result>): Promise<Result> {
     return this.#transactions.run(move);
+  }
+
+  /** `activePlace` is full. It is deleted when its jobs have ended. */
+  nextActivePlace(): void {
+    this.activePlace = `active/${this.site.process}-${++this.#activePlaces}`;
   }
 
   /** Others have taken a job that we wanted, and probably more of them. */
@@ -169,6 +182,15 @@ export class SharedQueue {
     return (await (await this.site.kv).get(this.name(key), QUORUM))?.json<Value>();
   }
 
+  /** Data or a result that has a key of its own. */
+  async getLarge(name: string): Promise<string> {
+    return (await (await this.site.kv).get(this.name(largeKey(name)), QUORUM))?.text() ?? "null";
+  }
+
+  async putLarge(name: string, text: string): Promise<void> {
+    await (await this.site.kv).put(this.name(largeKey(name)), text, QUORUM);
+  }
+
   /** The same as `meta`, as far as this process knows. */
   async settings(): Promise<Meta> {
     const key = this.name("meta");
@@ -202,18 +224,20 @@ export class SharedQueue {
 
   /** Deletes what a deleted job leaves behind. */
   sweep(id: string, { hasLogs, hasChildren, largeData, largeResult }: Leftovers): void {
-    const lists = [...(hasLogs ? [logPrefix(id)] : []), ...(hasChildren ? [childrenPrefix(id)] : [])];
     const sweep = async (): Promise<void> => {
       const kv = await this.site.kv;
       if (largeData !== undefined) await kv.delete(this.name(largeKey(largeData)), { found: false });
       // Listeners may still want the result.
       if (largeResult !== undefined)
         await kv.expire(this.name(largeKey(largeResult)), { ...QUORUM, ttlMs: EVENT_TTL_MS });
-      for (const list of lists)
-        await kv.deleteMany(
-          (await this.keys(list)).map((key) => this.name(key)),
-          { found: false },
-        );
+      if (hasLogs) await this.deleteAll(await this.keys(logPrefix(id)));
+      if (!hasChildren) return;
+      const keys: string[] = [];
+      for await (const child of kv.scan({ prefix: this.name(childrenPrefix(id)), values: true })) {
+        const copy = child.json<Child>().largeResult;
+        keys.push(child.key, ...(copy === undefined ? [] : [this.name(largeKey(copy))]));
+      }
+      await kv.deleteMany(keys, { found: false });
     };
     // `removeOrphanedJobs` finds what stays.
     const done: Promise<void> = sweep()
@@ -348,9 +372,12 @@ export class SharedQueue {
         if (id.endsWith(`/${this.site.process}`)) continue;
         // Version 0.3.0 has stored null for transactions that it had given up.
         const record = entry?.json<EventRecord | null>();
-        if (!record) continue;
+        if (!entry || !record) continue;
         for (const name of [...(record.put ?? []), ...(record.gone ?? [])])
           this.site.cache.forget(this.name(name === "meta" ? name : `job/${idOf(name)}`));
+        // All keys of a transaction have the same version.
+        const { job } = record;
+        if (job) this.site.cache.set(this.name(`job/${idOf(job.place)}`), { version: entry.version, value: job });
         this.learn(id, record);
       }
       return; // nobody follows the queue any more, or the client was closed

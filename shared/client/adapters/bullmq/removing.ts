@@ -10,6 +10,7 @@ import {
   idOf,
   type JobRecord,
   largeKey,
+  listingKey,
   type Locks,
   orderAt,
   PLACES,
@@ -180,8 +181,8 @@ export async function clean(queue: SharedQueue, state: string, untilMs: number, 
   } else {
     const list = PLACES[state];
     const isFinished = state === "completed" || state === "failed";
-    const to = isFinished ? timeText(untilMs + 1) : undefined;
-    const places = list ? await queue.keys(list.prefix, { ...list, ...(to !== undefined && { to }) }) : [];
+    const range = isFinished ? { to: timeText(untilMs + 1), limit: limit || undefined } : {};
+    const places = list ? await queue.keys(list.prefix, { ...list, ...range }) : [];
     for (let at = 0; at < places.length && removed.length < most; at += TOGETHER) {
       const page = places.slice(at, at + Math.min(TOGETHER, most - removed.length));
       const gone = await forEach(page, (place) => removeFrom(queue, place, isFinished ? undefined : isOlder(untilMs)));
@@ -234,6 +235,7 @@ export async function obliterate(queue: SharedQueue, isForced: boolean): Promise
   });
   const keys = (await queue.keys("")).filter((key) => key !== "id" && !key.startsWith("event/"));
   await queue.deleteAll(keys);
+  await (await queue.site.kv).delete(listingKey(queue.key), { found: false });
   queue.forget(keys);
 }
 
@@ -255,8 +257,8 @@ const LOST_AFTER_MS = 24 * 3_600_000;
 async function lostValues(queue: SharedQueue): Promise<string[]> {
   const lost = new Set(await queue.keys("large/", { to: orderAt(Date.now() - LOST_AFTER_MS) }));
   if (lost.size === 0) return [];
-  // In this order, because jobs move from the first two lists to the last one.
-  for (const prefix of ["flow/", "next/", "job/"])
+  // In this order, because jobs move from the first two lists to the third.
+  for (const prefix of ["flow/", "next/", "job/", "child/"])
     for await (const entry of (await queue.site.kv).scan({ prefix: queue.name(prefix), values: true }))
       for (const [, name = ""] of entry.text().matchAll(/"large(?:Data|Result)":"([^"]+)"/g))
         lost.delete(largeKey(name));

@@ -4,6 +4,7 @@
 
 import { jobError } from "./errors.ts";
 import { deleteJob, storeJob } from "./jobs.ts";
+import { checkJobId } from "./limits.ts";
 import { type JobJson, type JobOptions, stateOf } from "./model.ts";
 import { findJob } from "./places.ts";
 import type { SharedQueue } from "./queue.ts";
@@ -53,6 +54,7 @@ export async function putScheduler(
   template: { readonly data: string; readonly opts: JobOptions },
   jobOptions: JobOptions,
 ): Promise<[string, number]> {
+  checkJobId(queue.key, jobIdOf(id, tx.nowMs));
   const { every } = options;
   const before = await tx.get<Scheduler>(schedulerKey(queue, id));
   let next = nextMs;

@@ -11,7 +11,16 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../../errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../limits.ts";
-import { beginning, EVENT_TTL_MS, type EventRecord, type Fields, nextOrder } from "./model.ts";
+import {
+  beginning,
+  EVENT_TTL_MS,
+  type EventRecord,
+  type Fields,
+  idOf,
+  type JobRecord,
+  listingKey,
+  nextOrder,
+} from "./model.ts";
 import type { Fences } from "./fences.ts";
 import { type Cache, QUORUM, Tx } from "./tx.ts";
 
@@ -27,6 +36,8 @@ const RUNS_MAX = 100;
 /** After so many runs, a transaction does only what cannot wait. */
 const CONTENDED_RUNS = 3;
 const PAUSE_MS = 20;
+/** A longer job does not travel in an event. */
+const TOLD_CHARS_MAX = 2_000;
 
 export type Move<Result> = (tx: Tx) => Promise<Result>;
 
@@ -49,6 +60,8 @@ export class Transactions {
   readonly #process: string;
   readonly #committed: (done: Done) => void;
   readonly #conflicted: (key: string) => void;
+  /** Queues that are known to be in the list of all queues. */
+  readonly #listed = new Set<string>();
   #waiting: Waiting[] = [];
   #isRunning = false;
 
@@ -121,7 +134,10 @@ export class Transactions {
         const isKnown = error instanceof KvError;
         if (isKnown && error.code === "CONDITION_FAILED" && run < RUNS_MAX) {
           const key = String(error.details["key"]);
-          if (this.#fences.forget(key)) continue;
+          if (this.#fences.forget(key)) {
+            this.#listed.clear(); // somebody may have deleted the whole queue
+            continue;
+          }
           this.#conflicted(key);
           this.#cache.forget(key);
           await this.#cache.read(key).catch(() => {}); // the next run tries again
@@ -166,12 +182,19 @@ export class Transactions {
 
     const order = nextOrder();
     const done = [...told].map(([queueKey, { events: list, put, gone }]): Done => {
-      const record = { events: list, ...(put.length > 0 && { put }), ...(gone.length > 0 && { gone }) };
+      const job = put.length === 1 ? smallJob(written, queueKey, put[0] as string) : undefined;
+      const record = {
+        events: list,
+        ...(put.length > 0 && { put }),
+        ...(gone.length > 0 && { gone }),
+        ...(job && { job }),
+      };
       return { queueKey, order, record };
     });
     const proofs = done.map(({ queueKey }) => `${beginning(queueKey)}event/${order}/${this.#process}`);
     for (const [index, { record }] of done.entries())
       atomic.put(proofs[index] as string, JSON.stringify(record), { ttlMs: EVENT_TTL_MS });
+    for (const { queueKey } of done) if (!this.#listed.has(queueKey)) await this.#list(queueKey);
     const fence = this.#fences.keyOf(done[0]?.queueKey as string);
     atomic.check(fence, await this.#fences.version(fence));
 
@@ -191,6 +214,15 @@ export class Transactions {
     for (const one of done) this.#committed(one);
   }
 
+  /** @throws KvError BAD_REQUEST if the cluster cannot sort: no worker would ever find a job */
+  async #list(queueKey: string): Promise<void> {
+    const kv = await this.#cache.kv;
+    const key = listingKey(queueKey);
+    const { keys } = await kv.scanPage({ prefix: key, from: "", pageKeys: 1 });
+    if (keys[0] !== key) await kv.put(key, "", QUORUM);
+    this.#listed.add(queueKey);
+  }
+
   /** Finds out, and makes sure that it stays so. @throws the error if the cluster does not answer */
   async #hasHappened(fence: string, proof: string, error: KvError): Promise<boolean> {
     const giveUpAtMs = performance.now() + PATIENCE_MS;
@@ -205,6 +237,13 @@ export class Transactions {
     }
     throw error;
   }
+}
+
+/** The job that a transaction lets wait in this place. */
+function smallJob(writes: Tx["writes"], queueKey: string, place: string): JobRecord | undefined {
+  if (!place.startsWith("wait/")) return undefined;
+  const job = writes.get(`${beginning(queueKey)}job/${idOf(place)}`)?.value as JobRecord | undefined;
+  return job && JSON.stringify(job).length <= TOLD_CHARS_MAX ? job : undefined;
 }
 
 /** BullMQ tries again for as long as it takes if an error has this code. */

@@ -25,42 +25,42 @@ const ABSENT: Known = { version: null, value: undefined };
 /** What this process knows of the keys, at least for as long as it works on them. */
 export class Cache {
   readonly kv: Promise<KvClient>;
-  readonly #known = new Map<string, Known>();
+  /** When `#young` is full, it takes the place of `#old`. */
+  #young = new Map<string, Known>();
+  #old = new Map<string, Known>();
 
   constructor(kv: Promise<KvClient>) {
     this.kv = kv;
   }
 
   get(key: string): Known | undefined {
-    return this.#known.get(key);
+    return this.#young.get(key) ?? this.#old.get(key);
   }
 
   set(key: string, known: Known): void {
-    this.#known.delete(key);
-    this.#known.set(key, known);
-    if (this.#known.size <= CACHED_MAX) return;
-    for (const oldest of this.#known.keys()) {
-      this.#known.delete(oldest);
-      return;
-    }
+    this.#young.set(key, known);
+    if (this.#young.size < CACHED_MAX / 2) return;
+    this.#old = this.#young;
+    this.#young = new Map();
   }
 
   forget(key: string): void {
-    this.#known.delete(key);
+    this.#young.delete(key);
+    this.#old.delete(key);
   }
 
   async read(key: string): Promise<Known> {
-    const before = this.#known.get(key);
+    const before = this.get(key);
     const entry = await (await this.kv).get(key, QUORUM);
     const known = entry ? { version: entry.version, value: entry.json() } : ABSENT;
     // Another process may have written the key meanwhile, and knows more.
-    if (this.#known.get(key) === before) this.set(key, known);
+    if (this.get(key) === before) this.set(key, known);
     return known;
   }
 
   /** Reads those keys that are not known, all at once. */
   async readMissing(keys: readonly string[]): Promise<void> {
-    await Promise.all(keys.filter((key) => !this.#known.has(key)).map((key) => this.read(key)));
+    await Promise.all(keys.filter((key) => !this.get(key)).map((key) => this.read(key)));
   }
 }
 
@@ -157,7 +157,8 @@ export class Tx {
   async putField(key: string, name: string, value: unknown): Promise<void> {
     let own = this.writes.get(key)?.fields;
     if (!own) {
-      own = { ...(await this.get<Record<string, unknown>>(key, "absent")) };
+      // Without a prototype, so that `__proto__` is a name like any other.
+      own = Object.assign(Object.create(null) as Record<string, unknown>, await this.get<object>(key, "absent"));
       this.#write(key, { value: own, fields: own });
     }
     const fields = own;

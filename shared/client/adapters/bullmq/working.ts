@@ -25,6 +25,8 @@ import type { Tx } from "./tx.ts";
 /** Delayed jobs that one claim lets wait. */
 const DUE_MAX = 20;
 const LOCK_STEPS = 8;
+/** Locks in one key. It is written whenever one of its jobs starts or ends. */
+const LOCKS_MAX = 64;
 
 export interface Claimer {
   readonly token: string;
@@ -48,7 +50,7 @@ export async function claimJob(tx: Tx, queue: SharedQueue, claimer: Claimer): Pr
   const due = await startDue(tx, queue);
   const meta = (await tx.peek<Meta>(queue.name("meta"))) ?? {};
   const max = meta["max"] === undefined ? claimer.limiter?.max : Number(meta["max"]);
-  const durationMs = claimer.limiter?.duration ?? Number(meta["duration"] ?? 0);
+  const durationMs = Number(meta["duration"] ?? claimer.limiter?.duration ?? 0);
   const limitMs = await limitedFor(tx, queue, max);
   const none = { limitMs, nextAtMs: 0 };
   if (limitMs > 0 || meta["paused"] !== undefined) return none;
@@ -62,7 +64,8 @@ export async function claimJob(tx: Tx, queue: SharedQueue, claimer: Claimer): Pr
   const { id, record } = next;
   const { job } = record;
   if (max !== undefined && job.deferredFailure === undefined) await countStart(tx, queue, durationMs);
-  const place = `active/${queue.site.process}`;
+  if ((await ownLocks(tx, queue)) >= LOCKS_MAX) queue.nextActivePlace();
+  const place = queue.activePlace;
   await tx.putField(queue.name(place), id, {
     token: claimer.token,
     until: lockEnd(tx.nowMs, claimer.lockMs),
@@ -176,12 +179,18 @@ async function isFull(tx: Tx, queue: SharedQueue, concurrency: number): Promise<
   return false;
 }
 
-export async function countActive(tx: Tx, queue: SharedQueue): Promise<number> {
-  const own = queue.name(`active/${queue.site.process}`);
-  let count = Object.keys((await tx.get<Locks>(own, "absent")) ?? {}).length;
-  for (const place of await queue.keys("active/"))
-    if (queue.name(place) !== own) count += Object.keys((await queue.get<Locks>(place)) ?? {}).length;
+async function countActive(tx: Tx, queue: SharedQueue): Promise<number> {
+  const stored = (await queue.keys("active/")).map((place) => queue.name(place));
+  const written = [...tx.writes.keys()].filter((key) => key.startsWith(queue.name("active/")));
+  let count = 0;
+  for (const key of new Set([...stored, ...written]))
+    count += Object.keys((tx.writes.get(key) ?? (await queue.site.cache.read(key))).value ?? {}).length;
   return count;
+}
+
+/** How many jobs the latest list of this process has. */
+async function ownLocks(tx: Tx, queue: SharedQueue): Promise<number> {
+  return Object.keys((await tx.get<Locks>(queue.name(queue.activePlace), "absent")) ?? {}).length;
 }
 
 /**
@@ -228,7 +237,7 @@ export async function finishJob(tx: Tx, queue: SharedQueue, finish: Finish): Pro
   if (state === "completed" && (before.broken ?? 0) > 0) throw jobError("failedChildren", id, command);
   const record = await activeJob(tx, queue, id, token, command);
   await nextAfter(tx, queue, id, record);
-  await childEnded(tx, queue, id, record.job, state, value);
+  await childEnded(tx, queue, id, record.job, state, finish);
 
   const attemptsMade = (record.job.attemptsMade ?? 0) + 1;
   const result = state === "completed" ? "returnvalue" : "failedReason";
@@ -281,9 +290,8 @@ export async function extendLock(tx: Tx, queue: SharedQueue, id: string, token: 
 }
 
 /** Tells that nothing waits any more. */
-export function tellDrained(tx: Tx, queue: SharedQueue): void {
-  const locks = tx.writes.get(queue.name(`active/${queue.site.process}`))?.value ?? {};
-  if (queue.nextPlaces(tx).length === 0 && Object.keys(locks).length === 0) tx.event(queue.key, "drained");
+export async function tellDrained(tx: Tx, queue: SharedQueue): Promise<void> {
+  if (queue.nextPlaces(tx).length === 0 && (await ownLocks(tx, queue)) === 0) tx.event(queue.key, "drained");
 }
 
 /**
