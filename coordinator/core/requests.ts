@@ -167,6 +167,7 @@ export class Requests {
       case "hello":
         return this.#hello(client, request);
       case "ping":
+        this.#watches?.pinged(client);
         return this.#answer(client, id, {});
       case "batch":
         for (const item of request.ops) data.handle(client, item);

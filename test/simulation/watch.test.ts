@@ -46,6 +46,10 @@ class Listener {
     return this.lines.findLast((line) => line["cursor"] !== undefined)?.["cursor"];
   }
 
+  ping(): void {
+    this.#connection?.send(this.#process, { id: 2, op: "ping" });
+  }
+
   leave(): void {
     this.#connection?.break();
   }
@@ -217,4 +221,20 @@ test(`W5: watcher ${WATCHERS_MAX + 1} is refused, and a place is free again when
   world.runFor(500);
   const next = new Listener(world);
   world.runUntil(() => next.cursor !== undefined);
+});
+
+test("a follower that hangs falls behind, although its connection still takes changes", () => {
+  const world = cluster({ nodes: ["A"] });
+  const follower = new Listener(world, { follower: "backups" });
+  const behindMs = (): unknown => (world.ask({ op: "status" })["followers"] as Message[])[0]?.["behindMs"];
+  for (let ping = 0; ping < 4; ping++) {
+    world.runFor(10_000);
+    expect(behindMs()).toBe(0);
+    follower.ping();
+  }
+  world.runFor(60_000);
+  expect(behindMs()).toBeGreaterThan(30_000);
+  follower.ping();
+  world.runFor(100);
+  expect(behindMs()).toBe(0);
 });

@@ -41,6 +41,11 @@ const PASSES_MAX = 4;
 const SLOW_MS = 2_000;
 const POLL_MS = 10;
 const FOLLOWERS_MAX = 100;
+/**
+ * A watcher pings every ten seconds. The socket of a process that hangs takes changes for hours, so
+ * only its silence shows that it falls behind.
+ */
+const SILENT_MS_MAX = 25_000;
 
 interface ChangesLine {
   readonly changes: WatchedChange[];
@@ -60,6 +65,7 @@ interface Watcher {
   /** It was too slow for others, and gets a pass of its own. */
   isSlow: boolean;
   toldAt: number;
+  pingedAt: number;
   /** The name of the copy that it keeps. */
   readonly follower: string | undefined;
 }
@@ -79,6 +85,8 @@ export class Watches {
   #isWorking = false;
   /** When each follower was last told everything. One that has left is kept, as a warning. */
   readonly #followers = new Map<string, number>();
+  /** The watchers of followers. Each has a connection of its own. */
+  readonly #following = new Map<ClientNumber, Watcher>();
   /** Done when there is something for the next round. */
   #news = new Future<void>();
   /** How many changes the last round has told, counted for each watcher. */
@@ -110,10 +118,17 @@ export class Watches {
   followers(): FollowerStatus[] {
     const { now } = this.leader.epoch.timers;
     const isCurrent = (name: string): boolean =>
-      [...this.#watchers].some(({ follower, client, state }) => {
-        return follower === name && state === "live" && this.#canReceive(client);
-      });
+      [...this.#watchers].some((watcher) => watcher.follower === name && this.#keepsUp(watcher));
     return [...this.#followers].map(([name, at]) => ({ name, behindMs: isCurrent(name) ? 0 : Math.round(now - at) }));
+  }
+
+  #keepsUp({ client, state, pingedAt }: Watcher): boolean {
+    return state === "live" && this.#canReceive(client) && this.leader.epoch.timers.now - pingedAt < SILENT_MS_MAX;
+  }
+
+  pinged(client: ClientNumber): void {
+    const watcher = this.#following.get(client);
+    if (watcher) watcher.pingedAt = this.leader.epoch.timers.now;
   }
 
   /** @throws KvError BAD_REQUEST, OVERLOADED, NOT_LEADER */
@@ -130,7 +145,10 @@ export class Watches {
     if (follower !== undefined && this.#followers.size < FOLLOWERS_MAX && !this.#followers.has(follower))
       this.#followers.set(follower, leader.epoch.timers.now);
     const about = { client, id, prefix, since, follower, state: "waiting", missed: false, isSlow: false } as const;
-    this.#watchers.add({ ...about, toldAt: this.leader.epoch.timers.now });
+    const { now } = leader.epoch.timers;
+    const watcher = { ...about, toldAt: now, pingedAt: now };
+    this.#watchers.add(watcher);
+    if (follower !== undefined) this.#following.set(client, watcher);
     if (!this.#pending.has(prefix)) this.#pending.set(prefix, new Map());
     this.#prefixesChanged();
     this.#news.resolve();
@@ -144,6 +162,7 @@ export class Watches {
   }
 
   disconnected(client: ClientNumber): void {
+    this.#following.delete(client);
     for (const watcher of this.#watchers) if (watcher.client === client) this.#remove(watcher);
   }
 
@@ -224,7 +243,7 @@ export class Watches {
       if (isLive) watcher.since = settled;
       // Without a cursor it says that this leader is alive.
       if (!this.#canReceive(watcher.client)) continue;
-      if (isLive && watcher.follower !== undefined) this.#followers.set(watcher.follower, now);
+      if (watcher.follower !== undefined && this.#keepsUp(watcher)) this.#followers.set(watcher.follower, now);
       this.#replies.answer(watcher.client, watcher.id, { ...(isLive && { cursor }), done: false });
     }
     this.#told.turn(now, Math.min(...[...this.#passes].map(({ readAt }) => readAt)));
