@@ -42,7 +42,7 @@ export async function recover(flags: Flags, words: readonly string[]): Promise<n
     return refused("a majority of the voters answers, so there is nothing to recover: start ./runtime", 1);
   if (plan.voters.length === 0) return refused("no node that answers can vote: start the remaining nodes first", 3);
   const leaderAlive = await askForLeader(flags, plan);
-  if (leaderAlive !== undefined) return refused(`${leaderAlive}, so there is nothing to recover`, 1);
+  if (leaderAlive !== undefined) return refused(`${leaderAlive}: stop all coordinators, and try again`, 1);
   if (!flags.json) print(risks(plan));
   if (!(await confirmed(plan, yes))) {
     print(["Nothing was changed."]);

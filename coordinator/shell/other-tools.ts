@@ -28,6 +28,8 @@ const COMMANDS: Readonly<Record<string, string>> = {
   exit: "q bye",
   "./runtime up": "up start",
   "./runtime down": "down stop shutdown",
+  "./runtime follow": "follow",
+  "./runtime recover": "recover",
   "./runtime --version": "version",
 };
 

@@ -53,6 +53,9 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     `Leader    ${leader}, epoch ${answer.epoch}`,
     `Standbys  ${answer.standbys.length === 0 ? "none" : answer.standbys.join(", ")}`,
     `Voters    ${voterText(answer, style)}`,
+    ...(lacksMajority(answer)
+      ? [`          ${style.red("if they are lost for good, see ./runtime recover --help")}`]
+      : []),
     `Copies    ${copiesText(answer, style)}`,
     ...(answer.sortsKeys === undefined ? [] : [`Keys      ${answer.sortsKeys ? SORTED : NOT_SORTED}`]),
     ...(answer.followers ?? []).map(
@@ -65,16 +68,20 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
   ];
 }
 
+function lacksMajority({ voters }: StatusAnswer): boolean {
+  return voters.length > 0 && voters.filter(({ answers }) => answers).length < majority(voters.length);
+}
+
 function voterText(answer: StatusAnswer, style: Style): string {
   const silent = answer.voters.filter((voter) => !voter.answers);
   const all = answer.voters.map((voter) => voter.id).join(", ");
   if (answer.stateAt) return `none; ${placeText(answer.stateAt, style)} stores the cluster state`;
   if (answer.voters.length === 0) return "none";
   if (silent.length === 0) return `${all} (all answer)`;
-  const needed = Math.floor(answer.voters.length / 2) + 1;
+  const needed = majority(answer.voters.length);
   const answering = answer.voters.length - silent.length;
   const names = silent.map((voter) => voter.id).join(", ");
-  const paint = answering < needed ? style.red : style.yellow;
+  const paint = lacksMajority(answer) ? style.red : style.yellow;
   return `${all} ${paint(`(no answer from ${names}; ${answering} of the ${needed} needed)`)}`;
 }
 

@@ -109,6 +109,7 @@ describe("status", () => {
       "\n",
     );
     expect(text).toContain("no answer from n2; 1 of the 2 needed");
+    expect(text).toContain("if they are lost for good, see ./runtime recover --help");
     expect(text).toContain("12 slots under-replicated");
     expect(text).toContain("n2: ./node_server 5002");
   });
