@@ -210,3 +210,22 @@ test("a queue is in the list of all queues until it is obliterated, and again wh
   await backend.addJob(JOB, undefined);
   expect(await kv.get("bullmq~bull:listed")).not.toBeNull();
 });
+
+test("jobs that finish together look for older ones only once", async () => {
+  const backend = bullmqBackend(kv)("trimmed", {});
+  const ids = await backend.addJobs(Array.from({ length: 10 }, () => ({ job: JOB, jobId: "" })));
+  await Promise.all(ids.map(() => backend.moveToActive("token")));
+  const scans = vi.spyOn(kv, "scan");
+  await Promise.all(ids.map((id) => backend.moveToCompleted({ id, opts: {} }, 1, 3, "token", false)));
+  expect(scans.mock.calls.filter(([options]) => options?.prefix === "bull:trimmed~completed/")).toHaveLength(1);
+  scans.mockRestore();
+  expect(await backend.getRanges(["completed"], 0, -1, true)).toEqual([ids.slice(-3)]);
+});
+
+test("a worker that has heard nothing of what others took still gets the next job", async () => {
+  const [deaf, other] = [kv, await cluster.connect({ timeoutMs: 30_000 })].map((one) => bullmqBackend(one)("race", {}));
+  const ids = await deaf?.addJobs(Array.from({ length: 150 }, () => ({ job: JOB, jobId: "" })));
+  await deaf?.moveToActive("token");
+  await Promise.all(Array.from({ length: 148 }, async () => await other?.moveToActive("token")));
+  expect((await deaf?.moveToActive("token"))?.[1]).toBe(ids?.at(-1));
+});

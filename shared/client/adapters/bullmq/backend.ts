@@ -26,15 +26,15 @@ import {
   clean,
   drain,
   leaveFlow,
-  type Keep,
   obliterate,
   removeJob,
   removeOrphans,
   removeUnprocessed,
   splitNode,
-  trim,
 } from "./removing.ts";
 import { continueScheduler, putScheduler, removeScheduler, type SchedulerOptions } from "./schedulers.ts";
+import { type Keep, Trimmer } from "./trimming.ts";
+import type { Tx } from "./tx.ts";
 import type { BackendNeeds, BackendOptions, Fields, MinimalJob, ParentKeyOptions } from "./options.ts";
 import { BackendQuestions } from "./questions.ts";
 import {
@@ -57,11 +57,6 @@ import {
 const LARGE_BYTES = 16_384;
 /** About as many as fit into a transaction. Workers of this process take their turns in between. */
 const ADDED_AT_ONCE = 60;
-/**
- * A finished job lets others be removed that are too many: only each tenth of them, if many are
- * kept.
- */
-const TRIM_SHARE = 0.1;
 const FAILED_PAUSE_MS = 1_000;
 
 export class BullmqBackend extends BackendQuestions {
@@ -81,7 +76,7 @@ export class BullmqBackend extends BackendQuestions {
   #listener: Listener | undefined;
   /** Ends what blocks. */
   #interruption = new AbortController();
-  readonly #finished = { completed: 0, failed: 0 };
+  readonly #trimmer = new Trimmer(this.queue);
 
   /** Use `bullmqBackend`. */
   constructor(site: Site, name: string, options: BackendOptions, needs: BackendNeeds) {
@@ -289,24 +284,16 @@ export class BullmqBackend extends BackendQuestions {
       fields: fields && failureFields(fields),
     };
     const points = this.#options.metrics?.maxDataPoints;
-    const [claimed, finishedOn] = await this.queue.run(async (tx): Promise<[Claimed | undefined, number]> => {
+    const [claimed, done] = await this.queue.run(async (tx): Promise<[Claimed | undefined, Tx]> => {
       await finishJob(tx, this.queue, finish);
       if (points) await countFinished(tx, this.queue, state, points);
-      if (tx.isContended) return [undefined, tx.nowMs]; // the worker asks for its next job later
+      if (tx.isContended) return [undefined, tx]; // the worker asks for its next job later
       const next = fetchNext && !this.closing ? await claimJob(tx, this.queue, this.#claimer(token)) : undefined;
       if (!next?.record && !next?.limitMs && !next?.nextAtMs) await tellDrained(tx, this.queue);
-      return [next, tx.nowMs];
+      return [next, tx];
     });
-    await this.#trim(state, keep);
-    return { result: claimed ? await this.#toNext(claimed) : [], finishedOn };
-  }
-
-  async #trim(state: "completed" | "failed", keep: Keep): Promise<void> {
-    const count = keep.count ?? 0;
-    if (count <= 0 && keep.age === undefined) return;
-    if (++this.#finished[state] < count * TRIM_SHARE) return;
-    this.#finished[state] = 0;
-    await trim(this.queue, state, keep);
+    await this.#trimmer.finished(done, state, keep);
+    return { result: claimed ? await this.#toNext(claimed) : [], finishedOn: done.nowMs };
   }
 
   async moveToDelayed(

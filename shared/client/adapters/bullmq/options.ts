@@ -1,7 +1,7 @@
 // What BullMQ passes to a backend, as far as it matters here.
 
 import type { JobOptions } from "./model.ts";
-import type { Keep } from "./removing.ts";
+import type { Keep } from "./trimming.ts";
 
 /** What the adapter uses of BullMQ's options. */
 export interface BackendOptions {

@@ -119,8 +119,8 @@ export class SharedQueue {
         this.#spread = Math.max(1, this.#spread * CALM);
         site.committed(done);
       },
-      (conflict) => {
-        if (conflict.startsWith(this.name("job/"))) this.#compete();
+      (conflict, isAgain) => {
+        if (conflict.startsWith(this.name("job/"))) this.#compete(isAgain);
       },
     );
   }
@@ -139,10 +139,13 @@ export class SharedQueue {
     this.activePlace = `active/${this.site.process}-${++this.#activePlaces}`;
   }
 
-  /** Others have taken a job that we wanted, and probably more of them. */
-  #compete(): void {
+  /**
+   * Others have taken a job that we wanted. Their events will soon tell what else they have taken.
+   * @param isAgain It happens again and again, so these events seem to be late.
+   */
+  #compete(isAgain: boolean): void {
     this.#spread = Math.min(2 * this.#spread, SPREAD_MAX);
-    this.refresh();
+    if (isAgain) this.refresh();
   }
 
   /** Among how many jobs the moves of a transaction choose. */

@@ -198,30 +198,6 @@ function isOlder(untilMs: number): (record: JobRecord) => boolean {
   return ({ job }) => (job.finishedOn ?? job.processedOn ?? job.timestamp) <= untilMs;
 }
 
-export interface Keep {
-  /** In seconds */
-  readonly age?: number;
-  readonly count?: number;
-  readonly limit?: number;
-}
-
-/** Removes finished jobs that are too many, or too old. */
-export async function trim(queue: SharedQueue, state: "completed" | "failed", keep: Keep): Promise<void> {
-  const { age, count, limit = 1_000 } = keep;
-  const places: string[] = [];
-  if (count !== undefined && count > 0)
-    places.push(...(await queue.keys(`${state}/`, { reverse: true, limit: count + limit })).slice(count));
-  if (age !== undefined)
-    places.push(...(await queue.keys(`${state}/`, { to: timeText(Date.now() - age * 1_000 + 1), limit })));
-  await forEach([...new Set(places)], async (place) => {
-    const id = idOf(place);
-    await queue.run(async (tx) => {
-      const record = await findJob(tx, queue, id);
-      if (record?.place === place) await deleteJob(tx, queue, id, record);
-    });
-  });
-}
-
 /** Deletes the whole queue, except for `id`: other processes may still add jobs. */
 export async function obliterate(queue: SharedQueue, isForced: boolean): Promise<void> {
   if ((await queue.meta())["paused"] === undefined) throw new Error("Cannot obliterate non-paused queue");

@@ -59,7 +59,7 @@ export class Transactions {
   readonly #fences: Fences;
   readonly #process: string;
   readonly #committed: (done: Done) => void;
-  readonly #conflicted: (key: string) => void;
+  readonly #conflicted: (key: string, isAgain: boolean) => void;
   /** Queues that are known to be in the list of all queues. */
   readonly #listed = new Set<string>();
   #waiting: Waiting[] = [];
@@ -68,12 +68,12 @@ export class Transactions {
   /**
    * @param process Its name is one that no other process has.
    * @param committed Called before the callers get their results
-   * @param conflicted Called when others were faster
+   * @param conflicted Called when others were faster, perhaps again and again
    */
   constructor(
     { cache, fences, process }: { readonly cache: Cache; readonly fences: Fences; readonly process: string },
     committed: (done: Done) => void,
-    conflicted: (key: string) => void,
+    conflicted: (key: string, isAgain: boolean) => void,
   ) {
     this.#conflicted = conflicted;
     this.#cache = cache;
@@ -138,7 +138,7 @@ export class Transactions {
             this.#listed.clear(); // somebody may have deleted the whole queue
             continue;
           }
-          this.#conflicted(key);
+          this.#conflicted(key, tx.isContended);
           this.#cache.forget(key);
           await this.#cache.read(key).catch(() => {}); // the next run tries again
           if (run > 2) await sleep(Math.random() * PAUSE_MS);
