@@ -17,10 +17,7 @@ const TRACES_CHARS_MAX = 30_000;
 /** @param queueKey Such as `bull:mail`. @throws KvError BAD_REQUEST */
 export function checkQueue(queueKey: string): void {
   if (queueKey.includes("~") || queueKey.endsWith("/"))
-    throw new KvError(
-      "BAD_REQUEST",
-      `the queue "${queueKey}" needs another name: Holdfast takes none that has a ~ or ends with a /`,
-    );
+    throw new KvError("BAD_REQUEST", `the queue "${queueKey}" needs another name: it must not contain ~ or end with /`);
   if (utf8Bytes(queueKey) > QUEUE_BYTES_MAX)
     throw new KvError("BAD_REQUEST", `the prefix and name of a queue have at most ${QUEUE_BYTES_MAX} bytes together`);
 }
