@@ -5,18 +5,8 @@ import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
 import { type BullMq, loadBullMq } from "../clients/bullmq.ts";
 import type { Target } from "./driver.ts";
-import type { Measured } from "./load-process.ts";
+import type { JobOrder, Measured } from "./load-process.ts";
 import { Tally } from "./tally.ts";
-
-export interface JobOrder {
-  readonly target: Target;
-  /** `start`: how long it takes until an idle worker starts a new job. */
-  readonly work: "add" | "finish" | "start";
-  readonly atOnce: number;
-  /** It ends after so many jobs, or after this time. */
-  readonly jobs?: number;
-  readonly ms?: number;
-}
 
 type Tell = (moment: "measuring" | "measuredUntil") => void;
 

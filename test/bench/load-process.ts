@@ -4,7 +4,6 @@ import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { cpuByRole, cpuMicros, type Roles } from "./process-figures.ts";
 import type { Target } from "./driver.ts";
-import type { JobOrder } from "./jobs-load.ts";
 import type { Store } from "./store.ts";
 import type { Workload } from "./workload.ts";
 
@@ -24,6 +23,16 @@ export type ToLoad =
        */
       readonly ratePerSecond?: number;
     };
+
+export interface JobOrder {
+  readonly target: Target;
+  /** `start`: how long it takes until an idle worker starts a new job. */
+  readonly work: "add" | "finish" | "start";
+  readonly atOnce: number;
+  /** It ends after so many jobs, or after this time. */
+  readonly jobs?: number;
+  readonly ms?: number;
+}
 
 export type FromLoad =
   | { readonly type: "filled" | "measuring" | "measuredUntil" }

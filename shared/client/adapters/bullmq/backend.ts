@@ -33,9 +33,9 @@ import {
   splitNode,
 } from "./removing.ts";
 import { continueScheduler, putScheduler, removeScheduler, type SchedulerOptions } from "./schedulers.ts";
-import { type Keep, Trimmer } from "./trimming.ts";
+import { Trimmer } from "./trimming.ts";
 import type { Tx } from "./tx.ts";
-import type { BackendNeeds, BackendOptions, Fields, MinimalJob, ParentKeyOptions } from "./options.ts";
+import type { BackendNeeds, BackendOptions, Fields, Keep, MinimalJob, ParentKeyOptions } from "./options.ts";
 import { BackendQuestions } from "./questions.ts";
 import {
   activeJob,

@@ -7,6 +7,7 @@
 
 import { jobError } from "./errors.ts";
 import {
+  type Child,
   childrenPrefix,
   type JobJson,
   type JobRecord,
@@ -19,15 +20,6 @@ import {
 import { findJob, jobKey, moveJob, nodeKey, tell } from "./places.ts";
 import type { SharedQueue } from "./queue.ts";
 import type { Tx } from "./tx.ts";
-
-/** `child/PARENT/NODE` */
-export interface Child {
-  readonly state: "unprocessed" | "processed" | "ignored" | "failed";
-  /** The result as JSON, or why it has failed */
-  readonly value?: string;
-  /** `large/…` in the parent's queue has the result. */
-  readonly largeResult?: string;
-}
 
 /** What a job has ended with. A large result has a key in the job's queue. */
 export interface Result {

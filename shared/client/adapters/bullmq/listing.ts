@@ -1,8 +1,8 @@
 // What people ask about a queue: how many jobs it has, which ones, their children and their logs.
 
 import { forEach } from "./removing.ts";
-import type { Child } from "./flows.ts";
 import {
+  type Child,
   childrenPrefix,
   idOf,
   type JobRecord,

@@ -104,6 +104,15 @@ export interface JobRecord {
   readonly largeResult?: string;
 }
 
+/** `child/PARENT/NODE` */
+export interface Child {
+  readonly state: "unprocessed" | "processed" | "ignored" | "failed";
+  /** The result as JSON, or why it has failed */
+  readonly value?: string;
+  /** `large/…` in the parent's queue has the result. */
+  readonly largeResult?: string;
+}
+
 /** `active/PROCESS`: the locks, by job. */
 export type Locks = Readonly<Record<string, Lock>>;
 export interface Lock {

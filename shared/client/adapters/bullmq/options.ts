@@ -1,7 +1,6 @@
 // What BullMQ passes to a backend, as far as it matters here.
 
 import type { JobOptions } from "./model.ts";
-import type { Keep } from "./trimming.ts";
 
 /** What the adapter uses of BullMQ's options. */
 export interface BackendOptions {
@@ -14,6 +13,14 @@ export interface BackendOptions {
   readonly maxStalledCount?: number;
   readonly stalledInterval?: number;
   readonly metrics?: { readonly maxDataPoints?: number };
+}
+
+/** Which finished jobs stay. */
+export interface Keep {
+  /** In seconds */
+  readonly age?: number;
+  readonly count?: number;
+  readonly limit?: number;
 }
 
 /** What BullMQ says of the parts that need to wait. */

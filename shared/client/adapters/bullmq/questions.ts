@@ -2,10 +2,9 @@
 
 import { EventEmitter } from "node:events";
 import { type Unique } from "./deduplication.ts";
-import { type Child } from "./flows.ts";
 import { activeCount, countJobs, countPriority, listChildren, listJobs, readJob, readLogs } from "./listing.ts";
 import { readMetrics } from "./metrics.ts";
-import { type JobRecord, stateOf, timeText, type WholeJob } from "./model.ts";
+import { type Child, type JobRecord, stateOf, timeText, type WholeJob } from "./model.ts";
 import type { SharedQueue } from "./queue.ts";
 import { parseNode } from "./removing.ts";
 import { type Scheduler } from "./schedulers.ts";

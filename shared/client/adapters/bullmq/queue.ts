@@ -6,11 +6,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { KvClient } from "../../client.ts";
 import type { Watch } from "../../watch.ts";
 import { Fences } from "./fences.ts";
-import type { Child } from "./flows.ts";
 import { checkQueue } from "./limits.ts";
 import { Line } from "./line.ts";
 import {
   beginning,
+  type Child,
   childrenPrefix,
   EVENT_TTL_MS,
   type EventRecord,

@@ -2,6 +2,7 @@
 
 import { deleteJob } from "./jobs.ts";
 import { idOf, timeText } from "./model.ts";
+import type { Keep } from "./options.ts";
 import { findJob } from "./places.ts";
 import type { SharedQueue } from "./queue.ts";
 import { forEach } from "./removing.ts";
@@ -9,13 +10,6 @@ import type { Tx } from "./tx.ts";
 
 /** If many jobs are kept, they are looked at again when this share of them is new. */
 const TRIM_SHARE = 0.1;
-
-export interface Keep {
-  /** In seconds */
-  readonly age?: number;
-  readonly count?: number;
-  readonly limit?: number;
-}
 
 export class Trimmer {
   readonly #queue: SharedQueue;

@@ -2,9 +2,10 @@
 
 import { nextAfter } from "./deduplication.ts";
 import { jobError } from "./errors.ts";
-import { type Child, childEnded } from "./flows.ts";
+import { childEnded } from "./flows.ts";
 import { deleteJob } from "./jobs.ts";
 import {
+  type Child,
   childrenPrefix,
   idOf,
   type JobJson,
