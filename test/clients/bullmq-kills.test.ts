@@ -6,6 +6,7 @@ import { afterAll, expect, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
 import { closeClusters, ClusterProcess } from "../support/cluster-process.ts";
+import { LONG } from "../support/long.ts";
 import { loadBullMq } from "./bullmq.ts";
 import { HAS_PACKAGES } from "./packages.ts";
 
@@ -45,19 +46,11 @@ test.skipIf(!HAS_PACKAGES)("10,000 jobs run while workers, nodes and the leader 
     await cluster.killCoordinator(leader);
     await cluster.startCoordinator(leader);
   };
-  const kills = [
-    killWorker,
-    killNode("A"),
-    killLeader,
-    killWorker,
-    killNode("B"),
-    killLeader,
-    killWorker,
-    killNode("C"),
-  ];
+  const kills = [killWorker, killNode("A"), killLeader, killWorker];
+  if (LONG) kills.push(killNode("B"), killLeader, killWorker, killNode("C"));
 
   startWorker();
-  startWorker();
+  if (LONG) startWorker(); // workers that compete take twice the processor time
   const ids: string[] = [];
   const share = JOBS / kills.length;
   for (const kill of kills) {
