@@ -8,14 +8,12 @@ import { short } from "./figure-text.ts";
 import { rateOf, type Report, type Row, rowOf } from "./figures.ts";
 import type { Flags } from "./flags.ts";
 import type { JobOrder, LoadProcess, RunFigures } from "./load-process.ts";
-import type { Plan } from "./rounds.ts";
+import { type Plan, WARM_UP_MS } from "./rounds.ts";
 import type { Store } from "./store.ts";
 import type { Systems } from "./systems.ts";
 import { undisturbed } from "./undisturbed.ts";
 
 const MANY_AT_ONCE = 50;
-/** A new process spends its first seconds on compiling JavaScript. */
-const WARM_UP_MS = 3_000;
 
 type Figures = Pick<Report, "rows" | "versions">;
 

@@ -22,7 +22,7 @@ export interface Plan {
 const WARM_SHARE = 0.25;
 
 /** A new process spends its first seconds on compiling JavaScript. */
-const WARM_UP_MS = 3_000;
+export const WARM_UP_MS = 3_000;
 
 /** Grows with every turn, so that distinct keys never repeat within a run. */
 let seed = 0;
