@@ -194,6 +194,7 @@ export class LocalCluster {
       log: this.#log,
       directory: process.cwd(),
       ports,
+      forwards: true,
       notify: (line) => this.notices.emit("notice", line),
       startCommand: (id) => this.#nodes.startCommand(id),
       startNode: async () => {

@@ -45,6 +45,8 @@ interface StartOptions {
   readonly startCommand?: StartCommand;
   /** Starts another storage node, which joins by itself. Returns its id. */
   readonly startNode?: () => Promise<string>;
+  /** Whether HTTP requests are forwarded to the leader. Default: they are redirected. */
+  readonly forwards?: boolean;
 }
 
 export interface StartedCoordinator {
@@ -111,7 +113,7 @@ export function listeningLine({ server, http }: StartedCoordinator): string {
 
 /** Only this function imports the REST API, so that other commands start faster. */
 async function startRest(
-  { flags, log, ports, startCommand, startNode }: StartOptions,
+  { flags, log, ports, startCommand, startNode, forwards = false }: StartOptions,
   server: CoordinatorServer,
   events: EventLog,
 ): Promise<HttpServer | undefined> {
@@ -135,6 +137,7 @@ async function startRest(
       credentials: flags.security.credentials,
     },
     backpressure: server.backpressure,
+    forwards,
     report: (text, error) => log.error(error, text),
     rejected: (text) => log.warn(text),
   };

@@ -29,8 +29,8 @@ export interface Backend {
    */
   call<Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }): Promise<AnswerTo<Op>>;
   /**
-   * Runs operations of one client, in this order. Never rejects: there is an answer or an error for
-   * each.
+   * Runs operations of one client, in this order. There is an answer or an error for each. Either
+   * all of them are NOT_LEADER, or none is.
    */
   batch(messages: readonly DataMessage[]): Promise<readonly (RawAnswer | KvError)[]>;
   /**
@@ -71,10 +71,26 @@ export function localBackend(open: OpenLocal): Backend {
     call: async (message) => (await new Caller(open).ask(message)) as never, // its type follows from the operation
     batch: async (messages) => {
       const caller = new Caller(open);
-      return await Promise.all(messages.map((message) => caller.ask(message).catch((error: KvError) => error)));
+      const results = await Promise.all(
+        messages.map((message) => caller.ask(message).catch((error: KvError) => error)),
+      );
+      return results.every(isNotLeader) ? results : results.map(withoutRedirect);
     },
     follow: (message, told) => follow(open, message, told),
   };
+}
+
+function isNotLeader(result: RawAnswer | KvError): boolean {
+  return result instanceof KvError && result.code === "NOT_LEADER";
+}
+
+/**
+ * NOT_LEADER makes the client send the whole batch to the leader. If the leadership ended in the
+ * middle of a batch, that would apply its other operations twice.
+ */
+function withoutRedirect(result: RawAnswer | KvError): RawAnswer | KvError {
+  if (!isNotLeader(result)) return result;
+  return new KvError("NO_LEADER", "the leader changed before this operation ran; send it again");
 }
 
 /** The same, but its operations do not count in the metrics. */

@@ -1,6 +1,7 @@
 // The HTTP server, with fastify. It puts the routes together, gives every request an id, and turns
 // errors into one form (answers.ts). If another coordinator leads, clients are redirected to it
-// with 307, which keeps the method and the body. What a client can keep open is limited.
+// with 307, which keeps the method and the body, or their requests are forwarded (forward.ts). What
+// a client can keep open is limited.
 //
 // Only loaded if REST is used, so that shell commands start faster.
 
@@ -18,11 +19,12 @@ import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { type Address, advertisedAddress, peerOf, tlsServerOptions } from "../../shared/net/sockets.ts";
 import { adminRoutes } from "./admin.ts";
 import { kvErrorOf, PROBLEM_TYPE, problemOf, rawProblem } from "./answers.ts";
-import { localBackend, type OpenLocal, withoutMetrics } from "./backend.ts";
+import { type Backend, localBackend, type OpenLocal, withoutMetrics } from "./backend.ts";
 import { consoleRoutes } from "./console/page.ts";
-import { isFromPage, relayCall, wantsRelay } from "./console/relay.ts";
+import { askLeader, isFromPage, sendAnswer, wantsRelay } from "./console/relay.ts";
 import { Streams } from "./console/stream.ts";
 import { docsRoutes } from "./docs.ts";
+import { Forwarder, withRetriedBatches } from "./forward.ts";
 import { healthRoutes } from "./health.ts";
 import { keyAsOnePart, keyRoutes, validatorCompiler } from "./keys.ts";
 import { type ProcessMetrics, metricsRoute } from "./prometheus.ts";
@@ -76,6 +78,8 @@ export interface HttpOptions {
   /** Logs clients without a valid token, but not each of them. */
   readonly rejected?: (text: string) => void;
   readonly timeouts?: HttpTimeouts;
+  /** Whether to forward requests while another coordinator leads. Default: they are redirected. */
+  readonly forwards?: boolean;
 }
 
 export interface HttpServer {
@@ -131,8 +135,9 @@ function build(options: HttpOptions, timeouts: HttpTimeouts): FastifyInstance {
   app.server.maxConnections = CONNECTIONS_MAX;
   const streams = new Streams(localBackend(options.open), options.processMetrics);
   app.addHook("preClose", async () => streams.close());
-  const keys = keyRoutesOf(options);
-  const routes = [...keys, ...otherRoutes(options, streams, keys)];
+  const forLeader = leaderRoutes(options);
+  const keys = forLeader(keyRoutesOf(options));
+  const routes = [...keys, ...otherRoutes(options, streams, keys, forLeader)];
   const check = headerCheck(routes, authenticatorFor(options));
   takeJson(app);
   app.setValidatorCompiler(compile);
@@ -168,20 +173,33 @@ function authenticatorFor({ host, advertise, security, rejected: log }: HttpOpti
   return new HttpAuthenticator({ tokens: security?.tokens, names: advertise ? [host, advertise.host] : [host], log });
 }
 
-function otherRoutes(options: HttpOptions, streams: Streams, keys: readonly Route[]): Route[] {
+/** Prepares routes that only the leader can answer. */
+type ForLeader = <Kind extends Route | PlainRoute>(routes: Kind[]) => Kind[];
+
+function leaderRoutes({ forwards = false, open, security = NO_SECURITY }: HttpOptions): ForLeader {
+  if (!forwards) return (routes) => routes;
+  const forwarder = new Forwarder(localBackend(open), security.credentials);
+  return (routes) => routes.map((route) => forwarder.route(route));
+}
+
+function otherRoutes(options: HttpOptions, streams: Streams, keys: readonly Route[], forLeader: ForLeader): Route[] {
   const { version, open, processMetrics: insight } = options;
   const backend = localBackend(open);
-  const operators = [...adminRoutes(backend), ...healthRoutes(backend)];
-  const served = [watchRoute(backend), ...operators, metricsRoute(backend, insight, version)];
-  return [...served, ...docsRoutes([...keys, ...served], version), ...consoleRoutes(backend, streams, insight)];
+  const aboutCluster = forLeader([watchRoute(backend), ...adminRoutes(backend)]);
+  const aboutProcess = [...healthRoutes(backend), metricsRoute(backend, insight, version)];
+  const served = [...aboutCluster, ...aboutProcess];
+  const forConsole = forLeader(consoleRoutes(backend, streams, insight));
+  return [...served, ...docsRoutes([...keys, ...served], version), ...forConsole];
 }
 
 /**
  * Console pages use other handlers for the same routes, so that they do not count in the metrics.
  */
-function keyRoutesOf({ open, valueBytesMax }: HttpOptions): PlainRoute[] {
-  const forPages = keyRoutes(localBackend(withoutMetrics(open)), valueBytesMax);
-  return keyRoutes(localBackend(open), valueBytesMax).map((route, index) => ({
+function keyRoutesOf({ open, valueBytesMax, forwards = false }: HttpOptions): PlainRoute[] {
+  const backendOf = (local: OpenLocal): Backend =>
+    forwards ? withRetriedBatches(localBackend(local)) : localBackend(local);
+  const forPages = keyRoutes(backendOf(withoutMetrics(open)), valueBytesMax);
+  return keyRoutes(backendOf(open), valueBytesMax).map((route, index) => ({
     ...route,
     handle: (request, reply) => (isFromPage(request) ? (forPages[index] ?? route) : route).handle(request, reply),
   }));
@@ -246,13 +264,13 @@ function closeUnlessComplete(request: IncomingMessage): void {
 }
 
 /** Pages cannot follow a redirect to the leader, so their requests are passed on to it. */
-function passOnOr(refuse: PlainOptions["refuse"], { security = NO_SECURITY }: HttpOptions) {
+function passOnOr(refuse: PlainOptions["refuse"], { security = NO_SECURITY, forwards = false }: HttpOptions) {
   return (thrown: unknown, request: FastifyRequest, reply: FastifyReply): void => {
     const leaderHttp = leaderHttpOf(thrown);
-    if (leaderHttp === undefined || !wantsRelay(request)) return refuse(thrown, request, reply);
-    relayCall(leaderHttp, request, reply, security.credentials).catch((failure: unknown) =>
-      refuse(failure, request, reply),
-    );
+    if (forwards || leaderHttp === undefined || !wantsRelay(request)) return refuse(thrown, request, reply);
+    askLeader(leaderHttp, request, security.credentials)
+      .then((answer) => void sendAnswer(answer, reply))
+      .catch((failure: unknown) => refuse(failure, request, reply));
   };
 }
 
@@ -266,7 +284,7 @@ function refusal(options: HttpOptions): PlainOptions["refuse"] {
   return (thrown, request, reply) => {
     const error = kvErrorOf(thrown, options.valueBytesMax);
     if (error.code === "INTERNAL") options.report(`request ${request.id}: ${request.method} ${request.url}`, thrown);
-    const leaderHttp = leaderHttpOf(error);
+    const leaderHttp = options.forwards === true ? undefined : leaderHttpOf(error);
     const safe = request.method === "GET" || request.method === "HEAD";
     const { status, headers, body } = problemOf(error, { safe, requestId: request.id });
     void reply.headers(commonHeaders(request.id));

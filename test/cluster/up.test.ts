@@ -11,7 +11,7 @@ import { connect } from "../../shared/client/client.ts";
 import { openSession } from "../../shared/client/session.ts";
 import type { NodeStatus, StatusAnswer } from "../../shared/protocol/client-messages.ts";
 import { ask } from "../coordinator/redis/talk.ts";
-import { until } from "../support/cluster-process.ts";
+import { freePort, until } from "../support/cluster-process.ts";
 import { killNodes, killProcess, startProgram } from "../support/node-process.ts";
 import { folder, useOwnFolders } from "../support/own-folder.ts";
 import { LONG, longTest } from "../support/long.ts";
@@ -103,6 +103,33 @@ test.each([
   expect(status === 0 ? out : err).toMatch(words);
   for (const text of out.split("\n")) expect(text.length, text).toBeLessThanOrEqual(80);
   expect(status).toBe(expected);
+});
+
+test("the HTTP port serves every request through hand-overs, and applies none twice", async () => {
+  const url = `http://127.0.0.1:${await freePort()}`;
+  const ports = ["--port", String(await freePort()), "--http", new URL(url).port];
+  expect(runtime(["up", "--detach", "--nodes", "1", ...ports]).status).toBe(0);
+  const call = async (method: string, target: string) => {
+    const answer = await fetch(`${url}${target}`, { method, redirect: "manual" });
+    return { code: answer.status, body: (await answer.json()) as { readonly value: string } };
+  };
+  const codes: number[] = [];
+  let isDone = false;
+  const writers = Array.from({ length: 4 }, async () => {
+    while (!isDone) codes.push((await call("POST", "/keys/count/increment?timeoutMs=60000")).code);
+  });
+  for (let handOvers = 0; handOvers < (LONG ? 21 : 3); handOvers++) {
+    await expect.poll(async () => (await call("POST", "/admin/stepdown")).code).toBe(200);
+    const before = codes.length;
+    await expect.poll(() => codes.length).toBeGreaterThan(before + 20);
+  }
+  isDone = true;
+  await Promise.all(writers);
+  // On a busy machine, a write can outlast the hand-over. Then its outcome is unknown.
+  expect(codes.filter((code) => code !== 200 && code !== 504)).toEqual([]);
+  const count = Number((await call("GET", "/keys/count?timeoutMs=60000")).body.value);
+  expect(count).toBeGreaterThanOrEqual(codes.filter((code) => code === 200).length);
+  expect(count).toBeLessThanOrEqual(codes.length);
 });
 
 longTest("a node that was removed stays out of the next `up`, its data untouched", () => {

@@ -1,35 +1,31 @@
 // A web page can only talk to the coordinator that it came from. If another one leads, this
 // coordinator passes the page's requests on. It never passes on a request that came from another
 // coordinator, so nothing can go in circles. Other clients are redirected with 307
-// (http-server.ts).
+// (http-server.ts), except in a cluster of `./runtime up` (forward.ts).
 
 import { request as httpRequest, type ClientRequest, type IncomingMessage } from "node:http";
 import { request as httpsRequest } from "node:https";
+import { buffer } from "node:stream/consumers";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { KvError } from "../../../shared/errors.ts";
+import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
 import type { Credentials } from "../../../shared/net/auth.ts";
 import { lookupHost } from "../../../shared/net/lookup.ts";
 import { parseAddress, tlsClientOptions } from "../../../shared/net/sockets.ts";
-import { beginEvents } from "../watch.ts";
+import { beginEvents, EVENT_TYPE } from "../watch.ts";
 
 /** The console sets this header. Browsers do not let other sites send it without asking first. */
 export const RELAY_HEADER = "x-holdfast-relay";
 const ASKED = "page";
 const PASSED_ON = "coordinator";
-/** Passed on for a page of an application, whose requests count in the metrics. */
+/** Passed on for an application, whose requests count in the metrics. */
 const PASSED_ON_FOR_APPLICATION = "application";
 /** Longer than any request takes. */
-const CALL_MS = 20_000;
-const HEADERS_PASSED_ON = [
-  "accept",
-  "authorization",
-  "content-type",
-  "if-match",
-  "if-none-match",
-  "last-event-id",
-  "x-request-id",
-];
-const HEADERS_PASSED_BACK = ["content-type", "etag", "location", "retry-after", "allow"];
+const CALL_MS = DEADLINE_MS_MAX + 5_000;
+/** The console's stream begins at once. */
+const STREAM_MS = 20_000;
+const HEADERS_PASSED_ON = ["accept", "authorization", "content-type", "if-match", "if-none-match", "last-event-id"];
+const HEADERS_PASSED_BACK = ["content-type", "etag", "location", "retry-after", "allow", "vary", "www-authenticate"];
 
 /**
  * Whether to pass the request on if this coordinator does not lead. Pages of applications come
@@ -45,49 +41,78 @@ export function wasRelayed({ headers }: Pick<FastifyRequest, "headers">): boolea
   return headers[RELAY_HEADER] === PASSED_ON;
 }
 
+/** Whether it came from another coordinator, for any client. */
+export function isFromCoordinator({ headers }: Pick<FastifyRequest, "headers">): boolean {
+  return headers[RELAY_HEADER] === PASSED_ON || headers[RELAY_HEADER] === PASSED_ON_FOR_APPLICATION;
+}
+
 /** Whether it comes from a console page, directly or through another coordinator. */
 export function isFromPage({ headers }: Pick<FastifyRequest, "headers">): boolean {
   return headers[RELAY_HEADER] === ASKED || headers[RELAY_HEADER] === PASSED_ON;
 }
 
-/**
- * Passes a request on, with the caller's token, and returns the answer.
- * @throws KvError if the leader cannot be reached
- */
-export async function relayCall(
-  leaderHttp: string,
-  request: FastifyRequest,
-  reply: FastifyReply,
-  { tls }: Credentials,
-): Promise<FastifyReply> {
-  const { method, url, body } = request;
-  const bytes = body === undefined || body === null ? undefined : Buffer.isBuffer(body) ? body : JSON.stringify(body);
-  const headers = {
-    ...picked(request.headers, HEADERS_PASSED_ON),
-    [RELAY_HEADER]: isFromPage(request) ? PASSED_ON : PASSED_ON_FOR_APPLICATION,
-  };
-  const answer = await ask(leaderHttp, {
-    tls,
-    method,
-    path: url,
-    headers,
-    ...(bytes !== undefined && { body: bytes }),
-  });
-  if (answer.headers["content-type"] === "text/event-stream") return passOn(answer, reply);
-  const chunks: Buffer[] = [];
-  for await (const chunk of answer) chunks.push(chunk as Buffer);
-  return await reply
-    .code(answer.statusCode ?? 502)
-    .headers(picked(answer.headers, HEADERS_PASSED_BACK))
-    .send(Buffer.concat(chunks));
+type Relayed = Pick<FastifyRequest, "id" | "method" | "url" | "headers" | "body">;
+
+export interface LeaderAnswer {
+  readonly message: IncomingMessage;
+  /** Undefined for events, which are read from `message` as they come. */
+  readonly body: Buffer | undefined;
 }
 
-/** Passes on events as they come. If the leader dies, they just end, and the page asks again. */
+/**
+ * Passes a request on, with the caller's token.
+ * @throws KvError NO_LEADER if nothing was sent, LOST if the request may have arrived
+ */
+export async function askLeader(
+  leaderHttp: string,
+  request: Relayed,
+  { tls }: Credentials,
+  signal?: AbortSignal,
+): Promise<LeaderAnswer> {
+  const body = payloadOf(request);
+  const headers = {
+    ...picked(request.headers, HEADERS_PASSED_ON),
+    // A route may have filled in a JSON body that the client has left out.
+    ...(body !== undefined && body !== request.body && { "content-type": "application/json" }),
+    ...(body !== undefined && { "content-length": String(body.length) }),
+    "x-request-id": request.id,
+    [RELAY_HEADER]: isFromPage(request) ? PASSED_ON : PASSED_ON_FOR_APPLICATION,
+  };
+  // Fastify answers a HEAD with the length of the body that it is given, and drops that body.
+  const method = request.method === "HEAD" ? "GET" : request.method;
+  const message = await ask(leaderHttp, { tls, method, path: request.url, headers, body, limitMs: CALL_MS, signal });
+  if (message.headers["content-type"] === EVENT_TYPE) return { message, body: undefined };
+  try {
+    return { message, body: await buffer(message) };
+  } catch (error) {
+    throw lostAnswer(leaderHttp, (error as Error).message);
+  }
+}
+
+/** The body of a request, which has been parsed, as bytes. */
+export function payloadOf({ body }: Pick<Relayed, "body">): Buffer | undefined {
+  if (body === undefined || body === null) return undefined;
+  return Buffer.isBuffer(body) ? body : Buffer.from(JSON.stringify(body));
+}
+
+/** Gives the leader's answer to the client. */
+export function sendAnswer({ message, body }: LeaderAnswer, reply: FastifyReply): FastifyReply {
+  if (body === undefined) return passOn(message, reply);
+  const { statusCode = 502, headers } = message;
+  return reply
+    .code(statusCode)
+    .headers(picked(headers, HEADERS_PASSED_BACK))
+    .send(statusCode === 304 ? undefined : body);
+}
+
+/** Passes on events as they come. If the leader dies, they just end, and the client asks again. */
 function passOn(events: IncomingMessage, reply: FastifyReply): FastifyReply {
   const output = beginEvents(reply);
   events.pipe(output, { end: false });
   events.once("close", () => output.end());
   output.once("close", () => events.destroy());
+  output.on("error", () => events.destroy()); // a server that is closing has ended the output
+  if (output.destroyed) events.destroy();
   return reply;
 }
 
@@ -101,6 +126,7 @@ export async function relayStream(
     tls,
     method: "GET",
     path,
+    limitMs: STREAM_MS,
     headers: { accept: "text/event-stream", ...(token !== undefined && { authorization: `Bearer ${token}` }) },
   });
   if (answer.statusCode === 200) return answer;
@@ -113,10 +139,13 @@ interface Passed {
   readonly method: string;
   readonly path: string;
   readonly headers: Readonly<Record<string, string>>;
-  readonly body?: string | Buffer;
+  readonly body?: Buffer | undefined;
+  /** Until the answer begins. */
+  readonly limitMs: number;
+  readonly signal?: AbortSignal | undefined;
 }
 
-function ask(address: string, { tls, method, path, headers, body }: Passed): Promise<IncomingMessage> {
+function ask(address: string, { tls, method, path, headers, body, limitMs, signal }: Passed): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const { host, port } = parseAddress(address);
     const options = {
@@ -126,6 +155,7 @@ function ask(address: string, { tls, method, path, headers, body }: Passed): Pro
       path,
       method,
       headers: { [RELAY_HEADER]: PASSED_ON, ...headers },
+      signal,
     };
     const requestOf = (answered: (answer: IncomingMessage) => void): ClientRequest =>
       tls === undefined
@@ -136,10 +166,11 @@ function ask(address: string, { tls, method, path, headers, body }: Passed): Pro
       answer.on("error", () => {}); // the reader notices that it has ended
       resolve(answer);
     });
-    const timer = setTimeout(() => request.destroy(new Error(`no answer within ${CALL_MS} ms`)), CALL_MS);
-    request.on("error", (error) => {
+    const timer = setTimeout(() => request.destroy(new Error(`no answer within ${limitMs} ms`)), limitMs);
+    request.on("error", (error: NodeJS.ErrnoException) => {
       clearTimeout(timer);
-      reject(unreachableLeader(address, error.message));
+      const why = signal?.aborted === true ? (signal.reason as Error).message : error.message;
+      reject(error.syscall === "connect" ? unreachableLeader(address, why) : lostAnswer(address, why));
     });
     request.end(body);
   });
@@ -147,9 +178,13 @@ function ask(address: string, { tls, method, path, headers, body }: Passed): Pro
 
 function unreachableLeader(address: string, why: string): KvError {
   return new KvError(
-    "LOST",
+    "NO_LEADER",
     `the leader's HTTP address ${address} could not be reached through this coordinator: ${why}`,
   );
+}
+
+function lostAnswer(address: string, why: string): KvError {
+  return new KvError("LOST", `the request was forwarded to the leader at ${address}, which did not answer: ${why}`);
 }
 
 function picked(headers: IncomingMessage["headers"], names: readonly string[]): Record<string, string> {

@@ -1,0 +1,145 @@
+// Makes the HTTP port of `./runtime up` serve every request, whichever coordinator leads. Its users
+// know only the port that `up` has printed, and curl takes a redirect for a success.
+//
+// A request runs here first. If this coordinator does not lead, it is forwarded to the leader, and
+// during a failover it waits for one. It is only sent again if the last attempt certainly had no
+// effect, or if it is a read. A write that may have reached a leader ends with an unknown outcome.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import type { FastifyReply } from "fastify";
+import { KvError } from "../../shared/errors.ts";
+import type { Credentials } from "../../shared/net/auth.ts";
+import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
+import type { Backend } from "./backend.ts";
+import { askLeader, isFromCoordinator, type LeaderAnswer, payloadOf, sendAnswer } from "./console/relay.ts";
+import type { PlainReply, PlainRequest, PlainRoute } from "./plain.ts";
+import type { Route } from "./routes.ts";
+
+/** How long a request waits for a leader, unless it has a `timeoutMs`. A failover takes 1 to 3 s. */
+const WAIT_MS_DEFAULT = 5_000;
+const RETRY_MS = 50;
+/** How often a forwarded request checks that its leader is still the leader. */
+const CHECK_MS = 1_000;
+/** Memory for the bodies of requests that are being forwarded, or wait for a leader. */
+const HELD_BYTES_MAX = 256 * 1024 * 1024;
+
+export class Forwarder {
+  readonly #backend: Backend;
+  readonly #credentials: Credentials;
+  #heldBytes = 0;
+
+  constructor(backend: Backend, credentials: Credentials) {
+    this.#backend = backend;
+    this.#credentials = credentials;
+  }
+
+  /** The same route, but it also works while another coordinator leads. */
+  route<Kind extends Route | PlainRoute>(route: Kind): Kind {
+    const { handle } = route as PlainRoute;
+    const forwarding: PlainRoute["handle"] = async (request, reply) => {
+      try {
+        return await handle(request, reply);
+      } catch (error) {
+        // The coordinator that has forwarded a request retries it, so nothing can go in circles.
+        if (!needsLeader(error) || isFromCoordinator(request)) throw error;
+        return await this.#hold(request, () => this.#retry(handle, request, reply, error));
+      }
+    };
+    return { ...route, handle: forwarding };
+  }
+
+  /** Counts the body of a request while `action` runs. @throws KvError OVERLOADED */
+  async #hold(request: PlainRequest, action: () => Promise<unknown>): Promise<unknown> {
+    const bytes = Number(request.headers["content-length"] ?? payloadOf(request)?.length ?? 0);
+    if (this.#heldBytes + bytes > HELD_BYTES_MAX)
+      throw new KvError("OVERLOADED", "256 MiB of requests are waiting for the leader; send fewer at a time");
+    this.#heldBytes += bytes;
+    try {
+      return await action();
+    } finally {
+      this.#heldBytes -= bytes;
+    }
+  }
+
+  async #retry(handle: PlainRoute["handle"], request: PlainRequest, reply: PlainReply, first: KvError) {
+    const { timeoutMs = WAIT_MS_DEFAULT } = request.query as { readonly timeoutMs?: number };
+    const deadline = performance.now() + timeoutMs;
+    let refusal = first;
+    // A client that has given up may have written the key again since, so its request is dropped.
+    while (request.socket.writable) {
+      const answer = await this.#forward(refusal, request);
+      if (answer) return sendAnswer(answer, reply as FastifyReply); // only routes of fastify have events
+      await sleep(RETRY_MS);
+      if (performance.now() >= deadline || !request.socket.writable) break;
+      try {
+        return await handle(request, reply);
+      } catch (error) {
+        if (!needsLeader(error)) throw error;
+        refusal = error;
+      }
+    }
+    throw refusal;
+  }
+
+  /**
+   * Sends the request to the leader that `refusal` names.
+   * @returns undefined if it is safe to try again
+   * @throws KvError LOST if a write may have been applied
+   */
+  async #forward({ details }: KvError, request: PlainRequest): Promise<LeaderAnswer | undefined> {
+    const { leader, leaderHttp } = details;
+    if (typeof leaderHttp !== "string") return undefined;
+    const deposed = this.#watchLeader(leader);
+    try {
+      const answer = await askLeader(leaderHttp, request, this.#credentials, deposed.signal);
+      if (answer.body === undefined) answer.message.once("close", deposed.stop);
+      else deposed.stop();
+      return isFromFormerLeader(answer) ? undefined : answer;
+    } catch (error) {
+      deposed.stop();
+      const isRead = request.method === "GET" || request.method === "HEAD";
+      if (error instanceof KvError && (isRead || error.outcome === "failed")) return undefined;
+      throw error;
+    }
+  }
+
+  /**
+   * Aborts when `leader` has been replaced, because a stalled process neither answers nor closes
+   * its connections. It has the time between two checks for its last answers.
+   */
+  #watchLeader(leader: unknown): { readonly signal: AbortSignal; readonly stop: () => void } {
+    const deposed = new AbortController();
+    let wasReplaced = false;
+    const check = async (): Promise<void> => {
+      const hello = await this.#backend.call<"hello">({ op: "hello", versions: PROTOCOL_VERSIONS });
+      const isReplaced = hello.leader !== undefined && hello.leader !== leader;
+      if (isReplaced && wasReplaced) deposed.abort(new Error("another coordinator has taken over"));
+      wasReplaced = isReplaced;
+    };
+    const timer = setInterval(() => void check().catch((error: unknown) => deposed.abort(error)), CHECK_MS).unref();
+    return { signal: deposed.signal, stop: () => clearInterval(timer) };
+  }
+}
+
+/** A backend that rejects a batch of which no operation found a leader, so that it is retried. */
+export function withRetriedBatches(backend: Backend): Backend {
+  return {
+    ...backend,
+    batch: async (messages) => {
+      const results = await backend.batch(messages);
+      if (results.every(needsLeader)) throw results[0] as KvError;
+      return results;
+    },
+  };
+}
+
+function needsLeader(error: unknown): error is KvError {
+  return error instanceof KvError && (error.code === "NOT_LEADER" || error.code === "NO_LEADER");
+}
+
+/** Whether the other coordinator has refused the request because it does not lead any longer. */
+function isFromFormerLeader({ message, body }: LeaderAnswer): boolean {
+  if (message.statusCode === 307) return true;
+  if (message.statusCode !== 503 || body === undefined) return false;
+  return /"code":"(?:NOT_LEADER|NO_LEADER|SHUTTING_DOWN)"/.test(body.toString());
+}
