@@ -29,6 +29,9 @@ import { lifetimeOf } from "./slots/apply-update.ts";
 import { earliestOf } from "./slots/first-attempt.ts";
 import type { StaleConnectionCheck } from "./stale-connections.ts";
 
+/** Clients date their lines in whole milliseconds. */
+const DATE_RESOLUTION_MS = 1;
+
 /** Ways to answer a client. */
 export interface Replies {
   /** Sends a complete answer, with its `id` and `status`. */
@@ -49,7 +52,12 @@ export interface DataRequestsHost extends Replies {
 export class DataRequests {
   readonly #host: DataRequestsHost;
   readonly metrics: Metrics;
-  /** How long the present requests were in transit, in ms. Counts against their deadlines. */
+  /** How long the present requests were in transit, in ms. 0 if their line is not dated. */
+  ageMs = 0;
+  /**
+   * The part of that which counts against their deadlines and latencies: none for a short line, as
+   * the estimate is less exact than its latency.
+   */
   transitMs = 0;
   /** Size of the values that are being written. */
   writeBytes = 0;
@@ -103,7 +111,7 @@ export class DataRequests {
     const startedAt = this.#host.timers.now - this.transitMs;
     const operation = atomicOperation(client, request, { seed: leader.state.seed, startedAt });
     this.#host.staleConnections.check(client);
-    this.#admit(operation.bytes, operation.deadline);
+    this.#admit(operation.bytes, request.timeoutMs);
     leader.sequencer.atomic(operation, this.#atomicDone);
   }
 
@@ -144,16 +152,16 @@ export class DataRequests {
       deadline: Math.ceil(now + (request.timeoutMs ?? DEADLINE_MS_DEFAULT)), // V8 stores integers without an object
     };
     encoded?.addTo(operation);
-    this.#admit(operation.bytes, operation.deadline);
+    this.#admit(operation.bytes, request.timeoutMs);
     leader.sequencer.write(operation, this.#writeDone);
   }
 
   /**
-   * @throws KvError OVERLOADED if the write came too late, or if too much is being written already
+   * @throws KvError OVERLOADED if the write is late (C15), or if too much is being written already
    */
-  #admit(bytes: number, deadline: number): void {
-    if (deadline <= this.#host.timers.now)
-      throw new KvError("OVERLOADED", "the request arrived after its deadline; nothing was done");
+  #admit(bytes: number, timeoutMs = DEADLINE_MS_DEFAULT): void {
+    if (this.ageMs >= timeoutMs + DATE_RESOLUTION_MS)
+      throw new KvError("OVERLOADED", "the request arrived after its deadline; nothing was done", { late: true });
     if (this.writeBytes > 0 && this.writeBytes + bytes > IN_FLIGHT_BYTES_MAX) {
       const limit = `${IN_FLIGHT_BYTES_MAX / 1024 / 1024} MiB of values`;
       throw new KvError("OVERLOADED", `${limit} are already being written; nothing was done: send less at a time`);

@@ -99,7 +99,8 @@ export class Requests {
   handle(client: ClientNumber, line: Readonly<Record<string, unknown>>): void {
     try {
       const data = line["uncounted"] === true ? this.#uncounted : this.#data;
-      data.transitMs = this.#transitMs(client, line["sentAt"]);
+      data.ageMs = this.#transitMs(client, line["at"] ?? line["sentAt"]);
+      data.transitMs = line["at"] === undefined ? data.ageMs : 0;
       this.#handle(client, this.#parsed(line), data);
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
@@ -228,7 +229,7 @@ export class Requests {
     }
   }
 
-  #hello(client: ClientNumber, { id, versions, compact }: ClientHelloRequest): void {
+  #hello(client: ClientNumber, { id, versions, compact, clientId }: ClientHelloRequest): void {
     const protocol = negotiate(versions, CLIENT_VERSIONS);
     const knowsExpiry = protocol > 1; // as compact lines have it
     this.#answer(client, id, {
@@ -236,7 +237,7 @@ export class Requests {
       ...this.#host.hello(),
       ...(knowsExpiry && { compact: true, encodedText: true, atomic: true }),
     });
-    this.#staleConnections.connected(client);
+    this.#staleConnections.connected(client, clientId);
     if (compact === true && knowsExpiry) this.#compact.enable(client);
   }
 

@@ -1,31 +1,48 @@
-// Refuses writes on connections that are older than the present leadership (C8).
+// Fences connections that their clients have abandoned. The kernel retransmits the bytes of a closed
+// connection for minutes, so a write can arrive long after its retry, or after the next write of
+// its key. A connection is stale, and its writes are refused, if:
 //
-// Example: a client sends a put, gets no answer, and retries it at a new leader. Later this process
-// leads again, and the first copy of the put arrives from some buffer. We do not know about the
-// retry, so we would apply the put a second time. A client with such an old connection has to
-// connect again.
+//   - it is older than the present leadership (C8): the retry may have gone to another leader;
+//   - its client has written on another connection since (C14).
+//
+// A client that still uses a stale connection connects again.
 import { KvError } from "../../shared/errors.ts";
 import type { ClientNumber } from "./slots/operation.ts";
+
+interface Connection {
+  /** The same for all connections of one client. Older clients have none. */
+  readonly clientId: string | undefined;
+  state: "unused" | "writing" | "stale";
+}
 
 export class StaleConnectionCheck {
   readonly #address: string;
   #leader: object | undefined;
-  /** Clients that have said hello. Only they retry writes. */
-  readonly #connected = new Set<ClientNumber>();
-  readonly #stale = new Set<ClientNumber>();
+  /** Those that have said hello. Only such clients retry writes. */
+  readonly #connections = new Map<ClientNumber, Connection>();
+  readonly #byClientId = new Map<string, Set<Connection>>();
 
   /** @param address Of this coordinator. */
   constructor(address: string) {
     this.#address = address;
   }
 
-  connected(client: ClientNumber): void {
-    this.#connected.add(client);
+  connected(client: ClientNumber, clientId: string | undefined): void {
+    if (this.#connections.has(client)) return; // a second hello must not lift the fence
+    const connection: Connection = { clientId, state: "unused" };
+    this.#connections.set(client, connection);
+    if (clientId === undefined) return;
+    const siblings = this.#byClientId.get(clientId) ?? new Set();
+    this.#byClientId.set(clientId, siblings.add(connection));
   }
 
   disconnected(client: ClientNumber): void {
-    this.#connected.delete(client);
-    this.#stale.delete(client);
+    const connection = this.#connections.get(client);
+    this.#connections.delete(client);
+    if (connection?.clientId === undefined) return;
+    const siblings = this.#byClientId.get(connection.clientId);
+    siblings?.delete(connection);
+    if (siblings?.size === 0) this.#byClientId.delete(connection.clientId);
   }
 
   /**
@@ -34,14 +51,26 @@ export class StaleConnectionCheck {
    */
   leaderChanged(leader: object | undefined): void {
     if (leader === this.#leader) return;
-    if (this.#leader !== undefined) for (const client of this.#connected) this.#stale.add(client);
+    if (this.#leader !== undefined) for (const connection of this.#connections.values()) connection.state = "stale";
     this.#leader = leader;
   }
 
-  /** @throws KvError NOT_LEADER if the connection is stale */
+  /** Call it for every write. @throws KvError NOT_LEADER if the connection is stale */
   check(client: ClientNumber): void {
-    if (this.#stale.size === 0 || !this.#stale.has(client)) return;
-    const text = `this connection is older than the present leadership of ${this.#address}; nothing was done: connect again`;
+    const connection = this.#connections.get(client);
+    if (connection === undefined || connection.state === "writing") return;
+    if (connection.state === "unused") return this.#fenceSiblings(connection);
+    const text = `this connection to ${this.#address} is older than its leadership, or was replaced; nothing was done: connect again`;
     throw new KvError("NOT_LEADER", text, { leader: this.#address });
+  }
+
+  /**
+   * A client writes only after hello is answered, and never returns to an earlier connection. So
+   * every connection that can still deliver one of its earlier writes is known by now.
+   */
+  #fenceSiblings(connection: Connection): void {
+    const { clientId } = connection;
+    if (clientId !== undefined) for (const sibling of this.#byClientId.get(clientId) ?? []) sibling.state = "stale";
+    connection.state = "writing";
   }
 }

@@ -1,8 +1,8 @@
-// Estimates how long the requests of one client were in transit: in buffers on either side, or in
-// the network.
+// Relates the monotonic clock of one connection's client to ours, to tell how long its requests
+// were in transit: in buffers on either side, or in the network.
 //
-// The client says when it sent a request, by its own clock. The smallest difference to our clock
-// that we have seen belongs to a request that did not wait. Everything above it is waiting time.
+// The client dates its requests by its own clock. The smallest difference to our clock that we have
+// seen belongs to a request that did not wait. Everything above it is waiting time.
 
 /** The clocks of two machines may drift apart by this much. */
 const DRIFT = 0.000_5;
@@ -14,9 +14,17 @@ export class TransitTime {
   /** Returns the waiting time in ms. */
   measure(sentAt: number, now: number): number {
     const difference = now - sentAt;
-    const drift = (now - this.#measuredAt) * DRIFT;
-    this.#smallestDifference = Math.min(this.#smallestDifference + drift, difference);
+    this.#smallestDifference = Math.min(this.#differenceAt(now), difference);
     this.#measuredAt = now;
     return difference - this.#smallestDifference;
+  }
+
+  /** A lower bound of what the client's clock shows now. */
+  clientClock(now: number): number {
+    return now - this.#differenceAt(now);
+  }
+
+  #differenceAt(now: number): number {
+    return this.#smallestDifference + (now - this.#measuredAt) * DRIFT;
   }
 }

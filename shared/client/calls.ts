@@ -65,7 +65,7 @@ const LARGE_BYTES_MAX = 4 * 1024 * 1024;
 /**
  * The coordinator gets this much less time than the caller has, so that its answer arrives in time.
  */
-const ANSWER_MARGIN_MS = 50;
+export const ANSWER_MARGIN_MS = 50;
 
 export class Calls {
   readonly #address: string;

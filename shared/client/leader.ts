@@ -10,6 +10,7 @@
 // telling anybody. So the finder also watches for answers that do not come (`LeaderTimeout`). It
 // then looks for a newer leader, and checks whether the present one answers on a new connection.
 
+import { randomUUID } from "node:crypto";
 import { isIP } from "node:net";
 import { KvError } from "../errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../limits.ts";
@@ -88,9 +89,17 @@ export class LeaderFinder {
   /** Ends probes that are still open when the client is closed. */
   readonly #closing = new AbortController();
 
-  /** @param seeds Addresses of coordinators or storage nodes, at least one. */
-  constructor(seeds: readonly string[], credentials: Credentials = {}, open: OpenSession = openSession) {
-    this.open = (address, options) => open(address, { ...options, credentials });
+  /**
+   * @param seeds Addresses of coordinators or storage nodes, at least one.
+   * @param clientId A process that passes the id of its predecessor fences it (C14).
+   */
+  constructor(
+    seeds: readonly string[],
+    credentials: Credentials = {},
+    open: OpenSession = openSession,
+    clientId: string = randomUUID(),
+  ) {
+    this.open = (address, options) => open(address, { ...options, credentials, clientId });
     this.#seeds = seeds;
     this.#leaderTimeout = new LeaderTimeout(
       () => this.session,

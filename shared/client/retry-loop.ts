@@ -3,6 +3,7 @@
 
 import { KvError } from "../errors.ts";
 import { DEADLINE_MS_MAX } from "../limits.ts";
+import { ANSWER_MARGIN_MS } from "./calls.ts";
 import type { Place } from "./key-order.ts";
 import type { LeaderFinder } from "./leader.ts";
 import {
@@ -121,6 +122,10 @@ export class RetryLoop {
     place?.returned(endOf(error));
     if ((error.code === "TIMEOUT" && !error.details["aborted"]) || error.code === "NO_QUORUM")
       finder.checkLeader(session);
+    // Late for the leader, but not here: our clock has stalled, as in a machine's sleep. The leader
+    // compares the clocks anew on the next connection (C15).
+    if (error.details["late"] === true && remainingMs(this.#operation) > ANSWER_MARGIN_MS)
+      finder.notLeader(session, undefined);
     const decision = this.#attempts.failed(error, after);
     if (decision.kind === "find leader") finder.notLeader(session, error.details["leader"]);
     if (decision.kind === "fail") throw decision.error;

@@ -30,6 +30,8 @@ export interface SessionOptions {
   readonly waitingMax?: number;
   /** Default: no token, no TLS. */
   readonly credentials?: Credentials | undefined;
+  /** Once this session has written, the leader fences others with this id (C14). Default: none. */
+  readonly clientId?: string;
   /** Aborts connecting. It has no effect later. */
   readonly signal?: AbortSignal;
   /** How to connect. Default: TCP, or TLS. */
@@ -80,7 +82,7 @@ export async function openSession(address: string, options: SessionOptions = {})
   const session = new Session(address, connection, options);
   try {
     const leftMs = Math.max(1, helloMs - (monotonicMs() - startedAtMs));
-    await session.handshake(options.credentials?.token, { timeoutMs: leftMs, signal });
+    await session.handshake(options, { timeoutMs: leftMs, signal });
     return session;
   } catch (error) {
     await session.close();
@@ -274,7 +276,8 @@ export class Session {
   }
 
   /** Says hello. Called once, by `openSession`. */
-  async handshake(token: string | undefined, options: CallOptions): Promise<void> {
+  async handshake({ credentials, clientId }: SessionOptions, options: CallOptions): Promise<void> {
+    const token = credentials?.token;
     const hello: PlainAnswer | ClientHelloAnswer = await this.call(
       {
         op: "hello",
@@ -282,6 +285,7 @@ export class Session {
         compact: true,
         sentAt: Math.floor(monotonicMs()),
         ...(token !== undefined && { token }),
+        ...(clientId !== undefined && { clientId }),
       },
       undefined,
       options,

@@ -155,10 +155,10 @@ export const LINE_OPS_MAX = 32;
 /** Room for `{"sentAt":…,"id":…,"op":"batch","timeoutMs":…,"rows":[]}`. */
 const ENVELOPE_BYTES = 128;
 /**
- * Lines of this size tell when they were sent. They may spend a while in buffers, and that time
- * counts against their deadline.
+ * Every line is dated, so that a late write can be refused (C15). From this size on, the field is
+ * `sentAt` and not `at`: the time in buffers then also shortens the deadline, which sheds load.
  */
-const DATED_BYTES_MIN = 16 * 1024;
+const SLOW_LINE_BYTES_MIN = 16 * 1024;
 /** The exact size is only computed for texts from this length on. */
 const COUNTED_UNITS_MIN = 2_048;
 /** In UTF-8, a UTF-16 unit takes at most three bytes. */
@@ -235,18 +235,16 @@ export class LineBuilder {
   }
 
   #finish(): void {
-    if (this.#count > 0) this.#lines.push(this.#lineBytes < DATED_BYTES_MIN ? this.#line() : this.#datedLine());
+    if (this.#count > 0) this.#lines.push(this.#datedLine());
     this.#count = 0;
   }
 
   #datedLine(): string {
-    return `{"sentAt":${Math.floor(this.#nowMs)},${this.#line().slice(1)}`;
-  }
-
-  #line(): string {
     const kind = this.#kind;
-    if (typeof kind === "object") return `{"id":${this.#lineId},"op":"batch"${kind.time}"rows":[${this.#text}]}`;
-    return this.#count === 1 ? this.#text : `{"id":${this.#lineId},"op":"batch","ops":[${this.#text}]}`;
+    const date = `{"${this.#lineBytes < SLOW_LINE_BYTES_MIN ? "at" : "sentAt"}":${Math.floor(this.#nowMs)},`;
+    if (typeof kind === "object") return `${date}"id":${this.#lineId},"op":"batch"${kind.time}"rows":[${this.#text}]}`;
+    if (this.#count === 1) return date + this.#text.slice(1);
+    return `${date}"id":${this.#lineId},"op":"batch","ops":[${this.#text}]}`;
   }
 }
 

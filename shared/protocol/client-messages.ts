@@ -29,11 +29,10 @@ export interface ClientHelloRequest {
   readonly versions: readonly [from: number, to: number];
   /** The client understands compact answers. */
   readonly compact?: boolean;
-  /**
-   * The client's monotonic clock, in ms. Large lines have it, too, so that the time on the way
-   * counts against the deadline.
-   */
+  /** The client's monotonic clock, in ms. Later lines have it as `sentAt` or `at` (C15). */
   readonly sentAt?: number;
+  /** The same for all connections of one client. A write on one fences the others (C14). */
+  readonly clientId?: string;
   /** If the port needs one (net/auth.ts). */
   readonly token?: string;
 }

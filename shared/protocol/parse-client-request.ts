@@ -79,7 +79,13 @@ export function parseCoordinatorRequest(message: Fields, bytesMax: number): Coor
     case "batch":
       return { id, op, ops: batchOps(message, bytesMax) };
     case "hello":
-      return { id, op, versions: versions(message), compact: field.flag(message, "compact") };
+      return {
+        id,
+        op,
+        versions: versions(message),
+        compact: field.flag(message, "compact"),
+        ...(message["clientId"] !== undefined && { clientId: field.text(message, "clientId", 64) }),
+      };
     case "plan":
       return { id, op, change: parseChange(field.object(message["change"], "change"), bytesMax) };
     case "inspect":

@@ -87,4 +87,18 @@ function secluded(random: Random): Scenario {
   };
 }
 
-export const APPLICATION_SHAPES = { locking, transferring, pipelining, secluded } as const;
+/**
+ * Clients are cut off or killed while they write, and the bytes of their closed connections arrive
+ * up to 20 s later (C14, C15).
+ */
+function retransmitting(random: Random): Scenario {
+  return {
+    ...only(random, 1, { does: "lateWrites", clients: 4, turns: 3, pauseMsMax: 300, timeoutMs: 2_000 }),
+    faults: pick<readonly Fault[]>(random, [[], ["hand over", "crash coordinator", "pause node", "pause coordinator"]]),
+    faultEveryMs: 4_000,
+    lateness: 1,
+    delayMsMax: pick(random, [3, 20]),
+  };
+}
+
+export const APPLICATION_SHAPES = { locking, transferring, pipelining, secluded, retransmitting } as const;

@@ -1,9 +1,11 @@
 // Applications on top of the real client library. Each of their clients does the same thing again
 // and again, while the cluster has faults.
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
+import { LateWriters } from "./late-writers.ts";
 import { libraryClient } from "./library-client.ts";
 import { Locks } from "./locks.ts";
 import { Pipelines } from "./pipelines.ts";
+import { Process } from "./process.ts";
 import { Transfers } from "./transfers.ts";
 import type { World } from "./world.ts";
 
@@ -18,7 +20,7 @@ export interface ApplicationPlan {
   readonly timeoutMs: number;
 }
 
-const APPLICATIONS = { locks: Locks, pipelines: Pipelines, transfers: Transfers } as const;
+const APPLICATIONS = { locks: Locks, pipelines: Pipelines, transfers: Transfers, lateWrites: LateWriters } as const;
 /** Numbers of their clients in the history start here. */
 const CLIENT_FIRST = 500;
 
@@ -56,7 +58,7 @@ export class ApplicationClients {
 
   async #work(number: number): Promise<void> {
     const { turns, pauseMsMax, timeoutMs } = this.#plan;
-    await using kv = libraryClient(this.#world, `client ${number}`, timeoutMs);
+    await using kv = libraryClient(this.#world, new Process(`client ${number}`, this.#world.timers), timeoutMs);
     const turn = this.application.begin(kv, number);
     for (let left = turns; left > 0; left--) {
       await sleep(this.#world.random() * pauseMsMax);

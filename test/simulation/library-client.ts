@@ -6,12 +6,11 @@ import { openSession, type SessionConnection } from "../../shared/client/session
 import { KvError } from "../../shared/errors.ts";
 import type { ConnectionHandlers } from "../../shared/net/connection.ts";
 import type { Connection, Message, Network } from "./network.ts";
-import { Process } from "./process.ts";
+import type { Process } from "./process.ts";
 import type { World } from "./world.ts";
 
-/** @param name Of its process. */
-export function libraryClient(world: World, name: string, timeoutMs: number): KvClient {
-  const process = new Process(name, world.timers);
+/** Starts the process. */
+export function libraryClient(world: World, process: Process, timeoutMs: number): KvClient {
   process.start();
   const connect = async (address: string): Promise<SessionConnection> =>
     await connectTo(world.network, process, address);

@@ -177,6 +177,15 @@ export class Network {
     this.#blocked.add(`${from}>${to}`);
   }
 
+  /** Ends one partition, and delivers what it held back. */
+  unblock(from: string, to: string): void {
+    const direction = `${from}>${to}`;
+    this.#blocked.delete(direction);
+    const held = this.#held.filter((one) => one.direction === direction);
+    this.#held = this.#held.filter((one) => one.direction !== direction);
+    for (const { resume } of held) resume();
+  }
+
   /** Ends all partitions, and delivers what they held back. */
   heal(): void {
     this.#blocked.clear();

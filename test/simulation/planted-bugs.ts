@@ -26,6 +26,8 @@ export const QUICK: readonly PlantedBug[] = [
   rule("C9", "orphaned", 60, "repair copies a version that only one replica holds", 11),
   rule("C10-follow", "secluded", 200, "a standby waits for a leader that reaches no majority"),
   rule("C13", "divided", 200, "parts of a slot are compared although they do not end with the same key", 8),
+  rule("C14", "retransmitting", 100, "a write arrives on a connection that its client has replaced"),
+  rule("C15", "retransmitting", 100, "the write of a killed process arrives after its deadline"),
   rule("E1", "expiring", 200, "repair copies a value without its expiry", 7),
   rule("E2", "expiring", 200, "a new leader believes the clock that is furthest ahead", 25),
   rule("E2-step", "expiring", 200, "the cluster's time follows clocks that no majority agrees with", 41),

@@ -1,6 +1,8 @@
 // Bugs that can be planted where the code has no switch for its rule, as in the client library.
 // Each of these replaces one method.
 import { Heartbeats } from "../../coordinator/core/election/heartbeats.ts";
+import { StaleConnectionCheck } from "../../coordinator/core/stale-connections.ts";
+import { TransitTime } from "../../coordinator/core/transit-time.ts";
 import { KeyOrder } from "../../shared/client/key-order.ts";
 import { LockClaim } from "../../shared/client/lock.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
@@ -20,6 +22,20 @@ const BUGS: Readonly<Record<string, () => () => void>> = {
   },
   /** A leader answers its standbys although no majority answers it. */
   "C10-follow": () => replace(Heartbeats.prototype, { hasMajority: true }),
+  /** The leader does not know which connections belong to one client. */
+  C14: () => {
+    const connected = Reflect.get(StaleConnectionCheck.prototype, "connected") as Method<
+      StaleConnectionCheck,
+      [number]
+    >;
+    return replace(StaleConnectionCheck.prototype, {
+      connected(this: StaleConnectionCheck, client: number) {
+        connected.call(this, client);
+      },
+    });
+  },
+  /** No request counts as late. */
+  C15: () => replace(TransitTime.prototype, { measure: () => 0 }),
   /** The TTL of a lock counts from the answer. */
   U4: () => {
     const succeeded = Reflect.get(LockClaim.prototype, "succeeded") as Method<LockClaim, [number]>;

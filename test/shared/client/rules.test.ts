@@ -104,6 +104,7 @@ test("lines keep the order and their maximum length, and only have operations th
     const inLines = lines.map((line) => JSON.parse(line) as SentLine);
     expect(inLines.flatMap(textsIn), `seed ${seed}`).toEqual(pieces.map(({ text }) => text));
     for (const line of inLines) {
+      expect(line).toMatchObject({ at: 0 });
       if (line.ops === undefined && line.rows === undefined) continue;
       const there = pieces.filter((_, index) => lineOf[index] === line.id);
       expect(
@@ -127,13 +128,13 @@ interface SentLine {
 /** The operations of a line, in the form in which they were added. */
 function textsIn(line: SentLine): string[] {
   const { ops, rows } = line;
-  if (rows === undefined) return (ops ?? [line]).map((op) => JSON.stringify(op));
+  if (rows === undefined) return (ops ?? [{ ...line, at: undefined }]).map((op) => JSON.stringify(op));
   return rows.flatMap((_, at) => (at % 4 === 0 ? [JSON.stringify(rows.slice(at, at + 4)).slice(1, -1)] : []));
 }
 
 test("a line has a maximum number of operations and of bytes", () => {
   const many = new LineBuilder(2 ** 20, () => 1, 0);
-  for (let n = 0; n <= LINE_OPS_MAX; n++) many.add("{}", "objects");
+  for (let n = 0; n <= LINE_OPS_MAX; n++) many.add('{"id":1}', "objects");
   expect(many.end().map((line) => (JSON.parse(line) as { ops?: unknown[] }).ops?.length)).toEqual([
     LINE_OPS_MAX,
     undefined,
