@@ -1,9 +1,11 @@
 // What the load process does with BullMQ: it adds jobs, or works on them. Jobs do nothing, and
 // stay in the queue when they are finished, as BullMQ's defaults have it.
 import { setTimeout as sleep } from "node:timers/promises";
+import type * as Package from "bullmq";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
-import { type BullMq, loadBullMq } from "../clients/bullmq.ts";
+import type { BullMq, Work } from "../clients/bullmq.ts";
+import { load } from "../clients/packages.ts";
 import type { Target } from "./driver.ts";
 import type { JobOrder, Measured } from "./load-process.ts";
 import { Tally } from "./tally.ts";
@@ -33,7 +35,8 @@ interface Side {
 }
 
 async function open({ store, address }: Target): Promise<Side> {
-  const bullmq = loadBullMq();
+  // This copy is installed beside ioredis and pg, which BullMQ needs for the other stores.
+  const bullmq = load<typeof Package>("bullmq");
   if (store === "holdfast") {
     const kv = await connect(address, { timeoutMs: 10_000 });
     return { bull: bullmq.withBackend(bullmqBackend(kv)), connection: {}, close: () => kv.close() };
@@ -42,7 +45,7 @@ async function open({ store, address }: Target): Promise<Side> {
   const connection = { host, port: Number(port) };
   const close = async (): Promise<void> => {}; // queues and workers close their own connections
   if (store === "redis") return { bull: bullmq, connection, close };
-  const bull = bullmq.withBackend(bullmq.createPostgresBackend);
+  const bull = bullmq.withBackend(bullmq.createPostgresBackend) as BullMq;
   return { bull, connection: { ...connection, user: "postgres", migrate: true }, close };
 }
 
@@ -69,8 +72,8 @@ async function add({ bull, connection }: Side, order: JobOrder, tell: Tell): Pro
 
 /** The latencies are those from the start of a job until the worker hears that it is finished. */
 async function finish({ bull, connection }: Side, { atOnce, jobs = 0 }: JobOrder, tell: Tell): Promise<Measured> {
-  const startedAtMs = new Map<string, number>();
-  const work = async ({ id }: { readonly id: string }): Promise<void> => void startedAtMs.set(id, performance.now());
+  const startedAtMs = new Map<string | undefined, number>();
+  const work: Work = async ({ id }) => void startedAtMs.set(id, performance.now());
   const worker = new bull.Worker(QUEUE, work, { connection, concurrency: atOnce, autorun: false });
   await worker.waitUntilReady();
   const tally = new Tally();

@@ -2,13 +2,12 @@
 import { type ChildProcess, fork } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
+import { withBackend } from "bullmq";
 import { afterAll, expect, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
 import { closeClusters, ClusterProcess } from "../support/cluster-process.ts";
 import { LONG } from "../support/long.ts";
-import { loadBullMq } from "./bullmq.ts";
-import { HAS_PACKAGES } from "./packages.ts";
 
 const JOBS = 10_000;
 const BUILD = new URL("../../dist/", import.meta.url).href;
@@ -21,10 +20,10 @@ afterAll(async () => {
   await closeClusters();
 });
 
-test.skipIf(!HAS_PACKAGES)("10,000 jobs run while workers, nodes and the leader are killed", async () => {
+test("10,000 jobs run while workers, nodes and the leader are killed", async () => {
   const cluster = await ClusterProcess.start({ coordinators: 2 });
   const kv = await connect(cluster.addresses, { timeoutMs: 10_000 });
-  const queue = new (loadBullMq().withBackend(bullmqBackend(kv)).Queue)("mail", { connection: {} });
+  const queue = new (withBackend(bullmqBackend(kv)).Queue)("mail", { connection: {} });
   const file = path.join(cluster.folder, "started");
   fs.writeFileSync(file, "");
   const starts = (): string[] => fs.readFileSync(file, "utf8").split("\n").slice(0, -1);
@@ -51,7 +50,7 @@ test.skipIf(!HAS_PACKAGES)("10,000 jobs run while workers, nodes and the leader 
 
   startWorker();
   if (LONG) startWorker(); // workers that compete take twice the processor time
-  const ids: string[] = [];
+  const ids: (string | undefined)[] = [];
   const share = JOBS / kills.length;
   for (const kill of kills) {
     const adding = queue.addBulk(Array.from({ length: share }, () => ({ name: "welcome", data: {} })));

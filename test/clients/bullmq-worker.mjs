@@ -1,13 +1,12 @@
 // A worker that bullmq-kills.test.ts can kill. It writes a line to a file when it starts a job.
 // Arguments: the folder of the build, the coordinators' addresses, the file.
 import { openSync, writeSync } from "node:fs";
-import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
+import { withBackend } from "bullmq";
 
 const [build, addresses, file] = process.argv.slice(2);
 const { connect } = await import(`${build}shared/client/client.js`);
 const { bullmqBackend } = await import(`${build}shared/client/adapters/bullmq.js`);
-const { withBackend } = createRequire(`${process.env.HOLDFAST_CLIENTS}/package.json`)("bullmq");
 const { Worker } = withBackend(bullmqBackend(() => connect(addresses)));
 const log = openSync(file, "a");
 

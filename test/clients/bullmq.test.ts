@@ -1,18 +1,18 @@
 // BullMQ with our backend. Its own tests, which run outside of the project, say more:
 // docs/adapters.md.
+import { withBackend } from "bullmq";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { attempt, type KvClient } from "../../shared/client/client.ts";
-import { type BullMq, type Closable, loadBullMq, type Work } from "./bullmq.ts";
-import { HAS_PACKAGES } from "./packages.ts";
+import type { BullMq, Closable, Work } from "./bullmq.ts";
 
 /** BullMQ wants a connection, and passes it on. */
 const OPTIONS = { connection: {} };
 const PATIENT = { timeoutMs: 30_000 };
 const FINISH_MS = 30_000;
 
-describe.skipIf(!HAS_PACKAGES)("holdfast/bullmq (test/clients/install brings the packages)", () => {
+describe("holdfast/bullmq", () => {
   let cluster: TestCluster;
   let kv: KvClient;
   let bull: BullMq;
@@ -21,7 +21,7 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/bullmq (test/clients/install brings the
   beforeAll(async () => {
     cluster = await startCluster({ coordinators: 2 });
     kv = await cluster.connect(PATIENT);
-    bull = loadBullMq().withBackend(bullmqBackend(kv));
+    bull = withBackend(bullmqBackend(kv));
   });
   afterAll(async () => {
     await Promise.all(open.map((part) => part.close(true)));
@@ -66,7 +66,7 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/bullmq (test/clients/install brings the
     expect(await queue.getJobCounts("waiting", "delayed")).toEqual({ waiting: 1, delayed: 1 });
     expect(() => addJob(kv.atomic(), queue, "send", {}, { jobId: "x" })).toThrow("addJob does not take jobId");
 
-    const done: string[] = [];
+    const done: (string | undefined)[] = [];
     await start(new bull.Worker("orders", async (job) => done.push(job.id), OPTIONS));
     await expect.poll(() => done, { timeout: FINISH_MS }).toEqual([id]);
   });
@@ -106,11 +106,11 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/bullmq (test/clients/install brings the
     let attempt = 0;
     const work: Work = () => Promise.reject(new Error(`attempt ${++attempt} ${"é".repeat(300_000)}`));
     await start(new bull.Worker("verbose", work, OPTIONS));
-    const { id } = await queue.add("job", {}, { attempts: 5 });
+    const { id = "" } = await queue.add("job", {}, { attempts: 5 });
     await expect.poll(() => queue.getJobCounts("failed")).toEqual({ failed: 1 });
-    const { failedReason, stacktrace } = await queue.getJob(id);
+    const { failedReason, stacktrace } = (await queue.getJob(id)) ?? {};
     expect(failedReason).toMatch(/^attempt 5 é{9989}…$/);
-    expect(stacktrace.map((trace) => trace.slice(0, 16))).toEqual(["Error: attempt 4", "Error: attempt 5"]);
+    expect(stacktrace?.map((trace) => trace.slice(0, 16))).toEqual(["Error: attempt 4", "Error: attempt 5"]);
   });
 
   test("the queue's rate limit goes before that of a worker", async () => {
@@ -123,7 +123,7 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/bullmq (test/clients/install brings the
 
   test("each job runs once, although the leader dies", async () => {
     const queue = await start(new bull.Queue("many", OPTIONS));
-    const runs = new Map<string, number>();
+    const runs = new Map<string | undefined, number>();
     const work: Work = async ({ id }) => runs.set(id, (runs.get(id) ?? 0) + 1).size;
     await start(new bull.Worker("many", work, { ...OPTIONS, concurrency: 20 }));
     const jobs = Array.from({ length: 100 }, () => ({ name: "job", data: {} }));
