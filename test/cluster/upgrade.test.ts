@@ -5,13 +5,14 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect as connectToday } from "../../shared/client/client.ts";
 import { ask } from "../coordinator/redis/talk.ts";
 import { closeEverything, expectKept, loadOn, PATIENT } from "../support/cluster-checks.ts";
 import { ClusterProcess, freePort, until } from "../support/cluster-process.ts";
-import { LONG } from "../support/long.ts";
+import type { Load } from "../support/load.ts";
+import { LONG, longTest } from "../support/long.ts";
 import { buildProgram, killProcess, startProgram } from "../support/node-process.ts";
 import { buildRelease, clientOf, hasReleases, RELEASES } from "../support/release.ts";
 
@@ -19,6 +20,8 @@ const TODAY = fileURLToPath(new URL("../../", import.meta.url));
 /** Acknowledged operations between two steps of an upgrade. */
 const STRETCH = 100;
 const ATTEMPTS = 3;
+/** Clusters that these releases have created do not sort keys. */
+const UNSORTED = ["first", "second", "third"];
 
 /**
  * Run by the shell of each release. Together, the answers have all fields that programs can read.
@@ -99,7 +102,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   }
 
   // The next tests use all of them, too.
-  test.each(Object.entries(RELEASES).filter(([name]) => LONG || name === "first"))(
+  test.each(Object.entries(RELEASES).filter(([name]) => LONG || name === "first" || name === "fourth"))(
     "data of the %s release is complete, and its programs find all fields that they know",
     async (name, commit) => {
       const old = buildRelease(commit);
@@ -108,19 +111,14 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
       const before = await surface(old);
 
       const beside = runtime(TODAY, start);
-      expect(beside.err).toContain("type ./runtime down and then ./runtime up");
+      if (versionOf(old) !== versionOf(TODAY))
+        expect(beside.err).toContain("type ./runtime down and then ./runtime up");
       expect(beside.status).toBe(name === "first" ? 1 : 0); // they cannot talk to each other
       runtime(TODAY, ["down"]);
       expect(runtime(TODAY, start)).toMatchObject({ status: 0 });
       expect(runtime(TODAY, ["get", "apple"]).out).toBe("apple -> 124\n");
-      expect(runtime(TODAY, ["scan", "apple~", "--reverse"]).err).toContain(
-        "an older version has created this cluster, and it does not sort keys. Use export, and import into a new cluster",
-      );
-
-      const kv = await connectToday(`127.0.0.1:${ports[1]}`, { timeoutMs: 10_000 });
-      const job = { name: "welcome", data: "{}", opts: {}, timestamp: 0 };
-      await expect(bullmqBackend(kv)("mail", {}).addJob(job, "a")).rejects.toThrow("it does not sort keys");
-      await kv.close();
+      if (UNSORTED.includes(name)) await expectUnsorted();
+      else expect(runtime(TODAY, ["scan", "apple~", "--reverse"])).toMatchObject({ status: 0 });
 
       let missing = before;
       for (let attempt = 0; attempt < ATTEMPTS && missing.length > 0; attempt++) {
@@ -131,6 +129,16 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
       await useClient(old, name === "first" ? "connect" : "client");
     },
   );
+
+  async function expectUnsorted(): Promise<void> {
+    expect(runtime(TODAY, ["scan", "apple~", "--reverse"]).err).toContain(
+      "an older version has created this cluster, and it does not sort keys. Use export, and import into a new cluster",
+    );
+    const kv = await connectToday(`127.0.0.1:${ports[1]}`, { timeoutMs: 10_000 });
+    const job = { name: "welcome", data: "{}", opts: {}, timestamp: 0 };
+    await expect(bullmqBackend(kv)("mail", {}).addJob(job, "a")).rejects.toThrow("it does not sort keys");
+    await kv.close();
+  }
 
   /** Uses the client library of a release as an application would. */
   async function useClient(release: string, entry: string): Promise<void> {
@@ -186,7 +194,8 @@ test.skipIf(!canBuild)("clients of earlier releases find keys in two parts, and 
   await expect(cluster.startNode("A")).rejects.toThrow("has format 3");
 });
 
-test.skipIf(!canBuild)("a cluster is upgraded step by step, and no operation of an old client fails", async () => {
+longTest("a cluster is upgraded step by step, and no operation of an old client fails", async ({ skip }) => {
+  skip(!canBuild);
   const old = buildRelease(RELEASES.second);
   const cluster = await ClusterProcess.start({ build: old, coordinators: 2 });
   const { connect } = await clientOf(old);
@@ -197,6 +206,37 @@ test.skipIf(!canBuild)("a cluster is upgraded step by step, and no operation of 
   };
   await step();
   await useRedisPort(cluster);
+  await upgrade(cluster, step);
+  await expectNoneFailed(load);
+});
+
+test.skipIf(!canBuild)(
+  "old and new clients share transactions and watches while the last release is upgraded",
+  async () => {
+    const old = buildRelease(RELEASES.fourth);
+    const cluster = await ClusterProcess.start({ build: old, coordinators: 2 });
+    const libraries = [(await clientOf(old)).connect, connectToday];
+    const loads = await Promise.all(libraries.map((connect) => loadOn(cluster, { ...PATIENT, clients: 1, connect })));
+    const clients = await Promise.all(libraries.map((connect) => connect(cluster.addresses, { timeoutMs: 30_000 })));
+    onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
+    const copies = await Promise.all(clients.map((client) => client.live({ prefix: "count:" })));
+    let count = 0;
+    const step = async (): Promise<void> => {
+      await Promise.all(loads.map((load) => load.progress(STRETCH)));
+      await exchangeLargeValues(cluster.addresses.join(","), libraries);
+      for (const client of clients) await client.atomic().increment("count:a").increment("count:b").commit();
+      count += clients.length;
+      const seen = () => copies.flatMap((copy) => [copy.get("count:a")?.text(), copy.get("count:b")?.text()]);
+      await expect.poll(() => [...new Set(seen())]).toEqual([String(count)]);
+    };
+    await step();
+    await upgrade(cluster, step);
+    for (const load of loads) await expectNoneFailed(load);
+  },
+);
+
+/** Restarts each node and then each coordinator with our build. @param step Runs after each */
+async function upgrade(cluster: ClusterProcess, step: () => Promise<void>): Promise<void> {
   cluster.build = undefined; // ours
   for (const id of cluster.nodeIds) {
     await cluster.kill(id, "SIGTERM");
@@ -213,10 +253,13 @@ test.skipIf(!canBuild)("a cluster is upgraded step by step, and no operation of 
     await cluster.standbys(1);
     await step();
   }
+}
+
+async function expectNoneFailed(load: Load): Promise<void> {
   const { failed, unknown, errors } = await load.stop();
   expect({ failed, unknown }, JSON.stringify([...errors])).toEqual({ failed: 0, unknown: 0 });
   await expectKept(load);
-});
+}
 
 /** An older leader knows no transactions. */
 async function useRedisPort(cluster: ClusterProcess): Promise<void> {
@@ -251,6 +294,10 @@ async function exchangeLargeValues(address: string, releases: readonly (typeof c
       }
   }
   await Promise.all(clients.map((client) => client.close()));
+}
+
+function versionOf(release: string): string {
+  return (JSON.parse(fs.readFileSync(path.join(release, "package.json"), "utf8")) as { version: string }).version;
 }
 
 /** The paths of all fields of a JSON document. Items of lists count as one. */

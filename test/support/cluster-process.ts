@@ -438,7 +438,7 @@ async function claimRange(): Promise<number> {
 }
 
 /** Returns undefined if the port is in use. */
-async function listenOn(port: number): Promise<Server | undefined> {
+export async function listenOn(port: number): Promise<Server | undefined> {
   const server = createServer().listen(port, "127.0.0.1");
   return await once(server, "listening").then(
     () => server,

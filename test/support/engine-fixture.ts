@@ -3,10 +3,11 @@
 //   data-format-1         has no index of tombstones, and no value expires
 //   data-format-1-expiry  has both, under the same format number
 //   data-format-2         has the same records; older programs refuse it
+//   data-format-3         has the same records, written by a1b35d9
 //
-// This command makes a fixture. Run it once for each release, and never again afterwards, because
-// only a directory of the old program can show that it still opens:
-//   npx tsc && node dist/test/support/engine-fixture.js test/fixtures/data-format-3
+// This command makes a fixture. Run it once, in a clone of the release, because only a directory of
+// the old program can show that it still opens:
+//   npx tsc && node dist/test/support/engine-fixture.js test/fixtures/data-format-4
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { ClusterId, Incarnation, NodeId, OwnerId } from "../../shared/record.ts";

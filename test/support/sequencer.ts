@@ -30,6 +30,7 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/console/signed-in.test.ts": 15,
   "test/cluster/repair.test.ts": 12,
   "test/cluster/rest.test.ts": 10,
+  "test/cluster/release-fixtures.test.ts": 7,
   "test/cluster/client.test.ts": 7,
   "test/cluster/join.test.ts": 7,
   "test/cluster/node-server.test.ts": 7,

@@ -118,6 +118,7 @@ const RELEASES = [
   ["data-format-1", false],
   ["data-format-1-expiry", true],
   ["data-format-2", true],
+  ["data-format-3", true],
 ] as const;
 
 test.each(RELEASES)("the data of an earlier release opens whole: %s", async (fixture, expires) => {
