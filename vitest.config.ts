@@ -5,13 +5,19 @@
 // - All other tests need only the processor. They run together with those that wait.
 // A process runs many files, because loading the program takes longer than most tests.
 // `npm run test:long` has stricter time limits, so it runs only one file with processes at a time.
+// `npm run test:fast` leaves out all files that can start a process, and the longest searches.
 import os from "node:os";
 import { defineConfig } from "vitest/config";
+import { filesWithProcesses } from "./test/support/process-files.ts";
 import { LongestFirst } from "./test/support/sequencer.ts";
+import { SkipReporter } from "./test/support/skips.ts";
 
 const TIMED = ["standby", "kill", "topology", "etcd", "chaos"].map((name) => `test/cluster/${name}.test.ts`);
 const PROCESSES = ["test/cluster/**/*.test.ts", "test/console/**/*.test.ts"];
+/** Random searches that would take a third of the time of `npm run test:fast`. */
+const SEARCHES = ["simulation", "mutation", "linearizability-random"].map((name) => `test/simulation/${name}.test.ts`);
 const long = process.env["HOLDFAST_LONG"] === "1";
+const fast = process.env["HOLDFAST_FAST"] === "1";
 const cores = os.availableParallelism();
 /** More workers would only wait for a few long files. */
 const WORKERS_MAX = 8;
@@ -21,9 +27,10 @@ export default defineConfig({
     environment: "node",
     pool: "forks",
     isolate: false,
-    setupFiles: "test/support/all-slots.ts",
-    passWithNoTests: true,
-    reporters: ["default"],
+    exclude: fast ? [...filesWithProcesses(import.meta.dirname), ...SEARCHES] : [],
+    setupFiles: ["test/support/all-slots.ts", ...(fast ? ["test/support/no-processes.ts"] : [])],
+    passWithNoTests: true, // some files have only long tests
+    reporters: [new SkipReporter(), "default"],
     sequence: { sequencer: LongestFirst },
     // Only tests that hang should reach these limits. A busy machine can be ten times slower than
     // an idle one.

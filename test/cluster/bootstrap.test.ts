@@ -8,7 +8,7 @@ import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, describe, expect, test } from "vitest";
-import { LONG, longTest } from "../support/long.ts";
+import { longTest } from "../support/long.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const COPIED = ["runtime", "node_server", "package.json", "package-lock.json", "tsconfig.json", "tsconfig.build.json"];
@@ -247,8 +247,8 @@ describe("several commands at once", () => {
     expect((await waiter.done).code).toBe(7);
   });
 
-  const hasProcStat = fs.existsSync("/proc/self/stat");
-  test.runIf(LONG && hasProcStat)("the lock is free if its process id now belongs to a newer process", async () => {
+  longTest("the lock is free if its process id now belongs to a newer process", async ({ skip }) => {
+    skip(!fs.existsSync("/proc/self/stat"), "needs /proc");
     const tree = makeTree();
     write(tree, "dist/.lock/1", JSON.stringify({ holders: [{ pid: process.pid, started: "1" }] }));
     expect((await run(tree, "runtime")).code).toBe(7);

@@ -5,6 +5,7 @@ import { realEtcd } from "../contract/agreement-harnesses.ts";
 import { hasEtcd } from "../support/etcd-process.ts";
 import { LONG } from "../support/long.ts";
 
-describe.runIf(hasEtcd && LONG)("a real etcd", () => {
-  agreementContract("etcd-server of this machine", realEtcd);
-});
+if (LONG)
+  describe.skipIf(!hasEtcd)("a real etcd", () => {
+    agreementContract("etcd-server of this machine", realEtcd);
+  });

@@ -156,19 +156,20 @@ export function agreementContract(
       expect((await win(only)).epoch).toBeGreaterThan(41);
     });
 
-    test.runIf(reliable)("V4: a healthy leader is left alone, and one that resigns is replaced at once", async () => {
-      const [first, second] = [harness.join("a"), harness.join("b")];
-      const term = lead(first, await win(first));
-      await pass(300);
-      for (let tries = 0; tries < 10; tries++) {
-        const found = await finish(campaign(second));
-        if (found.type !== "waiting") expect(found).toMatchObject({ type: "leaderAlive", address: first.address });
+    if (reliable)
+      test("V4: a healthy leader is left alone, and one that resigns is replaced at once", async () => {
+        const [first, second] = [harness.join("a"), harness.join("b")];
+        const term = lead(first, await win(first));
         await pass(300);
-      }
-      expect(term).toMatchObject({ active: true, lostTo: undefined });
-      expect((await win(second, { prevote: false })).epoch).toBeGreaterThan(term.log.ballot[0]);
-      term.active = false;
-    });
+        for (let tries = 0; tries < 10; tries++) {
+          const found = await finish(campaign(second));
+          if (found.type !== "waiting") expect(found).toMatchObject({ type: "leaderAlive", address: first.address });
+          await pass(300);
+        }
+        expect(term).toMatchObject({ active: true, lostTo: undefined });
+        expect((await win(second, { prevote: false })).epoch).toBeGreaterThan(term.log.ballot[0]);
+        term.active = false;
+      });
 
     test("V4: a leader that stops answering is replaced", async () => {
       const [first, second] = [harness.join("a"), harness.join("b")];

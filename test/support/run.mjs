@@ -6,6 +6,7 @@
 //   package                also builds dist/client/, the client library for applications. npm runs
 //                          this after `npm ci`, and before it packs or installs a git repository
 //   check [--long] [...]   build, lint, format, types and vitest. With a filter: vitest only
+//   fast [...]             vitest, with the test files that start no processes
 //   versions [...]         runs some tests on other versions of Node.js. Default: 26 and 24
 //   simulation | chaos | bench [...]   also compiles the tests, and runs test/<name>/main.ts
 
@@ -22,16 +23,15 @@ const RUNNERS = ["simulation", "chaos", "bench"];
 
 /** The default of `versions`. */
 const VERSIONS = ["26", "24"];
-/** Tests of code that depends on Node.js or on native packages. */
+/** Files and folders with tests of code that depends on Node.js or on native packages. */
 const VERSION_TESTS = [
   "test/shared/net/",
   "test/shared/process/",
   "test/shared/client/updates.test.ts",
-  "test/storage-node/engine/table",
-  "test/storage-node/engine/codec",
-  "test/coordinator/main.test.ts",
+  "test/storage-node/engine/table.test.ts",
+  "test/storage-node/engine/codec.test.ts",
 ];
-const DOWNLOAD_MS_MAX = 120_000;
+const DOWNLOAD_MS_MAX = 300_000;
 
 requireNode();
 const [command = "", ...args] = process.argv.slice(2);
@@ -41,6 +41,8 @@ if (command === "build") {
   process.exitCode = await buildPackage();
 } else if (command === "check") {
   process.exitCode = await check(args);
+} else if (command === "fast") {
+  process.exitCode = await fast(args);
 } else if (command === "versions") {
   process.exitCode = await versions(args.length > 0 ? args : VERSIONS);
 } else if (RUNNERS.includes(command)) {
@@ -48,7 +50,7 @@ if (command === "build") {
   await prepare(WITH_TESTS, entry);
   await runMain(entry, args);
 } else {
-  process.stderr.write(`usage: run.mjs build | package | check | versions | ${RUNNERS.join(" | ")}\n`);
+  process.stderr.write(`usage: run.mjs build | package | check | fast | versions | ${RUNNERS.join(" | ")}\n`);
   process.exitCode = 2;
 }
 
@@ -90,40 +92,51 @@ async function staticChecks() {
   return failed;
 }
 
-/**
- * @param {string[]} majors Such as "26"
- * @returns {Promise<number>} the exit status, which is also 0 if a version was skipped
- */
+/** @param {string[]} given Filters and options of vitest @returns {Promise<number>} the exit status */
+async function fast(given) {
+  await prepare({ ...PROGRAM, dev: true });
+  return (await runTool("vitest", "vitest", ["run", ...given], { ...process.env, HOLDFAST_FAST: "1" })) ? 0 : 1;
+}
+
+/** @param {string[]} majors Such as "26" @returns {Promise<number>} the exit status */
 async function versions(majors) {
+  // vitest ignores a filter that matches nothing, as long as another one matches.
+  const missing = VERSION_TESTS.filter((name) => !existsSync(path.join(ROOT, name)));
+  if (missing.length > 0) {
+    process.stderr.write(`not found: ${missing.join(", ")}. Correct VERSION_TESTS in test/support/run.mjs\n`);
+    return 1;
+  }
   await prepare({ ...PROGRAM, dev: true });
   const failed = [];
   for (const major of majors) {
-    const node = nodeOf(major);
-    if (node === undefined) continue;
     process.stderr.write(`Testing on Node.js ${major}\n`);
-    if (!(await runTool("vitest", "vitest", ["run", ...VERSION_TESTS], process.env, node))) failed.push(major);
+    const node = nodeOf(major);
+    if (!node || !(await runTool("vitest", "vitest", ["run", ...VERSION_TESTS], process.env, node))) failed.push(major);
   }
   if (failed.length > 0) process.stderr.write(`failed on Node.js ${failed.join(", ")}\n`);
   return failed.length === 0 ? 0 : 1;
 }
 
 /**
- * The path of another Node.js version. npm downloads it once, as a package, and keeps it in its own
- * cache.
+ * The path of a Node.js version. npm downloads it once, as a package, and keeps it in its cache.
  * @param {string} major
  * @returns {string | undefined} Undefined if it is not available. The reason was printed.
  */
 function nodeOf(major) {
-  if (process.versions.node.startsWith(`${major}.`)) {
-    process.stderr.write(`Skipped Node.js ${major}: \`npm test\` uses it already.\n`);
+  if (process.versions.node.startsWith(`${major}.`)) return process.execPath;
+  const binary = `--package=node-${process.platform}-${process.arch}@${major}`;
+  const script = "JSON.stringify([process.versions.node, process.execPath])";
+  const asked = ["exec", "--yes", "--prefer-offline", binary, "--", "node", "-p", script];
+  const options = { cwd: ROOT, encoding: "utf8", timeout: DOWNLOAD_MS_MAX };
+  const { status, stdout, stderr, error } = spawnSync("npm", asked, options);
+  if (status !== 0) {
+    process.stderr.write(`npm could not download Node.js ${major}:\n${error?.message ?? stderr}\n`);
     return undefined;
   }
-  const options = ["--yes", "--prefer-offline", "--fetch-retries=0"];
-  const binary = `--package=node-${process.platform}-${process.arch}@${major}`;
-  const asked = ["exec", ...options, binary, "--", "node", "-p", "process.execPath"];
-  const { status, stdout, stderr } = spawnSync("npm", asked, { cwd: ROOT, encoding: "utf8", timeout: DOWNLOAD_MS_MAX });
-  if (status === 0) return stdout.trim();
-  process.stderr.write(`Skipped Node.js ${major}: npm could not download it.\n${stderr}`);
+  // If the package has no `node`, npm runs the one of this machine.
+  const [version, node] = JSON.parse(stdout);
+  if (`${version}.`.startsWith(`${major}.`)) return node;
+  process.stderr.write(`npm started Node.js ${version} instead of ${major}\n`);
   return undefined;
 }
 
