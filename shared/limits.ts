@@ -31,6 +31,9 @@ export function lineBytesMax(valueBytesMax: number): number {
   return Math.ceil((valueBytesMax * 4) / 3) + 64 * 1024;
 }
 
+/** JSON writes a control character as `\u0000`. */
+export const JSON_GROWTH_MAX = 6;
+
 /** Lines with several operations end here, because splitting long lines is slow. */
 export const BATCH_LINE_BYTES = 256 * 1024;
 /** Operations in one line. */
@@ -40,6 +43,11 @@ export const BATCH_OPS_MAX = 4096;
 export const ATOMIC_KEYS_MAX = 128;
 export const ATOMIC_CHANGES_MAX = 1_024;
 export const ATOMIC_BYTES_MAX = 256 * 1024;
+/**
+ * Transactions wait while a journal of theirs is larger. It is one value with JSON inside JSON, so
+ * a line can be seven times as long.
+ */
+export const JOURNAL_BYTES_MAX = 256 * 1024;
 
 export const DEADLINE_MS_DEFAULT = 2_000;
 export const DEADLINE_MS_MAX = 60_000;
@@ -161,4 +169,8 @@ assert(IN_FLIGHT_MAX < OPERATIONS_REMEMBERED_MAX / 2, "what runs fits into a gen
 assert(PAGE_BYTES < BATCH_LINE_BYTES, "a page fits in a line");
 assert(SETTLE_MS_MAX < HOLD_MS_MAX, "settling ends before the hold does");
 assert(BATCH_LINE_BYTES <= lineBytesMax(VALUE_BYTES_MAX_DEFAULT), "a batch line is a legal line");
+assert(
+  (JSON_GROWTH_MAX + 1) * (PAGE_BYTES + JOURNAL_BYTES_MAX + ATOMIC_BYTES_MAX) < lineBytesMax(VALUE_BYTES_MAX_CEILING),
+  "a page that ends with a full journal fits in a line",
+);
 assert(SCAN_LIMIT_MAX <= PAGE_KEYS_MAX, "one page of a node serves one page of a scan");

@@ -5,8 +5,8 @@
 import { all, type Coroutine, Future, gather, run, sleep, wait } from "../../../shared/coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { type JournalRecord, journalNames } from "../../../shared/journal.ts";
-import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
-import { format, type Version, type WireValue } from "../../../shared/record.ts";
+import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
+import { format, valueWeight, type Version, type WireValue } from "../../../shared/record.ts";
 import type { Epoch } from "../slots/epoch.ts";
 import { type ClientNumber, MAINTENANCE, ownWrite, type WriteOutcome } from "../slots/operation.ts";
 import { KeyRequest } from "../slots/turn.ts";
@@ -15,9 +15,14 @@ import { KeyRequest } from "../slots/turn.ts";
 const IDLE_MS = 1_000;
 /** How long a committed transaction waits before it writes its keys: see `company`. */
 const COMPANY_MS = 5;
+/** Estimated size of the other fields of a record, and of those beside each key. */
+const RECORD_BYTES = 128;
+const KEY_BYTES = 16;
 
 interface Journal {
   readonly records: Map<string, JournalRecord>;
+  /** Estimated size of the records. */
+  bytes: number;
   writtenAt: number;
   hasValue: boolean;
 }
@@ -90,6 +95,20 @@ export class Journals {
   }
 
   /**
+   * Waits until none of these journals is full. The caller must `add` its records before it waits
+   * for anything else.
+   * @returns false if the deadline comes first
+   */
+  *capacity(slots: readonly number[], deadline: number): Coroutine<boolean> {
+    const { timers, ticks } = this.#epoch;
+    while (slots.some((slot) => (this.#journals.get(slot)?.bytes ?? 0) > JOURNAL_BYTES_MAX)) {
+      yield* wait(gather(timers, [this.#removed], deadline - timers.now, () => false));
+      if (timers.now >= deadline || ticks.ended) return false;
+    }
+    return true;
+  }
+
+  /**
    * Done when the keys of a committed transaction should be written: together with the next
    * journal, so that the disks need no sync of their own for them, or when somebody wants one of
    * the keys.
@@ -111,17 +130,26 @@ export class Journals {
   add(slot: number, record: JournalRecord): void {
     const journal = this.#journals.get(slot) ?? {
       records: new Map<string, JournalRecord>(),
+      bytes: 0,
       writtenAt: 0,
       hasValue: true,
     };
     this.#journals.set(slot, journal);
     if (!this.#isTidying) run(this.#tidy());
-    journal.records.set(format(record.id), record);
+    const id = format(record.id);
+    journal.bytes += bytesOf(record) - bytesOf(journal.records.get(id));
+    journal.records.set(id, record);
   }
 
   /** Takes effect with the next `store`. */
   remove(slots: readonly number[], id: Version): void {
-    for (const slot of slots) this.#journals.get(slot)?.records.delete(format(id));
+    const name = format(id);
+    for (const slot of slots) {
+      const journal = this.#journals.get(slot);
+      if (!journal) continue;
+      journal.bytes -= bytesOf(journal.records.get(name));
+      journal.records.delete(name);
+    }
     const removed = this.#removed;
     this.#removed = new Future<void>();
     removed.resolve();
@@ -169,4 +197,12 @@ export class Journals {
     });
     return emptied;
   }
+}
+
+function bytesOf(record: JournalRecord | undefined): number {
+  if (!record) return 0;
+  let bytes = RECORD_BYTES + record.slots.length;
+  for (const [key, value] of record.writes) bytes += KEY_BYTES + key.length + valueWeight(value);
+  for (const key of record.checked) bytes += KEY_BYTES + key.length;
+  return bytes;
 }

@@ -133,6 +133,8 @@ export class Transaction implements Ticking {
     }
     const refusal = this.#missingQuorum() ?? (yield* wait(this.#journals.announce()));
     if (refusal) return this.#couldNotLook(refusal);
+    const { slots, deadline } = this.operation;
+    if (!(yield* this.#journals.capacity([...slots.values()], deadline))) return this.#couldNotLook(journalFull());
     return yield* this.#commit(early ?? this.#epoch.nextVersion(), after);
   }
 
@@ -316,4 +318,9 @@ function firstOf<T>(futures: readonly Future<T>[]): Future<T> {
 
 function notStored(): KvError {
   return new KvError("NO_QUORUM", "too few replicas confirmed the changes in time; nothing was changed");
+}
+
+function journalFull(): KvError {
+  const cause = "earlier transactions in the same partition did not finish in time";
+  return new KvError("OVERLOADED", `${cause}; nothing was changed: send fewer at a time`);
 }
