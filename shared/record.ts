@@ -23,7 +23,7 @@ export class RawValue {
   }
 
   toJSON(): WireValue {
-    return this.isText ? new TextDecoder().decode(this.bytes) : { base64: this.base64 };
+    return this.isText ? new TextDecoder("utf-8", { ignoreBOM: true }).decode(this.bytes) : { base64: this.base64 };
   }
 }
 

@@ -5,12 +5,12 @@ import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
 import type { AtomicRequest } from "../../shared/client/atomic.ts";
 import { checkKey, wireValue } from "../../shared/client/options.ts";
-import { shortInJson } from "../../shared/client/wire.ts";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
 import type { AtomicChange } from "../../shared/protocol/atomic.ts";
 import type { Level, UpdateName } from "../../shared/protocol/operations.ts";
 import { checkIsSorted, type SortedScan } from "../../shared/protocol/sorted-scan.ts";
 import { parsePair, type WireValue } from "../../shared/record.ts";
+import { fitsOlderLines } from "../../shared/value.ts";
 import { preferred } from "./answers.ts";
 import { type Backend, type DataMessage, fieldsOf, type RawAnswer } from "./backend.ts";
 import type { PlainRequest, PlainRoute } from "./plain.ts";
@@ -228,13 +228,13 @@ function bodyOf({ body }: PlainRequest): object {
       `a value is needed: {"value": …} as ${JSON_TYPE}, or bytes with any other Content-Type`,
     );
   if (!Buffer.isBuffer(body)) return body as object;
-  return { value: textIn(body) ?? { base64: body.toString("base64") } };
+  const text = textIn(body);
+  return { value: text !== undefined && fitsOlderLines(text) ? text : { base64: body.toString("base64") } };
 }
 
 /** The operation as the protocol has it. @throws KvError BAD_REQUEST, TOO_LARGE */
 function toSend<Message extends DataMessage | AtomicChange>(message: Message, valueBytesMax: number): Message {
-  const wire = (value: WireValue): WireValue =>
-    typeof value === "string" ? shortInJson(wireValue(value, valueBytesMax)) : value;
+  const wire = (value: WireValue): WireValue => (typeof value === "string" ? wireValue(value, valueBytesMax) : value);
   const sent: Record<string, unknown> = { ...message };
   if ("value" in message) sent["value"] = wire(message.value);
   if ("ifValue" in message) sent["ifValue"] = wire(message.ifValue);

@@ -63,7 +63,7 @@ import {
 import { runTransaction, type Transaction } from "./transaction.ts";
 import { type AskedUpdate, updateMessage } from "./update-message.ts";
 import { Watch } from "./watch.ts";
-import { type ClientMessage, type GetMessage, shortInJson, type UpdateMessage } from "./wire.ts";
+import type { ClientMessage, GetMessage, UpdateMessage } from "./wire.ts";
 
 export { attempt } from "./attempt.ts";
 export type { Attempt } from "./attempt.ts";
@@ -278,7 +278,7 @@ export class KvClient implements AsyncDisposable {
    */
   atomic(): Atomic {
     return new Atomic({
-      wireValue: (value) => shortInJson(wireValue(value, this.#finder.valueBytesMax)),
+      wireValue: (value) => wireValue(value, this.#finder.valueBytesMax),
       commit: (request, options) =>
         this.#run(
           { op: "atomic", ...request, operation: request.changes.length === 0 ? undefined : this.#nextId() },

@@ -19,6 +19,7 @@ import { HolderTable } from "./holders.ts";
 import { KeyOrder, type Place } from "./key-order.ts";
 import { LargeReads } from "./large-read.ts";
 import type { LeaderFinder } from "./leader.ts";
+import { checkFitsLine } from "./line-fit.ts";
 import { ManyOperations } from "./many.ts";
 import { NodeSessions } from "./node-sessions.ts";
 import type { OperationOptions } from "./options.ts";
@@ -27,7 +28,7 @@ import { mayChange, RetryBudget } from "./retry.ts";
 import { type FailedAttempt, type RetriedOperation, type RetryContext, RetryLoop } from "./retry-loop.ts";
 import type { Session } from "./session.ts";
 import { operations, traced } from "./tracing.ts";
-import { type ClientMessage, type GetMessage, operationJson, operationRow } from "./wire.ts";
+import { type ClientMessage, type GetMessage, operationJson, operationRow, requestOf } from "./wire.ts";
 
 /** Operations of one client at a time. Further ones are refused as OVERLOADED. */
 const OPERATIONS_MAX = 16_384;
@@ -81,7 +82,7 @@ export class OperationRunner {
 
   /**
    * Runs an operation: at the leader, or, for some reads, at storage nodes.
-   * @throws KvError SHUTTING_DOWN or OVERLOADED, at once. Other errors reject the promise.
+   * @throws KvError SHUTTING_DOWN, OVERLOADED or TOO_LARGE, at once. Other errors reject the promise.
    */
   run<Message extends ClientMessage, Result>(
     message: Message,
@@ -175,6 +176,7 @@ export class OperationRunner {
       const text = `this client is running ${limit}, which is its limit; nothing was sent: wait for some to finish`;
       throw new KvError("OVERLOADED", text);
     }
+    if (mayHaveSeveralValues(message)) checkFitsLine(requestOf(message), this.#finder.valueBytesMax);
     this.#running++;
     this.#valueUnits += valueUnits;
     this.#retryContext.budget.earn();
@@ -299,11 +301,11 @@ class Operation implements Call, QuorumReader, RetriedOperation {
   }
 
   json(): string {
-    return operationJson(this.message, this.session?.hello.encodedText);
+    return operationJson(this.message, this.session?.hello);
   }
 
   row(): string | undefined {
-    return operationRow(this.message, this.session?.hello.encodedText);
+    return operationRow(this.message, this.session?.hello);
   }
 
   /** Data operations have one answer. Progress lines for them are ignored. */
@@ -341,4 +343,9 @@ class Operation implements Call, QuorumReader, RetriedOperation {
   fail(error: unknown): void {
     this.#reject(error);
   }
+}
+
+/** One value always fits into a line. */
+function mayHaveSeveralValues(message: ClientMessage): boolean {
+  return message.op === "atomic" || (message.op === "put" && message.more !== undefined && "ifValue" in message.more);
 }

@@ -6,6 +6,7 @@ import { DEADLINE_MS_MAX } from "../limits.ts";
 import { ANSWER_MARGIN_MS } from "./calls.ts";
 import type { Place } from "./key-order.ts";
 import type { LeaderFinder } from "./leader.ts";
+import { fitted } from "./line-fit.ts";
 import {
   AttemptHistory,
   backoffMs,
@@ -77,7 +78,7 @@ export class RetryLoop {
       const after = session.latest;
       try {
         const timeoutMs = Math.max(1, remainingMs(this.#operation));
-        return await session.call(this.#attempts.message, undefined, { timeoutMs, signal });
+        return await session.call(fitted(this.#attempts.message, session.hello), undefined, { timeoutMs, signal });
       } catch (error) {
         if (!(error instanceof KvError)) throw error;
         failure = { session, after, error };

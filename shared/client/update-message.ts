@@ -11,7 +11,7 @@ import {
   type PutOptions,
   wireValue,
 } from "./options.ts";
-import { shortInJson, type UpdateMessage } from "./wire.ts";
+import type { UpdateMessage } from "./wire.ts";
 
 /**
  * All options of the operations that change a key. `checkOptions` checks which of them has which.
@@ -76,7 +76,7 @@ function fieldsOf(
     ...(found && { found }),
     ...(ttlMs === null && { ttlMs }),
     ...(expiresAt && { expiresAt: expiresAt.getTime() }),
-    ...(ifValue !== undefined && { ifValue: shortInJson(wireValue(ifValue, valueBytesMax)) }),
+    ...(ifValue !== undefined && { ifValue: wireValue(ifValue, valueBytesMax) }),
     ...(max !== undefined && { max: String(max) }),
     ...(isNumber && numberLimits(max)),
   };

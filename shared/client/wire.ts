@@ -5,9 +5,10 @@
 // parse. The JSON is put together by hand because that takes a third of the time of JSON.stringify.
 
 import { ERRORS, isErrorCode, KvError } from "../errors.ts";
-import { BATCH_LINE_BYTES, lineBytesMax } from "../limits.ts";
+import { BATCH_LINE_BYTES, lineBytesMax, VALUE_BYTES_MAX_DEFAULT } from "../limits.ts";
 import type { CoordinatorMessage, ScanRequest, WithoutId } from "../protocol/client-messages.ts";
 import type { AtomicRequest } from "./atomic.ts";
+import { fitsLine, fitted, type Receiver } from "./line-fit.ts";
 import { Scratch } from "../net/scratch.ts";
 import type { Level, UpdateName } from "../protocol/operations.ts";
 import type { NodeRequestOf } from "../protocol/node-messages.ts";
@@ -92,17 +93,21 @@ const ENDS: Readonly<Record<Level | "", string>> = {
 /** Text of this length travels as base64, which the leader passes on as it is. */
 const ENCODED_CHARS_MIN = 16 * 1024;
 
-/**
- * The message as JSON without its opening brace, so that the caller can put more fields first.
- * @param encodesText The leader takes large text as base64.
- */
-export function operationJson(message: ClientMessage, encodesText = false): string {
+/** A coordinator of the first release, with its default limit. */
+const OLDEST: Receiver = { valueBytesMax: VALUE_BYTES_MAX_DEFAULT };
+
+/** The message as JSON without its opening brace, so that the caller can put more fields first. */
+export function operationJson(message: ClientMessage, receiver = OLDEST): string {
+  const json = usualJson(message, receiver.encodedText === true);
+  return fitsLine(json, receiver) ? json : JSON.stringify(fitted(requestOf(message), receiver)).slice(1);
+}
+
+function usualJson(message: ClientMessage, encodesText: boolean): string {
   if (!("key" in message)) return JSON.stringify(message).slice(1);
   const key = jsonEscaped(message.key);
   const end = ENDS[message.consistency ?? ""];
   if (message.op === "get") return `"op":"get","key":"${key}${end}`;
-  const { op, ttlMs, operation } = message;
-  const value = encodesText ? message.value : shortInJson(message.value);
+  const { op, value, ttlMs, operation } = message;
   const more = message.more === undefined ? "" : `,${JSON.stringify(message.more).slice(1, -1)}`;
   const begin = `"op":"${op}"${ttlMs === undefined ? "" : `,"ttlMs":${ttlMs}`}${more},"key":"${key}"`;
   if (value === undefined) return `${begin},"operation":"${operation}${end}`;
@@ -112,16 +117,6 @@ export function operationJson(message: ClientMessage, encodesText = false): stri
     return `${begin},"value":${json},"operation":"${operation}${end}`;
   }
   return `${begin},"value":{"base64":"${value.base64}"},"operation":"${operation}${end}`;
-}
-
-/** JSON may escape every character of a text. From this length on, that matters. */
-const ESCAPES_MATTER_CHARS = 8 * 1024;
-
-/** A long text as base64, if that is shorter than its JSON. */
-export function shortInJson<Value extends WireValue | undefined>(value: Value): Value | WireValue {
-  if (typeof value !== "string" || value.length < ESCAPES_MATTER_CHARS) return value;
-  const isShort = Buffer.byteLength(JSON.stringify(value)) <= (Buffer.byteLength(value) * 4) / 3 + 16;
-  return isShort ? value : { base64: Buffer.from(value).toString("base64") };
 }
 
 const encoding = new Scratch();
@@ -134,16 +129,16 @@ function base64Of(text: string): string {
 /**
  * The message as a row of a compact line, without its id. Undefined unless it is a plain put or
  * get.
- * @param encodesText See `operationJson`.
  */
-export function operationRow(message: ClientMessage, encodesText = false): string | undefined {
+export function operationRow(message: ClientMessage, receiver = OLDEST): string | undefined {
   const { op } = message;
   if ((op !== "put" && op !== "get") || (message.consistency ?? "quorum") !== "quorum") return undefined;
   if (op === "get") return `"${jsonEscaped(message.key)}",false,"",0`;
   const { value, ttlMs = 0, operation, more } = message;
   if (more !== undefined || typeof value !== "string") return undefined;
-  if (value.length >= (encodesText ? ENCODED_CHARS_MIN : ESCAPES_MATTER_CHARS)) return undefined;
-  return `"${jsonEscaped(message.key)}","${jsonEscaped(value)}","${operation}",${ttlMs}`;
+  if (value.length >= ENCODED_CHARS_MIN) return undefined;
+  const row = `"${jsonEscaped(message.key)}","${jsonEscaped(value)}","${operation}",${ttlMs}`;
+  return fitsLine(row, receiver) ? row : undefined;
 }
 
 /**

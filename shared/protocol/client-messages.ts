@@ -101,6 +101,8 @@ export interface ClientHelloAnswer extends Ok {
   readonly compact?: boolean;
   /** It takes large text as base64 (see shared/net/large-values.ts). */
   readonly encodedText?: boolean;
+  /** It takes short text in that form, too, and stores text however long its JSON is. */
+  readonly anyText?: boolean;
   /** It knows transactions. */
   readonly atomic?: boolean;
 }

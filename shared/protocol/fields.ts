@@ -13,6 +13,7 @@ import {
   valueBytes,
   type WireValue,
 } from "../record.ts";
+import { textOf } from "../value.ts";
 
 export type Fields = Readonly<Record<string, unknown>>;
 
@@ -114,13 +115,19 @@ export function keyIn(value: unknown, name: string): string {
 }
 
 /**
- * A value within the limit.
+ * A value within the limit. Text that came as base64 is decoded in place.
  * @throws KvError BAD_REQUEST, TOO_LARGE
  */
 export function value(fields: Fields, bytesMax: number, name = "value"): void {
   const { encoded } = fields;
   const isChecked = name === "value" && encoded instanceof Encoded && encoded.valueBytes <= bytesMax;
-  if (!isChecked) valueIn(fields[name], bytesMax, name);
+  if (isChecked) return;
+  const found = fields[name];
+  if (typeof found === "object" && found !== null && "text" in found && found.text === true) {
+    const { text: _text, ...bytes } = found;
+    const decoded = textOf(valueIn(bytes, bytesMax, name));
+    (fields as Mutable<Fields>)[name] = decoded ?? malformed(name, 'UTF-8, because it has "text": true');
+  } else valueIn(found, bytesMax, name);
 }
 
 /** The same for a value that was already taken from its message. @param name For errors. */

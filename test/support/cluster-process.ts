@@ -55,6 +55,8 @@ export interface ClusterOptions {
   readonly state?: string;
   /** HTTP port of the first coordinator. Default: no HTTP. */
   readonly http?: number;
+  /** `--max-value` of the coordinators. Default: that of the program. */
+  readonly valueBytesMax?: number;
   /** Folder of another build, whose programs are started in place of ours. */
   readonly build?: string | undefined;
 }
@@ -80,15 +82,17 @@ export class ClusterProcess {
   readonly #zones: readonly string[];
   readonly #state: readonly string[];
   readonly #http: readonly string[];
+  readonly #maxValue: readonly string[];
   /** Folder of the build that is started from now on. Undefined: ours. */
   build: string | undefined;
 
-  private constructor({ oneClusterFile = false, state, http, build, zones = [] }: ClusterOptions) {
+  private constructor({ oneClusterFile = false, state, http, valueBytesMax, build, zones = [] }: ClusterOptions) {
     this.#zones = zones;
     this.build = build;
     this.#oneClusterFile = oneClusterFile;
     this.#http = http === undefined ? ["--no-http"] : ["--http", String(http)];
     this.#state = state === undefined ? [] : ["--state", state];
+    this.#maxValue = valueBytesMax === undefined ? [] : ["--max-value", String(valueBytesMax)];
   }
 
   /** Starts the processes, and adds the nodes. They run until `closeClusters`. */
@@ -191,6 +195,7 @@ export class ClusterProcess {
       this.#clusterFile(name),
       ...where,
       ...this.#state,
+      ...this.#maxValue,
     ];
     const process = startProgram("runtime", args, this.folder, [], this.build);
     this.#coordinators.set(name, { port, process });

@@ -4,13 +4,12 @@
 // goes on to the leader that it names. A write is never sent twice, unless the first one was
 // certainly refused.
 
+import { checkFitsLine, fitted } from "../../../shared/client/line-fit.ts";
 import type { Session } from "../../../shared/client/session.ts";
-import { shortInJson } from "../../../shared/client/wire.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { AnswerTo, CoordinatorMessage } from "../../../shared/protocol/client-messages.ts";
 import { isOperation, OPERATIONS } from "../../../shared/protocol/operations.ts";
-import type { WireValue } from "../../../shared/record.ts";
 import type { Connection } from "../command.ts";
 import { messageOf } from "../failure.ts";
 
@@ -72,9 +71,10 @@ export class CoordinatorConnection {
   ): Promise<AnswerTo<Op>> {
     const { op }: CoordinatorMessage = message;
     const kind = isOperation(op) ? OPERATIONS[op].kind : "view";
-    const sent = withShortValues(message);
     for (let attempt = 1; ; attempt++) {
       const session = await this.open();
+      if (kind === "atomic") checkFitsLine(message, session.hello.valueBytesMax);
+      const sent = fitted(message, session.hello);
       try {
         return await session.call(sent, onProgress, kind === "topology" ? { timeoutMs: BEGIN_MS } : {});
       } catch (error) {
@@ -176,18 +176,6 @@ export class CoordinatorConnection {
       );
     }, retryMs);
   }
-}
-
-/**
- * Sends a long text as base64 if JSON would escape much of it. The leader reads no longer lines.
- */
-function withShortValues<Message extends object>(message: Message): Message {
-  const { value, changes } = message as { readonly value?: WireValue; readonly changes?: readonly object[] };
-  return {
-    ...message,
-    ...(value !== undefined && { value: shortInJson(value) }),
-    ...(changes !== undefined && { changes: changes.map(withShortValues) }),
-  };
 }
 
 function leaderNamed(error: unknown): string | undefined {

@@ -178,8 +178,8 @@ test("the longest value fits into a line with any characters, and can be read ag
     const text = character.repeat(Math.floor(bytesMax / Buffer.byteLength(character)));
     const key = "\u0000".repeat(1024);
     const message = { op: "put", key, value: wireValue(text, bytesMax), operation: "o" } as UpdateMessage;
-    for (const encodesText of [true, false]) {
-      const line = `{${operationJson(message, encodesText)}`;
+    for (const encodedText of [true, false]) {
+      const line = `{${operationJson(message, { valueBytesMax: bytesMax, encodedText })}`;
       expect(Buffer.byteLength(line), JSON.stringify(character)).toBeLessThanOrEqual(lineBytesMax(bytesMax));
       const { value } = JSON.parse(line) as { readonly value: WireValue };
       expect(new Entry({ key, version: "3.1", value }).text() === text).toBe(true);
