@@ -94,6 +94,7 @@ function parseArguments(
   const next = positional[command.args.findIndex(({ name }) => name === instead?.insteadOf)];
   if (instead && next !== undefined && !isLevel(next))
     throw new UsageError(`use either <${instead.insteadOf}> or --${instead.name}, not both`);
+  if (positional.length > expected.args.length) checkTimeIsQuoted(expected, own, positional);
   checkCount(expected, positional);
   const named: Record<string, string> = {};
   expected.args.forEach((spec, index) => {
@@ -169,6 +170,14 @@ function findOption(
         ? `usage: ${usageLine(command)}; if it is text, write -- before it: -- ${shown}`
         : `did you mean --${near}?`,
   });
+}
+
+/** `--at 10m ago` leaves a word over. */
+function checkTimeIsQuoted(command: CommandSpec, options: Arguments["options"], words: readonly string[]): void {
+  const { at } = options;
+  if (at === undefined) return;
+  const time = quoteWord(truncate([at, ...words.slice(command.args.length)].join(" "), 60));
+  throw new UsageError("too many words", { hint: `if the time has spaces, use quotes: --at ${time}` });
 }
 
 function checkCount(command: CommandSpec, words: readonly string[]): void {
@@ -288,24 +297,38 @@ function checkedVersion(word: string): string {
   });
 }
 
-const UNITS_MS: Readonly<Record<string, number>> = {
-  ms: 1,
-  s: 1_000,
-  m: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
+const UNITS: readonly (readonly [names: RegExp, ms: number])[] = [
+  [/^(?:w|weeks?)$/, 604_800_000],
+  [/^(?:d|days?)$/, 86_400_000],
+  [/^(?:h|hours?)$/, 3_600_000],
+  [/^(?:m|mins?|minutes?)$/, 60_000],
+  [/^(?:s|secs?|seconds?)$/, 1_000],
+  [/^(?:ms|milliseconds?)$/, 1],
+];
 
-/** `500ms`, `30s`, `30m`, `12h` or `7d` as milliseconds. @throws UsageError */
+/** 0 if it is not a duration. Units must get smaller: `1m1m` is more likely a typo than 2 minutes. */
+function durationMs(text: string): number {
+  let [total, lastUnitMs, rest] = [0, Infinity, text];
+  while (rest !== "") {
+    const [part = "", number, unit = ""] = /^(\d+) ?([a-z]+) ?/.exec(rest) ?? [];
+    const unitMs = UNITS.find(([names]) => names.test(unit))?.[1] ?? Infinity;
+    if (unitMs >= lastUnitMs) return 0;
+    total += Number(number) * unitMs;
+    lastUnitMs = unitMs;
+    rest = rest.slice(part.length);
+  }
+  return total;
+}
+
+/** `500ms`, `30s`, `1h30m`, `4w` or `30 days` as milliseconds. @throws UsageError */
 export function parseDuration(word: string, msMax: number): number {
-  const [, number = "", unit = ""] = /^(\d+)(ms|s|m|h|d)$/.exec(word) ?? [];
-  const ms = Number(number) * (UNITS_MS[unit] ?? 0);
+  const ms = durationMs(word);
   if (ms >= 1 && ms <= msMax) return ms;
   const shown = safeText(truncate(word, 40));
   if (/^[1-9]\d*$/.test(word)) throw new UsageError(`${shown} has no unit`, { hint: `for seconds, write ${shown}s` });
   let what = `${shown} is not a duration`;
   if (ms > msMax) what = `${shown} is too long: the limit is ${msMax / 86_400_000} days`;
-  else if (Number.parseFloat(word) === 0) what = "a duration must be longer than 0";
+  else if (/^0+ ?[a-z]*$/.test(word)) what = "a duration must be longer than 0";
   throw new UsageError(what, { hint: "write 500ms, 30s, 30m, 12h or 7d" });
 }
 
