@@ -1,140 +1,77 @@
-// The folder that `follow` writes, and how to read it. Its files have JSON lines:
+// Reads the state of a moment from a backup folder: a verified chain (chain.ts), up to a mark.
 //
-//   {"key":"apple","value":"123"}                                   as `export` writes them
-//   {"key":"apple","deleted":true}
-//   {"at":"2026-12-22T14:05:03.120Z","cursor":"3.1042-5f0c2a91"}    a mark: the state of this moment
-//
-//   2026-12-22T13-02-11.480Z-whole.ndjson      all entries. Its last line is a mark
-//   2026-12-22T13-02-11.480Z-changes.ndjson    what has changed since that moment
-//
-// The state of a moment is the last whole copy before it, and then all changes up to the last mark.
-// What follows the last mark does not count: it may be half of a transaction.
-import { createReadStream } from "node:fs";
-import { readdir } from "node:fs/promises";
-import path from "node:path";
+// The last change of each key wins, also within a full backup, which is written while keys change.
+// One pass notes the number of that change for each key, and another one yields the entries. So
+// memory holds hashes of the keys, and neither keys nor values.
 import { KeyTable } from "../../shared/key-table.ts";
-import type { Mark, PastState, SavedEntry } from "../shell/command.ts";
-import { linesOf } from "../shell/decode-lines.ts";
+import type { PastState, SavedEntry } from "../shell/command.ts";
 import { UsageError } from "../shell/failure.ts";
-import { safeText, truncate } from "../shell/text.ts";
+import { type Chain, timeOf, verifyChain } from "./chain.ts";
+import type { Change, HistoryFile } from "./folder-format.ts";
+import { FolderReader, isSystemError } from "./folder-reader.ts";
+import { changesIn } from "./verify-file.ts";
 
-type SavedLine = Mark | SavedEntry | { readonly key: string; readonly deleted: true };
-
-export interface HistoryFile {
-  readonly name: string;
-  readonly kind: "whole" | "changes";
-  /** The moment at which it begins, in ms since 1970. For a whole copy, its only one. */
-  readonly from: number;
-}
-
-const NAME = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)-(whole|changes)\.ndjson$/;
-
-export function fileName(at: string, kind: HistoryFile["kind"]): string {
-  return `${at.replaceAll(":", "-")}-${kind}.ndjson`;
-}
+/** The largest number that a `KeyTable` holds. */
+const CHANGES_MAX = 2 ** 32 - 1;
+const ATTEMPTS_MAX = 5;
 
 /** Sorted by time. @throws UsageError if there is no such folder */
 export async function historyFiles(folder: string): Promise<readonly HistoryFile[]> {
-  const names = await readdir(folder).catch((error: Error) => {
-    throw new UsageError(`cannot read the folder ${folder}: ${error.message}`);
-  });
-  return names.toSorted().flatMap((name) => {
-    const [, hour, minute, rest, kind] = NAME.exec(name) ?? [];
-    if (hour === undefined) return [];
-    return [{ name, kind: kind as HistoryFile["kind"], from: Date.parse(`${hour}:${minute}:${rest}`) }];
-  });
-}
-
-const MOMENT_HINT = 'write --at "2026-12-22 14:05", or 2026-12-22T14:05:30Z';
-const MOMENT = /^\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d)?$/;
-
-/** In ms since 1970. Without a zone, the text is in that of this machine. @throws UsageError */
-export function momentOf(text: string): number {
-  const at = MOMENT.test(text) ? Date.parse(text) : Number.NaN;
-  if (text === "") throw new UsageError("a moment is missing", { hint: MOMENT_HINT });
-  if (Number.isNaN(at)) throw new UsageError(`${safeText(truncate(text, 40))} is not a time`, { hint: MOMENT_HINT });
-  return at;
+  return await new FolderReader(folder).files();
 }
 
 /**
- * Reads the state of a moment.
- * @param at In ms since 1970.
+ * @param at In ms since 1970. Infinity: the latest mark.
  * @param now Entries that have expired by then are left out.
- * @throws UsageError if the folder does not go back so far
+ * @throws UsageError if the folder is damaged, or does not go back so far
  */
-export async function stateAt(folder: string, at: number, now: number): Promise<PastState> {
-  const files = await historyFiles(folder);
-  const whole = files.findLast(({ kind, from }) => kind === "whole" && from <= at);
-  if (!whole) {
-    const first = files.find(({ kind }) => kind === "whole");
-    const since = first ? `it begins at ${new Date(first.from).toISOString()}` : "it has no whole copy yet";
-    throw new UsageError(`${folder} does not go back so far: ${since}`);
+export async function stateAt(folder: string | FolderReader, at: number, now: number): Promise<PastState> {
+  const reader = typeof folder === "string" ? new FolderReader(folder) : folder;
+  let files = await reader.files();
+  for (let attempt = 1; ; attempt++) {
+    try {
+      const chain = await verifyChain(reader, files, at);
+      const gapMs = Math.max(0, (at === Infinity ? now : at) - timeOf(chain.end));
+      return { mark: chain.end.mark, gapMs, isLast: chain.endsEarly, ...(await contentOf(reader, chain, now)) };
+    } catch (error) {
+      if (!isSystemError(error) && !(error instanceof UsageError)) throw error;
+      // Retention may have replaced files since they were listed.
+      const listed = JSON.stringify(files);
+      files = await reader.files();
+      if (attempt < ATTEMPTS_MAX && JSON.stringify(files) !== listed) continue;
+      throw isSystemError(error) ? new UsageError(`cannot read the backup: ${(error as Error).message}`) : error;
+    }
   }
-  const changes = files.filter(({ kind, from }) => kind === "changes" && from >= whole.from && from <= at);
-  const names = [whole, ...changes].map(({ name }) => path.join(folder, name));
+}
+
+/** @param now Entries that have expired by then are left out. */
+export async function contentOf(
+  reader: FolderReader,
+  chain: Chain,
+  now: number,
+): Promise<Pick<PastState, "has" | "entries">> {
   const latest = new KeyTable();
-  let mark: Mark | undefined;
-  let keys = 0;
-  let end = 0;
-  /** Since the last mark: they only count if another one follows. */
-  let open: [key: string, line: number][] = [];
-  const settle = (): void => {
-    for (const [key, number] of open) {
-      keys += Number(number > 0) - Number(latest.get(key) > 0);
-      latest.set(key, number);
+  let count = 0;
+  for await (const changes of changesOf(reader, chain)) {
+    if (count + changes.length > CHANGES_MAX)
+      throw new UsageError(`the backup has more than ${CHANGES_MAX} changes since its last full backup`, {
+        hint: "restore an earlier time",
+      });
+    for (const change of changes) {
+      count++;
+      latest.set(change.key, change.value !== null && (change.expiresAt ?? Infinity) > now ? count : 0);
     }
-    open = [];
-  };
-  for await (const { line, number, file } of numberedLines(names)) {
-    if ("cursor" in line) {
-      if (Date.parse(line.at) > at) break;
-      mark = line;
-      end = number;
-      settle();
-      continue;
-    }
-    open.push([line.key, isPresent(line, now) ? number : 0]);
-    if (file === 0) settle(); // a whole copy only gets its name when it is complete
   }
-  if (!mark) throw new UsageError(`${whole.name} is damaged: it has no mark`);
   return {
-    mark,
-    gapMs: at - Date.parse(mark.at),
-    keys,
     has: (key) => latest.get(key) > 0,
     entries: async function* () {
-      for await (const { line, number } of numberedLines(names)) {
-        if (number > end) return;
-        if ("value" in line && latest.get(line.key) === number) yield line;
-      }
+      let number = 0;
+      for await (const changes of changesOf(reader, chain))
+        for (const change of changes) if (latest.get(change.key) === ++number) yield change as SavedEntry;
     },
   };
 }
 
-function isPresent(line: Exclude<SavedLine, Mark>, now: number): boolean {
-  return "value" in line && (line.expiresAt === undefined || line.expiresAt > now);
-}
-
-interface NumberedLine {
-  readonly line: SavedLine;
-  /** Counted over all files, from 1. */
-  readonly number: number;
-  readonly file: number;
-}
-
-async function* numberedLines(names: readonly string[]): AsyncGenerator<NumberedLine> {
-  let number = 0;
-  for (const [file, name] of names.entries())
-    for await (const { text, number: place } of linesOf(createReadStream(name) as AsyncIterable<Uint8Array>)) {
-      if (!text.endsWith("\n")) break; // it is being written, or the process was killed
-      yield { line: parsed(text, `${name}:${place}`), number: ++number, file };
-    }
-}
-
-function parsed(text: string, place: string): SavedLine {
-  try {
-    return JSON.parse(text) as SavedLine;
-  } catch {
-    throw new UsageError(`${place} is damaged: it is no JSON`);
-  }
+async function* changesOf(reader: FolderReader, { links }: Chain): AsyncGenerator<readonly Change[]> {
+  for (const link of links) yield* changesIn(reader, link);
 }

@@ -155,10 +155,19 @@ export interface PastState {
   /** The last one before the moment that was asked for, and how much older it is. */
   readonly mark: Mark;
   readonly gapMs: number;
-  readonly keys: number;
-  has(key: string): boolean;
-  /** Each entry once. Reads the files again. */
-  entries(): AsyncGenerator<SavedEntry, void>;
+  /** Whether the backup ends with this mark, or a gap follows it. */
+  readonly isLast: boolean;
+  readonly has: (key: string) => boolean;
+  /** Each entry once. Reads the files again. @throws UsageError if they have changed */
+  readonly entries: () => AsyncGenerator<SavedEntry, void>;
+}
+
+/** Its files stay readable until it is closed, also if retention deletes them. */
+export interface OpenBackup {
+  readonly state: PastState;
+  /** How the time was understood, if it has two meanings. */
+  readonly note: string | undefined;
+  close(): Promise<void>;
 }
 
 /** In a single command, `-` means standard input or output. */
@@ -177,9 +186,10 @@ export interface ShellFiles {
   readonly chunks: (file: string) => AsyncIterable<Uint8Array>;
   /**
    * What a folder of `./runtime follow` has of a moment, without what has expired since.
-   * @throws UsageError if that is no time, or it has nothing of it
+   * @param onRead Gets the bytes read so far. It may throw to cancel.
+   * @throws UsageError if that is no time, or the folder is damaged or has nothing of it
    */
-  readonly pastState: (folder: string, moment: string) => Promise<PastState>;
+  readonly pastState: (folder: string, moment: string, onRead: (bytes: number) => void) => Promise<OpenBackup>;
   /** Whether it can be read twice. Standard input and pipes cannot. */
   readonly isRepeatable: (file: string) => Promise<boolean>;
 }
@@ -200,6 +210,8 @@ export interface ShellContext {
   readonly columns: number;
   /** Whether the output goes to a terminal. */
   readonly isTerminal: boolean;
+  /** Whether a person types at a terminal, and can answer `confirm`. */
+  readonly hasPerson: boolean;
   /** Whether the result is printed as JSON. */
   readonly json: boolean;
   /** The default consistency level. */
@@ -212,6 +224,8 @@ export interface ShellContext {
   readonly files: ShellFiles;
   /** Reports the progress of a long command. Not every report is shown. */
   progress(text: string): void;
+  /** Prints to standard error at once, also with `--json`. */
+  warn(text: string): void;
   pause(ms: number): Promise<void>;
   setLevel(level: Level): void;
   call<Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }): Promise<AnswerTo<Op>>;

@@ -164,7 +164,7 @@ async function* groupsOf(entries: AsyncIterable<PlacedEntry>): AsyncGenerator<re
 }
 
 /** @returns false if the key has a value, and keeps it */
-async function storeEntry(context: ShellContext, entry: Entry, ifAbsent: boolean): Promise<boolean> {
+export async function storeEntry(context: ShellContext, entry: Entry, ifAbsent: boolean): Promise<boolean> {
   const { key, value } = entry;
   if (value === null && ifAbsent) return false;
   return await persist(context, async (attempt) => {

@@ -1,115 +1,150 @@
-// The command restore: brings the keys of the cluster back to a moment of a folder that
-// `./runtime follow` writes.
+// The command restore: point-in-time restore from a folder that `./runtime follow` writes.
 //
-// First it goes through what the cluster has, and deletes what was not there at that moment. Then
-// it writes what is missing or different. It keeps only hashes of the keys in memory.
-import { KeyTable } from "../../shared/key-table.ts";
-import type { CommandSpec, PastState, SavedEntry, ShellContext } from "./command.ts";
+// It verifies the files and compares them with the cluster (restore-plan.ts) before its first
+// write. Then it writes what is missing or different. Deletes come last, so a restore that stops
+// halfway has destroyed as little as possible.
+import { KvError } from "../../shared/errors.ts";
+import { batchesOf } from "./batches.ts";
+import type { CommandSpec, PastState, Reply, ShellContext } from "./command.ts";
 import { pagesOf } from "./commands-data.ts";
-import { InterruptedError } from "./failure.ts";
+import { storeEntry } from "./commands-files.ts";
+import { UsageError } from "./failure.ts";
 import { required } from "./parse.ts";
-import { persist } from "./persist.ts";
-import { countOf, durationText } from "./text.ts";
+import { checkStillWanted, planRestore, type RestorePlan, type RestoreScope, type Tally } from "./restore-plan.ts";
+import { countOf, durationText, safeText, sizeText } from "./text.ts";
 
-/** Keys that are stored or deleted at the same time. */
-const AT_A_TIME = 64;
-/** There is a mark each minute, or more. An older one means that nobody followed at that moment. */
+/** Limits for the entries that are written concurrently. */
+const BATCH_KEYS = 64;
+const BATCH_BYTES = 8 * 1024 * 1024;
+/** A running follower writes a mark at least once a minute. */
 const GAP_MS = 90_000;
+/** After the last mark, changes may be lost with the end of a file, so a short gap counts, too. */
+const LAST_MARK_GAP_MS = 1_000;
+const TERMINAL_KEYS_MAX = 20;
 
 export const RESTORE: CommandSpec = {
   name: "restore",
   group: "data",
   args: [{ name: "folder", kind: "file" }],
   options: [
-    { name: "at", value: "time", help: 'the moment, such as "2026-12-22 14:05"' },
+    { name: "at", value: "time", help: 'now, "10m ago", or a time such as "2026-12-22 14:05"' },
     { name: "prefix", value: "prefix", help: "only keys that begin with this text" },
-    { name: "dry-run", help: "only count what would change" },
+    { name: "if-absent", help: "only bring back missing keys, and delete nothing" },
+    { name: "dry-run", help: "verify the backup, and list what would change" },
   ],
   help: "bring keys back to an earlier moment",
   details: [
     "The folder is one that `./runtime follow <folder>` writes.",
-    "What was deleted since returns, and what came since goes.",
+    "Keys get their values of that time, and newer keys are deleted.",
+    "A damaged backup is refused before the first write.",
     "These are many writes, so stop your applications first.",
     "If it was interrupted, run it again.",
   ],
-  examples: ['restore backups --at "2026-12-22 14:05" --dry-run'],
+  examples: ['restore backups --at "2026-12-22 14:05" --dry-run', 'restore backups --at "10m ago" --if-absent'],
   writes: true,
   repeatable: true,
   run: async (context, args) => {
-    const folder = required(args, "folder");
-    const { prefix = "" } = args.options;
-    const isTrial = args.options["dry-run"] !== undefined;
-    context.progress("restore: reading the files");
-    const state = await context.files.pastState(folder, args.options["at"] ?? "");
-    const { written, deleted, kept } = await restore(context, state, { prefix, isTrial });
-    const would = isTrial ? "Would restore" : "Restored";
-    return {
-      lines: [
-        `${would} ${countOf(written, "key")} and ${isTrial ? "delete" : "deleted"} ${deleted}. ${kept} did not change.`,
-      ],
-      notes: [
-        `This is the state of ${state.mark.at}.`,
-        ...(state.gapMs > GAP_MS
-          ? [`It is ${durationText(state.gapMs)} older than you asked: nothing newer was saved.`]
-          : []),
-      ],
-      json: { status: "ok", at: state.mark.at, restored: written, deleted, unchanged: kept, dryRun: isTrial },
-    };
+    const { at = "", prefix = "" } = args.options;
+    const scope = { prefix, ifAbsent: args.options["if-absent"] !== undefined };
+    let isWriting = false;
+    const backup = await context.files.pastState(required(args, "folder"), at, (bytes) => {
+      checkStillWanted(context);
+      if (!isWriting) context.progress(`restore: checking the backup, read ${sizeText(bytes)}`);
+    });
+    try {
+      const { state, note } = backup;
+      if (note !== undefined) context.warn(note);
+      const plan = await planRestore(context, state, scope);
+      const isDryRun = args.options["dry-run"] !== undefined;
+      const otherCluster = await isOtherCluster(context, state);
+      if (otherCluster) await confirmOtherCluster(context, plan, isDryRun);
+      const facts = { at: state.mark.at, gapMs: state.gapMs, otherCluster };
+      isWriting = !isDryRun;
+      const reply = isDryRun ? dryRunReply(context, plan) : await apply(context, state, plan, scope);
+      return { ...reply, notes: markNotes(state), json: { status: "ok", ...facts, ...reply.json } };
+    } finally {
+      await backup.close();
+    }
   },
 };
 
-interface Restored {
-  readonly written: number;
-  readonly deleted: number;
-  readonly kept: number;
+/** The part of a cursor after `-` is the beginning of the cluster's id. */
+async function isOtherCluster(context: ShellContext, { mark }: PastState): Promise<boolean> {
+  const { cluster } = await context.call<"status">({ op: "status" });
+  return cluster !== null && !mark.cursor.includes(`-${cluster.slice(0, 8)}`);
 }
 
-async function restore(
-  context: ShellContext,
-  state: PastState,
-  { prefix, isTrial }: { readonly prefix: string; readonly isTrial: boolean },
-): Promise<Restored> {
-  const present = new KeyTable();
-  let [written, deleted, kept] = [0, 0, 0];
-  let compared = 0;
-  for await (const { entries = [] } of pagesOf(context, { prefix, values: true })) {
-    checkStillWanted(context);
-    const others = entries.filter(({ key }) => !state.has(key));
-    for (const entry of entries) if (state.has(entry.key)) present.set(contentOf(entry), 1);
-    if (!isTrial) await Promise.all(others.map(({ key }) => persist(context, () => remove(context, key))));
-    deleted += others.length;
-    compared += entries.length;
-    context.progress(`restore: compared ${countOf(compared, "key")}, deleted ${deleted}`);
-  }
-  let group: Promise<unknown>[] = [];
-  for await (const entry of state.entries()) {
-    if (!entry.key.startsWith(prefix)) continue;
-    if (present.get(contentOf(entry)) > 0) {
-      kept++;
-      continue;
+/** Filling an empty cluster destroys nothing, and neither does a second run after an interruption. */
+async function confirmOtherCluster(context: ShellContext, plan: RestorePlan, isDryRun: boolean): Promise<void> {
+  if (plan.deletes.count + plan.overwrites === 0) return;
+  context.warn(
+    "Warning: this is a backup of another cluster, and this cluster has data.\n" +
+      `Restoring it deletes ${countOf(plan.deletes.count, "key")} and overwrites ${plan.overwrites}.`,
+  );
+  if (isDryRun || !context.hasPerson || (await context.confirm("Restore it anyway?"))) return;
+  throw new KvError("CANCELLED", "Nothing was restored.");
+}
+
+async function apply(context: ShellContext, state: PastState, plan: RestorePlan, scope: RestoreScope): Promise<Reply> {
+  let restored = 0;
+  let { unchanged } = plan;
+  try {
+    for await (const batch of batchesOf(plan.entriesToWrite(), { keys: BATCH_KEYS, bytes: BATCH_BYTES })) {
+      checkStillWanted(context);
+      const stored = await Promise.all(batch.map((entry) => storeEntry(context, entry, scope.ifAbsent)));
+      for (const isStored of stored)
+        if (isStored) restored++;
+        else unchanged++;
+      context.progress(`restore: restored ${restored} of ${countOf(plan.writes.count, "key")}`);
     }
-    written++;
-    if (isTrial) continue;
-    group.push(persist(context, () => context.call<"put">({ op: "put", ...entry, consistency: "quorum" })));
-    if (group.length < AT_A_TIME) continue;
-    await Promise.all(group);
-    group = [];
-    checkStillWanted(context);
-    context.progress(`restore: restored ${countOf(written, "key")}`);
+  } catch (error) {
+    if (!(error instanceof UsageError)) throw error;
+    // The status of a UsageError says that nothing was written.
+    throw new Error(`${error.message}, after ${countOf(restored, "key")} had been restored; run it again`);
   }
-  await Promise.all(group);
-  return { written, deleted, kept };
+  const deleted = plan.deletes.count === 0 ? 0 : await deleteOthers(context, state, scope.prefix);
+  return {
+    lines: [`Restored ${countOf(restored, "key")} and deleted ${deleted}. ${unchanged} did not change.`],
+    json: { restored, deleted, unchanged, dryRun: false },
+  };
 }
 
-async function remove(context: ShellContext, key: string): Promise<void> {
-  await context.call<"delete">({ op: "delete", key, consistency: "quorum" });
+/** @returns how many keys were deleted */
+async function deleteOthers(context: ShellContext, state: PastState, prefix: string): Promise<number> {
+  let deleted = 0;
+  for await (const { keys } of pagesOf(context, { prefix, values: false })) {
+    checkStillWanted(context);
+    const others = keys.filter((key) => !state.has(key));
+    await Promise.all(others.map((key) => storeEntry(context, { key, value: null }, false)));
+    deleted += others.length;
+    context.progress(`restore: deleted ${countOf(deleted, "key")}`);
+  }
+  return deleted;
 }
 
-/** Tells whether an entry is still the same. */
-function contentOf({ key, value, expiresAt }: SavedEntry): string {
-  return `${key}\0${expiresAt ?? ""}\0${JSON.stringify(value)}`;
+function dryRunReply({ isTerminal }: ShellContext, { writes, deletes, unchanged }: RestorePlan): Reply {
+  const keyLines = (verb: string, { count, keys }: Tally): readonly string[] => {
+    const named = (isTerminal ? keys.slice(0, TERMINAL_KEYS_MAX) : keys).map((key) => `  ${verb} ${safeText(key)}`);
+    return named.length === count ? named : [...named, `  … and ${count - named.length} more to ${verb}`];
+  };
+  return {
+    lines: [
+      `Would restore ${countOf(writes.count, "key")} and delete ${deletes.count}. ${unchanged} did not change.`,
+      ...keyLines("restore", writes),
+      ...keyLines("delete", deletes),
+    ],
+    json: {
+      restored: writes.count,
+      deleted: deletes.count,
+      unchanged,
+      dryRun: true,
+      keys: { restored: writes.keys, deleted: deletes.keys },
+    },
+  };
 }
 
-function checkStillWanted({ isCancelled: over }: ShellContext): void {
-  if (over) throw new InterruptedError();
+function markNotes({ mark, gapMs, isLast }: PastState): readonly string[] {
+  const state = `This is the state of ${mark.at}.`;
+  if (gapMs <= (isLast ? LAST_MARK_GAP_MS : GAP_MS)) return [state];
+  return [state, `It is ${durationText(gapMs)} older than you asked: the backup has no mark in between.`];
 }

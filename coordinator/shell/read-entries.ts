@@ -239,7 +239,7 @@ function isEntry(found: Fields): boolean {
   return Object.keys(found).some((name) => /^(?:key|value)$/i.test(name));
 }
 
-/** `follow` writes a mark each second: see coordinator/follow/history.ts. */
+/** `follow` writes a mark each second: see coordinator/follow/folder-format.ts. */
 function isMark(found: unknown): boolean {
   if (!isObject(found) || Object.keys(found).join() !== "at,cursor") return false;
   return /^\d+\.\d+-/.test(String(found["cursor"])) && /^\d{4}-\d\d-\d\dT/.test(String(found["at"]));

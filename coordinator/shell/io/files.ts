@@ -8,11 +8,13 @@ import { readdir, realpath, rename, rm, stat } from "node:fs/promises";
 import { homedir } from "node:os";
 import type { Readable, Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { momentOf, stateAt } from "../../follow/history.ts";
-import type { ShellFiles } from "../command.ts";
+import { FolderReader } from "../../follow/folder-reader.ts";
+import { stateAt } from "../../follow/history.ts";
+import type { OpenBackup, ShellFiles } from "../command.ts";
 import { STANDARD_OUTPUT } from "../commands-files.ts";
 import type { Completion } from "../complete.ts";
 import { UsageError } from "../failure.ts";
+import { parseMoment } from "./moment.ts";
 
 interface StandardStreams {
   readonly input: Readable;
@@ -68,12 +70,24 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
       return Buffer.concat(chunks);
     },
     chunks: chunksOf,
-    pastState: async (typed, moment) => await stateAt(withHome(typed), momentOf(moment), Date.now()),
+    pastState: openBackup,
     isRepeatable: async (typed) => {
       const found = await stat(withHome(typed)).catch(() => undefined); // reading it will tell why
       return typed !== "-" && found?.isFile() === true;
     },
   };
+}
+
+async function openBackup(folder: string, moment: string, onRead: (bytes: number) => void): Promise<OpenBackup> {
+  const now = Date.now();
+  const { at, note } = parseMoment(moment, now);
+  const reader = new FolderReader(withHome(folder), { keepsOpen: true, onRead });
+  try {
+    return { state: await stateAt(reader, at, now), note, close: () => reader.close() };
+  } catch (error) {
+    await reader.close();
+    throw error;
+  }
 }
 
 export async function* bytesIn(input: Readable): AsyncGenerator<Uint8Array> {

@@ -179,6 +179,7 @@ export class Runner {
       style: streams.style,
       columns: Math.max(COLUMNS_MIN, streams.columns),
       isTerminal: streams.isTerminal,
+      hasPerson: streams.hasPerson,
       json,
       get level() {
         return level();
@@ -193,6 +194,9 @@ export class Runner {
       },
       files: this.#files,
       progress,
+      warn: (text) => {
+        if (!turn.over) streams.printError(streams.style.yellow(streams.shown(text, "error")));
+      },
       setLevel: (next) => {
         this.#level = next;
       },
