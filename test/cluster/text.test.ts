@@ -106,7 +106,8 @@ describe.each(LONG ? [16_000, MIB] : [MIB])("with --max-value %i", (valueBytesMa
   });
 });
 
-describe.runIf(LONG && hasReleases()).each(Object.entries(RELEASES).slice(1))("with the %s release", (name, commit) => {
+const OLD_RELEASES = LONG ? Object.entries(RELEASES).slice(1) : [];
+describe.runIf(hasReleases()).each(OLD_RELEASES)("with the %s release", (name, commit) => {
   const knowsTransactions = name !== "second";
   const writers = Object.entries(WRITERS).filter(
     ([path, { takes }]) => !path.startsWith("REST") && (takes === "one" || knowsTransactions),
