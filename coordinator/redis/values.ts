@@ -7,6 +7,7 @@
 //
 // Members can be any bytes. If they are not UTF-8, each byte above 127 becomes half a surrogate
 // pair (U+DC80 to U+DCFF), which no text has and JSON keeps.
+import { COLLECTION_MARK, parseCollection } from "../../shared/collection-text.ts";
 import { binaryOf, doubleText, textOf } from "./resp.ts";
 
 /** All strings are binary strings (resp.ts). */
@@ -46,52 +47,31 @@ export function typeOf(value: Value): Type {
 /** Strings are stored as text if possible, because text is smaller than Base64 in messages. */
 export type Stored = string | Uint8Array;
 
-const MARK = "\u0001";
-const COLLECTION = /^(hash|set|zset|list) ([[{][^]*)$/;
-
 export function storedOf(value: Value): Stored {
   // A client's own text that looks like a collection must stay a string.
   if (typeof value === "string")
-    return (value.startsWith(MARK) ? undefined : textOf(value)) ?? Buffer.from(value, "latin1");
+    return (value.startsWith(COLLECTION_MARK) ? undefined : textOf(value)) ?? Buffer.from(value, "latin1");
   const content =
     value instanceof Map
       ? Object.fromEntries([...value].map(([name, each]) => [shown(name), shown(each)]))
       : Array.from(value, shown);
-  return `${MARK}${typeOf(value)} ${JSON.stringify(content)}`;
+  return `${COLLECTION_MARK}${typeOf(value)} ${JSON.stringify(content)}`;
 }
 
 export function valueIn(stored: Stored): Value {
-  const isString = typeof stored !== "string" || !stored.startsWith(MARK);
-  return (isString ? undefined : collectionIn(stored.slice(1))) ?? binaryOf(stored);
-}
-
-/**
- * Undefined if the text after the mark is no collection: version 0.3.0 has stored any text of a
- * client as it is.
- */
-function collectionIn(stored: string): Value | undefined {
-  const [, type, json = ""] = COLLECTION.exec(stored) ?? [];
-  let content: unknown;
-  try {
-    content = JSON.parse(json);
-  } catch {
-    return undefined;
+  const collection = typeof stored === "string" ? parseCollection(stored) : undefined;
+  if (collection === undefined) return binaryOf(stored);
+  switch (collection.type) {
+    case "list":
+      return collection.members.map(bytesIn);
+    case "set":
+      return new Set(collection.members.map(bytesIn));
+    case "hash":
+      return new Map(collection.members.map(([field, each]) => [bytesIn(field), bytesIn(each)]));
+    case "zset":
+      return new Map(collection.members.map(([member, score]) => [bytesIn(member), score]));
   }
-  if (Array.isArray(content)) {
-    if (!content.every((each) => typeof each === "string")) return undefined;
-    const items = content.map(bytesIn);
-    return type === "list" ? items : type === "set" ? new Set(items) : undefined;
-  }
-  const pairs = Object.entries(content as object).map(([name, each]) => [bytesIn(name), each as unknown] as const);
-  if (type === "hash" && pairs.every((pair): pair is [string, string] => typeof pair[1] === "string"))
-    return new Map(pairs.map(([field, each]) => [field, bytesIn(each)]));
-  const scores = pairs.map(([member, each]) => [member, typeof each === "number" ? each : INFINITE[String(each)]]);
-  if (type === "zset" && scores.every((pair): pair is [string, number] => pair[1] !== undefined))
-    return new Map(scores);
-  return undefined;
 }
-
-const INFINITE: Readonly<Record<string, number | undefined>> = { inf: Infinity, "-inf": -Infinity };
 
 const NOT_ASCII = /[\u0080-\u00ff]/g;
 /** Half of a surrogate pair without the other one. */

@@ -6,6 +6,7 @@ import { ATOMIC } from "./commands-atomic.ts";
 import { DEL, GET, PUT, SCAN, WHERE } from "./commands-data.ts";
 import { EXPORT, IMPORT } from "./commands-files.ts";
 import { RESTORE } from "./commands-restore.ts";
+import { RETYPE } from "./commands-retype.ts";
 import { CLEAR, CONSISTENCY, EXIT, HELP, LOGS, SWITCH } from "./commands-shell.ts";
 import { APPEND, DECR, EXPIRE, INCR, PERSIST, TTL_OF } from "./commands-updates.ts";
 import { CLIENTS, METRICS, NODES, RING, SHOW, SLOWLOG, STATS, STATUS } from "./commands-view.ts";
@@ -27,6 +28,7 @@ export const COMMANDS: readonly CommandSpec[] = [
   EXPORT,
   IMPORT,
   RESTORE,
+  RETYPE,
   ADDNODE,
   REMOVENODE,
   SETREPLICA,
