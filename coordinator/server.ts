@@ -194,6 +194,7 @@ export class CoordinatorServer {
         valueBytesMax,
         ...(etcd && { etcd }),
         http: () => this.httpAddress,
+        certificate: () => this.#security.tlsFiles?.report,
         uuid: randomUUID,
         random: Math.random,
         wallClock: Date.now,

@@ -123,3 +123,11 @@ groups:
         annotations:
           summary: The copy {{ $labels.follower }} gets no changes, so the latest moments are not saved.
           action: Read the log of `runtime follow` there, and start it again.
+      - alert: HoldfastCertificateExpires
+        # A process and the leader both report the same holder.
+        expr: min by (cluster, namespace, holder, part) (kv_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The TLS certificate ({{ $labels.part }}) of {{ $labels.holder }} has {{ $value | humanizeDuration }} left. After that, no client can connect.
+          action: Replace the files, which needs no restart. If you have, run status in a shell to see why they are not in use.

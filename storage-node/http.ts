@@ -12,7 +12,8 @@ import { BROWSER_LIMITS, CHALLENGE, HttpAuthenticator } from "../shared/net/auth
 import { openHealthPort } from "../shared/net/health-port.ts";
 import { opened } from "../shared/net/listener.ts";
 import type { Security } from "../shared/net/security.ts";
-import { type Address, formatAddress, tlsServerOptions } from "../shared/net/sockets.ts";
+import { type Address, formatAddress, tlsServerOptions, withCurrentTls } from "../shared/net/sockets.ts";
+import type { TlsFiles } from "../shared/net/tls-files.ts";
 import { monotonicMs } from "../shared/process/clock.ts";
 import { openFilesMax } from "../shared/process/system-limits.ts";
 import { PROMETHEUS_CONTENT_TYPE } from "../shared/prometheus-text.ts";
@@ -50,6 +51,7 @@ interface Sources {
   readonly node: NodeServer;
   readonly dataDirectory: string;
   readonly authenticator: HttpAuthenticator;
+  readonly tlsFiles: TlsFiles | undefined;
   /** Where the leader serves HTTP, if that is known. */
   readonly leaderUrl: () => Promise<string | undefined>;
 }
@@ -59,12 +61,19 @@ export async function startHttp(node: NodeServer, options: HttpOptions): Promise
   const { host, port, health, advertise, dataDirectory, security, log } = options;
   const names = advertise ? [host, advertise.host] : [host];
   const authenticator = new HttpAuthenticator({ tokens: security.tokens, names, log });
-  const sources = { node, dataDirectory, authenticator, leaderUrl: leaderFinder(node, security) };
+  const sources = {
+    node,
+    dataDirectory,
+    authenticator,
+    tlsFiles: security.tlsFiles,
+    leaderUrl: leaderFinder(node, security),
+  };
   const answer = (request: IncomingMessage, response: ServerResponse): void => {
     handle(sources, request, response).catch((error: unknown) => sendError(response, error));
   };
   const { tls } = security.credentials;
-  const server = tls === undefined ? createServer(answer) : createTlsServer(tlsServerOptions(tls), answer);
+  const server =
+    tls === undefined ? createServer(answer) : withCurrentTls(createTlsServer(tlsServerOptions(tls), answer), tls);
   server.maxConnections = Math.min(CONNECTIONS_MAX, openFilesMax() / 8);
   server.headersTimeout = HEADERS_MS;
   const address = await opened(server, { host, port });
@@ -144,11 +153,12 @@ const PAGES: Readonly<Record<string, (sources: Sources, url: string) => Promise<
  * this one, perhaps at a new address, that would leave keys without a quorum.
  * @throws KvError if the node is not ready
  */
-function readiness({ node }: Sources, url: string): Page {
+function readiness({ node, tlsFiles }: Sources, url: string): Page {
   const { id, leader, stopping } = node;
   const isFull = node.status()["diskFull"] === true;
   const checks = [
     { name: "running", ok: !stopping, detail: stopping ? "the node is shutting down" : "the node is running" },
+    ...(tlsFiles ? [tlsFiles.check(Date.now())] : []),
     { name: "member", ok: id !== undefined, detail: id ?? "the node is not in a cluster yet. Add it with addnode" },
     {
       name: "leader",
@@ -158,7 +168,13 @@ function readiness({ node }: Sources, url: string): Page {
     { name: "disk", ok: !isFull, detail: isFull ? "the disk is full" : "there is space" },
   ];
   const failed = checks.find(({ ok }) => !ok);
-  const codes = { running: "SHUTTING_DOWN", member: "NO_CLUSTER", leader: "NO_LEADER", disk: "DISK_FULL" } as const;
+  const codes = {
+    running: "SHUTTING_DOWN",
+    certificate: "NODE_UNREACHABLE",
+    member: "NO_CLUSTER",
+    leader: "NO_LEADER",
+    disk: "DISK_FULL",
+  } as const;
   if (failed)
     throw new KvError(codes[failed.name as keyof typeof codes], `${failed.name}: ${failed.detail}`, { checks });
   return json({ status: "ok", ...(url.includes("?verbose") && { checks }) });

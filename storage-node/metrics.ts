@@ -5,6 +5,7 @@
 import { stat } from "node:fs/promises";
 import path from "node:path";
 import { monitorEventLoopDelay } from "node:perf_hooks";
+import { ownExpiryFamily, parseReport } from "../shared/certificates.ts";
 import { type NodeDelays, slownessText, STALLED } from "../shared/node-delays.ts";
 import { processMetricsText } from "../shared/process/metrics.ts";
 import { counter, prometheusText, type Family, gauge, histogram, histogramSamples } from "../shared/prometheus-text.ts";
@@ -23,7 +24,9 @@ export async function nodeMetricsText(
 
 function statusFamilies(status: Readonly<Record<string, unknown>>): Family[] {
   const number = (name: string): { readonly value: number } => ({ value: Number(status[name] ?? 0) });
+  const holder = typeof status["node"] === "string" ? `node ${status["node"]}` : "a new node";
   return [
+    ownExpiryFamily(holder, parseReport(status["certificate"])),
     gauge("kv_storage_member", "1 if the node is in a cluster, else 0", {
       value: status["node"] === null ? 0 : 1,
     }),

@@ -104,6 +104,7 @@ export class NodeServer {
     this.#delays = new DelayMonitor(engine.counters, log);
     this.#node = new StorageNode(engine, Date.now, undefined, () => this.#delays.longest);
     this.#node.zone = zone;
+    this.#node.certificate = () => security.tlsFiles?.report;
   }
 
   /** The real port, even if 0 was given. */

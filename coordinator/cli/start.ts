@@ -7,6 +7,7 @@ import { EventEmitter } from "node:events";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "pino";
+import { ownExpiryFamily } from "../../shared/certificates.ts";
 import { DEFAULT_PORT, UP_DIRECTORY } from "../../shared/client/home.ts";
 import { openSession } from "../../shared/client/session.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -134,6 +135,7 @@ async function startRest(
       events,
       startCommand: (id, address) => startCommand?.(id) ?? nodeCommand(address),
       startNode,
+      certificateFamily: () => ownExpiryFamily(`coordinator ${server.address}`, flags.security.tlsFiles?.report),
       credentials: flags.security.credentials,
     },
     backpressure: server.backpressure,

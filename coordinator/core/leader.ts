@@ -10,6 +10,7 @@
 // If any node or voter reports a higher epoch, all of it ends, and open requests are answered (C4,
 // C10).
 
+import type { CertificateReport } from "../../shared/certificates.ts";
 import { type ClusterState, FORMAT_PURGED } from "../../shared/cluster-state.ts";
 import { LeaderTime } from "../../shared/cluster-time.ts";
 import { type Coroutine, Future, gather, run, wait } from "../../shared/coroutine.ts";
@@ -61,6 +62,8 @@ export interface LeaderOptions {
   readonly valueBytesMax: number;
   /** Returns `host:port` of this process's REST API. Standbys send their clients there. */
   readonly http: () => string | undefined;
+  /** Returns the report about this process's TLS certificate, if it has one. */
+  readonly certificate?: () => CertificateReport | undefined;
   /** The size of the leader's cache. 0: no cache. */
   readonly readCacheBytes?: number;
   readonly maintenance?: Partial<Maintenance>;
@@ -223,6 +226,16 @@ export class Leader {
 
   get active(): boolean {
     return this.#active;
+  }
+
+  /** That of this process. */
+  get certificate(): CertificateReport | undefined {
+    return this.#host.certificate?.();
+  }
+
+  /** This machine's time, in ms since 1970. */
+  wallClock(): number {
+    return this.#host.wallClock();
   }
 
   /** The addresses of voters and standbys. They also know who leads. */

@@ -3,6 +3,7 @@
 // These functions change nothing. Some facts are only known to the nodes, such as their number of
 // keys: these are asked for first. A node that does not answer in time has `null` there.
 
+import { certificateProblem, parseReport } from "../../shared/certificates.ts";
 import { type ClusterState, effectiveCopies, memberOf, withPlacements } from "../../shared/cluster-state.ts";
 import { aheadText, type LeaderTime } from "../../shared/cluster-time.ts";
 import { all, type Coroutine, gather, run, wait } from "../../shared/coroutine.ts";
@@ -71,6 +72,28 @@ export function* status(leader: Leader, followers: readonly FollowerStatus[]): C
     ...zoneStatus(epoch),
     ...(balance !== undefined && { balance }),
     ...(followers.length > 0 && { followers }),
+    ...certificateStatus(leader, answers),
+  };
+}
+
+/** Processes without TLS, and those of older versions, report no certificate. */
+function certificateStatus(
+  leader: Leader,
+  answers: NodeAnswers,
+): Pick<StatusAnswer, "certificates" | "certificateProblem"> {
+  const reports = [
+    { holder: `coordinator ${leader.state.leader.address}`, report: leader.certificate },
+    ...[...answers].map(([id, answer]) => ({ holder: `node ${id}`, report: parseReport(answer["certificate"]) })),
+  ];
+  const certificates = reports
+    .flatMap(({ holder, report }) =>
+      report ? [{ holder, ...report, expiresInMs: report.expiresAt - leader.wallClock() }] : [],
+    )
+    .toSorted((a, b) => a.expiresAt - b.expiresAt);
+  const problem = certificateProblem(certificates);
+  return {
+    ...(certificates.length > 0 && { certificates }),
+    ...(problem !== undefined && { certificateProblem: problem }),
   };
 }
 

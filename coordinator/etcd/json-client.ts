@@ -9,6 +9,9 @@ import { parseAddress, type TlsMaterial } from "../../shared/net/sockets.ts";
 /** An etcd accepts requests of 1.5 MB, and answers with at most two such values in base64. */
 const ANSWER_CHARS_MAX = 8 * 1024 * 1024;
 
+/** Closes the connections that were made with a previous certificate. */
+const IDLE_MS_MAX = 60_000;
+
 export type Json = Readonly<Record<string, unknown>>;
 
 export interface JsonRequest {
@@ -21,13 +24,15 @@ export interface JsonRequest {
 
 export class JsonClient {
   readonly #tls: boolean;
+  readonly #material: TlsMaterial | undefined;
   readonly #agent: Agent;
 
   /** @param material For TLS. Without it, the authorities of Node.js count. */
   constructor(tls: boolean, material: TlsMaterial | undefined) {
     this.#tls = tls;
+    this.#material = material;
     const options = { keepAlive: true, lookup: lookupHost };
-    this.#agent = tls ? new TlsAgent({ ...options, ...material }) : new Agent(options);
+    this.#agent = tls ? new TlsAgent({ ...options, timeout: IDLE_MS_MAX }) : new Agent(options);
   }
 
   /**
@@ -38,7 +43,8 @@ export class JsonClient {
     return new Promise((resolve, reject) => {
       const headers = { "content-type": "application/json", ...(token !== undefined && { authorization: token }) };
       const options = { ...parseAddress(endpoint), path, method: "POST", headers, agent: this.#agent };
-      const request = (this.#tls ? requestTls : requestPlain)(options);
+      // The material may have been reloaded. The agent has separate connections for each.
+      const request = this.#tls ? requestTls({ ...options, ...this.#material }) : requestPlain(options);
       const fail = (error: Error): void => {
         clearTimeout(timer);
         reject(error);

@@ -1,6 +1,7 @@
 // JSON schemas of answers, by their names in the OpenAPI document. A later version may add fields.
 // The tests check every answer against them.
 
+import { CERTIFICATE_PARTS } from "../../shared/certificates.ts";
 import { type ErrorCode, ERRORS, KvError } from "../../shared/errors.ts";
 import { lineBytesMax } from "../../shared/limits.ts";
 import { CHALLENGE } from "../../shared/net/auth.ts";
@@ -76,6 +77,17 @@ const OPERATION = open(
   ["holdMs", "freezeMs", "ahead", "notes", "endedAgoMs"],
 );
 
+const CERTIFICATE = open(
+  {
+    holder: { ...TEXT, description: "the process, such as `node A`" },
+    expiresAt: { type: "integer", description: "when the first certificate of its chain expires, in ms since 1970" },
+    expiresInMs: { type: "number", description: "the same from now; negative if it has expired" },
+    part: { type: "string", enum: [...CERTIFICATE_PARTS], description: "which certificate that is" },
+    reloadError: { ...TEXT, description: "why the files on disk are not the ones in use" },
+  },
+  ["reloadError"],
+);
+
 const STATUS = open(
   {
     role: ROLE,
@@ -102,9 +114,23 @@ const STATUS = open(
       ...list(open({ name: TEXT, behindMs: MS })),
       description: "copies that `./runtime follow` keeps, and the time since each was told everything",
     },
+    certificates: { ...list(CERTIFICATE), description: "TLS certificates; the first to expire comes first" },
+    certificateProblem: { ...TEXT, description: "which certificates expire within 14 days, or cannot be reloaded" },
     waitingFor: list(SEAT),
   },
-  ["leader", "stateAt", "sortsKeys", "clocks", "balance", "followers", "zones", "zoneProblem", "waitingFor"],
+  [
+    "leader",
+    "stateAt",
+    "sortsKeys",
+    "clocks",
+    "balance",
+    "followers",
+    "zones",
+    "zoneProblem",
+    "certificates",
+    "certificateProblem",
+    "waitingFor",
+  ],
 );
 
 const REPAIR = open(

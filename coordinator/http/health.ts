@@ -2,29 +2,32 @@
 //
 //   /livez    This process answers. It does not check the cluster: a restart would not help it.
 //   /readyz   Clients can use this coordinator. Also true for a standby, which redirects them.
+//             False while its certificate has expired, because no new client can connect.
 
 import { majority } from "../../shared/cluster-state.ts";
 import { KvError, type ErrorCode } from "../../shared/errors.ts";
+import type { TlsFiles } from "../../shared/net/tls-files.ts";
 import type { ClientHelloAnswer, RingAnswer, StatusAnswer } from "../../shared/protocol/client-messages.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import type { Backend } from "./backend.ts";
 import type { Route } from "./routes.ts";
 
 export interface Check {
-  readonly name: "role" | "leader" | "voters" | "slots";
+  readonly name: "certificate" | "role" | "leader" | "voters" | "slots";
   readonly ok: boolean;
   readonly detail: string;
 }
 
 /** The error of each failed check. */
 const CODES: Readonly<Record<Check["name"], ErrorCode>> = {
+  certificate: "NODE_UNREACHABLE", // what clients get
   role: "NO_CLUSTER",
   leader: "NO_LEADER",
   voters: "NO_QUORUM",
   slots: "NO_QUORUM",
 };
 
-export function healthRoutes(backend: Backend): Route[] {
+export function healthRoutes(backend: Backend, tlsFiles: TlsFiles | undefined): Route[] {
   return [
     {
       method: "GET",
@@ -43,7 +46,7 @@ export function healthRoutes(backend: Backend): Route[] {
       answers: { 200: { description: "they can", json: "Health" } },
       refusals: [503],
       handle: async (request) => {
-        const found = await checks(backend);
+        const found = [...(tlsFiles ? [tlsFiles.check(Date.now())] : []), ...(await checks(backend))];
         const failed = found.find(({ ok }) => !ok);
         if (failed) throw new KvError(CODES[failed.name], `${failed.name}: ${failed.detail}`, { checks: found });
         const { verbose } = request.query as { readonly verbose?: string };

@@ -16,7 +16,7 @@ import { BROWSER_LIMITS, HttpAuthenticator } from "../../shared/net/auth.ts";
 import { type Backpressure, LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import { listenError } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
-import { type Address, advertisedAddress, peerOf, tlsServerOptions } from "../../shared/net/sockets.ts";
+import { type Address, advertisedAddress, peerOf, tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
 import { adminRoutes } from "./admin.ts";
 import { kvErrorOf, PROBLEM_TYPE, problemOf, rawProblem } from "./answers.ts";
 import { type Backend, localBackend, type OpenLocal, withoutMetrics } from "./backend.ts";
@@ -133,6 +133,8 @@ function build(options: HttpOptions, timeouts: HttpTimeouts): FastifyInstance {
     clientErrorHandler: badConnection,
   });
   app.server.maxConnections = CONNECTIONS_MAX;
+  const tls = options.security?.credentials.tls;
+  if (tls && app.server instanceof SecureServer) withCurrentTls(app.server, tls);
   const streams = new Streams(localBackend(options.open), options.processMetrics);
   app.addHook("preClose", async () => streams.close());
   const forLeader = leaderRoutes(options);
@@ -186,7 +188,7 @@ function otherRoutes(options: HttpOptions, streams: Streams, keys: readonly Rout
   const { version, open, processMetrics: insight } = options;
   const backend = localBackend(open);
   const aboutCluster = forLeader([watchRoute(backend), ...adminRoutes(backend)]);
-  const aboutProcess = [...healthRoutes(backend), metricsRoute(backend, insight, version)];
+  const aboutProcess = [...healthRoutes(backend, options.security?.tlsFiles), metricsRoute(backend, insight, version)];
   const served = [...aboutCluster, ...aboutProcess];
   const forConsole = forLeader(consoleRoutes(backend, streams, insight));
   return [...served, ...docsRoutes([...keys, ...served], version), ...forConsole];

@@ -4,6 +4,7 @@
 // Counters are shown from 0 on, and standbys show those of the leader as well. Prometheus sees only
 // what a series grows by, so one that began with a burst of errors would hide that burst.
 
+import { expiryFamily } from "../../shared/certificates.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { processMetricsText } from "../../shared/process/metrics.ts";
 import {
@@ -48,7 +49,7 @@ export function metricsRoute(backend: Backend, insight: ProcessMetrics, version:
 async function familiesOf(backend: Backend, insight: ProcessMetrics, version: string): Promise<Family[]> {
   const gauges = insight.gauges();
   const own = [...processFamilies(insight, version), ...operationFamilies(insight.series())];
-  const standby = [...own, ...leaderCounters()];
+  const standby = [...own, ...leaderCounters(), ...(insight.certificateFamily ? [insight.certificateFamily()] : [])];
   if (!gauges) return standby;
   try {
     const [status, metrics] = await Promise.all([
@@ -60,6 +61,7 @@ async function familiesOf(backend: Backend, insight: ProcessMetrics, version: st
       ...leaderCounters({ ...metrics, ...gauges.repaired, readCacheHits: gauges.readCache.hits }),
       ...sequencerFamilies(metrics),
       ...clusterFamilies(status),
+      expiryFamily(status.certificates ?? []),
       ...nodeFamilies(status.nodes, gauges),
       ...rebalanceFamilies(status.operations),
       gauge("kv_slots_in_sync", "Slots whose replicas hold the same, as far as the leader knows", {
@@ -302,6 +304,8 @@ export interface ProcessMetrics {
   readonly startCommand: (id: string, address: string) => string;
   /** Starts another storage node, which joins by itself. Returns its id. Default: it cannot. */
   readonly startNode?: (() => Promise<string>) | undefined;
+  /** The expiry of this process's certificate. A leader has it in its status. */
+  readonly certificateFamily?: () => Family;
   /** For requests to other coordinators. */
   readonly credentials: Credentials;
 }

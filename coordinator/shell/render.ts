@@ -3,6 +3,7 @@
 // `status` answers an operator's questions in their order: who leads, does every voter answer, does
 // every slot have enough copies. Problems are shown in yellow or red.
 
+import { expiryText } from "../../shared/certificates.ts";
 import { majority } from "../../shared/cluster-state.ts";
 import { slowLimits, slownessText } from "../../shared/node-delays.ts";
 import type {
@@ -14,8 +15,10 @@ import type {
 } from "../../shared/protocol/client-messages.ts";
 import { operationLines } from "./operations.ts";
 import {
+  breakLines,
   countOf,
   durationText,
+  escaped,
   nodeCommand,
   safeText,
   shareText,
@@ -65,7 +68,23 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...(answer.clocks === undefined ? [] : [`Clocks    ${style.yellow(answer.clocks)}`]),
     ...(answer.zoneProblem === undefined ? [] : [`Zones     ${style.yellow(answer.zoneProblem)}`]),
     ...(answer.balance === undefined ? [] : [`Balance   ${style.yellow(safeText(answer.balance))}`]),
+    ...certificateLines(answer, style),
   ];
+}
+
+/** What is left of 80 columns beside a label. */
+const FACT_COLUMNS = 70;
+
+/** The problems, or else the next expiry. */
+function certificateLines({ certificates = [], certificateProblem }: StatusAnswer, style: Style): readonly string[] {
+  const [first] = certificates;
+  if (first === undefined) return [];
+  const facts = certificateProblem?.split("; ") ?? [`next, ${expiryText(first.part, first.holder, first.expiresInMs)}`];
+  const warn = first.expiresInMs < 0 ? style.red : style.yellow;
+  const paint = certificateProblem === undefined ? String : warn;
+  return facts
+    .flatMap((fact) => breakLines(escaped(fact), FACT_COLUMNS).split("\n"))
+    .map((line, at) => `${at === 0 ? "TLS       " : "          "}${paint(line)}`);
 }
 
 function lacksMajority({ voters }: StatusAnswer): boolean {

@@ -1,14 +1,13 @@
 // The security options of both programs: `--token-file`, `--tls-cert` and so on.
 //
-// All files are read once, at the start. A token never comes from the command line, because every
-// user of the machine could read it there.
+// Token files are read once, at the start, and TLS files whenever they change (tls-files.ts). A
+// token never comes from the command line, because every user of the machine could read it there.
 
 import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { BlockList, isIPv6 } from "node:net";
-import { createSecureContext } from "node:tls";
 import type { Command } from "commander";
 import { type Credentials, parseTokens, TokenSet } from "./auth.ts";
-import type { TlsMaterial } from "./sockets.ts";
+import { TlsFiles } from "./tls-files.ts";
 
 export interface SecurityFlags {
   /** Tokens of admins. Has priority over the variable HOLDFAST_TOKEN. */
@@ -28,6 +27,8 @@ export interface Security {
   /** Accepted tokens, or undefined if none is required. */
   readonly tokens: TokenSet | undefined;
   readonly insecure: boolean;
+  /** The source of `credentials.tls`, if that is files. */
+  readonly tlsFiles?: TlsFiles | undefined;
   /** For the operator: other users of the machine can read a secret. */
   readonly warning?: string | undefined;
 }
@@ -68,8 +69,11 @@ export function loadSecurity(flags: SecurityFlags, environment: NodeJS.ProcessEn
   const read = flags.readTokenFile === undefined ? [] : readTokens(flags.readTokenFile);
   if (admin.length === 0 && read.length > 0)
     throw new Error("--read-token-file needs --token-file: without it, everybody may do everything");
+  const tlsFiles = loadTlsFiles(flags);
+  tlsFiles?.watch();
   return {
-    credentials: { token: admin[0], tls: tlsMaterial(flags) },
+    credentials: { token: admin[0], tls: tlsFiles },
+    tlsFiles,
     tokens: admin.length === 0 ? undefined : new TokenSet({ admin, read }),
     insecure: flags.insecure === true,
     warning: warningAbout([flags.tokenFile, flags.readTokenFile, flags.tlsKey]),
@@ -126,7 +130,7 @@ function readTokens(file: string): string[] {
   return parseTokens(readText(file, "token file"), file);
 }
 
-function tlsMaterial({ tlsCa, tlsCert, tlsKey }: SecurityFlags): TlsMaterial | undefined {
+function loadTlsFiles({ tlsCa, tlsCert, tlsKey }: SecurityFlags): TlsFiles | undefined {
   if (tlsCa === undefined && tlsCert === undefined && tlsKey === undefined) return undefined;
   if (tlsCa === undefined || tlsCert === undefined || tlsKey === undefined)
     throw new Error("TLS needs --tls-ca, --tls-cert and --tls-key: use all three");
@@ -136,14 +140,13 @@ function tlsMaterial({ tlsCa, tlsCert, tlsKey }: SecurityFlags): TlsMaterial | u
     key: readText(tlsKey, "key"),
   };
   try {
-    createSecureContext(material);
+    return new TlsFiles({ ca: tlsCa, cert: tlsCert, key: tlsKey }, material);
   } catch (error) {
     const why = (error as Error).message;
     throw new Error(
       `cannot use ${tlsCa}, ${tlsCert} and ${tlsKey} for TLS: ${why}. They must be PEM files, and the key must belong to the certificate`,
     );
   }
-  return material;
 }
 
 function readText(file: string, what: string): string {

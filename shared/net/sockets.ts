@@ -8,6 +8,7 @@ import {
   connect as connectTls,
   type ConnectionOptions,
   createServer as createTlsServer,
+  type Server as TlsServer,
   type TlsOptions,
 } from "node:tls";
 import { lookupHost } from "./lookup.ts";
@@ -61,7 +62,7 @@ function badAddress(text: string, problem: string): Error {
   return new Error(`${shown} ${problem}; use host:port, port or [ipv6]:port, such as 127.0.0.1:7401`);
 }
 
-/** PEM texts. */
+/** PEM texts. They are read for each new connection, so their owner may replace them. */
 export interface TlsMaterial {
   /** The authority that signed the certificates of the cluster. */
   readonly ca: string;
@@ -76,6 +77,19 @@ const HANDSHAKE_MS_MAX = 10_000;
 export function tlsServerOptions({ ca, cert, key }: TlsMaterial): TlsOptions {
   const handshake = { handshakeTimeout: HANDSHAKE_MS_MAX, minVersion: "TLSv1.2" } as const;
   return { ca, cert, key, requestCert: true, rejectUnauthorized: true, ...handshake };
+}
+
+/**
+ * Makes a server that was created from `tls` use its current texts for each new connection. That
+ * also ends the TLS sessions that clients could resume.
+ */
+export function withCurrentTls<Secure extends TlsServer>(server: Secure, tls: TlsMaterial): Secure {
+  let used = tlsServerOptions(tls);
+  return server.prependListener("connection", () => {
+    if (tls.ca === used.ca && tls.cert === used.cert && tls.key === used.key) return;
+    used = tlsServerOptions(tls);
+    server.setSecureContext(used);
+  });
 }
 
 /** @param host The name that the server's certificate must have. */
@@ -120,7 +134,7 @@ export function serve(tls: TlsMaterial | undefined, accept: (socket: Socket) => 
   const server = createTlsServer({ ...tlsServerOptions(tls), ...certificate, allowHalfOpen: true }, accept);
   // The client gets a TLS alert. We do not log it, because port scanners would fill the log.
   server.on("tlsClientError", (_error, socket) => socket.destroy());
-  return closeHandshakes(server);
+  return closeHandshakes(withCurrentTls(server, tls));
 }
 
 /** Makes `close` also cut the sockets that are still in their TLS handshake. */

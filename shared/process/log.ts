@@ -19,6 +19,7 @@ import {
 } from "node:fs";
 import path from "node:path";
 import { type DestinationStream, type Logger, pino } from "pino";
+import { logTlsFilesTo } from "../net/tls-files.ts";
 
 /** Lines that are kept while the log cannot be written. Further ones are dropped. */
 const UNWRITTEN_BYTES_MAX = 1024 * 1024;
@@ -43,6 +44,7 @@ export function openLog(options: LogOptions): Logger {
   // Node.js prints the reason of a crash to standard error, which nobody may be reading.
   if (options.file !== undefined)
     process.on("uncaughtExceptionMonitor", (error) => log.fatal({ err: error }, "the process crashed"));
+  logTlsFilesTo(log);
   return log;
 }
 

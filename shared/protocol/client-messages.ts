@@ -1,6 +1,7 @@
 // All messages between clients and coordinators. Each line has one JSON object, and the answer has
 // the `id` of its request. Topology operations have several answers: the last one has `done: true`.
 
+import type { CertificateStatus } from "../certificates.ts";
 import type { ErrorCode } from "../errors.ts";
 import type { Ballot, ClusterId, Incarnation, NodeId, OwnerId, WireValue } from "../record.ts";
 import type { ReadResult } from "./node-messages.ts";
@@ -298,6 +299,10 @@ export interface StatusAnswer extends Ok {
   readonly balance?: string;
   /** Copies that `./runtime follow` keeps. Absent if this leader has heard of none. */
   readonly followers?: readonly FollowerStatus[];
+  /** Of the processes that use TLS and report it. The first to expire comes first. */
+  readonly certificates?: readonly CertificateStatus[];
+  /** Which of them expire within 14 days, or cannot be reloaded, in words. */
+  readonly certificateProblem?: string;
   /** With role `waiting`: the missing voters. */
   readonly waitingFor?: readonly { readonly id: string; readonly address: string }[];
 }

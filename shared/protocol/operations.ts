@@ -46,6 +46,8 @@ interface FieldTypes {
   readonly ballot: Ballot;
   readonly checks: readonly AtomicCheck[];
   readonly changes: readonly AtomicChange[];
+  /** Any JSON. The receiver ignores what it cannot read. */
+  readonly report: unknown;
 }
 
 export interface FieldSpec {
@@ -258,6 +260,8 @@ export const OPERATIONS = {
       ballot: { type: "ballot" },
       /** The newest format of the cluster state that the standby reads. Undefined: 2. */
       stateFormat: { type: "integer", optional: true, min: 2, max: 1_000 },
+      /** A CertificateReport, if the standby uses TLS. */
+      certificate: { type: "report", optional: true },
     },
   },
 } as const satisfies Readonly<Record<string, OperationSpec>>;

@@ -37,6 +37,7 @@ const CHECKS: {
   nodeId: field.nodeId,
   address: field.address,
   owner: uuid,
+  report: () => true,
   ballot: (fields, name) => field.pair(fields[name], name),
   checks: (fields, name) => field.list(fields, name, ATOMIC_CHANGES_MAX, checkOfKey),
   changes: (fields, name, _spec, bytesMax) =>

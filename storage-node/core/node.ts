@@ -13,6 +13,7 @@
 // no answer before everything that the node accepted earlier is durable (N3).
 
 import { unreachable } from "../../shared/assert.ts";
+import type { CertificateReport } from "../../shared/certificates.ts";
 import { FollowedTime } from "../../shared/cluster-time.ts";
 import { errorAnswer, faultText, KvError, parserRefusal } from "../../shared/errors.ts";
 import { slotOf } from "../../shared/hash.ts";
@@ -88,6 +89,8 @@ interface Pull {
 export class StorageNode {
   /** Where it stands, if that is known. The leader hears it when it greets the node. */
   zone: string | undefined;
+  /** Its TLS certificate, for `stats`. */
+  certificate: () => CertificateReport | undefined = () => undefined;
   readonly #engine: Engine;
   readonly #control: Control;
   readonly #registers: Registers;
@@ -194,6 +197,7 @@ export class StorageNode {
     }
     const { room, tailCut, uncounted } = this.#engine;
     const pendingWrites = this.#registers.pendingWrites;
+    const certificate = this.certificate();
     return {
       node: identity.id ?? null,
       incarnation: identity.incarnation,
@@ -204,6 +208,7 @@ export class StorageNode {
       pendingWrites,
       diskFull: room !== "puts",
       tailCut,
+      ...(certificate && { certificate }),
       ...this.#delays?.(),
     };
   }

@@ -19,7 +19,12 @@ const always = (value: number): string => `${value}+0x200`;
 const burst = `0+0x99 50+0x100`;
 const bucket = (le: string): string => `kv_operation_duration_seconds_bucket{operation="get",le="${le}"}`;
 
+const DAY_S = 86_400;
+const expiry = (instance: string): string =>
+  `kv_certificate_expiry_timestamp_seconds{holder="node A",part="leaf",instance="${instance}"}`;
+
 const HEALTHY: Series = {
+  [expiry("c1")]: always(14 * DAY_S + 3_600),
   'up{job="holdfast",instance="n1"}': always(1),
   'kv_leader{instance="c1"}': always(1),
   'kv_leader{instance="c2"}': always(0),
@@ -82,6 +87,7 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
     { 'kv_follower_behind_seconds{follower="backups"}': always(1_000) },
     { 'kv_follower_behind_seconds{follower="backups"}': "0x20 _x180" },
   ],
+  HoldfastCertificateExpires: [{ [expiry("c1")]: always(14 * DAY_S), [expiry("n1")]: always(14 * DAY_S) }],
   HoldfastDiskNearlyFull: [{ kv_disk_free_bytes: always(9) }],
 };
 

@@ -89,7 +89,9 @@ function movedPart({ slotsMoved, slotsTotal }) {
   return Math.floor((slotsMoved / Math.max(1, slotsTotal)) * 100);
 }
 
-function showProblems({ nodes, underReplicatedSlots, rf, copies, voters, stateAt, clocks, balance, zoneProblem }) {
+function showProblems(state) {
+  const { nodes, underReplicatedSlots, rf, copies, voters, stateAt } = state;
+  const { clocks, balance, zoneProblem, certificateProblem } = state;
   const down = nodes.filter(({ state }) => state === "down");
   const silent = voters.filter(({ answers }) => !answers).length;
   const problems = [
@@ -106,6 +108,7 @@ function showProblems({ nodes, underReplicatedSlots, rf, copies, voters, stateAt
     clocks !== undefined && `Clocks: ${clocks}.`,
     zoneProblem !== undefined && `Zones: ${zoneProblem}.`,
     balance !== undefined && `Balance: ${balance}.`,
+    certificateProblem !== undefined && `TLS: ${certificateProblem}.`,
   ].filter((text) => text !== false);
   const commands = [...new Set(down.map(({ startCommand }) => startCommand))].map((text) => command(text));
   showBanner(problems, down.length > 0 ? "bad" : "warn", ...commands);

@@ -1,0 +1,185 @@
+// The CA, certificate and key of a process, which follow their files without a restart.
+//
+// Listeners and dialers read `ca`, `cert` and `key` for each new connection, so they need not know
+// about a reload, and open connections are not touched.
+//
+// The files are polled by name and compared by content. That works the same for a write in place, a
+// rename, the symlink swap of Kubernetes and a network file system, where `fs.watch` does not. New
+// files are used once two polls have seen the same, and only if they are valid together.
+
+import { statSync } from "node:fs";
+import { readFile, stat } from "node:fs/promises";
+import { type CertificateReport, EXPIRY_WARNING_MS, expiryText, RELOAD_ERROR_CHARS_MAX } from "../certificates.ts";
+import { type Chain, inspectChain } from "./certificate-chain.ts";
+import type { TlsMaterial } from "./sockets.ts";
+
+const POLL_MS = 1_000;
+/** The CA bundle of an operating system has about 200 KiB. */
+const FILE_BYTES_MAX = 4 * 1024 * 1024;
+const REMINDER_MS = 24 * 3_600_000;
+
+/** The paths of the three files. */
+export type TlsPaths = Readonly<Record<keyof TlsMaterial, string>>;
+
+export interface TlsLog {
+  info(text: string): void;
+  warn(text: string): void;
+}
+
+/** The files are loaded with the command line, before the process has opened its log. */
+let processLog: TlsLog | undefined;
+
+/** Sets where all TLS files of this process report reloads and warnings. */
+export function logTlsFilesTo(log: TlsLog): void {
+  processLog = log;
+}
+
+/** A failed check has the reason as its `detail`. */
+export interface CertificateCheck {
+  readonly name: "certificate";
+  readonly ok: boolean;
+  readonly detail: string;
+}
+
+export class TlsFiles implements TlsMaterial {
+  ca: string;
+  cert: string;
+  key: string;
+  readonly #paths: TlsPaths;
+  /** Paths that can be read only once, such as `<(command)`. */
+  readonly #pipes: ReadonlySet<string>;
+  #chain: Chain;
+  /** What the previous poll has read. */
+  #seen: TlsMaterial | Error;
+  /** The chain of that. Parsing a large CA file in every poll would block the process. */
+  #seenChain: Chain | Error | undefined;
+  #reloadError: string | undefined;
+  #reminded: { readonly at: number; readonly hadExpired: boolean } | undefined;
+
+  /**
+   * An expired certificate is accepted here, so that the process can wait for its renewal.
+   * @param material What the files contain now.
+   * @throws Error if TLS cannot work with it
+   */
+  constructor(paths: TlsPaths, material: TlsMaterial) {
+    this.#chain = inspectChain(material);
+    this.#paths = paths;
+    this.#pipes = new Set(Object.values(paths).filter((path) => !statSync(path).isFile()));
+    this.#seen = material;
+    this.ca = material.ca;
+    this.cert = material.cert;
+    this.key = material.key;
+  }
+
+  get report(): CertificateReport {
+    const { expiresAt, part } = this.#chain;
+    return { expiresAt, part, ...(this.#reloadError !== undefined && { reloadError: this.#reloadError }) };
+  }
+
+  /** For `/readyz`: whether peers accept this certificate. @param now Milliseconds since 1970. */
+  check(now: number): CertificateCheck {
+    const problem = validityProblem(this.#chain, "this process", now);
+    const detail = problem ?? `valid until ${timeText(this.#chain.expiresAt)}`;
+    return { name: "certificate", ok: problem === undefined, detail };
+  }
+
+  /** Polls for the rest of the life of the process, which it does not prolong. */
+  watch(): void {
+    setTimeout(() => void this.poll(Date.now(), processLog).then(() => this.watch()), POLL_MS).unref();
+  }
+
+  /** Reads the files once. Never rejects. @param now Milliseconds since 1970. */
+  async poll(now: number, log: TlsLog | undefined): Promise<void> {
+    const before = this.#seen;
+    const found = await this.#read().catch((error: Error) => error);
+    this.#seen = found;
+    const isSettled = isSame(found, before);
+    if (!isSettled) this.#seenChain = undefined;
+    if (isSame(found, this)) this.#reloadError = undefined;
+    else if (isSettled) this.#reload(found, now, log);
+    if (log) this.#remind(now, log);
+  }
+
+  async #read(): Promise<TlsMaterial> {
+    const read = async (name: keyof TlsMaterial): Promise<string> =>
+      this.#pipes.has(this.#paths[name]) ? this[name] : await readText(this.#paths[name]);
+    return { ca: await read("ca"), cert: await read("cert"), key: await read("key") };
+  }
+
+  #reload(found: TlsMaterial | Error, now: number, log: TlsLog | undefined): void {
+    try {
+      if (found instanceof Error) throw found;
+      this.#seenChain ??= chainOrError(found);
+      if (this.#seenChain instanceof Error) throw this.#seenChain;
+      checkReplacement(this.#chain, this.#seenChain, now);
+      this.#chain = this.#seenChain;
+      ({ ca: this.ca, cert: this.cert, key: this.key } = found);
+      this.#reloadError = undefined;
+      this.#reminded = undefined;
+      log?.info(`reloaded ${this.#names}: they expire at ${timeText(this.#chain.expiresAt)}`);
+    } catch (error) {
+      const why = (error as Error).message.slice(0, RELOAD_ERROR_CHARS_MAX);
+      if (why === this.#reloadError) return;
+      this.#reloadError = why;
+      log?.warn(`cannot reload ${this.#names}: ${why}. The previous ones stay in use until you correct the files`);
+    }
+  }
+
+  /** Warns once a day, and at the moment of the expiry. */
+  #remind(now: number, log: TlsLog): void {
+    const { expiresAt, part } = this.#chain;
+    const hasExpired = expiresAt < now;
+    if (expiresAt - now >= EXPIRY_WARNING_MS) return;
+    if (this.#reminded?.hadExpired === hasExpired && Math.abs(now - this.#reminded.at) < REMINDER_MS) return;
+    this.#reminded = { at: now, hadExpired: hasExpired };
+    const file = part === "ca" ? this.#paths.ca : this.#paths.cert;
+    const expiry = `${expiryText(part, "this process", expiresAt - now)} (${timeText(expiresAt)})`;
+    log.warn(`${expiry}. Replace ${file}, which needs no restart`);
+  }
+
+  get #names(): string {
+    const { ca, cert, key } = this.#paths;
+    return `${ca}, ${cert} and ${key}`;
+  }
+}
+
+function chainOrError(material: TlsMaterial): Chain | Error {
+  try {
+    return inspectChain(material);
+  } catch (error) {
+    return error as Error;
+  }
+}
+
+/** @throws Error with the reason if the new files are worse than those in use */
+function checkReplacement(current: Chain, next: Chain, now: number): void {
+  if (next.isDamaged && !current.isDamaged) throw new Error("a certificate in the files is cut short or damaged");
+  if (current.isTrusted && !next.isTrusted) throw new Error("the certificate is not signed by a CA in the CA file");
+  const problem = validityProblem(next, "the new files", now);
+  if (problem !== undefined && validityProblem(current, "", now) === undefined) throw new Error(problem);
+}
+
+function validityProblem({ validFrom, expiresAt, part }: Chain, holder: string, now: number): string | undefined {
+  if (expiresAt < now) return `${expiryText(part, holder, expiresAt - now)} (${timeText(expiresAt)})`;
+  return now < validFrom ? `a certificate of ${holder} is not valid before ${timeText(validFrom)}` : undefined;
+}
+
+/** @throws Error for the operator */
+async function readText(path: string): Promise<string> {
+  const unreadable = ({ code }: NodeJS.ErrnoException): never => {
+    throw new Error(`cannot read ${path} (${code})`);
+  };
+  const found = await stat(path).catch(unreadable);
+  if (!found.isFile()) throw new Error(`${path} is not a regular file`); // a pipe would block the read
+  if (found.size > FILE_BYTES_MAX) throw new Error(`${path} is larger than 4 MiB`);
+  return await readFile(path, "utf8").catch(unreadable);
+}
+
+function isSame(a: TlsMaterial | Error, b: TlsMaterial | Error): boolean {
+  if (a instanceof Error || b instanceof Error) return a instanceof Error && b instanceof Error;
+  return a.ca === b.ca && a.cert === b.cert && a.key === b.key;
+}
+
+function timeText(ms: number): string {
+  return new Date(ms).toISOString().replace(".000", "");
+}
