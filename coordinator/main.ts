@@ -54,6 +54,7 @@ const PROGRAM: Readonly<
   recover: async () => (await import("./cli/recover.ts")).recover,
   redis: async () => (await import("./cli/redis.ts")).redis,
   follow: async () => (await import("./cli/follow.ts")).follow,
+  switchover: async () => (await import("./cli/follow.ts")).switchover,
   shell: () => Promise.resolve((flags) => runShell(shellOptions(flags))),
 };
 

@@ -19,6 +19,8 @@ export interface Member {
   readonly weight: number;
   /** Where the node stands: a data centre, a rack. */
   readonly zone?: string;
+  /** How many starts with `--accept-old-data` have expired all cursors (W7). */
+  readonly oldDataAccepted?: number;
   /**
    * `joining`: its slots are still being copied. `draining`: its slots are leaving. `away`: it does
    * not answer, so slots that need it for writing do without it. `replaced`: it has not answered
@@ -83,6 +85,8 @@ export interface ClusterState {
   readonly purged?: Version;
   /** Whether there may be open transactions, which a new leader has to look for (T7). */
   readonly journals?: true;
+  /** The random names of the latest epochs (W7). Older coordinators pass them on unread. */
+  readonly timelines?: readonly (readonly [epoch: number, timeline: string])[];
 }
 
 /** How many copies there are with so many nodes. */

@@ -7,6 +7,9 @@
  */
 export type LogPosition = readonly [log: string, position: number];
 
+/** What `--accept-old-data` adds to a position: more records than a log ever gets. */
+export const OLD_DATA_ACCEPTED = 2 ** 40;
+
 /** Those of `heard` that are higher than the known ones, or new. */
 export function higherPositions(known: readonly LogPosition[], heard: readonly LogPosition[]): readonly LogPosition[] {
   if (heard.length === 0) return heard;

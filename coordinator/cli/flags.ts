@@ -197,6 +197,7 @@ interface CommandHelp {
 }
 
 const ACCESS = ["token-file", "tls-ca", "tls-cert", "tls-key"] as const;
+const TO_ACCESS = ["to-token-file", "to-tls-ca", "to-tls-cert", "to-tls-key"] as const;
 const LISTENING = ["port", "http", "no-http", "host", "advertise", "max-value", "replace-after", "read-cache"] as const;
 const GUARDED = [...ACCESS, "read-token-file", "insecure"] as const;
 const SERVING = [...LISTENING, ...GUARDED] as const;
@@ -260,26 +261,28 @@ Examples:
   },
   follow: {
     summary: "back up every change, or copy them to another cluster",
-    options: [
-      "keep",
-      "to",
-      "connect",
-      "cluster-file",
-      ...ACCESS,
-      "to-token-file",
-      "to-tls-ca",
-      "to-tls-cert",
-      "to-tls-key",
-    ],
+    options: ["keep", "to", "connect", "cluster-file", ...ACCESS, ...TO_ACCESS],
     usage: "<folder> | --to <host:port,…> [options]",
-    details: `The folder gets a whole copy, and then a file an hour, with a mark each second.
+    details: `The folder gets a full backup, and then a file an hour, with a mark each second.
 \`./runtime restore <folder> --at <time>\` brings keys back, and \`import\` reads
-the files, too. After a restart it goes on from where it was. \`./runtime status\`
-says how far it is behind.
+the files, too. After a restart it resumes from its last mark.
+\`./runtime status\` says how far it is behind.
 
 Examples:
   ./runtime follow backups --keep 30d
   ./runtime follow --to db9.example:7401 --to-token-file other-token`,
+  },
+  switchover: {
+    summary: "move to the cluster that `follow --to` copies to",
+    options: ["to", "connect", "cluster-file", "json", ...ACCESS, ...TO_ACCESS],
+    optionTexts: { to: "the second cluster" },
+    usage: "--to <host:port,…> [options]",
+    details: `First stop the applications that write, and leave \`follow --to\` running. The
+command waits until the second cluster has every confirmed write of this one,
+and ends the follower. Only then does it exit with status 0.
+
+Example:
+  ./runtime switchover --to db9.example:7401 --to-token-file other-token`,
   },
   shell: {
     summary: "open a shell on a running cluster",
@@ -356,7 +359,7 @@ function buildProgram(start: string): Command {
       READ_CACHE_BYTES / MEBIBYTE,
     )
     .option("--connect <host:port,…>", "coordinators or nodes to connect to (or HOLDFAST_CONNECT)", addressesOf)
-    .option("--keep <time>", "make one whole copy of everything older, such as 30d (default: keep all)", keepMsOf)
+    .option("--keep <time>", "merge everything older into one full backup, such as 30d (default: keep all)", keepMsOf)
     .option("--to-token-file <file>", "the other cluster's token")
     .option("--to-tls-ca <file>", "the other cluster's authority (PEM)")
     .option("--to-tls-cert <file>", "certificate for the other cluster (PEM)")

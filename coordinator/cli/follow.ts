@@ -1,61 +1,117 @@
 // `runtime follow`: writes all changes of a running cluster into a folder, or copies them to
-// another cluster, until SIGTERM.
+// another cluster, until SIGTERM. `runtime switchover` promotes such a cluster.
+import { once } from "node:events";
 import { hostname } from "node:os";
 import path from "node:path";
-import { connect } from "../../shared/client/client.ts";
-import { finderAt } from "../../shared/client/finders.ts";
-import type { LeaderFinder } from "../../shared/client/leader.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import { KvClient } from "../../shared/client/client.ts";
+import { LeaderFinder } from "../../shared/client/leader.ts";
+import { openSession } from "../../shared/client/session.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
-import { ClusterCopy } from "../follow/cluster-copy.ts";
+import { ClusterCopy, FOLLOW_KEY } from "../follow/cluster-copy.ts";
 import { FolderCopy } from "../follow/folder-copy.ts";
 import { type Copy, Follower } from "../follow/follow.ts";
-import { UsageError } from "../shell/failure.ts";
+import { switchOver } from "../follow/switchover.ts";
+import { describeFailure, UsageError } from "../shell/failure.ts";
+import { progressBar } from "../shell/io/progress-bar.ts";
 import { shellOptions } from "./connect.ts";
 import type { Flags } from "./flags.ts";
 
-const CONNECT_MS = 2_000;
+const CONNECT_MS = 5_000;
+const OPERATION_MS = 10_000;
 const PROGRESS_MS = 10_000;
+/** After SIGTERM, the copy gets this long for what has arrived. The next start repeats the rest. */
+const STOP_MS = 3_000;
+/** The protocol's limit for the name of a follower. */
+const NAME_CHARS_MAX = 256;
 
 /** @returns the exit status */
 export async function follow(flags: Flags, words: readonly string[]): Promise<number> {
-  const [folder, extra] = words;
-  const { to, keep = Infinity, toCredentials } = flags;
-  if ((folder === undefined) === (to === undefined) || extra !== undefined || folder?.startsWith("-") === true)
+  const [given, extra] = words;
+  const { to, keep = Infinity } = flags;
+  if ((given === undefined) === (to === undefined) || extra !== undefined || given?.startsWith("-") === true)
     throw new UsageError("follow needs a folder, or --to with the address of another cluster");
+  const folder = path.resolve(given ?? "");
   const log = openLog({ name: "follow" });
-  const warn = (text: string): void => log.warn(text);
-  const finder = await finderOf(flags);
-  const copy: Copy = to
-    ? new ClusterCopy(await connect(to, toCredentials))
-    : new FolderCopy(path.resolve(folder ?? ""), keep, warn);
-  const name = to ? `${hostname()} to ${to.join()}` : `${hostname()}:${path.resolve(folder ?? "")}`;
-  const follower = new Follower(finder, copy, name, warn);
+  const warn = withoutRepeats((text) => log.warn(text));
+  const finder = await sourceOf(flags);
   const stopping = new AbortController();
-  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.once(signal, () => stopping.abort());
+  // All followers of a cluster share one client id, so each fences the late writes of the last (C14).
+  const cluster = to && new ClusterCopy(await targetOf(flags, to, FOLLOW_KEY), warn);
+  cluster?.released.addEventListener("abort", () => stopping.abort("switchover"));
+  const copy: Copy = cluster ?? new FolderCopy(folder, keep, warn);
+  const name = to ? `${hostname()} to ${to.join()}` : `${hostname()}:${folder}`;
+  const follower = new Follower(finder, copy, name.slice(0, NAME_CHARS_MAX), warn);
+  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.once(signal, () => stopping.abort(signal));
   let isWhole = false;
   const progress = setInterval(() => {
     if (!isWhole) log.info(follower.progress, follower.progress.isWhole ? "the copy is whole" : "copying all keys");
     ({ isWhole } = follower.progress);
   }, PROGRESS_MS);
-  announce(`following the cluster; ${to ? `copying to ${to.join()}` : `writing to ${path.resolve(folder ?? "")}`}`);
+  announce(`following the cluster; ${to ? `copying to ${to.join()}` : `writing to ${folder}`}`);
+  const overdue = once(stopping.signal, "abort").then(() => sleep(STOP_MS));
   try {
-    await follower.run(stopping.signal);
+    await Promise.race([follower.run(stopping.signal), overdue]);
   } finally {
     clearInterval(progress);
-    await copy.close();
-    await finder.close();
+    await Promise.race([Promise.all([copy.close(), finder.close()]), sleep(STOP_MS / 2)]);
   }
-  log.info(follower.progress, "stopped");
+  log.info({ ...follower.progress, because: stopping.signal.reason as string }, "stopped");
   return 0;
 }
 
+/** @returns the exit status, as for shell commands */
+export async function switchover(flags: Flags): Promise<number> {
+  const { to, json = false } = flags;
+  const bar = process.stderr.isTTY && !json ? progressBar(process.stderr) : undefined;
+  const logged = withoutRepeats((text) => void process.stderr.write(`${text}\n`));
+  const progress = (text: string): void => bar?.note(text.slice(0, process.stderr.columns - 1));
+  try {
+    if (!to) throw new UsageError("switchover needs the second cluster", { hint: "add --to host:port" });
+    const [source, target] = [await sourceOf(flags), await targetOf(flags, to)];
+    const { version, followerEnded } = await switchOver(source, target, bar ? progress : logged);
+    bar?.hide();
+    const lines = [
+      `${to.join()} has every write of this cluster, up to version ${version}.`,
+      followerEnded ? "The follower has ended." : "No follower answered. If an older one is running, stop it now.",
+      `Start your applications with the address ${to.join()}.`,
+    ];
+    process.stdout.write(`${json ? JSON.stringify({ status: "ok", version, followerEnded }) : lines.join("\n")}\n`);
+    return 0;
+  } catch (error) {
+    bar?.hide();
+    const failure = describeFailure(error, { writes: true, repeatable: true });
+    if (json) process.stdout.write(`${JSON.stringify(failure.json)}\n`);
+    else process.stderr.write(`${failure.line}\n`);
+    return failure.status;
+  }
+}
+
 /** Finds the cluster as shell commands do. */
-async function finderOf(flags: Flags): Promise<LeaderFinder> {
+async function sourceOf(flags: Flags): Promise<LeaderFinder> {
   const session = await shellOptions(flags).connect();
   await session.close();
-  const { token, tls } = flags.security.credentials;
-  const finder = finderAt(flags.connect ?? session.address, { token, tls });
+  const finder = new LeaderFinder(flags.connect ?? [session.address], flags.security.credentials);
   await finder.wait({ deadlineAtMs: monotonicMs() + CONNECT_MS, signal: undefined });
   return finder;
+}
+
+/** @throws KvError NO_LEADER */
+async function targetOf({ toCredentials }: Flags, to: readonly string[], clientId?: string): Promise<KvClient> {
+  const finder = new LeaderFinder(to, toCredentials, openSession, clientId);
+  const result = await finder.wait({ deadlineAtMs: monotonicMs() + CONNECT_MS, signal: undefined });
+  if (result !== "done") throw finder.noLeader(`searched the other cluster for ${CONNECT_MS} ms`);
+  return new KvClient(finder, { timeoutMs: OPERATION_MS });
+}
+
+/** Passes a text on at most every ten seconds. Texts that differ only in numbers are the same. */
+function withoutRepeats(print: (text: string) => void): (text: string) => void {
+  let last = { kind: "", atMs: 0 };
+  return (text) => {
+    const now = { kind: text.replaceAll(/\d+/g, ""), atMs: monotonicMs() };
+    if (now.kind === last.kind && now.atMs - last.atMs < PROGRESS_MS) return;
+    last = now;
+    print(text);
+  };
 }

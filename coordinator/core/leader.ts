@@ -50,6 +50,7 @@ import { DoubtTotals } from "./slots/in-doubt.ts";
 import type { DedupTable } from "./slots/dedup.ts";
 import type { ClientNumber } from "./slots/operation.ts";
 import { type Paused, Sequencer } from "./slots/sequencer.ts";
+import { expireCursors } from "./watch/timelines.ts";
 
 /** For a planned hand-over: time for running operations, and then for the standby. */
 const DRAIN_MS = 200;
@@ -176,6 +177,7 @@ export class Leader {
       isMoving: (slot) => this.epoch.moving.has(slot),
       notice: (text) => host.notice("node", text),
       lostLogTail: (node) => hints.markUnchecked(stateLog.state, node),
+      acceptedOldData: (member, times) => expireCursors(this.epoch, member, times),
     });
     this.time = new LeaderTime(won.epoch, timers.now, host.wallClock, disabledRules);
     links.timeSign = () => this.time.sign(timers.now);

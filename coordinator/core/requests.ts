@@ -168,7 +168,7 @@ export class Requests {
       case "hello":
         return this.#hello(client, request);
       case "ping":
-        this.#watches?.pinged(client);
+        this.#watches?.pinged(client, request);
         return this.#answer(client, id, {});
       case "batch":
         for (const item of request.ops) data.handle(client, item);
@@ -244,7 +244,11 @@ export class Requests {
   /** Those of an earlier leadership end by themselves. */
   #watchesOf(leader: Leader): Watches {
     if (this.#watches?.leader === leader) return this.#watches;
-    this.#watches = new Watches(leader, this.#replies, (client) => this.canReceive(client));
+    this.#watches = new Watches(leader, {
+      ...this.#replies,
+      canReceive: (client) => this.canReceive(client),
+      clockOf: (client) => this.#transitTimes.get(client)?.clientClock(this.#host.timers.now),
+    });
     return this.#watches;
   }
 

@@ -1,9 +1,14 @@
-// Carries all changes of a cluster to a copy: files (folder-copy.ts), or another cluster
-// (cluster-copy.ts). After an error it opens the copy again, and goes on from its last mark.
+// Replicates all changes of a cluster to a copy: a folder (folder-copy.ts), or another cluster
+// (cluster-copy.ts).
+//
+// About once a second, the copy makes everything up to a cursor durable. Only then is that cursor
+// acknowledged to the leader, so `status` shows what is stored and not what was sent. After an
+// error, the copy is opened again, and the feed resumes from its last mark.
 import { setTimeout as sleep } from "node:timers/promises";
-import { ChangeFeed } from "../../shared/client/change-feed.ts";
+import { ChangeFeed, type ReachedCursor } from "../../shared/client/change-feed.ts";
 import type { LeaderFinder } from "../../shared/client/leader.ts";
 import { KvError } from "../../shared/errors.ts";
+import { monotonicMs } from "../../shared/process/clock.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { valueWeight } from "../../shared/record.ts";
 
@@ -12,17 +17,28 @@ const WAITING_BYTES_MAX = 16 * 1024 * 1024;
 /** Of a change without its key and value. */
 const CHANGE_BYTES = 100;
 const RETRY_MS = 5_000;
+/** A little less than the time between the cursors of an idle cluster. */
+const MARK_MS = 900;
+/**
+ * `asOfMs` is early by the one-way latency of the link. A mark that is dated early would restore
+ * writes from after the time that was asked for, so this much of its age is not counted.
+ */
+const LATENCY_MS_MAX = 250;
 
 export interface Copy {
-  /**
-   * Makes it ready to go on. @returns the cursor of its last mark. Undefined: it has nothing yet
-   */
+  /** @returns the cursor to resume from. Undefined: it needs a full copy */
   open(): Promise<string | undefined>;
+  /** After `open`: the name under which it was first made. A new copy takes the suggestion. */
+  followerName(suggestion: string): Promise<string>;
   /** What it has is out of date: all present entries follow. */
   begin(): Promise<void>;
   write(changes: readonly WatchedChange[]): Promise<void>;
-  /** With what was written so far, it is like the cluster at one moment (W6). */
-  mark(cursor: string): Promise<void>;
+  /**
+   * What was written so far is a consistent snapshot (W6). Resolves when that is durable, and the
+   * copy is intact.
+   * @param ageMs How long ago the cluster had this state.
+   */
+  mark(cursor: string, ageMs: number): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -40,8 +56,11 @@ export class Follower {
   readonly #report: (text: string) => void;
   #changes = 0;
   #isWhole = false;
+  #markedAtMs = Number.NEGATIVE_INFINITY;
+  /** The latest cursor, if it has no mark and nothing was written after it. */
+  #unmarked: ReachedCursor | undefined;
 
-  /** @param name `status` shows it. @param report Gets problems that may pass. */
+  /** @param name For `status`, unless the copy has one. @param report Gets transient problems. */
   constructor(finder: LeaderFinder, copy: Copy, name: string, report: (text: string) => void) {
     this.#finder = finder;
     this.#copy = copy;
@@ -67,8 +86,11 @@ export class Follower {
   }
 
   async #follow(signal: AbortSignal): Promise<void> {
+    this.#unmarked = undefined;
     const since = await this.#copy.open();
+    const follower = await this.#copy.followerName(this.#name);
     this.#isWhole = since !== undefined;
+    if (signal.aborted) return;
     await new Promise<void>((resolve, reject) => {
       let waiting = 0;
       let last = Promise.resolve();
@@ -78,31 +100,29 @@ export class Follower {
         // What has begun must end before the copy is opened again.
         void last.catch(() => {}).then(() => (error ? reject(error) : resolve()));
       };
-      const stop = (): void => end();
-      /** Steps are carried out one after the other. After an error, none is. */
+      const stop = (): void => {
+        next(() => this.#mark());
+        end();
+      };
+      /** Steps run one after the other. After an error, none does. */
       const next = (step: () => Promise<void>, changes: readonly WatchedChange[] = []): void => {
         const bytes = changes.reduce((sum, { key, value }) => sum + CHANGE_BYTES + key.length + valueWeight(value), 0);
         waiting += bytes;
         if (waiting > WAITING_BYTES_MAX) feed.pause();
         last = last.then(step).then(() => {
           waiting -= bytes;
-          this.#changes += changes.length;
           if (waiting < WAITING_BYTES_MAX / 2) feed.resume();
         });
         last.catch(end);
       };
-      const about = { prefix: "", clientPrefix: "", since, follower: this.#name };
+      const about = { prefix: "", clientPrefix: "", since, follower };
       const feed: ChangeFeed = new ChangeFeed(this.#finder, about, {
-        reset: () => {
-          this.#isWhole = false;
-          next(() => this.#copy.begin());
+        reset: (isRewound) => next(() => this.#begin(isRewound)),
+        changed: (changes) => next(() => this.#write(changes), changes),
+        reached: (reached) => {
+          const asOfMs = Math.min(monotonicMs(), reached.asOfMs + LATENCY_MS_MAX);
+          next(() => this.#reached({ ...reached, asOfMs }));
         },
-        changed: (changes) => next(() => this.#copy.write(changes), changes),
-        reached: (cursor) =>
-          next(async () => {
-            await this.#copy.mark(cursor);
-            this.#isWhole = true;
-          }),
         failed: (error, mayPass) => {
           if (mayPass) this.#report(error.message);
           else end(error.code === "BAD_REQUEST" && since !== undefined ? ofAnotherCluster() : error);
@@ -111,6 +131,34 @@ export class Follower {
       signal.addEventListener("abort", stop, { once: true });
       feed.start();
     });
+  }
+
+  async #begin(isRewound: boolean): Promise<void> {
+    if (isRewound) this.#report("the cluster went back to older data; copying all keys again");
+    this.#isWhole = false;
+    this.#unmarked = undefined;
+    await this.#copy.begin();
+  }
+
+  async #write(changes: readonly WatchedChange[]): Promise<void> {
+    this.#unmarked = undefined;
+    await this.#copy.write(changes);
+    this.#changes += changes.length;
+  }
+
+  async #reached(reached: ReachedCursor): Promise<void> {
+    this.#unmarked = reached;
+    if (!this.#isWhole || monotonicMs() - this.#markedAtMs >= MARK_MS) await this.#mark();
+  }
+
+  async #mark(): Promise<void> {
+    const reached = this.#unmarked;
+    if (!reached) return;
+    this.#unmarked = undefined;
+    this.#markedAtMs = monotonicMs();
+    await this.#copy.mark(reached.cursor, Math.floor(this.#markedAtMs - reached.asOfMs));
+    this.#isWhole = true;
+    reached.acknowledge();
   }
 }
 

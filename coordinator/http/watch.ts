@@ -9,6 +9,7 @@ import type { ServerResponse } from "node:http";
 import type { FastifyReply } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import type { WatchAnswer } from "../../shared/protocol/client-messages.ts";
+import { withTimeline } from "../../shared/protocol/cursor.ts";
 import type { Backend, Following, RawAnswer } from "./backend.ts";
 import type { Route } from "./routes.ts";
 import { WATCH_QUERY } from "./schemas.ts";
@@ -97,11 +98,11 @@ function begin(reply: FastifyReply, following: Following): ServerResponse {
 }
 
 function send(output: ServerResponse, line: RawAnswer, following: Following): void {
-  const { changes = [], reset, cursor } = line as unknown as WatchAnswer;
+  const { changes = [], reset, cursor, timeline } = line as unknown as WatchAnswer;
   const events = [
     ...(reset === true ? ["event: reset\ndata: {}\n\n"] : []),
     ...changes.map((change) => `data: ${JSON.stringify(change)}\n\n`),
-    ...(cursor === undefined ? [] : [`id: ${cursor}\n\n`]),
+    ...(cursor === undefined ? [] : [`id: ${withTimeline(cursor, timeline)}\n\n`]),
   ];
   // A comment tells the client that the connection is alive.
   output.write(events.length > 0 ? events.join("") : ":\n\n");

@@ -5,6 +5,7 @@
 import { KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
 import type { WatchAnswer, WatchedChange } from "../protocol/client-messages.ts";
+import { resumeFields, withTimeline } from "../protocol/cursor.ts";
 import type { LeaderFinder } from "./leader.ts";
 import { backoffMs } from "./retry.ts";
 import type { Session } from "./session.ts";
@@ -14,13 +15,27 @@ const DIAL_TIMEOUT_MS = 2_000;
 const SILENT_MS_MAX = 5_000;
 const CHECK_MS = 1_000;
 
+export interface ReachedCursor {
+  readonly cursor: string;
+  /**
+   * On the monotonic clock: every write that was confirmed before this time has been delivered. An
+   * older leader does not say it, and then it is the time of arrival.
+   */
+  readonly asOfMs: number;
+  /** For a follower: reports to the leader that everything up to the cursor is durable. */
+  readonly acknowledge: () => void;
+}
+
 export interface FeedListener {
-  /** Forget all keys: the present ones follow. */
-  reset(): void;
+  /**
+   * Forget all keys: the present ones follow.
+   * @param isRewound A known version may come again with another value (W7).
+   */
+  reset(isRewound: boolean): void;
   /** The keys have no client prefix. */
   changed(changes: readonly WatchedChange[]): void;
   /** Everything up to here was told, and the keys were like that at one moment (W6). */
-  reached(cursor: string): void;
+  reached(reached: ReachedCursor): void;
   /**
    * The connection has ended. Unless the listener closes the feed, it tries again.
    * @param mayPass Whether that can help
@@ -33,7 +48,7 @@ interface FeedOptions {
   /** The listener gets the keys without it. */
   readonly clientPrefix: string;
   readonly since?: string | undefined;
-  /** The name of the copy that the listener keeps, for `status`. */
+  /** The name of the listener's copy, for `status`. The listener has to acknowledge cursors. */
   readonly follower?: string | undefined;
 }
 
@@ -118,14 +133,17 @@ export class ChangeFeed {
       const used = session;
       this.#session = used;
       this.#heardAtMs = monotonicMs();
+      let receivedBytes = used.receivedBytes;
       check = setInterval(() => {
+        if (used.receivedBytes !== receivedBytes) this.#heardAtMs = monotonicMs(); // a large value on a slow link
+        ({ receivedBytes } = used);
         if (!this.#isPaused && monotonicMs() - this.#heardAtMs > SILENT_MS_MAX) used.abandon("the leader is silent");
       }, CHECK_MS);
       const about = {
-        ...(this.#since !== undefined && { since: this.#since }),
-        ...(this.#follower !== undefined && { follower: this.#follower }),
+        ...(this.#since !== undefined && resumeFields(this.#since)),
+        ...(this.#follower !== undefined && { follower: this.#follower, acknowledges: true }),
       };
-      const heard = (answer: WatchAnswer): void => this.#heard(answer);
+      const heard = (answer: WatchAnswer): void => this.#heard(used, answer);
       await used.call({ op: "watch", prefix: this.#prefix, ...about }, heard, { timeoutMs: SILENT_MS_MAX });
       return new KvError("LOST", "the leader ended the watch");
     } catch (error) {
@@ -140,16 +158,23 @@ export class ChangeFeed {
     }
   }
 
-  #heard({ reset, changes = [], cursor }: WatchAnswer): void {
+  #heard(session: Session, { reset, rewound, changes = [], cursor, timeline, asOf, token }: WatchAnswer): void {
     if (this.#isClosed) return;
     this.#wasAccepted = true;
     this.#heardAtMs = monotonicMs();
-    if (reset === true) this.#listener.reset();
+    if (reset === true) {
+      this.#since = undefined; // the listener has dropped the state that it belongs to
+      this.#listener.reset(rewound === true);
+    }
     if (changes.length > 0 && !this.#isClosed)
       this.#listener.changed(this.#hiddenChars === 0 ? changes : this.#withoutPrefix(changes));
     if (cursor === undefined || this.#isClosed) return;
-    this.#since = cursor;
-    this.#listener.reached(cursor);
+    this.#since = withTimeline(cursor, timeline);
+    const acknowledge = (): void => {
+      // If it is lost, the next one makes up for it.
+      if (token !== undefined) session.call({ op: "ping", stored: token }).catch(() => {});
+    };
+    this.#listener.reached({ cursor: this.#since, asOfMs: Math.min(asOf ?? Infinity, this.#heardAtMs), acknowledge });
   }
 
   /** Leaves out a key that is nothing but the prefix: without it, no client could name that key. */

@@ -27,7 +27,8 @@ export class HolderTable {
   /** Undefined: ask the leader. */
   #slots: (Holders | undefined)[] = [];
   #seed = 0;
-  #at: string | undefined;
+  /** For the next request. Another leader may have the same epoch, on another timeline (W7). */
+  #known: { readonly at: string; readonly leader: Session } | undefined;
   #checkedAt = Number.NEGATIVE_INFINITY;
   #isChecking = false;
 
@@ -63,8 +64,10 @@ export class HolderTable {
     this.#isChecking = true;
     this.#checkedAt = now;
     try {
-      const since = this.#at;
-      this.#learn(await leader.call({ op: "holders", ...(since !== undefined && { since }) }));
+      const known = this.#known;
+      const answer = await leader.call({ op: "holders", ...(known?.leader === leader && { since: known.at }) });
+      this.#learn(answer);
+      this.#known = { at: answer.at, leader };
     } catch (error) {
       // An older leader does not know the question, and answers all reads itself.
       if (error instanceof KvError && error.code === "BAD_REQUEST") this.#checkedAt = now + OLD_LEADER_MS;
@@ -72,7 +75,7 @@ export class HolderTable {
     this.#isChecking = false;
   }
 
-  #learn({ at, seed, members, placements, table, changes = [] }: HoldersAnswer): void {
+  #learn({ seed, members, placements, table, changes = [] }: HoldersAnswer): void {
     const holders = placements.map(([epoch, number, ...places]): Holders | undefined => {
       if (epoch === undefined || number === undefined) return undefined;
       return { stamp: `${epoch},${number}`, members: places.map((place) => members[place] as Member) };
@@ -81,7 +84,6 @@ export class HolderTable {
     for (let at = 0; at < changes.length; at += 2)
       this.#slots[changes[at] as number] = holders[changes[at + 1] as number];
     this.#seed = seed;
-    this.#at = at;
     this.#nodes.keepOnly(members);
   }
 }

@@ -43,6 +43,11 @@ const CHECK_INTERVAL_MS = 1_000;
 const LOOKUP_INTERVAL_MS = 5_000;
 /** The leader answers nowhere. It may just be busy, so keep the connection for this long. */
 const UNREACHABLE_MS_MIN = 3_000;
+/**
+ * A leader of a lower epoch is ignored for this long after a higher one was named. Not for ever:
+ * epochs go back when old data directories are restored. Nodes fence a deposed leader anyway (N2).
+ */
+const EPOCH_MEMORY_MS = 3_000;
 
 /** Why a coordinator with another role cannot help. */
 const NOT_LEADING = {
@@ -70,8 +75,8 @@ export class LeaderFinder {
   #session: Session | null = null;
   #cluster: string | null = null;
   #valueBytesMax = VALUE_BYTES_MAX_DEFAULT;
-  /** The highest epoch that a coordinator has named. */
-  #epochSeen = 0;
+  /** The highest epoch that a coordinator has named lately. */
+  #seen = { epoch: 0, atMs: Number.NEGATIVE_INFINITY };
   readonly #waiters = new Set<() => void>();
   /** Addresses that have not answered yet. */
   readonly #asking = new Set<string>();
@@ -278,9 +283,9 @@ export class LeaderFinder {
       const session = await this.open(address, limits);
       const { role, epoch, cluster, leader } = session.hello;
       const isForeign = cluster !== null && this.#cluster !== null && cluster !== this.#cluster;
-      if (!isForeign && !session.isNode) this.#epochSeen = Math.max(this.#epochSeen, epoch);
+      if (!isForeign && !session.isNode) this.#sawEpoch(epoch);
       // An old leader may not know yet that it was replaced. Its epoch gives it away.
-      const leads = role === "leader" ? epoch >= this.#epochSeen : role === "new" && this.#cluster === null;
+      const leads = role === "leader" ? epoch >= this.#seen.epoch : role === "new" && this.#cluster === null;
       if (leads && !isForeign) return { session };
       this.#retire(session);
       if (isForeign) return { why: "it belongs to another cluster" };
@@ -291,6 +296,11 @@ export class LeaderFinder {
     } finally {
       this.#asking.delete(address);
     }
+  }
+
+  #sawEpoch(epoch: number): void {
+    const atMs = monotonicMs();
+    if (epoch >= this.#seen.epoch || atMs - this.#seen.atMs > EPOCH_MEMORY_MS) this.#seen = { epoch, atMs };
   }
 
   /** Closes a session when its calls have ended. */

@@ -54,6 +54,8 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   #toldBytes = 0;
   /** Whether `#told` begins with all present entries. */
   #isWhole = false;
+  /** Whether `#told` may have other values under the versions that are known (W7). */
+  #isRewound = false;
   #feed: ChangeFeed | undefined;
   #retry: NodeJS.Timeout | undefined;
   #hasBegun = false;
@@ -118,8 +120,8 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   }
 
   /**
-   * How old the copy may be, in ms: the time since the leader has last confirmed it. That is up to
-   * a second while all is well. It grows while the leader is out of reach.
+   * How old the copy may be, in ms: it has every write that was confirmed before that. This is
+   * about a second while all is well. It grows on a slow link, and while the leader is out of reach.
    */
   get ageMs(): number {
     return Math.round(monotonicMs() - this.#currentAtMs);
@@ -163,12 +165,17 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
     const { finder, clientPrefix } = this.#context;
     const about = { prefix: this.#prefix, clientPrefix };
     this.#feed = new ChangeFeed(finder, about, {
-      reset: () => this.#forget(true),
+      reset: (isRewound) => this.#reset(isRewound),
       changed: (changes) => this.#changed(changes),
-      reached: () => this.#reached(),
+      reached: ({ asOfMs }) => this.#reached(asOfMs),
       failed: (error, mayPass) => this.#failed(error, mayPass),
     });
     this.#feed.start();
+  }
+
+  #reset(isRewound: boolean): void {
+    this.#forget(true);
+    this.#isRewound ||= isRewound;
   }
 
   #forget(isWhole: boolean): void {
@@ -186,13 +193,14 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
     if (this.#toldBytes > LIVE_BYTES_MAX) this.#tooLarge();
   }
 
-  #reached(): void {
+  #reached(asOfMs: number): void {
     const told = this.#told;
     if (this.#isWhole) for (const key of this.#items.keys()) if (!told.has(key)) told.set(key, null);
     this.#forget(false);
-    this.#currentAtMs = monotonicMs();
+    this.#currentAtMs = asOfMs;
     this.#error = undefined;
     const changed = [...told].filter(([key, item]) => this.#replace(key, item));
+    this.#isRewound = false;
     this.#begin();
     for (const [key] of changed) for (const listener of this.#listeners) queueMicrotask(() => listener(key));
     if (this.#bytes > LIVE_BYTES_MAX) this.#tooLarge();
@@ -201,7 +209,8 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   /** @returns false if nothing is different */
   #replace(key: string, item: Item<Value> | null): boolean {
     const known = this.#items.get(key);
-    if (known?.entry.version === item?.entry.version) return false;
+    const isSame = known?.entry.version === item?.entry.version && !(this.#isRewound && item !== null);
+    if (isSame) return false;
     this.#bytes += (item?.bytes ?? 0) - (known?.bytes ?? 0);
     if (item) this.#items.set(key, item);
     else this.#items.delete(key);
@@ -210,8 +219,10 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
 
   #failed(error: KvError, mayPass: boolean): void {
     this.#error = error;
-    if (this.#hasBegun && !mayPass) this.#feed?.startOver(); // such as after the cluster was replaced
-    else if (!this.#hasBegun && (!mayPass || error.code === "NO_LEADER")) this.close();
+    if (this.#hasBegun && !mayPass) {
+      this.#isRewound = true; // such as after the cluster was replaced
+      this.#feed?.startOver();
+    } else if (!this.#hasBegun && (!mayPass || error.code === "NO_LEADER")) this.close();
   }
 
   /** Keeps what it has, and looks again later. */

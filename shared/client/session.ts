@@ -47,6 +47,7 @@ export type SessionConnection = Pick<
   | "sendRaw"
   | "flush"
   | "bufferedBytes"
+  | "receivedBytes"
   | "expectBytesBehind"
   | "pause"
   | "resume"
@@ -177,6 +178,11 @@ export class Session {
     return this.#chunksReceived;
   }
 
+  /** Also grows within a line, which can take long on a slow link. Too slow for each operation. */
+  get receivedBytes(): number {
+    return this.#connection.receivedBytes;
+  }
+
   /** Whether the other side has something to answer, even if nobody waits for it any more. */
   get awaitsAnswer(): boolean {
     return this.#hasAsked || this.#calls.awaitsData;
@@ -226,13 +232,14 @@ export class Session {
   async giveUpIfSilent(): Promise<void> {
     if (this.#isPinging || !this.open) return;
     this.#isPinging = true;
-    const { chunksReceived } = this;
+    const { chunksReceived, receivedBytes } = this;
     const timeoutMs = Math.max(SILENT_MS_MAX, this.#calls.largeUntilMs - monotonicMs());
     await this.call({ op: "ping" }, undefined, { timeoutMs }).catch(() => {}); // any answer will do
     // If our own process was stopped, the answer may be there, but not read yet.
     await new Promise((resolve) => setImmediate(resolve));
     this.#isPinging = false;
-    if (!this.open || this.#connection.isPaused || this.#chunksReceived !== chunksReceived) return;
+    const isSilent = this.#chunksReceived === chunksReceived && this.receivedBytes === receivedBytes;
+    if (!this.open || this.#connection.isPaused || !isSilent) return;
     this.abandon("nothing arrives on it any more");
   }
 

@@ -89,9 +89,9 @@ export class Watch implements AsyncIterable<Change>, Disposable {
       finder,
       { prefix, clientPrefix, since },
       {
-        reset: () => this.#reset(),
+        reset: (isRewound) => this.#reset(isRewound),
         changed: (changes) => this.#changed(changes),
-        reached: (cursor) => this.#reached(cursor),
+        reached: ({ cursor }) => this.#reached(cursor),
         failed: (error, mayPass) => void (mayPass || this.#end(error)),
       },
     );
@@ -169,14 +169,16 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   // What the feed tells.
 
   /** All present keys follow. If a key does not come again, it is gone. */
-  #reset(): void {
+  #reset(isRewound: boolean): void {
     if (this.#present) {
       this.#unconfirmed = new Set(this.#present.keys());
+      if (isRewound) for (const key of this.#unconfirmed) this.#present.set(key, ""); // equals no version
       return;
     }
-    const text =
-      "this cursor is too old: deletes since then are forgotten. Forget what you have, and watch without since";
-    this.#end(new KvError("CURSOR_EXPIRED", text));
+    const why = isRewound
+      ? "the cluster went back to data from before this cursor"
+      : "this cursor is too old: deletes since then are forgotten";
+    this.#end(new KvError("CURSOR_EXPIRED", `${why}. Forget what you have, and watch without since`));
   }
 
   #changed(changes: readonly WatchedChange[]): void {

@@ -118,14 +118,22 @@ export interface WatchedChange {
   readonly ttlMs?: number;
 }
 
-/** The lines that a watcher gets. Each has one of these fields. */
+/** The lines that a watcher gets. Each has `changes`, `cursor` or `reset`, or nothing. */
 export interface WatchAnswer extends Ok {
   readonly done: false;
   readonly changes?: readonly WatchedChange[];
   /** The watcher has heard of everything up to here. Pass it as `since` to go on. */
   readonly cursor?: string;
+  /** With a cursor: its timeline (cursor.ts). */
+  readonly timeline?: string;
+  /** With a cursor: it was current at this time of the client's monotonic clock, or later. */
+  readonly asOf?: number;
+  /** With a cursor, for a follower: what it returns as `stored` in a ping. */
+  readonly token?: number;
   /** Forget all keys: the present ones follow. */
   readonly reset?: true;
+  /** With a reset: the cluster is back at older data, and gives out versions again (W7). */
+  readonly rewound?: true;
 }
 
 export interface ReplicaReport {
@@ -262,7 +270,7 @@ export interface ProgressAnswer extends Ok, OperationStatus {
 
 export interface FollowerStatus {
   readonly name: string;
-  /** Time since it was last told everything. 0: it is up to date. */
+  /** Age of the latest state that it has stored. 0: it has stored every confirmed write. */
   readonly behindMs: number;
 }
 

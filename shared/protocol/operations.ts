@@ -210,6 +210,10 @@ export const OPERATIONS = {
       prefix: { type: "text", optional: true, charsMax: 1024 },
       since: { type: "text", optional: true, charsMax: 64, about: "the cursor of an earlier change, or `now`" },
       follower: { type: "text", optional: true, charsMax: 256, about: "what copies all keys: `status` names it" },
+      /** That of `since` (cursor.ts). */
+      timeline: { type: "text", optional: true, charsMax: 8 },
+      /** The follower returns the `token` of each cursor that it has stored. */
+      acknowledges: FLAG,
     },
   },
   where: { ...VIEW, fields: { key: KEY } },
@@ -233,7 +237,11 @@ export const OPERATIONS = {
   slowlog: VIEW,
   ops: VIEW,
   clients: VIEW,
-  ping: VIEW,
+  ping: {
+    ...VIEW,
+    /** From a follower: the `token` of the latest cursor up to which its copy is durable. */
+    fields: { stored: { type: "integer", optional: true } },
+  },
 
   addnode: { kind: "topology", access: "admin", fields: { node: NODE, address: ADDRESS, weight: WEIGHT } },
   removenode: {

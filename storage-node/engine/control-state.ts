@@ -4,13 +4,10 @@
 
 import { unreachable } from "../../shared/assert.ts";
 import { LOG_POSITIONS_MAX, SLOTS } from "../../shared/limits.ts";
-import { withPositions } from "../../shared/log-positions.ts";
+import { OLD_DATA_ACCEPTED, withPositions } from "../../shared/log-positions.ts";
 import { highest, type Incarnation, type Version, ZERO } from "../../shared/record.ts";
 import { applyVoterChange } from "../../shared/voter.ts";
 import type { ControlRecord, ControlState, WalRecord, SlotState } from "./engine.ts";
-
-/** Higher than the number of records that a log ever gets. */
-const OLD_DATA_ACCEPTED = 2 ** 40;
 
 /** The state of a new data directory. */
 export function blankControlState(incarnation: Incarnation): ControlState {

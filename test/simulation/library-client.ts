@@ -36,6 +36,7 @@ function connectTo(network: Network, process: Process, address: string): Promise
 
 class Wire implements SessionConnection {
   readonly bufferedBytes = 0;
+  readonly receivedBytes = 0;
   readonly isPaused = false;
   readonly #process: Process;
   readonly #connection: Connection;

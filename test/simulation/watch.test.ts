@@ -1,12 +1,14 @@
-// What one watcher is told, line by line (W1 to W5).
+// What one watcher is told, line by line (W1 to W8).
 import { expect, test } from "vitest";
 import { slotOf } from "../../shared/hash.ts";
 import { WATCHERS_MAX } from "../../shared/limits.ts";
 import type { Connection, Message } from "./network.ts";
 import { Process } from "./process.ts";
+import type { SimulatedNode } from "./simulated-node.ts";
 import { World } from "./world.ts";
 
 const LEADER = "127.0.0.1:7401";
+const NODE = "127.0.0.1:5001";
 
 /** Three copies of each key. Deletes are forgotten after a minute. */
 function cluster({ nodes = ["A", "B", "C"], without = [] as string[] } = {}): World {
@@ -46,8 +48,13 @@ class Listener {
     return this.lines.findLast((line) => line["cursor"] !== undefined)?.["cursor"];
   }
 
-  ping(): void {
-    this.#connection?.send(this.#process, { id: 2, op: "ping" });
+  /** What a follower returns when it has stored everything up to the latest cursor. */
+  get token(): unknown {
+    return this.lines.findLast((line) => line["token"] !== undefined)?.["token"];
+  }
+
+  ping(stored?: unknown): void {
+    this.#connection?.send(this.#process, { id: 2, op: "ping", stored });
   }
 
   leave(): void {
@@ -209,7 +216,68 @@ test("W2: the cursor of a newer leader is refused, so that the watcher looks for
   const own = new Listener(world);
   world.runUntil(() => own.cursor !== undefined);
   const since = String(own.cursor).replace(/^\d+/, "99");
+  for (const node of world.nodes.keys()) world.network.block(LEADER, node);
   expect(world.ask({ op: "watch", since })).toMatchObject({ code: "NOT_LEADER" });
+});
+
+test("W7: if a majority still confirms the leader, a cursor of a higher epoch is from a lost timeline", () => {
+  const world = cluster();
+  const own = new Listener(world);
+  world.runUntil(() => own.cursor !== undefined);
+  const ahead = new Listener(world, { since: String(own.cursor).replace(/^\d+/, "99") });
+  world.runUntil(() => ahead.cursor !== undefined);
+  expect(ahead.lines.find(isReset)).toMatchObject({ rewound: true });
+});
+
+test("W7: a cursor without a timeline stays valid, and so does one from before the last 100 elections", () => {
+  const world = cluster({ nodes: ["A"] });
+  const elect = (): void => {
+    world.crashCoordinator();
+    world.startCoordinator();
+    world.runUntil(() => world.leader !== undefined);
+  };
+  elect();
+  const first = new Listener(world);
+  world.runUntil(() => first.cursor !== undefined);
+  const { cursor: since, timeline } = first.lines.findLast((line) => line["cursor"] !== undefined) ?? {};
+  expect(timeline).toMatch(/^\w{8}$/);
+  const resets = (request: Message): boolean => {
+    const again = new Listener(world, request);
+    world.runUntil(() => again.cursor !== undefined);
+    return again.lines.some(isReset);
+  };
+  elect();
+  expect([{ since }, { since, timeline }, { since, timeline: "other" }].map(resets)).toEqual([false, false, true]);
+  for (let count = 0; count < 100; count++) elect();
+  expect(resets({ since, timeline })).toBe(false);
+});
+
+test("W7: --accept-old-data expires all cursors once, and the leader drops what it has cached", () => {
+  const world = new World(1);
+  world.disks.canBeCopied = true;
+  world.addNode(NODE);
+  world.startCoordinator();
+  world.ask({ op: "addnode", node: "A", address: NODE });
+  world.ask({ op: "increment", key: "n" });
+  const node = world.nodes.get(NODE) as SimulatedNode;
+  const old = node.disk.copy();
+  world.ask({ op: "increment", key: "n" });
+  const resumed = (since?: unknown): Listener => {
+    world.runFor(3_000);
+    const watcher = new Listener(world, { since });
+    world.runUntil(() => watcher.cursor !== undefined);
+    return watcher;
+  };
+  const before = resumed();
+  world.crashNode(NODE);
+  node.disk = old;
+  old.apply({ type: "accept old data" });
+  world.startNode(NODE);
+  const after = resumed(before.cursor);
+  expect([after.lines.some(isReset), after.told]).toEqual([true, ["n=1"]]);
+  world.crashNode(NODE);
+  world.startNode(NODE);
+  expect(resumed(after.cursor).lines.some(isReset)).toBe(false);
 });
 
 test(`W5: watcher ${WATCHERS_MAX + 1} is refused, and a place is free again when one leaves`, () => {
@@ -223,7 +291,31 @@ test(`W5: watcher ${WATCHERS_MAX + 1} is refused, and a place is free again when
   world.runUntil(() => next.cursor !== undefined);
 });
 
-test("a follower that hangs falls behind, although its connection still takes changes", () => {
+test("W8: a follower is up to date only when it has acknowledged every change, and lately", () => {
+  const world = cluster({ nodes: ["A"] });
+  const follower = new Listener(world, { follower: "backups", acknowledges: true });
+  const behindMs = (): unknown => (world.ask({ op: "status" })["followers"] as Message[])[0]?.["behindMs"];
+  const acknowledge = (token = follower.token): void => {
+    follower.ping(token);
+    world.runFor(10);
+  };
+  world.runFor(3_000);
+  expect(behindMs()).toBeGreaterThan(2_900);
+  acknowledge();
+  expect(behindMs()).toBe(0);
+  const before = follower.token;
+  put(world, "a", "1");
+  expect(behindMs()).toBeGreaterThan(0);
+  world.runFor(2_000);
+  acknowledge(before);
+  expect(behindMs()).toBeGreaterThan(2_000);
+  acknowledge();
+  expect(behindMs()).toBe(0);
+  world.runFor(6_000); // its copy is gone, although nothing has changed
+  expect(behindMs()).toBeGreaterThan(6_000);
+});
+
+test("an older follower that hangs falls behind, although its connection still takes changes", () => {
   const world = cluster({ nodes: ["A"] });
   const follower = new Listener(world, { follower: "backups" });
   const behindMs = (): unknown => (world.ask({ op: "status" })["followers"] as Message[])[0]?.["behindMs"];

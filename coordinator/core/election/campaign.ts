@@ -23,6 +23,7 @@ import type { InspectResult } from "../../../shared/protocol/node-messages.ts";
 import { type Ballot, type ClusterId, compare, type Incarnation, type OwnerId, ZERO } from "../../../shared/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
+import { withNewTimeline } from "../watch/timelines.ts";
 import {
   type Agreement,
   ASK_AGAIN_MS,
@@ -359,7 +360,7 @@ function* proposeState(candidate: VoterCandidate, adopted: ClusterState, epoch: 
   const located = <T extends Voter | ClusterState["members"][number]>(item: T): T =>
     ({ ...item, address: voters.addressOf({ kind: "node", ...item }) }) as T;
   const state: ClusterState = {
-    ...adopted,
+    ...withNewTimeline(adopted, epoch, owner),
     leader: { owner, address },
     members: adopted.members.map(located),
     voters: adopted.voters.map(located),

@@ -18,6 +18,7 @@ import type { InspectResult } from "../../../shared/protocol/node-messages.ts";
 import { type Ballot, type ClusterId, compare, type OwnerId } from "../../../shared/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
+import { withNewTimeline } from "../watch/timelines.ts";
 import {
   type AcceptedState,
   type Agreement,
@@ -116,7 +117,8 @@ export class EtcdAgreement implements Agreement {
     const lease = yield* this.#ensureLease();
     if (lease === undefined) return waiting(this.#unusable(this.problem ?? "no lease was granted"));
     const epoch = 1 + Math.max(terms.minEpoch, newest.epoch);
-    const won = { epoch, ballot: [epoch, 1] as const, state: this.#stateOfNewEpoch(candidate, newest.state) };
+    const state = withNewTimeline(this.#stateOfNewEpoch(candidate, newest.state), epoch, candidate.owner);
+    const won = { epoch, ballot: [epoch, 1] as const, state };
     return yield* this.#claimEpoch(candidate, won, { kept, leader, lease, prevote: terms.prevote });
   }
 

@@ -15,7 +15,7 @@ import { FORMAT_PURGED } from "../../../shared/cluster-state.ts";
 import { all, type Coroutine, type Future, gather, run, wait } from "../../../shared/coroutine.ts";
 import { PAGE_KEYS_MAX } from "../../../shared/limits.ts";
 import type { OpResult } from "../../../shared/protocol/node-messages.ts";
-import { compare, type Version, ZERO } from "../../../shared/record.ts";
+import { compare, highest, type Version, ZERO } from "../../../shared/record.ts";
 import type { Journals } from "../atomic/journals.ts";
 import { digestsAgree, PendingDigests } from "../moves/digests.ts";
 import { checkHoldTime, operationsEnd, seal, type SealedMembers } from "../moves/seal.ts";
@@ -90,7 +90,9 @@ export class TombstoneGc {
     if (!epoch.everyCoordinatorReads(FORMAT_PURGED)) return false;
     // While etcd is down, this takes until it is back.
     if (this.#announcing?.done !== false)
-      this.#announcing = run(epoch.propose((present) => ({ ...present, purged: upTo })));
+      this.#announcing = run(
+        epoch.propose((present) => ({ ...present, purged: highest(present.purged ?? ZERO, upTo) })),
+      );
     yield* wait(gather(epoch.timers, [this.#announcing], ANNOUNCE_MS_MAX, () => false));
     return isAnnounced();
   }

@@ -7,7 +7,7 @@
 
 import { type ClusterState, confirmersOf } from "../../../shared/cluster-state.ts";
 import { VOTERS_MAX } from "../../../shared/limits.ts";
-import type { LogPosition } from "../../../shared/log-positions.ts";
+import { type LogPosition, OLD_DATA_ACCEPTED } from "../../../shared/log-positions.ts";
 
 /** Voters write to their disks what they hear, so they hear it at most this often. */
 const TELL_EVERY_MS = 1_000;
@@ -99,6 +99,11 @@ export class LogPositions {
   lost(id: string): void {
     this.told(id, 0);
   }
+}
+
+/** How often a node was started with `--accept-old-data`. @param log What it has answered. */
+export function timesOldDataAccepted(log: unknown): number {
+  return isPosition(log) ? Math.floor(log[1] / OLD_DATA_ACCEPTED) : 0;
 }
 
 /** Nodes of older versions do not say it. */

@@ -15,7 +15,7 @@ import type { Leadership } from "../election/agreement.ts";
 import type { Slot } from "../slots/slot.ts";
 import { type Answer, failure, type Link } from "./link.ts";
 import type { Links } from "./links.ts";
-import type { LogPositions } from "./log-positions.ts";
+import { type LogPositions, timesOldDataAccepted } from "./log-positions.ts";
 import { judgeOldCopy, type OldCopy, type Verdict } from "./old-copy.ts";
 
 /** The stamp of a new cluster's slots. Nodes serve them at once: there is nothing to copy (N7). */
@@ -153,6 +153,8 @@ interface PeersHost {
   readonly notice: (text: string) => void;
   /** The end of the node's log was damaged when it started: acknowledged writes may be missing. */
   readonly lostLogTail: (node: NodeId) => void;
+  /** See `expireCursors`. Returns whether that has ended the leadership. */
+  readonly acceptedOldData: (member: Member, times: number) => Coroutine<boolean>;
 }
 
 /** All storage nodes of the cluster. */
@@ -250,6 +252,8 @@ export class Peers {
       const answer = yield* wait(link.call(hello, TIMEOUT_MS));
       if (!isCurrent()) return;
       if (this.#isExpectedNode(peer, answer, asked)) {
+        const times = timesOldDataAccepted(answer["log"]);
+        if (times > 0 && (yield* this.#host.acceptedOldData(peer.member, times))) return;
         if (answer["tailCut"] === true) this.#host.lostLogTail(peer.id);
         knowsEncoded = answer["encodedText"] === true;
         peer.zone = isZone(answer["zone"]) ? answer["zone"] : undefined;

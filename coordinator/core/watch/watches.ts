@@ -1,4 +1,4 @@
-// Tells clients how keys change (W1 to W5). Changes of one key arrive in order, and its latest
+// Tells clients how keys change (W1 to W8). Changes of one key arrive in order, and its latest
 // state is never missed. States in between may be skipped, and the latest may be repeated.
 //
 // A watcher first hears what it has missed, in a pass (pass.ts), and live changes at the same time.
@@ -9,8 +9,9 @@ import { FORMAT_PURGED } from "../../../shared/cluster-state.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "../../../shared/coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { isJournal } from "../../../shared/journal.ts";
-import { BATCH_LINE_BYTES, WATCHERS_MAX } from "../../../shared/limits.ts";
-import type { FollowerStatus, WatchedChange } from "../../../shared/protocol/client-messages.ts";
+import { BATCH_LINE_BYTES, LEASE_MS, WATCHERS_MAX } from "../../../shared/limits.ts";
+import type { FollowerStatus, WatchAnswer, WatchedChange } from "../../../shared/protocol/client-messages.ts";
+import { cursorCluster, formatCursor, parseCursor, withTimeline } from "../../../shared/protocol/cursor.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import { compare, format, originOf, valueWeight, type Version, ZERO } from "../../../shared/record.ts";
 import type { Replies } from "../data-requests.ts";
@@ -18,8 +19,10 @@ import type { Leader } from "../leader.ts";
 import { lifetimeOf } from "../slots/apply-update.ts";
 import type { StoredWrite } from "../slots/epoch.ts";
 import type { ClientNumber } from "../slots/operation.ts";
-import { formatCursor, parseCursor } from "./cursor.ts";
+import { Followers } from "./followers.ts";
 import { type KeyState, pass, type PassProgress } from "./pass.ts";
+import { RecentVersions } from "./recent-versions.ts";
+import { isOnLostTimeline, timelineOf } from "./timelines.ts";
 
 /**
  * After a round, changes are collected for so long that watchers hear of ten in a millisecond. So
@@ -40,12 +43,13 @@ const PASSES_MAX = 4;
 /** A shared pass waits for a client without room for this long. Then the client gets its own. */
 const SLOW_MS = 2_000;
 const POLL_MS = 10;
-const FOLLOWERS_MAX = 100;
-/**
- * A watcher pings every ten seconds. The socket of a process that hangs takes changes for hours, so
- * only its silence shows that it falls behind.
- */
-const SILENT_MS_MAX = 25_000;
+
+export interface WatchClients extends Pick<Replies, "answer" | "refuse"> {
+  /** Whether the client keeps up with reading its answers. */
+  readonly canReceive: (client: ClientNumber) => boolean;
+  /** A lower bound of its monotonic clock. Undefined if it does not date its requests. */
+  readonly clockOf: (client: ClientNumber) => number | undefined;
+}
 
 interface ChangesLine {
   readonly changes: WatchedChange[];
@@ -56,8 +60,11 @@ interface Watcher {
   readonly client: ClientNumber;
   readonly id: number;
   readonly prefix: string;
-  /** `waiting` for a pass, hearing a `pass`, or `live`: it has heard everything. */
-  state: "waiting" | "pass" | "live";
+  /**
+   * `ahead`: its cursor has a higher epoch, see `#judgeAhead`. Then `waiting` for a pass, hearing a
+   * `pass`, or `live`: it has heard everything.
+   */
+  state: "ahead" | "waiting" | "pass" | "live";
   /** Where its next pass begins. Undefined: it has to hear of all keys. */
   since: Version | undefined;
   /** Changes were left out because the client had no room. */
@@ -65,15 +72,14 @@ interface Watcher {
   /** It was too slow for others, and gets a pass of its own. */
   isSlow: boolean;
   toldAt: number;
-  pingedAt: number;
-  /** The name of the copy that it keeps. */
-  readonly follower: string | undefined;
+  readonly isFollower: boolean;
+  /** Its cursor was on a lost timeline, so the versions that it knows mean nothing (W7). */
+  isRewound: boolean;
 }
 
 export class Watches {
   readonly leader: Leader;
-  readonly #replies: Pick<Replies, "answer" | "refuse">;
-  readonly #canReceive: (client: ClientNumber) => boolean;
+  readonly #clients: WatchClients;
   readonly #watchers = new Set<Watcher>();
   /** Changes that were not told yet, for each watched prefix. */
   readonly #pending = new Map<string, Map<string, KeyState>>();
@@ -83,24 +89,15 @@ export class Watches {
   /** Those that run. */
   readonly #passes = new Set<PassProgress>();
   #isWorking = false;
-  /** When each follower was last told everything. One that has left is kept, as a warning. */
-  readonly #followers = new Map<string, number>();
-  /** The watchers of followers. Each has a connection of its own. */
-  readonly #following = new Map<ClientNumber, Watcher>();
+  readonly #followers = new Followers();
   /** Done when there is something for the next round. */
   #news = new Future<void>();
   /** How many changes the last round has told, counted for each watcher. */
   #toldCount = 0;
 
-  /** @param canReceive Whether the client keeps up with reading its answers. */
-  constructor(
-    leader: Leader,
-    replies: Pick<Replies, "answer" | "refuse">,
-    canReceive: (client: ClientNumber) => boolean,
-  ) {
+  constructor(leader: Leader, clients: WatchClients) {
     this.leader = leader;
-    this.#replies = replies;
-    this.#canReceive = canReceive;
+    this.#clients = clients;
   }
 
   get size(): number {
@@ -116,39 +113,33 @@ export class Watches {
 
   /** The copies that others keep of all keys, and how far they are behind. */
   followers(): FollowerStatus[] {
-    const { now } = this.leader.epoch.timers;
-    const isCurrent = (name: string): boolean =>
-      [...this.#watchers].some((watcher) => watcher.follower === name && this.#keepsUp(watcher));
-    return [...this.#followers].map(([name, at]) => ({ name, behindMs: isCurrent(name) ? 0 : Math.round(now - at) }));
+    const { epoch } = this.leader;
+    // A write at level `one` is confirmed before a quorum has it, and so before it is announced.
+    const isSettled = compare(epoch.settledUpTo(), epoch.latest) === 0;
+    const isServed = ({ client, state, prefix }: Watcher): boolean =>
+      state === "live" && this.#clients.canReceive(client) && this.#pending.get(prefix)?.size === 0;
+    const served = new Set(isSettled ? [...this.#watchers].filter(isServed).map(({ client }) => client) : []);
+    return this.#followers.status((client) => served.has(client), epoch.timers.now);
   }
 
-  #keepsUp({ client, state, pingedAt }: Watcher): boolean {
-    return state === "live" && this.#canReceive(client) && this.leader.epoch.timers.now - pingedAt < SILENT_MS_MAX;
+  pinged(client: ClientNumber, { stored }: RequestOf<"ping">): void {
+    this.#followers.pinged(client, stored, this.leader.epoch.timers.now);
   }
 
-  pinged(client: ClientNumber): void {
-    const watcher = this.#following.get(client);
-    if (watcher) watcher.pingedAt = this.leader.epoch.timers.now;
-  }
-
-  /** @throws KvError BAD_REQUEST, OVERLOADED, NOT_LEADER */
-  add(client: ClientNumber, { id, prefix = "", since: cursor, follower }: RequestOf<"watch">): void {
+  /** @throws KvError BAD_REQUEST, OVERLOADED, NO_LEADER */
+  add(client: ClientNumber, request: RequestOf<"watch">): void {
     const { leader } = this;
-    const since = cursor === undefined ? undefined : this.#versionOf(cursor);
-    if (since && since[0] > leader.epoch.number)
-      throw new KvError("NOT_LEADER", "this cursor is from a newer leader; look for it and ask there");
+    const { id, prefix = "", follower, acknowledges = false } = request;
+    const start = this.#startOf(request);
     const outdated = leader.standbys.outdated(FORMAT_PURGED);
     if (outdated !== undefined)
       throw new KvError("NO_LEADER", `the standby at ${outdated} runs an older version; upgrade it, and then watch`);
     if (this.#watchers.size >= WATCHERS_MAX)
       throw new KvError("OVERLOADED", `${WATCHERS_MAX} watchers are connected, which is the limit`);
-    if (follower !== undefined && this.#followers.size < FOLLOWERS_MAX && !this.#followers.has(follower))
-      this.#followers.set(follower, leader.epoch.timers.now);
-    const about = { client, id, prefix, since, follower, state: "waiting", missed: false, isSlow: false } as const;
     const { now } = leader.epoch.timers;
-    const watcher = { ...about, toldAt: now, pingedAt: now };
-    this.#watchers.add(watcher);
-    if (follower !== undefined) this.#following.set(client, watcher);
+    const isFollower = follower !== undefined;
+    if (isFollower) this.#followers.connected(client, { name: follower, acknowledges }, now);
+    this.#watchers.add({ client, id, prefix, ...start, isFollower, missed: false, isSlow: false, toldAt: now });
     if (!this.#pending.has(prefix)) this.#pending.set(prefix, new Map());
     this.#prefixesChanged();
     this.#news.resolve();
@@ -156,13 +147,38 @@ export class Watches {
   }
 
   /** @throws KvError BAD_REQUEST */
-  #versionOf(cursor: string): Version {
-    const { sequencer, state } = this.leader;
-    return cursor === "now" ? sequencer.epoch.settledUpTo() : parseCursor(cursor, state.cluster);
+  #startOf({ since, timeline }: RequestOf<"watch">): Pick<Watcher, "state" | "since" | "isRewound"> {
+    const { epoch, state } = this.leader;
+    if (since === undefined) return { state: "waiting", since, isRewound: false };
+    if (since === "now") return { state: "waiting", since: epoch.settledUpTo(), isRewound: false };
+    const cursor = parseCursor(withTimeline(since, timeline));
+    if (!cursor) throw new KvError("BAD_REQUEST", "since: must be the cursor of an earlier change");
+    if (cursor.cluster !== cursorCluster(state.cluster)) {
+      const text = "since: this cursor is from another cluster; leave it out to start from the present keys";
+      throw new KvError("BAD_REQUEST", text);
+    }
+    if (cursor.version[0] > epoch.number) return { state: "ahead", since: undefined, isRewound: true };
+    if (isOnLostTimeline(state, cursor) && !epoch.disabledRules.has("W7"))
+      return { state: "waiting", since: undefined, isRewound: true };
+    return { state: "waiting", since: cursor.version, isRewound: false };
+  }
+
+  /**
+   * A cursor of a higher epoch comes from a newer leader (W2), or from a lost timeline (W7). If a
+   * majority confirms this leader after the cursor has arrived, there was no newer one.
+   */
+  #judgeAhead(watcher: Watcher): void {
+    const waitedMs = this.leader.epoch.timers.now - watcher.toldAt;
+    if (this.leader.heartbeats.unconfirmedMs < waitedMs) watcher.state = "waiting";
+    else if (waitedMs > LEASE_MS) {
+      this.#remove(watcher);
+      const error = new KvError("NOT_LEADER", "this cursor is from a newer leader; look for it and ask there");
+      this.#clients.refuse(watcher.client, watcher.id, error);
+    }
   }
 
   disconnected(client: ClientNumber): void {
-    this.#following.delete(client);
+    this.#followers.disconnected(client);
     for (const watcher of this.#watchers) if (watcher.client === client) this.#remove(watcher);
   }
 
@@ -201,7 +217,7 @@ export class Watches {
     this.#watchers.clear();
     this.#pending.clear();
     this.#prefixesChanged();
-    for (const { client, id } of ended) this.#replies.refuse(client, id, error);
+    for (const { client, id } of ended) this.#clients.refuse(client, id, error);
   }
 
   // Live changes.
@@ -226,37 +242,56 @@ export class Watches {
     this.#toldCount = 0;
     // Everything up to this version is in `pending`, or was told before.
     const settled = leader.epoch.settledUpTo();
-    const cursor = formatCursor(settled, leader.state.cluster);
-    for (const watcher of this.#watchers)
+    for (const watcher of this.#watchers) {
+      if (watcher.state === "ahead") this.#judgeAhead(watcher);
       if (watcher.state === "live" && !this.#canResume(watcher)) watcher.state = "waiting"; // copies were given up
+    }
     const lines = new Map<string, readonly ChangesLine[]>();
     for (const [prefix, pending] of this.#pending) {
       if (pending.size > 0) lines.set(prefix, this.#lines([...pending.values()]));
       pending.clear();
     }
+    const cursor = formatCursor(settled, cursorCluster(leader.state.cluster));
     for (const watcher of this.#watchers) {
+      if (watcher.state === "ahead") continue;
+      const { client, id } = watcher;
       const news = lines.get(watcher.prefix) ?? [];
       if (watcher.state !== "waiting") this.#tell(watcher, news);
       if (news.length === 0 && now - watcher.toldAt < CURSOR_MS) continue;
       const isLive = watcher.state === "live";
       watcher.toldAt = now;
       if (isLive) watcher.since = settled;
+      if (!this.#clients.canReceive(client)) continue;
       // Without a cursor it says that this leader is alive.
-      if (!this.#canReceive(watcher.client)) continue;
-      if (watcher.follower !== undefined && this.#keepsUp(watcher)) this.#followers.set(watcher.follower, now);
-      this.#replies.answer(watcher.client, watcher.id, { ...(isLive && { cursor }), done: false });
+      this.#clients.answer(client, id, { ...(isLive && this.#cursorFields(client, cursor)), done: false });
     }
     this.#told.turn(now, Math.min(...[...this.#passes].map(({ readAt }) => readAt)));
     this.#startPasses();
+  }
+
+  #cursorFields(client: ClientNumber, cursor: string): Partial<WatchAnswer> {
+    const { state, epoch, heartbeats } = this.leader;
+    const timeline = timelineOf(state, epoch.number);
+    const clock = this.#clients.clockOf(client);
+    // Once the lease has run out, another leader may be confirming writes (C10).
+    const staleMs = Math.max(0, heartbeats.unconfirmedMs - LEASE_MS);
+    const token = this.#followers.cursorSent(client, epoch.timers.now);
+    return {
+      cursor,
+      ...(timeline !== undefined && { timeline }),
+      ...(clock !== undefined && { asOf: Math.floor(clock - staleMs) }),
+      ...(token !== undefined && { token }),
+    };
   }
 
   /** Leaves the changes out if the client has no room. Another pass then makes up for them. */
   #tell(watcher: Watcher, lines: readonly ChangesLine[]): void {
     if (lines.length === 0) return;
     const { client, id } = watcher;
-    if (this.#canReceive(client) && !watcher.missed) {
+    if (this.#clients.canReceive(client) && !watcher.missed) {
+      this.#followers.changesSent(client, this.leader.epoch.timers.now);
       for (const line of lines) {
-        this.#replies.answer(client, id, line);
+        this.#clients.answer(client, id, line);
         this.#toldCount += line.changes.length;
       }
     } else if (watcher.state === "live") watcher.state = "waiting";
@@ -289,7 +324,7 @@ export class Watches {
     for (const first of this.#watchers) {
       if (this.#passes.size >= PASSES_MAX) return;
       const { client, prefix, isSlow } = first;
-      if (first.state !== "waiting" || !this.#canReceive(client)) continue;
+      if (first.state !== "waiting" || !this.#clients.canReceive(client)) continue;
       const isFresh = !this.#canResume(first);
       const joins = (other: Watcher): boolean =>
         other === first ||
@@ -298,7 +333,7 @@ export class Watches {
           other.state === "waiting" &&
           other.prefix === prefix &&
           this.#canResume(other) === !isFresh &&
-          this.#canReceive(other.client));
+          this.#clients.canReceive(other.client));
       run(this.#pass([...this.#watchers].filter(joins), isFresh));
     }
   }
@@ -311,14 +346,16 @@ export class Watches {
   *#pass(watchers: readonly Watcher[], isFresh: boolean): Coroutine<void> {
     const { leader } = this;
     const { timers } = leader.epoch;
-    const { answer } = this.#replies;
+    const { answer } = this.#clients;
     const [{ prefix }] = watchers as [Watcher];
     const since = isFresh ? undefined : watchers.map((watcher) => watcher.since as Version).reduce(lowest);
     const begunAt = leader.epoch.settledUpTo();
     for (const watcher of watchers) {
       watcher.state = "pass";
       watcher.missed = false;
-      if (isFresh) answer(watcher.client, watcher.id, { reset: true, done: false });
+      const reset = { reset: true, ...(watcher.isRewound && { rewound: true }), done: false };
+      if (isFresh) answer(watcher.client, watcher.id, reset);
+      watcher.isRewound = false;
     }
     const hearing = (): Watcher[] =>
       watchers.filter((watcher) => this.#watchers.has(watcher) && watcher.state === "pass");
@@ -327,7 +364,7 @@ export class Watches {
     yield* pass(leader, timers, {
       prefix,
       since,
-      inBackground: isFresh && watchers.every(({ follower }) => follower !== undefined),
+      inBackground: isFresh && watchers.every(({ isFollower }) => isFollower),
       progress,
       wanted: () => hearing().length > 0,
       tell: (states) => this.#tellOfPass(hearing, states, progress),
@@ -342,6 +379,7 @@ export class Watches {
       watcher.state = watcher.missed ? "waiting" : "live";
       watcher.toldAt = -Infinity; // it gets a cursor at once
       watcher.since = begunAt;
+      this.#followers.changesSent(watcher.client, timers.now);
     }
     this.#news.resolve();
   }
@@ -350,7 +388,7 @@ export class Watches {
   *#tellOfPass(hearing: () => Watcher[], states: readonly KeyState[], progress: PassProgress): Coroutine<void> {
     const { timers } = this.leader.epoch;
     const startedAt = timers.now;
-    const full = (): Watcher[] => hearing().filter(({ client }) => !this.#canReceive(client));
+    const full = (): Watcher[] => hearing().filter(({ client }) => !this.#clients.canReceive(client));
     while (full().length > 0) {
       const isLate = timers.now - startedAt > SLOW_MS;
       if (isLate && hearing().length > 1)
@@ -360,40 +398,10 @@ export class Watches {
       yield* wait(sleep(timers, POLL_MS));
     }
     const lines = this.#lines(states); // not before: the others have heard newer states meanwhile
-    for (const { client, id } of hearing()) for (const line of lines) this.#replies.answer(client, id, line);
+    for (const { client, id } of hearing()) for (const line of lines) this.#clients.answer(client, id, line);
   }
 }
 
 function lowest(a: Version, b: Version): Version {
   return compare(a, b) <= 0 ? a : b;
 }
-
-/**
- * The versions that were told lately, so that no watcher sees a key go back: a read that is older
- * than a write can end after it.
- */
-class RecentVersions {
-  #young = new Map<string, Version>();
-  #old = new Map<string, Version>();
-  #turnedAt = 0;
-
-  /** Whether nothing newer was told of the key. Remembers the version then. */
-  isNews(key: string, version: Version): boolean {
-    const known = this.#young.get(key) ?? this.#old.get(key);
-    if (known && compare(known, version) > 0) return false;
-    this.#young.set(key, version);
-    return true;
-  }
-
-  /**
-   * @param readAt When the oldest read that still runs has begun. It may not know later versions.
-   */
-  turn(now: number, readAt: number): void {
-    if (now - this.#turnedAt < GENERATION_MS || readAt < this.#turnedAt) return;
-    this.#turnedAt = now;
-    this.#old = this.#young;
-    this.#young = new Map();
-  }
-}
-
-const GENERATION_MS = 5_000;

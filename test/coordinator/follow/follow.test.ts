@@ -82,7 +82,8 @@ test("a folder goes on from its last mark, and half a line of a killed process d
 test("another cluster gets every change, and one with other data is refused", async () => {
   await using second = await startCluster();
   const other = await second.connect({ timeoutMs: 10_000 });
-  const copy = async (): Promise<ClusterCopy> => new ClusterCopy(await second.connect({ timeoutMs: 10_000 }));
+  const copy = async (): Promise<ClusterCopy> =>
+    new ClusterCopy(await second.connect({ timeoutMs: 10_000 }), () => undefined);
   await kv.put("bytes", new Uint8Array([1, 255]));
   await followUntil(await copy(), async () => expect((await other.get(FOLLOW_KEY))?.text()).toMatch(/^\d/));
   expect((await other.get("bytes"))?.bytes).toEqual(new Uint8Array([1, 255]));

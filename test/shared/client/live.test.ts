@@ -1,8 +1,9 @@
 // The copy that `live` keeps, with a real cluster in this process.
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
-import type { KvClient } from "../../../shared/client/client.ts";
+import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { longTest } from "../../support/long.ts";
+import { slowLink } from "../../support/slow-link.ts";
 import { soon } from "../../support/soon.ts";
 
 interface Flag {
@@ -66,4 +67,26 @@ longTest("more than 64 MiB are refused, and the error says what to do", async ()
 
 test("a mistake in the options is refused at once", async () => {
   await expect(kv.live({ perfix: "a" } as object)).rejects.toThrow("live has no option perfix, only prefix, parse");
+});
+
+test("ageMs counts the time that a cursor has spent on a slow link", async () => {
+  using link = await slowLink(cluster.addresses.join(), Infinity);
+  await using far = await connect(link.address, { timeoutMs: 30_000 });
+  using copy = await far.live({ prefix: "age:" });
+  const confirmedAt: number[] = [];
+  const tooYoungMs: number[] = [];
+  copy.onChange(() => {
+    const missingSince = confirmedAt[copy.size]; // of the first write that the copy lacks
+    if (missingSince !== undefined) tooYoungMs.push(performance.now() - missingSince - copy.ageMs);
+  });
+  link.bytesPerMs = 100; // each value then takes half a second
+  using near = await kv.live({ prefix: "age:" });
+  for (let index = 0; index < 4; index++) {
+    await kv.put(`age:${index}`, "x".repeat(50_000));
+    confirmedAt.push(performance.now());
+    await soon(() => expect(near.size).toBe(index + 1)); // the next value gets a cursor of its own
+  }
+  await soon(() => expect(copy.size).toBe(4));
+  expect(Math.max(0, ...tooYoungMs)).toBeLessThan(2);
+  await soon(() => expect(copy.ageMs).toBeLessThan(1_500));
 });

@@ -1,0 +1,80 @@
+// Tracks the replication lag of followers, for `status` and its metric (W8).
+//
+// Only a follower knows what it has stored. Each cursor that it gets carries the leader's time as a
+// token, and the follower returns that token once everything up to the cursor is durable. An older
+// follower returns nothing, so what was sent to it counts as stored.
+import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
+import type { ClientNumber } from "../slots/operation.ts";
+
+const FOLLOWERS_MAX = 100;
+/** A follower acknowledges every second, also without changes, as long as its copy is intact. */
+const UNACKNOWLEDGED_MS_MAX = 5_000;
+/** An older follower pings every ten seconds. Only its silence shows that it hangs. */
+const SILENT_MS_MAX = 25_000;
+
+/** The watch of a follower. Each has a connection of its own. */
+interface Feed {
+  readonly name: string;
+  readonly acknowledges: boolean;
+  pingedAt: number;
+  /** When it was last sent changes, or has finished a catch-up. */
+  changedAt: number;
+  /** The latest token that it has returned. */
+  storedAt: number;
+}
+
+export class Followers {
+  /** By name, when each last had everything. One that has left is kept, as a warning. */
+  readonly #currentAt = new Map<string, number>();
+  readonly #feeds = new Map<ClientNumber, Feed>();
+
+  connected(client: ClientNumber, follower: Pick<Feed, "name" | "acknowledges">, now: number): void {
+    const { name } = follower;
+    if (!this.#currentAt.has(name)) {
+      if (this.#currentAt.size >= FOLLOWERS_MAX) return;
+      this.#currentAt.set(name, now);
+    }
+    this.#feeds.set(client, { ...follower, pingedAt: now, changedAt: now, storedAt: -Infinity });
+  }
+
+  disconnected(client: ClientNumber): void {
+    this.#feeds.delete(client);
+  }
+
+  changesSent(client: ClientNumber, now: number): void {
+    const feed = this.#feeds.get(client);
+    if (feed) feed.changedAt = now;
+  }
+
+  /** @returns the token for this cursor, if the client is a follower that acknowledges */
+  cursorSent(client: ClientNumber, now: number): number | undefined {
+    const feed = this.#feeds.get(client);
+    if (feed?.acknowledges === true) return Math.floor(now);
+    if (feed && keepsUp(feed, now)) this.#currentAt.set(feed.name, now);
+    return undefined;
+  }
+
+  pinged(client: ClientNumber, token: number | undefined, now: number): void {
+    const feed = this.#feeds.get(client);
+    if (!feed) return;
+    feed.pingedAt = now;
+    if (token === undefined || token > now) return;
+    feed.storedAt = token;
+    this.#currentAt.set(feed.name, token);
+  }
+
+  /** @param isServed Whether every confirmed write was sent to this client. */
+  status(isServed: (client: ClientNumber) => boolean, now: number): FollowerStatus[] {
+    const current = [...this.#feeds].filter(([client, feed]) => isServed(client) && keepsUp(feed, now));
+    const names = new Set(current.map(([, { name }]) => name));
+    return [...this.#currentAt].map(([name, at]) => ({
+      name,
+      behindMs: names.has(name) ? 0 : Math.max(1, Math.round(now - at)),
+    }));
+  }
+}
+
+function keepsUp({ acknowledges, pingedAt, changedAt, storedAt }: Feed, now: number): boolean {
+  if (!acknowledges) return now - pingedAt < SILENT_MS_MAX;
+  return storedAt >= Math.floor(changedAt) && now - storedAt < UNACKNOWLEDGED_MS_MAX;
+}

@@ -1,0 +1,49 @@
+// Detects cursors from a history that the cluster has lost (W7).
+//
+// When old data directories are put back, epochs are won a second time, and versions repeat. So each
+// election also records a random name for its epoch, the timeline, and cursors carry it.
+import { type ClusterState, FORMAT_PURGED, type Member } from "../../../shared/cluster-state.ts";
+import type { Coroutine } from "../../../shared/coroutine.ts";
+import type { Cursor } from "../../../shared/protocol/cursor.ts";
+import type { OwnerId } from "../../../shared/record.ts";
+import type { Epoch } from "../slots/epoch.ts";
+
+/** The state has the timelines of so many elections. */
+const TIMELINES_MAX = 100;
+const TIMELINE_CHARS = 8;
+
+/** The state with which a candidate begins an epoch. Its id is random, and new with each start. */
+export function withNewTimeline(state: ClusterState, epoch: number, owner: OwnerId): ClusterState {
+  const timeline = [epoch, owner.slice(0, TIMELINE_CHARS)] as const;
+  return { ...state, timelines: [...(state.timelines ?? []), timeline].slice(-TIMELINES_MAX) };
+}
+
+/** Undefined for the first epoch, which cannot repeat, and if an older version has led it. */
+export function timelineOf({ timelines = [] }: ClusterState, epoch: number): string | undefined {
+  return timelines.find(([number]) => number === epoch)?.[1];
+}
+
+/** False if there is no evidence: the cursor has no timeline, or is older than all that are kept. */
+export function isOnLostTimeline(state: ClusterState, { version: [epoch], timeline }: Cursor): boolean {
+  const [oldest = 0] = state.timelines?.at(-TIMELINES_MAX) ?? [];
+  return timeline !== undefined && epoch >= oldest && timeline !== timelineOf(state, epoch);
+}
+
+/**
+ * A node was started with `--accept-old-data`, so keys may have gone back without a new version.
+ * Expires all cursors (W4), and begins a new epoch, because this leader may have cached lost values.
+ * @param times How often that has happened to its data directory.
+ * @returns false if this was done before
+ */
+export function* expireCursors(epoch: Epoch, { incarnation }: Member, times: number): Coroutine<boolean> {
+  const isNews = (member: Member): boolean =>
+    member.incarnation === incarnation && (member.oldDataAccepted ?? 0) < times;
+  if (!epoch.state.members.some(isNews) || !epoch.everyCoordinatorReads(FORMAT_PURGED)) return false;
+  yield* epoch.propose((state) => ({
+    ...state,
+    purged: [epoch.number + 1, 0],
+    members: state.members.map((member) => (isNews(member) ? { ...member, oldDataAccepted: times } : member)),
+  }));
+  if (epoch.active()) epoch.leading.startNewEpoch();
+  return true;
+}
