@@ -73,22 +73,25 @@ export async function verifyFile(
   if (file.isCompressed) throw compressed(file);
   const blocks: Block[] = [];
   let last: FoundMark | undefined;
-  let hasLaterMark = false;
+  let later: FoundMark | undefined;
   for await (const found of marksIn(reader, file, blocks)) {
     const problem = problemOf(found, file, last?.mark, first);
     if (problem !== undefined) throw damaged(file, problem, last?.mark ?? first);
     const time = Date.parse(found.mark.at);
-    hasLaterMark = time > at;
-    if (hasLaterMark) break;
-    last = found;
-    if (file.kind === "whole" || endsAt(time)) break;
+    if (time > at) later = found;
+    else last = found;
+    if (later || file.kind === "whole" || endsAt(time)) break;
   }
   if (last === undefined) return undefined;
+  // Up to the later mark, because damage before it may have destroyed the one that is wanted.
+  const furthest = later ?? last;
+  if (furthest.checksum === "absent") await checkSyntax(reader, { file, blocks: blocksUpTo(furthest, blocks) });
   const { mark, end: bytes, hash } = last;
-  const used = [...blocks.filter(({ end }) => end < bytes), { end: bytes, digest: digestOf(hash) }];
-  const verified = { file, mark, bytes, hash, blocks: used, hasLaterMark };
-  if (last.checksum === "absent") await checkSyntax(reader, verified);
-  return verified;
+  return { file, mark, bytes, hash, blocks: blocksUpTo(last, blocks), hasLaterMark: later !== undefined };
+}
+
+function blocksUpTo({ end, hash }: FoundMark, blocks: readonly Block[]): readonly Block[] {
+  return [...blocks.filter((block) => block.end < end), { end, digest: digestOf(hash) }];
 }
 
 interface FoundMark {
@@ -148,7 +151,7 @@ function problemOf(found: FoundMark, file: HistoryFile, previous?: Mark, first?:
 }
 
 /** All that can be checked of lines that no checksum covers. */
-async function checkSyntax(reader: FolderReader, verified: VerifiedFile): Promise<void> {
+async function checkSyntax(reader: FolderReader, verified: Pick<VerifiedFile, "file" | "blocks">): Promise<void> {
   for await (const _changes of changesIn(reader, verified));
 }
 
@@ -156,7 +159,10 @@ async function checkSyntax(reader: FolderReader, verified: VerifiedFile): Promis
  * The changes of a verified file, in batches.
  * @throws DamageError if the file has changed since
  */
-export async function* changesIn(reader: FolderReader, verified: VerifiedFile): AsyncGenerator<readonly Change[]> {
+export async function* changesIn(
+  reader: FolderReader,
+  verified: Pick<VerifiedFile, "file" | "blocks">,
+): AsyncGenerator<readonly Change[]> {
   const { file, blocks } = verified;
   const hash = createHash("sha256");
   const decoder = new StringDecoder("utf8");

@@ -4,6 +4,7 @@ import path from "node:path";
 import fc from "fast-check";
 import { vi } from "vitest";
 import { FolderCopy } from "../../../coordinator/follow/folder-copy.ts";
+import { FolderReader } from "../../../coordinator/follow/folder-reader.ts";
 import { stateAt } from "../../../coordinator/follow/history.ts";
 import { UsageError } from "../../../coordinator/shell/failure.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
@@ -146,17 +147,20 @@ export async function restored(
   folder: string,
   at: number,
 ): Promise<Partial<TrueMark & { refusal: string; isLast: boolean }>> {
-  let past;
+  const reader = new FolderReader(folder, { keepsOpen: true });
   try {
-    past = await stateAt(folder, at, BEGIN);
-  } catch (error) {
-    if (!(error instanceof UsageError)) throw error;
-    return { refusal: `${error.message}; ${error.hint}` };
+    const past = await stateAt(reader, at, BEGIN).catch((error: unknown) => {
+      if (error instanceof UsageError) return error;
+      throw error;
+    });
+    if (past instanceof UsageError) return { refusal: `${past.message}; ${past.hint}` };
+    // An error from here on would come after the first write.
+    const state: State = new Map();
+    for await (const { key, value, expiresAt } of past.entries()) state.set(key, { value, expiresAt });
+    return { at: Date.parse(past.mark.at), cursor: past.mark.cursor, state, isLast: past.isLast };
+  } finally {
+    await reader.close();
   }
-  // An error from here on would come after the first write.
-  const state: State = new Map();
-  for await (const { key, value, expiresAt } of past.entries()) state.set(key, { value, expiresAt });
-  return { at: Date.parse(past.mark.at), cursor: past.mark.cursor, state, isLast: past.isLast };
 }
 
 export function backupNames(folder: string) {

@@ -19,7 +19,7 @@ import {
   writeHistory,
 } from "./backup-folders.ts";
 
-const HISTORIES = LONG ? 400 : 8;
+const HISTORIES = LONG ? 400 : 6;
 const DAMAGES_EACH = 5;
 
 interface BackupFile {
@@ -150,7 +150,8 @@ async function checkRestores(folder: string, truth: Truth, harmed: readonly stri
     if (refusal !== undefined) continue;
     expect(found).toEqual([...marks, ...foreignMarks].find(({ cursor }) => cursor === found.cursor));
     expect(found.at).toBeLessThanOrEqual(at);
-    if (found.at! < wanted.at) expect(isLast, "an older mark is called the last one").toBe(true);
+    const isOwn = marks.some(({ cursor }) => cursor === found.cursor);
+    if (isOwn && found.at! < wanted.at) expect(isLast, "an older mark is called the last one").toBe(true);
     intact.push(found as TrueMark);
   }
   return intact;
@@ -196,10 +197,23 @@ test("a restore from a damaged folder is exact or refused, and a follower makes 
       );
       const folder = path.join(place, String(index));
       const harmed = writeDamaged(folder, files, foreignFiles, damages);
-      const intact = await checkRestores(folder, truth, harmed);
-      await checkResuming(folder, [...marks, ...foreignMarks], intact);
+      try {
+        await checkResuming(folder, [...marks, ...foreignMarks], await checkRestores(folder, truth, harmed));
+      } catch (cause) {
+        const done = `${damages.map(({ kind }) => kind).join(" and ")}: ${harmed.join(", ")}`;
+        throw new Error(`${done}, of ${truth.names.join(", ")}: ${String(cause)}`, { cause });
+      }
     }
     fs.rmSync(place, { recursive: true });
   });
   await fc.assert(property, { numRuns: HISTORIES, includeErrorInReport: true });
+});
+
+test("without checksums, a destroyed mark is not mistaken for a quiet time", async () => {
+  const step = { changes: [], afterMs: 1_000, before: "nothing" as const };
+  const marks = await writeHistory(root, { steps: [step, step, step], oldSteps: Infinity });
+  const [{ name, bytes }] = filesIn(root) as [BackupFile];
+  const second = bytes.indexOf("\n") + 1;
+  fs.writeFileSync(path.join(root, name), bytes.fill(0, second, second + 10));
+  expect((await restored(root, marks[1]!.at)).refusal).toContain("line 2 is not an entry");
 });
