@@ -14,8 +14,11 @@ import { SkipReporter } from "./test/support/skips.ts";
 
 const TIMED = ["standby", "kill", "topology", "etcd", "chaos"].map((name) => `test/cluster/${name}.test.ts`);
 const PROCESSES = ["test/cluster/**/*.test.ts", "test/console/**/*.test.ts"];
-/** Random searches that would take a third of the time of `npm run test:fast`. */
-const SEARCHES = ["simulation", "mutation", "linearizability-random"].map((name) => `test/simulation/${name}.test.ts`);
+/** These searches would double the time of `npm run test:fast`. */
+const SEARCHES = [
+  "test/simulation/{simulation,mutation,steps,watch,linearizability-random}.test.ts",
+  "test/storage-node/engine/power-cut.test.ts",
+];
 const long = process.env["HOLDFAST_LONG"] === "1";
 const fast = process.env["HOLDFAST_FAST"] === "1";
 const cores = os.availableParallelism();
