@@ -3,7 +3,6 @@
 // `status` answers an operator's questions in their order: who leads, does every voter answer, does
 // every slot have enough copies. Problems are shown in yellow or red.
 
-import { expiryText } from "../../shared/certificates.ts";
 import { majority } from "../../shared/cluster-state.ts";
 import { slowLimits, slownessText } from "../../shared/node-delays.ts";
 import type {
@@ -79,11 +78,12 @@ const FACT_COLUMNS = 70;
 function certificateLines({ certificates = [], certificateProblem }: StatusAnswer, style: Style): readonly string[] {
   const [first] = certificates;
   if (first === undefined) return [];
-  const facts = certificateProblem?.split("; ") ?? [`next, ${expiryText(first.part, first.holder, first.expiresInMs)}`];
-  const warn = first.expiresInMs < 0 ? style.red : style.yellow;
-  const paint = certificateProblem === undefined ? String : warn;
-  return facts
-    .flatMap((fact) => breakLines(escaped(fact), FACT_COLUMNS).split("\n"))
+  if (certificateProblem === undefined)
+    return [`TLS       the next certificate expires in ${durationText(first.expiresInMs)}`];
+  const paint = first.expiresInMs < 0 ? style.red : style.yellow;
+  return certificateProblem
+    .split(/(?<=;) /)
+    .flatMap((problem) => breakLines(escaped(problem), FACT_COLUMNS).split("\n"))
     .map((line, at) => `${at === 0 ? "TLS       " : "          "}${paint(line)}`);
 }
 

@@ -93,7 +93,7 @@ test("every port gets the certificate of a new CA without a restart, after warni
   // Ten days are left.
   await expect.poll(() => timesLogged("expires in 10 days")).toEqual([1, 1, 1, 1, 1]);
   const warned = await statusText();
-  expect(warned.replaceAll(/\s+/g, " ")).toMatch(/ TLS the certificate of coordinator .*node A expires in 10 days /);
+  expect(warned.replaceAll(/\s+/g, " ")).toMatch(/ TLS the certificate of coordinator .*node A expires in 10 days; /);
   expect(warned.split("\n").filter((line) => /^(?:TLS| )/.test(line) && line.length > 80)).toEqual([]);
   for (const { http } of [leader, node, standby, redis])
     expect(await page(http, "/metrics", tls)).toMatch(new RegExp(`^${METRIC}.*"leaf"} ${old.expiresAt / 1_000}$`, "m"));
@@ -113,7 +113,7 @@ test("every port gets the certificate of a new CA without a restart, after warni
   await expect(page(leader.http, "/livez", { ...tls, ca: newCa.cert })).rejects.toThrow();
   Object.assign(tls, materialFor(renewed, newCa));
   for (const port of ports) expect(await shownAt(port, tls)).toBe(subjectOf(renewed));
-  expect(await statusText()).toMatch(/^TLS +next, the certificate of coordinator \S+ expires\s+in\s+90\s+days$/m);
+  expect(await statusText()).toMatch(/^TLS +the next certificate expires in 90 d \d+ h$/m);
 
   // The old connection is still open. New ones of the leader, the standby, the Redis port and the
   // application use the new files.
