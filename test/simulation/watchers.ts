@@ -1,6 +1,7 @@
-// Clients that watch keys (W1 to W6), through every fault. No watcher may see a key go back, and at
+// Clients that watch keys (W1 to W7), through every fault. No watcher may see a key go back, and at
 // the end each of them must know the state of every key. What it knows at each cursor has to be a
 // state that the cluster had.
+import { resumeFields, withTimeline } from "../../shared/protocol/cursor.ts";
 import { compare, format, parsePair, type Version } from "../../shared/record.ts";
 import type { Connection, Message } from "./network.ts";
 import { Process } from "./process.ts";
@@ -96,7 +97,7 @@ class Watcher {
       up: (connection) => {
         if (!isCurrent()) return connection.break();
         this.#connection = connection;
-        const since = this.#cursor === undefined ? {} : { since: this.#cursor };
+        const since = this.#cursor === undefined ? {} : resumeFields(this.#cursor);
         connection.send(this.#process, { id: 1, op: "watch", prefix: this.prefix, ...since });
       },
       line: (_connection, message) => {
@@ -128,10 +129,11 @@ class Watcher {
   #heard(message: Message): void {
     this.#heardAt = this.#world.timers.now;
     if (message["status"] !== "ok") return this.#reconnect();
+    if (message["rewound"] === true) this.#listener.violated(`W7: ${this.name} was reset, and no history was lost`);
     if (message["reset"] === true) for (const known of [this.#values, this.#seen]) known.clear();
     for (const change of (message["changes"] ?? []) as readonly Change[]) this.#changed(change);
     if (typeof message["cursor"] !== "string") return;
-    this.#cursor = message["cursor"];
+    this.#cursor = withTimeline(message["cursor"], message["timeline"] as string | undefined);
     this.#listener.marked(this.name, [...this.#seen.values()]);
   }
 
