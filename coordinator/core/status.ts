@@ -83,6 +83,10 @@ function certificateStatus(
 ): Pick<StatusAnswer, "certificates" | "certificateProblem"> {
   const reports = [
     { holder: `coordinator ${leader.state.leader.address}`, report: leader.certificate },
+    ...leader.standbys.addresses.map((address) => ({
+      holder: `coordinator ${address}`,
+      report: leader.standbys.certificateOf(address),
+    })),
     ...[...answers].map(([id, answer]) => ({ holder: `node ${id}`, report: parseReport(answer["certificate"]) })),
   ];
   const certificates = reports

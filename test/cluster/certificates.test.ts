@@ -103,9 +103,10 @@ test("every port gets the certificate of a new CA without a restart, after warni
   secret.replace("key", renewed.key, "rename");
   await expect.poll(() => timesLogged("the key does not belong to the certificate")).toEqual([1, 1, 1, 1, 1]);
   for (const port of ports) expect(await shownAt(port, tls)).toBe(subjectOf(old));
-  const { certificates } = JSON.parse(await page(leader.http, "/admin/status", tls)) as StatusAnswer;
-  expect(certificates?.map(({ holder }) => holder)).toEqual([`coordinator 127.0.0.1:${leader.port}`, "node A"]);
-  for (const { reloadError } of certificates ?? []) expect(reloadError).toMatch(/key does not belong/);
+  const holders = [...[leader, standby].map(({ port }) => `coordinator 127.0.0.1:${port}`), "node A"];
+  await expect
+    .poll(async () => (JSON.parse(await page(leader.http, "/admin/status", tls)) as StatusAnswer).certificates)
+    .toMatchObject(holders.map((holder) => ({ holder, reloadError: "the key does not belong to the certificate" })));
 
   // From now on, no process accepts the old CA.
   secret.swap(materialFor(renewed, newCa));

@@ -7,6 +7,7 @@
 // its majority (C10), the standby tries to win again. It needs no data for that, only addresses,
 // because voters or etcd keep the cluster state.
 
+import { type CertificateReport, parseReport } from "../../../shared/certificates.ts";
 import { type ClusterState, decodeState, encodeState, STATE_FORMAT } from "../../../shared/cluster-state.ts";
 import { type Coroutine, type Future, sleep, wait } from "../../../shared/coroutine.ts";
 import { errorAnswer, KvError } from "../../../shared/errors.ts";
@@ -61,6 +62,8 @@ export interface StandbyHost {
   readonly agreement: Agreement;
   readonly owner: OwnerId;
   readonly address: string;
+  /** Its TLS certificate, which the leader shows in `status`. */
+  readonly certificate?: () => CertificateReport | undefined;
   /** From 0 to below 1. */
   readonly random: () => number;
   readonly cluster: () => ClusterId | undefined;
@@ -163,9 +166,13 @@ export class Standby {
       downSince = undefined;
       const { owner, address } = this.#host;
       const ballot = this.#newest?.ballot ?? ZERO;
+      const certificate = this.#host.certificate?.();
       const dueAt = timers.now + leaderTimeoutMs;
       const answer = yield* wait(
-        link.call({ op: "follow", owner, address, ballot, stateFormat: STATE_FORMAT }, leaderTimeoutMs),
+        link.call(
+          { op: "follow", owner, address, ballot, stateFormat: STATE_FORMAT, ...(certificate && { certificate }) },
+          leaderTimeoutMs,
+        ),
       );
       if (answer["status"] === "ok") {
         heardAt = timers.now;
@@ -217,6 +224,11 @@ export class StandbyList {
     return present.sort((a, b) => b.heardAt - a.heardAt).map(({ address }) => address);
   }
 
+  /** What the standby at an address has reported about its TLS certificate. */
+  certificateOf(address: string): CertificateReport | undefined {
+    return [...this.#standbys.values()].findLast((standby) => standby.address === address)?.certificate;
+  }
+
   /**
    * Address of a standby that cannot read this format of the cluster state, because it runs an
    * older program.
@@ -228,10 +240,12 @@ export class StandbyList {
   }
 
   /** Handles a standby's request. `reply` is called once. */
-  follow({ owner, address, ballot, stateFormat = 2 }: RequestOf<"follow">, reply: (answer: object) => void): void {
+  follow(request: RequestOf<"follow">, reply: (answer: object) => void): void {
+    const { owner, address, ballot, stateFormat = 2, certificate } = request;
     const { timers } = this.#epoch;
     const standby = this.#find(owner, address, stateFormat);
     if (!standby) return reply(this.#news(ballot, false));
+    standby.certificate = parseReport(certificate);
     standby.answer?.(false);
     const answer = (takeover: boolean): void => {
       timer.cancel();
@@ -264,7 +278,7 @@ export class StandbyList {
     for (const [id, { heardAt }] of this.#standbys) if (now - heardAt > STANDBY_TIMEOUT_MS) this.#standbys.delete(id);
     const known = this.#standbys.get(owner);
     if (!known && this.#standbys.size >= STANDBYS_MAX) return undefined;
-    const standby = known ?? { owner, address, stateFormat, heardAt: now, answer: undefined };
+    const standby: StandbyEntry = known ?? { owner, address, stateFormat, heardAt: now, answer: undefined };
     standby.address = address;
     standby.heardAt = now;
     this.#standbys.set(owner, standby);
@@ -295,6 +309,7 @@ interface StandbyEntry {
   address: string;
   readonly stateFormat: number;
   heardAt: number;
+  certificate?: CertificateReport | undefined;
   /** Answers its waiting request. */
   answer: ((takeover: boolean) => void) | undefined;
 }
