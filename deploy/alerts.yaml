@@ -121,7 +121,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The copy {{ $labels.follower }} gets no changes, so the latest moments are not saved.
+          summary: The copy {{ $labels.follower }} has not stored the latest changes.
           action: Read the log of `runtime follow` there, and start it again.
       - alert: HoldfastCertificateExpires
         # A process and the leader both report the same holder.

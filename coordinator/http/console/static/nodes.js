@@ -9,7 +9,7 @@ const body = byId("nodes");
 const rows = new Map();
 
 const SILENT_MS = 1_000;
-/** A follower hears from the cluster at least once a second. */
+/** A follower is a second or two behind while keys are written. */
 const LATE_MS = 5_000;
 /** Nodes report their longest delays in this time. */
 const DELAYS_MS = 10_000;
@@ -166,7 +166,8 @@ export function showFollowers({ followers = [] }) {
   byId("following").hidden = followers.length === 0;
   byId("followers").replaceChildren(
     ...followers.map(({ name, behindMs }) => {
-      const [kind, state] = behindMs < LATE_MS ? ["up", "up to date"] : ["suspect", `${duration(behindMs)} behind`];
+      const kind = behindMs < LATE_MS ? "up" : "suspect";
+      const state = behindMs === 0 ? "up to date" : `${duration(behindMs)} behind`;
       return el("li.chip", el("span.mono", name), el(`span.badge.${kind}`, state));
     }),
   );
