@@ -220,8 +220,10 @@ async function findCluster({ clusterFile, join, create, security }: StartOptions
         timeoutMs: JOIN_TIMEOUT_MS,
         credentials: security.credentials,
       });
-      const { cluster } = session.hello;
-      if (cluster !== null) return { format: 1, cluster, addresses: join } satisfies ClusterFile;
+      // A leader that is no voter cannot give a candidate the cluster state, but it names the voters.
+      const { cluster, others = [] } = session.hello;
+      const addresses = [...new Set([...join, ...others])];
+      if (cluster !== null) return { format: 1, cluster, addresses } satisfies ClusterFile;
       reasons.push(`${address} does not belong to a cluster yet`);
       newNodes++;
     } catch (error) {

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { openSession } from "../../shared/client/session.ts";
 import type { NodeStatus } from "../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../shared/record.ts";
-import { freePort, until } from "../support/cluster-process.ts";
+import { ClusterProcess, freePort, until } from "../support/cluster-process.ts";
 import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/node-process.ts";
 import { folder, useOwnFolders } from "../support/own-folder.ts";
 
@@ -150,4 +150,15 @@ test("N11: a node whose data was replaced by a backup moves it aside and gets ev
   const link = new RawLink(port);
   expect(await link.ask({ id: 1, op: "read", key: "apple" })).toMatchObject({ status: "ok", value: "new" });
   link.close();
+});
+
+test("a standby joins at the address of a leader that is no voter", async () => {
+  const cluster = await ClusterProcess.start({ nodes: 1 });
+  try {
+    await cluster.startCoordinator("second", cluster.addresses);
+    await cluster.standbys(1);
+    expect(await cluster.roleOf("second")).toBe("standby");
+  } finally {
+    await cluster.close();
+  }
 });
