@@ -8,7 +8,7 @@
 // Requests for the same node that arise in one turn leave in one line.
 
 import { randomUUID } from "node:crypto";
-import { lineBytesMax, VALUE_BYTES_MAX_CEILING } from "../shared/limits.ts";
+import { lineBytesMax, STORED_LINE_BYTES_MAX } from "../shared/limits.ts";
 import { Backpressure } from "../shared/net/backpressure.ts";
 import type { NdjsonConnection } from "../shared/net/connection.ts";
 import type { KeepValue } from "../shared/net/large-values.ts";
@@ -380,7 +380,7 @@ export class CoordinatorServer {
   #dialer(address: string, channel: Channel): Dialer {
     const connection = {
       // Not the limit of this cluster: even small values can fill a large page.
-      lineBytesMax: lineBytesMax(VALUE_BYTES_MAX_CEILING),
+      lineBytesMax: STORED_LINE_BYTES_MAX,
       requireObjectFirst: false,
       outputBytesMax: OUTPUT_BYTES_MAX,
     };

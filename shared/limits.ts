@@ -36,6 +36,11 @@ export const JSON_GROWTH_MAX = 6;
 
 /** Lines with several operations end here, because splitting long lines is slow. */
 export const BATCH_LINE_BYTES = 256 * 1024;
+/**
+ * The longest line between a leader and a node, or to a client. Stored text travels as JSON there,
+ * and the largest value may follow a full line of others.
+ */
+export const STORED_LINE_BYTES_MAX = JSON_GROWTH_MAX * (VALUE_BYTES_MAX_CEILING + 2 * BATCH_LINE_BYTES);
 /** Operations in one line. */
 export const BATCH_OPS_MAX = 4096;
 
@@ -171,6 +176,6 @@ assert(SETTLE_MS_MAX < HOLD_MS_MAX, "settling ends before the hold does");
 assert(BATCH_LINE_BYTES <= lineBytesMax(VALUE_BYTES_MAX_DEFAULT), "a batch line is a legal line");
 assert(
   (JSON_GROWTH_MAX + 1) * (PAGE_BYTES + JOURNAL_BYTES_MAX + ATOMIC_BYTES_MAX) < lineBytesMax(VALUE_BYTES_MAX_CEILING),
-  "a page that ends with a full journal fits in a line",
+  "a page that ends with a full journal fits in a line, also in one of an earlier release",
 );
 assert(SCAN_LIMIT_MAX <= PAGE_KEYS_MAX, "one page of a node serves one page of a scan");

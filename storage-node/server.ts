@@ -7,7 +7,7 @@
 
 import { unreachable } from "../shared/assert.ts";
 import { errorAnswer, KvError } from "../shared/errors.ts";
-import { lineBytesMax, VALUE_BYTES_MAX_CEILING } from "../shared/limits.ts";
+import { STORED_LINE_BYTES_MAX } from "../shared/limits.ts";
 import { type Credentials, TOKEN_HELLO_ID, tokenHello } from "../shared/net/auth.ts";
 import { Backpressure } from "../shared/net/backpressure.ts";
 import { type ConnectionHandlers, type ConnectionOptions, NdjsonConnection } from "../shared/net/connection.ts";
@@ -61,7 +61,7 @@ const CLIENT_REQUESTS: ReadonlySet<unknown> = new Set(["hello", "read", "reads",
  */
 const REQUEST_BYTES_MAX = 64 * 1024 * 1024;
 /** The cluster may have a lower limit for values. The coordinator checks that one. */
-const CONNECTION = { lineBytesMax: lineBytesMax(VALUE_BYTES_MAX_CEILING), outputBytesMax: OUTPUT_BYTES_MAX };
+const CONNECTION = { lineBytesMax: STORED_LINE_BYTES_MAX, outputBytesMax: OUTPUT_BYTES_MAX };
 
 export class NodeServer {
   readonly #engine: DiskEngine;

@@ -6,7 +6,7 @@
 
 import { KvError } from "../errors.ts";
 import { changesKeys } from "../protocol/operations.ts";
-import { DEADLINE_MS_DEFAULT, lineBytesMax, VALUE_BYTES_MAX_CEILING, VALUE_BYTES_MAX_DEFAULT } from "../limits.ts";
+import { DEADLINE_MS_DEFAULT, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../limits.ts";
 import type { Credentials } from "../net/auth.ts";
 import { NdjsonConnection } from "../net/connection.ts";
 import { type Address, dial, parseAddress, type TlsMaterial } from "../net/sockets.ts";
@@ -380,7 +380,7 @@ function numberOr(value: unknown, otherwise: number): number {
 }
 
 const CONNECTION = {
-  lineBytesMax: lineBytesMax(VALUE_BYTES_MAX_CEILING), // the other side's limit is not known before hello
+  lineBytesMax: STORED_LINE_BYTES_MAX, // the other side's limit is not known before hello
   requireObjectFirst: false,
   outputBytesMax: 64 * 1024 * 1024,
 } as const;

@@ -4,6 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, describe, expect, test } from "vitest";
+import { STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
 import { LONG } from "../support/long.ts";
 import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/node-process.ts";
 import { stateWith } from "../support/states.ts";
@@ -114,7 +115,7 @@ describe("a running node", () => {
     expect(await link.next()).toMatchObject({ id: 3, status: "ok" });
 
     const large = await linkTo(node);
-    large.send(`{"id":1,"pad":"${"x".repeat(8 * 1024 * 1024)}`);
+    large.send(`{"id":1,"pad":"${"x".repeat(STORED_LINE_BYTES_MAX)}`);
     expect(await large.next()).toMatchObject({ id: null, status: "error", code: "TOO_LARGE" });
     expect(await large.next()).toBeUndefined();
 

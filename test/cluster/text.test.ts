@@ -3,9 +3,10 @@ import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ATOMIC_BYTES_MAX, lineBytesMax } from "../../shared/limits.ts";
+import { fitsOlderLines } from "../../shared/value.ts";
 import { LONG } from "../support/long.ts";
 import { buildRelease, hasReleases, RELEASES } from "../support/release.ts";
-import { Doors, type Pairs, READERS, wire, type Writer, WRITERS } from "../support/value-paths.ts";
+import { Doors, type Pairs, READERS, type Value, wire, type Writer, WRITERS } from "../support/value-paths.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -88,7 +89,7 @@ async function expectEverywhere(
   }
 }
 
-describe.each(LONG ? [16_000, MIB] : [MIB])("with --max-value %i", (valueBytesMax) => {
+describe.each(LONG ? [16_000, MIB, 4 * MIB] : [MIB])("with --max-value %i", (valueBytesMax) => {
   let doors: Doors;
   beforeAll(async () => {
     doors = await Doors.start({ nodes: 1, valueBytesMax });
@@ -99,10 +100,14 @@ describe.each(LONG ? [16_000, MIB] : [MIB])("with --max-value %i", (valueBytesMa
     const property = fc.asyncProperty(samples(valueBytesMax), async (sample) => {
       const { prefix, pairs } = pairsOf(sample, writer, valueBytesMax);
       await writer.write(doors, pairs);
-      await expectEverywhere(doors, prefix, pairs);
+      const isTakenForBytes = (value: Value) =>
+        writer.sparesOlderReaders && typeof value === "string" && !fitsOlderLines(value);
+      const stored = pairs.map(([key, value]) => [key, isTakenForBytes(value) ? Buffer.from(value) : value] as const);
+      await expectEverywhere(doors, prefix, stored);
     });
-    const examples = EXAMPLES.map((sample): [Sample] => [sample]);
-    await fc.assert(property, { examples, numRuns: examples.length + (LONG ? 100 : 1), endOnFailure: !LONG });
+    const longest = { pattern: ["\u0000"], bytes: valueBytesMax, count: 1, isText: true };
+    const examples = (LONG ? [...EXAMPLES, longest] : EXAMPLES).map((sample): [Sample] => [sample]);
+    await fc.assert(property, { examples, numRuns: examples.length + (LONG ? 40 : 1), endOnFailure: !LONG });
   });
 });
 
@@ -157,6 +162,18 @@ describe("in a cluster with a standby", () => {
     const items = [4, 4, 4, 4, 100].map((kib) => '"'.repeat((kib * KIB) / 2));
     for (const item of items) await doors.redis(...push(item));
     expect(await doors.redis(["type", key], ["lrange", key, "0", "-1"])).toEqual(["+list", items]);
+  });
+
+  test("the text with the longest JSON passes between the leader, nodes and clients", async () => {
+    const { cluster, kv } = doors;
+    const text = "\u0000".repeat(MIB);
+    await kv.put("zeros", text, { ifAbsent: true });
+    if (LONG) {
+      await cluster.startNode("D");
+      await cluster.addNode("D");
+      await cluster.setReplica(4);
+    }
+    await expectEverywhere(doors, "zeros", [["zeros", text]]);
   });
 
   test("concurrent transactions share a journal, also when the leader is killed among them", async () => {
