@@ -4,6 +4,7 @@
 // write. Then it writes what is missing or different. Deletes come last, so a restore that stops
 // halfway has destroyed as little as possible.
 import { KvError } from "../../shared/errors.ts";
+import { cursorCluster, parseCursor } from "../../shared/protocol/cursor.ts";
 import { batchesOf } from "./batches.ts";
 import type { CommandSpec, PastState, Reply, ShellContext } from "./command.ts";
 import { pagesOf } from "./commands-data.ts";
@@ -68,10 +69,9 @@ export const RESTORE: CommandSpec = {
   },
 };
 
-/** The part of a cursor after `-` is the beginning of the cluster's id. */
 async function isOtherCluster(context: ShellContext, { mark }: PastState): Promise<boolean> {
   const { cluster } = await context.call<"status">({ op: "status" });
-  return cluster !== null && !mark.cursor.includes(`-${cluster.slice(0, 8)}`);
+  return cluster !== null && parseCursor(mark.cursor)?.cluster !== cursorCluster(cluster);
 }
 
 /** Filling an empty cluster destroys nothing, and neither does a second run after an interruption. */
