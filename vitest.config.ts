@@ -8,15 +8,16 @@
 // `npm run test:fast` leaves out all files that can start a process, and the longest searches.
 import os from "node:os";
 import { defineConfig } from "vitest/config";
-import { filesWithProcesses } from "./test/support/process-files.ts";
-import { LongestFirst } from "./test/support/sequencer.ts";
-import { SkipReporter } from "./test/support/skips.ts";
+import { filesWithProcesses } from "./test/support/runner/process-files.ts";
+import { LongestFirst } from "./test/support/runner/sequencer.ts";
+import { SkipReporter } from "./test/support/runner/skips.ts";
 
-const TIMED = ["standby", "kill", "topology", "etcd", "chaos"].map((name) => `test/cluster/${name}.test.ts`);
+const TIMED = ["standby", "kill", "topology", "etcd", "chaos"].map((name) => `test/cluster/failover/${name}.test.ts`);
 const PROCESSES = ["test/cluster/**/*.test.ts", "test/console/**/*.test.ts"];
 /** These searches would double the time of `npm run test:fast`. */
 const SEARCHES = [
-  "test/simulation/{simulation,mutation,steps,watch,linearizability-random}.test.ts",
+  "test/simulation/{simulation,mutation,steps,watch}.test.ts",
+  "test/simulation/checkers/linearizability-random.test.ts",
   "test/storage-node/engine/power-cut.test.ts",
 ];
 const long = process.env["HOLDFAST_LONG"] === "1";
@@ -31,7 +32,7 @@ export default defineConfig({
     pool: "forks",
     isolate: false,
     exclude: fast ? [...filesWithProcesses(import.meta.dirname), ...SEARCHES] : [],
-    setupFiles: ["test/support/all-slots.ts", ...(fast ? ["test/support/no-processes.ts"] : [])],
+    setupFiles: ["test/support/runner/all-slots.ts", ...(fast ? ["test/support/runner/no-processes.ts"] : [])],
     passWithNoTests: true, // some files have only long tests
     reporters: [new SkipReporter(), "default"],
     sequence: { sequencer: LongestFirst },

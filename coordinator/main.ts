@@ -11,7 +11,7 @@ import {
   PROGRAM_COMMAND_NAMES,
   type ProgramCommand,
 } from "./cli/flags.ts";
-import { COMMANDS } from "./shell/catalogue.ts";
+import { COMMANDS } from "./shell/commands/catalogue.ts";
 import { commandNames } from "./shell/command.ts";
 import { nearest } from "./shell/complete.ts";
 import { exitStatusOf, messageOf, UsageError } from "./shell/failure.ts";
@@ -47,10 +47,10 @@ const PROGRAM: Readonly<
   Record<ProgramCommand, () => Promise<(flags: Flags, words: readonly string[]) => Promise<number>>>
 > = {
   "": async () => (await import("./cli/start.ts")).interactive,
-  up: async () => (await import("./cli/up.ts")).up,
-  down: async () => (await import("./cli/up.ts")).down,
+  up: async () => (await import("./cli/up/up.ts")).up,
+  down: async () => (await import("./cli/up/up.ts")).down,
   serve: async () => (await import("./cli/start.ts")).serve,
-  demo: async () => (await import("./cli/demo.ts")).demo,
+  demo: async () => (await import("./cli/up/demo.ts")).demo,
   recover: async () => (await import("./cli/recover.ts")).recover,
   redis: async () => (await import("./cli/redis.ts")).redis,
   follow: async () => (await import("./cli/follow.ts")).follow,

@@ -11,7 +11,7 @@ import {
   HEALTH_TEXT,
   wholeNumber,
 } from "../shared/process/command-line.ts";
-import { type ClusterId, isNodeId, isZone, type NodeId } from "../shared/record.ts";
+import { type ClusterId, isNodeId, isZone, type NodeId } from "../shared/model/record.ts";
 
 export interface NodeConfig extends Flags {
   /** 0 means any free port. This needs `--data-dir`. */

@@ -6,7 +6,7 @@
 
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { createServer as createTlsServer } from "node:https";
-import { openSession } from "../shared/client/session.ts";
+import { openSession } from "../shared/client/connection/session.ts";
 import { ERRORS, KvError } from "../shared/errors.ts";
 import { BROWSER_LIMITS, CHALLENGE, HttpAuthenticator } from "../shared/net/auth.ts";
 import { openHealthPort } from "../shared/net/health-port.ts";
@@ -16,7 +16,7 @@ import { type Address, formatAddress, tlsServerOptions, withCurrentTls } from ".
 import type { TlsFiles } from "../shared/net/tls-files.ts";
 import { monotonicMs } from "../shared/process/clock.ts";
 import { openFilesMax } from "../shared/process/system-limits.ts";
-import { PROMETHEUS_CONTENT_TYPE } from "../shared/prometheus-text.ts";
+import { PROMETHEUS_CONTENT_TYPE } from "../shared/metrics/prometheus-text.ts";
 import { nodeMetricsText } from "./metrics.ts";
 import type { NodeServer } from "./server.ts";
 

@@ -7,10 +7,10 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "pino";
-import { openSession } from "../shared/client/session.ts";
+import { openSession } from "../shared/client/connection/session.ts";
 import { KvError } from "../shared/errors.ts";
 import type { Credentials } from "../shared/net/auth.ts";
-import type { NodeId } from "../shared/record.ts";
+import type { NodeId } from "../shared/model/record.ts";
 
 interface JoinOptions {
   /** Addresses to ask, as `host:port`, one after the other. At least one. */

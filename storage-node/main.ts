@@ -18,13 +18,13 @@ import { checkBind, loadSecurity, type Security } from "../shared/net/security.t
 import { formatAddress, advertisedAddress } from "../shared/net/sockets.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
 import { announce, openLog } from "../shared/process/log.ts";
-import type { NodeId } from "../shared/record.ts";
+import type { NodeId } from "../shared/model/record.ts";
 import { type NodeConfig, parseConfig } from "./config.ts";
-import { moveToCluster } from "./engine/copied-data.ts";
-import { setRestoredDataAside } from "./engine/data-directory.ts";
-import { LostFilesError } from "./engine/directory-watch.ts";
+import { moveToCluster } from "./engine/directory/copied-data.ts";
+import { setRestoredDataAside } from "./engine/directory/data-directory.ts";
+import { LostFilesError } from "./engine/directory/directory-watch.ts";
 import { openDiskEngine } from "./engine/disk-engine.ts";
-import { isNoSpace, systemCode } from "./engine/files.ts";
+import { isNoSpace, systemCode } from "./engine/wal/files.ts";
 import { joinCluster } from "./join.ts";
 import { NodeServer } from "./server.ts";
 

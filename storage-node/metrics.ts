@@ -5,12 +5,19 @@
 import { stat } from "node:fs/promises";
 import path from "node:path";
 import { monitorEventLoopDelay } from "node:perf_hooks";
-import { ownExpiryFamily, parseReport } from "../shared/certificates.ts";
-import { type NodeDelays, slownessText, STALLED } from "../shared/node-delays.ts";
+import { ownExpiryFamily, parseReport } from "../shared/model/certificates.ts";
+import { type NodeDelays, slownessText, STALLED } from "../shared/metrics/node-stalls.ts";
 import { processMetricsText } from "../shared/process/metrics.ts";
-import { counter, prometheusText, type Family, gauge, histogram, histogramSamples } from "../shared/prometheus-text.ts";
+import {
+  counter,
+  prometheusText,
+  type Family,
+  gauge,
+  histogram,
+  histogramSamples,
+} from "../shared/metrics/prometheus-text.ts";
 import type { EngineCounters } from "./engine/engine.ts";
-import { realFiles } from "./engine/files.ts";
+import { realFiles } from "./engine/wal/files.ts";
 
 /** @param status From `NodeServer.report`. */
 export async function nodeMetricsText(

@@ -18,7 +18,7 @@ import { ndjsonParser } from "../shared/net/ndjson-parser.ts";
 import { NO_SECURITY, type Security } from "../shared/net/security.ts";
 import { type Address, dial, parseAddress } from "../shared/net/sockets.ts";
 import { monotonicMs } from "../shared/process/clock.ts";
-import { type NodeId, RawValue } from "../shared/record.ts";
+import { type NodeId, RawValue } from "../shared/model/record.ts";
 import { type NodeEffect, type NodeEvent, type PeerNumber, StorageNode } from "./core/node.ts";
 import { type DiskEngine, openDiskEngine } from "./engine/disk-engine.ts";
 import type { EngineCounters } from "./engine/engine.ts";

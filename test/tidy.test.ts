@@ -108,7 +108,7 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
     ],
     complaints: 2,
     good: [
-      file("storage-node/engine/table.ts", 'import { open } from "lmdb";'),
+      file("storage-node/engine/table/table.ts", 'import { open } from "lmdb";'),
       file("shared/net/connection.ts", 'import ndjson from "ndjson";'),
     ],
   },

@@ -6,21 +6,21 @@
 
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { checkOwner, DEFAULT_PORT, findHome, UP_CLUSTER_FILE } from "../../shared/client/home.ts";
-import { openSession, type Session } from "../../shared/client/session.ts";
+import { checkOwner, DEFAULT_PORT, findHome, UP_CLUSTER_FILE } from "../../shared/client/connection/default-cluster.ts";
+import { openSession, type Session } from "../../shared/client/connection/session.ts";
 import type { Watch } from "../../shared/client/watch.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { lastLines, readableLine } from "../../shared/process/log.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
-import { isNodeId } from "../../shared/record.ts";
-import { readClusterFile } from "../../shared/client/cluster-file.ts";
+import { isNodeId } from "../../shared/model/record.ts";
+import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import type { LogTail } from "../shell/command.ts";
 import type { OpenedWatch, ShellOptions } from "../shell/io/options.ts";
 import { hasColors } from "../shell/io/output.ts";
-import { commandText } from "./child-process.ts";
-import { directoryOf, peekRunningCluster } from "./control-socket.ts";
-import { copiedError, idleIncarnations, runsElsewhere } from "./copied-directory.ts";
+import { commandText } from "./up/child-process.ts";
+import { directoryOf, peekRunningCluster } from "./up/control-socket.ts";
+import { copiedError, idleIncarnations, runsElsewhere } from "./up/copied-directory.ts";
 import type { Flags } from "./flags.ts";
 
 const SESSION_TIMEOUT_MS = 2_000;

@@ -4,7 +4,7 @@
 // shell command that runs once: `./runtime get apple`. Mistakes end the process with status 2.
 
 import { Command, InvalidArgumentError, Option } from "commander";
-import { CLUSTER_FILE, DEFAULT_PORT, UP_DIRECTORY } from "../../shared/client/home.ts";
+import { CLUSTER_FILE, DEFAULT_PORT, UP_DIRECTORY } from "../../shared/client/connection/default-cluster.ts";
 import {
   NODES_MAX,
   READ_CACHE_BYTES,
@@ -30,7 +30,7 @@ import {
   HEALTH_TEXT,
   wholeNumber,
 } from "../../shared/process/command-line.ts";
-import { type EtcdLocation, parseEtcdLocation } from "../etcd/location.ts";
+import { type EtcdLocation, parseEtcdLocation } from "../server/etcd/location.ts";
 import { parseDuration } from "../shell/parse.ts";
 
 export const DEFAULT_HTTP_PORT = 8001;

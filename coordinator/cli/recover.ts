@@ -6,11 +6,11 @@
 
 import { randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
-import { openSession } from "../../shared/client/session.ts";
-import { decodeState, encodeState, type Voter } from "../../shared/cluster-state.ts";
+import { openSession } from "../../shared/client/connection/session.ts";
+import { decodeState, encodeState, type Voter } from "../../shared/model/cluster-state.ts";
 import { KvError } from "../../shared/errors.ts";
 import { asTyped } from "../../shared/process/command-line.ts";
-import type { OwnerId } from "../../shared/record.ts";
+import type { OwnerId } from "../../shared/model/record.ts";
 import {
   isSamePlan,
   planRecovery,
@@ -18,7 +18,7 @@ import {
   type Recovery,
   type RespondingNode,
 } from "../core/election/recovery.ts";
-import { readClusterFile } from "../../shared/client/cluster-file.ts";
+import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import { UsageError } from "../shell/failure.ts";
 import { countOf } from "../shell/text.ts";
 import type { Flags } from "./flags.ts";

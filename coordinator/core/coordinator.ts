@@ -6,12 +6,12 @@
 // Sockets, files and the clock are in server.ts, or simulated in test/simulation.
 
 import { unreachable } from "../../shared/assert.ts";
-import { type ClusterFile, type ClusterState, confirmersOf } from "../../shared/cluster-state.ts";
-import { type Coroutine, run } from "../../shared/coroutine.ts";
+import { type ClusterFile, type ClusterState, confirmersOf } from "../../shared/model/cluster-state.ts";
+import { type Coroutine, run } from "./coroutine.ts";
 import { KvError } from "../../shared/errors.ts";
-import { fnv1a } from "../../shared/hash.ts";
+import { fnv1a } from "../../shared/model/hash.ts";
 import type { CoordinatorRole } from "../../shared/protocol/client-messages.ts";
-import { type ClusterId, format } from "../../shared/record.ts";
+import { type ClusterId, format } from "../../shared/model/record.ts";
 import { Timers } from "../../shared/timers.ts";
 import type { Agreement, WonEpoch } from "./election/agreement.ts";
 import { type AddNode, bootstrapCluster } from "./election/bootstrap.ts";
@@ -22,13 +22,13 @@ import { LocalVoter, type LocalVoterFile } from "./election/local-voter.ts";
 import { type CampaignReason, type OtherLeader, Standby } from "./election/standby.ts";
 import { Voters } from "./election/voters.ts";
 import { Leader, type LeaderOptions, type NoticeSubject, type RoleChange } from "./leader.ts";
-import type { Metrics } from "./metrics.ts";
+import type { Metrics } from "./requests/metrics.ts";
 import type { Answer, Channel } from "./replicas/link.ts";
 import { type LinkEffect, Links } from "./replicas/links.ts";
-import { notLeading, Requests } from "./requests.ts";
-import { DedupTable } from "./slots/dedup.ts";
-import type { ClientNumber } from "./slots/operation.ts";
-import { gauges, type Gauges } from "./status.ts";
+import { notLeading, Requests } from "./requests/router.ts";
+import { DedupTable } from "./sequencer/dedup.ts";
+import type { ClientNumber } from "./sequencer/operation.ts";
+import { gauges, type Gauges } from "./requests/status.ts";
 
 export interface CoordinatorOptions extends LeaderOptions {
   readonly clusterFile: ClusterFile | undefined;

@@ -10,17 +10,17 @@
 // If any node or voter reports a higher epoch, all of it ends, and open requests are answered (C4,
 // C10).
 
-import type { CertificateReport } from "../../shared/certificates.ts";
-import { type ClusterState, FORMAT_PURGED } from "../../shared/cluster-state.ts";
-import { LeaderTime } from "../../shared/cluster-time.ts";
-import { type Coroutine, Future, gather, run, wait } from "../../shared/coroutine.ts";
+import type { CertificateReport } from "../../shared/model/certificates.ts";
+import { type ClusterState, FORMAT_PURGED } from "../../shared/model/cluster-state.ts";
+import { LeaderTime } from "../../shared/model/cluster-time.ts";
+import { type Coroutine, Future, gather, run, wait } from "./coroutine.ts";
 import { KvError } from "../../shared/errors.ts";
 import { AWAY_AFTER_MS, READ_CACHE_BYTES, REPLACE_AFTER_MS, TOMBSTONE_GC_AFTER_MS } from "../../shared/limits.ts";
 import type { CoordinatorRole, StatusAnswer } from "../../shared/protocol/client-messages.ts";
-import type { NodeId, OwnerId } from "../../shared/record.ts";
+import type { NodeId, OwnerId } from "../../shared/model/record.ts";
 import type { Timers } from "../../shared/timers.ts";
-import { Journals } from "./atomic/journals.ts";
-import { TakeOver } from "./atomic/take-over.ts";
+import { Journals } from "./transactions/journals.ts";
+import { TakeOver } from "./transactions/recovery.ts";
 import { type Agreement, type Leadership, StateLog, type WonEpoch } from "./election/agreement.ts";
 import {
   ADOPT_TIMEOUT_MS,
@@ -32,9 +32,9 @@ import {
 import { Heartbeats, LOST_AFTER_MS } from "./election/heartbeats.ts";
 import { StandbyList } from "./election/standby.ts";
 import type { Voters } from "./election/voters.ts";
-import type { NewNode } from "./moves/change.ts";
-import { checkZone, followZones } from "./moves/follow-zones.ts";
-import { Topology } from "./moves/topology.ts";
+import type { NewNode } from "./rebalance/change.ts";
+import { checkZone, followZones } from "./rebalance/spread-zones.ts";
+import { Topology } from "./rebalance/topology.ts";
 import { AntiEntropy } from "./repair/anti-entropy.ts";
 import { sweepExpired } from "./repair/expiry.ts";
 import { Hints } from "./repair/hints.ts";
@@ -45,12 +45,12 @@ import type { Links } from "./replicas/links.ts";
 import type { LogPositions } from "./replicas/log-positions.ts";
 import { hasZones } from "./ring/zone-report.ts";
 import { Peers } from "./replicas/peers.ts";
-import { Slot } from "./slots/slot.ts";
-import { Epoch } from "./slots/epoch.ts";
-import { DoubtTotals } from "./slots/in-doubt.ts";
-import type { DedupTable } from "./slots/dedup.ts";
-import type { ClientNumber } from "./slots/operation.ts";
-import { type Paused, Sequencer } from "./slots/sequencer.ts";
+import { Slot } from "./sequencer/slot.ts";
+import { Epoch } from "./sequencer/epoch.ts";
+import { DoubtTotals } from "./sequencer/in-doubt.ts";
+import type { DedupTable } from "./sequencer/dedup.ts";
+import type { ClientNumber } from "./sequencer/operation.ts";
+import { type Paused, Sequencer } from "./sequencer/sequencer.ts";
 import { expireCursors, timelineOf } from "./watch/timelines.ts";
 
 /** For a planned hand-over: time for running operations, and then for the standby. */

@@ -5,7 +5,7 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import type { OperationStatus, TopologyChange } from "../../shared/protocol/client-messages.ts";
-import type { NodeId } from "../../shared/record.ts";
+import type { NodeId } from "../../shared/model/record.ts";
 import { type Backend, fieldsOf, type RawAnswer } from "./backend.ts";
 import type { AnswerForm, Route } from "./routes.ts";
 import { ADD_NODE_BODY, KEY, PLAN_BODY, REMOVE_QUERY, REPAIR_QUERY, REPLICAS_BODY } from "./schemas.ts";

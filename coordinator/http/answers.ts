@@ -1,11 +1,11 @@
 // JSON schemas of answers, by their names in the OpenAPI document. A later version may add fields.
 // The tests check every answer against them.
 
-import { CERTIFICATE_PARTS } from "../../shared/certificates.ts";
+import { CERTIFICATE_PARTS } from "../../shared/model/certificates.ts";
 import { type ErrorCode, ERRORS, KvError } from "../../shared/errors.ts";
 import { lineBytesMax } from "../../shared/limits.ts";
 import { CHALLENGE } from "../../shared/net/auth.ts";
-import { withOldNames } from "../../shared/old-names.ts";
+import { withOldNames } from "../../shared/metrics/deprecated-names.ts";
 import { DATA_NAMES, LEVELS } from "../../shared/protocol/operations.ts";
 import { KEY, open, type Properties, type Schema, TEXT, VALUE, VERSION } from "./schemas.ts";
 

@@ -4,11 +4,11 @@
 // Each call is a client of its own. The operations of a batch come from one client, so operations
 // on the same key keep their order. Nothing is retried, and nothing is sent to another leader.
 
-import { errorOf } from "../../shared/client/wire.ts";
+import { errorOf } from "../../shared/client/connection/wire.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { AnswerTo, CoordinatorMessage } from "../../shared/protocol/client-messages.ts";
 import type { DataName } from "../../shared/protocol/operations.ts";
-import type { LocalClient } from "../clients.ts";
+import type { LocalClient } from "../server/client-connections.ts";
 
 export type DataMessage = Extract<CoordinatorMessage, { op: DataName }>;
 

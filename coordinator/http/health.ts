@@ -4,7 +4,7 @@
 //   /readyz   Clients can use this coordinator. Also true for a standby, which redirects them.
 //             False while its certificate has expired, because no new client can connect.
 
-import { majority } from "../../shared/cluster-state.ts";
+import { majority } from "../../shared/model/cluster-state.ts";
 import { KvError, type ErrorCode } from "../../shared/errors.ts";
 import type { TlsFiles } from "../../shared/net/tls-files.ts";
 import type { ClientHelloAnswer, RingAnswer, StatusAnswer } from "../../shared/protocol/client-messages.ts";

@@ -4,7 +4,7 @@
 // Counters are shown from 0 on, and standbys show those of the leader as well. Prometheus sees only
 // what a series grows by, so one that began with a burst of errors would hide that burst.
 
-import { expiryFamily } from "../../shared/certificates.ts";
+import { expiryFamily } from "../../shared/model/certificates.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { processMetricsText } from "../../shared/process/metrics.ts";
 import {
@@ -15,7 +15,7 @@ import {
   gauge,
   histogram,
   histogramSamples,
-} from "../../shared/prometheus-text.ts";
+} from "../../shared/metrics/prometheus-text.ts";
 import type {
   MetricsAnswer,
   NodeStatus,
@@ -24,9 +24,9 @@ import type {
   StatusAnswer,
 } from "../../shared/protocol/client-messages.ts";
 import { DATA_NAMES, LEVELS } from "../../shared/protocol/operations.ts";
-import type { LatencySeries } from "../core/metrics.ts";
+import type { LatencySeries } from "../core/requests/metrics.ts";
 import { NOTHING_REPAIRED } from "../core/repair/anti-entropy.ts";
-import type { Gauges } from "../core/status.ts";
+import type { Gauges } from "../core/requests/status.ts";
 import type { Backend } from "./backend.ts";
 import type { EventLog } from "./events.ts";
 import type { Route } from "./routes.ts";

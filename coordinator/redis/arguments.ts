@@ -3,7 +3,7 @@
 import type { PutOptions } from "../../shared/client/options.ts";
 import { TIME_MS_MAX, TTL_MS_MAX } from "../../shared/limits.ts";
 import { RedisError, textOf } from "./resp.ts";
-import { storedOf } from "./values.ts";
+import { storedOf } from "./keyspace/values.ts";
 
 export type Words = readonly string[];
 /** An argument. Each command declares how many it has, so most are never undefined. */

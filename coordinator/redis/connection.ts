@@ -10,7 +10,7 @@
 import type { Socket } from "node:net";
 import { type Backpressure, LARGE_REQUEST_BYTES, type PausableConnection } from "../../shared/net/backpressure.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
-import { keysIn } from "./draft.ts";
+import { keysIn } from "./keyspace/working-set.ts";
 import type { RedisMetrics } from "./metrics.ts";
 import { encode, ProtocolError, RedisError, type Reply, type RequestLimits, RequestReader } from "./resp.ts";
 import type { RedisSession } from "./session.ts";

@@ -1,18 +1,18 @@
 // What all clients of a Redis port share. It needs no sockets: `new RedisSession(context, …)` runs
 // the commands of a client against any store.
 import { refusalLog, type TokenSet } from "../../shared/net/auth.ts";
-import { CLIENT_COMMANDS } from "./client-commands.ts";
-import { databaseCheck } from "./database-numbers.ts";
-import { changeAll, CLIENT_DATA_COMMANDS } from "./data-commands.ts";
-import { Info, type PortFacts } from "./info.ts";
-import { Lines } from "./lines.ts";
-import { SCAN_COMMANDS } from "./scan-commands.ts";
+import { CLIENT_COMMANDS } from "./commands/connection.ts";
+import { databaseCheck } from "./keyspace/database-numbers.ts";
+import { changeAll, CLIENT_DATA_COMMANDS } from "./commands/dispatch.ts";
+import { Info, type PortFacts } from "./commands/info.ts";
+import { Lines } from "./keyspace/write-batcher.ts";
+import { SCAN_COMMANDS } from "./commands/scan.ts";
 import { ScanCursors } from "./scan-cursors.ts";
-import { ScriptTexts } from "./script-texts.ts";
-import { runScripts, SCRIPT_COMMANDS } from "./scripts.ts";
+import { ScriptTexts } from "./lua/script-cache.ts";
+import { runScripts, SCRIPT_COMMANDS } from "./lua/eval.ts";
 import type { PortContext, RedisSession } from "./session.ts";
 import type { Store } from "./store.ts";
-import { TRANSACTION_COMMANDS } from "./transaction-commands.ts";
+import { TRANSACTION_COMMANDS } from "./commands/multi.ts";
 
 const TABLES = [CLIENT_DATA_COMMANDS, SCAN_COMMANDS, SCRIPT_COMMANDS, CLIENT_COMMANDS, TRANSACTION_COMMANDS];
 

@@ -2,12 +2,12 @@
 import { createServer } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import { hostname } from "node:os";
-import { ownExpiryFamily } from "../../shared/certificates.ts";
+import { ownExpiryFamily } from "../../shared/model/certificates.ts";
 import { ERRORS } from "../../shared/errors.ts";
 import { CHALLENGE, HttpAuthenticator } from "../../shared/net/auth.ts";
 import { opened } from "../../shared/net/listener.ts";
 import { tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
-import { PROMETHEUS_CONTENT_TYPE, prometheusText } from "../../shared/prometheus-text.ts";
+import { PROMETHEUS_CONTENT_TYPE, prometheusText } from "../../shared/metrics/prometheus-text.ts";
 import type { RedisServerOptions } from "./server.ts";
 
 const CONNECTIONS_MAX = 64;

@@ -1,7 +1,7 @@
 // The metrics of the Redis port, as Prometheus text.
-import { LatencyHistogram } from "../../shared/latency-histogram.ts";
+import { LatencyHistogram } from "../../shared/metrics/latency-histogram.ts";
 import { processMetricsText } from "../../shared/process/metrics.ts";
-import { counter, prometheusText, gauge, histogram, histogramSamples } from "../../shared/prometheus-text.ts";
+import { counter, prometheusText, gauge, histogram, histogramSamples } from "../../shared/metrics/prometheus-text.ts";
 import { isFailure, type Reply } from "./resp.ts";
 
 const newSeries = () => ({ outcomes: { ok: 0, failed: 0, unknown: 0 }, durations: new LatencyHistogram() });

@@ -6,7 +6,7 @@
 // allows.
 import { randomInt } from "node:crypto";
 import { SLOTS } from "../../shared/limits.ts";
-import { slotIn } from "./databases.ts";
+import { slotIn } from "./keyspace/databases.ts";
 
 const REMEMBERED_MAX = 10_000;
 /** Some clients read the number as a float, which is exact up to 2^53. */

@@ -1,24 +1,24 @@
 // One client of the Redis port: its role, protocol version and transaction. It finds the command of
 // each request, and checks permissions.
-import type { Role } from "../../shared/access.ts";
+import type { Role } from "../../shared/protocol/roles.ts";
 import type { Level } from "../../shared/client/client.ts";
 import type { RefusalLog, TokenSet } from "../../shared/net/auth.ts";
 import { integerOf, type Word } from "./arguments.ts";
-import { databaseFor } from "./database-numbers.ts";
-import { DATABASES, keyIn } from "./databases.ts";
-import { type DataCommand, hasArity } from "./draft.ts";
-import type { Info } from "./info.ts";
-import type { Lines } from "./lines.ts";
-import type { ScriptCall } from "./lua-worker.ts";
-import { missingCommand } from "./missing-commands.ts";
+import { databaseFor } from "./keyspace/database-numbers.ts";
+import { DATABASES, keyIn } from "./keyspace/databases.ts";
+import { type DataCommand, hasArity } from "./keyspace/working-set.ts";
+import type { Info } from "./commands/info.ts";
+import type { Lines } from "./keyspace/write-batcher.ts";
+import type { ScriptCall } from "./lua/worker.ts";
+import { missingCommand } from "./commands/unsupported.ts";
 import { answerOf } from "./replies.ts";
 import { type Failure, type ProtocolVersion, RedisError, type Reply } from "./resp.ts";
 import type { ScanCursors } from "./scan-cursors.ts";
-import type { ScriptTexts } from "./script-texts.ts";
+import type { ScriptTexts } from "./lua/script-cache.ts";
 import type { Store } from "./store.ts";
-import { Transaction } from "./transaction.ts";
-import type { Target, Update } from "./updates.ts";
-import { type Looks, wait } from "./waiting.ts";
+import { Transaction } from "./multi-queue.ts";
+import type { Target, Update } from "./keyspace/optimistic.ts";
+import { type Looks, wait } from "./commands/blocking.ts";
 
 /** Without `keys`, it has none. */
 export interface Command extends Omit<DataCommand, "run"> {

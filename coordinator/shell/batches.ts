@@ -1,5 +1,5 @@
 // Groups a stream of entries into batches that are limited in both number and size.
-import { valueWeight } from "../../shared/record.ts";
+import { valueWeight } from "../../shared/model/record.ts";
 import type { SavedEntry } from "./command.ts";
 
 /** A batch ends with the entry that reaches one of the limits. */

@@ -14,7 +14,7 @@ import type {
   WatchedChange,
 } from "../../shared/protocol/client-messages.ts";
 import type { Level } from "../../shared/protocol/operations.ts";
-import type { WireValue } from "../../shared/record.ts";
+import type { WireValue } from "../../shared/model/record.ts";
 import type { ExitStatus } from "./failure.ts";
 import type { Style } from "./text.ts";
 

@@ -9,7 +9,7 @@
 import { assert } from "../../shared/assert.ts";
 import { KEY_BYTES_MAX, REPLICAS_MAX } from "../../shared/limits.ts";
 import { LEVELS } from "../../shared/protocol/operations.ts";
-import { isNodeId, utf8Bytes } from "../../shared/record.ts";
+import { isNodeId, utf8Bytes } from "../../shared/model/record.ts";
 import {
   type Arguments,
   type ArgumentKind,
@@ -24,7 +24,7 @@ import {
 } from "./command.ts";
 import { nearest } from "./complete.ts";
 import { UsageError } from "./failure.ts";
-import { commandMeant, optionMeant } from "./other-tools.ts";
+import { commandMeant, optionMeant } from "./foreign-commands.ts";
 import { safeText, truncate } from "./text.ts";
 
 export interface ParsedCommand {

@@ -3,8 +3,8 @@
 // `status` answers an operator's questions in their order: who leads, does every voter answer, does
 // every slot have enough copies. Problems are shown in yellow or red.
 
-import { majority } from "../../shared/cluster-state.ts";
-import { slowLimits, slownessText } from "../../shared/node-delays.ts";
+import { majority } from "../../shared/model/cluster-state.ts";
+import { slowLimits, slownessText } from "../../shared/metrics/node-stalls.ts";
 import type {
   NodeState,
   NodeStatus,

@@ -4,8 +4,8 @@
 // window. So such text is always shown with escapes.
 
 import CliTable from "cli-table3";
-import { valueBytes, type WireValue } from "../../shared/record.ts";
-import { textOf } from "../../shared/value.ts";
+import { valueBytes, type WireValue } from "../../shared/model/record.ts";
+import { textOf } from "../../shared/model/value.ts";
 
 // Control characters, line separators, and marks that change the writing direction.
 const UNSAFE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;

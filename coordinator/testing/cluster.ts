@@ -13,14 +13,14 @@ import os from "node:os";
 import path from "node:path";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import type { ConnectOptions } from "../../shared/client/options.ts";
-import { openSession } from "../../shared/client/session.ts";
+import { openSession } from "../../shared/client/connection/session.ts";
 import { KvError } from "../../shared/errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import { formatAddress } from "../../shared/net/sockets.ts";
 import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
-import type { NodeId } from "../../shared/record.ts";
+import type { NodeId } from "../../shared/model/record.ts";
 import { NodeServer } from "../../storage-node/server.ts";
-import { CoordinatorServer } from "../server.ts";
+import { CoordinatorServer } from "../server/server.ts";
 
 export interface ClusterOptions {
   /**

@@ -3,7 +3,7 @@
 //   await kv.atomic().check("email:a@b.c", null).put("email:a@b.c", "1").put("user:1", json).commit();
 import { KvError } from "../errors.ts";
 import { type AtomicChange, atomicBytes, type AtomicCheck } from "../protocol/atomic.ts";
-import type { WireValue } from "../record.ts";
+import type { WireValue } from "../model/record.ts";
 import { toJson } from "./json.ts";
 import { checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
 

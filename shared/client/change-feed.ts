@@ -6,9 +6,9 @@ import { KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
 import type { WatchAnswer, WatchedChange } from "../protocol/client-messages.ts";
 import { resumeFields, withTimeline } from "../protocol/cursor.ts";
-import type { LeaderFinder } from "./leader.ts";
-import { backoffMs } from "./retry.ts";
-import type { Session } from "./session.ts";
+import type { LeaderFinder } from "./connection/leader-finder.ts";
+import { backoffMs } from "./requests/retry.ts";
+import type { Session } from "./connection/session.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
 /** The leader sends something every second. */

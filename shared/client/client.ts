@@ -18,11 +18,11 @@ import { checkIsSorted } from "../protocol/sorted-scan.ts";
 import { Atomic } from "./atomic.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
-import { finderAt, finderAtHome } from "./finders.ts";
-import type { LeaderFinder } from "./leader.ts";
+import { finderAt, finderAtHome } from "./connection/discovery.ts";
+import type { LeaderFinder } from "./connection/leader-finder.ts";
 import { LiveMap } from "./live.ts";
 import { acquire, type Lock } from "./lock.ts";
-import { OperationRunner, type TimeLimits, type ToResult } from "./operation.ts";
+import { OperationRunner, type TimeLimits, type ToResult } from "./requests/operation.ts";
 import {
   checkKey,
   checkLive,
@@ -61,9 +61,9 @@ import {
   type Written,
 } from "./results.ts";
 import { runTransaction, type Transaction } from "./transaction.ts";
-import { type AskedUpdate, updateMessage } from "./update-message.ts";
+import { type AskedUpdate, updateMessage } from "./requests/update-message.ts";
 import { Watch } from "./watch.ts";
-import type { ClientMessage, GetMessage, UpdateMessage } from "./wire.ts";
+import type { ClientMessage, GetMessage, UpdateMessage } from "./connection/wire.ts";
 
 export { attempt } from "./attempt.ts";
 export type { Attempt } from "./attempt.ts";

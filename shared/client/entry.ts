@@ -2,8 +2,8 @@
 
 import { inspect } from "node:util";
 import { KvError } from "../errors.ts";
-import { RawValue, type WireValue } from "../record.ts";
-import { decodeText } from "../value.ts";
+import { RawValue, type WireValue } from "../model/record.ts";
+import { decodeText } from "../model/value.ts";
 import { fromJson } from "./json.ts";
 
 interface EntryFields {

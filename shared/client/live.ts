@@ -7,10 +7,10 @@ import { KvError } from "../errors.ts";
 import { LIVE_BYTES_MAX } from "../limits.ts";
 import { monotonicMs } from "../process/clock.ts";
 import type { WatchedChange } from "../protocol/client-messages.ts";
-import { valueWeight } from "../record.ts";
+import { valueWeight } from "../model/record.ts";
 import { ChangeFeed } from "./change-feed.ts";
 import { Entry } from "./entry.ts";
-import type { LeaderFinder } from "./leader.ts";
+import type { LeaderFinder } from "./connection/leader-finder.ts";
 import type { LiveOptions } from "./options.ts";
 
 /** Pause before a copy that has become too large is tried again. */

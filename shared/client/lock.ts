@@ -9,9 +9,9 @@
 import { randomUUID } from "node:crypto";
 import { KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
-import { parsePair } from "../record.ts";
+import { parsePair } from "../model/record.ts";
 import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
-import { pause } from "./retry.ts";
+import { pause } from "./requests/retry.ts";
 
 /** The client methods that a lock uses. */
 interface Store {

@@ -3,13 +3,13 @@
 // Everything is checked before anything is sent. A mistake is a KvError BAD_REQUEST or TOO_LARGE.
 
 import { KvError } from "../errors.ts";
-import { isJournal } from "../journal.ts";
+import { isJournal } from "../model/journal.ts";
 import { DEADLINE_MS_MAX, KEY_BYTES_MAX, SCAN_LIMIT_MAX, TTL_MS_MAX } from "../limits.ts";
 import { type Credentials, parseTokens } from "../net/auth.ts";
 import type { TlsMaterial } from "../net/sockets.ts";
 import { type Level, LEVELS } from "../protocol/operations.ts";
 import { checkSortedScan } from "../protocol/sorted-scan.ts";
-import type { WireValue } from "../record.ts";
+import type { WireValue } from "../model/record.ts";
 import type { Entry } from "./entry.ts";
 
 export interface ConnectOptions {

@@ -6,9 +6,9 @@
 
 import { KvError } from "../errors.ts";
 import type { ScanAnswer } from "../protocol/client-messages.ts";
-import type { OperationRunner, TimeLimits, ToResult } from "./operation.ts";
+import type { OperationRunner, TimeLimits, ToResult } from "./requests/operation.ts";
 import { checkKey } from "./options.ts";
-import type { ClientMessage } from "./wire.ts";
+import type { ClientMessage } from "./connection/wire.ts";
 
 /** @param message With keys as the caller knows them. */
 export async function runWithPrefix<Message extends ClientMessage, Result>(

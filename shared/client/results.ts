@@ -5,9 +5,9 @@
 import { assert } from "../assert.ts";
 import { KvError } from "../errors.ts";
 import type { GetAnswer, ScanAnswer, StatsAnswer, WriteAnswer } from "../protocol/client-messages.ts";
-import type { WireValue } from "../record.ts";
+import type { WireValue } from "../model/record.ts";
 import { Entry } from "./entry.ts";
-import type { GetMessage, UpdateMessage } from "./wire.ts";
+import type { GetMessage, UpdateMessage } from "./connection/wire.ts";
 
 /** A value that was replaced or deleted: text, or other bytes. Null if there was none. */
 export type Previous = string | Uint8Array | null;

@@ -6,7 +6,7 @@
 import { tracingChannel } from "node:diagnostics_channel";
 import type { KvError } from "../errors.ts";
 import { parseAddress } from "../net/sockets.ts";
-import type { ClientMessage } from "./wire.ts";
+import type { ClientMessage } from "./connection/wire.ts";
 
 /** What subscribers get. All events of one operation have the same object. */
 export interface TracedOperation {

@@ -9,7 +9,7 @@ import type { Atomic, Committed } from "./atomic.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
 import { type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
-import { pause } from "./retry.ts";
+import { pause } from "./requests/retry.ts";
 
 /** How often it runs, if others change the same keys again and again. */
 const RUNS_MAX = 20;

@@ -5,10 +5,10 @@
 // ends with a cursor, so what was delivered up to a cursor is a state that the cluster had (W6).
 import { KvError } from "../errors.ts";
 import type { WatchedChange } from "../protocol/client-messages.ts";
-import { onAbort } from "./abort.ts";
+import { onAbort } from "./requests/abort.ts";
 import { ChangeFeed } from "./change-feed.ts";
 import { Entry } from "./entry.ts";
-import type { LeaderFinder } from "./leader.ts";
+import type { LeaderFinder } from "./connection/leader-finder.ts";
 import type { WatchOptions } from "./options.ts";
 
 /** One change of a key. */

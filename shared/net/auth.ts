@@ -1,7 +1,7 @@
 // Authentication with tokens, for the TCP ports and for HTTP.
 //
 // A cluster can require a token. There are two kinds: an admin's token may do everything, a
-// reader's may only look (see shared/access.ts). A TCP client sends its token in its first message:
+// reader's may only look (see shared/protocol/roles.ts). A TCP client sends its token in its first message:
 //
 //   {"id":1,"op":"hello","versions":[1,1],"token":"…"}
 //
@@ -11,7 +11,7 @@ import { createHash, timingSafeEqual } from "node:crypto";
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { isIP, type Socket } from "node:net";
 import os from "node:os";
-import { mayRead, type Port, type Role } from "../access.ts";
+import { mayRead, type Port, type Role } from "../protocol/roles.ts";
 import { errorAnswer, KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
 import { PROTOCOL_VERSIONS } from "../protocol/version.ts";

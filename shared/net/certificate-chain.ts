@@ -5,7 +5,7 @@
 
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
-import type { CertificatePart } from "../certificates.ts";
+import type { CertificatePart } from "../model/certificates.ts";
 import type { TlsMaterial } from "./sockets.ts";
 
 const PEM_CERTIFICATE = /-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*-----END [A-Z0-9 ]*CERTIFICATE-----/g;

@@ -13,7 +13,7 @@
 import type { Socket } from "node:net";
 import { assert } from "../assert.ts";
 import type { Backpressure, PausableConnection } from "./backpressure.ts";
-import { giveBack, hasBytesBehind, lend } from "../bytes-behind.ts";
+import { giveBack, hasBytesBehind, lend } from "../protocol/trailing-payload.ts";
 import type { KeepValue } from "./large-values.ts";
 import { type LineProblem, NdjsonReader, type OpenParser } from "./line-reader.ts";
 import { peerOf } from "./sockets.ts";

@@ -7,7 +7,7 @@
 // that the receiver wants. In JSON, `{"base64":"` can only be where such an object begins: inside a
 // string, its quotes would be escaped.
 import { isUtf8 } from "node:buffer";
-import { Encoded } from "../record.ts";
+import { Encoded } from "../model/record.ts";
 import { Scratch } from "./scratch.ts";
 
 /** Shorter values stay in their line. */

@@ -13,7 +13,7 @@
 // that gets a message must not recurse into unknown fields.
 
 import { isAscii, isUtf8 } from "node:buffer";
-import { giveBack, lend } from "../bytes-behind.ts";
+import { giveBack, lend } from "../protocol/trailing-payload.ts";
 import { type Arrived, cutLargeValues, type KeepValue, putBackLargeValues } from "./large-values.ts";
 import { Scratch } from "./scratch.ts";
 

@@ -3,7 +3,7 @@
 
 import { once } from "node:events";
 import type { AddressInfo, Server, Socket } from "node:net";
-import type { Port } from "../access.ts";
+import type { Port } from "../protocol/roles.ts";
 import { type Guard, refusalLog, tokenGuard } from "./auth.ts";
 import { openFilesMax } from "../process/system-limits.ts";
 import { type ConnectionHandlers, type ConnectionOptions, NdjsonConnection } from "./connection.ts";

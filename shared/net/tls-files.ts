@@ -9,7 +9,12 @@
 
 import { statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
-import { type CertificateReport, EXPIRY_WARNING_MS, expiryText, RELOAD_ERROR_CHARS_MAX } from "../certificates.ts";
+import {
+  type CertificateReport,
+  EXPIRY_WARNING_MS,
+  expiryText,
+  RELOAD_ERROR_CHARS_MAX,
+} from "../model/certificates.ts";
 import { type Chain, inspectChain } from "./certificate-chain.ts";
 import type { TlsMaterial } from "./sockets.ts";
 

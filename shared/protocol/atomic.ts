@@ -1,7 +1,7 @@
 // What a transaction says: conditions on some keys, and changes of some keys.
 import { KvError } from "../errors.ts";
 import { ATOMIC_BYTES_MAX } from "../limits.ts";
-import { utf8Bytes, valueBytes, type WireValue } from "../record.ts";
+import { utf8Bytes, valueBytes, type WireValue } from "../model/record.ts";
 
 export interface AtomicCheck {
   readonly key: string;

@@ -1,9 +1,9 @@
 // All messages between clients and coordinators. Each line has one JSON object, and the answer has
 // the `id` of its request. Topology operations have several answers: the last one has `done: true`.
 
-import type { CertificateStatus } from "../certificates.ts";
+import type { CertificateStatus } from "../model/certificates.ts";
 import type { ErrorCode } from "../errors.ts";
-import type { Ballot, ClusterId, Incarnation, NodeId, OwnerId, WireValue } from "../record.ts";
+import type { Ballot, ClusterId, Incarnation, NodeId, OwnerId, WireValue } from "../model/record.ts";
 import type { ReadResult } from "./node-messages.ts";
 import type { Level, OperationName, RequestOf, UpdateName } from "./operations.ts";
 

@@ -17,7 +17,7 @@
 
 import { KvError } from "../errors.ts";
 import { BATCH_OPS_MAX, OPERATION_ID_CHARS_MAX, SEQ_MAX, TIME_MS_MAX, TTL_MS_MAX } from "../limits.ts";
-import { format, isWireValue, type Stamp, type WireValue, ZERO } from "../record.ts";
+import { format, isWireValue, type Stamp, type WireValue, ZERO } from "../model/record.ts";
 import type { DataRequest } from "./client-messages.ts";
 import * as field from "./fields.ts";
 import type { BatchRequest, DataOp, OpResult, ReadOp, ReadResult, VersionResult, WriteOp } from "./node-messages.ts";

@@ -6,7 +6,7 @@
 //
 // Older coordinators refuse a cursor with a timeline, and give out none. So the protocol carries the
 // timeline in a field of its own, which they ignore.
-import { type ClusterId, format, parsePair, type Version } from "../record.ts";
+import { type ClusterId, format, parsePair, type Version } from "../model/record.ts";
 
 const CLUSTER_CHARS = 8;
 const CURSOR = /^(\d+\.\d+)-([\w-]{1,8})(?:\.(\w{1,8})\.(\d{1,15}))?$/;

@@ -12,8 +12,8 @@ import {
   utf8Bytes,
   valueBytes,
   type WireValue,
-} from "../record.ts";
-import { textOf } from "../value.ts";
+} from "../model/record.ts";
+import { textOf } from "../model/value.ts";
 
 export type Fields = Readonly<Record<string, unknown>>;
 

@@ -2,9 +2,9 @@
 // `id` of its request. Operations on keys come in `batch` lines. They name the node (N1), the
 // leader's epoch (N2), and for each operation the slot and its stamp (N6).
 
-import type { TimeSign } from "../cluster-time.ts";
+import type { TimeSign } from "../model/cluster-time.ts";
 import type { ErrorCode } from "../errors.ts";
-import type { LogPosition } from "../log-positions.ts";
+import type { LogPosition } from "../model/log-positions.ts";
 import type {
   Encoded,
   Ballot,
@@ -16,7 +16,7 @@ import type {
   Stamp,
   Version,
   WireValue,
-} from "../record.ts";
+} from "../model/record.ts";
 
 /** What the fields of requests hold. A name means the same in all of them. */
 export interface NodeFields {

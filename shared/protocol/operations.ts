@@ -3,11 +3,11 @@
 // schemas follow from it.
 //
 // To add an operation on a key, write a row here and a function in
-// coordinator/core/slots/apply-update.ts, which also says how a retry is answered (`answerAgain`).
+// coordinator/core/sequencer/apply-update.ts, which also says how a retry is answered (`answerAgain`).
 // The compiler then asks for its answer in client-messages.ts. Offer it:
 //
 //   client library   shared/client/client.ts, with its options in options.ts and its result in results.ts
-//   shell            coordinator/shell/commands-updates.ts, and the list in catalogue.ts
+//   shell            coordinator/shell/commands/updates.ts, and the list in catalogue.ts
 //   REST             coordinator/http/keys.ts, with the schema of its body in schemas.ts
 import {
   DEADLINE_MS_MAX,
@@ -20,7 +20,7 @@ import {
   WEIGHT_MAX,
 } from "../limits.ts";
 import type { AtomicChange, AtomicCheck } from "./atomic.ts";
-import type { Ballot, NodeId, OwnerId, WireValue } from "../record.ts";
+import type { Ballot, NodeId, OwnerId, WireValue } from "../model/record.ts";
 
 export const LEVELS = ["one", "quorum", "all"] as const;
 /** How many replicas must have a write on disk, or be asked by a read. */

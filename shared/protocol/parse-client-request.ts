@@ -2,7 +2,7 @@
 // what is wrong with it. operations.ts lists the fields of each operation.
 import { KvError } from "../errors.ts";
 import { ATOMIC_CHANGES_MAX, BATCH_OPS_MAX, DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX } from "../limits.ts";
-import { parsePair } from "../record.ts";
+import { parsePair } from "../model/record.ts";
 import { ATOMIC_FIELDS } from "./atomic.ts";
 import type { CoordinatorRequest, SharedRequest, TopologyChange } from "./client-messages.ts";
 import { parseRows } from "./compact.ts";

@@ -1,8 +1,8 @@
 // Checks the requests that a storage node gets. A line becomes a NodeRequest, or a KvError that
 // says what is wrong with it.
 import { KvError } from "../errors.ts";
-import { type ClusterId, type Incarnation, isWireValue, type OwnerId, type Pair, type Stamp } from "../record.ts";
-import { SEED_MAX } from "../hash.ts";
+import { type ClusterId, type Incarnation, isWireValue, type OwnerId, type Pair, type Stamp } from "../model/record.ts";
+import { SEED_MAX } from "../model/hash.ts";
 import {
   BATCH_OPS_MAX,
   EPOCH_MAX,
@@ -12,7 +12,7 @@ import {
   SLOTS,
   TIME_MS_MAX,
 } from "../limits.ts";
-import type { LogPosition } from "../log-positions.ts";
+import type { LogPosition } from "../model/log-positions.ts";
 import * as field from "./fields.ts";
 import type { Fields } from "./fields.ts";
 import { stateText } from "./parse-state.ts";

@@ -1,8 +1,8 @@
 // Checks a cluster state that arrives as text. Nodes and voters keep that text, and later
 // coordinators rely on it. So a text that no leader can have made is refused.
-import { assertState, decodeState, type ClusterState } from "../cluster-state.ts";
+import { assertState, decodeState, type ClusterState } from "../model/cluster-state.ts";
 import { KvError } from "../errors.ts";
-import { SEED_MAX } from "../hash.ts";
+import { SEED_MAX } from "../model/hash.ts";
 import { NODES_MAX, TOPOLOGY_OPERATIONS_MAX, VOTERS_MAX } from "../limits.ts";
 import * as field from "./fields.ts";
 import type { Fields } from "./fields.ts";

@@ -1,9 +1,9 @@
 // What a scan can ask for if its keys are in order. Clients and leaders both check it: a client
 // before it sends anything, and a leader because not every client is ours.
 import { KvError } from "../errors.ts";
-import { firstPartOf } from "../hash.ts";
+import { firstPartOf } from "../model/hash.ts";
 import { KEY_BYTES_MAX } from "../limits.ts";
-import { compareKeys, utf8Bytes } from "../record.ts";
+import { compareKeys, utf8Bytes } from "../model/record.ts";
 
 export interface SortedScan {
   readonly reverse?: boolean;

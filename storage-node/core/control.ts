@@ -6,8 +6,8 @@
 import { assert, unreachable } from "../../shared/assert.ts";
 import { KvError } from "../../shared/errors.ts";
 import { EPOCH_JUMP_MAX, SLOTS } from "../../shared/limits.ts";
-import { higherPositions, type LogPosition } from "../../shared/log-positions.ts";
-import { highest, type Stamp } from "../../shared/record.ts";
+import { higherPositions, type LogPosition } from "../../shared/model/log-positions.ts";
+import { highest, type Stamp } from "../../shared/model/record.ts";
 import { applyControl, slotState } from "../engine/control-state.ts";
 import type { ControlRecord, ControlState, Engine, SlotState, WriteRecord } from "../engine/engine.ts";
 

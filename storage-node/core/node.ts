@@ -13,12 +13,12 @@
 // no answer before everything that the node accepted earlier is durable (N3).
 
 import { unreachable } from "../../shared/assert.ts";
-import type { CertificateReport } from "../../shared/certificates.ts";
-import { FollowedTime } from "../../shared/cluster-time.ts";
+import type { CertificateReport } from "../../shared/model/certificates.ts";
+import { FollowedTime } from "../../shared/model/cluster-time.ts";
 import { errorAnswer, faultText, KvError, parserRefusal } from "../../shared/errors.ts";
-import { slotOf } from "../../shared/hash.ts";
+import { slotOf } from "../../shared/model/hash.ts";
 import { NODE_PARKED_LINES_MAX, SLOTS } from "../../shared/limits.ts";
-import type { NodeDelays } from "../../shared/node-delays.ts";
+import type { NodeDelays } from "../../shared/metrics/node-stalls.ts";
 import { foundFields } from "../../shared/protocol/compact.ts";
 import type {
   BatchRequest,
@@ -37,8 +37,8 @@ import { Control } from "./control.ts";
 import { adopt, hello, init, startEmpty } from "./handshake.ts";
 import { readResult, WaitPosition, notOwner, OK, refuse, Registers } from "./registers.ts";
 import { BatchOperations } from "./slots.ts";
-import { type BytesBehind, lend } from "../../shared/bytes-behind.ts";
-import { RawValue } from "../../shared/record.ts";
+import { type BytesBehind, lend } from "../../shared/protocol/trailing-payload.ts";
+import { RawValue } from "../../shared/model/record.ts";
 import { copyOf, pullable, pullRequest } from "./transfer.ts";
 import { Voter, type PendingAnswer } from "./voter.ts";
 

@@ -1,7 +1,7 @@
 // Which keys belong to transactions that the slots' journals list. A client that reads such a key
 // has to ask the leader: the transaction may have happened although the key is not written yet
 // (Q3).
-import { type JournalRecord, journalNames } from "../../shared/journal.ts";
+import { type JournalRecord, journalNames } from "../../shared/model/journal.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 

@@ -3,8 +3,8 @@
 // still on its way to the disk. Reads return durable records only (N5).
 
 import type { ErrorCode } from "../../shared/errors.ts";
-import { slotOf } from "../../shared/hash.ts";
-import { isJournal } from "../../shared/journal.ts";
+import { slotOf } from "../../shared/model/hash.ts";
+import { isJournal } from "../../shared/model/journal.ts";
 import { NODE_PENDING_BYTES_MAX, NODE_PENDING_WRITES_MAX } from "../../shared/limits.ts";
 import type { Mutable } from "../../shared/protocol/fields.ts";
 import type {
@@ -25,7 +25,7 @@ import {
   type Version,
   type WireValue,
   ZERO,
-} from "../../shared/record.ts";
+} from "../../shared/model/record.ts";
 import type { Engine, WriteRecord } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 import { OpenJournals } from "./open-journals.ts";

@@ -22,7 +22,7 @@ import type {
   SlotsResult,
   WriteOp,
 } from "../../shared/protocol/node-messages.ts";
-import { equal, format, highest, isZero, type Stamp, ZERO } from "../../shared/record.ts";
+import { equal, format, highest, isZero, type Stamp, ZERO } from "../../shared/model/record.ts";
 import type { ControlRecord, Engine, SlotRole } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 import { type WaitPosition, notOwner, resultBytes, refuse, type Registers } from "./registers.ts";

@@ -16,7 +16,7 @@ import type {
   Refusal,
   WriteOp,
 } from "../../shared/protocol/node-messages.ts";
-import { compare, equal, nextKey, ZERO } from "../../shared/record.ts";
+import { compare, equal, nextKey, ZERO } from "../../shared/model/record.ts";
 import type { Engine, ListedEntry, ScanRange } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 import { notOwner, recordBytes } from "./registers.ts";

@@ -1,16 +1,16 @@
 // This node as a voter (V1 to V5). Votes are durable before they are sent. The rules themselves are
-// in shared/voter.ts, because a coordinator can vote, too.
+// in shared/model/voter.ts, because a coordinator can vote, too.
 //
 // Every node also hears the leader's heartbeats, and learns the newest cluster state from it,
 // whether it votes or not. It keeps that in memory and tells it to coordinators that look for the
 // cluster.
 
-import type { FollowedTime } from "../../shared/cluster-time.ts";
+import type { FollowedTime } from "../../shared/model/cluster-time.ts";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
 import { DISK_STALLED_MS } from "../../shared/limits.ts";
 import type { NodeRequestOf } from "../../shared/protocol/node-messages.ts";
-import { compare, highest, ZERO, type Ballot } from "../../shared/record.ts";
-import { accept, LeaderWatch, prepare, prevote, type VoterDecision } from "../../shared/voter.ts";
+import { compare, highest, ZERO, type Ballot } from "../../shared/model/record.ts";
+import { accept, LeaderWatch, prepare, prevote, type VoterDecision } from "../../shared/model/voter.ts";
 import type { Control } from "./control.ts";
 
 /** An answer, and the log position that has to be durable before it is sent. */

@@ -6,7 +6,7 @@
 // So this works in short slices with rests between them. It only hurries while somebody waits for
 // the counts.
 
-import type { RegisterStore } from "./registers.ts";
+import type { RegisterStore } from "./register-store.ts";
 
 const SLICE_MS = 2;
 /** If the event loop is busy, rests get longer. Then slices do, too, up to this. */

@@ -10,7 +10,7 @@
 // so. Checksums are added in wal-format.ts and table.ts.
 
 import { assert } from "../../shared/assert.ts";
-import { RawValue, type StoredRecord, valueWeight, type Version, type WireValue } from "../../shared/record.ts";
+import { RawValue, type StoredRecord, valueWeight, type Version, type WireValue } from "../../shared/model/record.ts";
 import type { ControlRecord, ListedEntry, WalRecord } from "./engine.ts";
 
 const FLAG_TOMBSTONE = 1;

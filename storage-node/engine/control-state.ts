@@ -4,9 +4,9 @@
 
 import { unreachable } from "../../shared/assert.ts";
 import { LOG_POSITIONS_MAX, SLOTS } from "../../shared/limits.ts";
-import { OLD_DATA_ACCEPTED, withPositions } from "../../shared/log-positions.ts";
-import { highest, type Incarnation, type Version, ZERO } from "../../shared/record.ts";
-import { applyVoterChange } from "../../shared/voter.ts";
+import { OLD_DATA_ACCEPTED, withPositions } from "../../shared/model/log-positions.ts";
+import { highest, type Incarnation, type Version, ZERO } from "../../shared/model/record.ts";
+import { applyVoterChange } from "../../shared/model/voter.ts";
 import type { ControlRecord, ControlState, WalRecord, SlotState } from "./engine.ts";
 
 /** The state of a new data directory. */

@@ -12,14 +12,14 @@
 // A full disk is waited out. Any other failure ends the engine: it reports `failed` once (N10). So
 // does the loss of its files.
 
-import type { StoredRecord, Version } from "../../shared/record.ts";
+import type { StoredRecord, Version } from "../../shared/model/record.ts";
 import { BackgroundCount } from "./background-count.ts";
-import { Checkpoint, type CheckpointMeta, CheckpointStopped } from "./checkpoint.ts";
+import { Checkpoint, type CheckpointMeta, CheckpointStopped } from "./table/checkpoint.ts";
 import { RecordCursor } from "./codec.ts";
 import { cloneControlState, takeEffect } from "./control-state.ts";
-import { type DiskEngineOptions, type EngineParts, openParts } from "./data-directory.ts";
-import { DirectoryWatch, LostFilesError } from "./directory-watch.ts";
-import { DiskSpace } from "./disk-space.ts";
+import { type DiskEngineOptions, type EngineParts, openParts } from "./directory/data-directory.ts";
+import { DirectoryWatch, LostFilesError } from "./directory/directory-watch.ts";
+import { DiskSpace } from "./directory/disk-space.ts";
 import {
   type ControlState,
   type Engine,
@@ -32,10 +32,10 @@ import {
   type ScannedPage,
   type ScanRange,
 } from "./engine.ts";
-import { systemCode } from "./files.ts";
-import { Segments } from "./segments.ts";
+import { systemCode } from "./wal/files.ts";
+import { Segments } from "./wal/segments.ts";
 import type { PartsPage, SlotCounts, SlotSummary } from "./slot-summary.ts";
-import { type DurableBatch, Wal } from "./wal.ts";
+import { type DurableBatch, Wal } from "./wal/wal.ts";
 
 /**
  * Opens a data directory, or creates one, and replays its log.

@@ -11,9 +11,9 @@
 // everything that it reported as durable, and perhaps some records that were appended after that.
 
 import { assert } from "../../shared/assert.ts";
-import { LatencyHistogram } from "../../shared/latency-histogram.ts";
+import { LatencyHistogram } from "../../shared/metrics/latency-histogram.ts";
 import { WRITE_STUCK_MS } from "../../shared/limits.ts";
-import type { LogPosition } from "../../shared/log-positions.ts";
+import type { LogPosition } from "../../shared/model/log-positions.ts";
 import type {
   Ballot,
   ClusterId,
@@ -23,8 +23,8 @@ import type {
   Stamp,
   StoredRecord,
   Version,
-} from "../../shared/record.ts";
-import type { VoterRecord } from "../../shared/voter.ts";
+} from "../../shared/model/record.ts";
+import type { VoterRecord } from "../../shared/model/voter.ts";
 import type { PartsPage, SlotCounts, SlotSummary } from "./slot-summary.ts";
 
 export interface Engine {

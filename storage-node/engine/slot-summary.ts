@@ -5,8 +5,8 @@
 // A tombstone that the slot has purged counts as a tombstone, but not in the digest, because
 // replicas purge it at different moments (N9).
 
-import { type Digest, EMPTY_DIGEST, entryDigest, toggle } from "../../shared/hash.ts";
-import { compare, type StoredRecord, utf8Bytes, valueBytes, type Version } from "../../shared/record.ts";
+import { type Digest, EMPTY_DIGEST, entryDigest, toggle } from "../../shared/model/hash.ts";
+import { compare, type StoredRecord, utf8Bytes, valueBytes, type Version } from "../../shared/model/record.ts";
 
 export interface MutableSummary {
   digest: Digest;

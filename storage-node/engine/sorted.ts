@@ -1,7 +1,7 @@
 // Sorted arrays that grow. To insert a few items into many, it is enough to find their places and
 // to move what is behind them.
 
-import { compareKeys } from "../../shared/record.ts";
+import { compareKeys } from "../../shared/model/record.ts";
 import type { KeyRange } from "./engine.ts";
 
 /** To sort more new items at once would stop the node for too long. */

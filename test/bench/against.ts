@@ -2,10 +2,10 @@
 // load, so that other work on the machine slows both alike.
 import { existsSync } from "node:fs";
 import path from "node:path";
-import type { Row } from "./figures.ts";
+import type { Row } from "./report/figures.ts";
 import { fillIn, measureRow, type Plan, warmUp } from "./rounds.ts";
-import type { Systems } from "./systems.ts";
-import { KEYS, LARGE, MAIN, OURS, SMALL, VALUE_BYTES, WARM_UP, type Workload } from "./workload.ts";
+import type { Systems } from "./systems/systems.ts";
+import { KEYS, LARGE, MAIN, OURS, SMALL, VALUE_BYTES, WARM_UP, type Workload } from "./load/workload.ts";
 
 /** @returns why the other build cannot be started, or undefined if it can. */
 export function notBuilt(folder: string): string | undefined {

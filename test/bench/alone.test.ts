@@ -9,12 +9,12 @@ import {
   type GreedyFigure,
   type GrowthRow,
   type Report,
-} from "./figures.ts";
+} from "./report/figures.ts";
 import { BASELINE, parseFlags } from "./flags.ts";
 import { stepsOf } from "./growth-plan.ts";
-import { growthTableOf } from "./growth-text.ts";
-import { tableOf } from "./report-text.ts";
-import { dueMs, dueWithin } from "./schedule.ts";
+import { growthTableOf } from "./report/growth-text.ts";
+import { tableOf } from "./report/report-text.ts";
+import { dueMs, dueWithin } from "./load/schedule.ts";
 
 test("flags: defaults are filled in, and values that make no sense are refused", () => {
   expect(parseFlags([])).toMatchObject({ only: "", rounds: 5, seconds: 3, kills: 20, quick: false });

@@ -1,15 +1,15 @@
 // Tests the comparison with Redis and etcd without a running store.
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { medianOf } from "./average.ts";
+import { medianOf } from "./report/average.ts";
 import { measureClients } from "./client-rounds.ts";
-import { chartOf } from "./chart.ts";
-import { regressions, type Report, rowOf } from "./figures.ts";
+import { chartOf } from "./report/chart.ts";
+import { regressions, type Report, rowOf } from "./report/figures.ts";
 import { BASELINE } from "./flags.ts";
-import type { RunFigures } from "./load-process.ts";
-import { tableOf } from "./report-text.ts";
-import { inBatches } from "./turn-batches.ts";
-import { keyChooser, keyOf, workload } from "./workload.ts";
+import type { RunFigures } from "./load/load-process.ts";
+import { tableOf } from "./report/report-text.ts";
+import { inBatches } from "./load/turn-batches.ts";
+import { keyChooser, keyOf, workload } from "./load/workload.ts";
 
 function run(operations: number, p99Ms = 1, nodes = 10): RunFigures {
   const cpu = { load: 5, coordinator: 10, nodes };

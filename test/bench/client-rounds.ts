@@ -2,11 +2,11 @@
 // Redis and etcd are measured twice: callers send their own operations, or the application collects
 // what its callers want in one turn of the event loop, and sends it as one command ("batched").
 import { HAS_PACKAGES } from "../clients/packages.ts";
-import type { Row } from "./figures.ts";
+import type { Row } from "./report/figures.ts";
 import type { Flags } from "./flags.ts";
 import { type Contestants, fillIn, measureRow, type Plan, warmUp } from "./rounds.ts";
-import type { Store } from "./store.ts";
-import { KEYS, LARGE, MAIN, OURS, VALUE_BYTES, WARM_UP, type Workload } from "./workload.ts";
+import type { Store } from "./systems/store.ts";
+import { KEYS, LARGE, MAIN, OURS, VALUE_BYTES, WARM_UP, type Workload } from "./load/workload.ts";
 
 const QUICK = ["put, 64 in flight", "put, 1024 in flight", "get, 64 in flight"];
 const QUICK_KEYS = 20_000;

@@ -2,9 +2,9 @@
 // no acknowledged write is lost. Every kill is the same, so that the times can be compared.
 // `npm run chaos` kills more, at random.
 import { setTimeout as sleep } from "node:timers/promises";
-import { ClusterProcess, until } from "../support/cluster-process.ts";
-import { Load } from "../support/load.ts";
-import { withLimit, mustBeZero, OURS, quantileOf, type Single } from "./figures.ts";
+import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { Load } from "../support/load/load.ts";
+import { withLimit, mustBeZero, OURS, quantileOf, type Single } from "./report/figures.ts";
 
 const NODES = 3;
 const COORDINATORS = 2;

@@ -1,14 +1,14 @@
 // Measures how greedy clients affect other clients, and how much memory they cost. Each load gets a
 // fresh cluster with default settings. Meanwhile, another client writes small values at a fixed
 // rate.
-import { GreedyClients, type Place } from "../support/greedy-clients.ts";
-import { short } from "./figure-text.ts";
-import type { GreedyFigure } from "./figures.ts";
-import type { HoldfastStore } from "./holdfast-store.ts";
-import type { LoadProcess, RunFigures } from "./load-process.ts";
-import { peakMiB, residentMiB } from "./process-figures.ts";
-import type { Systems } from "./systems.ts";
-import { keyOf, workload, type Workload } from "./workload.ts";
+import { GreedyClients, type Place } from "../support/load/greedy-clients.ts";
+import { short } from "./report/figure-text.ts";
+import type { GreedyFigure } from "./report/figures.ts";
+import type { HoldfastStore } from "./systems/holdfast-store.ts";
+import type { LoadProcess, RunFigures } from "./load/load-process.ts";
+import { peakMiB, residentMiB } from "./systems/process-figures.ts";
+import type { Systems } from "./systems/systems.ts";
+import { keyOf, workload, type Workload } from "./load/workload.ts";
 
 const MIB = 1024 * 1024;
 const LARGE = { valueBytes: MIB, keys: 512 };

@@ -1,6 +1,6 @@
 // Plans the steps in which growth is measured. Keys, nodes and value size grow one at a time, so
 // that each step shows the cost of one of them.
-import { KEYS, VALUE_BYTES } from "./workload.ts";
+import { KEYS, VALUE_BYTES } from "./load/workload.ts";
 
 export interface GrowthAxes {
   readonly keys: readonly number[];

@@ -2,14 +2,14 @@
 // cluster, overwrites existing keys, reads them, and finally writes new ones. Memory is read before
 // the new keys, which would distort it.
 import { setTimeout as sleep } from "node:timers/promises";
-import { type GrowthRow, OURS } from "./figures.ts";
+import { type GrowthRow, OURS } from "./report/figures.ts";
 import { type GrowthAxes, type GrowthStep, stepsOf } from "./growth-plan.ts";
-import { cpuSeconds } from "./process-figures.ts";
-import type { LoadProcess } from "./load-process.ts";
+import { cpuSeconds } from "./systems/process-figures.ts";
+import type { LoadProcess } from "./load/load-process.ts";
 import { type Plan, takeTurns } from "./rounds.ts";
-import { type HoldfastStore, largestNodeMiB } from "./holdfast-store.ts";
-import type { Systems } from "./systems.ts";
-import { type Work, type Workload, workload } from "./workload.ts";
+import { type HoldfastStore, largestNodeMiB } from "./systems/holdfast-store.ts";
+import type { Systems } from "./systems/systems.ts";
+import { type Work, type Workload, workload } from "./load/workload.ts";
 
 const PUTS_IN_FLIGHT = 256;
 const GETS_IN_FLIGHT = 64;

@@ -4,14 +4,14 @@ import { spawn, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { rateOf, type Row, rowOf } from "./figures.ts";
-import type { RunFigures } from "./load-process.ts";
-import { cpuByRole, cpuMicros } from "./process-figures.ts";
-import { short } from "./figure-text.ts";
+import { rateOf, type Row, rowOf } from "./report/figures.ts";
+import type { RunFigures } from "./load/load-process.ts";
+import { cpuByRole, cpuMicros } from "./systems/process-figures.ts";
+import { short } from "./report/figure-text.ts";
 import type { Plan } from "./rounds.ts";
-import type { Store } from "./store.ts";
+import type { Store } from "./systems/store.ts";
 import { undisturbed } from "./undisturbed.ts";
-import { VALUE_BYTES, valueOf } from "./workload.ts";
+import { VALUE_BYTES, valueOf } from "./load/workload.ts";
 
 type Work = "put" | "get";
 

@@ -4,13 +4,13 @@
 // In each turn, a producer adds jobs for some seconds. Then a worker with connections of its own
 // finishes as many.
 import { HAS_PACKAGES } from "../clients/packages.ts";
-import { short } from "./figure-text.ts";
-import { rateOf, type Report, type Row, rowOf } from "./figures.ts";
+import { short } from "./report/figure-text.ts";
+import { rateOf, type Report, type Row, rowOf } from "./report/figures.ts";
 import type { Flags } from "./flags.ts";
-import type { JobOrder, LoadProcess, RunFigures } from "./load-process.ts";
+import type { JobOrder, LoadProcess, RunFigures } from "./load/load-process.ts";
 import { type Plan, WARM_UP_MS } from "./rounds.ts";
-import type { Store } from "./store.ts";
-import type { Systems } from "./systems.ts";
+import type { Store } from "./systems/store.ts";
+import type { Systems } from "./systems/systems.ts";
 import { undisturbed } from "./undisturbed.ts";
 
 const MANY_AT_ONCE = 50;

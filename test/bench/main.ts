@@ -34,21 +34,21 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import { compareBuilds, notBuilt, workloadsFor } from "./against.ts";
-import { medianOf } from "./average.ts";
+import { medianOf } from "./report/average.ts";
 import { measureClients } from "./client-rounds.ts";
 import { failover } from "./failover.ts";
-import { OURS, regressions, type Report, type Single } from "./figures.ts";
+import { OURS, regressions, type Report, type Single } from "./report/figures.ts";
 import { type Flags, parseFlags, USAGE } from "./flags.ts";
 import { greedy } from "./greedy.ts";
 import { growth } from "./growth.ts";
-import { largestNodeMiB } from "./holdfast-store.ts";
+import { largestNodeMiB } from "./systems/holdfast-store.ts";
 import { hasWrk, measureHttp } from "./http-rounds.ts";
 import { backlog, jobs } from "./jobs.ts";
-import { besideRedis } from "./redis-tool.ts";
-import { tableOf } from "./report-text.ts";
+import { besideRedis } from "./systems/redis-tool.ts";
+import { tableOf } from "./report/report-text.ts";
 import type { Plan } from "./rounds.ts";
-import type { Store } from "./store.ts";
-import { Systems } from "./systems.ts";
+import type { Store } from "./systems/store.ts";
+import { Systems } from "./systems/systems.ts";
 import { addedNode, expiredKeys } from "./upkeep.ts";
 
 const note = (line: string): void => void process.stderr.write(`${line}\n`);

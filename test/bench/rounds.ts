@@ -1,11 +1,11 @@
 // Lets the stores take turns under the same workload, round after round, so that other work on the
 // machine affects all of them alike.
-import { rateOf, type Row, rowOf } from "./figures.ts";
-import type { LoadProcess, RunFigures } from "./load-process.ts";
-import { short } from "./figure-text.ts";
-import type { Store } from "./store.ts";
+import { rateOf, type Row, rowOf } from "./report/figures.ts";
+import type { LoadProcess, RunFigures } from "./load/load-process.ts";
+import { short } from "./report/figure-text.ts";
+import type { Store } from "./systems/store.ts";
 import { undisturbed } from "./undisturbed.ts";
-import { VALUE_BYTES, type Workload } from "./workload.ts";
+import { VALUE_BYTES, type Workload } from "./load/workload.ts";
 
 export interface Contestants {
   readonly load: Pick<LoadProcess, "fill" | "measure">;

@@ -6,7 +6,7 @@
 // with their values. The three operations take turns, so what else the machine does slows all of
 // them.
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import { closeClusters, ClusterProcess } from "../support/cluster-process.ts";
+import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 
 const KEYS = 100_000;
 const ROUNDS = 300;

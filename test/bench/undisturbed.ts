@@ -2,7 +2,7 @@
 // build in another window changes a figure by half. On other systems than Linux nothing is
 // repeated.
 import { setTimeout as sleep } from "node:timers/promises";
-import { othersSeconds } from "./process-figures.ts";
+import { othersSeconds } from "./systems/process-figures.ts";
 
 /** Cores. The kernel's own work for the disk and the network needs a part of this. */
 const OTHERS_MAX = 0.2;

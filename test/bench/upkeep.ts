@@ -2,12 +2,12 @@
 // deletes many expired keys.
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import { until } from "../support/cluster-process.ts";
-import { meanOf, medianOf } from "./average.ts";
-import { OURS, rateOf, type Single } from "./figures.ts";
-import type { HoldfastStore } from "./holdfast-store.ts";
-import type { LoadProcess } from "./load-process.ts";
-import { type Workload, workload } from "./workload.ts";
+import { until } from "../support/processes/cluster-process.ts";
+import { meanOf, medianOf } from "./report/average.ts";
+import { OURS, rateOf, type Single } from "./report/figures.ts";
+import type { HoldfastStore } from "./systems/holdfast-store.ts";
+import type { LoadProcess } from "./load/load-process.ts";
+import { type Workload, workload } from "./load/workload.ts";
 
 /** Number of keys, and of writes in flight. */
 const KEYS = 200_000;

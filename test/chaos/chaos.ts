@@ -5,17 +5,17 @@
 // The seed decides which processes are hit, when, and for how long. A run cannot be repeated
 // exactly, because real processes never have the same timing twice.
 import { setTimeout as sleep } from "node:timers/promises";
-import { ClosedLoop } from "../bench/closed-loop.ts";
-import { openDriver } from "../bench/driver.ts";
-import { keyOf, valueOf, workload } from "../bench/workload.ts";
-import { closeClusters, ClusterProcess } from "../support/cluster-process.ts";
-import { type CounterReport, Counters } from "../support/counters.ts";
-import { GreedyClients, type Place } from "../support/greedy-clients.ts";
+import { ClosedLoop } from "../bench/load/closed-loop.ts";
+import { openDriver } from "../bench/systems/driver.ts";
+import { keyOf, valueOf, workload } from "../bench/load/workload.ts";
+import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
+import { type CounterReport, Counters } from "../support/load/counters.ts";
+import { GreedyClients, type Place } from "../support/load/greedy-clients.ts";
 import { seededRandom } from "../support/random.ts";
-import { Load, LOAD_PREFIX, type LoadReport, type Verdict } from "../support/load.ts";
-import type { NodeProcess } from "../support/node-process.ts";
-import { type TransferReport, Transfers } from "../support/transfers.ts";
-import { WatchedKeys, type WatchReport } from "../support/watched-keys.ts";
+import { Load, LOAD_PREFIX, type LoadReport, type Verdict } from "../support/load/load.ts";
+import type { NodeProcess } from "../support/processes/node-process.ts";
+import { type TransferReport, Transfers } from "../support/load/transfers.ts";
+import { WatchedKeys, type WatchReport } from "../support/load/watched-keys.ts";
 
 export interface ChaosOptions {
   /** How long clients read and write. */

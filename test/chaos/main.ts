@@ -4,8 +4,8 @@
 // clean result into docs/guarantees.md.
 import { closeSync, openSync, writeSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { type Operation, serializeHistory } from "../simulation/history.ts";
-import { closeClusters } from "../support/cluster-process.ts";
+import { type Operation, serializeHistory } from "../simulation/checkers/history.ts";
+import { closeClusters } from "../support/processes/cluster-process.ts";
 import { grouped, recordResult } from "../support/record-result.ts";
 import { type ChaosOptions, isClean, runChaos, FAULT_NAMES, summary } from "./chaos.ts";
 

@@ -6,7 +6,7 @@ import { withBackend } from "bullmq";
 import { afterAll, expect, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
-import { closeClusters, ClusterProcess } from "../support/cluster-process.ts";
+import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { LONG } from "../support/long.ts";
 
 const JOBS = 10_000;

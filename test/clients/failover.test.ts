@@ -6,7 +6,7 @@ import { RateLimitStore } from "../../shared/client/adapters/rate-limit.ts";
 import { SessionStore } from "../../shared/client/adapters/session.ts";
 import { connect } from "../../shared/client/client.ts";
 import { NO_SECURITY } from "../../shared/net/security.ts";
-import { ClusterProcess, closeClusters, until } from "../support/cluster-process.ts";
+import { ClusterProcess, closeClusters, until } from "../support/processes/cluster-process.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 import { Browser, express, type Handler, serve, sessions, type Site } from "./web.ts";
 import { LONG } from "../support/long.ts";

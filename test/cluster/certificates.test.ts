@@ -9,11 +9,11 @@ import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../shared/client/client.ts";
 import type { TlsMaterial } from "../../shared/net/sockets.ts";
 import type { StatusAnswer } from "../../shared/protocol/client-messages.ts";
-import { freePort } from "../support/cluster-process.ts";
+import { freePort } from "../support/processes/cluster-process.ts";
 import { DAY_MS, materialFor, MountedSecret, sign } from "../support/dated-certificates.ts";
 import { longTest } from "../support/long.ts";
-import { killProcess, startProgram } from "../support/node-process.ts";
-import { folder, useOwnFolders } from "../support/own-folder.ts";
+import { killProcess, startProgram } from "../support/processes/node-process.ts";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
 useOwnFolders();
 

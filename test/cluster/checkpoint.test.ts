@@ -4,8 +4,8 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import { afterEach, expect } from "vitest";
 import { connect } from "../../shared/client/client.ts";
-import { closeEverything, expectFilled, fill } from "../support/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/cluster-process.ts";
+import { closeEverything, expectFilled, fill } from "../support/processes/cluster-checks.ts";
+import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
 import { longTest } from "../support/long.ts";
 
 const SMALL = 5_000;

@@ -2,8 +2,8 @@
 // writes while a coordinator dies (C8). All tests share one cluster, and each uses keys of its own.
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { connect, type KvClient, KvError } from "../../shared/client/client.ts";
-import { closeEverything } from "../support/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/cluster-process.ts";
+import { closeEverything } from "../support/processes/cluster-checks.ts";
+import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
 import { LONG } from "../support/long.ts";
 
 let cluster: ClusterProcess;

@@ -1,8 +1,8 @@
 // `stats` is right during an import, and after restarts.
 import { afterEach, expect, test } from "vitest";
 import { connect } from "../../shared/client/client.ts";
-import { closeEverything } from "../support/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/cluster-process.ts";
+import { closeEverything } from "../support/processes/cluster-checks.ts";
+import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
 
 const KEYS = 10_000;
 const AT_ONCE = 1_000;

@@ -2,9 +2,9 @@
 import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { until } from "../support/cluster-process.ts";
-import { killProcess, type NodeProcess, startProgram } from "../support/node-process.ts";
-import { folder, useOwnFolders } from "../support/own-folder.ts";
+import { until } from "../support/processes/cluster-process.ts";
+import { killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
 /** The picture in the README has this size. */
 const COLUMNS = 66;

@@ -6,12 +6,12 @@ import { existsSync, readFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { connect as connectClient } from "../../shared/client/client.ts";
-import { closeEverything, SEED } from "../support/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/cluster-process.ts";
+import { closeEverything, SEED } from "../support/processes/cluster-checks.ts";
+import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
 import { seededRandom } from "../support/random.ts";
 import { hostileLine } from "../support/hostile-lines.ts";
 import { LONG } from "../support/long.ts";
-import { RawLink } from "../support/node-process.ts";
+import { RawLink } from "../support/processes/node-process.ts";
 
 const CONNECTIONS = LONG ? 150 : 40;
 const LINES_EACH = 12;

@@ -7,8 +7,14 @@ import { connect, type Socket } from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { freePort, until } from "../support/cluster-process.ts";
-import { buildProgram, killNodes, type NodeProcess, startNode, startProgram } from "../support/node-process.ts";
+import { freePort, until } from "../support/processes/cluster-process.ts";
+import {
+  buildProgram,
+  killNodes,
+  type NodeProcess,
+  startNode,
+  startProgram,
+} from "../support/processes/node-process.ts";
 import { longTest } from "../support/long.ts";
 
 const WAIT_MS = 60_000;

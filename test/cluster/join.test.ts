@@ -2,12 +2,12 @@
 import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { openSession } from "../../shared/client/session.ts";
+import { openSession } from "../../shared/client/connection/session.ts";
 import type { NodeStatus } from "../../shared/protocol/client-messages.ts";
-import type { NodeId } from "../../shared/record.ts";
-import { ClusterProcess, freePort, until } from "../support/cluster-process.ts";
-import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/node-process.ts";
-import { folder, useOwnFolders } from "../support/own-folder.ts";
+import type { NodeId } from "../../shared/model/record.ts";
+import { ClusterProcess, freePort, until } from "../support/processes/cluster-process.ts";
+import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
 useOwnFolders();
 

@@ -3,9 +3,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import type { NodeId } from "../../shared/record.ts";
-import { closeEverything } from "../support/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/cluster-process.ts";
+import type { NodeId } from "../../shared/model/record.ts";
+import { closeEverything } from "../support/processes/cluster-checks.ts";
+import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
 import { longTest } from "../support/long.ts";
 
 const KEYS_DEFAULT = 3_000;

@@ -1,8 +1,8 @@
 // Large values travel between clients and storage nodes without passing through the leader.
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import { closeEverything } from "../support/cluster-checks.ts";
-import { ClusterProcess } from "../support/cluster-process.ts";
+import { closeEverything } from "../support/processes/cluster-checks.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 
 const LARGE = 100_000;
 

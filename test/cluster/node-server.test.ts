@@ -6,9 +6,9 @@ import { fileURLToPath } from "node:url";
 import { afterEach, describe, expect, test } from "vitest";
 import { STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
 import { LONG } from "../support/long.ts";
-import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/node-process.ts";
+import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
 import { stateWith } from "../support/states.ts";
-import { folder, useOwnFolders } from "../support/own-folder.ts";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
 const NODE_SERVER = fileURLToPath(new URL("../../node_server", import.meta.url));
 const links: RawLink[] = [];

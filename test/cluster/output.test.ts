@@ -2,7 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { beforeAll, expect, test } from "vitest";
-import { buildProgram } from "../support/node-process.ts";
+import { buildProgram } from "../support/processes/node-process.ts";
 
 const RUNTIME = fileURLToPath(new URL("../../runtime", import.meta.url));
 

@@ -3,9 +3,9 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { ask, replies, request } from "../coordinator/redis/talk.ts";
-import { closeEverything } from "../support/cluster-checks.ts";
-import { ClusterProcess, freePort, until } from "../support/cluster-process.ts";
-import { killProcess, type NodeProcess, startProgram } from "../support/node-process.ts";
+import { closeEverything } from "../support/processes/cluster-checks.ts";
+import { ClusterProcess, freePort, until } from "../support/processes/cluster-process.ts";
+import { killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
 
 let cluster: ClusterProcess;
 let program: NodeProcess;

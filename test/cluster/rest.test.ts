@@ -4,10 +4,10 @@ import fs from "node:fs";
 import { createServer } from "node:net";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { freePort, until } from "../support/cluster-process.ts";
+import { freePort, until } from "../support/processes/cluster-process.ts";
 import { longTest } from "../support/long.ts";
-import { type NodeProcess, startNode, startProgram } from "../support/node-process.ts";
-import { folder, useOwnFolders } from "../support/own-folder.ts";
+import { type NodeProcess, startNode, startProgram } from "../support/processes/node-process.ts";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
 useOwnFolders();
 

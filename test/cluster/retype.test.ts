@@ -1,6 +1,6 @@
 // `retype` on keys as release a1b35d9 has damaged them: the text of a collection, stored as bytes.
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { openSession } from "../../shared/client/session.ts";
+import { openSession } from "../../shared/client/connection/session.ts";
 import { runWords } from "../coordinator/shell/run-shell.ts";
 import { Doors } from "../support/value-paths.ts";
 

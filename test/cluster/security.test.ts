@@ -10,12 +10,12 @@ import { text } from "node:stream/consumers";
 import { connect as connectTls } from "node:tls";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { connect } from "../../shared/client/client.ts";
-import { openSession, type Session } from "../../shared/client/session.ts";
+import { openSession, type Session } from "../../shared/client/connection/session.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import type { TlsMaterial } from "../../shared/net/sockets.ts";
 import { Authority, type CertificateFiles } from "../support/certificates.ts";
-import { SEED } from "../support/cluster-checks.ts";
-import { freePort } from "../support/cluster-process.ts";
+import { SEED } from "../support/processes/cluster-checks.ts";
+import { freePort } from "../support/processes/cluster-process.ts";
 import { hostileLine } from "../support/hostile-lines.ts";
 import { LONG } from "../support/long.ts";
 import {
@@ -25,7 +25,7 @@ import {
   type NodeProcess,
   startNode,
   startProgram,
-} from "../support/node-process.ts";
+} from "../support/processes/node-process.ts";
 import { seededRandom } from "../support/random.ts";
 
 const ADMIN = "admin-token-0123456789abcdef";

@@ -3,9 +3,9 @@ import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ATOMIC_BYTES_MAX, lineBytesMax } from "../../shared/limits.ts";
-import { fitsOlderLines } from "../../shared/value.ts";
+import { fitsOlderLines } from "../../shared/model/value.ts";
 import { LONG } from "../support/long.ts";
-import { buildRelease, hasReleases, RELEASES } from "../support/release.ts";
+import { buildRelease, hasReleases, RELEASES } from "../support/processes/release.ts";
 import { Doors, type Pairs, READERS, type Value, wire, type Writer, WRITERS } from "../support/value-paths.ts";
 
 const KIB = 1024;

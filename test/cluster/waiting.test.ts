@@ -9,10 +9,16 @@ import path from "node:path";
 import { createInterface } from "node:readline";
 import { describe, expect, test } from "vitest";
 import { DirectoryInUseError, lockDirectory } from "../../shared/process/directory-lock.ts";
-import { freePort, until } from "../support/cluster-process.ts";
+import { freePort, until } from "../support/processes/cluster-process.ts";
 import { LONG } from "../support/long.ts";
-import { type Ended, killProcess, type NodeProcess, startNode, startProgram } from "../support/node-process.ts";
-import { folder, useOwnFolders } from "../support/own-folder.ts";
+import {
+  type Ended,
+  killProcess,
+  type NodeProcess,
+  startNode,
+  startProgram,
+} from "../support/processes/node-process.ts";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
 useOwnFolders();
 

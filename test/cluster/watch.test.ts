@@ -3,8 +3,8 @@
 import { afterAll, expect, test } from "vitest";
 import { connect } from "../../shared/client/client.ts";
 import { storageDriver } from "../../shared/client/adapters/unstorage.ts";
-import { closeEverything } from "../support/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/cluster-process.ts";
+import { closeEverything } from "../support/processes/cluster-checks.ts";
+import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
 import { LONG } from "../support/long.ts";
 
 const PATIENT = { timeoutMs: 30_000 };

@@ -16,8 +16,8 @@ import {
   overflowOf,
   type Watched,
   widthsThatCut,
-} from "../support/browser.ts";
-import { freePort, until } from "../support/cluster-process.ts";
+} from "../support/processes/browser.ts";
+import { freePort, until } from "../support/processes/cluster-process.ts";
 import {
   buildProgram,
   killNodes,
@@ -25,7 +25,7 @@ import {
   type NodeProcess,
   startNode,
   startProgram,
-} from "../support/node-process.ts";
+} from "../support/processes/node-process.ts";
 import { LONG } from "../support/long.ts";
 
 /** Much longer than anything takes on an idle machine. */

@@ -5,12 +5,12 @@ import http from "node:http";
 import net, { type AddressInfo, type Server } from "node:net";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
-import type { Gauges } from "../../coordinator/core/status.ts";
+import type { Gauges } from "../../coordinator/core/requests/status.ts";
 import type { OpenLocal, RawAnswer } from "../../coordinator/http/backend.ts";
 import { type Api, closeAll, noProcessMetrics, serveFake } from "../coordinator/http/rest.ts";
-import { freePort } from "../support/cluster-process.ts";
+import { freePort } from "../support/processes/cluster-process.ts";
 import { longTest } from "../support/long.ts";
-import { CHROMIUM, openBrowser, openPage, type Watched, widthsThatCut } from "../support/browser.ts";
+import { CHROMIUM, openBrowser, openPage, type Watched, widthsThatCut } from "../support/processes/browser.ts";
 
 const WAIT_MS = 60_000;
 const IDS = Array.from({ length: 12 }, (_, index) => `node-${index + 1}`);

@@ -5,9 +5,9 @@ import os from "node:os";
 import path from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { CHROMIUM, openBrowser, openPage } from "../support/browser.ts";
-import { freePort } from "../support/cluster-process.ts";
-import { buildProgram, killNodes, startNode, startProgram } from "../support/node-process.ts";
+import { CHROMIUM, openBrowser, openPage } from "../support/processes/browser.ts";
+import { freePort } from "../support/processes/cluster-process.ts";
+import { buildProgram, killNodes, startNode, startProgram } from "../support/processes/node-process.ts";
 
 const ADMIN = "admin-token-0123456789abcdef";
 const READER = "read-token-0123456789abcdef";

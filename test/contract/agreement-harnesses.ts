@@ -1,7 +1,7 @@
 // The implementations that agreement.ts tests: voters and an etcd in the simulator, and a real
 // etcd.
 
-import { LeaderTime } from "../../shared/cluster-time.ts";
+import { LeaderTime } from "../../shared/model/cluster-time.ts";
 import { EtcdAgreement, type EtcdConfig } from "../../coordinator/core/election/etcd.ts";
 import { EtcdCalls, type EtcdEffect } from "../../coordinator/core/election/etcd-calls.ts";
 import { Heartbeats } from "../../coordinator/core/election/heartbeats.ts";
@@ -9,18 +9,18 @@ import { LocalVoter } from "../../coordinator/core/election/local-voter.ts";
 import type { Leadership, StateLog } from "../../coordinator/core/election/agreement.ts";
 import { VoterAgreement } from "../../coordinator/core/election/campaign.ts";
 import { Voters } from "../../coordinator/core/election/voters.ts";
-import { EtcdGateway } from "../../coordinator/etcd/gateway.ts";
+import { EtcdGateway } from "../../coordinator/server/etcd/gateway.ts";
 import { CHANNELS, type Channel } from "../../coordinator/core/replicas/link.ts";
 import { Links } from "../../coordinator/core/replicas/links.ts";
-import type { ClusterState } from "../../shared/cluster-state.ts";
-import type { ClusterId, Incarnation, NodeId, OwnerId } from "../../shared/record.ts";
+import type { ClusterState } from "../../shared/model/cluster-state.ts";
+import type { ClusterId, Incarnation, NodeId, OwnerId } from "../../shared/model/record.ts";
 import { simulateSlots } from "../../shared/limits.ts";
-import { type Future, run } from "../../shared/coroutine.ts";
-import { allSlots } from "../../shared/hash.ts";
+import { type Future, run } from "../../coordinator/core/coroutine.ts";
+import { allSlots } from "../../shared/model/hash.ts";
 import { Timers } from "../../shared/timers.ts";
-import { Process } from "../simulation/process.ts";
-import { World } from "../simulation/world.ts";
-import { EtcdProcess } from "../support/etcd-process.ts";
+import { Process } from "../simulation/world/process.ts";
+import { World } from "../simulation/world/world.ts";
+import { EtcdProcess } from "../support/processes/etcd-process.ts";
 import type { AgreementHarness, Participant } from "./agreement.ts";
 
 const NODES = ["127.0.0.1:5001", "127.0.0.1:5002", "127.0.0.1:5003"];

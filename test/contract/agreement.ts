@@ -10,9 +10,9 @@ import {
   StateLog,
   type WonEpoch,
 } from "../../coordinator/core/election/agreement.ts";
-import type { ClusterState } from "../../shared/cluster-state.ts";
-import type { ClusterId, OwnerId } from "../../shared/record.ts";
-import { all, type Future, run, type Coroutine, sleep } from "../../shared/coroutine.ts";
+import type { ClusterState } from "../../shared/model/cluster-state.ts";
+import type { ClusterId, OwnerId } from "../../shared/model/record.ts";
+import { all, type Future, run, type Coroutine, sleep } from "../../coordinator/core/coroutine.ts";
 import type { Timers } from "../../shared/timers.ts";
 
 export interface AgreementHarness {

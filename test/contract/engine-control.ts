@@ -1,6 +1,6 @@
 // The engine contract, part 2: purges, roles of slots, and the control state after a restart.
 import { expect, test } from "vitest";
-import { type ClusterId, type Incarnation, type NodeId, type OwnerId, ZERO } from "../../shared/record.ts";
+import { type ClusterId, type Incarnation, type NodeId, type OwnerId, ZERO } from "../../shared/model/record.ts";
 import { slotState } from "../../storage-node/engine/control-state.ts";
 import { type EngineContext, listAll, recount, SLOT, value, write } from "./engine-fixtures.ts";
 

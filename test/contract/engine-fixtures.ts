@@ -1,7 +1,7 @@
 // What the tests of the engine contract share: the harness of an engine, records to append, and an
 // independent way to compute summaries.
 import { expect } from "vitest";
-import { EMPTY_DIGEST, endsPart, entryDigest, toggle } from "../../shared/hash.ts";
+import { EMPTY_DIGEST, endsPart, entryDigest, toggle } from "../../shared/model/hash.ts";
 import {
   compare,
   type StoredRecord,
@@ -9,7 +9,7 @@ import {
   valueBytes,
   type Version,
   type WireValue,
-} from "../../shared/record.ts";
+} from "../../shared/model/record.ts";
 import type { Engine, ListedEntry, WalRecord } from "../../storage-node/engine/engine.ts";
 import type { Part, SlotSummary } from "../../storage-node/engine/slot-summary.ts";
 

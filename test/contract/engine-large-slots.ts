@@ -9,7 +9,7 @@ import {
   type StoredRecord,
   type Version,
   ZERO,
-} from "../../shared/record.ts";
+} from "../../shared/model/record.ts";
 import type { Engine, ScanRange, WalRecord } from "../../storage-node/engine/engine.ts";
 import { LONG } from "../support/long.ts";
 import { seededRandom } from "../support/random.ts";

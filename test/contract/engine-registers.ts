@@ -1,8 +1,8 @@
 // The engine contract, part 1: log positions, durability, and reading, listing and counting keys.
 import { expect, test } from "vitest";
-import { EMPTY_DIGEST } from "../../shared/hash.ts";
+import { EMPTY_DIGEST } from "../../shared/model/hash.ts";
 import { SLOTS } from "../../shared/limits.ts";
-import { type StoredRecord, type WireValue, ZERO } from "../../shared/record.ts";
+import { type StoredRecord, type WireValue, ZERO } from "../../shared/model/record.ts";
 import type { Engine } from "../../storage-node/engine/engine.ts";
 import { type EngineContext, listAll, recount, SLOT, value, write } from "./engine-fixtures.ts";
 

@@ -2,7 +2,7 @@
 // empty engine, and can close, crash and reopen it. The single tests are in engine-registers.ts,
 // engine-control.ts and engine-large-slots.ts. This file runs them, and adds random histories.
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { compare, compareKeys, type StoredRecord, type Version, ZERO } from "../../shared/record.ts";
+import { compare, compareKeys, type StoredRecord, type Version, ZERO } from "../../shared/model/record.ts";
 import type { Engine, WalRecord } from "../../storage-node/engine/engine.ts";
 import { LONG } from "../support/long.ts";
 import { seededRandom } from "../support/random.ts";

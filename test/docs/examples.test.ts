@@ -12,8 +12,8 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
-import { freePort } from "../support/cluster-process.ts";
-import { buildProgram } from "../support/node-process.ts";
+import { freePort } from "../support/processes/cluster-process.ts";
+import { buildProgram } from "../support/processes/node-process.ts";
 import { type CodeBlock, codeBlocks } from "./markdown.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));

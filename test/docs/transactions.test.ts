@@ -5,7 +5,7 @@ import path from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { afterAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import { closeClusters, ClusterProcess } from "../support/cluster-process.ts";
+import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { codeBlocks } from "./markdown.ts";
 
 const PAGE = fileURLToPath(new URL("../../docs/client.md", import.meta.url));

@@ -3,9 +3,9 @@
 import { describe, expect, test } from "vitest";
 import { Coordinator } from "../../coordinator/core/coordinator.ts";
 import { AssertionError } from "../../shared/assert.ts";
-import type { Incarnation, OwnerId } from "../../shared/record.ts";
+import type { Incarnation, OwnerId } from "../../shared/model/record.ts";
 import { StorageNode } from "../../storage-node/core/node.ts";
-import { MemoryDisk, MemoryEngine } from "../../storage-node/engine/memory-engine.ts";
+import { MemoryDisk, MemoryEngine } from "../support/engine/memory-engine.ts";
 
 type Line = Readonly<Record<string, unknown>>;
 

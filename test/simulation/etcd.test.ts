@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { simulateSlots } from "../../shared/limits.ts";
 import { runSeed } from "./run.ts";
-import { addMembers } from "./members.ts";
-import { World } from "./world.ts";
+import { addMembers } from "./world/members.ts";
+import { World } from "./world/world.ts";
 import { LONG } from "../support/long.ts";
 
 const SEEDS = LONG ? 3_000 : 10;

@@ -2,9 +2,9 @@
 // leader leads again, and the delayed put arrives there. It must not be applied a second time (C8).
 import { expect, test } from "vitest";
 import { simulateSlots } from "../../shared/limits.ts";
-import { addMembers } from "./members.ts";
-import { Process } from "./process.ts";
-import { Asking, World, type Message } from "./world.ts";
+import { addMembers } from "./world/members.ts";
+import { Process } from "./world/process.ts";
+import { Asking, World, type Message } from "./world/world.ts";
 
 const FIRST = "127.0.0.1:7401";
 const SECOND = "127.0.0.1:7402";

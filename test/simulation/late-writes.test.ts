@@ -2,11 +2,11 @@
 import { performance } from "node:perf_hooks";
 import { expect, test } from "vitest";
 import { simulateSlots } from "../../shared/limits.ts";
-import { libraryClient } from "./library-client.ts";
-import { addMembers } from "./members.ts";
-import { Process } from "./process.ts";
-import { installVirtualTime, replace } from "./virtual-time.ts";
-import { Asking, type Message, World } from "./world.ts";
+import { libraryClient } from "./workloads/library-client.ts";
+import { addMembers } from "./world/members.ts";
+import { Process } from "./world/process.ts";
+import { installVirtualTime, replace } from "./world/virtual-time.ts";
+import { Asking, type Message, World } from "./world/world.ts";
 
 const LEADER = "127.0.0.1:7401";
 

@@ -2,8 +2,8 @@
 // wrong arguments.
 import { Command, Option } from "commander";
 import { grouped, recordResult } from "../support/record-result.ts";
-import { QUICK, SLOW } from "./planted-bugs.ts";
-import { SHAPES, type Shape } from "./shapes.ts";
+import { QUICK, SLOW } from "./scenarios/planted-bugs.ts";
+import { SHAPES, type Shape } from "./scenarios/shapes.ts";
 import { runSeed, type RunOptions, type RunResult } from "./run.ts";
 
 const PLANTED_BUGS = [...QUICK, ...SLOW];

@@ -15,8 +15,8 @@
 // coordinator/slots/update.test.ts, W7 in timelines.test.ts, and C12 in coordinator/scan.test.ts.
 import { afterAll, expect, test } from "vitest";
 import { runSeed } from "./run.ts";
-import { QUICK, SLOW } from "./planted-bugs.ts";
-import { SHAPES } from "./shapes.ts";
+import { QUICK, SLOW } from "./scenarios/planted-bugs.ts";
+import { SHAPES } from "./scenarios/shapes.ts";
 import { LONG } from "../support/long.ts";
 
 const TIMEOUT_MS = LONG ? 1_800_000 : 180_000;

@@ -1,10 +1,10 @@
 // Links of limited speed, and clients that get too few answers because of them.
 import { expect, test } from "vitest";
 import { Timers } from "../../shared/timers.ts";
-import { Network, type Connection } from "./network.ts";
-import { Process } from "./process.ts";
-import { seeded } from "./random.ts";
-import { starvedIn } from "./starvation.ts";
+import { Network, type Connection } from "./world/network.ts";
+import { Process } from "./world/process.ts";
+import { seeded } from "./world/random.ts";
+import { starvedIn } from "./checkers/starvation.ts";
 
 /** A connection with 1,000 bytes per millisecond. `arrivals` has the time of each message. */
 function narrowLink(): { timers: Timers; sender: Process; link: Connection; arrivals: number[] } {

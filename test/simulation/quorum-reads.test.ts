@@ -1,11 +1,11 @@
 // A client learns who holds a slot just while the slot moves (Q2). Then it reads from the old
 // members.
 import { expect, test } from "vitest";
-import { slotOf } from "../../shared/hash.ts";
+import { slotOf } from "../../shared/model/hash.ts";
 import { simulateSlots } from "../../shared/limits.ts";
-import { addMembers } from "./members.ts";
-import { type BeginReading, QuorumReader } from "./quorum-readers.ts";
-import { type Message, World } from "./world.ts";
+import { addMembers } from "./world/members.ts";
+import { type BeginReading, QuorumReader } from "./workloads/quorum-readers.ts";
+import { type Message, World } from "./world/world.ts";
 
 const FIRST = "127.0.0.1:7401";
 const KEY = "apple";

@@ -4,29 +4,29 @@
 // In the end all faults are undone. From then on everything that has begun must finish in time, and
 // replicas must become equal. Every key is read once more, and the history is checked.
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { NodeId } from "../../shared/record.ts";
+import type { NodeId } from "../../shared/model/record.ts";
 import { simulateParts, simulateSlots } from "../../shared/limits.ts";
-import { ApplicationClients } from "./applications.ts";
-import { Clients } from "./clients.ts";
-import { DirectReads } from "./direct-reads.ts";
-import { Faults } from "./faults.ts";
-import { labelOf, LargeClients, SLOW_READER } from "./large-clients.ts";
-import { wrongLifetimeIn } from "./lifetimes.ts";
-import { checkHistory } from "./linearizability.ts";
-import { COORDINATORS } from "./leader-faults.ts";
-import { plantBugs } from "./replaced-methods.ts";
-import type { Message } from "./network.ts";
-import { Scanner } from "./scanners.ts";
-import { type BeginReading, QuorumReader } from "./quorum-readers.ts";
-import { between, chance, pick, seeded, type Random } from "./random.ts";
-import { differenceOf, heldForGood, isEqual, isServed, missingCopy } from "./replicas.ts";
-import { anyScenario, CLIENT_LATE_MS_WITH_COLLECTION, type Load, type Scenario } from "./scenario.ts";
-import { starvedIn } from "./starvation.ts";
-import { Transactors } from "./transactors.ts";
-import { installVirtualTime } from "./virtual-time.ts";
-import { Watchers } from "./watchers.ts";
-import { World } from "./world.ts";
-import { hasZones, zoneAt, Zones } from "./zones.ts";
+import { ApplicationClients } from "./workloads/applications.ts";
+import { Clients } from "./workloads/clients.ts";
+import { DirectReads } from "./workloads/direct-reads.ts";
+import { Faults } from "./scenarios/faults.ts";
+import { labelOf, LargeClients, SLOW_READER } from "./workloads/large-clients.ts";
+import { wrongLifetimeIn } from "./checkers/lifetimes.ts";
+import { checkHistory } from "./checkers/linearizability.ts";
+import { COORDINATORS } from "./scenarios/leader-faults.ts";
+import { plantBugs } from "./scenarios/replaced-methods.ts";
+import type { Message } from "./world/network.ts";
+import { Scanner } from "./workloads/scanners.ts";
+import { type BeginReading, QuorumReader } from "./workloads/quorum-readers.ts";
+import { between, chance, pick, seeded, type Random } from "./world/random.ts";
+import { differenceOf, heldForGood, isEqual, isServed, missingCopy } from "./checkers/replicas.ts";
+import { anyScenario, CLIENT_LATE_MS_WITH_COLLECTION, type Load, type Scenario } from "./scenarios/scenario.ts";
+import { starvedIn } from "./checkers/starvation.ts";
+import { Transactors } from "./workloads/transactors.ts";
+import { installVirtualTime } from "./world/virtual-time.ts";
+import { Watchers } from "./workloads/watchers.ts";
+import { World } from "./world/world.ts";
+import { hasZones, zoneAt, Zones } from "./scenarios/zones.ts";
 
 export interface RunResult {
   readonly seed: number;

@@ -2,7 +2,7 @@
 // fails prints the command that repeats it.
 import { expect, test } from "vitest";
 import { runSeed } from "./run.ts";
-import { SHAPES, type Shape } from "./shapes.ts";
+import { SHAPES, type Shape } from "./scenarios/shapes.ts";
 import { LONG } from "../support/long.ts";
 
 const SEEDS = LONG ? 20_000 : 10;

@@ -7,12 +7,12 @@
 import { describe, expect, test } from "vitest";
 import { simulateSlots } from "../../shared/limits.ts";
 import { LONG } from "../support/long.ts";
-import { Clients } from "./clients.ts";
-import { checkHistory } from "./linearizability.ts";
-import { addMembers } from "./members.ts";
-import type { Message, Passing } from "./network.ts";
-import { isEqual } from "./replicas.ts";
-import { World } from "./world.ts";
+import { Clients } from "./workloads/clients.ts";
+import { checkHistory } from "./checkers/linearizability.ts";
+import { addMembers } from "./world/members.ts";
+import type { Message, Passing } from "./world/network.ts";
+import { isEqual } from "./checkers/replicas.ts";
+import { World } from "./world/world.ts";
 
 const LEADER = "127.0.0.1:7401";
 const KEYS = ["apple", "pear", "plum", "fig"];

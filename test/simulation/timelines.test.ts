@@ -7,13 +7,13 @@ import type { Change } from "../../shared/client/watch.ts";
 import { KvError } from "../../shared/errors.ts";
 import { simulateSlots } from "../../shared/limits.ts";
 import { LONG } from "../support/long.ts";
-import { sleep } from "./application.ts";
-import { libraryClient } from "./library-client.ts";
-import { addMembers } from "./members.ts";
-import { Process } from "./process.ts";
-import type { SimulatedNode } from "./simulated-node.ts";
-import { installVirtualTime } from "./virtual-time.ts";
-import { World } from "./world.ts";
+import { sleep } from "./workloads/application.ts";
+import { libraryClient } from "./workloads/library-client.ts";
+import { addMembers } from "./world/members.ts";
+import { Process } from "./world/process.ts";
+import type { SimulatedNode } from "./world/simulated-node.ts";
+import { installVirtualTime } from "./world/virtual-time.ts";
+import { World } from "./world/world.ts";
 
 type State = Record<string, string>;
 const STEPS = [

@@ -2,10 +2,10 @@
 // about on purpose, with the rule and without it.
 import { describe, expect, test } from "vitest";
 import type { Maintenance } from "../../coordinator/core/leader.ts";
-import { slotOf } from "../../shared/hash.ts";
+import { slotOf } from "../../shared/model/hash.ts";
 import { simulateSlots } from "../../shared/limits.ts";
-import { addMembers } from "./members.ts";
-import { type Message, World } from "./world.ts";
+import { addMembers } from "./world/members.ts";
+import { type Message, World } from "./world/world.ts";
 
 const [FIRST, SECOND, THIRD] = ["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"] as const;
 

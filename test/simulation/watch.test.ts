@@ -1,11 +1,11 @@
 // What one watcher is told, line by line (W1 to W8).
 import { expect, test } from "vitest";
-import { slotOf } from "../../shared/hash.ts";
+import { slotOf } from "../../shared/model/hash.ts";
 import { WATCHERS_MAX } from "../../shared/limits.ts";
-import type { Connection, Message } from "./network.ts";
-import { Process } from "./process.ts";
-import type { SimulatedNode } from "./simulated-node.ts";
-import { World } from "./world.ts";
+import type { Connection, Message } from "./world/network.ts";
+import { Process } from "./world/process.ts";
+import type { SimulatedNode } from "./world/simulated-node.ts";
+import { World } from "./world/world.ts";
 
 const LEADER = "127.0.0.1:7401";
 const NODE = "127.0.0.1:5001";

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { closeAll, RestCluster } from "../coordinator/http/rest.ts";
 import { readExposition } from "../support/exposition-check.ts";
-import { killProcess, type NodeProcess, startNode } from "../support/node-process.ts";
+import { killProcess, type NodeProcess, startNode } from "../support/processes/node-process.ts";
 
 let cluster: RestCluster;
 let node: NodeProcess;

@@ -3,8 +3,8 @@
 // `isLinearizableByBruteForce` tries every order of the operations. It shares no code with the
 // checker.
 
-import type { Operation, OperationName } from "../simulation/history.ts";
-import type { CheckResult } from "../simulation/linearizability.ts";
+import type { Operation, OperationName } from "../simulation/checkers/history.ts";
+import type { CheckResult } from "../simulation/checkers/linearizability.ts";
 
 export type Rest = Partial<Omit<Operation, "op" | "invoked" | "completed">>;
 

@@ -3,11 +3,11 @@
 // Writes become durable only when the test calls `sync`. So a test sees which answers come before
 // and which after that. `crash` starts a new node on the same disk.
 import { assert } from "../../shared/assert.ts";
-import type { Incarnation, Stamp, Version } from "../../shared/record.ts";
+import type { Incarnation, Stamp, Version } from "../../shared/model/record.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
-import { slotOf } from "../../shared/hash.ts";
+import { slotOf } from "../../shared/model/hash.ts";
 import { StorageNode, type NodeEffect } from "../../storage-node/core/node.ts";
-import { MemoryDisk, MemoryEngine } from "../../storage-node/engine/memory-engine.ts";
+import { MemoryDisk, MemoryEngine } from "./engine/memory-engine.ts";
 
 export type Message = Readonly<Record<string, unknown>>;
 

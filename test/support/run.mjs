@@ -28,7 +28,7 @@ const VERSION_TESTS = [
   "test/shared/net/",
   "test/shared/process/",
   "test/shared/client/updates.test.ts",
-  "test/storage-node/engine/table.test.ts",
+  "test/storage-node/engine/table/table.test.ts",
   "test/storage-node/engine/codec.test.ts",
 ];
 const DOWNLOAD_MS_MAX = 300_000;

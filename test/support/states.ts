@@ -1,5 +1,5 @@
 // Cluster states for tests of voters, which only store them.
-import { encodeState, type ClusterState } from "../../shared/cluster-state.ts";
+import { encodeState, type ClusterState } from "../../shared/model/cluster-state.ts";
 import { SLOTS } from "../../shared/limits.ts";
 
 const UUID = "00000000-0000-4000-8000-000000000000";

@@ -102,7 +102,7 @@ export const librariesHaveOneHome: Rule = (files) =>
   files.filter(isOurs).flatMap((file) => {
     const wrong = importsOf(file).filter(
       ({ specifier }) =>
-        (specifier === "lmdb" && file.path !== "storage-node/engine/table.ts") ||
+        (specifier === "lmdb" && file.path !== "storage-node/engine/table/table.ts") ||
         (specifier === "ndjson" && !file.path.startsWith("shared/net/")) ||
         (/^(?:fastify|ajv)\b/.test(specifier) && !file.path.startsWith("coordinator/http/")),
     );

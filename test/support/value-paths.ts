@@ -5,13 +5,13 @@ import net from "node:net";
 import path from "node:path";
 import { RedisServer } from "../../coordinator/redis/server.ts";
 import { connect, type Entry, type KvClient } from "../../shared/client/client.ts";
-import { openSession } from "../../shared/client/session.ts";
+import { openSession } from "../../shared/client/connection/session.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import { NO_SECURITY } from "../../shared/net/security.ts";
-import type { WireValue } from "../../shared/record.ts";
+import type { WireValue } from "../../shared/model/record.ts";
 import { request, talk } from "../coordinator/redis/talk.ts";
 import { type Printed, runLines, runWords } from "../coordinator/shell/run-shell.ts";
-import { type ClusterOptions, ClusterProcess, freePort } from "./cluster-process.ts";
+import { type ClusterOptions, ClusterProcess, freePort } from "./processes/cluster-process.ts";
 
 export type Value = string | Uint8Array;
 export type Pairs = readonly (readonly [key: string, value: Value])[];

@@ -10,11 +10,11 @@
 //
 // Data would be safe even without this, because storage nodes refuse old epochs (N2).
 
-import { assertState, type ClusterState, type Voter } from "../../../shared/cluster-state.ts";
-import { type Coroutine, Future, wait } from "../../../shared/coroutine.ts";
+import { assertState, type ClusterState, type Voter } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, Future, wait } from "../coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { HEARTBEAT_MS } from "../../../shared/limits.ts";
-import type { Ballot, ClusterId, OwnerId } from "../../../shared/record.ts";
+import type { Ballot, ClusterId, OwnerId } from "../../../shared/model/record.ts";
 
 export interface Agreement {
   /** Where the state is kept, as shown to users. Undefined if storage nodes vote. */

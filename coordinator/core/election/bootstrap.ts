@@ -4,14 +4,14 @@
 //
 // `handshake` is used for every joining node, the first one and later ones.
 
-import { type ClusterState, encodeState } from "../../../shared/cluster-state.ts";
-import { type Coroutine, sleep, wait } from "../../../shared/coroutine.ts";
+import { type ClusterState, encodeState } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { allSlots, SORTED_SEEDS } from "../../../shared/hash.ts";
-import type { LogPosition } from "../../../shared/log-positions.ts";
+import { allSlots, SORTED_SEEDS } from "../../../shared/model/hash.ts";
+import type { LogPosition } from "../../../shared/model/log-positions.ts";
 import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
-import { type Ballot, type ClusterId, isZone, type OwnerId } from "../../../shared/record.ts";
+import { type Ballot, type ClusterId, isZone, type OwnerId } from "../../../shared/model/record.ts";
 import type { Links } from "../replicas/links.ts";
 import { FIRST_STAMP } from "../replicas/peers.ts";
 import { withNewTimeline } from "../watch/timelines.ts";

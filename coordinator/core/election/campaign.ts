@@ -16,11 +16,18 @@ import {
   memberOf,
   type Voter,
   votesNeeded,
-} from "../../../shared/cluster-state.ts";
-import { type Coroutine, Future, gather, sleep, wait } from "../../../shared/coroutine.ts";
+} from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, Future, gather, sleep, wait } from "../coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import type { InspectResult } from "../../../shared/protocol/node-messages.ts";
-import { type Ballot, type ClusterId, compare, type Incarnation, type OwnerId, ZERO } from "../../../shared/record.ts";
+import {
+  type Ballot,
+  type ClusterId,
+  compare,
+  type Incarnation,
+  type OwnerId,
+  ZERO,
+} from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
 import { withNewTimeline } from "../watch/timelines.ts";

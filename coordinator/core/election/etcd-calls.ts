@@ -1,7 +1,7 @@
-// What the election needs of an etcd. coordinator/etcd/gateway.ts translates these requests to
+// What the election needs of an etcd. coordinator/server/etcd/gateway.ts translates these requests to
 // etcd's API, and answers each of them within a limited time.
 
-import { Future } from "../../../shared/coroutine.ts";
+import { Future } from "../coroutine.ts";
 
 export type EtcdRequest =
   /** Reads all keys at the same moment. */

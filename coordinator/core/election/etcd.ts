@@ -11,11 +11,11 @@
 // restored from a backup has lost changes, so candidates also ask the storage nodes which epoch and
 // state they know.
 
-import { type ClusterState, decodeState, encodeState, majority } from "../../../shared/cluster-state.ts";
-import { type Coroutine, gather, sleep, wait } from "../../../shared/coroutine.ts";
+import { type ClusterState, decodeState, encodeState, majority } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, gather, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { InspectResult } from "../../../shared/protocol/node-messages.ts";
-import { type Ballot, type ClusterId, compare, type OwnerId } from "../../../shared/record.ts";
+import { type Ballot, type ClusterId, compare, type OwnerId } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
 import { withNewTimeline } from "../watch/timelines.ts";

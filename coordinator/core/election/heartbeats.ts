@@ -8,11 +8,17 @@
 // If etcd elects the leader, a majority of the nodes confirms it instead of voters, or a live lease
 // does. So clients can go on while etcd is down.
 
-import { type ClusterState, confirmersOf, type Voter, votesNeeded } from "../../../shared/cluster-state.ts";
-import { aheadText, type Clocks, type LeaderTime, TIME_UNSURE, type TimeReport } from "../../../shared/cluster-time.ts";
-import { type Coroutine, type Future, sleep, wait } from "../../../shared/coroutine.ts";
+import { type ClusterState, confirmersOf, type Voter, votesNeeded } from "../../../shared/model/cluster-state.ts";
+import {
+  aheadText,
+  type Clocks,
+  type LeaderTime,
+  TIME_UNSURE,
+  type TimeReport,
+} from "../../../shared/model/cluster-time.ts";
+import { type Coroutine, type Future, sleep, wait } from "../coroutine.ts";
 import { HEARTBEAT_MS, LEASE_MS } from "../../../shared/limits.ts";
-import { type Ballot, compare } from "../../../shared/record.ts";
+import { type Ballot, compare } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Answer } from "../replicas/link.ts";
 import type { Leadership, StateLog } from "./agreement.ts";

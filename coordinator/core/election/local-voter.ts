@@ -3,13 +3,13 @@
 // record is on disk. If it cannot be written, the vote is refused, and the next request tries to
 // write it again.
 
-import { FollowedTime } from "../../../shared/cluster-time.ts";
-import { Future } from "../../../shared/coroutine.ts";
+import { FollowedTime } from "../../../shared/model/cluster-time.ts";
+import { Future } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeRequestOf } from "../../../shared/protocol/node-messages.ts";
 import { LOG_POSITIONS_MAX } from "../../../shared/limits.ts";
-import { higherPositions, type LogPosition, withPositions } from "../../../shared/log-positions.ts";
-import { type ClusterId, ZERO } from "../../../shared/record.ts";
+import { higherPositions, type LogPosition, withPositions } from "../../../shared/model/log-positions.ts";
+import { type ClusterId, ZERO } from "../../../shared/model/record.ts";
 import {
   accept,
   applyVoterChange,
@@ -18,7 +18,7 @@ import {
   prevote,
   type VoterDecision,
   type VoterRecord,
-} from "../../../shared/voter.ts";
+} from "../../../shared/model/voter.ts";
 import { type Answer, failure } from "../replicas/link.ts";
 
 /** The content of the voter file. */

@@ -13,10 +13,10 @@ import {
   type Member,
   type Voter,
   votesNeeded,
-} from "../../../shared/cluster-state.ts";
+} from "../../../shared/model/cluster-state.ts";
 import { VOTERS_MAX } from "../../../shared/limits.ts";
 import type { InspectResult } from "../../../shared/protocol/node-messages.ts";
-import { type Ballot, compare, type OwnerId } from "../../../shared/record.ts";
+import { type Ballot, compare, type OwnerId } from "../../../shared/model/record.ts";
 
 /** The lost voters may have held elections that nobody else knows of. */
 const EPOCH_MARGIN = 1_024;

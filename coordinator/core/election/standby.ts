@@ -7,17 +7,17 @@
 // its majority (C10), the standby tries to win again. It needs no data for that, only addresses,
 // because voters or etcd keep the cluster state.
 
-import { type CertificateReport, parseReport } from "../../../shared/certificates.ts";
-import { type ClusterState, decodeState, encodeState, STATE_FORMAT } from "../../../shared/cluster-state.ts";
-import { type Coroutine, type Future, sleep, wait } from "../../../shared/coroutine.ts";
+import { type CertificateReport, parseReport } from "../../../shared/model/certificates.ts";
+import { type ClusterState, decodeState, encodeState, STATE_FORMAT } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, type Future, sleep, wait } from "../coroutine.ts";
 import { errorAnswer, KvError } from "../../../shared/errors.ts";
 import { HEARTBEAT_MS } from "../../../shared/limits.ts";
 import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
-import { type Ballot, type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/record.ts";
+import { type Ballot, type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Links } from "../replicas/links.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 import type { AcceptedState, Agreement, CampaignResult, WonEpoch } from "./agreement.ts";
 
 const RETRY_MS = 150;

@@ -8,7 +8,7 @@
 // overlap. Example: node C joins A and B. The set first grows to A, B, C and the record, and then
 // shrinks to A, B and C.
 
-import { type ClusterState, type Member, type Voter, votesNeeded } from "../../../shared/cluster-state.ts";
+import { type ClusterState, type Member, type Voter, votesNeeded } from "../../../shared/model/cluster-state.ts";
 import { VOTERS_MAX } from "../../../shared/limits.ts";
 import { zoneNumbers } from "../ring/zones.ts";
 

@@ -5,10 +5,10 @@
 // An answer counts as a refusal if it comes from an old copy of the voter's data, because that has
 // forgotten promises (N11).
 
-import { type ClusterState, encodeState, type Voter } from "../../../shared/cluster-state.ts";
-import { type Coroutine, Future, run, sleep, wait } from "../../../shared/coroutine.ts";
+import { type ClusterState, encodeState, type Voter } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import type { NodeRequestOf } from "../../../shared/protocol/node-messages.ts";
-import type { Ballot, ClusterId } from "../../../shared/record.ts";
+import type { Ballot, ClusterId } from "../../../shared/model/record.ts";
 import { type Answer, failure } from "../replicas/link.ts";
 import type { Links } from "../replicas/links.ts";
 import { LogPositions } from "../replicas/log-positions.ts";

@@ -9,13 +9,13 @@
 // are equal, its old tombstones can be removed (tombstones.ts). While clients are active, all of
 // this is throttled.
 
-import { all, type Coroutine, run, sleep, wait } from "../../../shared/coroutine.ts";
+import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import type { RepairProgress } from "../../../shared/protocol/client-messages.ts";
-import { compare, type NodeId, ZERO } from "../../../shared/record.ts";
-import type { Journals } from "../atomic/journals.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import { compare, type NodeId, ZERO } from "../../../shared/model/record.ts";
+import type { Journals } from "../transactions/journals.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 import {
   clearHints,
   clearHintsAfterRepair,

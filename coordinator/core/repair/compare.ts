@@ -4,13 +4,13 @@
 //
 // Slots that are being moved, or of which too few members answer, are skipped.
 
-import { all, type Coroutine, type Future, wait } from "../../../shared/coroutine.ts";
+import { all, type Coroutine, type Future, wait } from "../coroutine.ts";
 import type { DigestResult, OpResult } from "../../../shared/protocol/node-messages.ts";
-import { compare, equal, type NodeId, type Version } from "../../../shared/record.ts";
-import { digestsAgree, type SlotDigest, slotDigests } from "../moves/digests.ts";
-import type { Slot } from "../slots/slot.ts";
+import { compare, equal, type NodeId, type Version } from "../../../shared/model/record.ts";
+import { digestsAgree, type SlotDigest, slotDigests } from "../rebalance/digests.ts";
+import type { Slot } from "../sequencer/slot.ts";
 import type { Compared } from "../replicas/listing.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 
 const DIGEST_TIMEOUT_MS = 2_000;
 

@@ -3,15 +3,15 @@
 // All replicas list the keys whose values have expired. If a quorum lists the same version, and no
 // write of the slot was under way then or has begun since, the leader deletes the key without
 // looking again. If not, it reads the key like a client would, which deletes it, too (E3).
-import { all, type Coroutine, sleep, wait } from "../../../shared/coroutine.ts";
+import { all, type Coroutine, sleep, wait } from "../coroutine.ts";
 import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
-import { pauseAfter } from "../slots/throttle.ts";
-import type { Sequencer } from "../slots/sequencer.ts";
-import type { Slot } from "../slots/slot.ts";
-import { repairRead } from "../slots/repair-read.ts";
-import { ownRead, type ReadOperation } from "../slots/operation.ts";
+import { pauseAfter } from "../sequencer/throttle.ts";
+import type { Sequencer } from "../sequencer/sequencer.ts";
+import type { Slot } from "../sequencer/slot.ts";
+import { repairRead } from "../sequencer/repair-read.ts";
+import { ownRead, type ReadOperation } from "../sequencer/operation.ts";
 import { type ComparedKey, Listing, newestOf } from "../replicas/listing.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 
 /** An idle leader looks at all slots once in this time. */
 const ROUND_MS = 2_000;

@@ -7,9 +7,9 @@
 // A wrong hint costs one comparison and no data. For each node there is also the lowest version
 // that it missed, and repair begins there.
 
-import type { ClusterState } from "../../../shared/cluster-state.ts";
+import type { ClusterState } from "../../../shared/model/cluster-state.ts";
 import { SLOTS } from "../../../shared/limits.ts";
-import { compare, type NodeId, type Version } from "../../../shared/record.ts";
+import { compare, type NodeId, type Version } from "../../../shared/model/record.ts";
 
 const CLEAR = 0;
 const UNCHECKED = 1;

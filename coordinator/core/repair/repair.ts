@@ -7,19 +7,19 @@
 //
 // Values pass through the coordinator, so the keys and bytes that are in flight are limited.
 
-import { all, type Coroutine, run, wait } from "../../../shared/coroutine.ts";
+import { all, type Coroutine, run, wait } from "../coroutine.ts";
 import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD } from "../../../shared/limits.ts";
 import type { DataOp, OpResult, ReadResult } from "../../../shared/protocol/node-messages.ts";
-import { compare, equal, type NodeId, type Version } from "../../../shared/record.ts";
-import { askAll, type NodeRequest } from "../moves/steps.ts";
-import type { Throttle } from "../slots/throttle.ts";
-import { repairRead } from "../slots/repair-read.ts";
-import { ownRead } from "../slots/operation.ts";
-import { buildWrite } from "../slots/replicate.ts";
-import { keyCountOf } from "../moves/digests.ts";
+import { compare, equal, type NodeId, type Version } from "../../../shared/model/record.ts";
+import { askAll, type NodeRequest } from "../rebalance/steps.ts";
+import type { Throttle } from "../sequencer/throttle.ts";
+import { repairRead } from "../sequencer/repair-read.ts";
+import { ownRead } from "../sequencer/operation.ts";
+import { buildWrite } from "../sequencer/replicate.ts";
+import { keyCountOf } from "../rebalance/digests.ts";
 import { type ComparedKey, differs, Listing, newestOf } from "../replicas/listing.ts";
-import { findDifferences, hasParts } from "../replicas/parts.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import { findDifferences, hasParts } from "../replicas/range-digests.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 import { type ComparedSlot, isCurrent } from "./compare.ts";
 
 const LIST_TIMEOUT_MS = 5_000;

@@ -9,13 +9,13 @@
 // Each of these is a topology operation, so `ops` shows it, and the next leader continues it. The
 // times count only while this process runs: if it was suspended, the nodes were probably not down.
 
-import { type ClusterState, isAbsent, type Member } from "../../../shared/cluster-state.ts";
-import { type Coroutine, run, sleep, wait } from "../../../shared/coroutine.ts";
+import { type ClusterState, isAbsent, type Member } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import type { ReplaceChange } from "../../../shared/protocol/client-messages.ts";
-import type { NodeId } from "../../../shared/record.ts";
-import { movesForChange, preview } from "../moves/change.ts";
-import type { Topology } from "../moves/topology.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import { movesForChange, preview } from "../rebalance/change.ts";
+import type { Topology } from "../rebalance/topology.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 
 const CHECK_MS = 500;
 /**

@@ -1,11 +1,11 @@
 // Settles writes in doubt (C5) without waiting for somebody to use their keys. A read of the key
 // sends the write again until a quorum has it. Watchers hear of it then, and their cursor can go on
 // (W1, W2).
-import { all, type Coroutine, sleep, wait } from "../../../shared/coroutine.ts";
-import type { Slot } from "../slots/slot.ts";
-import { ownRead } from "../slots/operation.ts";
-import { repairRead } from "../slots/repair-read.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import { all, type Coroutine, sleep, wait } from "../coroutine.ts";
+import type { Slot } from "../sequencer/slot.ts";
+import { ownRead } from "../sequencer/operation.ts";
+import { repairRead } from "../sequencer/repair-read.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 
 const PAUSE_MS = 500;
 const KEYS_AT_ONCE = 64;

@@ -11,14 +11,14 @@
 //
 // If a member misses step 3, it keeps a tombstone too many, which is harmless.
 
-import { FORMAT_PURGED } from "../../../shared/cluster-state.ts";
-import { all, type Coroutine, type Future, gather, run, wait } from "../../../shared/coroutine.ts";
+import { FORMAT_PURGED } from "../../../shared/model/cluster-state.ts";
+import { all, type Coroutine, type Future, gather, run, wait } from "../coroutine.ts";
 import { PAGE_KEYS_MAX } from "../../../shared/limits.ts";
 import type { OpResult } from "../../../shared/protocol/node-messages.ts";
-import { compare, highest, type Version, ZERO } from "../../../shared/record.ts";
-import type { Journals } from "../atomic/journals.ts";
-import { digestsAgree, PendingDigests } from "../moves/digests.ts";
-import { checkHoldTime, operationsEnd, seal, type SealedMembers } from "../moves/seal.ts";
+import { compare, highest, type Version, ZERO } from "../../../shared/model/record.ts";
+import type { Journals } from "../transactions/journals.ts";
+import { digestsAgree, PendingDigests } from "../rebalance/digests.ts";
+import { checkHoldTime, operationsEnd, seal, type SealedMembers } from "../rebalance/seal.ts";
 import {
   Abort,
   acceptedSlots,
@@ -27,9 +27,9 @@ import {
   type Migration,
   newMigration,
   type SlotChange,
-} from "../moves/steps.ts";
+} from "../rebalance/steps.ts";
 import { differs, Listing } from "../replicas/listing.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 import { comparableMembers, type ComparedSlot } from "./compare.ts";
 
 /** Slots that are held together. */

@@ -6,7 +6,7 @@
 // values are sent on in the bytes in which they came.
 import { type CompactForm, compactForm } from "../../../shared/protocol/compact.ts";
 import type { DataOp, ReadOp, WriteOp } from "../../../shared/protocol/node-messages.ts";
-import { jsonEscaped, weightOf } from "../../../shared/record.ts";
+import { jsonEscaped, weightOf } from "../../../shared/model/record.ts";
 
 /** A text without its newline; or its beginning, and the bytes of the rest with the newline. */
 type EncodedLine = string | { readonly head: string; readonly rest: readonly Uint8Array[] };

@@ -6,10 +6,10 @@
 //
 // This decides where copies are placed and which replicas are asked first. The correctness of an
 // answer never depends on it.
-import { type Coroutine, run, sleep, wait } from "../../../shared/coroutine.ts";
-import { slownessText, STALLED } from "../../../shared/node-delays.ts";
-import type { NodeId } from "../../../shared/record.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import { type Coroutine, run, sleep, wait } from "../coroutine.ts";
+import { slownessText, STALLED } from "../../../shared/metrics/node-stalls.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 import { DOWN_MS, type Peer } from "./peers.ts";
 
 const CHECK_MS = 500;

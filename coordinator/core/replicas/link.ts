@@ -7,8 +7,8 @@
 //
 // Nothing is sent twice on an open connection, because TCP delivers it. If the node owes an answer
 // and says nothing for a second, `Links` opens new connections.
-import type { TimeSign } from "../../../shared/cluster-time.ts";
-import { Future, resolved } from "../../../shared/coroutine.ts";
+import type { TimeSign } from "../../../shared/model/cluster-time.ts";
+import { Future, resolved } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
 import { BATCH_LINE_BYTES, BATCH_OPS_MAX, LINK_UNANSWERED_BYTES_MAX, WRITE_STUCK_MS } from "../../../shared/limits.ts";
 import { FOUND_FIELDS, foundAt } from "../../../shared/protocol/compact.ts";
@@ -20,7 +20,7 @@ import type {
   Refusal,
   VersionResult,
 } from "../../../shared/protocol/node-messages.ts";
-import { type NodeId, weightOf } from "../../../shared/record.ts";
+import { type NodeId, weightOf } from "../../../shared/model/record.ts";
 import { type Timers, TransientMap } from "../../../shared/timers.ts";
 
 export const CHANNELS = ["data", "bulk", "control"] as const;

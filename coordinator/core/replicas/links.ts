@@ -1,7 +1,7 @@
 // All connections of the coordinator to storage nodes: one `Link` for each address. Nothing here
 // opens a socket. The server does that, by the effects that this class emits, and it reports what
 // happens on the connections.
-import type { TimeSign } from "../../../shared/cluster-time.ts";
+import type { TimeSign } from "../../../shared/model/cluster-time.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { type Answer, type Channel, CHANNELS, Link } from "./link.ts";
 

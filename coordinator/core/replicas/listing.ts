@@ -4,7 +4,7 @@
 // It goes page by page. All members are asked for a page at the same time, so they work and pause
 // together.
 
-import { all, type Coroutine, wait } from "../../../shared/coroutine.ts";
+import { all, type Coroutine, wait } from "../coroutine.ts";
 import type {
   Cursor,
   DataOpOf,
@@ -13,8 +13,16 @@ import type {
   OpResult,
   Refusal,
 } from "../../../shared/protocol/node-messages.ts";
-import { compareKeys, equal, highest, type NodeId, type Stamp, type Version, ZERO } from "../../../shared/record.ts";
-import type { Slot } from "../slots/slot.ts";
+import {
+  compareKeys,
+  equal,
+  highest,
+  type NodeId,
+  type Stamp,
+  type Version,
+  ZERO,
+} from "../../../shared/model/record.ts";
+import type { Slot } from "../sequencer/slot.ts";
 import type { Peers } from "./peers.ts";
 
 /** A slot whose copies are compared. */

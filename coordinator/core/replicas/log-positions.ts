@@ -8,9 +8,9 @@
 // The leader's timeline is stored as one more log, whose position rises with every change of the
 // others. If all nodes have old copies, that tells which cursors are newer than them (W7).
 
-import { type ClusterState, confirmersOf, votesNeeded } from "../../../shared/cluster-state.ts";
+import { type ClusterState, confirmersOf, votesNeeded } from "../../../shared/model/cluster-state.ts";
 import { LOG_POSITIONS_MAX, VOTERS_MAX } from "../../../shared/limits.ts";
-import { type LogPosition, OLD_DATA_ACCEPTED } from "../../../shared/log-positions.ts";
+import { type LogPosition, OLD_DATA_ACCEPTED } from "../../../shared/model/log-positions.ts";
 
 /** Voters write to their disks what they hear, so they hear it at most this often. */
 const TELL_EVERY_MS = 1_000;

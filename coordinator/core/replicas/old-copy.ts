@@ -3,7 +3,7 @@
 // everything from the other replicas. It moves the old files aside and deletes nothing. If it has
 // the only copy of something, the operator has to decide.
 
-import { type ClusterState, type Member, sealQuorum } from "../../../shared/cluster-state.ts";
+import { type ClusterState, type Member, sealQuorum } from "../../../shared/model/cluster-state.ts";
 
 export interface OldCopy {
   readonly member: Member;

@@ -4,15 +4,15 @@
 // asks the node for its role in every slot, and repairs what differs from the cluster state: it
 // installs slots that the node should serve, and drops those that it should not. That is how a node
 // comes back after an outage.
-import type { ClusterState, Member } from "../../../shared/cluster-state.ts";
-import { type Coroutine, type Future, resolved, run, sleep, wait } from "../../../shared/coroutine.ts";
+import type { ClusterState, Member } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, type Future, resolved, run, sleep, wait } from "../coroutine.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import type { NodeState } from "../../../shared/protocol/client-messages.ts";
 import type { DataOp, OpResult, RolesResult, SlotsResult } from "../../../shared/protocol/node-messages.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
-import { compare, equal, format, isZero, isZone, type NodeId, type Stamp } from "../../../shared/record.ts";
+import { compare, equal, format, isZero, isZone, type NodeId, type Stamp } from "../../../shared/model/record.ts";
 import type { Leadership } from "../election/agreement.ts";
-import type { Slot } from "../slots/slot.ts";
+import type { Slot } from "../sequencer/slot.ts";
 import { type Answer, failure, type Link } from "./link.ts";
 import type { Links } from "./links.ts";
 import { type LogPositions, timesOldDataAccepted } from "./log-positions.ts";

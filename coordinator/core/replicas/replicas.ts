@@ -1,7 +1,7 @@
 // How operations reach the storage nodes: sends to a node by its id, and knows who can be reached.
 // Messages leave at the end of the current turn, one line for each node.
 import type { DataOp, ReadOp } from "../../../shared/protocol/node-messages.ts";
-import type { NodeId } from "../../../shared/record.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { failure, type Link, type OpListener } from "./link.ts";
 import type { Peers } from "./peers.ts";

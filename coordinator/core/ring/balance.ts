@@ -6,7 +6,7 @@
 // slot 2 to C. Every chain takes one slot from a surplus, so this ends.
 
 import { assert } from "../../../shared/assert.ts";
-import { hash32 } from "../../../shared/hash.ts";
+import { hash32 } from "../../../shared/model/hash.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { CopiesInZones, zoneGroups } from "./zones.ts";
 

@@ -14,7 +14,7 @@
 // has to move, and moves/ moves it.
 
 import { assert } from "../../../shared/assert.ts";
-import { allSlots, hash32 } from "../../../shared/hash.ts";
+import { allSlots, hash32 } from "../../../shared/model/hash.ts";
 import { NODES_MAX, SLOTS, WEIGHT_MAX } from "../../../shared/limits.ts";
 import { Assignment, balance } from "./balance.ts";
 import { buildRing, byId, firstTokenAt, type Ring, type RingNode } from "./ring.ts";

@@ -4,8 +4,8 @@
 // is down. After some seconds the leader marks B as `away`, and A alone holds the slot, so that
 // writes go on. After some minutes B is `replaced`, and another node gets a copy.
 
-import { type ClusterState, majority, type Member, sealQuorum } from "../../../shared/cluster-state.ts";
-import type { NodeId } from "../../../shared/record.ts";
+import { type ClusterState, majority, type Member, sealQuorum } from "../../../shared/model/cluster-state.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
 import { place } from "./placement.ts";
 
 /**

@@ -7,7 +7,7 @@
 // placement.ts, because random tokens alone would give some nodes far more than others.
 
 import { assert } from "../../../shared/assert.ts";
-import { hash32 } from "../../../shared/hash.ts";
+import { hash32 } from "../../../shared/model/hash.ts";
 import { WEIGHT_MAX } from "../../../shared/limits.ts";
 
 /** Tokens of a node with weight 1. */

@@ -1,7 +1,7 @@
 // What operators have to know about zones: what the loss of one would stop, and which nodes hold
 // more than their share because of them.
 
-import { type ClusterState, type Member, sealQuorum, votesNeeded } from "../../../shared/cluster-state.ts";
+import { type ClusterState, type Member, sealQuorum, votesNeeded } from "../../../shared/model/cluster-state.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { spreadOf, zoneGroups, zoneNumbers } from "./zones.ts";
 

@@ -4,7 +4,7 @@
 // token, and the follower returns that token once everything up to the cursor is durable. An older
 // follower returns nothing, so what was sent to it counts as stored.
 import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
-import type { ClientNumber } from "../slots/operation.ts";
+import type { ClientNumber } from "../sequencer/operation.ts";
 
 const FOLLOWERS_MAX = 100;
 /** A follower acknowledges every second, also without changes, as long as its copy is intact. */

@@ -1,6 +1,6 @@
 // The versions that were sent to watchers lately, so that no watcher sees a key go back: a read that
 // is older than a write can end after it (W3).
-import { compare, type Version } from "../../../shared/record.ts";
+import { compare, type Version } from "../../../shared/model/record.ts";
 
 const GENERATION_MS = 5_000;
 

@@ -4,12 +4,12 @@
 // election also records a random name for its epoch, the timeline, and cursors carry it. A copy
 // can also be from the middle of an epoch. So cursors carry a position in their timeline as well, one
 // that the voters have stored (replicas/log-positions.ts).
-import { type ClusterState, FORMAT_PURGED, type Member } from "../../../shared/cluster-state.ts";
-import type { Coroutine } from "../../../shared/coroutine.ts";
+import { type ClusterState, FORMAT_PURGED, type Member } from "../../../shared/model/cluster-state.ts";
+import type { Coroutine } from "../coroutine.ts";
 import type { Cursor } from "../../../shared/protocol/cursor.ts";
-import type { OwnerId } from "../../../shared/record.ts";
+import type { OwnerId } from "../../../shared/model/record.ts";
 import type { LogPositions } from "../replicas/log-positions.ts";
-import type { Epoch } from "../slots/epoch.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
 
 /** The state has the timelines of so many elections. */
 const TIMELINES_MAX = 100;

@@ -5,10 +5,10 @@
 // When the pass has ended, it also gets cursors: a watcher that comes back with one goes on from
 // there. If a client reads too slowly, its watcher gets nothing more until there is room, and then
 // another pass from its last cursor. So it needs no memory here, and costs others nothing.
-import { FORMAT_PURGED } from "../../../shared/cluster-state.ts";
-import { type Coroutine, Future, gather, run, sleep, wait } from "../../../shared/coroutine.ts";
+import { FORMAT_PURGED } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { isJournal } from "../../../shared/journal.ts";
+import { isJournal } from "../../../shared/model/journal.ts";
 import { BATCH_LINE_BYTES, LEASE_MS, WATCHERS_MAX } from "../../../shared/limits.ts";
 import type { FollowerStatus, WatchAnswer, WatchedChange } from "../../../shared/protocol/client-messages.ts";
 import {
@@ -19,14 +19,14 @@ import {
   withTimeline,
 } from "../../../shared/protocol/cursor.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
-import { compare, format, originOf, valueWeight, type Version, ZERO } from "../../../shared/record.ts";
-import type { Replies } from "../data-requests.ts";
+import { compare, format, originOf, valueWeight, type Version, ZERO } from "../../../shared/model/record.ts";
+import type { Replies } from "../requests/data.ts";
 import type { Leader } from "../leader.ts";
-import { lifetimeOf } from "../slots/apply-update.ts";
-import type { StoredWrite } from "../slots/epoch.ts";
-import type { ClientNumber } from "../slots/operation.ts";
+import { lifetimeOf } from "../sequencer/apply-update.ts";
+import type { StoredWrite } from "../sequencer/epoch.ts";
+import type { ClientNumber } from "../sequencer/operation.ts";
 import { Followers } from "./followers.ts";
-import { type KeyState, pass, type PassProgress } from "./pass.ts";
+import { type KeyState, pass, type PassProgress } from "./catch-up.ts";
 import { RecentVersions } from "./recent-versions.ts";
 import { isOnLostTimeline, timelineOf } from "./timelines.ts";
 

@@ -3,13 +3,13 @@
 //
 // An event is sent after a state that includes it, so that a page never shows "done" beside "64 %".
 
-import { openSession } from "../../../shared/client/session.ts";
+import { openSession } from "../../../shared/client/connection/session.ts";
 import { SLOTS } from "../../../shared/limits.ts";
-import { type NodeDelays, slowLimits } from "../../../shared/node-delays.ts";
+import { type NodeDelays, slowLimits } from "../../../shared/metrics/node-stalls.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { RingAnswer, SlowlogAnswer, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
-import type { LatencySeries } from "../../core/metrics.ts";
-import type { Gauges } from "../../core/status.ts";
+import type { LatencySeries } from "../../core/requests/metrics.ts";
+import type { Gauges } from "../../core/requests/status.ts";
 import type { Backend } from "../backend.ts";
 import type { LoggedEvent } from "../events.ts";
 import type { ProcessMetrics } from "../prometheus.ts";

@@ -4,8 +4,8 @@
 // goes on to the leader that it names. A write is never sent twice, unless the first one was
 // certainly refused.
 
-import { checkFitsLine, fitted } from "../../../shared/client/line-fit.ts";
-import type { Session } from "../../../shared/client/session.ts";
+import { checkFitsLine, fitted } from "../../../shared/client/connection/line-fit.ts";
+import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { AnswerTo, CoordinatorMessage } from "../../../shared/protocol/client-messages.ts";

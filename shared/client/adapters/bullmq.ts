@@ -11,10 +11,10 @@ import type { Atomic } from "../atomic.ts";
 import type { KvClient } from "../client.ts";
 import type { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";
-import { newJobKeys } from "./bullmq/jobs.ts";
-import type { JobOptions } from "./bullmq/model.ts";
+import { newJobKeys } from "./bullmq/operations/jobs.ts";
+import type { JobOptions } from "./bullmq/store/schema.ts";
 import type { BackendNeeds } from "./bullmq/options.ts";
-import { Site } from "./bullmq/queue.ts";
+import { Site } from "./bullmq/store/queue-state.ts";
 import { checkAdapter } from "./common.ts";
 
 const sites = new WeakMap<object, Site>();

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { loadBetween } from "../../../coordinator/http/console/feed.ts";
-import { Metrics } from "../../../coordinator/core/metrics.ts";
+import { Metrics } from "../../../coordinator/core/requests/metrics.ts";
 
 const record = (metrics: Metrics, operation: "get" | "put", times: number, ms: number): void => {
   for (let count = 0; count < times; count++) metrics.record(operation, "quorum", "ok", { startedAt: 0, now: ms });

@@ -9,8 +9,8 @@ import type { OpenLocal, RawAnswer } from "../../../coordinator/http/backend.ts"
 import { startHttp } from "../../../coordinator/http/http-server.ts";
 import { VALUE_BYTES_MAX_CEILING, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { TokenSet } from "../../../shared/net/auth.ts";
-import { SEED } from "../../support/cluster-checks.ts";
-import { freePort } from "../../support/cluster-process.ts";
+import { SEED } from "../../support/processes/cluster-checks.ts";
+import { freePort } from "../../support/processes/cluster-process.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { always, type Api, closeAll, noProcessMetrics, RestCluster, type RequestParts, serveFake } from "./rest.ts";
 

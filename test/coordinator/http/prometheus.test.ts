@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { readExposition, type Exposition } from "../../support/exposition-check.ts";
-import { killProcess } from "../../support/node-process.ts";
+import { killProcess } from "../../support/processes/node-process.ts";
 import { always, closeAll, RestCluster, serveFake, type Api } from "./rest.ts";
 
 afterAll(closeAll);

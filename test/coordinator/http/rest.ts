@@ -8,13 +8,13 @@ import os from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
-import { CoordinatorServer } from "../../../coordinator/server.ts";
+import { CoordinatorServer } from "../../../coordinator/server/server.ts";
 import { HTTP_TIMEOUTS, startHttp, type HttpOptions, type HttpServer } from "../../../coordinator/http/http-server.ts";
 import type { OpenLocal } from "../../../coordinator/http/backend.ts";
 import { EventLog } from "../../../coordinator/http/events.ts";
 import type { ProcessMetrics } from "../../../coordinator/http/prometheus.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
-import { buildProgram, killProcess, startNode, type NodeProcess } from "../../support/node-process.ts";
+import { buildProgram, killProcess, startNode, type NodeProcess } from "../../support/processes/node-process.ts";
 import { Contract } from "./contract.ts";
 
 export interface RequestParts {

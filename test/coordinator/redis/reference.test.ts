@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
-import { freePort } from "../../support/cluster-process.ts";
+import { freePort } from "../../support/processes/cluster-process.ts";
 import { request, talk, type Value } from "./talk.ts";
 
 /** Their replies change from one moment to the next, so they are compared in units of 10 s. */

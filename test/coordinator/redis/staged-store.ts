@@ -25,9 +25,9 @@ import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_BYTES_MAX, VALUE_BYTES_MAX_CEILING } from "../../../shared/limits.ts";
 import type { WithoutId, WriteAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { RequestOf, UpdateName } from "../../../shared/protocol/operations.ts";
-import { format, parsePair, valueBytes, type WireValue, ZERO } from "../../../shared/record.ts";
-import { bytesOf } from "../../../shared/value.ts";
-import { applyUpdate, type Current, isExpired, lifetimeOf } from "../../../coordinator/core/slots/apply-update.ts";
+import { format, parsePair, valueBytes, type WireValue, ZERO } from "../../../shared/model/record.ts";
+import { bytesOf } from "../../../shared/model/value.ts";
+import { applyUpdate, type Current, isExpired, lifetimeOf } from "../../../coordinator/core/sequencer/apply-update.ts";
 
 /** The version that a key had. Null: it was absent. */
 export type Seen = ReadonlyMap<string, string | null>;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { COMMANDS } from "../../../coordinator/shell/catalogue.ts";
+import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
 import { argumentHint, complete } from "../../../coordinator/shell/complete.ts";
 
 const KEYS = ["user:7:cart", "user:7:name", "user:12:name", "usual", "us ed", "--us"];

@@ -3,9 +3,9 @@
 //
 // It has no replicas, quorums or other rules of the protocol.
 import { KvError } from "../../../shared/errors.ts";
-import type { SessionMessage } from "../../../shared/client/wire.ts";
+import type { SessionMessage } from "../../../shared/client/connection/wire.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
-import type { ClusterId, Incarnation, NodeId, WireValue } from "../../../shared/record.ts";
+import type { ClusterId, Incarnation, NodeId, WireValue } from "../../../shared/model/record.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import type {
   NodeStatus,

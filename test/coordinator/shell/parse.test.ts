@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { COMMANDS } from "../../../coordinator/shell/catalogue.ts";
+import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
 import { UsageError } from "../../../coordinator/shell/failure.ts";
 import { parseCommand, type ParsedCommand, splitWords } from "../../../coordinator/shell/parse.ts";
 

@@ -1,7 +1,7 @@
 import picocolors from "picocolors";
 import { describe, expect, test } from "vitest";
-import { metricsLines } from "../../../coordinator/shell/commands-view.ts";
-import { COMMANDS } from "../../../coordinator/shell/catalogue.ts";
+import { metricsLines } from "../../../coordinator/shell/commands/view.ts";
+import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
 import {
   summaryLines,
   operationMessages,
@@ -11,7 +11,7 @@ import {
 } from "../../../coordinator/shell/operations.ts";
 import { ringLines, slowLines, statusLines } from "../../../coordinator/shell/render.ts";
 import { BANNER, commandHelpLines, helpLines, usageLine } from "../../../coordinator/shell/command.ts";
-import type { NodeId } from "../../../shared/record.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
 import type { OperationStatus } from "../../../shared/protocol/client-messages.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 

@@ -4,7 +4,7 @@ import { startCluster, type TestCluster } from "../../../coordinator/testing/clu
 import type { Atomic } from "../../../shared/client/atomic.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { OperationOptions } from "../../../shared/client/options.ts";
-import { openSession } from "../../../shared/client/session.ts";
+import { openSession } from "../../../shared/client/connection/session.ts";
 import { runTransaction } from "../../../shared/client/transaction.ts";
 import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import { soon } from "../../support/soon.ts";

@@ -2,7 +2,7 @@
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { afterEach, describe, expect, test } from "vitest";
-import type { Port } from "../../../shared/access.ts";
+import type { Port } from "../../../shared/protocol/roles.ts";
 import { TokenSet } from "../../../shared/net/auth.ts";
 import type { NdjsonConnection } from "../../../shared/net/connection.ts";
 import { listen, type Listener } from "../../../shared/net/listener.ts";

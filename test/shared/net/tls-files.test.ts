@@ -10,12 +10,12 @@ import path from "node:path";
 import type { TLSSocket } from "node:tls";
 import fc from "fast-check";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
-import { JsonClient } from "../../../coordinator/etcd/json-client.ts";
-import { certificateProblem, EXPIRY_WARNING_MS, parseReport } from "../../../shared/certificates.ts";
+import { JsonClient } from "../../../coordinator/server/etcd/json-client.ts";
+import { certificateProblem, EXPIRY_WARNING_MS, parseReport } from "../../../shared/model/certificates.ts";
 import { inspectChain } from "../../../shared/net/certificate-chain.ts";
 import { type TlsMaterial, tlsServerOptions } from "../../../shared/net/sockets.ts";
 import { TlsFiles } from "../../../shared/net/tls-files.ts";
-import { SEED } from "../../support/cluster-checks.ts";
+import { SEED } from "../../support/processes/cluster-checks.ts";
 import { DAY_MS, materialFor, MountedSecret, PARTS, sign } from "../../support/dated-certificates.ts";
 import { LONG } from "../../support/long.ts";
 

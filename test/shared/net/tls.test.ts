@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { connect as connectPlain } from "node:net";
 import { connect as connectTls, type ConnectionOptions } from "node:tls";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { openSession } from "../../../shared/client/session.ts";
+import { openSession } from "../../../shared/client/connection/session.ts";
 import { type Credentials, TokenSet } from "../../../shared/net/auth.ts";
 import { Dialer } from "../../../shared/net/dialer.ts";
 import { listen, type Listener } from "../../../shared/net/listener.ts";

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { DirectoryInUseError, LOCK_FILE, lockDirectory } from "../../../shared/process/directory-lock.ts";
-import { removeDirectory, temporaryDirectory } from "../../support/engine-harness.ts";
+import { removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
 
 const root = join(import.meta.dirname, "../../..");
 let scratch: string;

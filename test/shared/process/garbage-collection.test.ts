@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { beforeAll, expect, test } from "vitest";
-import { buildProgram } from "../../support/node-process.ts";
+import { buildProgram } from "../../support/processes/node-process.ts";
 
 beforeAll(buildProgram);
 

@@ -1,7 +1,7 @@
 // Which versions of the protocol each port speaks.
 import { expect, test } from "vitest";
 import { simulateSlots } from "../../../shared/limits.ts";
-import { World } from "../../simulation/world.ts";
+import { World } from "../../simulation/world/world.ts";
 import { NodeBench } from "../../support/node-bench.ts";
 
 simulateSlots(64);

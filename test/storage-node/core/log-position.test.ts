@@ -1,8 +1,8 @@
 // N11: what a node says about its own log, and what it remembers of others.
 import { expect, test } from "vitest";
-import type { Incarnation } from "../../../shared/record.ts";
+import type { Incarnation } from "../../../shared/model/record.ts";
 import { Control } from "../../../storage-node/core/control.ts";
-import { MemoryDisk, MemoryEngine } from "../../../storage-node/engine/memory-engine.ts";
+import { MemoryDisk, MemoryEngine } from "../../support/engine/memory-engine.ts";
 
 function open(disk: MemoryDisk): { readonly engine: MemoryEngine; readonly control: Control } {
   const engine = new MemoryEngine(disk, { durable: () => undefined, failed: () => undefined });

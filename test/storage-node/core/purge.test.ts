@@ -1,6 +1,6 @@
 // N9: how a storage node removes tombstones.
 import { describe, expect, test } from "vitest";
-import type { Stamp, Version } from "../../../shared/record.ts";
+import type { Stamp, Version } from "../../../shared/model/record.ts";
 import { FIRST, KEY, NodeBench, OK, read, refused, SLOT, step, write, type Message } from "../../support/node-bench.ts";
 
 const S: Stamp = [1, 5];

@@ -1,6 +1,6 @@
 // How a storage node takes part in moving slots: stamps (N6), and its role in each slot (N7).
 import { describe, expect, test } from "vitest";
-import type { Stamp } from "../../../shared/record.ts";
+import type { Stamp } from "../../../shared/model/record.ts";
 import {
   CLUSTER,
   copy,

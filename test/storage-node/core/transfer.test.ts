@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { compareKeys } from "../../../shared/record.ts";
-import { slotOf } from "../../../shared/hash.ts";
+import { compareKeys } from "../../../shared/model/record.ts";
+import { slotOf } from "../../../shared/model/hash.ts";
 import { FIRST, NodeBench, SEED, type Message } from "../../support/node-bench.ts";
 
 /** The node has a slot with many keys, one without keys, and one with a few. */

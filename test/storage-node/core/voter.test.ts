@@ -1,8 +1,8 @@
 // V4: when a storage node tells a candidate that a new leader is wanted. And how it answers
 // heartbeats, and passes on the newest cluster state.
 import { beforeEach, expect, test } from "vitest";
-import { LeaderWatch } from "../../../shared/voter.ts";
-import type { OwnerId } from "../../../shared/record.ts";
+import { LeaderWatch } from "../../../shared/model/voter.ts";
+import type { OwnerId } from "../../../shared/model/record.ts";
 import { CLUSTER, NODE_A, NodeBench, SEED } from "../../support/node-bench.ts";
 import { stateWith } from "../../support/states.ts";
 

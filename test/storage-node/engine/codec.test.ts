@@ -19,12 +19,12 @@ import {
   tableRegister,
   writeTableKey,
   writeTableValue,
-} from "../../../storage-node/engine/table-format.ts";
+} from "../../../storage-node/engine/table/format.ts";
 import { blankControlState } from "../../../storage-node/engine/control-state.ts";
 import { type WalRecord } from "../../../storage-node/engine/engine.ts";
 import { contributionOf } from "../../../storage-node/engine/slot-summary.ts";
-import { type Incarnation, type OwnerId, type StoredRecord, ZERO } from "../../../shared/record.ts";
-import { recordsOf } from "../../support/engine-model.ts";
+import { type Incarnation, type OwnerId, type StoredRecord, ZERO } from "../../../shared/model/record.ts";
+import { recordsOf } from "../../support/engine/model.ts";
 
 const pair = fc
   .tuple(fc.nat({ max: 2 ** 31 - 1 }), fc.nat({ max: 2 ** 31 - 1 }))

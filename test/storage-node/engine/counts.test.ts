@@ -1,16 +1,16 @@
 // The counts of the slots, while the background has only counted some of the writes. Writes, wipes
 // and purges go on during checkpoints.
 import { expect, test, vi } from "vitest";
-import { type Incarnation, ZERO } from "../../../shared/record.ts";
+import { type Incarnation, ZERO } from "../../../shared/model/record.ts";
 import { BackgroundCount } from "../../../storage-node/engine/background-count.ts";
-import { Checkpoint, type CheckpointOptions } from "../../../storage-node/engine/checkpoint.ts";
+import { Checkpoint, type CheckpointOptions } from "../../../storage-node/engine/table/checkpoint.ts";
 import { RecordWriter, writeBody } from "../../../storage-node/engine/codec.ts";
 import { blankControlState, slotState, takeEffect } from "../../../storage-node/engine/control-state.ts";
 import { ENGINE_LIMITS } from "../../../storage-node/engine/engine.ts";
-import { RegisterStore } from "../../../storage-node/engine/registers.ts";
-import { Table } from "../../../storage-node/engine/table.ts";
+import { RegisterStore } from "../../../storage-node/engine/register-store.ts";
+import { Table } from "../../../storage-node/engine/table/table.ts";
 import { recount, SLOT, value, write } from "../../contract/engine-fixtures.ts";
-import { DiskHarness, removeDirectory, temporaryDirectory } from "../../support/engine-harness.ts";
+import { DiskHarness, removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
 import { LONG } from "../../support/long.ts";
 import { seededRandom } from "../../support/random.ts";
 

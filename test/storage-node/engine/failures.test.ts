@@ -2,10 +2,10 @@
 import { copyFile, readFile, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { afterEach, expect, test } from "vitest";
-import { NotOnDiskError, SimulatedFiles } from "../../support/engine-files.ts";
-import { DiskHarness, SMALL_LIMITS } from "../../support/engine-harness.ts";
+import { NotOnDiskError, SimulatedFiles } from "../../support/engine/files.ts";
+import { DiskHarness, SMALL_LIMITS } from "../../support/engine/harness.ts";
 import { value, write } from "../../contract/engine.ts";
-import { failIfStuck, type FileLayer, realFiles, StuckError } from "../../../storage-node/engine/files.ts";
+import { failIfStuck, type FileLayer, realFiles, StuckError } from "../../../storage-node/engine/wal/files.ts";
 
 const open: DiskHarness[] = [];
 

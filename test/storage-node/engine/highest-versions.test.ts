@@ -1,10 +1,10 @@
 // The engine does not read the table for a write that is certainly newer than everything in it.
 import { expect, test } from "vitest";
 import { SLOTS } from "../../../shared/limits.ts";
-import { ZERO, type Version } from "../../../shared/record.ts";
-import { RegisterStore } from "../../../storage-node/engine/registers.ts";
+import { ZERO, type Version } from "../../../shared/model/record.ts";
+import { RegisterStore } from "../../../storage-node/engine/register-store.ts";
 import { emptySummary } from "../../../storage-node/engine/slot-summary.ts";
-import type { Table } from "../../../storage-node/engine/table.ts";
+import type { Table } from "../../../storage-node/engine/table/table.ts";
 
 test("N4: the table is only read if it may have a newer version", () => {
   const looked: string[] = [];

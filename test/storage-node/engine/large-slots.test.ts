@@ -1,16 +1,16 @@
 // How much the engine looks at when a slot has many keys. The contract (test/contract) says what it
 // finds.
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { nextKey, type StoredRecord, type Version, ZERO } from "../../../shared/record.ts";
+import { nextKey, type StoredRecord, type Version, ZERO } from "../../../shared/model/record.ts";
 import { RecordWriter, writeBody } from "../../../storage-node/engine/codec.ts";
-import { ExpiryQueue } from "../../../storage-node/engine/expiry-queue.ts";
-import { Memtable } from "../../../storage-node/engine/memtable.ts";
-import { RegisterStore } from "../../../storage-node/engine/registers.ts";
+import { ExpiryQueue } from "../../../storage-node/engine/memtable/expiry-queue.ts";
+import { Memtable } from "../../../storage-node/engine/memtable/memtable.ts";
+import { RegisterStore } from "../../../storage-node/engine/register-store.ts";
 import { insertSorted } from "../../../storage-node/engine/sorted.ts";
-import { Table, type TableChange } from "../../../storage-node/engine/table.ts";
-import { NEVER, writeTableKey, writeTableValue } from "../../../storage-node/engine/table-format.ts";
+import { Table, type TableChange } from "../../../storage-node/engine/table/table.ts";
+import { NEVER, writeTableKey, writeTableValue } from "../../../storage-node/engine/table/format.ts";
 import { SLOT, value } from "../../contract/engine-fixtures.ts";
-import { removeDirectory, temporaryDirectory } from "../../support/engine-harness.ts";
+import { removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
 
 const KEYS = 5_000;
 

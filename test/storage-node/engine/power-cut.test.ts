@@ -14,10 +14,10 @@ import { expect, test } from "vitest";
 import { openDiskEngine } from "../../../storage-node/engine/disk-engine.ts";
 import type { DiskEngine } from "../../../storage-node/engine/disk-engine.ts";
 import type { WalRecord } from "../../../storage-node/engine/engine.ts";
-import { NotOnDiskError, SimulatedFiles } from "../../support/engine-files.ts";
+import { NotOnDiskError, SimulatedFiles } from "../../support/engine/files.ts";
 import { LONG } from "../../support/long.ts";
-import { removeDirectory, Reports, SMALL_LIMITS, temporaryDirectory } from "../../support/engine-harness.ts";
-import { EngineModel, randomRecord } from "../../support/engine-model.ts";
+import { removeDirectory, Reports, SMALL_LIMITS, temporaryDirectory } from "../../support/engine/harness.ts";
+import { EngineModel, randomRecord } from "../../support/engine/model.ts";
 import { seededRandom } from "../../support/random.ts";
 
 const CUTS = Number(process.env["POWER_CUTS"] ?? (LONG ? 45 : 15));

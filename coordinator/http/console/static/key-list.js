@@ -4,7 +4,7 @@
 // The cluster lists keys in no order, because they are spread over all slots. So a small cluster is
 // read whole. Of a large one, the list has a page of keys, says so, and a prefix finds the others.
 // Only keys with the same first part, as in `orders:ann~2026-12-22`, come in order (see
-// shared/hash.ts).
+// shared/model/hash.ts).
 import { call, wordsOf } from "./api.js";
 import { byId, clock, count, el, keyText, plural, setText } from "./format.js";
 

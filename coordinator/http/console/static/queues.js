@@ -1,5 +1,5 @@
 // The job queues of the BullMQ adapter, counted from their keys (see
-// shared/client/adapters/bullmq/model.ts). Each queue has a key such as `bullmq~bull:mail`.
+// shared/client/adapters/bullmq/store/schema.ts). Each queue has a key such as `bullmq~bull:mail`.
 //
 // Counting means listing keys. So each count stops after one page, only the first queues are
 // counted, and only while somebody can see the card. Numbers that could not be read again disappear.

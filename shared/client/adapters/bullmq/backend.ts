@@ -1,7 +1,7 @@
 // BullMQ's whole backend interface. Each of its operations is a transaction, or a question.
 
-import { utf8Bytes } from "../../../record.ts";
-import { addFlow, addJob as add, finishFlows, type FlowJob } from "./adding.ts";
+import { utf8Bytes } from "../../../model/record.ts";
+import { addFlow, addJob as add, finishFlows, type FlowJob } from "./operations/add.ts";
 import {
   changeDelay,
   changeMeta,
@@ -12,16 +12,24 @@ import {
   runAllAgain,
   StalledJobs,
   updateJob,
-} from "./changing.ts";
-import { type Unique, uniqueKey } from "./deduplication.ts";
+} from "./operations/requeue.ts";
+import { type Unique, uniqueKey } from "./operations/deduplication.ts";
 import { Listener, publish, trimEvents } from "./events.ts";
-import type { NewJob } from "./jobs.ts";
-import { checkJobId, failureFields, shortReason } from "./limits.ts";
-import { readJob } from "./listing.ts";
-import { addLog, clearLogs } from "./logs.ts";
-import { countFinished } from "./metrics.ts";
-import { type JobJson, type JobOptions, largeKey, largeName, type Progress, timePlace, waitPlace } from "./model.ts";
-import type { SharedQueue, Site } from "./queue.ts";
+import type { NewJob } from "./operations/jobs.ts";
+import { checkJobId, failureFields, shortReason } from "./store/limits.ts";
+import { readJob } from "./operations/list.ts";
+import { addLog, clearLogs } from "./operations/logs.ts";
+import { countFinished } from "./operations/metrics.ts";
+import {
+  type JobJson,
+  type JobOptions,
+  largeKey,
+  largeName,
+  type Progress,
+  timePlace,
+  waitPlace,
+} from "./store/schema.ts";
+import type { SharedQueue, Site } from "./store/queue-state.ts";
 import {
   clean,
   drain,
@@ -31,12 +39,12 @@ import {
   removeOrphans,
   removeUnprocessed,
   splitNode,
-} from "./removing.ts";
-import { continueScheduler, putScheduler, removeScheduler, type SchedulerOptions } from "./schedulers.ts";
-import { Trimmer } from "./trimming.ts";
-import type { Tx } from "./tx.ts";
+} from "./operations/remove.ts";
+import { continueScheduler, putScheduler, removeScheduler, type SchedulerOptions } from "./operations/schedulers.ts";
+import { Trimmer } from "./operations/retention.ts";
+import type { Tx } from "./store/transaction.ts";
 import type { BackendNeeds, BackendOptions, Fields, Keep, MinimalJob, ParentKeyOptions } from "./options.ts";
-import { BackendQuestions } from "./questions.ts";
+import { BackendQuestions } from "./backend-queries.ts";
 import {
   activeJob,
   type Claimed,
@@ -51,7 +59,7 @@ import {
   startDue,
   tellDrained,
   waitForChildren,
-} from "./working.ts";
+} from "./operations/claim-and-finish.ts";
 
 /** Longer data and results have a key of their own. */
 const LARGE_BYTES = 16_384;

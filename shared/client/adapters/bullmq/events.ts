@@ -1,8 +1,8 @@
 // The events of a queue, for one listener. They come from the queue's transactions, and are kept
 // for an hour.
 
-import { type EventRecord, type Fields, nextOrder } from "./model.ts";
-import type { KnownEvent, SharedQueue } from "./queue.ts";
+import { type EventRecord, type Fields, nextOrder } from "./store/schema.ts";
+import type { KnownEvent, SharedQueue } from "./store/queue-state.ts";
 
 export class Listener {
   readonly #queue: SharedQueue;

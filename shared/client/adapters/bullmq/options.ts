@@ -1,6 +1,6 @@
 // What BullMQ passes to a backend, as far as it matters here.
 
-import type { JobOptions } from "./model.ts";
+import type { JobOptions } from "./store/schema.ts";
 
 /** What the adapter uses of BullMQ's options. */
 export interface BackendOptions {

@@ -1,0 +1,142 @@
+// Replicates all keys into another cluster. It needs no files: its checkpoint is a key there, which
+// also says that the other data came from here.
+//
+// Each mark reads that key. So the follower notices a cluster that is down, emptied or rolled back,
+// and a switchover (switchover.ts).
+import { setTimeout as sleep } from "node:timers/promises";
+import type { KvClient } from "../../shared/client/client.ts";
+import { Entry } from "../../shared/client/entry.ts";
+import { KvError } from "../../shared/errors.ts";
+import { KeyTable } from "../../shared/model/key-hash-table.ts";
+import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
+import type { WireValue } from "../../shared/model/record.ts";
+import type { Copy } from "./follower.ts";
+
+/** Has the cursor of the last mark, a space, and the follower's name. */
+export const FOLLOW_KEY = "holdfast:follow";
+/** While it exists, `switchover` asks the follower to delete `FOLLOW_KEY` and to end. */
+export const SWITCHOVER_KEY = "holdfast:switchover";
+const RETRY_MS = 1_000;
+/** A large value may have to cross a slow link. */
+const WRITE = { timeoutMs: 60_000 } as const;
+
+export interface Checkpoint {
+  /** Undefined while a full copy is being made. */
+  readonly cursor: string | undefined;
+  /** Older followers did not store it. */
+  readonly name: string | undefined;
+}
+
+/** @param text The value of `FOLLOW_KEY`. */
+export function parseCheckpoint(text: string): Checkpoint {
+  const [cursor = "", ...name] = text.split(" ");
+  return { cursor: cursor === "" ? undefined : cursor, name: name.length === 0 ? undefined : name.join(" ") };
+}
+
+export class ClusterCopy implements Copy {
+  readonly #kv: KvClient;
+  readonly #report: (text: string) => void;
+  readonly #released = new AbortController();
+  /** The keys of a full copy while it is being made, if others may be there. */
+  #seen: KeyTable | undefined;
+  /** What `FOLLOW_KEY` has, unless another process has changed it. */
+  #checkpoint = "";
+  #name = "";
+  #isClosed = false;
+
+  /** @param report Gets transient problems. */
+  constructor(kv: KvClient, report: (text: string) => void) {
+    this.#kv = kv;
+    this.#report = report;
+  }
+
+  /** Aborts after a switchover. Nothing more is written then. */
+  get released(): AbortSignal {
+    return this.#released.signal;
+  }
+
+  /** @throws KvError BAD_REQUEST if the cluster has other data */
+  async open(): Promise<string | undefined> {
+    this.#seen = undefined;
+    const text = (await this.#kv.get(FOLLOW_KEY))?.text();
+    this.#checkpoint = text ?? "";
+    if (text !== undefined) return parseCheckpoint(text).cursor;
+    for await (const _key of this.#kv.scan())
+      throw new KvError("BAD_REQUEST", "the other cluster has data of its own: --to needs an empty one");
+    await this.#kv.put(FOLLOW_KEY, "");
+    return undefined;
+  }
+
+  followerName(suggestion: string): Promise<string> {
+    this.#name = parseCheckpoint(this.#checkpoint).name ?? suggestion;
+    return Promise.resolve(this.#name);
+  }
+
+  async begin(): Promise<void> {
+    if (this.released.aborted) return;
+    await this.#saveCheckpoint("");
+    this.#seen = new KeyTable();
+  }
+
+  async write(changes: readonly WatchedChange[]): Promise<void> {
+    for (const { key } of changes) this.#seen?.set(key, 1);
+    await Promise.all(changes.map((change) => this.#store(change)));
+  }
+
+  async mark(cursor: string): Promise<void> {
+    if (this.released.aborted) return;
+    if (this.#seen) await this.#deleteOthers(this.#seen);
+    this.#seen = undefined;
+    await this.#saveCheckpoint(cursor);
+    if ((await this.#kv.get(SWITCHOVER_KEY)) === null) return;
+    this.#released.abort();
+    await this.#kv.delete(FOLLOW_KEY);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#kv.close();
+  }
+
+  /** @throws Error if the key is not as this process has left it */
+  async #saveCheckpoint(cursor: string): Promise<void> {
+    const found = await this.#kv.get(FOLLOW_KEY);
+    const changed = `${FOLLOW_KEY} was changed in the other cluster: is a second follower running?`;
+    if (found?.text() !== this.#checkpoint) throw new Error(found ? changed : `${FOLLOW_KEY} was deleted`);
+    const text = `${cursor} ${this.#name}`;
+    if (text === this.#checkpoint) return;
+    await this.#kv.put(FOLLOW_KEY, text, { ifVersion: found.version }).catch((error: KvError) => {
+      throw error.code === "CONDITION_FAILED" ? new Error(changed) : error;
+    });
+    this.#checkpoint = text;
+  }
+
+  /** Retries until it is stored: the changes of a key have to stay in order. */
+  async #store({ key, value, expiresAt }: WatchedChange): Promise<void> {
+    if (key === FOLLOW_KEY || key === SWITCHOVER_KEY || this.released.aborted) return;
+    const expiry = expiresAt === undefined ? {} : { expiresAt: new Date(expiresAt) };
+    for (;;) {
+      try {
+        if (value === null) await this.#kv.delete(key, { ...WRITE, found: false });
+        else await this.#kv.put(key, contentOf(key, value), { ...WRITE, ...expiry });
+        return;
+      } catch (error) {
+        const isTransient = error instanceof KvError && (error.retryable || error.outcome === "unknown");
+        if (!isTransient || this.#isClosed) throw error;
+        this.#report(`cannot write to the other cluster: ${error.message}; trying again`);
+        await sleep(RETRY_MS);
+      }
+    }
+  }
+
+  /** Keys that were deleted while no follower ran. */
+  async #deleteOthers(seen: KeyTable): Promise<void> {
+    for await (const key of this.#kv.scan({ pageKeys: 1_000 }))
+      if (seen.get(key) === 0) await this.#store({ key, value: null, version: "" });
+  }
+}
+
+function contentOf(key: string, value: WireValue): string | Uint8Array {
+  const entry = new Entry({ key, value, version: "" });
+  return entry.isText ? entry.text() : entry.bytes;
+}

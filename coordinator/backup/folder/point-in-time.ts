@@ -1,0 +1,77 @@
+// Reads the state of a moment from a backup folder: a verified chain (chain.ts), up to a mark.
+//
+// The last change of each key wins, also within a full backup, which is written while keys change.
+// One pass notes the number of that change for each key, and another one yields the entries. So
+// memory holds hashes of the keys, and neither keys nor values.
+import { KeyTable } from "../../../shared/model/key-hash-table.ts";
+import type { PastState, SavedEntry } from "../../shell/command.ts";
+import { UsageError } from "../../shell/failure.ts";
+import { type Chain, timeOf, verifyChain } from "./chain.ts";
+import type { Change, HistoryFile } from "./format.ts";
+import { FolderReader, isSystemError } from "./reader.ts";
+import { changesIn } from "./verify-file.ts";
+
+/** The largest number that a `KeyTable` holds. */
+const CHANGES_MAX = 2 ** 32 - 1;
+const ATTEMPTS_MAX = 5;
+
+/** Sorted by time. @throws UsageError if there is no such folder */
+export async function historyFiles(folder: string): Promise<readonly HistoryFile[]> {
+  return await new FolderReader(folder).files();
+}
+
+/**
+ * @param at In ms since 1970. Infinity: the latest mark.
+ * @param now Entries that have expired by then are left out.
+ * @throws UsageError if the folder is damaged, or does not go back so far
+ */
+export async function stateAt(folder: string | FolderReader, at: number, now: number): Promise<PastState> {
+  const reader = typeof folder === "string" ? new FolderReader(folder) : folder;
+  let files = await reader.files();
+  for (let attempt = 1; ; attempt++) {
+    try {
+      const chain = await verifyChain(reader, files, at);
+      const gapMs = Math.max(0, (at === Infinity ? now : at) - timeOf(chain.end));
+      return { mark: chain.end.mark, gapMs, isLast: chain.endsEarly, ...(await contentOf(reader, chain, now)) };
+    } catch (error) {
+      if (!isSystemError(error) && !(error instanceof UsageError)) throw error;
+      // Retention may have replaced files since they were listed.
+      const listed = JSON.stringify(files);
+      files = await reader.files();
+      if (attempt < ATTEMPTS_MAX && JSON.stringify(files) !== listed) continue;
+      throw isSystemError(error) ? new UsageError(`cannot read the backup: ${(error as Error).message}`) : error;
+    }
+  }
+}
+
+/** @param now Entries that have expired by then are left out. */
+export async function contentOf(
+  reader: FolderReader,
+  chain: Chain,
+  now: number,
+): Promise<Pick<PastState, "has" | "entries">> {
+  const latest = new KeyTable();
+  let count = 0;
+  for await (const changes of changesOf(reader, chain)) {
+    if (count + changes.length > CHANGES_MAX)
+      throw new UsageError(`the backup has more than ${CHANGES_MAX} changes since its last full backup`, {
+        hint: "restore an earlier time",
+      });
+    for (const change of changes) {
+      count++;
+      latest.set(change.key, change.value !== null && (change.expiresAt ?? Infinity) > now ? count : 0);
+    }
+  }
+  return {
+    has: (key) => latest.get(key) > 0,
+    entries: async function* () {
+      let number = 0;
+      for await (const changes of changesOf(reader, chain))
+        for (const change of changes) if (latest.get(change.key) === ++number) yield change as SavedEntry;
+    },
+  };
+}
+
+async function* changesOf(reader: FolderReader, { links }: Chain): AsyncGenerator<readonly Change[]> {
+  for (const link of links) yield* changesIn(reader, link);
+}

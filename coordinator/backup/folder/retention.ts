@@ -1,0 +1,68 @@
+// Retention: merges the files before a moment into one full backup, and deletes them.
+//
+// Nothing is deleted until the old chain and the new full backup have both passed the check of a
+// restore. The process may die at any step: until the old files are gone, both can be restored.
+import { rm } from "node:fs/promises";
+import path from "node:path";
+import { batchesOf } from "../../shell/batches.ts";
+import { type Chain, timeOf, verifyChain } from "./chain.ts";
+import type { ChainGuard } from "./chain-guard.ts";
+import { FileWriter, syncDirectory } from "./file-writer.ts";
+import { fileName, fileNamed, type HistoryFile } from "./format.ts";
+import type { FolderLock } from "./lock.ts";
+import { FolderReader } from "./reader.ts";
+import { contentOf } from "./point-in-time.ts";
+
+/** So many files are merged at once, because each merge rewrites all entries. */
+const MERGED_FILES_MIN = 24;
+const BATCH_KEYS = 10_000;
+const BATCH_BYTES = 1024 * 1024;
+
+export interface Retention {
+  readonly folder: string;
+  readonly lock: FolderLock;
+  /** Of the chain that the follower writes. */
+  readonly guard: ChainGuard;
+  readonly signal: AbortSignal;
+}
+
+/** @param before In ms since 1970. Every later moment stays restorable. */
+export async function mergeOldFiles({ folder, lock, guard, signal }: Retention, before: number): Promise<void> {
+  const reader = new FolderReader(folder, { onRead: () => signal.throwIfAborted() });
+  const files = await reader.files();
+  const chainStart = files.find(({ name }) => guard.has(name))?.from ?? -Infinity;
+  // A file that was copied in from another folder must not decide what the current chain loses.
+  const isOwn = ({ name, from }: HistoryFile): boolean => from < chainStart || guard.has(name);
+  const next = files.findLast((file) => file.kind === "changes" && file.from <= before && isOwn(file));
+  const old = files.filter(({ from, isCompressed }) => from < (next?.from ?? -Infinity) && !isCompressed);
+  if (!next || old.length <= MERGED_FILES_MIN) return;
+  const chain = await verifyChain(reader, files, next.from);
+  if (timeOf(chain.end) !== next.from) throw new Error(`${next.name} does not continue the file before it`);
+  const full = fileName(chain.end.mark.at, "whole");
+  guard.expect(full);
+  if (chain.end.file.name !== full) await writeFullBackup(reader, chain, full);
+  if (guard.has(next.name)) await guard.add(full);
+  await lock.renew();
+  for (const { name } of old) guard.remove(name);
+  // Newest first: what an interrupted merge leaves is the beginning of a chain, and restorable.
+  for (const { name } of old.toReversed()) {
+    signal.throwIfAborted();
+    await rm(path.join(folder, name), { force: true });
+  }
+  await syncDirectory(folder);
+}
+
+async function writeFullBackup(reader: FolderReader, chain: Chain, name: string): Promise<void> {
+  const { entries } = await contentOf(reader, chain, timeOf(chain.end));
+  const writer = await FileWriter.create(reader.folder, "whole");
+  try {
+    for await (const batch of batchesOf(entries(), { keys: BATCH_KEYS, bytes: BATCH_BYTES })) await writer.write(batch);
+    await writer.mark(chain.end.mark);
+    await verifyChain(reader, [fileNamed(name) as HistoryFile], timeOf(chain.end));
+  } catch (error) {
+    await rm(path.join(reader.folder, name), { force: true }); // a restore would prefer it
+    throw error;
+  } finally {
+    await writer.close();
+  }
+}

@@ -1,0 +1,167 @@
+// Replicates all changes of a cluster to a copy: a folder (folder-copy.ts), or another cluster
+// (cluster-copy.ts).
+//
+// About once a second, the copy makes everything up to a cursor durable. Only then is that cursor
+// acknowledged to the leader, so `status` shows what is stored and not what was sent. After an
+// error, the copy is opened again, and the feed resumes from its last mark.
+import { setTimeout as sleep } from "node:timers/promises";
+import { ChangeFeed, type ReachedCursor } from "../../shared/client/change-feed.ts";
+import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
+import { KvError } from "../../shared/errors.ts";
+import { monotonicMs } from "../../shared/process/clock.ts";
+import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
+import { valueWeight } from "../../shared/model/record.ts";
+
+/** Size of the changes that wait for the copy. With more, the connection is not read. */
+const WAITING_BYTES_MAX = 16 * 1024 * 1024;
+/** Of a change without its key and value. */
+const CHANGE_BYTES = 100;
+const RETRY_MS = 5_000;
+/** A little less than the time between the cursors of an idle cluster. */
+const MARK_MS = 900;
+/**
+ * `asOfMs` is early by the one-way latency of the link. A mark that is dated early would restore
+ * writes from after the time that was asked for, so this much of its age is not counted.
+ */
+const LATENCY_MS_MAX = 250;
+
+export interface Copy {
+  /** @returns the cursor to resume from. Undefined: it needs a full copy */
+  open(): Promise<string | undefined>;
+  /** After `open`: the name under which it was first made. A new copy takes the suggestion. */
+  followerName(suggestion: string): Promise<string>;
+  /** What it has is out of date: all present entries follow. */
+  begin(): Promise<void>;
+  write(changes: readonly WatchedChange[]): Promise<void>;
+  /**
+   * What was written so far is a consistent snapshot (W6). Resolves when that is durable, and the
+   * copy is intact.
+   * @param ageMs How long ago the cluster had this state.
+   */
+  mark(cursor: string, ageMs: number): Promise<void>;
+  close(): Promise<void>;
+}
+
+/** What the operator wants to know. */
+export interface FollowProgress {
+  readonly changes: number;
+  /** Whether it has all entries. */
+  readonly isWhole: boolean;
+}
+
+export class Follower {
+  readonly #finder: LeaderFinder;
+  readonly #copy: Copy;
+  readonly #name: string;
+  readonly #report: (text: string) => void;
+  #changes = 0;
+  #isWhole = false;
+  #markedAtMs = Number.NEGATIVE_INFINITY;
+  /** The latest cursor, if it has no mark and nothing was written after it. */
+  #unmarked: ReachedCursor | undefined;
+
+  /** @param name For `status`, unless the copy has one. @param report Gets transient problems. */
+  constructor(finder: LeaderFinder, copy: Copy, name: string, report: (text: string) => void) {
+    this.#finder = finder;
+    this.#copy = copy;
+    this.#name = name;
+    this.#report = report;
+  }
+
+  get progress(): FollowProgress {
+    return { changes: this.#changes, isWhole: this.#isWhole };
+  }
+
+  /** Runs until the signal aborts. @throws KvError if trying again does not help */
+  async run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      try {
+        await this.#follow(signal);
+      } catch (error) {
+        if (error instanceof KvError && !error.retryable && error.outcome !== "unknown") throw error;
+        this.#report(`${(error as Error).message}; trying again`);
+        await sleep(RETRY_MS, undefined, { signal }).catch(() => {});
+      }
+    }
+  }
+
+  async #follow(signal: AbortSignal): Promise<void> {
+    this.#unmarked = undefined;
+    const since = await this.#copy.open();
+    const follower = await this.#copy.followerName(this.#name);
+    this.#isWhole = since !== undefined;
+    if (signal.aborted) return;
+    await new Promise<void>((resolve, reject) => {
+      let waiting = 0;
+      let last = Promise.resolve();
+      const end = (error?: Error): void => {
+        feed.close();
+        signal.removeEventListener("abort", stop);
+        // What has begun must end before the copy is opened again.
+        void last.catch(() => {}).then(() => (error ? reject(error) : resolve()));
+      };
+      const stop = (): void => {
+        next(() => this.#mark());
+        end();
+      };
+      /** Steps run one after the other. After an error, none does. */
+      const next = (step: () => Promise<void>, changes: readonly WatchedChange[] = []): void => {
+        const bytes = changes.reduce((sum, { key, value }) => sum + CHANGE_BYTES + key.length + valueWeight(value), 0);
+        waiting += bytes;
+        if (waiting > WAITING_BYTES_MAX) feed.pause();
+        last = last.then(step).then(() => {
+          waiting -= bytes;
+          if (waiting < WAITING_BYTES_MAX / 2) feed.resume();
+        });
+        last.catch(end);
+      };
+      const about = { prefix: "", clientPrefix: "", since, follower };
+      const feed: ChangeFeed = new ChangeFeed(this.#finder, about, {
+        reset: (isRewound) => next(() => this.#begin(isRewound)),
+        changed: (changes) => next(() => this.#write(changes), changes),
+        reached: (reached) => {
+          const asOfMs = Math.min(monotonicMs(), reached.asOfMs + LATENCY_MS_MAX);
+          next(() => this.#reached({ ...reached, asOfMs }));
+        },
+        failed: (error, mayPass) => {
+          if (mayPass) this.#report(error.message);
+          else end(error.code === "BAD_REQUEST" && since !== undefined ? ofAnotherCluster() : error);
+        },
+      });
+      signal.addEventListener("abort", stop, { once: true });
+      feed.start();
+    });
+  }
+
+  async #begin(isRewound: boolean): Promise<void> {
+    if (isRewound) this.#report("the cluster went back to older data; copying all keys again");
+    this.#isWhole = false;
+    this.#unmarked = undefined;
+    await this.#copy.begin();
+  }
+
+  async #write(changes: readonly WatchedChange[]): Promise<void> {
+    this.#unmarked = undefined;
+    await this.#copy.write(changes);
+    this.#changes += changes.length;
+  }
+
+  async #reached(reached: ReachedCursor): Promise<void> {
+    this.#unmarked = reached;
+    if (!this.#isWhole || monotonicMs() - this.#markedAtMs >= MARK_MS) await this.#mark();
+  }
+
+  async #mark(): Promise<void> {
+    const reached = this.#unmarked;
+    if (!reached) return;
+    this.#unmarked = undefined;
+    this.#markedAtMs = monotonicMs();
+    await this.#copy.mark(reached.cursor, Math.floor(this.#markedAtMs - reached.asOfMs));
+    this.#isWhole = true;
+    reached.acknowledge();
+  }
+}
+
+function ofAnotherCluster(): KvError {
+  return new KvError("BAD_REQUEST", "this is a copy of another cluster: use another folder, or an empty cluster");
+}

@@ -1,0 +1,156 @@
+// Child processes of `./runtime up` and `./runtime demo`.
+//
+// They end when this process ends, even if it is killed: each of them reads from a pipe that closes
+// at that moment. Another process can have a copy of that pipe (`KeptProcess`). Then the child goes
+// on until both have ended.
+
+import { type ChildProcessByStdio, spawn, type SpawnOptions } from "node:child_process";
+import { once } from "node:events";
+import path from "node:path";
+import { createInterface } from "node:readline";
+import type { Socket } from "node:net";
+import type { Readable, Writable } from "node:stream";
+import { fileURLToPath } from "node:url";
+import { asTyped, IS_PACKAGE } from "../../../shared/process/command-line.ts";
+
+const STOP_MS_MAX = 8_000;
+/** As seen from dist/coordinator/cli/up/. */
+const ROOT = fileURLToPath(new URL("../../../../", import.meta.url));
+
+export type Program = "node_server" | "runtime";
+export type Child = ChildProcessByStdio<Writable, Readable, Readable>;
+
+/**
+ * For the nodes and the standby of a cluster on a laptop. V8 keeps up to 48 MB for new objects,
+ * which hardly makes these processes faster. A leader needs them.
+ */
+export const SMALL_HEAP = ["--max-semi-space-size=2"];
+
+interface ChildOptions extends Pick<SpawnOptions, "cwd"> {
+  /** Differences to the environment of this process. */
+  readonly env?: NodeJS.ProcessEnv;
+  /** Options of Node.js. */
+  readonly execArgv?: readonly string[];
+  /** Open a channel for messages. */
+  readonly ipc?: boolean;
+}
+
+export function startChild(
+  program: Program,
+  args: readonly string[],
+  { cwd, env, execArgv = [], ipc = false }: ChildOptions = {},
+): Child {
+  const child = spawn(process.execPath, [...execArgv, path.join(ROOT, program), ...args, "--with-parent"], {
+    cwd,
+    stdio: ["pipe", "pipe", "pipe", ...(ipc ? (["ipc"] as const) : [])],
+    detached: true, // Ctrl-C must only reach the shell
+    env: { ...process.env, ...env, HOLDFAST_SKIP_BUILD: "1" }, // this process has just checked it
+  }) as Child;
+  child.stdin.on("error", () => {}); // nothing is ever written to it
+  return child;
+}
+
+/** How all programs say that they are ready. */
+const READY = /^\w+ listening on /;
+
+/** Waits until a child says that it is ready. If it has ended, returns why. */
+export async function readyOrProblem(
+  child: ChildProcessByStdio<Writable | null, Readable, Readable>,
+): Promise<
+  { readonly line: string; readonly warnings: string; readonly problem?: undefined } | { readonly problem: string }
+> {
+  let said = "";
+  child.stderr.setEncoding("utf8").on("data", (text: string) => (said = (said + text).slice(-4_096)));
+  const ready = new Promise<{ readonly line: string; readonly warnings: string }>((resolve) => {
+    const lines = createInterface({ input: child.stdout });
+    lines.on("line", (line) => void (READY.test(line) && resolve({ line, warnings: said })));
+  });
+  const gone = once(child, "close").then(() => {
+    const reason = said.trim().replace(/^(?:[^]*\n)?(?:node_server|runtime): /, "");
+    return { problem: reason || "it ended without an error message" };
+  });
+  return await Promise.race([ready, gone]);
+}
+
+/** A running process that this one has started, or has taken over from one that was killed. */
+export interface KeptProcess {
+  readonly pid: number;
+  /** The process ends when all copies of this pipe are closed. */
+  readonly lifeline: Socket;
+  readonly ended: Promise<ProcessEnd>;
+}
+
+interface ProcessEnd {
+  /** For example `SIGKILL`. */
+  readonly why: string;
+  /** Nobody has asked it to stop. */
+  readonly isCrash: boolean;
+}
+
+export function keptChild(child: Child): KeptProcess {
+  const ended = once(child, "exit").then(([code, signal]) => ({
+    why: String(signal ?? `status ${code}`),
+    isCrash: code !== 0,
+  }));
+  return { pid: child.pid ?? 0, lifeline: child.stdin as Socket, ended };
+}
+
+/** @param lifeline A copy of the pipe. It also closes when the process ends. */
+export function takenOver(pid: number, lifeline: Socket): KeptProcess {
+  const ended = new Promise<ProcessEnd>((resolve) => {
+    const end = (): void => resolve({ why: "it was killed, or crashed", isCrash: true });
+    lifeline.on("error", () => {}).once("close", end);
+    if (lifeline.destroyed) end();
+    lifeline.resume();
+  });
+  return { pid, lifeline, ended };
+}
+
+const DEATHS_MAX = 3;
+const DEATHS_WITHIN_MS = 60_000;
+const RESTART_PAUSE_MS = 10_000;
+
+/** A process that has died is started again at once, unless that happens all the time. */
+export class RestartPause {
+  #deaths: number[] = [];
+
+  /** Call this for each death. Returns how long to wait, in ms. */
+  next(): number {
+    const now = performance.now();
+    this.#deaths = [...this.#deaths.filter((at) => now - at < DEATHS_WITHIN_MS), now];
+    return this.#deaths.length > DEATHS_MAX ? RESTART_PAUSE_MS : 0;
+  }
+}
+
+/** Kills a process that does not stop in time. */
+export async function stopProcess({ pid, ended }: KeptProcess): Promise<void> {
+  signalTo(pid, "SIGTERM");
+  const timer = setTimeout(() => signalTo(pid, "SIGKILL"), STOP_MS_MAX);
+  await ended;
+  clearTimeout(timer);
+}
+
+function signalTo(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(pid, signal);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error; // it has just ended
+  }
+}
+
+export async function stopChild(child: Child): Promise<void> {
+  if (child.exitCode === null && child.signalCode === null) await stopProcess(keptChild(child));
+}
+
+/** The command that starts such a process by hand, as one types it in the present directory. */
+export function commandText(program: Program, args: readonly string[]): string {
+  if (IS_PACKAGE) return `${asTyped(`./${program}`)} ${shellText(args)}`.trimEnd();
+  const file = path.join(ROOT, program);
+  const here = path.relative("", file);
+  return shellText([here.startsWith("..") ? file : `./${here}`, ...args]);
+}
+
+/** Words as one types them in a shell. */
+export function shellText(words: readonly string[]): string {
+  return words.map((word) => (/^[\w./:@%+=-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)).join(" ");
+}

@@ -1,0 +1,337 @@
+// How `./runtime up` and `./runtime down` find a cluster that already runs in this directory.
+//
+// The running process listens on a socket next to its data. Clients get a JSON line with the
+// addresses, and another one whenever they change. If a client sends the line `stop`, the process
+// ends. With `restart`, it starts its dead nodes again, and with `add` another one. A socket is
+// better than a file with a process id: it cannot outlive its process.
+//
+// Somebody may delete the data directory while the cluster runs. So the process also has a spare
+// socket in the system's directory for temporary files. A connection to it makes the process
+// look for its files at once. If they are gone, it ends.
+
+import { createHash } from "node:crypto";
+import { mkdirSync, readdirSync, realpathSync, rmSync, statSync } from "node:fs";
+import { connect, type Server, type Socket } from "node:net";
+import { tmpdir, userInfo } from "node:os";
+import path from "node:path";
+import { createInterface } from "node:readline";
+import { KvError } from "../../../shared/errors.ts";
+import { ownVersion } from "../../../shared/process/command-line.ts";
+import { checkWritable } from "../../server/state-files.ts";
+import { listenOn } from "../../../shared/process/directory-lock.ts";
+import { nodesWithData } from "./copied-directory.ts";
+
+const SOCKET = "control.sock";
+const CHECK_MS = 1_000;
+/** A process that says nothing for so long is suspended, or hangs. */
+const SILENT_MS_MAX = 3_000;
+
+export interface RunningCluster {
+  /** Of the coordinator. Empty while it is starting. */
+  readonly address: string;
+  readonly nodes: readonly RunningNode[];
+  /** Known when the cluster stops: nodes that the user has started by hand. They keep running. */
+  readonly others?: readonly RunningNode[];
+  /** The number of the Redis port, if there is one. */
+  readonly redis?: number | undefined;
+  /** The answer to `restart`: lines for the user. Or the answer to `add`: the id. */
+  readonly restarted?: readonly string[];
+  /** Of the program. Missing in 0.1.0. */
+  readonly version?: string;
+  /** Where it runs. Missing if that was deleted: then the cluster is ending. */
+  readonly directory?: string | undefined;
+}
+
+export interface RunningNode {
+  readonly id: string;
+  readonly address: string;
+}
+
+interface ControlRequests {
+  /** This process has to end. */
+  readonly stop: () => void;
+  /** Starts dead nodes again. Returns lines for the user. */
+  readonly restart: () => Promise<readonly string[]>;
+  /** Starts another node. Returns its id. */
+  readonly add: () => Promise<string>;
+  /** Somebody has deleted the data directory. This process has to end. */
+  readonly deleted: () => void;
+}
+
+const STARTING: RunningCluster = { address: "", nodes: [] };
+
+/** The side of the running process. */
+export class ControlSocket {
+  readonly #directory: string;
+  readonly #requests: ControlRequests;
+  readonly #clients = new Set<Socket>();
+  readonly #spare: Server | undefined;
+  readonly #server: Server;
+  /** Of the socket file. */
+  readonly #inode: number | undefined;
+  #running = STARTING;
+  #deleted = false;
+
+  /** Returns undefined if another process runs in this directory. */
+  static async open(directory: string, requests: ControlRequests): Promise<ControlSocket | undefined> {
+    const file = path.join(directory, SOCKET);
+    checkWritable(file, "start the cluster in another directory");
+    let server = await listenOn(file);
+    if (!server) {
+      if (await dial(file)) return undefined;
+      rmSync(file, { force: true }); // left behind by a process that was killed, or copied
+      server = await listenOn(file);
+    }
+    return server && new ControlSocket(directory, { server, spare: await listenOnSpare(directory) }, requests);
+  }
+
+  private constructor(
+    directory: string,
+    { server, spare }: { readonly server: Server; readonly spare: Server | undefined },
+    requests: ControlRequests,
+  ) {
+    this.#directory = directory;
+    this.#requests = requests;
+    this.#server = server;
+    this.#spare = spare;
+    this.#inode = inodeOf(this.#file);
+    for (const each of [server, spare]) each?.unref().on("connection", this.#connected);
+    setInterval(() => this.check(), CHECK_MS).unref();
+  }
+
+  get #file(): string {
+    return path.join(this.#directory, SOCKET);
+  }
+
+  readonly #connected = (socket: Socket): void => {
+    this.#clients.add(socket);
+    socket.on("close", () => this.#clients.delete(socket)).on("error", () => {});
+    socket.unref();
+    this.check();
+    const answer = (restarted: readonly string[]): void => this.#tell(socket, { ...this.#running, restarted });
+    const lines = createInterface({ input: socket });
+    lines.on("error", () => {}); // the client is gone
+    lines.on("line", (line) => {
+      if (line === "stop") this.#requests.stop();
+      if (line === "restart") void this.#requests.restart().then(answer);
+      if (line === "add")
+        void this.#requests.add().then(
+          (id) => answer([id]),
+          () => socket.destroy(),
+        );
+    });
+    this.#tell(socket, this.#running);
+  };
+
+  /** Looks whether somebody has deleted the data directory. */
+  check(): void {
+    if (this.#deleted || !this.#isDeleted()) return;
+    this.#deleted = true;
+    this.#requests.deleted();
+  }
+
+  /** If only the socket file is gone, the spare socket does its work. */
+  #isDeleted(): boolean {
+    try {
+      const inode = inodeOf(this.#file);
+      return inode === undefined ? nodesWithData(this.#directory).length === 0 : inode !== this.#inode;
+    } catch {
+      return false; // it is being deleted just now, or cannot be read
+    }
+  }
+
+  publish(changes: Partial<RunningCluster>): void {
+    this.#running = { ...this.#running, ...changes };
+    for (const client of this.#clients) this.#tell(client, this.#running);
+  }
+
+  #tell(client: Socket, running: RunningCluster): void {
+    const directory = this.#deleted ? undefined : realPath(this.#directory);
+    client.write(`${JSON.stringify({ ...running, version: ownVersion(), directory })}\n`);
+  }
+
+  /** Call this last: from then on, another process may start here. */
+  close(): void {
+    this.#spare?.close();
+    // Closing a socket also deletes its file, which may belong to another process by now.
+    if (inodeOf(this.#file) === this.#inode) this.#server.close();
+    for (const client of this.#clients) client.destroy();
+  }
+}
+
+/**
+ * Returns undefined if there is no cluster, if it is not ready, or if another user has started it.
+ */
+export async function peekRunningCluster(directory: string): Promise<RunningCluster | undefined> {
+  const running = await firstDescription(await reach(directory).catch(() => undefined));
+  return running?.address === "" ? undefined : running;
+}
+
+/** Waits until the cluster is ready. Returns undefined if there is none. */
+export async function findRunningCluster(directory: string): Promise<RunningCluster | undefined> {
+  for await (const running of descriptions(await reach(directory))) if (running.address !== "") return running;
+  return undefined;
+}
+
+/** Asks a cluster to start its dead nodes, or to add one. Returns undefined if it has ended. */
+export async function askRunningCluster(
+  directory: string,
+  request: "restart" | "add",
+): Promise<RunningCluster | undefined> {
+  const socket = await reach(directory);
+  socket?.write(`${request}\n`);
+  for await (const running of descriptions(socket)) if (running.restarted) return running;
+  return undefined;
+}
+
+/** Stops the cluster, and returns its last description. Returns undefined if there is none. */
+export async function stopRunningCluster(directory: string): Promise<RunningCluster | undefined> {
+  const socket = await reach(directory);
+  socket?.write("stop\n");
+  let last = socket && STARTING;
+  for await (const running of descriptions(socket)) last = running;
+  return last;
+}
+
+/** The descriptions that the process sends, until it ends. */
+async function* descriptions(socket: Socket | undefined): AsyncGenerator<RunningCluster> {
+  if (!socket) return;
+  const lines = createInterface({ input: socket });
+  socket.once("close", () => lines.close());
+  try {
+    for await (const line of lines) yield JSON.parse(line) as RunningCluster;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).syscall === undefined) throw error;
+    // The process was killed.
+  } finally {
+    socket.destroy();
+  }
+}
+
+/** Connects to the process that runs in this directory, if there is one. */
+async function reach(directory: string): Promise<Socket | undefined> {
+  const socket = await dial(path.join(directory, SOCKET));
+  if (socket) return socket;
+  for (const { file } of spareSockets(directory)) {
+    const running = await firstDescription(await dial(file));
+    if (running?.directory !== undefined && running.directory === realPath(directory)) return await dial(file);
+  }
+  return undefined;
+}
+
+/**
+ * Waits for the end of clusters that ran in this directory until somebody deleted it. Returns their
+ * last descriptions.
+ * @throws KvError if a process that was started here does not answer
+ */
+export async function endDeletedClusters(directory: string): Promise<readonly RunningCluster[]> {
+  const ended: RunningCluster[] = [];
+  for (const { file, pid } of spareSockets(directory)) {
+    const socket = await dial(file);
+    if (!socket) continue;
+    const silent = setTimeout(() => socket.destroy(), SILENT_MS_MAX);
+    let last: RunningCluster | undefined;
+    for await (const running of descriptions(socket)) {
+      clearTimeout(silent);
+      last = running;
+      if (running.directory !== undefined) break;
+    }
+    if (last === undefined)
+      throw new KvError(
+        "NODE_UNREACHABLE",
+        `process ${pid} runs a cluster that was started here, but it does not answer; ` +
+          `if you have suspended it, continue it with kill -CONT ${pid}, otherwise end it with kill -KILL ${pid}`,
+      );
+    if (last.directory === undefined) ended.push(last);
+  }
+  return ended;
+}
+
+/** Where `up` has started the cluster with this coordinator. Undefined if this user has not. */
+export async function directoryOf(address: string): Promise<string | undefined> {
+  for (const { file } of spareSockets()) {
+    const running = await firstDescription(await dial(file));
+    if (running?.address === address) return running.directory;
+  }
+  return undefined;
+}
+
+/** ECONNRESET: it has just ended. After any other error, a process may listen there. */
+const NOBODY_LISTENS = ["ECONNREFUSED", "ECONNRESET", "ENOENT", "ENOTDIR"];
+
+/**
+ * Connects to a socket. Returns undefined if no process listens there.
+ * @throws KvError if the system does not say whether one does
+ */
+function dial(file: string): Promise<Socket | undefined> {
+  return new Promise((resolve, reject) => {
+    const socket = connect(file);
+    socket.once("connect", () => resolve(socket));
+    socket.on("error", (error: NodeJS.ErrnoException) =>
+      NOBODY_LISTENS.includes(error.code ?? "") ? resolve(undefined) : reject(refusedError(file, error)),
+    );
+  });
+}
+
+function refusedError(file: string, { code, message }: NodeJS.ErrnoException): KvError {
+  const directory = path.dirname(file);
+  const owner = code === "EACCES" ? statSync(file, { throwIfNoEntry: false })?.uid : undefined;
+  if (owner === undefined || owner === userInfo().uid)
+    return new KvError("NODE_UNREACHABLE", `cannot find out whether a cluster runs in ${directory}: ${message}`);
+  const text = `the cluster in ${directory} belongs to the user with id ${owner}, and only this user can start or stop it`;
+  return new KvError("BAD_REQUEST", `${text}: sudo -u '#${owner}' ./runtime down`);
+}
+
+/** Returns undefined if there is none in time. */
+async function firstDescription(socket: Socket | undefined): Promise<RunningCluster | undefined> {
+  socket?.setTimeout(SILENT_MS_MAX, () => socket.destroy());
+  for await (const running of descriptions(socket)) return running;
+  return undefined;
+}
+
+/** Where this user's processes have their spare sockets. */
+const SPARE_DIRECTORY = path.join(tmpdir(), `holdfast-${userInfo().uid}`);
+
+/** The beginning of the names of all spare sockets that belong to a directory. */
+function sparePrefix(directory: string): string {
+  return `${createHash("sha256").update(path.resolve(directory)).digest("hex").slice(0, 16)}-`;
+}
+
+/** Returns undefined if that is impossible. It only matters if the directory is deleted. */
+async function listenOnSpare(directory: string): Promise<Server | undefined> {
+  const file = path.join(SPARE_DIRECTORY, `${sparePrefix(directory)}${process.pid}`);
+  try {
+    mkdirSync(SPARE_DIRECTORY, { mode: 0o700, recursive: true });
+    rmSync(file, { force: true }); // of an earlier process with this id
+    return isOurs(SPARE_DIRECTORY) ? await listenOn(file) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param directory Default: of all directories. */
+function spareSockets(directory?: string): { readonly file: string; readonly pid: string }[] {
+  const prefix = directory === undefined ? "" : sparePrefix(directory);
+  const names = isOurs(SPARE_DIRECTORY) ? readdirSync(SPARE_DIRECTORY) : [];
+  return names
+    .filter((name) => name.startsWith(prefix))
+    .map((name) => ({ file: path.join(SPARE_DIRECTORY, name), pid: name.slice(prefix.length) }));
+}
+
+/** Everybody can create files in the directory for temporary files. */
+function isOurs(directory: string): boolean {
+  return statSync(directory, { throwIfNoEntry: false })?.uid === userInfo().uid;
+}
+
+function inodeOf(file: string): number | undefined {
+  return statSync(file, { throwIfNoEntry: false })?.ino;
+}
+
+/** Also right after the directory was moved. Undefined if there is none. */
+function realPath(directory: string): string | undefined {
+  try {
+    return realpathSync.native(directory);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,414 @@
+// The processes of `./runtime up`: storage nodes, two coordinators, and perhaps a Redis port.
+//
+// This object is in the first process, which is also one of the coordinators. It starts all others,
+// and starts them again if they die. If the first process itself dies, the other coordinator takes
+// its place (partner.ts).
+
+import path from "node:path";
+import { EventEmitter } from "node:events";
+import { rmSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
+import { openSession, type Session } from "../../../shared/client/connection/session.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { openLog } from "../../../shared/process/log.ts";
+import type { NodeState, NodeStatus } from "../../../shared/protocol/client-messages.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import { parseAddress } from "../../../shared/net/sockets.ts";
+import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
+import type { Notices } from "../../shell/io/options.ts";
+import { RestartPause } from "./child-process.ts";
+import { logFileOf, refuseCopy } from "../connect.ts";
+import { askRunningCluster, ControlSocket, type RunningCluster, type RunningNode } from "./control-socket.ts";
+import { beginOwnCluster, damagedCopy, nodesWithData } from "./copied-directory.ts";
+import type { Flags, Seat } from "../flags.ts";
+import { type KeptNode, type LocalNode, LocalNodes, nodesInUse } from "./local-nodes.ts";
+import { knownPorts, rememberPorts, usualPorts } from "./local-ports.ts";
+import { LocalRedis, portCommand } from "./local-redis.ts";
+import { Partner } from "./co-supervisor.ts";
+import { preloadHttp, startCoordinator, type StartedCoordinator, waitForRole } from "../start.ts";
+
+const RETRY_MS = 100;
+const RETRIES_MAX = 50;
+const TAKEOVER_ATTEMPTS_MAX = 20;
+const ADD_TIMEOUT_MS = 10_000;
+const DECISION_MS_MAX = 10_000;
+
+export interface ReadyCluster {
+  readonly coordinator: StartedCoordinator;
+  readonly nodes: readonly LocalNode[];
+  /** The number of the Redis port, if there is one. */
+  readonly redis: number | undefined;
+  readonly warnings: readonly string[];
+}
+
+export class LocalCluster {
+  readonly notices: Notices = new EventEmitter();
+  readonly #flags: Flags;
+  readonly #seat: Seat;
+  readonly #log = openLog({ name: "runtime", file: logFileOf(UP_DIRECTORY, "coordinator") });
+  readonly #nodes: LocalNodes;
+  readonly #partner: Partner;
+  #partnerStarted: Promise<void> | undefined;
+  /** For each process. */
+  readonly #pauses = new Map<string, RestartPause>();
+  /** Shown when the cluster is ready. */
+  readonly #warnings: string[] = [];
+  #controlSocket: ControlSocket | undefined;
+  #coordinator: StartedCoordinator | undefined;
+  #redis: LocalRedis | undefined;
+  #ended: Promise<readonly RunningNode[]> | undefined;
+
+  constructor(flags: Flags) {
+    this.#flags = flags;
+    this.#seat = flags.partner ?? "first";
+    this.#nodes = new LocalNodes(flags, {
+      started: (node) => void this.#partner.share(node),
+      died: (id, { why, isCrash }) => this.#nodeDied(id, why, isCrash),
+      warn: (text) => this.#warn(text),
+    });
+    this.#partner = new Partner(this.#seat === "first" ? "second" : "first", {
+      nodes: () => this.#nodes.kept,
+      survives: flags.background === true,
+      warn: (text) => this.#report(text),
+    });
+  }
+
+  /**
+   * Starts everything.
+   * @throws KvError if that is impossible. Then call `end`.
+   */
+  async start(): Promise<ReadyCluster> {
+    const { clusterFile, asCopy, nodes: count } = this.#flags;
+    if (!(await this.#openControlSocket()))
+      throw new KvError("NODE_UNREACHABLE", `another ./runtime up is starting in ${UP_DIRECTORY}`);
+    if (asCopy) await beginOwnCluster(UP_DIRECTORY, clusterFile);
+    else await refuseCopy(this.#flags);
+    const known = readClusterFile(clusterFile); // if it is damaged, fail before anything is started
+    if (known?.copied) this.#nodes.newClusterId = known.cluster;
+    const starting = this.#nodes.start(count);
+    preloadHttp(this.#flags);
+    const nodes = await starting.catch((error: unknown) => {
+      throw known?.copied ? damagedCopy(UP_DIRECTORY, error as Error) : error;
+    });
+    const coordinator = await this.#startCoordinator(known ? nodes.map(({ address }) => address) : []);
+    const present = await this.#addMissing(nodes);
+    const redis = await this.#startRedis();
+    const partner = this.#startPartner();
+    if (this.#flags.background) await partner; // from now on, any process may die
+    this.#publish({ redis });
+    return { coordinator, nodes: present, redis, warnings: this.#warnings };
+  }
+
+  /** Starts only the coordinator of this process, as a standby of the first one. */
+  async standBy(): Promise<StartedCoordinator> {
+    return await this.#startCoordinator(readClusterFile(this.#flags.clusterFile)?.addresses ?? []);
+  }
+
+  /**
+   * Goes on with the nodes of a first process that was killed.
+   * @returns whether the cluster goes on. Otherwise call `end`.
+   */
+  async takeOver(nodes: readonly KeptNode[]): Promise<boolean> {
+    this.#nodes.takeOver(nodes);
+    const present = nodesWithData(UP_DIRECTORY);
+    if (!this.#flags.background || present.length === 0) return false;
+    // The old process may still be ending. If not, somebody has just started another cluster here.
+    for (let attempt = 1; !(await this.#openControlSocket()); attempt++) {
+      if (attempt >= TAKEOVER_ATTEMPTS_MAX) return false;
+      await sleep(RETRY_MS);
+    }
+    this.#log.warn("the first process has died: this one takes its place");
+    this.#publish();
+    void this.#startPartner();
+    for (const id of present as NodeId[]) if (!nodes.some((node) => node.id === id)) void this.#restartNode(id, 0); // it was just being started
+    if (this.#flags.redis !== undefined) void this.#restartRedis();
+    return true;
+  }
+
+  /** Stops everything. Returns the nodes of the cluster that do not belong to this process. */
+  end(): Promise<readonly RunningNode[]> {
+    return (this.#ended ??= this.#endOnce());
+  }
+
+  async #endOnce(): Promise<readonly RunningNode[]> {
+    const { running } = this.#nodes;
+    const members = this.#controlSocket && this.#coordinator && (await this.#members());
+    const others = (members ?? [])
+      .filter(({ id, state }) => !isSilent(state) && !running.some((node) => node.id === id))
+      .map(({ id, address }) => ({ id, address }));
+    this.#controlSocket?.publish({ others });
+    await this.#redis?.stop();
+    await this.#coordinator?.stop(); // it hands over to the partner, and does not wait for a dead one
+    await this.#partner.stop();
+    await this.#nodes.stop();
+    this.#log.info("stopped");
+    this.#controlSocket?.close();
+    return others;
+  }
+
+  /** Stops everything, and ends the process. */
+  readonly leave = (): void => {
+    this.notices.emit("notice", "Stopping the cluster.");
+    void this.end().then(() => process.exit(0));
+  };
+
+  async #openControlSocket(): Promise<boolean> {
+    this.#controlSocket = await ControlSocket.open(UP_DIRECTORY, {
+      stop: this.leave,
+      restart: () => this.#restart(),
+      add: () => this.#addNode(),
+      deleted: () => {
+        process.stderr.on("error", () => {}); // nobody may be reading it any more
+        process.stderr.write(`\nruntime: somebody has deleted ${UP_DIRECTORY}, so this cluster ends\n`);
+        void this.end().then(() => {
+          // The coordinator writes this file again. Without data, it misleads the next `up`.
+          if (nodesWithData(UP_DIRECTORY).length === 0) rmSync(this.#flags.clusterFile, { force: true });
+          process.exit(1);
+        });
+      },
+    });
+    return this.#controlSocket !== undefined;
+  }
+
+  /** Tells others what runs here. */
+  #publish(changes: Partial<RunningCluster> = {}): void {
+    const address = this.#coordinator?.server.localAddress ?? "";
+    this.#controlSocket?.publish({ address, nodes: this.#nodes.running, ...changes });
+  }
+
+  #report(text: string): void {
+    this.#log.error(text);
+    this.notices.emit("notice", text);
+  }
+
+  #warn(text: string): void {
+    this.#log.warn(text);
+    this.#warnings.push(text);
+  }
+
+  async #startCoordinator(join: readonly string[]): Promise<StartedCoordinator> {
+    const ports = { ...usualPorts(this.#seat), ...knownPorts(this.#seat) };
+    const started = await startCoordinator({
+      flags: { ...this.#ownFlags(ports.port), join },
+      log: this.#log,
+      directory: process.cwd(),
+      ports,
+      forwards: true,
+      notify: (line) => this.notices.emit("notice", line),
+      startCommand: (id) => this.#nodes.startCommand(id),
+      startNode: async () => {
+        if (this.#controlSocket) return await this.#addNode();
+        return (await askRunningCluster(UP_DIRECTORY, "add"))?.restarted?.[0] ?? "";
+      },
+    });
+    const { server, http } = started;
+    rememberPorts(this.#seat, { port: parseAddress(server.localAddress).port, http: http?.port });
+    this.#coordinator = started;
+    this.#nodes.coordinator = server.localAddress;
+    await waitForRole(server, DECISION_MS_MAX);
+    return started;
+  }
+
+  #startPartner(): Promise<void> {
+    return (this.#partnerStarted ??= this.#partner.start());
+  }
+
+  /** The user has named the ports of the first coordinator only. */
+  #ownFlags(ownPort: number): Flags {
+    if (this.#seat === "first") return this.#flags;
+    const { port: _, http, advertise, ...others } = this.#flags;
+    return {
+      ...others,
+      ...(http === false && { http }),
+      ...(advertise && { advertise: { host: advertise.host, port: ownPort } }),
+    };
+  }
+
+  // Nodes.
+
+  /**
+   * Adds nodes that are not in the cluster yet, or have lost their data, and tells the cluster
+   * which nodes have a new address. Stops nodes that were removed from it. Returns the others.
+   */
+  async #addMissing(nodes: readonly LocalNode[]): Promise<readonly LocalNode[]> {
+    const members = await this.#members(nodes);
+    if (members === undefined) return nodes;
+    const removed = new Set<LocalNode>();
+    for (const node of nodes) {
+      const member = members.find(({ id }) => id === node.id);
+      await using session = await this.#openSession(node.address);
+      const blank = session.hello.cluster === null;
+      const moved = member !== undefined && member.address !== node.address;
+      if (blank || moved) await this.#join(node, { lostData: blank && member !== undefined });
+      else if (!member) removed.add(node);
+      void this.#startPartner(); // the cluster has to exist before it can have a standby
+    }
+    for (const { id } of removed) {
+      this.#log.warn({ id }, "the node was removed from the cluster: stopped");
+      await this.#nodes.stop(id);
+    }
+    for (const { id } of members) {
+      const command = nodes.some((node) => node.id === id) ? undefined : this.#nodes.startCommand(id);
+      if (command !== undefined)
+        this.#warn(
+          `The data of node ${id} is missing: there is no ${path.join(UP_DIRECTORY, id)}. ` +
+            `To start an empty node instead: ${command}. To remove the node: removenode ${id}`,
+        );
+    }
+    return nodes.filter((node) => !removed.has(node));
+  }
+
+  /**
+   * The cluster's nodes. Undefined if there is no leader: the shell will say why.
+   * @param expected Waits until the leader is connected to these, unless their address is new.
+   */
+  async #members(expected: readonly RunningNode[] = []): Promise<readonly NodeStatus[] | undefined> {
+    if (this.#coordinator?.server.role === "new") return [];
+    const isExpected = ({ address, state, problem }: NodeStatus): boolean =>
+      problem === undefined && isSilent(state) && expected.some((node) => node.address === address);
+    try {
+      await using session = await this.#openLeader();
+      for (let attempt = 0; ; attempt++) {
+        const { nodes } = await session.call({ op: "nodes" });
+        if (attempt >= RETRIES_MAX || !nodes.some(isExpected)) return nodes;
+        await sleep(RETRY_MS);
+      }
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** Starts another node. The console has a button for it. */
+  async #addNode(): Promise<NodeId> {
+    const members = (await this.#members()) ?? [];
+    const id = await this.#nodes.add(members.map((member) => member.id));
+    this.#publish();
+    return id;
+  }
+
+  #nodeDied(id: NodeId, why: string, isCrash: boolean): void {
+    this.#publish();
+    if (this.#ended) return;
+    // Somebody who stops a node may want to start it by hand.
+    if (!isCrash) return this.#report(`Node ${id} was stopped. Start it again with: ${this.#nodes.startCommand(id)}`);
+    this.#report(`Node ${id} died (${why}). It is started again.`);
+    void this.#restartNode(id, this.#pauseOf(id));
+  }
+
+  /** Unless it was removed from the cluster, or somebody else has started it. */
+  async #restartNode(id: NodeId, pauseMs: number): Promise<void> {
+    await sleep(pauseMs);
+    this.#controlSocket?.check(); // a node also ends when its data was deleted, and must not begin again then
+    const members = await this.#members();
+    const isWanted = members === undefined || members.some((member) => member.id === id);
+    if (this.#ended || !isWanted || this.#nodes.running.some((node) => node.id === id)) return;
+    try {
+      await this.#nodes.restart(id);
+    } catch (error) {
+      if (this.#ended) return;
+      this.#report((error as Error).message);
+      if (!(await nodesInUse()).has(id)) void this.#restartNode(id, this.#pauseOf(id));
+    }
+    this.#publish();
+  }
+
+  #pauseOf(name: string): number {
+    const pause = this.#pauses.get(name) ?? new RestartPause();
+    this.#pauses.set(name, pause);
+    return pause.next();
+  }
+
+  /** Starts the nodes again that do not run. Returns what to tell the user. */
+  async #restart(): Promise<readonly string[]> {
+    const members = await this.#members();
+    // The user may have started or removed some of them.
+    const isMissing = (id: NodeId): boolean =>
+      members === undefined || members.some((member) => member.id === id && isSilent(member.state));
+    const restarted = this.#nodes.dead.filter(isMissing).map(async (id) => {
+      try {
+        await this.#nodes.restart(id);
+        return `Started node ${id} again.`;
+      } catch (error) {
+        return (error as Error).message;
+      }
+    });
+    const lines = await Promise.all(restarted);
+    if (lines.length > 0) await this.#members(this.#nodes.running);
+    this.#publish();
+    return lines;
+  }
+
+  /**
+   * Adds a node, and waits until that is done. If it replaces a member that has lost its data, only
+   * waits until that has begun, because it may take long.
+   */
+  async #join({ id, address }: LocalNode, { lostData }: { readonly lostData: boolean }): Promise<void> {
+    for (let attempt = 0; ; attempt++) {
+      try {
+        await using session = await this.#openLeader();
+        await new Promise((resolve, reject) => {
+          const begun = lostData ? resolve : undefined;
+          session.call({ op: "join", node: id, address }, begun).then(resolve, reject);
+        });
+        if (lostData) this.#warn(`Node ${id} has lost its data. It is copied from the other nodes; see \`ops\`.`);
+        return;
+      } catch (error) {
+        if (!(error instanceof KvError)) throw error;
+        if (error.code === "NODE_EXISTS") return this.#warn(error.message);
+        // On a busy machine, another coordinator may take over meanwhile. It goes on with the node.
+        const mayPass = error.retryable || error.outcome === "unknown";
+        if (!mayPass || attempt >= RETRIES_MAX) throw error;
+        await sleep(RETRY_MS);
+      }
+    }
+  }
+
+  /** Usually that is the coordinator of this process. */
+  async #openLeader(): Promise<Session> {
+    const own = await this.#openSession(this.#nodes.coordinator);
+    const { leader = own.address } = own.hello;
+    if (leader === own.address || own.hello.role === "leader") return own;
+    await own.close();
+    return await this.#openSession(leader);
+  }
+
+  #openSession(address: string): Promise<Session> {
+    return openSession(address, { timeoutMs: ADD_TIMEOUT_MS, credentials: this.#flags.security.credentials });
+  }
+
+  // The Redis port.
+
+  /** Returns its port number, or undefined if there is none. @throws KvError if it cannot start */
+  async #startRedis(): Promise<number | undefined> {
+    const { redis: port } = this.#flags;
+    const server = this.#coordinator?.server;
+    if (port === undefined || server === undefined) return undefined;
+    if (server.role === "waiting") {
+      this.#warn(`The Redis port was not started: there is no leader. Later, type ${portCommand(this.#flags, port)}`);
+      return undefined;
+    }
+    this.#redis = new LocalRedis(this.#flags, port, server.localAddress);
+    await this.#redis.ready(() => {
+      this.#report("The Redis port died. It is started again.");
+      this.#publish({ redis: undefined });
+      void this.#restartRedis();
+    });
+    return port;
+  }
+
+  async #restartRedis(): Promise<void> {
+    await sleep(this.#pauseOf("the Redis port"));
+    if (this.#ended) return;
+    try {
+      this.#publish({ redis: await this.#startRedis() });
+    } catch (error) {
+      this.#report((error as Error).message);
+      void this.#restartRedis();
+    }
+  }
+}
+
+function isSilent(state: NodeState): boolean {
+  return state === "suspect" || state === "down";
+}

@@ -1,0 +1,257 @@
+// The storage nodes of `./runtime up`, as child processes.
+//
+// Each node has its own data directory and ports, which the next `up` uses again.
+
+import { existsSync } from "node:fs";
+import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { NODES_MAX } from "../../../shared/limits.ts";
+import { lockHolder } from "../../../shared/process/directory-lock.ts";
+import type { ClusterId, NodeId } from "../../../shared/model/record.ts";
+import {
+  commandText,
+  type KeptProcess,
+  keptChild,
+  readyOrProblem,
+  SMALL_HEAP,
+  startChild,
+  stopProcess,
+} from "./child-process.ts";
+import { logFileOf } from "../connect.ts";
+import type { RunningNode } from "./control-socket.ts";
+import { nodesWithData } from "./copied-directory.ts";
+import type { Flags } from "../flags.ts";
+import { freePortLike, knownPorts, PORT_STEP, type Ports, rememberPorts } from "./local-ports.ts";
+
+export { freePorts } from "./local-ports.ts";
+
+const FIRST_PORT = 5001;
+/** For metrics. */
+const FIRST_HTTP_PORT = 9001;
+const NODES_DEFAULT = 3;
+const NAMES = Array.from({ length: NODES_MAX }, (_, index) =>
+  index < 26 ? String.fromCharCode(65 + index) : `N${index + 1}`,
+);
+/** The old process of a node may still hold the data directory for a moment. */
+const LOCKED_MS_MAX = 10_000;
+const RETRY_MS = 100;
+/** Other clusters may start at the same moment and take the same ports. */
+const PORT_ATTEMPTS_MAX = 50;
+/** What node_server says then. */
+export const PORT_TAKEN = "is already in use";
+
+export interface LocalNode {
+  readonly id: NodeId;
+  readonly address: string;
+  /** The port for metrics, if there is one. */
+  readonly http: number | undefined;
+}
+
+/** A node that runs, as one coordinator hands it over to another. */
+export interface KeptNode {
+  readonly id: NodeId;
+  readonly ports: Ports;
+  readonly process: KeptProcess;
+}
+
+interface Events {
+  /** A node runs. */
+  readonly started: (node: KeptNode) => void;
+  readonly died: (id: NodeId, end: Awaited<KeptProcess["ended"]>) => void;
+  /** News for the user. */
+  readonly warn: (text: string) => void;
+}
+
+export class LocalNodes {
+  readonly #flags: Flags;
+  readonly #events: Events;
+  readonly #running = new Map<NodeId, KeptProcess>();
+  readonly #ports = new Map<NodeId, Ports>();
+  /** The user and this process may want the same dead node back. */
+  readonly #starting = new Map<NodeId, Promise<LocalNode>>();
+  /** The coordinator's address. Nodes that are started again tell it their own. */
+  coordinator = "";
+  /** If the data was copied from another cluster: the one that it now belongs to. */
+  newClusterId: ClusterId | undefined;
+  #stopping = false;
+  #adding = false;
+
+  constructor(flags: Flags, events: Events) {
+    this.#flags = flags;
+    this.#events = events;
+  }
+
+  /**
+   * Starts the nodes A, B, C, … and waits until they are ready.
+   * @param count Default: all that have data, or three.
+   * @throws KvError if one cannot start. The others keep running until `stop`.
+   */
+  async start(count: number | undefined): Promise<LocalNode[]> {
+    return await Promise.all(nodeNames(count).map((id) => this.restart(id)));
+  }
+
+  /** Goes on with nodes that another process has started. */
+  takeOver(nodes: readonly KeptNode[]): void {
+    for (const node of nodes) {
+      this.#ports.set(node.id, node.ports);
+      this.#keep(node);
+    }
+  }
+
+  /**
+   * Starts another node, which joins the cluster by itself.
+   * @param taken Names that the cluster uses.
+   * @throws KvError if it cannot start
+   */
+  async add(taken: readonly NodeId[]): Promise<NodeId> {
+    if (this.#adding) throw new KvError("OVERLOADED", "another node is just being started; try again in a second");
+    this.#adding = true;
+    try {
+      const used = new Set([...taken, ...this.#ports.keys(), ...nodesWithData(UP_DIRECTORY)]);
+      const id = NAMES.find((name) => !used.has(name)) as NodeId;
+      await this.restart(id);
+      return id;
+    } finally {
+      this.#adding = false;
+    }
+  }
+
+  get kept(): KeptNode[] {
+    return [...this.#ports].flatMap(([id, ports]) => {
+      const process = this.#running.get(id);
+      return process === undefined ? [] : [{ id, ports, process }];
+    });
+  }
+
+  get running(): RunningNode[] {
+    return this.kept.map(({ id, ports: { port } }) => ({ id, address: `127.0.0.1:${port}` }));
+  }
+
+  /** Nodes that have died. */
+  get dead(): NodeId[] {
+    return [...this.#ports.keys()].filter((id) => !this.#running.has(id));
+  }
+
+  /** The command that starts a node again. Undefined if it was never started here. */
+  startCommand(id: string): string | undefined {
+    const { securityArguments } = this.#flags;
+    if (this.#ports.has(id as NodeId)) return commandText("runtime", ["up", ...securityArguments]);
+    if (!existsSync(logFileOf(UP_DIRECTORY, id))) return undefined;
+    const port = knownPorts(`node ${id as NodeId}`).port ?? usualPorts(id as NodeId).port;
+    const where = ["--id", id, "--data-dir", path.join(UP_DIRECTORY, id)];
+    return commandText("node_server", [String(port), ...where, ...this.#joinFlag(), ...securityArguments]);
+  }
+
+  #joinFlag(): string[] {
+    return this.coordinator === "" ? [] : ["--join", this.coordinator];
+  }
+
+  /** Stops one node, or all of them. Kills those that do not stop in time: this loses no data. */
+  async stop(id?: NodeId): Promise<void> {
+    if (id === undefined) this.#stopping = true;
+    const chosen = id === undefined ? [...this.#running.keys()] : [id];
+    await Promise.all(chosen.map((one) => this.#stopOne(one)));
+  }
+
+  async #stopOne(id: NodeId): Promise<void> {
+    const running = this.#running.get(id);
+    this.#running.delete(id); // so that it is not reported as dead
+    this.#ports.delete(id);
+    if (running) await stopProcess(running);
+  }
+
+  /** Starts a node on the ports that it had, or on free ones. @throws KvError if it cannot start */
+  restart(id: NodeId): Promise<LocalNode> {
+    const starting = this.#starting.get(id) ?? this.#start(id).finally(() => this.#starting.delete(id));
+    this.#starting.set(id, starting);
+    return starting;
+  }
+
+  async #start(id: NodeId): Promise<LocalNode> {
+    await this.#unlocked(id); // only then its old ports are free
+    const usual = usualPorts(id);
+    const known = knownPorts(`node ${id}`);
+    const wanted = { port: known.port ?? usual.port, http: known.http ?? usual.http };
+    let port = await freePortLike(wanted.port);
+    let http = this.#flags.http === false ? undefined : await freePortLike(wanted.http);
+    for (let attempt = 1; ; attempt++) {
+      if (this.#stopping) throw new KvError("CANCELLED", "stopped while starting");
+      const ports = { port, http };
+      const child = this.#spawn(id, ports);
+      const process = keptChild(child);
+      this.#running.set(id, process);
+      this.#ports.set(id, ports);
+      const { problem } = await readyOrProblem(child);
+      if (problem === undefined) {
+        if (known.port !== undefined && port !== known.port)
+          this.#events.warn(`Port ${known.port} is in use, so node ${id} uses ${port}.`);
+        rememberPorts(`node ${id}`, ports);
+        this.#keep({ id, ports, process });
+        return { id, address: `127.0.0.1:${port}`, http };
+      }
+      this.#running.delete(id);
+      if (!problem.includes(PORT_TAKEN) || attempt >= PORT_ATTEMPTS_MAX)
+        throw new KvError("NODE_UNREACHABLE", `node ${id} did not start: ${problem}`);
+      if (http !== undefined && problem.includes(`:${http} ${PORT_TAKEN}`)) http = await freePortLike(http + PORT_STEP);
+      else port = await freePortLike(port + PORT_STEP);
+    }
+  }
+
+  /** Waits for the end of an old process. The new one explains what to do if it does not end. */
+  async #unlocked(id: NodeId): Promise<void> {
+    const directory = path.join(UP_DIRECTORY, id);
+    for (const since = performance.now(); performance.now() - since < LOCKED_MS_MAX; await sleep(RETRY_MS))
+      if (this.#stopping || !existsSync(directory) || (await lockHolder(directory)) === undefined) return;
+  }
+
+  #spawn(id: NodeId, { port, http }: Ports): ReturnType<typeof startChild> {
+    const where = [
+      "--data-dir",
+      path.join(UP_DIRECTORY, id),
+      "--log-file",
+      logFileOf(UP_DIRECTORY, id),
+      ...(http === undefined ? [] : ["--http", String(http)]),
+      ...(this.newClusterId === undefined ? [] : ["--new-cluster-id", this.newClusterId]),
+      ...this.#joinFlag(),
+      ...this.#flags.securityArguments,
+    ];
+    return startChild("node_server", [String(port), "--id", id, ...where], { execArgv: SMALL_HEAP });
+  }
+
+  #keep(node: KeptNode): void {
+    const { id, process } = node;
+    this.#running.set(id, process);
+    void process.ended.then((end) => {
+      if (this.#running.get(id) !== process) return;
+      this.#running.delete(id);
+      this.#events.died(id, end);
+    });
+    this.#events.started(node);
+  }
+}
+
+/** Nodes that run with the data that is here, for example `B (pid 4711)`. */
+export async function nodesInUse(): Promise<Map<string, string>> {
+  const found = new Map<string, string>();
+  for (const id of nodesWithData(UP_DIRECTORY)) {
+    const pid = await lockHolder(path.join(UP_DIRECTORY, id));
+    if (pid !== undefined) found.set(id, pid === "" ? id : `${id} (pid ${pid})`);
+  }
+  return found;
+}
+
+/** The ids A, B, …, Z, N27, N28, … and all others that have data. */
+function nodeNames(count: number | undefined): NodeId[] {
+  const used = nodesWithData(UP_DIRECTORY);
+  const wanted = count ?? (used.length > 0 ? 0 : NODES_DEFAULT);
+  return [...new Set([...NAMES.slice(0, wanted), ...used])].sort() as NodeId[];
+}
+
+/** 5001 and 9001 for A, 5002 and 9002 for B. */
+function usualPorts(id: NodeId): { readonly port: number; readonly http: number } {
+  const index = NAMES.indexOf(id);
+  const place = index < 0 ? NAMES.length : index; // it has a name of its own
+  return { port: FIRST_PORT + place, http: FIRST_HTTP_PORT + place };
+}

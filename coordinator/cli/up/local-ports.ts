@@ -1,0 +1,97 @@
+// The ports of a cluster of `./runtime up`.
+//
+// `data/up/ports.json` remembers them, so that the next `up` uses the same ones, and applications
+// find the cluster again. If another program has one of them, a free port takes its place.
+
+import { once } from "node:events";
+import { readFileSync, renameSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import path from "node:path";
+import { DEFAULT_PORT, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
+import { KvError } from "../../../shared/errors.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import { DEFAULT_HTTP_PORT, type Seat } from "../flags.ts";
+
+export interface Ports {
+  readonly port: number;
+  /** Undefined: no HTTP. */
+  readonly http: number | undefined;
+}
+
+type PortOwner = Seat | `node ${NodeId}`;
+
+const PORT_MAX = 65_535;
+/**
+ * If a port is taken, the next attempt is this much higher, so that 5101 still belongs to node A.
+ */
+export const PORT_STEP = 100;
+const FILE = path.join(UP_DIRECTORY, "ports.json");
+
+/** Of a coordinator. */
+export function usualPorts(seat: Seat): { readonly port: number; readonly http: number } {
+  const offset = seat === "first" ? 0 : PORT_STEP;
+  return { port: DEFAULT_PORT + offset, http: DEFAULT_HTTP_PORT + offset };
+}
+
+/** The ports that a process had when it last ran. */
+export function knownPorts(owner: PortOwner): Partial<Ports> {
+  return readPorts()[owner] ?? {};
+}
+
+/**
+ * A directory that cannot be written must not stop a cluster. Then it may have other ports next
+ * time.
+ */
+export function rememberPorts(owner: PortOwner, ports: Partial<Ports>): void {
+  const known = readPorts();
+  const changed = { ...known[owner], ...JSON.parse(JSON.stringify(ports)) } as Partial<Ports>;
+  if (JSON.stringify(changed) === JSON.stringify(known[owner])) return;
+  try {
+    writeFileSync(`${FILE}.new`, `${JSON.stringify({ ...known, [owner]: changed })}\n`, { mode: 0o600 });
+    renameSync(`${FILE}.new`, FILE);
+  } catch {
+    // The log and the voters report a disk that is full.
+  }
+}
+
+function readPorts(): Partial<Record<PortOwner, Partial<Ports>>> {
+  try {
+    return { ...(JSON.parse(readFileSync(FILE, "utf8")) as object) };
+  } catch {
+    return {}; // missing or damaged: the usual ports
+  }
+}
+
+/** The first free port of `first`, 100 above, 200 above, … */
+export async function freePortLike(first: number): Promise<number> {
+  for (let port = first; port <= PORT_MAX; port += PORT_STEP) if (await isFree(port)) return port;
+  throw tooFew(first);
+}
+
+/** Ports that are not in use now. */
+export async function freePorts(first: number, count: number): Promise<number[]> {
+  const ports: number[] = [];
+  for (let port = first; ports.length < count; port++) {
+    if (port > PORT_MAX) throw tooFew(first);
+    if (await isFree(port)) ports.push(port);
+  }
+  return ports;
+}
+
+function tooFew(first: number): KvError {
+  return new KvError("NODE_UNREACHABLE", `there are not enough free ports from ${first} on`);
+}
+
+async function isFree(port: number): Promise<boolean> {
+  const probe = createServer();
+  probe.listen(port, "127.0.0.1");
+  try {
+    await once(probe, "listening");
+  } catch (error) {
+    if (["EADDRINUSE", "EACCES"].includes((error as NodeJS.ErrnoException).code ?? "")) return false;
+    throw error;
+  }
+  probe.close();
+  await once(probe, "close");
+  return true;
+}

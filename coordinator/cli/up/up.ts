@@ -1,0 +1,224 @@
+// `./runtime up`: a whole cluster on this machine. Starts storage nodes, a coordinator and a shell.
+//
+// If a cluster already runs in this directory, it starts the dead nodes again and opens another
+// shell. With `--detach`, the cluster runs in the background until `./runtime down`.
+
+import { spawn } from "node:child_process";
+import { UP_CLUSTER_FILE, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
+import { openSession } from "../../../shared/client/connection/session.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { ownVersion } from "../../../shared/process/command-line.ts";
+import { announce } from "../../../shared/process/log.ts";
+import { shownOn } from "../../shell/io/output.ts";
+import { runShell } from "../../shell/io/shell.ts";
+import { readyOrProblem, shellText } from "./child-process.ts";
+import { logFileOf, shellOptions } from "../connect.ts";
+import {
+  askRunningCluster,
+  endDeletedClusters,
+  findRunningCluster,
+  type RunningCluster,
+  type RunningNode,
+  stopRunningCluster,
+} from "./control-socket.ts";
+import type { Flags } from "../flags.ts";
+import { LocalCluster } from "./local-cluster.ts";
+import { type LocalNode, nodesInUse } from "./local-nodes.ts";
+import { portCommand, redisLine } from "./local-redis.ts";
+import { nodesLeftBehind, sameCommand } from "./co-supervisor.ts";
+import { listeningLine, restLine, type StartedCoordinator } from "../start.ts";
+
+const PARENT_POLL_MS = 500;
+
+/** Returns the exit status. */
+export async function up(given: Flags): Promise<number> {
+  const flags = { ...given, clusterFile: UP_CLUSTER_FILE };
+  if (flags.partner !== undefined) return await runPartner(flags);
+  process.stderr.write(deletedText(await endDeletedClusters(UP_DIRECTORY)));
+  const found = await findRunningCluster(UP_DIRECTORY);
+  if (found) await checkVersion(found, flags);
+  const running = found && (await askRunningCluster(UP_DIRECTORY, "restart"));
+  if (!running) return given.detach ? await detach(flags) : await run(flags);
+  if (flags.asCopy)
+    throw new KvError("BAD_REQUEST", `a cluster runs here already; before --as-copy, stop it with ./runtime down`);
+  for (const line of running.restarted ?? []) process.stderr.write(`${line}\n`);
+  checkRedis(flags, running);
+  process.stderr.write(notYetText(flags, running));
+  return given.detach ? printRunning(flags, running, "Already running") : await attach(flags, running);
+}
+
+/**
+ * Says how to replace a running cluster of another version.
+ * @throws KvError if this version cannot talk to it
+ */
+async function checkVersion({ address, version }: RunningCluster, { security }: Flags): Promise<void> {
+  if (version === ownVersion()) return;
+  const advice = "to start this version with the same data, type ./runtime down and then ./runtime up";
+  const session = await openSession(address, { credentials: security.credentials }).catch((error: unknown) => {
+    if (error instanceof KvError && error.code === "UNSUPPORTED_PROTOCOL")
+      throw new KvError(error.code, `a cluster of another version runs here; ${advice}`);
+    return undefined; // the shell will say what is wrong
+  });
+  await session?.close();
+  const text = `The running cluster has another version (${version ?? "0.1.0"}); ${advice}.\n`;
+  process.stderr.write(shownOn(process.stderr, text));
+}
+
+/** `./runtime down`. It is not an error if nothing is running. */
+export async function down(): Promise<number> {
+  const deleted = deletedText(await endDeletedClusters(UP_DIRECTORY));
+  const stopped = await stopRunningCluster(UP_DIRECTORY);
+  const nothing = deleted === "" ? `No cluster is running in ${UP_DIRECTORY}.\n` : "";
+  const what = stopped === undefined ? nothing : `Stopped: ${partsText(stopped)}.\n`;
+  process.stdout.write(shownOn(process.stdout, `${deleted}${what}${await othersText(stopped?.others)}`));
+  return 0;
+}
+
+/** A line for each cluster that has ended because its directory was deleted. */
+function deletedText(clusters: readonly RunningCluster[]): string {
+  const lines = clusters.map((cluster) => `Stopped: ${partsText(cluster)}. Somebody had deleted its data.\n`);
+  return lines.join("");
+}
+
+function partsText({ address, nodes }: RunningCluster): string {
+  return address === "" ? "a cluster that was just starting" : `coordinator ${address}, nodes ${nodesText(nodes)}`;
+}
+
+function nodesText(nodes: readonly RunningNode[]): string {
+  return nodes.map(({ id, address }) => `${id} (${address})`).join(", ");
+}
+
+/** A line about the nodes that go on after the end of the cluster. */
+async function othersText(others: readonly RunningNode[] = []): Promise<string> {
+  const inUse = await nodesInUse();
+  const elsewhere = others.filter(({ id }) => !inUse.has(id));
+  const names = [...inUse.values(), ...(elsewhere.length === 0 ? [] : [nodesText(elsewhere)])].join(", ");
+  return names === "" ? "" : `Still running, because they were started by hand: ${names}.\n`;
+}
+
+/** @throws KvError if the user wants a Redis port that the running cluster does not have */
+function checkRedis(flags: Flags, { redis }: RunningCluster): void {
+  if (flags.redis === undefined || flags.redis === redis) return;
+  const state = redis === undefined ? "without a Redis port" : `with Redis port ${redis}`;
+  const advice = `to open port ${flags.redis}, type ${portCommand(flags, flags.redis)}`;
+  throw new KvError("BAD_REQUEST", `a cluster runs here already, ${state}; ${advice}`);
+}
+
+/** A running cluster keeps some of the options that it began with. */
+function notYetText({ nodes, database0For }: Flags, running: RunningCluster): string {
+  const ignored = [
+    ...(nodes === undefined || nodes === running.nodes.length ? [] : [`--nodes ${nodes}`]),
+    ...(database0For === undefined ? [] : [`--database-0-for ${database0For.join(",")}`]),
+  ];
+  if (ignored.length === 0) return "";
+  return `A cluster runs here already, with the options of its start. To use ${ignored.join(" and ")}, first ./runtime down.\n`;
+}
+
+async function attach(flags: Flags, running: RunningCluster): Promise<number> {
+  return await runShell({
+    ...shellOptions(flags, [running.address]),
+    info: [
+      `Connected to the running cluster: ${partsText(running)}. It keeps running when you leave.`,
+      ...redisLine(flags, running.redis),
+    ],
+  });
+}
+
+/** Starts the same command as a background process, and waits until it is ready. */
+async function detach(flags: Flags): Promise<number> {
+  const options = ["--background", ...(flags.asCopy ? ["--as-copy"] : [])];
+  const args = [process.argv[1] ?? "", ...sameCommand(), ...options];
+  const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "pipe"], detached: true });
+  // If the user stops this command before the cluster is ready, the cluster ends, too.
+  const stop = (): void => void child.kill("SIGTERM");
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, stop);
+  const started = await readyOrProblem(child);
+  const running = await findRunningCluster(UP_DIRECTORY);
+  if (started.problem !== undefined || running === undefined)
+    throw new KvError(
+      "NODE_UNREACHABLE",
+      started.problem ?? `it ended again; see ${logFileOf(UP_DIRECTORY, "coordinator")}`,
+    );
+  process.stderr.write(started.warnings);
+  return printRunning(flags, running, "Running in the background");
+}
+
+/** Calls back when the parent process has ended. The system then assigns a new parent. */
+function whenOrphaned(leave: () => void): void {
+  const parent = process.ppid;
+  const timer = setInterval(() => {
+    if (process.ppid === parent) return;
+    clearInterval(timer);
+    leave();
+  }, PARENT_POLL_MS).unref();
+}
+
+function printRunning(flags: Flags, running: RunningCluster, how: string): number {
+  const open = shellText(["up", ...flags.securityArguments]);
+  const lines = [
+    `${how}: ${partsText(running)}.`,
+    `Data in ${UP_DIRECTORY}. To open a shell: \`./runtime ${open}\`. To stop: \`./runtime down\`.`,
+    ...redisLine(flags, running.redis),
+  ];
+  process.stdout.write(shownOn(process.stdout, `${lines.join("\n")}\n`));
+  return 0;
+}
+
+function metricsLine({ http }: StartedCoordinator, nodes: readonly LocalNode[]): string[] {
+  const ports = nodes.flatMap((node) => node.http ?? []);
+  if (http === undefined || ports.length === 0) return [];
+  return [`Metrics: ${http.url}/metrics, and the nodes on port ${ports.join(", ")}`];
+}
+
+/** In the foreground: starts everything, runs the shell, and stops everything. */
+async function run(flags: Flags): Promise<number> {
+  const cluster = new LocalCluster(flags);
+  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.on(signal, cluster.leave);
+  if (flags.withParent) whenOrphaned(cluster.leave);
+  try {
+    const ready = await cluster.start();
+    const { coordinator, nodes, redis } = ready;
+    const options = shellOptions(flags, [coordinator.server.localAddress]);
+    const waiting = coordinator.server.role === "leader" ? [] : coordinator.lines();
+    const warnings = [...ready.warnings, ...waiting, flags.security.warning].filter((text) => text !== undefined);
+    if (!options.isTerminal) for (const text of warnings) process.stderr.write(shownOn(process.stderr, `${text}\n`));
+    return await runShell({
+      ...options,
+      info: [
+        `Nodes: ${nodesText(nodes)}`,
+        `Data: ${UP_DIRECTORY} (kept when exit stops the cluster)`,
+        ...restLine(coordinator),
+        ...redisLine(flags, redis),
+        ...metricsLine(coordinator, nodes),
+        ...warnings,
+      ],
+      farewell:
+        `Stopping the cluster: the coordinators and ${nodes.map(({ id }) => id).join(", ")}.\n` +
+        `The data stays in ${UP_DIRECTORY}. To start it again: ./runtime up`,
+      notices: cluster.notices,
+      scriptEnded: () => serveOn(coordinator),
+      stopping: coordinator.stopping,
+    });
+  } finally {
+    process.stdout.write(await othersText(await cluster.end()));
+  }
+}
+
+/** Without a terminal, the cluster keeps running after the last command, until a signal. */
+async function serveOn(coordinator: StartedCoordinator): Promise<void> {
+  announce(listeningLine(coordinator));
+  await new Promise(() => {}); // a signal ends the process
+}
+
+/** The partner of the first process. Takes its place if it is killed. */
+async function runPartner(flags: Flags): Promise<number> {
+  for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {}); // the first process reads them
+  const cluster = new LocalCluster(flags);
+  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.on(signal, cluster.leave);
+  const leftBehind = nodesLeftBehind();
+  const coordinator = await cluster.standBy();
+  announce(listeningLine(coordinator));
+  if (await cluster.takeOver(await leftBehind)) await new Promise(() => {}); // a signal ends the process
+  await cluster.end();
+  return 0;
+}

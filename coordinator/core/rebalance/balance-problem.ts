@@ -1,0 +1,40 @@
+// Nodes get shares of the slots, whatever these hold, and a slot is never divided. So one first
+// part with much data can fill the nodes that have it, while others are nearly empty. `status` says
+// so before it hurts.
+
+import { type Coroutine, wait } from "../coroutine.ts";
+import { firstPartOf } from "../../../shared/model/hash.ts";
+import { PAGE_KEYS_UNDER_LOAD } from "../../../shared/limits.ts";
+import type { ListResult, SlotSizeRow } from "../../../shared/protocol/node-messages.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
+import type { NodeAnswers } from "./slot-sizes.ts";
+
+/** A slot is too large if it has this share of a node's data, and at least so many bytes. */
+const SHARE_MAX = 1 / 4;
+const BYTES_MIN = 64 * 1024 * 1024;
+/** After this time, `status` does without the name. */
+const NAME_TIMEOUT_MS = 300;
+
+/** @param answers What the nodes answer to `stats`. Older ones do not tell their largest slot. */
+export function* balanceProblem(
+  { peers, slots }: Pick<Epoch, "peers" | "slots">,
+  answers: NodeAnswers,
+): Coroutine<string | undefined> {
+  const [worst] = [...answers]
+    .flatMap(([node, { bytes: total, largest }]) => {
+      const [slot, , bytes] = (largest ?? [0, 0, 0]) as SlotSizeRow;
+      return bytes >= BYTES_MIN ? [{ node, slot, share: bytes / (total as number) }] : [];
+    })
+    .sort((a, b) => b.share - a.share);
+  if (!worst || worst.share < SHARE_MAX) return undefined;
+  const { node, slot, share } = worst;
+  const stamp = slots[slot]?.stamp ?? [0, 0];
+  const op = { op: "list", slots: [slot], stamps: [stamp], limit: PAGE_KEYS_UNDER_LOAD } as const;
+  const listed = yield* wait(peers.ask(node, op, NAME_TIMEOUT_MS));
+  // Nearly all keys of such a slot have the same first part.
+  const key = (listed as Partial<ListResult>).entries?.at(-1)?.[1];
+  const part = key === undefined ? undefined : firstPartOf(key);
+  const what = part === undefined ? `slot ${slot}` : `${part}~`;
+  const advice = part === undefined ? "" : ": choose longer first parts";
+  return `${what} has ${Math.round(100 * share)} % of the data of ${node}, and is never divided${advice}`;
+}

@@ -1,0 +1,193 @@
+// Moves a batch of slots to new members, while clients go on reading and writing. `addnode`,
+// `removenode`, `setreplica` and the replacement of a dead node all use this. Example: slot 7 moves
+// from A and B to B and C.
+//
+//   1. Copy (precopy.ts): C fetches the slot's data. New writes go to C as well, but do not count
+//      yet.
+//   2. Hold and seal (seal.ts): new operations on the slot wait. A and B refuse older requests.
+//   3. Reconcile (reconcile.ts): C gets exactly what the sealed members have.
+//   4. Commit: B and C are written to the cluster state as the slot's members.
+//   5. Install: B and C serve the slot, A deletes it, and the waiting operations go on.
+//
+// Steps 2 to 5 usually take milliseconds. Until the commit everything can be undone, and then the
+// old members go on. `handOver` and `undo` release the held slots.
+
+import { assertState, type ClusterState, encodeState, FORMAT_PURGED } from "../../../shared/model/cluster-state.ts";
+import { all, type Coroutine, type Future, run, wait } from "../coroutine.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import type { Peer } from "../replicas/peers.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
+import { checkKeptMembers, type CopyObserver, precopy, refreshChangedDigests } from "./precopy.ts";
+import { PendingDigests } from "./digests.ts";
+import { reconcile } from "./reconcile.ts";
+import { checkHoldTime, holdSlots, quiesce, seal } from "./seal.ts";
+import {
+  Abort,
+  byNode,
+  checkTaken,
+  type Migration,
+  migrationPart,
+  type Move,
+  newMigration,
+  sendStep,
+  STEP_TIMEOUT_MS,
+} from "./steps.ts";
+
+/**
+ * While clients are active, few slots are held at a time: the more there are, the longer it takes.
+ */
+const SLOTS_HELD_UNDER_LOAD = 128;
+
+export type MigrationResult =
+  | { readonly type: "committed" }
+  /** The remaining slots stay where they were. Try again later. */
+  | { readonly type: "aborted"; readonly reason: string }
+  /** The leadership ended. The next leader finds in the cluster state what was committed. */
+  | { readonly type: "ended" };
+
+export interface MigrationObserver extends CopyObserver {
+  /** Slots were handed over. Their operations waited for `holdMs`. */
+  readonly moved: (slots: number, holdMs: number) => void;
+}
+
+/** @param givenUp Dead nodes that the operator removes by force. Their copies are lost. */
+export function* migrate(
+  epoch: Epoch,
+  { moves, givenUp }: { readonly moves: readonly Move[]; readonly givenUp: ReadonlySet<NodeId> },
+  observer: MigrationObserver,
+): Coroutine<MigrationResult> {
+  const migration = newMigration(epoch, moves, givenUp);
+  // The slots are held by the collection of tombstones (N9), which takes milliseconds.
+  if (migration.changes.some(({ slot }) => epoch.slot(slot).state !== "open"))
+    return { type: "aborted", reason: "some of its slots are held to collect tombstones" };
+  let left = migration.changes;
+  const installed: Future<void>[] = [];
+  try {
+    checkKeptMembers(migration);
+    yield* precopy(migration, observer);
+    epoch.copiedForLong.clear();
+    while (left.length > 0) {
+      if (observer.cancelled()) throw new Abort("cancelled");
+      const part = migrationPart(
+        migration,
+        left.slice(0, epoch.throttle.clientsActive ? SLOTS_HELD_UNDER_LOAD : left.length),
+      );
+      const changed = yield* epoch.throttle.run(() => handOver(part));
+      if (!changed) return { type: "ended" };
+      left = left.slice(part.changes.length);
+      installed.push(changed.installed);
+      observer.moved(part.changes.length, changed.holdMs);
+    }
+  } catch (error) {
+    if (!(error instanceof Abort)) throw error;
+    if (!epoch.active()) return { type: "ended" };
+    epoch.copiedForLong.clear();
+    undo(migrationPart(migration, left));
+    return { type: "aborted", reason: error.message };
+  }
+  yield* wait(all(installed));
+  return { type: "committed" };
+}
+
+function* sealAndReconcile(part: Migration): Coroutine<number> {
+  // Computing and encoding the next state takes milliseconds. Doing it now fills the caches, so
+  // that the commit is quick while the slots are held.
+  const next = part.applyPlacements(part.epoch.state);
+  assertState(next);
+  encodeState(next);
+  yield* refreshChangedDigests(part);
+  const heldSince = holdSlots(part);
+  yield* quiesce(part);
+  const added = byNode(part.changes, (change) => change.added);
+  const digests = new PendingDigests(part);
+  for (const [id, slots] of added) digests.ask(id, slots);
+  // New members promise to keep the copy now, and not after the comparison, which saves one disk
+  // sync while clients wait. The promise has no effect before the commit, and by then they have
+  // everything.
+  const copied = sendStep(part, "copied", added);
+  const sealed = yield* seal(part, digests);
+  yield* reconcile(part, sealed, digests);
+  yield* checkTaken(part, added, copied);
+  checkHoldTime(part, heldSince);
+  return heldSince;
+}
+
+/** Holds, commits and releases some slots. Returns undefined if the leadership ended first. */
+function* handOver(
+  part: Migration,
+): Coroutine<{ readonly holdMs: number; readonly installed: Future<void> } | undefined> {
+  const { epoch, changes } = part;
+  const heldSince = yield* sealAndReconcile(part);
+  if (!(yield* commit(part))) return undefined;
+  const installed = run(install(part));
+  // The install requests are on their way. Later requests to the same node arrive after them, so
+  // operations may go on before the nodes have answered.
+  for (const { slot } of changes) epoch.slot(slot).reopen();
+  return { holdMs: epoch.timers.now - heldSince, installed };
+}
+
+/**
+ * Writes the new members to the cluster state (M4). Returns false if the leadership ended first.
+ */
+function* commit({ epoch, changes, stamp, rewrites, applyPlacements }: Migration): Coroutine<boolean> {
+  // If copies are given up, keys may be gone without a delete. Watchers have to begin again (W4).
+  const losesCopies = changes.some(({ slot, old }) => old.length < epoch.slot(slot).members.length);
+  const purged = losesCopies && epoch.everyCoordinatorReads(FORMAT_PURGED) ? epoch.nextVersion() : undefined;
+  const change = purged ? (state: ClusterState) => ({ ...applyPlacements(state), purged }) : applyPlacements;
+  if (!(yield* epoch.propose(change))) return false;
+  for (const { slot, next, added } of changes) {
+    epoch.slot(slot).commit(next, stamp);
+    for (const id of added) {
+      const peer = epoch.peers.get(id);
+      if (peer) peer.confirmed[slot] = 0;
+    }
+  }
+  // What reconcile.ts wrote is now on a quorum of the new members.
+  for (const write of rewrites) {
+    const { slot, key, version } = write;
+    if (epoch.slot(slot).inDoubt.stored(key, version)) epoch.announce(write);
+  }
+  return true;
+}
+
+/**
+ * Tells the new members to serve the slots and the removed ones to delete them (M5). If a node does
+ * not confirm, `syncRoles` compares its slots with the cluster state and repeats what is missing.
+ */
+function* install(migration: Migration): Coroutine<void> {
+  const { epoch, changes } = migration;
+  const installing = [...byNode(changes, ({ next }) => next)].map(([id, slots]) =>
+    run(installAt(migration, id, slots)),
+  );
+  for (const [id, slots] of byNode(changes, ({ removed }) => removed)) {
+    const peer = epoch.peers.get(id);
+    for (const slot of slots) if (peer) peer.confirmed[slot] = 0;
+    if (peer?.up) run(dropAt(migration, peer, slots));
+  }
+  yield* wait(all(installing));
+}
+
+function* installAt({ epoch, stamp }: Migration, id: NodeId, slots: readonly number[]): Coroutine<void> {
+  const peer = epoch.peers.get(id);
+  if (!peer?.up) return;
+  const op = { op: "install", slots, stamp, committed: stamp } as const;
+  const result = yield* wait(peer.ask(op, STEP_TIMEOUT_MS));
+  if (epoch.active() && !epoch.peers.installAnswered(peer, slots, stamp, result)) epoch.peers.syncRoles(peer);
+}
+
+function* dropAt({ epoch, stamp }: Migration, peer: Peer, slots: readonly number[]): Coroutine<void> {
+  const result = yield* wait(peer.ask({ op: "drop", slots, stamp }, STEP_TIMEOUT_MS));
+  if (result.status === "error") epoch.peers.syncRoles(peer);
+}
+
+/**
+ * Before the commit: the old members go on under a new stamp, and the new ones drop their copies.
+ */
+function undo({ epoch, changes }: Migration): void {
+  const fresh = epoch.nextStamp();
+  for (const [id, slots] of byNode(changes, ({ added }) => added)) {
+    const peer = epoch.peers.get(id);
+    if (peer?.up) peer.ask({ op: "drop", slots, stamp: fresh }, STEP_TIMEOUT_MS);
+  }
+  for (const { slot } of changes) epoch.slot(slot).reopen(fresh);
+}

@@ -1,0 +1,86 @@
+// Which slots can move now. A slot stays where it is while too many of its members are down,
+// because one of those may have the only copy of the latest write (M2). It holds up no other slot
+// (M7).
+
+import type { NodeId } from "../../../shared/model/record.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
+import { type Move, sealsNeeded } from "./steps.ts";
+
+type Nodes = Pick<Epoch, "peers" | "timers">;
+
+export interface SortedMoves {
+  readonly ready: readonly Move[];
+  /** Nodes that other slots wait for. */
+  readonly silent: ReadonlySet<NodeId>;
+  /** Slots that have too few copies left. They need these nodes, or somebody who gives them up. */
+  readonly lost: LostSlots;
+}
+
+export interface LostSlots {
+  readonly count: number;
+  readonly nodes: ReadonlySet<NodeId>;
+}
+
+/** @param givenUp Dead nodes that the operator removes by force. */
+export function sortMoves(epoch: Epoch, moves: readonly Move[], givenUp: ReadonlySet<NodeId>): SortedMoves {
+  const isUp = (id: NodeId): boolean => epoch.peers.get(id)?.up === true;
+  const ready: Move[] = [];
+  const silent = new Set<NodeId>();
+  const lost: (readonly NodeId[])[] = [];
+  if (epoch.disabledRules.has("M7")) return { ready: moves, silent, lost: lostSlots(lost) };
+  for (const move of moves) {
+    const members = epoch.slots[move.slot]?.members ?? [];
+    const old = members.filter((id) => !givenUp.has(id));
+    const needed = sealsNeeded(members, old);
+    const dead = deadAmong(epoch, old);
+    const isSealable = old.filter(isUp).length >= needed;
+    const missing = [...move.members, ...(isSealable ? [] : old)].filter((id) => !isUp(id));
+    if (old.length - dead.length < needed) lost.push(dead);
+    else if (missing.length === 0) ready.push(move);
+    else for (const id of missing) silent.add(id);
+  }
+  return { ready, silent, lost: lostSlots(lost) };
+}
+
+/** All slots that have too few copies left. */
+export function findLostSlots(epoch: Nodes & Pick<Epoch, "slots">): LostSlots {
+  const dead = epoch.slots.flatMap(({ members }) => {
+    const down = deadAmong(epoch, members);
+    return members.length - down.length < sealsNeeded(members, members) ? [down] : [];
+  });
+  return lostSlots(dead);
+}
+
+/** @param dead The dead members of each slot. */
+function lostSlots(dead: readonly (readonly NodeId[])[]): LostSlots {
+  return { count: dead.length, nodes: new Set(dead.flat().toSorted()) };
+}
+
+function deadAmong({ peers, timers }: Nodes, nodes: readonly NodeId[]): NodeId[] {
+  return nodes.filter((id) => peers.get(id)?.state(timers.now) === "down");
+}
+
+/**
+ * What operators read about these slots, and what they can do.
+ * @param isBlocked Whether a command waits for that, so that the same terminal takes no other.
+ */
+export function lostText({ count, nodes }: LostSlots, isBlocked = false): string {
+  const names = [...nodes];
+  const slots = count === 1 ? "1 slot has" : `${count} slots have`;
+  const them = names.length === 1 ? "it" : "them";
+  // Each removal waits for the others (M2).
+  const type =
+    names.length > 1 ? "type each of these in its own terminal" : `type${isBlocked ? " in another terminal" : ""}`;
+  const removals = names.map((id) => `removenode ${id} --force`).join(", ");
+  return `${slots} too few copies left without ${nodesText(names)}. Start ${them} again. Only if that data is lost for good, ${type}: ${removals}`;
+}
+
+export function waitingText(nodes: ReadonlySet<NodeId>): string {
+  const names = [...nodes];
+  const [answers, places] = names.length === 1 ? ["does", "its place"] : ["do", "their places"];
+  return `${nodesText(names)} ${answers} not answer. In some seconds other nodes take ${places}, if there are enough`;
+}
+
+function nodesText(names: readonly string[]): string {
+  return names.map((id) => `node ${id}`).join(" and ");
+}

@@ -1,0 +1,445 @@
+// Runs topology operations: addnode, removenode, setreplica, and the replacement of nodes that do
+// not answer. They are kept in a queue in the cluster state, so the next leader continues them.
+// They run one after the other, but one that has to wait lets the next one begin (M7).
+//
+// An operation computes which slots have to move (change.ts) and moves them in batches
+// (migrate.ts). A batch that cannot move now is tried again. Until then `ops` shows the reason, for
+// example `waiting: slot 7: only 1 of the 2 required old members answered`. So if an addnode hangs,
+// read this reason first, and then search for its text in this folder.
+
+import { memberOf, type TopologyOperation } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
+import { KvError } from "../../../shared/errors.ts";
+import type { OperationChange, OperationStatus, TopologyChange } from "../../../shared/protocol/client-messages.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import type { VoterConditions } from "../election/voter-set.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
+import { adjustVoters } from "./adjust-voters.ts";
+import {
+  allMoves,
+  beginChange,
+  checkChange,
+  checkQueue,
+  finishChange,
+  isAutomatic,
+  movesForChange,
+  type NewNode,
+  nextBatch,
+  noSuchNode,
+  preview,
+  settledMembers,
+  underReplicationWarning,
+  whyNotYet,
+  withoutOperation,
+} from "./change.ts";
+import { migrate } from "./migrate.ts";
+import { commandOf, OperationProgress } from "./progress.ts";
+import { findLostSlots, lostText, sortMoves, waitingText } from "./ready.ts";
+import { askNodes, type SlotSize, slotSizes } from "./slot-sizes.ts";
+import type { Move } from "./steps.ts";
+
+const RETRY_MS_MIN = 100;
+const RETRY_MS_MAX = 2_000;
+/** If so many batches fail one after the other, the rest probably would, too. */
+const FAILURES_MAX = 3;
+/** How often the voter set is checked while no operation runs. */
+const VOTER_CHECK_MS = 1_000;
+/** Finished operations that `ops` still shows. The next leader does not know them. */
+const FINISHED_MAX = 16;
+
+export interface TopologyHost {
+  /** Brings an empty node into the cluster. */
+  readonly adopt: (node: NodeId, address: string) => Coroutine<NewNode | KvError>;
+  readonly voterConditions: (leaving: string | undefined) => VoterConditions;
+  readonly notice: (text: string) => void;
+}
+
+/** Called whenever an operation makes progress, and once with `done` when it ends. */
+export type Watcher = (status: OperationStatus, end: { readonly done: boolean; readonly error?: KvError }) => void;
+
+export class Topology {
+  readonly #epoch: Epoch;
+  readonly #host: TopologyHost;
+  readonly #progress = new Map<string, OperationProgress>();
+  readonly #watchers = new Map<string, Set<Watcher>>();
+  readonly #finished: { readonly status: OperationStatus; readonly at: number; readonly hasLeftSlots: boolean }[] = [];
+  #running = false;
+  /**
+   * The operation that is running. At its end it has left the state already, while its watchers may
+   * still have to be told.
+   */
+  #current: TopologyOperation | undefined;
+  /** The last of `#lostNotes` in the log. */
+  #toldLost: string | undefined;
+  /** Done when somebody wants the queue to be looked at. */
+  #wake = new Future<void>();
+
+  constructor(epoch: Epoch, host: TopologyHost) {
+    this.#epoch = epoch;
+    this.#host = host;
+  }
+
+  /** Running and waiting operations, then the latest finished ones. */
+  operations(): OperationStatus[] {
+    const { now } = this.#epoch.timers;
+    const open = this.#epoch.state.operations.map((operation) => this.#progressOf(operation).status(operation, now));
+    const incomplete = open.length > 0 ? undefined : this.#finished.find(({ hasLeftSlots }) => hasLeftSlots);
+    const ended = this.#finished.map((one) => {
+      const notes = one === incomplete ? this.#lostNotes() : [];
+      return { ...one.status, ...(notes.length > 0 && { notes }), endedAgoMs: Math.round(now - one.at) };
+    });
+    return [...open, ...ended];
+  }
+
+  /** What operators have to know about slots that no operation can move. */
+  #lostNotes(): string[] {
+    const lost = findLostSlots(this.#epoch);
+    return lost.count > 0 ? [lostText(lost)] : [];
+  }
+
+  /** Adds an operation to the queue. Returns its id. */
+  *request(change: OperationChange, watcher: Watcher): Coroutine<string | KvError> {
+    let refusal = checkQueue(this.#epoch.state) ?? checkChange(this.#epoch.state, change);
+    if (refusal) return refusal;
+    let id = "";
+    const proposed = yield* this.#epoch.propose((state) => {
+      refusal = checkQueue(state); // others may have filled the queue since
+      if (refusal) return state;
+      id = String(state.nextOperation);
+      const operation: TopologyOperation = { id, change, begun: false, slotsTotal: 0 };
+      return { ...state, nextOperation: state.nextOperation + 1, operations: withQueued(state.operations, operation) };
+    });
+    if (refusal) return refusal;
+    // After the leadership nobody would call the watcher.
+    if (!proposed || !this.#epoch.active())
+      return new KvError(
+        "LOST",
+        "this coordinator is no longer the leader. The operation may have been accepted: check with ops",
+      );
+    this.watch(id, watcher);
+    // Tells the watcher at once, also if the operation has to wait, so that the user learns its id.
+    const operation = this.#epoch.state.operations.find((candidate) => candidate.id === id);
+    if (operation) this.#notifyWatchers(operation);
+    this.resume();
+    return id;
+  }
+
+  watch(id: string, watcher: Watcher): void {
+    const watchers = this.#watchers.get(id) ?? new Set();
+    watchers.add(watcher);
+    this.#watchers.set(id, watchers);
+  }
+
+  /**
+   * The leadership ended. The operations go on under the next leader, and their watchers have to
+   * ask there.
+   */
+  end(): void {
+    const { now } = this.#epoch.timers;
+    const open = new Map(this.#epoch.state.operations.map((operation) => [operation.id, operation]));
+    if (this.#current) open.set(this.#current.id, this.#current);
+    for (const operation of open.values()) {
+      const error = new KvError(
+        "LOST",
+        `another coordinator is now the leader and continues ${commandOf(operation.change)}`,
+      );
+      const status = this.#progressOf(operation).status(operation, now);
+      for (const watcher of this.#watchers.get(operation.id) ?? []) watcher(status, { done: true, error });
+    }
+    this.#watchers.clear();
+  }
+
+  unwatch(watcher: Watcher): void {
+    for (const watchers of this.#watchers.values()) watchers.delete(watcher);
+  }
+
+  /** Stops an operation safely. Slots that have moved stay where they are. */
+  cancel(id: string): KvError | undefined {
+    const operation = this.#epoch.state.operations.find((candidate) => candidate.id === id);
+    if (!operation) return new KvError("NO_SUCH_OPERATION", `no running operation ${id}`);
+    const progress = this.#progressOf(operation);
+    progress.cancelled = true;
+    progress.phase = "cancelling";
+    this.resume();
+    return undefined;
+  }
+
+  /** Runs the queue, or looks again at operations that wait. */
+  resume(): void {
+    this.#wake.resolve();
+    if (this.#running) return;
+    this.#running = true;
+    run(this.#runAll()).whenDone(() => {
+      this.#running = false;
+    });
+  }
+
+  /** Whether an operation cannot end before this node is back or replaced. */
+  waitsFor(node: NodeId): boolean {
+    return [...this.#progress.values()].some(({ waitsFor }) => waitsFor.has(node));
+  }
+
+  /** Runs one operation after the other. One that cannot go on lets the next one begin (M7). */
+  *#runAll(): Coroutine<void> {
+    const tried = new Set<string>();
+    let retryMs = RETRY_MS_MIN;
+    for (;;) {
+      const { operations } = this.#epoch.state;
+      if (operations.length === 0 || !this.#epoch.active()) return;
+      const operation = operations.find(({ id }) => !tried.has(id));
+      if (!operation) {
+        yield* adjustVoters(this.#epoch, this.#host.voterConditions);
+        this.#wake = new Future();
+        yield* wait(gather(this.#epoch.timers, [this.#wake], retryMs, () => false));
+        retryMs = Math.min(retryMs * 2, RETRY_MS_MAX);
+        tried.clear();
+        continue;
+      }
+      tried.add(operation.id);
+      const progress = this.#progressOf(operation);
+      const { slotsMoved } = progress;
+      this.#current = operation;
+      const error = yield* this.#execute(operation, progress);
+      if (!this.#epoch.active()) return;
+      if (error !== "waiting") {
+        this.#recordEnd(operation, error);
+        tried.clear(); // the others may have waited for this
+      }
+      this.#current = undefined;
+      if (error !== "waiting" || progress.slotsMoved > slotsMoved) retryMs = RETRY_MS_MIN;
+    }
+  }
+
+  /** Does what is possible now. */
+  *#execute(operation: TopologyOperation, progress: OperationProgress): Coroutine<KvError | "waiting" | undefined> {
+    if (progress.cancelled && !operation.begun) {
+      yield* this.#epoch.propose((state) => withoutOperation(state, operation.id));
+      return new KvError("CANCELLED", `${commandOf(operation.change)} was cancelled before it began`);
+    }
+    let because = whyNotYet(this.#epoch.state, operation);
+    if (because === undefined) {
+      const refusal = yield* this.#begin(operation);
+      if (refusal || !this.#epoch.active()) return refusal;
+      if (progress.phase === "queued") progress.phase = "moving";
+      because = progress.cancelled ? undefined : yield* this.#move(operation, progress);
+      if (!this.#epoch.active()) return undefined;
+      if (progress.cancelled) return yield* this.#finishCancelled(operation);
+      if (because === undefined) {
+        yield* this.#finish(operation);
+        return undefined;
+      }
+    }
+    progress.phase = "waiting";
+    progress.waitingBecause = `waiting: ${because}`;
+    this.#notifyWatchers(operation);
+    return "waiting";
+  }
+
+  /**
+   * Makes the operation's first change to the state, such as adding the new node to the members.
+   */
+  *#begin({ id, change, begun }: TopologyOperation): Coroutine<KvError | undefined> {
+    const isNew = change.op === "addnode" && !memberOf(this.#epoch.state, change.node);
+    if (begun && isNew) return yield* this.#refuse(id, noSuchNode(this.#epoch.state, change.node)); // removed since
+    if (begun) return undefined;
+    const refusal = checkChange(this.#epoch.state, change);
+    if (refusal) return yield* this.#refuse(id, refusal);
+    const added = isNew ? yield* this.#host.adopt(change.node, change.address) : undefined;
+    if (!this.#epoch.active()) return undefined;
+    if (added instanceof KvError) return yield* this.#refuse(id, added);
+    yield* this.#epoch.propose((state) => beginChange(state, id, change, added));
+    return undefined;
+  }
+
+  *#refuse(id: string, error: KvError): Coroutine<KvError> {
+    yield* this.#epoch.propose((state) => withoutOperation(state, id));
+    return error;
+  }
+
+  /**
+   * Moves every slot that can move now. Returns why the operation has to wait, or undefined if it
+   * can end. Slots that lack dead nodes need no operation: they follow when these nodes are back.
+   */
+  *#move(operation: TopologyOperation, progress: OperationProgress): Coroutine<string | undefined> {
+    const { sizeOf } = slotSizes(this.#epoch, yield* askNodes(this.#epoch, true));
+    if (!this.#epoch.active()) return undefined;
+    const moves = movesForChange(this.#epoch.state, operation.change);
+    const { ready, lost, silent } = sortMoves(this.#epoch, moves, this.#givenUp());
+    progress.hasLeftSlots = lost.count > 0;
+    this.#countTotals(progress, ready, sizeOf);
+    const present = this.#epoch.state.members.filter(({ state }) => state === "up" || state === "joining");
+    progress.waitsFor = new Set(present.map(({ id }) => id).filter((id) => silent.has(id) || lost.nodes.has(id)));
+    let aborted: string | undefined;
+    let failures = 0;
+    for (let left = progress.retries.order(ready); left.length > 0 && failures < FAILURES_MAX;) {
+      if (progress.cancelled) return undefined;
+      const batch = nextBatch(progress.retries.next(left), sizeOf, progress.slotsMoved === 0);
+      const failure = yield* this.#migrateBatch(operation, progress, batch);
+      if (!this.#epoch.active()) return undefined;
+      progress.retries.record(batch, failure === undefined);
+      failures = failure === undefined ? 0 : failures + 1;
+      aborted ??= failure;
+      const done = new Set(batch.map(({ slot }) => slot));
+      left = left.filter(({ slot }) => !done.has(slot));
+    }
+    if (aborted !== undefined) return aborted;
+    const because = this.#whyIncomplete(operation);
+    if (because !== undefined && lost.count > 0) return lostText(lost, true);
+    return progress.waitsFor.size > 0 ? waitingText(progress.waitsFor) : because;
+  }
+
+  /** Why the operation cannot end although no move is possible. */
+  #whyIncomplete({ change }: TopologyOperation): string | undefined {
+    const { members, slots } = this.#epoch.state;
+    if (change.op === "addnode" && members.some(({ id, state }) => id === change.node && state === "replaced"))
+      return `node ${change.node} does not answer. Start it again, or remove it: removenode ${change.node}`;
+    if (change.op !== "removenode") return undefined;
+    const count = slots.filter((slot) => slot.members.includes(change.node)).length;
+    if (count === 0) return undefined;
+    return `no other node can take the ${count} slots of ${change.node}. Start the nodes that are down, or add one`;
+  }
+
+  /** Returns why the batch could not move, or undefined. */
+  *#migrateBatch(
+    operation: TopologyOperation,
+    progress: OperationProgress,
+    batch: readonly Move[],
+  ): Coroutine<string | undefined> {
+    for (const { slot } of batch) this.#epoch.moving.add(slot);
+    const keysBefore = progress.keysMoved;
+    const slotsBefore = progress.slotsMoved;
+    const observer = {
+      cancelled: () => progress.cancelled,
+      copied: (keys: number, bytes: number) => {
+        progress.keysMoved += keys;
+        progress.bytesMoved += bytes;
+        this.#notifyWatchers(operation);
+      },
+      moved: (slots: number, holdMs: number) => {
+        progress.slotsMoved += slots;
+        progress.recordHold(holdMs, slots);
+        this.#notifyWatchers(operation);
+      },
+    };
+    const result = yield* migrate(this.#epoch, { moves: batch, givenUp: this.#givenUp() }, observer);
+    this.#epoch.moving.clear();
+    if (result.type === "aborted") {
+      if (progress.slotsMoved === slotsBefore) progress.keysMoved = keysBefore;
+      return result.reason;
+    }
+    if (result.type === "ended") return "the leadership ended";
+    progress.phase = progress.cancelled ? "cancelling" : "moving";
+    progress.waitingBecause = undefined;
+    this.#notifyWatchers(operation);
+    return undefined;
+  }
+
+  /**
+   * Dead nodes that the operator removes by force. This includes removals that still wait for their
+   * turn, because a slot may need several of them.
+   */
+  #givenUp(): ReadonlySet<NodeId> {
+    const { peers, state, timers } = this.#epoch;
+    const forced = state.operations.flatMap(({ change }) =>
+      change.op === "removenode" && change.force === true ? [change.node] : [],
+    );
+    return new Set(forced.filter((id) => peers.get(id)?.state(timers.now) === "down"));
+  }
+
+  #countTotals(progress: OperationProgress, moves: readonly Move[], sizeOf: (slot: number) => SlotSize): void {
+    const copies = ({ slot, members }: Move): number => {
+      const old = this.#epoch.slots[slot]?.members ?? [];
+      return members.filter((id) => !old.includes(id)).length * sizeOf(slot).keys;
+    };
+    progress.slotsTotal = progress.slotsMoved + moves.length;
+    progress.keysTotal = progress.keysMoved + moves.reduce((sum, move) => sum + copies(move), 0);
+  }
+
+  /** Every slot is in its place. Now the members and voters change. */
+  *#finish({ id, change }: TopologyOperation): Coroutine<void> {
+    const leaving = change.op === "removenode" ? change.node : undefined;
+    yield* adjustVoters(this.#epoch, this.#host.voterConditions, leaving);
+    yield* this.#epoch.propose((state) => finishChange(withoutOperation(state, id), change));
+  }
+
+  *#finishCancelled({ id, change }: TopologyOperation): Coroutine<KvError> {
+    yield* this.#epoch.propose((state) => {
+      const others = withoutOperation(state, id);
+      const { previousRf } = state.operations.find((operation) => operation.id === id) ?? {};
+      const isCurrent = change.op === "setreplica" && change.rf === state.rf;
+      return { ...others, rf: isCurrent ? (previousRf ?? state.rf) : state.rf, members: settledMembers(others) };
+    });
+    yield* adjustVoters(this.#epoch, this.#host.voterConditions);
+    return new KvError("CANCELLED", `${commandOf(change)} was cancelled; slots already moved stay moved`);
+  }
+
+  /** Keeps the voter set right while no operation runs (V5). Example: a voter does not answer. */
+  *maintainVoters(): Coroutine<void> {
+    const { active, timers } = this.#epoch;
+    while (active()) {
+      if (!this.#running) yield* adjustVoters(this.#epoch, this.#host.voterConditions);
+      yield* wait(sleep(timers, timers.untilBeat(VOTER_CHECK_MS)));
+    }
+  }
+
+  #recordEnd(operation: TopologyOperation, error: KvError | undefined): void {
+    const progress = this.#progressOf(operation);
+    const { now } = this.#epoch.timers;
+    const phase = error === undefined ? "done" : error.code === "CANCELLED" ? "cancelled" : "failed";
+    progress.ended(phase, now);
+    const { change } = operation;
+    const { hasLeftSlots } = progress;
+    const ended = {
+      ...progress.status(operation, now),
+      ...(phase === "failed" && error && { notes: [error.message] }),
+    };
+    // What the leader did by itself is listed only if data moved.
+    if (!isAutomatic(change) || ended.slotsMoved > 0) this.#finished.unshift({ status: ended, at: now, hasLeftSlots });
+    this.#finished.length = Math.min(this.#finished.length, FINISHED_MAX);
+    // Only the watchers get this warning, because `status` shows the current situation. After
+    // addnode there is no need for it: the user is already adding nodes.
+    const warning = change.op === "addnode" ? undefined : underReplicationWarning(this.#epoch.state);
+    const lost = phase === "done" && hasLeftSlots ? this.#lostNotes() : [];
+    const notes = [...lost, ...(warning === undefined ? [] : [warning])];
+    const status = notes.length === 0 ? ended : { ...ended, notes };
+    for (const watcher of this.#watchers.get(operation.id) ?? [])
+      watcher(status, { done: true, ...(error && { error }) });
+    this.#watchers.delete(operation.id);
+    this.#progress.delete(operation.id);
+    this.#host.notice(`operation ${operation.id} (${commandOf(operation.change)}): ${phase}`);
+    for (const text of lost) if (text !== this.#toldLost) this.#host.notice((this.#toldLost = text));
+  }
+
+  #notifyWatchers(operation: TopologyOperation): void {
+    const ahead = this.#epoch.state.operations.findIndex(({ id }) => id === operation.id);
+    const now = this.#progressOf(operation).status(operation, this.#epoch.timers.now);
+    const status = now.phase === "queued" && ahead > 0 ? { ...now, ahead } : now;
+    for (const watcher of this.#watchers.get(operation.id) ?? []) watcher(status, { done: false });
+  }
+
+  #progressOf({ id }: TopologyOperation): OperationProgress {
+    const known = this.#progress.get(id) ?? new OperationProgress(this.#epoch.timers.now);
+    this.#progress.set(id, known);
+    return known;
+  }
+
+  /**
+   * What a change would move now, for `plan`.
+   * @param added The node that `addnode` would add.
+   */
+  plan(change: TopologyChange, added: NewNode | undefined): readonly Move[] | KvError {
+    const state = this.#epoch.state;
+    const refusal = checkChange(state, change);
+    return refusal ?? allMoves(preview(state, change, added));
+  }
+}
+
+/**
+ * An operation that a user asked for goes before those that the leader started by itself, but not
+ * before the running one.
+ */
+function withQueued(operations: readonly TopologyOperation[], operation: TopologyOperation): TopologyOperation[] {
+  const waiting = operations.findIndex(({ change, begun }, index) => index > 0 && isAutomatic(change) && !begun);
+  if (isAutomatic(operation.change) || waiting < 0) return [...operations, operation];
+  return operations.toSpliced(waiting, 0, operation);
+}

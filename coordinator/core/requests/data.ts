@@ -1,0 +1,227 @@
+// Answers the operations on keys: get, put, delete, increment and so on. Each takes this path:
+//
+//   client → requests.ts (parse) → here → sequencer (order, replicate) → here → client
+//
+// This file fills in defaults, refuses what cannot work, and turns the outcome into an answer.
+
+import { KvError } from "../../../shared/errors.ts";
+import { slotOf } from "../../../shared/model/hash.ts";
+import { isJournal } from "../../../shared/model/journal.ts";
+import { DEADLINE_MS_DEFAULT, IN_FLIGHT_BYTES_MAX } from "../../../shared/limits.ts";
+import type { DataRequest, GetRequest, SharedRequest } from "../../../shared/protocol/client-messages.ts";
+import type { Level, RequestOf, UpdateName } from "../../../shared/protocol/operations.ts";
+import { Encoded, format, valueWeight } from "../../../shared/model/record.ts";
+import type { Timers } from "../../../shared/timers.ts";
+import { atomicOperation, reservedKey } from "../transactions/request.ts";
+import type { CompactAnswers } from "./compact-answers.ts";
+import type { Leader } from "../leader.ts";
+import type { Metrics } from "./metrics.ts";
+import {
+  type AtomicOperation,
+  type ClientNumber,
+  type ReadOperation,
+  type ReadOutcome,
+  type Timing,
+  type WriteOperation,
+  type WriteOutcome,
+} from "../sequencer/operation.ts";
+import { lifetimeOf } from "../sequencer/apply-update.ts";
+import { earliestOf } from "../sequencer/first-attempt.ts";
+import type { StaleConnectionCheck } from "./stale-connections.ts";
+
+/** Clients date their lines in whole milliseconds. */
+const DATE_RESOLUTION_MS = 1;
+
+/** Ways to answer a client. */
+export interface Replies {
+  /** Sends a complete answer, with its `id` and `status`. */
+  readonly send: (client: ClientNumber, message: object) => void;
+  readonly answer: (client: ClientNumber, id: number, body: object) => void;
+  readonly refuse: (client: ClientNumber, id: number, error: KvError) => void;
+}
+
+export interface DataRequestsHost extends Replies {
+  readonly compact: CompactAnswers;
+  readonly timers: Timers;
+  readonly metrics: Metrics;
+  /** @throws KvError if this coordinator does not lead */
+  readonly leader: () => Leader;
+  readonly staleConnections: StaleConnectionCheck;
+}
+
+export class DataRequests {
+  readonly #host: DataRequestsHost;
+  readonly metrics: Metrics;
+  /** How long the present requests were in transit, in ms. 0 if their line is not dated. */
+  ageMs = 0;
+  /**
+   * The part of that which counts against their deadlines and latencies: none for a short line, as
+   * the estimate is less exact than its latency.
+   */
+  transitMs = 0;
+  /** Size of the values that are being written. */
+  writeBytes = 0;
+
+  constructor(host: DataRequestsHost) {
+    this.#host = host;
+    this.metrics = host.metrics;
+  }
+
+  handle(client: ClientNumber, request: SharedRequest): void {
+    try {
+      const leader = this.#host.leader();
+      if (request.op === "atomic") return this.#atomic(leader, client, request);
+      if (isJournal(request.key)) throw reservedKey(request.key);
+      if (request.op === "get") this.#get(leader, client, request);
+      else this.#write(leader, client, request);
+    } catch (error) {
+      if (!(error instanceof KvError)) throw error;
+      this.#host.refuse(client, request.id, error);
+    }
+  }
+
+  #get(leader: Leader, client: ClientNumber, { id, key, consistency, timeoutMs }: GetRequest): void {
+    const now = this.#host.timers.now - this.transitMs;
+    const operation: ReadOperation = {
+      type: "read",
+      client,
+      id,
+      key,
+      slot: slotOf(key, leader.state.seed),
+      level: consistency ?? "quorum",
+      startedAt: now,
+      deadline: Math.ceil(now + (timeoutMs ?? DEADLINE_MS_DEFAULT)),
+    };
+    leader.sequencer.read(operation, this.#readDone);
+  }
+
+  readonly #readDone = (outcome: ReadOutcome, operation: ReadOperation, timing?: Timing): void => {
+    const { client, id, key } = operation;
+    this.#count("get", operation, outcome, timing);
+    if (outcome.type === "error") return this.#host.refuse(client, id, outcome.error);
+    const { value, expiresAt, origin, stale } = outcome;
+    const lifetime = expiresAt === 0 ? undefined : lifetimeOf(outcome, this.#host.leader().epoch.time());
+    if (!stale && this.#host.compact.found(client, id, { origin, value }, lifetime)) return;
+    if (value === null) return this.#host.refuse(client, id, new KvError("NOT_FOUND", `no value under "${key}"`));
+    const answer = { id, status: "ok", value, version: format(origin), ...lifetime };
+    this.#host.send(client, stale ? { ...answer, stale } : answer);
+  };
+
+  #atomic(leader: Leader, client: ClientNumber, request: RequestOf<"atomic">): void {
+    const startedAt = this.#host.timers.now - this.transitMs;
+    const operation = atomicOperation(client, request, { seed: leader.state.seed, startedAt });
+    this.#host.staleConnections.check(client);
+    this.#admit(operation.bytes, request.timeoutMs);
+    leader.sequencer.atomic(operation, this.#atomicDone);
+  }
+
+  readonly #atomicDone = (outcome: WriteOutcome, operation: AtomicOperation): void => {
+    const { client, id, bytes, slots } = operation;
+    this.writeBytes -= bytes;
+    const [key = ""] = slots.keys();
+    this.#count("atomic", { ...operation, key }, outcome, undefined);
+    if (outcome.type === "error") this.#host.refuse(client, id, outcome.error);
+    else this.#host.answer(client, id, { version: format(outcome.version) });
+  };
+
+  #write(leader: Leader, client: ClientNumber, request: RequestOf<UpdateName>): void {
+    const now = this.#host.timers.now - this.transitMs;
+    const level = request.consistency ?? "quorum";
+    const isPlain = isPlainWrite(request);
+    if (!isPlain) checkUpdate(request, level);
+    this.#host.staleConnections.check(client);
+    const encoded = encodedIn(request);
+    const value = !encoded && "value" in request ? request.value : null;
+    const operation: WriteOperation = {
+      type: "write",
+      client,
+      id: request.id,
+      key: request.key,
+      slot: slotOf(request.key, leader.state.seed),
+      op: request.op,
+      value,
+      bytes: encoded?.valueBytes ?? valueWeight(value),
+      ttlMs: (request.op === "put" && request.ttlMs) || 0,
+      expiresAt: (request.op === "put" && request.expiresAt) || 0,
+      update: isPlain ? undefined : request,
+      level,
+      operation: request.operation ?? "",
+      earliest: earliestOf(request),
+      report: request.report === true,
+      startedAt: now,
+      deadline: Math.ceil(now + (request.timeoutMs ?? DEADLINE_MS_DEFAULT)), // V8 stores integers without an object
+    };
+    encoded?.addTo(operation);
+    this.#admit(operation.bytes, request.timeoutMs);
+    leader.sequencer.write(operation, this.#writeDone);
+  }
+
+  /**
+   * @throws KvError OVERLOADED if the write is late (C15), or if too much is being written already
+   */
+  #admit(bytes: number, timeoutMs = DEADLINE_MS_DEFAULT): void {
+    if (this.ageMs >= timeoutMs + DATE_RESOLUTION_MS)
+      throw new KvError("OVERLOADED", "the request arrived after its deadline; nothing was done", { late: true });
+    if (this.writeBytes > 0 && this.writeBytes + bytes > IN_FLIGHT_BYTES_MAX) {
+      const limit = `${IN_FLIGHT_BYTES_MAX / 1024 / 1024} MiB of values`;
+      throw new KvError("OVERLOADED", `${limit} are already being written; nothing was done: send less at a time`);
+    }
+    this.writeBytes += bytes;
+  }
+
+  readonly #writeDone = (outcome: WriteOutcome, operation: WriteOperation, timing?: Timing): void => {
+    const { client, id, bytes } = operation;
+    this.writeBytes -= bytes;
+    this.#count(operation.op, operation, outcome, timing);
+    if (outcome.type === "error") return this.#host.refuse(client, id, outcome.error);
+    const { version, replicas, answer } = outcome;
+    if (replicas === undefined && answer === undefined) {
+      if (this.#host.compact.written(client, id, version)) return;
+      return this.#host.send(client, { id, status: "ok", version: format(version) });
+    }
+    this.#host.answer(client, id, { version: format(version), ...(replicas && { replicas }), ...answer });
+  };
+
+  #count(
+    op: DataRequest["op"] | "atomic",
+    operation: Pick<ReadOperation | WriteOperation, "startedAt" | "level" | "key">,
+    outcome: ReadOutcome | WriteOutcome,
+    timing: Timing | undefined,
+  ): void {
+    const { startedAt, level, key } = operation;
+    const error = outcome.type === "error" ? outcome.error : undefined;
+    this.metrics.ended({ op, key, level, error, startedAt, now: this.#host.timers.now, timing });
+  }
+}
+
+/** Only our own reader of lines puts it there. */
+function encodedIn(request: object): Encoded | undefined {
+  const { encoded } = request as { readonly encoded?: unknown };
+  return encoded instanceof Encoded ? encoded : undefined;
+}
+
+/** Whether a write does not depend on the present value, and its answer is only a version. */
+function isPlainWrite(request: RequestOf<UpdateName>): boolean {
+  if (request.op !== "put" && request.op !== "delete") return false;
+  const { ifVersion, ifValue, previous, consistency } = request;
+  if (ifVersion !== undefined || ifValue !== undefined || previous === true) return false;
+  if (request.op === "put") {
+    const hasTwoLifetimes = request.ttlMs !== undefined && request.expiresAt !== undefined; // refused later
+    return !(request.ifAbsent || request.ifPresent || request.keepTtl || hasTwoLifetimes);
+  }
+  return consistency === "one" || !(request.found || request.report);
+}
+
+/** Refuses fields that exclude each other. @throws KvError BAD_REQUEST */
+function checkUpdate(request: RequestOf<UpdateName>, level: Level): void {
+  if (level === "one")
+    throw new KvError("BAD_REQUEST", `consistency: ${request.op} depends on the value, which needs quorum or all`);
+  const conditions = ["ifVersion", "ifValue", "ifAbsent", "ifPresent"].filter(
+    (name) => ![undefined, false].includes((request as unknown as Readonly<Record<string, undefined>>)[name]),
+  );
+  if (conditions.length > 1) throw new KvError("BAD_REQUEST", `use only one of ${conditions.join(", ")}`);
+  const lifetimes = ["ttlMs", "expiresAt", "keepTtl"].filter((name) => name in request);
+  if (lifetimes.length > 1) throw new KvError("BAD_REQUEST", `use only one of ${lifetimes.join(", ")}`);
+  if (request.op === "expire" && lifetimes.length === 0)
+    throw new KvError("BAD_REQUEST", "expire needs ttlMs or expiresAt; with ttlMs null, the key never expires");
+}

@@ -1,0 +1,140 @@
+// Decides what to do with a node that asks to join (`node_server --join`):
+//
+//   - Its data belongs to a member: only the address in the cluster state is updated. But first the
+//     member is looked for at its old address. If it still answers there, the node that asks has a
+//     copy of its data, and is refused.
+//   - That data is an old copy: the node is told to start empty, and asks again.
+//   - It has no data, and the member with its id does not answer: that member has lost its disk. It
+//     is removed, and the node is added again.
+//   - Otherwise it is a new node.
+//
+// The coordinator asks the node itself, so that nobody can change the address of another node.
+
+import type { ClusterState, Member } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, sleep, wait } from "../coroutine.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import { belongsToOtherCluster, handshake } from "../election/bootstrap.ts";
+import type { Voters } from "../election/voters.ts";
+import type { Leader } from "../leader.ts";
+import { checkZone } from "../rebalance/spread-zones.ts";
+import type { Links } from "../replicas/links.ts";
+import type { OldCopy } from "../replicas/old-copy.ts";
+import { DOWN_MS } from "../replicas/peers.ts";
+
+const HELLO_TIMEOUT_MS = 1_000;
+const RETRY_MS = 250;
+
+/**
+ * `member`: it is in the cluster, at this address. `new`: it has to be added. `lostDisk`: it is a
+ * member that has lost its data.
+ */
+export type RejoinResult = "member" | "new" | "lostDisk" | KvError;
+
+export function* rejoin(
+  { links, voters }: { readonly links: Links; readonly voters: Voters },
+  leader: Leader,
+  { node, address }: { readonly node: NodeId; readonly address: string },
+): Coroutine<RejoinResult> {
+  const { changes: asked } = voters.logs;
+  const found = yield* handshake(links, address);
+  if (found instanceof KvError) return found;
+  const { cluster, members } = leader.state;
+  if (found.cluster !== null && found.cluster !== cluster) return belongsToOtherCluster(address, found.cluster);
+  const known = members.find(({ incarnation }) => incarnation === found.incarnation);
+  // Before a member that has lost its disk is removed.
+  const withoutZone = known ? undefined : checkZone(leader.state, node, found.zone);
+  if (withoutZone) return withoutZone;
+  if (!known && found.cluster === null && canBeReplaced(leader, node)) return "lostDisk";
+  const refusal = checkIdentity(members, known, { node, address });
+  if (refusal) return refusal;
+  if (!known) return "new";
+  if (known.address !== address && (yield* isAlive(known, leader, links))) {
+    const text = `node ${node} runs at ${known.address}, so the node at ${address} is a copy of it and was refused. Start the copy with an empty --data-dir and another --id. If the node has moved, stop the process at ${known.address} first`;
+    leader.epoch.peers.refusedCopy(node, text);
+    return new KvError("NODE_EXISTS", text);
+  }
+  const position = voters.logs.check(found.log, asked);
+  if (position !== undefined) return refuseOldCopy(leader, { member: known, address, position });
+  if (known.address === address) return "member";
+  // The next vote is asked for at the new address.
+  voters.recordAddress(node, address);
+  const proposed = yield* leader.epoch.propose((state) => withNewAddress(state, known, address));
+  const moved = leader.state.members.some((member) => member.id === node && member.address === address);
+  return proposed && moved ? "member" : new KvError("NOT_LEADER", "the cluster has changed meanwhile. Ask again");
+}
+
+/** @returns the refusal. The node asks again, unless an operator has to decide. */
+function refuseOldCopy(leader: Leader, copy: OldCopy): KvError {
+  const { next, text } = leader.epoch.peers.replaceOldCopy(copy);
+  // At the member's own address, the next handshake tells operators.
+  if (copy.address !== copy.member.address) leader.epoch.peers.refusedCopy(copy.member.id, text);
+  return new KvError(next === "refuse" ? "NODE_EXISTS" : "NO_QUORUM", text);
+}
+
+/**
+ * Whether a member still runs at its address. Takes 3 s if nobody answers there, because it may
+ * only have lost its connection for a moment.
+ */
+function* isAlive({ id, address, incarnation }: Member, leader: Leader, links: Links): Coroutine<boolean> {
+  const { timers } = links;
+  const link = links.to(address);
+  const until = timers.now + DOWN_MS;
+  while (timers.now < until) {
+    const hello = { op: "hello", versions: PROTOCOL_VERSIONS };
+    const answer = yield* wait(link.call(hello, HELLO_TIMEOUT_MS));
+    if (answer["status"] === "ok") return answer["incarnation"] === incarnation;
+    yield* wait(sleep(timers, RETRY_MS));
+  }
+  // Other nodes may reach it although this process does not.
+  const peer = leader.epoch.peers.get(id);
+  return peer !== undefined && peer.state(timers.now) !== "down";
+}
+
+/** Whether the member with this id is down, and all of its slots have other copies. */
+function canBeReplaced(leader: Leader, node: NodeId): boolean {
+  const peer = leader.epoch.peers.get(node);
+  if (!peer || peer.up) return false;
+  return leader.state.slots.every(({ members }) => !members.includes(node) || members.length > 1);
+}
+
+function checkIdentity(
+  members: readonly Member[],
+  known: Member | undefined,
+  { node, address }: { readonly node: NodeId; readonly address: string },
+): KvError | undefined {
+  if (known && known.id !== node) {
+    return new KvError(
+      "NODE_EXISTS",
+      `the data directory at ${address} belongs to node ${known.id}, so it cannot join as ${node}`,
+    );
+  }
+  const other = members.find((member) => member.id !== node && member.address === address);
+  // Two nodes cannot have the same address.
+  if (other) {
+    return new KvError(
+      "NODE_EXISTS",
+      `${address} is the address of node ${other.id}. Let ${other.id} join at another address first`,
+    );
+  }
+  if (known || !members.some(({ id }) => id === node)) return undefined;
+  const text = `node ${node} already exists, with other data. Join with another id, or run removenode ${node} first (with --force if it had the only copy of something)`;
+  return new KvError("NODE_EXISTS", text);
+}
+
+/**
+ * Updates the address of the member, and of its vote if it has one, unless it has moved already.
+ */
+function withNewAddress(state: ClusterState, known: Member, address: string): ClusterState {
+  const { id, incarnation } = known;
+  const same = (member: Member): boolean =>
+    member.id === id && member.incarnation === incarnation && member.address === known.address;
+  const taken = state.members.some((member) => !same(member) && member.address === address);
+  if (taken || !state.members.some(same)) return state;
+  return {
+    ...state,
+    members: state.members.map((member) => (same(member) ? { ...member, address } : member)),
+    voters: state.voters.map((voter) => (voter.id === id ? { ...voter, address } : voter)),
+  };
+}

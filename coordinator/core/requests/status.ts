@@ -1,0 +1,426 @@
+// What the leader answers to `status`, `nodes`, `stats`, `ring`, `where`, `ops` and `plan`.
+//
+// These functions change nothing. Some facts are only known to the nodes, such as their number of
+// keys: these are asked for first. A node that does not answer in time has `null` there.
+
+import { certificateProblem, parseReport } from "../../../shared/model/certificates.ts";
+import { type ClusterState, effectiveCopies, memberOf, withPlacements } from "../../../shared/model/cluster-state.ts";
+import { aheadText, type LeaderTime } from "../../../shared/model/cluster-time.ts";
+import { all, type Coroutine, gather, run, wait } from "../coroutine.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { hash32, SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
+import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
+import type {
+  FollowerStatus,
+  NodeStatus,
+  OpsAnswer,
+  PlanAnswer,
+  RepairProgress,
+  RingAnswer,
+  StatsAnswer,
+  StatusAnswer,
+  TopologyChange,
+  WhereAnswer,
+} from "../../../shared/protocol/client-messages.ts";
+import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
+import { equal, format, type Incarnation, isZero, type NodeId, ZERO } from "../../../shared/model/record.ts";
+import type { Leader } from "../leader.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
+import { finishChange, type NewNode, preview, underReplicationWarning } from "../rebalance/change.ts";
+import { checkZone, whyZonesWait } from "../rebalance/spread-zones.ts";
+import { askNodes, type NodeAnswers, type SlotSize, type SlotSizes, slotSizes } from "../rebalance/slot-sizes.ts";
+import { type Move } from "../rebalance/steps.ts";
+import { balanceProblem } from "../rebalance/balance-problem.ts";
+import { commandOf } from "../rebalance/progress.ts";
+import { findLostSlots, type LostSlots, lostText } from "../rebalance/ready.ts";
+import type { Peer } from "../replicas/peers.ts";
+import { hasZones, zoneLosses, zoneProblem } from "../ring/zone-report.ts";
+import { highestOf } from "../sequencer/replica-io.ts";
+
+const READ_TIMEOUT_MS = 500;
+/** How long a plan waits for a node that may not run yet. */
+const IDENTIFY_MS = 500;
+
+type Body<T> = Omit<T, "id">;
+
+export function* status(leader: Leader, followers: readonly FollowerStatus[]): Coroutine<Body<StatusAnswer>> {
+  const { state, epoch } = leader;
+  const answers = yield* askNodes(epoch, false);
+  const nodes = statusesOf(leader, answers);
+  const balance = yield* balanceProblem(epoch, answers);
+  const copies = effectiveCopies(state.rf, state.members.length);
+  const { now } = leader.epoch.timers;
+  const clocks = clockProblem(leader.time, now);
+  return {
+    status: "ok",
+    role: "leader",
+    cluster: state.cluster,
+    epoch: epoch.number,
+    ballot: format(epoch.stateLog.ballot),
+    leader: { address: state.leader.address, sinceMs: Math.round(now - leader.since) },
+    standbys: leader.standbys.addresses,
+    voters: state.voters.map(({ id, address }) => ({ id, address, answers: leader.heartbeats.answers(id) })),
+    ...(leader.agreementLocation && { stateAt: leader.agreementLocation }),
+    sortsKeys: state.seed >= SORTED_SEEDS,
+    rf: state.rf,
+    copies,
+    underReplicatedSlots: state.slots.filter(({ members }) => members.length < state.rf).length,
+    slotsByLiveCopies: slotsByLiveCopies(epoch, copies),
+    nodes,
+    operations: leader.topology.operations(),
+    ...(clocks !== undefined && { clocks }),
+    ...zoneStatus(epoch),
+    ...(balance !== undefined && { balance }),
+    ...(followers.length > 0 && { followers }),
+    ...certificateStatus(leader, answers),
+  };
+}
+
+/** Processes without TLS, and those of older versions, report no certificate. */
+function certificateStatus(
+  leader: Leader,
+  answers: NodeAnswers,
+): Pick<StatusAnswer, "certificates" | "certificateProblem"> {
+  const reports = [
+    { holder: `coordinator ${leader.state.leader.address}`, report: leader.certificate },
+    ...leader.standbys.addresses.map((address) => ({
+      holder: `coordinator ${address}`,
+      report: leader.standbys.certificateOf(address),
+    })),
+    ...[...answers].map(([id, answer]) => ({ holder: `node ${id}`, report: parseReport(answer["certificate"]) })),
+  ];
+  const certificates = reports
+    .flatMap(({ holder, report }) =>
+      report ? [{ holder, ...report, expiresInMs: report.expiresAt - leader.wallClock() }] : [],
+    )
+    .toSorted((a, b) => a.expiresAt - b.expiresAt);
+  const problem = certificateProblem(certificates);
+  return {
+    ...(certificates.length > 0 && { certificates }),
+    ...(problem !== undefined && { certificateProblem: problem }),
+  };
+}
+
+function zoneStatus(epoch: Epoch): Pick<StatusAnswer, "zones" | "zoneProblem"> {
+  const zones = zoneLosses(epoch.state);
+  const problem = whyZonesWait(epoch) ?? zoneProblem(epoch.state);
+  return { ...(zones.length > 0 && { zones }), ...(problem !== undefined && { zoneProblem: problem }) };
+}
+
+/** Which clocks differ from the cluster's time (E2), and what that means. Undefined: none. */
+export function clockProblem(time: Pick<LeaderTime, "known" | "wrongClocks">, now: number): string | undefined {
+  const alike = new Map<string, string[]>();
+  for (const { id, aheadMs } of time.wrongClocks(now)) {
+    const name = id.startsWith("coordinator:") ? "the coordinator" : id;
+    alike.set(aheadText(aheadMs), [...(alike.get(aheadText(aheadMs)) ?? []), name]);
+  }
+  if (alike.size === 0) return undefined;
+  const who = [...alike].map(([ahead, names]) => `${names.join(", ")} ${names.length === 1 ? "is" : "are"} ${ahead}`);
+  const advice = time.known ? "correct that, for example with NTP" : "in a few seconds, keys expire by them";
+  return `${who.join("; ")}: ${advice}`;
+}
+
+/**
+ * How many slots have 0, 1, 2, … copies on nodes that are up.
+ * @param copies The intended number. While a slot moves, it may have one more.
+ */
+function slotsByLiveCopies({ state, peers }: Epoch, copies: number): number[] {
+  const live = new Set(peers.all().flatMap((peer) => (peer.up ? [peer.id] : [])));
+  const counts = Array.from({ length: copies + 1 }, () => 0);
+  for (const { members } of state.slots) {
+    const count = members.filter((id) => live.has(id)).length;
+    counts[count] = (counts[count] ?? 0) + 1;
+  }
+  return Array.from(counts, (count) => count ?? 0);
+}
+
+/** The state of every node. */
+export function* nodeStatuses(leader: Leader): Coroutine<NodeStatus[]> {
+  return statusesOf(leader, yield* askNodes(leader.epoch, false));
+}
+
+function statusesOf(leader: Leader, answers: NodeAnswers): NodeStatus[] {
+  const placements = leader.state.slots.reduce((sum, { members }) => sum + members.length, 0);
+  const lost = findLostSlots(leader.epoch);
+  return leader.epoch.peers
+    .all()
+    .map((peer) => nodeStatus(leader, peer, { ...answers.get(peer.id) }, { placements, lost }));
+}
+
+function nodeStatus(
+  leader: Leader,
+  peer: Peer,
+  stats: Readonly<Record<string, unknown>>,
+  { placements, lost }: { readonly placements: number; readonly lost: LostSlots },
+): NodeStatus {
+  const { now } = leader.epoch.timers;
+  const { id, incarnation, address, weight } = peer.member;
+  const zone = peer.zone ?? peer.member.zone;
+  const slots = leader.state.slots.filter(({ members }) => members.includes(id)).length;
+  const lag = leader.epoch.hints.lag(id);
+  // One sentence about all dead nodes, at the first of them.
+  const problem = peer.problem(now) ?? (lost.nodes.values().next().value === id ? lostText(lost) : undefined);
+  const number = (name: string): number | null => (typeof stats[name] === "number" ? stats[name] : null);
+  return {
+    id,
+    address,
+    incarnation,
+    weight,
+    state: peer.state(now),
+    voter: leader.state.voters.some((seat) => seat.id === id),
+    slots,
+    share: placements === 0 ? 0 : slots / placements,
+    keys: number("keys"),
+    bytes: number("bytes"),
+    ...(isCounting(stats) && { counting: true }),
+    lastHeardMs: peer.heardAt === undefined ? null : Math.max(0, Math.round(now - peer.heardAt)),
+    eventLoopDelayMs: number("eventLoopDelayMs"),
+    diskDelayMs: number("diskDelayMs"),
+    diskFull: stats["diskFull"] === true,
+    missed: lag.missed,
+    unchecked: lag.unchecked,
+    behindMs: lag.since === undefined ? null : Math.round(now - lag.since),
+    ...(problem !== undefined && { problem }),
+    ...(zone !== undefined && { zone }),
+  };
+}
+
+export function operations(leader: Leader): Body<OpsAnswer> {
+  const leaderSinceMs = Math.round(leader.epoch.timers.now - leader.since);
+  return { status: "ok", leaderSinceMs, operations: leader.topology.operations() };
+}
+
+export function* stats(leader: Leader): Coroutine<Body<StatsAnswer>> {
+  const answers = yield* askNodes(leader.epoch, true);
+  const { sizeOf, unknownSlots } = slotSizes(leader.epoch, answers);
+  // Journals are no keys of users.
+  const journals = leader.journals.stored;
+  const copies = journals.reduce((sum, slot) => sum + (leader.epoch.slots[slot]?.members.length ?? 0), 0);
+  const allKeys = [...answers.values()].reduce((sum, { keys }) => sum + (typeof keys === "number" ? keys : 0), 0);
+  const totalKeys = Math.max(0, allKeys - copies);
+  const distinctKeys = leader.epoch.slots.reduce((sum, { slot }) => sum + sizeOf(slot).keys, 0) - journals.length;
+  const averageKeys = answers.size === 0 ? 0 : Math.round((totalKeys / answers.size) * 100) / 100;
+  const notes = [
+    ...[...answers].flatMap(([id, { keys }]) => {
+      if (typeof keys !== "number") return [`${id} does not answer, so its copies are not counted`];
+      return leader.epoch.hints.lag(id).missed > 0 ? [`${id} has missed writes, and is catching up`] : [];
+    }),
+    ...countNotes(answers, unknownSlots),
+  ];
+  return {
+    status: "ok",
+    nodes: answers.size,
+    totalKeys,
+    averageKeys,
+    distinctKeys,
+    ...(notes.length > 0 && { notes }),
+  };
+}
+
+/** Some keys may count twice until the node has looked up their older values. */
+function isCounting({ uncounted }: Readonly<Record<string, unknown>>): boolean {
+  return typeof uncounted === "number" && uncounted > 0;
+}
+
+/** Why the sizes of slots are not exact. Empty if they are. */
+function countNotes(answers: NodeAnswers, unknownSlots: number): string[] {
+  return [
+    ...[...answers].flatMap(([id, answer]) =>
+      isCounting(answer)
+        ? [`${id} is still counting, so up to ${String(answer["uncounted"])} keys may count twice`]
+        : [],
+    ),
+    ...(unknownSlots > 0
+      ? [`${unknownSlots} slots have no copy on a node that answers, so their keys are not counted at all`]
+      : []),
+  ];
+}
+
+/**
+ * @param known Ballot of the ring that the client already has. If it is the newest, the answer is
+ * short.
+ */
+export function ring(
+  leader: Leader,
+  known: string | undefined,
+): Body<RingAnswer> | Pick<RingAnswer, "status" | "ballot"> {
+  const { state, epoch } = leader;
+  const ballot = format(epoch.stateLog.ballot);
+  if (ballot === known) return { status: "ok", ballot };
+  const index = new Map(state.members.map(({ id }, position) => [id, position]));
+  return {
+    status: "ok",
+    cluster: state.cluster,
+    seed: state.seed,
+    ballot,
+    epoch: epoch.number,
+    rf: state.rf,
+    members: state.members.map(({ id, address, incarnation, weight }) => ({ id, address, incarnation, weight })),
+    slots: state.slots.map(({ members }) => members.map((id) => index.get(id) ?? 0)),
+  };
+}
+
+/** The replicas of a key, and which version each of them has. */
+export function* where(leader: Leader, key: string): Coroutine<Body<WhereAnswer>> {
+  const slot = slotOf(key, leader.state.seed);
+  const { members, stamp } = leader.epoch.slot(slot);
+  const op = { op: "read", slot, stamp, key } as const;
+  const results = yield* wait(all(members.map((id) => leader.epoch.peers.ask(id, op, READ_TIMEOUT_MS))));
+  const answers = results.filter((result): result is ReadResult => result.status === "ok");
+  const newest = answers.length > 0 ? highestOf(answers).version : ZERO;
+  const replicas = members.map((id, index) => {
+    const result = results[index];
+    const address = leader.epoch.peers.get(id)?.member.address ?? "";
+    if (!result || result.status === "error") return { id, address, status: result?.code ?? "NODE_UNREACHABLE" };
+    const { version, value } = result as ReadResult;
+    const held = isZero(version) ? {} : { version: format(version), tombstone: value === null };
+    const digest = value === null ? {} : { digest: hash32(JSON.stringify(value), 0).toString(16).padStart(8, "0") };
+    return withOldNames({ id, address, status: "ok", ...held, ...digest, inSync: equal(version, newest) });
+  });
+  return { status: "ok", key, slot, replicas };
+}
+
+export interface NodeGauges {
+  readonly id: NodeId;
+  /** Data operations that were sent to the node. */
+  readonly reads: number;
+  readonly writes: number;
+  /** Values that clients have read from the node itself, since it started. */
+  readonly clientReads: number;
+}
+
+/** Counters of the leader that only the console and Prometheus show. */
+export interface Gauges {
+  readonly epoch: number;
+  readonly nodes: readonly NodeGauges[];
+  /** Since this leader was elected. */
+  readonly repaired: RepairProgress;
+  /** Slots whose replicas are equal, as far as is known. */
+  readonly slotsInSync: number;
+  /** Hits since this leader was elected, and the present size. */
+  readonly readCache: { readonly hits: number; readonly bytes: number };
+}
+
+export function gauges({ epoch, antiEntropy }: Leader): Gauges {
+  const { number, peers, hints, readCache } = epoch;
+  const nodes = peers.all().map(({ id, link, clientReads }) => ({ id, ...link.sent, clientReads }));
+  const { hits, bytes } = readCache;
+  return {
+    epoch: number,
+    nodes,
+    repaired: antiEntropy.totals,
+    slotsInSync: hints.slotsInSync,
+    readCache: { hits, bytes },
+  };
+}
+
+/**
+ * What `addnode`, `removenode` or `setreplica` would move if it started now. Fails if the operation
+ * itself would be refused. Does not check whether a new node answers.
+ */
+export function* plan(leader: Leader, change: TopologyChange): Coroutine<Omit<PlanAnswer, "id"> | KvError> {
+  const added = yield* plannedZone(leader, change);
+  if (added instanceof KvError) return added;
+  const moves = leader.topology.plan(change, added.node);
+  if (moves instanceof KvError) return moves;
+  const before = leader.state;
+  const after = finishChange(preview(before, change, added.node), change);
+  const zones = zoneProblem(withMoves(after, moves));
+  const answers = yield* askNodes(leader.epoch, true);
+  const { sizeOf, unknownSlots } = slotSizes(leader.epoch, answers);
+  const ids = new Set([...before.members, ...after.members].map(({ id }) => id));
+  const nodes = [...ids].map((id) => plannedNode(id, before, moves, sizeOf));
+  return {
+    status: "ok",
+    command: commandOf(change),
+    slots: moves.length,
+    keys: nodes.reduce((sum, { keysIn }) => sum + keysIn, 0),
+    bytes: nodes.reduce((sum, { bytesIn }) => sum + bytesIn, 0),
+    copiesBefore: effectiveCopies(before.rf, before.members.length),
+    copiesAfter: effectiveCopies(after.rf, after.members.length),
+    nodes,
+    notes: [
+      ...notesOf(leader, before, change),
+      ...[added.note, underReplicationWarning(after), zones].filter((note) => note !== undefined),
+      ...countNotes(answers, unknownSlots),
+    ],
+  };
+}
+
+/**
+ * If copies are placed by zones, a plan for another node needs its zone. The node is asked for it.
+ * If it does not run yet, the plan takes the zone with the fewest nodes.
+ */
+function* plannedZone(
+  leader: Leader,
+  change: TopologyChange,
+): Coroutine<{ readonly node?: NewNode; readonly note?: string } | KvError> {
+  const { state } = leader;
+  const { members } = state;
+  if (change.op !== "addnode" || !hasZones(members) || memberOf(state, change.node)) return {};
+  const { node, address } = change;
+  const asked = run(leader.identify(address));
+  const [found] = yield* wait(gather(leader.epoch.timers, [asked], IDENTIFY_MS, () => false));
+  const incarnation = "" as Incarnation;
+  if (found && !(found instanceof KvError)) {
+    const { zone } = found;
+    return zone === undefined ? (checkZone(state, node, zone) ?? {}) : { node: { incarnation, zone } };
+  }
+  const sizes = new Map<string, number>();
+  for (const { zone = "" } of members) sizes.set(zone, (sizes.get(zone) ?? 0) + 1);
+  const [[zone] = [""]] = [...sizes].toSorted(([, a], [, b]) => a - b);
+  return { node: { incarnation, zone }, note: `${node} does not run yet: this plan takes it to be in zone ${zone}` };
+}
+
+function withMoves(state: ClusterState, moves: readonly Move[]): ClusterState {
+  const { stamp } = state.slots[0]!;
+  return withPlacements(state, new Map(moves.map(({ slot, members }) => [slot, { members, stamp }])));
+}
+
+/** What a node has before and after the moves, and what it receives and gives up. */
+function plannedNode(
+  id: NodeId,
+  { slots }: ClusterState,
+  moves: readonly Move[],
+  sizeOf: SlotSizes["sizeOf"],
+): PlanAnswer["nodes"][number] {
+  const has = (slot: number): boolean => slots[slot]?.members.includes(id) === true;
+  const added = moves.filter(({ slot, members }) => members.includes(id) && !has(slot));
+  const removed = moves.filter(({ slot, members }) => !members.includes(id) && has(slot));
+  const sum = (moved: readonly Move[], unit: keyof SlotSize): number =>
+    moved.reduce((total, { slot }) => total + sizeOf(slot)[unit], 0);
+  const slotsBefore = slots.filter(({ members }) => members.includes(id)).length;
+  return {
+    id,
+    slotsBefore,
+    slotsAfter: slotsBefore + added.length - removed.length,
+    slotsIn: added.length,
+    slotsOut: removed.length,
+    keysIn: sum(added, "keys"),
+    keysOut: sum(removed, "keys"),
+    bytesIn: sum(added, "bytes"),
+    bytesOut: sum(removed, "bytes"),
+  };
+}
+
+/** What an operator should know before the change. */
+function notesOf(leader: Leader, { members, operations, slots }: ClusterState, change: TopologyChange): string[] {
+  const notes: string[] = [];
+  if (change.op === "removenode" && hasZones(members)) {
+    const zone = members.find(({ id }) => id === change.node)?.zone;
+    const there = members.filter((member) => member.zone === zone).length;
+    if (there === 1) notes.push(`${change.node} is the only node in zone ${zone}, so there is one zone less`);
+  }
+  if (operations.length > 0) {
+    const count = operations.length === 1 ? "1 other operation has" : `${operations.length} other operations have`;
+    notes.push(`${count} to finish first, so the numbers may change`);
+  }
+  if (change.op !== "removenode" || leader.epoch.peers.get(change.node)?.up === true) return notes;
+  const only = slots.filter(({ members }) => members.length === 1 && members[0] === change.node).length;
+  if (only > 0 && change.force !== true) {
+    notes.push(`${only} slots have their only copy on ${change.node}, which is down: this would wait until it is back`);
+  } else if (only > 0) {
+    notes.push(`${only} slots have their only copy on ${change.node}, which is down: --force would lose their data`);
+  }
+  return notes;
+}

@@ -1,0 +1,205 @@
+// Lists a run of slots: a majority of the members of each slot tells its keys, and the lists are
+// merged. Scans and watches are made of such windows.
+
+import type { Coroutine } from "../coroutine.ts";
+import { isJournal } from "../../../shared/model/journal.ts";
+import { SLOTS } from "../../../shared/limits.ts";
+import type { Refusal } from "../../../shared/protocol/node-messages.ts";
+import {
+  compare,
+  compareKeys,
+  equal,
+  type NodeId,
+  type Version,
+  type WireValue,
+} from "../../../shared/model/record.ts";
+import type { Leader } from "../leader.ts";
+import { type Compared, type ComparedKey, comparePositions, Listing, type Position } from "../replicas/listing.ts";
+import type { Peer } from "../replicas/peers.ts";
+import type { Slot } from "../sequencer/slot.ts";
+import { isExpired } from "../sequencer/apply-update.ts";
+
+export function atEnd({ slot }: Position): boolean {
+  return slot >= SLOTS;
+}
+
+const LIST_TIMEOUT_MS = 600;
+/**
+ * Slots of a window with a prefix. A node has to look into all of them. Without a prefix it can
+ * stop when its list is full.
+ */
+const SEARCHED_SLOTS_MAX = 512;
+
+/** A key in the merged lists of a majority. */
+export interface ListedKey {
+  readonly slot: number;
+  readonly key: string;
+  /** The highest version, and whether that is a tombstone. */
+  readonly version: Version;
+  readonly tombstone: boolean;
+  readonly hasExpired: boolean;
+  /** Whether some replica has a value with a lower version. */
+  readonly hasOlderValue: boolean;
+  /** Whether a quorum has exactly this. Then no read would find anything else (Q1). */
+  readonly isAgreed: boolean;
+  /** The value, if it was asked for. */
+  readonly content: ListedContent | undefined;
+}
+
+interface ListedContent {
+  readonly value: WireValue | null;
+  readonly origin: Version;
+  readonly expiresAt: number;
+}
+
+/** A sorted part of one slot. */
+export interface SortedRange {
+  readonly from: string;
+  readonly to: string;
+  readonly reverse: boolean;
+  readonly values: boolean;
+}
+
+export type WindowResult =
+  /**
+   * Everything up to `upTo`, sorted. If that is where the window began, nothing was listed: ask
+   * again.
+   */
+  | { readonly type: "listed"; readonly found: readonly ListedKey[]; readonly upTo: Position }
+  /** The first slot is moving to other nodes. */
+  | { readonly type: "held" }
+  /** It is not known yet what a transaction did in the first slot. */
+  | { readonly type: "undecided" }
+  /** Too few members of the first slot are up. `available` of them are up, or may soon be. */
+  | { readonly type: "unreachable"; readonly available: number; readonly needed: number }
+  | { readonly type: "refused"; readonly refusals: ReadonlyMap<NodeId, Refusal> };
+
+export interface WindowRequest {
+  readonly from: Position;
+  /** How many slots to look at. It may be fewer. */
+  readonly width: number;
+  readonly prefix: string;
+  /** Only keys that have changed since this version. Undefined: all. */
+  readonly since?: Version;
+  /** Only this part of the first slot. Old tombstones are left out. */
+  readonly range?: SortedRange | undefined;
+  /** Entries from each node, at most. */
+  readonly limit: number;
+  /** Nodes that refused or did not answer. They are only asked if there are no others. */
+  readonly avoid: ReadonlySet<NodeId>;
+}
+
+/** A slot of the window. Its `members` are the nodes that list it. */
+interface WindowSlot extends Compared {
+  /** All of its members when the window began. */
+  readonly membership: readonly NodeId[];
+}
+
+export function* listWindow(leader: Leader, request: WindowRequest): Coroutine<WindowResult> {
+  const slots = planWindow(leader, request);
+  if ("type" in slots) return slots;
+  const { from, prefix, range } = request;
+  const isListed = (key: string): boolean => (range ? isIn(range, key) : key.startsWith(prefix));
+  for (const slot of leader.journals.busySlots) {
+    if (slot < from.slot || slot >= from.slot + slots.length) continue;
+    if (yield* leader.journals.ended(slot, LIST_TIMEOUT_MS, isListed)) continue;
+    if (slot === from.slot) return { type: "undecided" };
+    return yield* listWindow(leader, { ...request, width: slot - from.slot });
+  }
+  const listing = listingOf(leader, request, slots);
+  yield* listing.nextPage(leader.epoch.peers, request.limit, LIST_TIMEOUT_MS);
+  if (listing.refusals.length > 0)
+    return { type: "refused", refusals: new Map(listing.refusals.map(({ member, answer }) => [member, answer])) };
+  // Slots that have other members by now do not count.
+  const changed = slots.findIndex(({ slot, membership }) => slot.members !== membership);
+  const end = changed === 0 ? from : { slot: from.slot + (changed < 0 ? slots.length : changed) };
+  const order = (a: Position, b: Position): number => comparePositions(a, b, range?.reverse);
+  const upTo = listing.next && order(listing.next, end) < 0 ? listing.next : end;
+  if (order(upTo, from) <= 0) return { type: "listed", found: [], upTo };
+  const time = leader.epoch.time();
+  const found = listing.keys.filter(({ key }) => !isJournal(key)).map((key) => merge(key, time));
+  return { type: "listed", found: found.filter((key) => order(key, upTo) <= 0).sort(order), upTo };
+}
+
+function isIn({ from, to }: SortedRange, key: string): boolean {
+  return compareKeys(key, from) >= 0 && compareKeys(key, to) < 0;
+}
+
+function listingOf(
+  { epoch }: Leader,
+  { from, prefix, since, range }: WindowRequest,
+  slots: readonly WindowSlot[],
+): Listing<WindowSlot> {
+  if (!range) return new Listing(slots, { ...(prefix !== "" && { prefix }), ...(since && { since }) }, from);
+  const [{ slot, members }] = slots as [WindowSlot];
+  // C12: members without a hint have everything that is settled, so they have the same old deletes.
+  const mayDiffer = members.some((id) => epoch.hints.has(id, slot.slot));
+  const leavesOut: Version | undefined = epoch.disabledRules.has("C12")
+    ? [epoch.number, 2 ** 40]
+    : mayDiffer
+      ? undefined
+      : epoch.settledUpTo();
+  const { values, ...part } = range;
+  return new Listing(slots, { range: { ...part, ...(leavesOut && { leavesOut }) }, values }, from, members[0]);
+}
+
+/**
+ * Chooses a majority of members for each slot. Ends before the first slot that cannot be listed
+ * now.
+ */
+function planWindow(leader: Leader, request: WindowRequest): readonly WindowSlot[] | WindowResult {
+  const planned: WindowSlot[] = [];
+  const widthMax = request.prefix === "" ? SLOTS : SEARCHED_SLOTS_MAX;
+  const end = Math.min(request.from.slot + Math.min(request.width, widthMax), SLOTS);
+  for (const slot of leader.epoch.slots.slice(request.from.slot, end)) {
+    const { held, members, quorum, stamp } = slot;
+    const readers = held ? [] : readersOf(leader, slot, request);
+    if (held || !slot.takenOver || readers.length < quorum) {
+      if (planned.length > 0) break;
+      if (held) return { type: "held" };
+      if (readers.length >= quorum) return { type: "undecided" };
+      const available = leader.epoch.replicas.available(members);
+      return { type: "unreachable", available, needed: quorum };
+    }
+    planned.push({ slot, stamp, members: readers, membership: members });
+  }
+  return planned;
+}
+
+/** The members that are most likely to answer, as many as a quorum needs. */
+function readersOf(leader: Leader, { slot, members, quorum }: Slot, { avoid }: WindowRequest): NodeId[] {
+  const peers = members.map((id) => leader.epoch.peers.get(id)).filter((peer) => peer?.up === true) as Peer[];
+  const rank = (peer: Peer): number =>
+    (avoid.has(peer.id) ? 4 : 0) +
+    (peer.confirmed[slot] === 1 ? 0 : 2) +
+    (leader.epoch.hints.has(peer.id, slot) ? 1 : 0);
+  const ordered = peers.some((peer) => rank(peer) > 0) ? [...peers].sort((a, b) => rank(a) - rank(b)) : peers;
+  return ordered.slice(0, quorum).map(({ id }) => id);
+}
+
+function merge({ key, rows }: ComparedKey, time: number): ListedKey {
+  const told = rows.filter((row) => row !== undefined);
+  const newest = told.reduce((best, row) => (compare(row[2], best[2]) > 0 ? row : best));
+  const [slot, , version, isTombstone, expiresAt] = newest;
+  const isAgreed = rows.every((row) => row !== undefined && equal(row[2], version));
+  const [, , , , , origin, value] = told.find((row) => row.length > 5 && equal(row[2], version)) ?? newest;
+  const hasOlderValue = told.some((row) => row[3] === 0 && compare(row[2], version) < 0);
+  return {
+    slot,
+    key,
+    version,
+    tombstone: isTombstone === 1,
+    hasExpired: isExpired({ expiresAt }, time),
+    hasOlderValue,
+    isAgreed,
+    content: value === undefined ? undefined : { value, origin: origin ?? version, expiresAt },
+  };
+}
+
+/**
+ * If one replica has a tombstone and another an older value, nobody knows yet whether the delete
+ * will succeed. And an expired key counts as absent only once a quorum has its tombstone (E3).
+ */
+export function isUnclear({ tombstone, hasOlderValue, hasExpired }: ListedKey): boolean {
+  return tombstone ? hasOlderValue : hasExpired;
+}

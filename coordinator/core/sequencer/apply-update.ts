@@ -1,0 +1,191 @@
+// One pure function for each update: it gets the current value of a key, and returns the new one.
+// update.ts calls it while it holds the key's lock, and writes the result.
+//
+//   increment({ value: "41", … }, { by: "1" })   →   write "42", answer { value: "42", … }
+import { KvError } from "../../../shared/errors.ts";
+import type { RequestOf, UpdateName } from "../../../shared/protocol/operations.ts";
+import { format, valueBytes, type Version, type WireValue } from "../../../shared/model/record.ts";
+import { joined, sameValue, textOf } from "../../../shared/model/value.ts";
+
+/** A value and its expiry. */
+export interface Content {
+  /** Null: the key is absent. */
+  readonly value: WireValue | null;
+  /** In ms of the cluster's time. 0: never. */
+  readonly expiresAt: number;
+}
+
+/** What a key holds now. If the value has expired, the key is absent. */
+export interface Current extends Content {
+  /** The version that clients see. */
+  readonly version: Version;
+}
+
+/** What else the functions get. */
+export interface Surroundings {
+  /** The cluster's time in ms. */
+  readonly time: number;
+  readonly valueBytesMax: number;
+}
+
+export type Change =
+  /** Write this. `answer` is sent to the client, together with the version. */
+  | { readonly type: "write"; readonly content: Content; readonly answer?: object }
+  /** Nothing is written. */
+  | { readonly type: "keep"; readonly answer: object }
+  | { readonly type: "refuse"; readonly error: KvError };
+
+type Update<Name extends UpdateName> = (current: Current, request: RequestOf<Name>, now: Surroundings) => Change;
+
+const UPDATES: { readonly [Name in UpdateName]: Update<Name> } = {
+  put,
+  delete: remove,
+  expire,
+  increment,
+  append,
+};
+
+/** Applies a request to what a key holds. */
+export function applyUpdate(current: Current, request: RequestOf<UpdateName>, now: Surroundings): Change {
+  return (UPDATES[request.op] as Update<UpdateName>)(current, request, now);
+}
+
+/**
+ * The answer for a retry whose first attempt has written `content`. Undefined if that attempt's
+ * answer is not known any more.
+ */
+export function answerAgain(
+  request: RequestOf<UpdateName> | undefined,
+  { value, expiresAt }: Content,
+  time: number,
+): object | undefined {
+  if (request === undefined) return {};
+  if ("previous" in request && request.previous === true) return undefined; // it is overwritten
+  switch (request.op) {
+    case "delete":
+      return { found: true }; // otherwise it would not have written anything
+    case "increment":
+      return { value, applied: true, ...lifetimeOf({ expiresAt }, time) };
+    case "append":
+      return { bytes: value === null ? 0 : valueBytes(value) };
+    case "put":
+    case "expire":
+      return {};
+  }
+}
+
+function put(current: Current, request: RequestOf<"put">, { time }: Surroundings): Change {
+  const error = unmet(current, request);
+  if (error) return { type: "refuse", error };
+  const expiresAt = request.keepTtl === true ? current.expiresAt : expiryOf(request, time);
+  return { type: "write", content: { value: request.value, expiresAt }, ...previousOf(current, request) };
+}
+
+function remove(current: Current, request: RequestOf<"delete">): Change {
+  const error = unmet(current, request);
+  if (error) return { type: "refuse", error };
+  if (current.value === null) return { type: "refuse", error: absent(request.key) };
+  const { answer } = previousOf(current, request);
+  return { type: "write", content: { value: null, expiresAt: 0 }, answer: { found: true, ...answer } };
+}
+
+function expire(current: Current, request: RequestOf<"expire">, { time }: Surroundings): Change {
+  if (current.value === null) return { type: "refuse", error: absent(request.key) };
+  const { ttlMs, expiresAt: at } = request;
+  const expiresAt = ttlMs === null ? 0 : expiryOf({ ttlMs: ttlMs ?? 0, expiresAt: at ?? 0 }, time);
+  return { type: "write", content: { value: current.value, expiresAt }, ...previousOf(current, request) };
+}
+
+const INTEGER = /^(?:0|-?[1-9]\d{0,18})$/;
+const INTEGER_MIN = -(2n ** 63n);
+const INTEGER_MAX = 2n ** 63n - 1n;
+
+function increment(current: Current, request: RequestOf<"increment">, { time }: Surroundings): Change {
+  const isNew = current.value === null;
+  const text = isNew ? "0" : textOf(current.value);
+  if (text === undefined || !INTEGER.test(text) || !fits(BigInt(text)))
+    return refuse("NOT_A_NUMBER", `"${request.key}" is not a 64-bit integer, so it cannot be incremented`);
+  const sum = BigInt(text) + BigInt(request.by ?? "1");
+  if (!fits(sum)) return refuse("NOT_A_NUMBER", `"${request.key}" would leave the range of 64-bit integers`);
+  const { max = sum, min = sum } = request;
+  if (sum > BigInt(max) || sum < BigInt(min))
+    return { type: "keep", answer: { value: text, applied: false, ...lifetimeOf(current, time) } };
+  const value = sum.toString();
+  const expiresAt = isNew ? expiryOf(request, time) : current.expiresAt;
+  const answer = { value, applied: true, ...lifetimeOf({ expiresAt }, time) };
+  return { type: "write", content: { value, expiresAt }, answer };
+}
+
+function append(current: Current, { value }: RequestOf<"append">, { valueBytesMax }: Surroundings): Change {
+  const whole = current.value === null ? value : joined(current.value, value);
+  const bytes = valueBytes(whole);
+  if (bytes > valueBytesMax)
+    return refuse("TOO_LARGE", `the value would have ${bytes} bytes, and the limit is ${valueBytesMax}`);
+  return { type: "write", content: { value: whole, expiresAt: current.expiresAt }, answer: { bytes } };
+}
+
+/** Whether an expiry has passed. */
+export function isExpired({ expiresAt }: Pick<Content, "expiresAt">, time: number): boolean {
+  return expiresAt !== 0 && expiresAt <= time;
+}
+
+/** When a value expires that is written now. 0: never. */
+export function expiryOf(
+  { ttlMs = 0, expiresAt = 0 }: { readonly ttlMs?: number; readonly expiresAt?: number },
+  time: number,
+): number {
+  if (expiresAt !== 0 || ttlMs === 0) return expiresAt;
+  return Math.ceil(time) + ttlMs;
+}
+
+/** An expiry, as clients see it. */
+export interface Lifetime {
+  readonly expiresAt: number;
+  readonly ttlMs: number;
+}
+
+/** Undefined for a value that never expires. Rounds like `expiryOf`, so the TTL never grows. */
+export function lifetimeOf({ expiresAt }: Pick<Content, "expiresAt">, time: number): Lifetime | undefined {
+  return expiresAt === 0 ? undefined : { expiresAt, ttlMs: Math.max(1, expiresAt - Math.ceil(time)) };
+}
+
+/** The error, if a condition of the request does not hold. */
+function unmet(current: Current, request: RequestOf<"put" | "delete">): KvError | undefined {
+  const wanted = brokenCondition(current, request);
+  if (wanted === undefined) return undefined;
+  const { value, version } = current;
+  const found = value === null ? "the key is absent" : `the current version is ${format(version)}`;
+  const details = value === null ? {} : { version: format(version) };
+  return new KvError("CONDITION_FAILED", `expected "${request.key}" to ${wanted}, but ${found}`, details);
+}
+
+/** If the condition of the request is not met, says which. */
+function brokenCondition({ value, version }: Current, request: RequestOf<"put" | "delete">): string | undefined {
+  const { ifVersion, ifValue } = request;
+  if (request.op === "put" && request.ifAbsent === true && value !== null) return "be absent";
+  if (request.op === "put" && request.ifPresent === true && value === null) return "have a value";
+  if (ifVersion !== undefined && (value === null || format(version) !== ifVersion)) return `be at version ${ifVersion}`;
+  if (ifValue !== undefined && (value === null || !sameValue(value, ifValue))) return "have the given value";
+  return undefined;
+}
+
+/** What was there before, if the request asks for it. */
+function previousOf(
+  { value }: Current,
+  { previous, report }: { readonly previous?: boolean | undefined; readonly report?: boolean | undefined },
+): { readonly answer?: { readonly previous?: WireValue | null; readonly found?: boolean } } {
+  if (!previous && !report) return {};
+  return { answer: { ...(previous && { previous: value }), ...(report && { found: value !== null }) } };
+}
+
+function fits(integer: bigint): boolean {
+  return integer >= INTEGER_MIN && integer <= INTEGER_MAX;
+}
+
+function absent(key: string): KvError {
+  return new KvError("NOT_FOUND", `no value under "${key}"`);
+}
+
+function refuse(code: "NOT_A_NUMBER" | "TOO_LARGE", message: string): Change {
+  return { type: "refuse", error: new KvError(code, `${message}; nothing was changed`) };
+}

@@ -1,0 +1,175 @@
+// What all parts of one leadership share: its number, clock, slots, nodes and cluster state,
+// whether it goes on, its versions and stamps, and the queues of the keys. A new leadership starts
+// with a new one.
+import type { KvError } from "../../../shared/errors.ts";
+import type { Timers } from "../../../shared/timers.ts";
+import type { ClusterState } from "../../../shared/model/cluster-state.ts";
+import type { Coroutine } from "../coroutine.ts";
+import type { Stamp, Version } from "../../../shared/model/record.ts";
+import type { WriteOp } from "../../../shared/protocol/node-messages.ts";
+import type { Hints } from "../repair/hints.ts";
+import type { Leadership, StateLog } from "../election/agreement.ts";
+import { FIRST_STAMP, type Peers } from "../replicas/peers.ts";
+import { Replicas } from "../replicas/replicas.ts";
+import type { DedupTable } from "./dedup.ts";
+import type { Slot } from "./slot.ts";
+import type { DoubtTotals } from "./in-doubt.ts";
+import { KeyQueues, type KeyTask } from "./key-queue.ts";
+import { type ClientNumber, RECOVERY, tooFewReplicas } from "./operation.ts";
+import { ReadCache } from "./read-cache.ts";
+import { type ClientLoad, Throttle } from "./throttle.ts";
+import { Ticks } from "./ticks.ts";
+
+/** What watchers need to know of a write. */
+export type StoredWrite = Pick<WriteOp, "key" | "value" | "expiresAt" | "version" | "origin">;
+
+export interface EpochOptions {
+  readonly leading: Leadership;
+  readonly stateLog: StateLog;
+  readonly timers: Timers;
+  readonly slots: readonly Slot[];
+  readonly peers: Peers;
+  readonly hints: Hints;
+  readonly doubts: DoubtTotals;
+  /** Also has the outcomes of earlier leaderships of this process (C8). */
+  readonly dedup: DedupTable;
+  /** Protocol rules that a test has switched off, such as "C5". Always empty in production. */
+  readonly disabledRules: ReadonlySet<string>;
+  readonly valueBytesMax: number;
+  readonly readCacheBytes: number;
+  /** The cluster's time in ms, by which keys expire (E2). */
+  readonly time: () => number;
+  /** Whether the client reads its answers fast enough to get another large value. */
+  readonly clientHasRoom: (client: ClientNumber) => boolean;
+  /** Whether all standbys can read this format of the cluster state. */
+  readonly everyCoordinatorReads: (format: number) => boolean;
+}
+
+export class Epoch {
+  readonly leading: Leadership;
+  readonly stateLog: StateLog;
+  readonly number: number;
+  readonly timers: Timers;
+  readonly slots: readonly Slot[];
+  /** The slots that are being moved right now. */
+  readonly moving = new Set<number>();
+  /** Those of them that are being copied, which takes long. They are repaired meanwhile. */
+  readonly copiedForLong = new Set<number>();
+  readonly peers: Peers;
+  readonly replicas: Replicas;
+  readonly hints: Hints;
+  readonly doubts: DoubtTotals;
+  readonly dedup: DedupTable;
+  readonly disabledRules: ReadonlySet<string>;
+  readonly valueBytesMax: number;
+  readonly time: () => number;
+  readonly clientHasRoom: (client: ClientNumber) => boolean;
+  readonly everyCoordinatorReads: (format: number) => boolean;
+  /** Whether this leadership goes on. */
+  readonly active: () => boolean;
+  readonly load: ClientLoad = { inFlight: 0, idleSince: Number.NEGATIVE_INFINITY };
+  /** Slows background work down while clients are active. */
+  readonly throttle: Throttle;
+  readonly ticks: Ticks;
+  readonly queues = new KeyQueues((task, reading) => this.#mayBegin(task, reading));
+  readonly readCache: ReadCache;
+  /** Number of read repairs that had to write, for operators. */
+  readRepairs = 0;
+  /**
+   * Called with every write that a quorum has, in the order of each key. Set while keys are
+   * watched.
+   */
+  onStored: ((write: StoredWrite) => void) | undefined;
+  #versions = 0;
+  #stamps: number;
+
+  constructor(options: EpochOptions) {
+    const { leading, timers, peers, disabledRules } = options;
+    this.number = leading.epoch;
+    this.active = leading.active;
+    this.leading = leading;
+    this.stateLog = options.stateLog;
+    this.timers = timers;
+    this.slots = options.slots;
+    this.peers = peers;
+    this.replicas = new Replicas(peers, timers);
+    this.hints = options.hints;
+    this.doubts = options.doubts;
+    this.dedup = options.dedup;
+    this.dedup.before.clear();
+    this.disabledRules = disabledRules;
+    this.valueBytesMax = options.valueBytesMax;
+    this.time = options.time;
+    this.clientHasRoom = options.clientHasRoom;
+    this.everyCoordinatorReads = options.everyCoordinatorReads;
+    this.throttle = new Throttle(timers, this.load);
+    this.ticks = new Ticks(timers);
+    this.readCache = new ReadCache(options.readCacheBytes);
+    // The first state of a cluster has a stamp of its own. The first seal has to be above it (N6).
+    this.#stamps = disabledRules.has("N6-first") ? 0 : FIRST_STAMP[1];
+  }
+
+  /** The newest accepted cluster state. */
+  get state(): ClusterState {
+    return this.stateLog.state;
+  }
+
+  /** Changes the cluster state. Returns false if the leadership ended first. */
+  propose(change: (state: ClusterState) => ClusterState): Coroutine<boolean> {
+    return this.stateLog.propose(change);
+  }
+
+  /** A stamp that this leader has never used before. */
+  nextStamp(): Stamp {
+    return [this.number, ++this.#stamps];
+  }
+
+  slot(slot: number): Slot {
+    return this.slots[slot] as Slot;
+  }
+
+  /** Why the slot cannot be used: too few of its replicas answer. Undefined: enough of them do. */
+  missingQuorum(slot: number, type: "read" | "write"): KvError | undefined {
+    const { members, quorum } = this.slot(slot);
+    const available = this.replicas.available(members);
+    return available < quorum ? tooFewReplicas({ type }, available, quorum) : undefined;
+  }
+
+  /** The next version of this epoch (C2). */
+  nextVersion(): Version {
+    if (this.doubts.overfull) this.leading.startNewEpoch();
+    return [this.number, ++this.#versions];
+  }
+
+  /** The latest version that was given out (C8). */
+  get latest(): Version {
+    return [this.number, this.#versions];
+  }
+
+  /**
+   * The cursor of a watcher that has heard of every change so far: all writes up to this version
+   * are settled (W2).
+   */
+  settledUpTo(): Version {
+    const settled = this.doubts.versions.upTo(this.#versions);
+    return [this.number, this.disabledRules.has("W2") ? this.#versions : settled];
+  }
+
+  /**
+   * A quorum has this value: tells the watchers. They have heard of a transaction when it happened
+   * (W6), and hear of nothing older while its keys are being written.
+   */
+  announce(write: StoredWrite): void {
+    if (this.onStored && !this.queues.hasCommitted(write.key)) this.onStored(write);
+  }
+
+  /**
+   * Nobody gets a lock before the open transactions of the slot are known (T7). And a request waits
+   * while its own connection is still reading the key (C3).
+   */
+  #mayBegin({ operation: { slot, client } }: KeyTask, reading: readonly KeyTask[]): boolean {
+    if (client !== RECOVERY && !this.slot(slot).takenOver) return false;
+    if (reading.length === 0 || this.disabledRules.has("C3-order")) return true;
+    return reading.every(({ operation }) => operation.client !== client);
+  }
+}

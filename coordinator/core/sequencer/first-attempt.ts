@@ -1,0 +1,68 @@
+// A retry looks for its first attempt in the value that a quorum agrees on (C8).
+import { KvError } from "../../../shared/errors.ts";
+import type { AtomicCheck } from "../../../shared/protocol/atomic.ts";
+import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
+import { compare, format, highest, originOf, parsePair, type Version } from "../../../shared/model/record.ts";
+import { answerAgain, isExpired } from "./apply-update.ts";
+import type { Epoch } from "./epoch.ts";
+import { failed, type WriteOperation, type WriteOutcome } from "./operation.ts";
+
+type Retry = WriteOperation & { readonly earliest: Version };
+
+/** @param operation The first attempt has the same operation id. */
+export function isRetry(operation: object): operation is Retry {
+  return (operation as Partial<Retry>).earliest !== undefined;
+}
+
+/** What a request says about its first attempt. */
+interface RetryFields {
+  readonly firstEpoch?: number | undefined;
+  readonly firstAfter?: string | undefined;
+  readonly ifVersion?: string | undefined;
+}
+
+/**
+ * The lowest version that the first attempt can have got. Undefined if this is no retry.
+ *
+ * An attempt gets a later version than everything that was there before, and so than everything
+ * that it has checked.
+ */
+export function earliestOf(
+  { firstEpoch, firstAfter, ifVersion }: RetryFields,
+  checks: readonly AtomicCheck[] = [],
+): Version | undefined {
+  if (firstEpoch === undefined) return undefined;
+  let earliest: Version = [firstEpoch, 0];
+  for (const text of [firstAfter, ifVersion, ...checks.map(({ version }) => version)]) {
+    const before = parsePair(text ?? "");
+    if (before) earliest = highest(earliest, [before[0], before[1] + 1]);
+  }
+  return earliest;
+}
+
+/**
+ * Whether the key had such an old value that the first attempt cannot have changed it. If this leader
+ * has changed the key, what it had before counts: no earlier leader can have written it since then.
+ */
+export function isOlder({ dedup }: Epoch, key: string, found: ReadResult, earliest: Version): boolean {
+  return compare(dedup.before.get(key) ?? originOf(found), earliest) < 0;
+}
+
+/**
+ * The outcome of a retry, if its first attempt was applied or may have been (C8). Undefined: it
+ * certainly was not, so the retry may be applied now.
+ */
+export function firstAttempt(epoch: Epoch, retry: Retry, found: ReadResult): WriteOutcome | undefined {
+  const { operation, earliest } = retry;
+  const origin = originOf(found);
+  if (epoch.disabledRules.has("U2") && isExpired(found, epoch.time())) return undefined;
+  if (operation !== "" && found.operation === operation) {
+    const answer = answerAgain(retry.update, found, epoch.time());
+    if (answer) return { type: "written", version: origin, answer };
+    return failed(new KvError("TIMEOUT", "it was written, but the value that was there before is not known any more"));
+  }
+  if (epoch.disabledRules.has("C8-after") && origin[0] === earliest[0]) return undefined;
+  if (epoch.disabledRules.has("C8") || isOlder(epoch, retry.key, found, earliest)) return undefined;
+  const text = `the key was written since (version ${format(origin)}): whether the first attempt came before cannot be told`;
+  return failed(new KvError("TIMEOUT", text));
+}

@@ -1,0 +1,98 @@
+// The writes of a slot that are in doubt (C5): sent, but no quorum is known to have them. They may
+// still arrive at a replica at any time. Before an update or a repair of such a key, the write is
+// sent again until a quorum has it.
+//
+// Only the newest write of each key is kept. Nothing expires. When there are too many in all slots,
+// the leader starts a new epoch: the nodes then refuse everything that is still on its way.
+import { IN_DOUBT_BYTES_MAX, IN_DOUBT_MAX } from "../../../shared/limits.ts";
+import type { WriteOp } from "../../../shared/protocol/node-messages.ts";
+import { compare, equal, type Version, weightOf } from "../../../shared/model/record.ts";
+import { SettledVersions, type WriteGroup } from "./settled-versions.ts";
+
+/** The writes in doubt of all slots together. */
+export class DoubtTotals {
+  readonly versions = new SettledVersions();
+  #count = 0;
+  #bytes = 0;
+
+  get count(): number {
+    return this.#count;
+  }
+
+  get overfull(): boolean {
+    return this.#count > IN_DOUBT_MAX || this.#bytes > IN_DOUBT_BYTES_MAX;
+  }
+
+  add(write: WriteOp): void {
+    this.#count++;
+    this.#bytes += weight(write);
+  }
+
+  remove(write: WriteOp): void {
+    this.#count--;
+    this.#bytes -= weight(write);
+  }
+}
+
+interface Doubt {
+  readonly write: WriteOp;
+  /** Of the oldest write of this key that is not settled. */
+  readonly group: WriteGroup;
+}
+
+export class InDoubt {
+  readonly #totals: DoubtTotals;
+  /** By key. Most slots never have any. */
+  #doubts: Map<string, Doubt> | undefined;
+
+  constructor(totals: DoubtTotals) {
+    this.#totals = totals;
+  }
+
+  get(key: string): WriteOp | undefined {
+    return this.#doubts?.get(key)?.write;
+  }
+
+  get isEmpty(): boolean {
+    return !this.#doubts || this.#doubts.size === 0;
+  }
+
+  all(): WriteOp[] {
+    return [...(this.#doubts?.values() ?? [])].map(({ write }) => write);
+  }
+
+  /** @param group What the write got when it was sent */
+  add(write: WriteOp, group: WriteGroup): void {
+    const { versions } = this.#totals;
+    const known = this.#doubts?.get(write.key);
+    if (!known) {
+      (this.#doubts ??= new Map()).set(write.key, { write, group });
+      return this.#totals.add(write);
+    }
+    // All writes of the key are settled together, with the newest one.
+    const [older, newer] = known.group.after <= group.after ? [known.group, group] : [group, known.group];
+    versions.settled(newer);
+    const newest = compare(known.write.version, write.version) >= 0 ? known.write : write;
+    this.#totals.remove(known.write);
+    this.#totals.add(newest);
+    this.#doubts?.set(write.key, { write: newest, group: older });
+  }
+
+  /**
+   * A quorum has this version, so it and all older ones are no longer in doubt.
+   * @returns whether this very version was in doubt
+   */
+  stored(key: string, version: Version): boolean {
+    const known = this.#doubts?.get(key);
+    if (!known || compare(known.write.version, version) > 0) return false;
+    this.#doubts?.delete(key);
+    this.#totals.remove(known.write);
+    this.#totals.versions.settled(known.group);
+    return equal(known.write.version, version);
+  }
+}
+
+/** Estimated memory of one write, in bytes. */
+function weight(write: WriteOp): number {
+  return 200 + write.key.length + weightOf(write);
+}

@@ -1,0 +1,98 @@
+// What a key holds while the requests of one turn are applied to it, in memory and at one moment:
+//
+//   "40"  →  increment: "41"  →  get: "41"  →  put "7"  →  only "7" is written
+import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
+import { originOf, type Version, type WireValue } from "../../../shared/model/record.ts";
+import { applyUpdate, expiryOf, isExpired } from "./apply-update.ts";
+import type { Epoch } from "./epoch.ts";
+import { failed, type Outcome, type ReadOperation, type WriteOperation } from "./operation.ts";
+import type { WriteContent } from "./replicate.ts";
+
+/** What a request gets, once enough replicas have the result of its turn. */
+export interface Applied {
+  readonly outcome: Outcome;
+  /** Whether it changes the key. */
+  readonly writes: boolean;
+}
+
+export class KeyState {
+  expiresAt: number;
+  /**
+   * Whether the key has to be written: a request has changed it, or it has expired. The key may be
+   * reported absent only once it has a tombstone (E3).
+   */
+  isChanged = false;
+  /** The version of the last request that has changed something. */
+  version: Version | undefined;
+  readonly #epoch: Epoch;
+  readonly #time: number;
+  readonly #key: string;
+  readonly #found: Omit<ReadResult, "status">;
+  /** What has replaced `#found`. */
+  #changed: WriteContent | undefined;
+  #isFirst = true;
+
+  constructor(epoch: Epoch, key: string, found: Omit<ReadResult, "status">) {
+    this.#epoch = epoch;
+    this.#time = epoch.time();
+    this.#key = key;
+    this.#found = found;
+    this.expiresAt = found.expiresAt;
+  }
+
+  /** What the key holds, with the operation that has written it. */
+  get content(): WriteContent {
+    if (this.#changed) return this.#changed;
+    const { value, operation = "" } = this.#found;
+    return { key: this.#key, value, operation, origin: originOf(this.#found) };
+  }
+
+  get #value(): WireValue | null {
+    return (this.#changed ?? this.#found).value;
+  }
+
+  /** The version that clients know. */
+  get #current(): Version {
+    if (this.version) return this.version;
+    return this.#epoch.disabledRules.has("C7-origin") ? this.#found.version : originOf(this.#found);
+  }
+
+  apply(operation: ReadOperation | WriteOperation): Applied {
+    const { disabledRules, valueBytesMax } = this.#epoch;
+    // E4: the found value may have expired, or an earlier request may have set a time in the past.
+    const checks = !disabledRules.has(this.#isFirst ? "E4" : "E4-batch");
+    this.#isFirst = false;
+    if (checks && isExpired(this, this.#time)) this.#delete();
+    const expiresAt = this.expiresAt;
+    if (operation.type === "read") {
+      const outcome = { type: "value", value: this.#value, expiresAt, origin: this.#current, stale: false } as const;
+      return { outcome, writes: false };
+    }
+    const { update, key, operation: id } = operation;
+    if (update === undefined) return this.#write(operation, expiryOf(operation, this.#time));
+    const version = this.#current;
+    const current = { value: this.#value, expiresAt, version };
+    const change = applyUpdate(current, update, { time: this.#time, valueBytesMax });
+    if (change.type === "refuse") return { outcome: failed(change.error), writes: false };
+    if (change.type === "keep") return { outcome: { type: "written", version, answer: change.answer }, writes: false };
+    const { value, expiresAt: until } = change.content;
+    return this.#write({ key, value, operation: id }, until, change.answer);
+  }
+
+  #write(content: WriteContent, expiresAt: number, answer?: object): Applied {
+    this.#changed = content;
+    this.expiresAt = expiresAt;
+    this.isChanged = true;
+    const hasOwn = this.version === undefined || !this.#epoch.disabledRules.has("C3-batch");
+    const version = hasOwn ? this.#epoch.nextVersion() : (this.version as Version);
+    this.version = version;
+    return { outcome: answer ? { type: "written", version, answer } : { type: "written", version }, writes: true };
+  }
+
+  /** The tombstone has no operation id, because it is not the result of any request. */
+  #delete(): void {
+    this.#changed = { key: this.#key, value: null, operation: "" };
+    this.expiresAt = 0;
+    this.isChanged ||= !this.#epoch.disabledRules.has("E3");
+  }
+}

@@ -1,0 +1,261 @@
+// Talks to the replicas of one key on behalf of a coroutine: read them all, make them agree (C6),
+// write a new version, settle what is in doubt (C5).
+//
+// Every step ends at the deadline of the operation, or when the slot is about to move. The
+// coroutine then finds fewer answers than it needs.
+import { type Coroutine, Future, run, wait } from "../coroutine.ts";
+import { KvError } from "../../../shared/errors.ts";
+import type { OpResult, ReadResult, VersionResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
+import { compare, equal, type NodeId, originOf } from "../../../shared/model/record.ts";
+import type { Slot } from "./slot.ts";
+import type { Epoch } from "./epoch.ts";
+import { readLarge } from "./large-value.ts";
+import {
+  neverBegan,
+  notSettled,
+  type ReadOperation,
+  type Ticking,
+  type Timing,
+  tooFewReplicas,
+  type WriteOperation,
+} from "./operation.ts";
+import { buildWrite, Replication } from "./replicate.ts";
+
+/** When enough replicas have answered but disagree, how long the others may still answer. */
+const EXTRA_ANSWERS_MS = 100;
+/** When a silent replica is asked again. */
+const ASK_AGAIN_MS = 160;
+
+/**
+ * Runs a step that asks the replicas of a key, when its slot is not moving. If the slot begins to
+ * move meanwhile, the step runs again afterwards.
+ */
+export function* askReplicas<T>(
+  epoch: Epoch,
+  { slot: number, key }: Pick<ReadOperation, "slot" | "key">,
+  deadline: number,
+  step: (io: ReplicaIo) => Coroutine<T>,
+): Coroutine<T | KvError> {
+  const slot = epoch.slot(number);
+  while (epoch.timers.now < deadline) {
+    const io = new ReplicaIo(epoch, slot, key, deadline);
+    yield* io.slotOpen();
+    if (slot.held || epoch.ticks.ended) break;
+    slot.operationBegan();
+    const result = yield* step(io);
+    slot.operationEnded();
+    if (!io.interrupted) return result;
+  }
+  return neverBegan(slot.held);
+}
+
+/** What the replicas of a key hold. */
+interface Found {
+  /** How many of them have answered. */
+  readonly answered: number;
+  /** Whether enough of them have the same version. */
+  readonly isAgreed: boolean;
+  /** Undefined: none has sent its value. */
+  readonly result: ReadResult | undefined;
+}
+
+export class ReplicaIo implements Timing {
+  /** Whether the slot is about to be sealed. Nothing new may be sent then (M2). */
+  interrupted = false;
+  /** When something was first sent to a replica, in whole milliseconds. */
+  sentAt: number | undefined;
+  readonly deadline: number;
+  readonly #epoch: Epoch;
+  readonly #slot: Slot;
+  readonly #key: string;
+  #slowest: () => readonly NodeId[] = () => [];
+  /** The step that is being waited for. */
+  #waitingFor: Future<void> | undefined;
+
+  constructor(epoch: Epoch, slot: Slot, key: string, deadline: number) {
+    this.#epoch = epoch;
+    this.#slot = slot;
+    this.#key = key;
+    this.deadline = deadline;
+  }
+
+  get slowest(): readonly NodeId[] {
+    return this.#slowest();
+  }
+
+  interrupt(): void {
+    this.interrupted = true;
+    this.#waitingFor?.resolve();
+  }
+
+  /** Returns when the slot is not moving, or at the deadline. */
+  *slotOpen(): Coroutine<void> {
+    if (!this.#slot.held) return;
+    const open = new Future<void>();
+    this.#slot.whenOpen(() => open.resolve());
+    yield* this.#until(open, () => undefined);
+  }
+
+  /** Returns when the condition holds, which is looked at every 10 ms, or at the deadline. */
+  *when(condition: () => boolean): Coroutine<void> {
+    if (condition()) return;
+    const done = new Future<void>();
+    yield* this.#until(done, () => condition() && done.resolve());
+  }
+
+  /**
+   * The newest value of the key. Settles what is in doubt (C5) and reads the replicas. If too few
+   * of them agree, writes the newest value again under a new version (C6).
+   */
+  *agree({ type, level }: Pick<ReadOperation | WriteOperation, "type" | "level">): Coroutine<ReadResult | KvError> {
+    if (!(yield* this.settleInDoubt())) return notSettled();
+    const epoch = this.#epoch;
+    const slot = this.#slot;
+    const isAll = type === "read" && level === "all";
+    const trustsOne = type === "write" && epoch.disabledRules.has("C7-refusal");
+    const needed = isAll ? slot.members.length : trustsOne ? 1 : slot.quorum;
+    const { answered, isAgreed, result } = yield* this.read(needed);
+    if (answered < needed || this.interrupted) return tooFewReplicas({ type }, answered, needed);
+    if (!result) return new KvError("NO_QUORUM", "no replica sent the value in time");
+    if (isAgreed) return result;
+    epoch.readRepairs++;
+    const origin = originOf(result);
+    const version = epoch.nextVersion();
+    const { value, expiresAt, operation = "" } = result;
+    const issued = buildWrite(slot, version, { key: this.#key, value, operation, origin }, expiresAt);
+    const replication = yield* this.replicate(issued, isAll ? "all" : "quorum");
+    const isEnough = isAll ? replication.isComplete : replication.hasQuorum;
+    return isEnough ? { ...result, version, origin } : tooFewReplicas({ type }, replication.acks, needed);
+  }
+
+  /**
+   * Reads the value that `enough` replicas hold, or else the newest that one of them holds.
+   * @param hasRoom Whether somebody can take a large value now. Waits until then.
+   */
+  *read(enough: number, hasRoom: () => boolean = () => true): Coroutine<Found> {
+    const answers = yield* this.#askAll(enough);
+    const told = [...answers.values()];
+    if (told.length === 0) return { answered: 0, isAgreed: false, result: undefined };
+    const agreed = agreedAmong(told, enough);
+    const { version } = agreed ?? highestOf(told);
+    const holders = [...answers].filter(([, answer]) => equal(answer.version, version));
+    const small = holders.map(([, answer]) => answer).find((answer): answer is ReadResult => "value" in answer);
+    const nodes = holders.map(([node]) => node);
+    if (!small) yield* this.when(hasRoom);
+    const result = small ?? (yield* this.#readLarge(nodes));
+    // A large value may have been replaced meanwhile. Then only its one replica is known to have
+    // it.
+    const isAgreed = agreed !== undefined && (enough === 1 || !result || equal(result.version, version));
+    return { answered: told.length, isAgreed, result };
+  }
+
+  *#readLarge(holders: readonly NodeId[]): Coroutine<ReadResult | undefined> {
+    const done = new Future<void>();
+    const large = run(readLarge(this.#epoch, this.#slot, { key: this.#key, holders }, this.deadline));
+    large.whenDone(() => done.resolve());
+    yield* this.#until(done, () => undefined);
+    return large.done ? yield* wait(large) : undefined;
+  }
+
+  /**
+   * Asks all replicas. Returns when `enough` of them agree, all have answered, or the time is over.
+   * Those with a large value only tell its version.
+   */
+  *#askAll(enough: number): Coroutine<ReadonlyMap<NodeId, ReadResult | VersionResult>> {
+    const { timers, replicas } = this.#epoch;
+    const { members, slot } = this.#slot;
+    const answers = new Map<NodeId, ReadResult | VersionResult>();
+    const askedAt = new Map<NodeId, number>();
+    const done = new Future<void>();
+    const startedAt = timers.now;
+    this.sentAt ??= Math.floor(startedAt);
+    let latest: NodeId | undefined;
+    this.#slowest = () => members.filter((node) => node === latest || !answers.has(node));
+    const settled = (node: NodeId, result: OpResult): void => {
+      if (done.done) return;
+      latest = node;
+      if (result.status === "ok") answers.set(node, result as ReadResult);
+      if (answers.size === members.length || agreedAmong([...answers.values()], enough)) done.resolve();
+    };
+    const leftOut = (node: NodeId, { version }: VersionResult): void => settled(node, { status: "ok", version });
+    const ask = (now: number): void => {
+      for (const node of members) {
+        const last = askedAt.get(node);
+        if (answers.has(node) || (last !== undefined && now - last < ASK_AGAIN_MS)) continue;
+        if (!replicas.reaches(node)) continue;
+        askedAt.set(node, now);
+        const op = { op: "read", slot, stamp: this.#slot.stamp, key: this.#key } as const;
+        replicas.send(node, op, { settled, leftOut });
+      }
+    };
+    ask(startedAt);
+    yield* this.#until(done, (now) => {
+      const isHopeless = replicas.available(members) < enough;
+      if (isHopeless || (answers.size >= enough && now - startedAt >= EXTRA_ANSWERS_MS)) return done.resolve();
+      ask(now);
+    });
+    return answers;
+  }
+
+  /**
+   * Before a key is read and then written: if an earlier write of it is in doubt, sends that write
+   * again, with its own version, until a quorum has it (C5).
+   * @returns false if that did not succeed
+   */
+  *settleInDoubt(): Coroutine<boolean> {
+    const doubtful = this.#slot.inDoubt.get(this.#key);
+    if (!doubtful || this.#epoch.disabledRules.has("C5")) return true;
+    if (this.interrupted) return false;
+    const replication = yield* this.replicate(doubtful, "quorum");
+    return replication.hasQuorum && !this.interrupted;
+  }
+
+  /**
+   * Sends a version until enough replicas have it. If no quorum has it at the end, it is in doubt.
+   */
+  *replicate(issued: WriteOp, enough: "quorum" | "all"): Coroutine<Replication> {
+    const done = new Future<void>();
+    const replicaAnswered = (changed: Replication): void => {
+      const isEnough = enough === "quorum" ? changed.hasQuorum : changed.isComplete;
+      if (isEnough || (changed.refusedForGood && changed.hadNoEffect)) done.resolve();
+    };
+    const replication = new Replication(this.#epoch, this.#slot, issued, { replicaAnswered });
+    this.sentAt ??= replication.sentAt;
+    this.#slowest = () => replication.waitingFor;
+    replication.start();
+    yield* this.#until(done, (now) => replication.resend(now));
+    replication.giveUp();
+    return replication;
+  }
+
+  /**
+   * Waits for the future, and calls `tick` every 10 ms. Ends at the deadline, and when interrupted.
+   */
+  *#until(done: Future<void>, tick: (now: number) => void): Coroutine<void> {
+    if (this.interrupted) return;
+    this.#waitingFor = done;
+    const ticking: Ticking = {
+      tick: (now) => {
+        if (now >= this.deadline) done.resolve();
+        else if (!done.done) tick(now);
+        return !done.done;
+      },
+    };
+    this.#epoch.ticks.add(ticking);
+    yield* wait(done);
+  }
+}
+
+/** An answer whose version at least `enough` replicas hold. */
+export function agreedAmong<Answer extends VersionResult>(
+  answers: readonly Answer[],
+  enough: number,
+): Answer | undefined {
+  return answers.find(
+    (candidate) => answers.filter(({ version }) => equal(version, candidate.version)).length >= enough,
+  );
+}
+
+export function highestOf<Answer extends VersionResult>(answers: readonly Answer[]): Answer {
+  return answers.reduce((best, answer) => (compare(answer.version, best.version) > 0 ? answer : best));
+}

@@ -1,0 +1,273 @@
+// Orders all reads and writes of keys while this process is the leader. Start here to follow a
+// `put` or a `get`:
+//
+//   sequencer.ts          admits the request, within limits
+//   key-queue.ts          whose turn it is on a key, and who waits
+//   turn.ts               looks at the value if necessary, applies all that has waited, sends it once
+//   replicate.ts          sends a write to the replicas and counts acknowledgements
+//   ../atomic/            changes of several keys
+//
+// Every operation gets exactly one answer: its outcome, or an error when its deadline passes, when
+// its slot moves for too long, or when the leadership ends.
+import { Future, resolved } from "../coroutine.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { IN_FLIGHT_MAX, QUEUED_MAX } from "../../../shared/limits.ts";
+import { ZERO } from "../../../shared/model/record.ts";
+import type { Journals } from "../transactions/journals.ts";
+import { Transaction } from "../transactions/transaction.ts";
+import type { Epoch } from "./epoch.ts";
+import { isRetry } from "./first-attempt.ts";
+import {
+  type AtomicOperation,
+  type EndReason,
+  failed,
+  type ClientNumber,
+  type Failed,
+  MAINTENANCE,
+  type Outcome,
+  ownWrite,
+  type ReadOperation,
+  type ReadOutcome,
+  type Reply,
+  type Ticking,
+  type WriteOperation,
+  type WriteOutcome,
+} from "./operation.ts";
+import type { ClientLoad } from "./throttle.ts";
+import { StaleRead } from "./stale-read.ts";
+import { KeyRequest } from "./turn.ts";
+
+/**
+ * Whether new operations have to wait, because the leader cannot reach a majority of the voters or
+ * is handing over (C10). "unavailable": for so long that they should be refused instead.
+ */
+export type Paused = false | "waiting" | "unavailable";
+
+export class Sequencer {
+  readonly epoch: Epoch;
+  /** Operations refused because too many were waiting. */
+  shed = 0;
+  readonly #journals: Journals;
+  readonly #paused: () => Paused;
+  readonly #load: ClientLoad;
+  /** Operations that wait to be started. */
+  #queue: QueuedOperation[] = [];
+  #queueTicking = false;
+  #idle: Future<void> | undefined;
+  /** Set when the leadership is over. */
+  #over: EndReason | undefined;
+
+  constructor(epoch: Epoch, journals: Journals, paused: () => Paused) {
+    this.epoch = epoch;
+    this.#load = epoch.load;
+    this.#journals = journals;
+    this.#paused = paused;
+  }
+
+  get inFlight(): number {
+    return this.#load.inFlight;
+  }
+
+  /** Done when no operation is in flight. */
+  get idle(): Future<void> {
+    if (this.#load.inFlight === 0) return resolved<void>(undefined);
+    return (this.#idle ??= new Future());
+  }
+
+  get queued(): number {
+    return this.#queue.length;
+  }
+
+  write(operation: WriteOperation, reply: Reply<WriteOperation, WriteOutcome>): void {
+    if (this.#canStart(operation)) this.#startWrite(operation, reply);
+    else this.#enqueue(operation, reply, this.#startWrite);
+  }
+
+  read(operation: ReadOperation, reply: Reply<ReadOperation, ReadOutcome>): void {
+    if (this.#canStart(operation)) this.#startRead(operation, reply);
+    else this.#enqueue(operation, reply, this.#startRead);
+  }
+
+  /** Changes several keys, or none of them. */
+  atomic(operation: AtomicOperation, reply: Reply<AtomicOperation, WriteOutcome>): void {
+    if (this.#canStart(operation)) this.#startAtomic(operation, reply);
+    else this.#enqueue(operation, reply, this.#startAtomic);
+  }
+
+  /** Deletes an expired key, if the write can be sent at once. Undefined: nothing has happened. */
+  deleteNow(operation: ReadOperation): Future<WriteOutcome | undefined> {
+    const done = new Future<WriteOutcome | undefined>();
+    if (!this.#canStart(operation)) done.resolve(undefined);
+    else this.#startWrite(ownWrite({ ...operation, value: null }), (outcome) => done.resolve(outcome));
+    return done;
+  }
+
+  // Admission: operations wait while too many are in flight, or while the leader is paused (C10).
+
+  #canStart(operation: Operation): boolean {
+    if (this.#over || this.#load.inFlight >= IN_FLIGHT_MAX) return false;
+    return ignoresPause(operation) || (this.#queue.length === 0 && this.#paused() === false);
+  }
+
+  #enqueue<Asked extends Operation, Outcome>(
+    operation: Asked,
+    reply: Reply<Asked, Outcome | Failed>,
+    start: (operation: Asked, reply: Reply<Asked, Outcome | Failed>) => void,
+  ): void {
+    const refuse = (error: KvError): void => reply(failed(error), operation);
+    if (this.#over) return refuse(this.#over(false));
+    if (!ignoresPause(operation) && this.#paused() === "unavailable") return refuse(unavailableError());
+    if (this.#queue.length >= QUEUED_MAX) {
+      this.shed++;
+      const text = `${IN_FLIGHT_MAX} operations are in flight and ${QUEUED_MAX} wait: send less at a time, or try again later`;
+      return refuse(new KvError("OVERLOADED", text));
+    }
+    this.#queue.push({ deadline: operation.deadline, start: () => start(operation, reply), refuse });
+    if (this.#queueTicking) return;
+    this.#queueTicking = true;
+    this.epoch.ticks.add(this.#queueTimeouts);
+  }
+
+  /** Refuses queued operations whose deadline has passed. */
+  readonly #queueTimeouts: Ticking = {
+    tick: (now) => {
+      const late = this.#queue.filter(({ deadline }) => now >= deadline);
+      if (late.length > 0) this.#queue = this.#queue.filter(({ deadline }) => now < deadline);
+      for (const { refuse } of late) refuse(this.#paused() ? unavailableError() : queueTimeoutError());
+      this.#queueTicking = this.#queue.length > 0;
+      return this.#queueTicking;
+    },
+  };
+
+  /** Starts operations that wait, as many as may run now. */
+  resume(): void {
+    while (this.#queue.length > 0 && this.#load.inFlight < IN_FLIGHT_MAX && !this.#paused())
+      this.#queue.shift()?.start();
+  }
+
+  #operationEnded(client: ClientNumber): void {
+    if (--this.#load.inFlight === 0 && this.#idle) {
+      this.#idle.resolve();
+      this.#idle = undefined;
+    }
+    if (client !== MAINTENANCE) this.#load.idleSince = this.epoch.timers.now;
+    this.resume();
+  }
+
+  // Creates no closure, because V8 would allocate its context on every call of the method.
+  readonly #startWrite = (operation: WriteOperation, reply: Reply<WriteOperation, WriteOutcome>): void => {
+    const refusal = this.#unknownSlot(operation.slot, "write");
+    if (refusal) return reply(failed(refusal), operation);
+    this.#load.inFlight++;
+    const { operation: id } = operation;
+    let asked = operation;
+    if (id !== "") {
+      const attempt = this.epoch.dedup.begin(id, this.epoch.timers.now, isRetry(operation));
+      if (attempt === "known") return this.#joinAttempt(operation, reply);
+      // The client does not say when the first attempt was. 1 is the lowest epoch.
+      if (attempt === "retry" && !isRetry(operation)) asked = { ...operation, earliest: [1, 0] };
+    }
+    new KeyRequest(this.epoch, asked, reply, this.#ended).enter();
+  };
+
+  readonly #ended = (operation: ReadOperation | WriteOperation, outcome: Outcome): void => {
+    this.#operationEnded(operation.client);
+    if (operation.type === "write") this.#remember(operation.operation, outcome as WriteOutcome, [operation.key]);
+  };
+
+  #remember(id: string, outcome: WriteOutcome, keys: Iterable<string>): void {
+    const { dedup, disabledRules } = this.epoch;
+    if (id !== "") dedup.end(id, outcome);
+    if (outcome.type === "written" || disabledRules.has("C8-before")) return;
+    const { retryable, outcome: effect } = outcome.error;
+    // It may still happen, or what it should have replaced may come back.
+    if (retryable || effect === "unknown") for (const key of keys) dedup.before.delete(key);
+  }
+
+  /** The same operation is running or has succeeded: replies with its outcome (C8). */
+  #joinAttempt<Asked extends WriteOperation | AtomicOperation>(
+    operation: Asked,
+    reply: Reply<Asked, WriteOutcome>,
+  ): void {
+    this.epoch.dedup.join(operation.operation, (outcome) => {
+      reply(outcome, operation);
+      this.#operationEnded(operation.client);
+    });
+  }
+
+  readonly #startAtomic = (operation: AtomicOperation, reply: Reply<AtomicOperation, WriteOutcome>): void => {
+    for (const slot of operation.slots.values()) {
+      const refusal = this.#unknownSlot(slot, "write");
+      if (refusal) return reply(failed(refusal), operation);
+    }
+    this.#load.inFlight++;
+    const { client, operation: id } = operation;
+    const attempt = id === "" ? "first" : this.epoch.dedup.begin(id, this.epoch.timers.now, isRetry(operation));
+    if (attempt === "known") return this.#joinAttempt(operation, reply);
+    // A first attempt that arrives after its retry must not happen any more: the client may know
+    // that a check has failed. With version zero it only looks for the retry in its keys, and never
+    // begins.
+    const isLate = attempt === "retry" && !isRetry(operation);
+    new Transaction(this.epoch, this.#journals, isLate ? { ...operation, earliest: ZERO } : operation, (outcome) => {
+      reply(outcome, operation);
+      this.#operationEnded(client);
+      this.#remember(id, outcome, operation.slots.keys());
+    }).start();
+  };
+
+  readonly #startRead = (operation: ReadOperation, reply: Reply<ReadOperation, ReadOutcome>): void => {
+    const { key, slot, client, level } = operation;
+    // Requests of one connection on one key keep their order.
+    const mayBeStale = level === "one" && !this.epoch.queues.hasWriteOf(key, client);
+    const refusal = mayBeStale ? undefined : this.#unknownSlot(slot, "read");
+    if (refusal) return reply(failed(refusal), operation);
+    this.#load.inFlight++;
+    if (!mayBeStale) return new KeyRequest(this.epoch, operation, reply, this.#ended).enter();
+    void new StaleRead(this.epoch, operation, (outcome, timing) => {
+      reply(outcome, operation, timing);
+      this.#ended(operation, outcome);
+    });
+  };
+
+  /** Refuses an operation on a slot that cannot be taken over now (T7, C11). */
+  #unknownSlot(slot: number, type: "read" | "write"): KvError | undefined {
+    return this.epoch.slot(slot).takenOver ? undefined : this.epoch.missingQuorum(slot, type);
+  }
+
+  /**
+   * The leadership is over: answers every operation. The outcome of writes that were sent is
+   * unknown.
+   */
+  end(reason: EndReason): void {
+    if (this.#over) return;
+    this.#over = reason;
+    const queue = this.#queue;
+    this.#queue = [];
+    for (const { refuse } of queue) refuse(reason(false));
+    this.epoch.ticks.end(reason);
+  }
+}
+
+type Operation = ReadOperation | WriteOperation | AtomicOperation;
+
+interface QueuedOperation {
+  readonly deadline: number;
+  readonly start: () => void;
+  readonly refuse: (error: KvError) => void;
+}
+
+/**
+ * Reads at level `one` may be stale anyway, so they are served even if another coordinator may lead
+ * by now.
+ */
+function ignoresPause({ type, level }: Operation): boolean {
+  return type === "read" && level === "one";
+}
+
+function unavailableError(): KvError {
+  return new KvError("NO_LEADER", "this leader cannot reach a majority of the voters");
+}
+
+function queueTimeoutError(): KvError {
+  return new KvError("OVERLOADED", "too many operations were before this one for the whole deadline; nothing was sent");
+}

@@ -1,0 +1,48 @@
+// A read at level `one`: what the first replica says. It may be stale, so it waits neither for its
+// turn nor for a slot that is moving.
+import { run } from "../coroutine.ts";
+import { originOf } from "../../../shared/model/record.ts";
+import { isExpired } from "./apply-update.ts";
+import type { Epoch } from "./epoch.ts";
+import {
+  type EndReason,
+  failed,
+  type ReadOperation,
+  type ReadOutcome,
+  type Ticking,
+  type Timing,
+  tooFewReplicas,
+} from "./operation.ts";
+import { ReplicaIo } from "./replica-io.ts";
+
+export class StaleRead implements Ticking {
+  readonly #reply: (outcome: ReadOutcome, timing: Timing) => void;
+  readonly #io: ReplicaIo;
+  #isAnswered = false;
+
+  constructor(epoch: Epoch, operation: ReadOperation, reply: (outcome: ReadOutcome, timing: Timing) => void) {
+    this.#reply = reply;
+    this.#io = new ReplicaIo(epoch, epoch.slot(operation.slot), operation.key, operation.deadline);
+    epoch.ticks.add(this);
+    run(this.#io.read(1, () => epoch.clientHasRoom(operation.client))).whenDone(({ answered, result }) => {
+      if (!result) return this.#answer(failed(tooFewReplicas(operation, answered, 1)));
+      const isOver = isExpired(result, epoch.time());
+      const { value, expiresAt } = isOver ? { value: null, expiresAt: 0 } : result;
+      this.#answer({ type: "value", value, expiresAt, origin: originOf(result), stale: true });
+    });
+  }
+
+  #answer(outcome: ReadOutcome): void {
+    if (this.#isAnswered) return;
+    this.#isAnswered = true;
+    this.#reply(outcome, this.#io);
+  }
+
+  tick(): boolean {
+    return !this.#isAnswered;
+  }
+
+  abandon(reason: EndReason): void {
+    this.#answer(failed(reason(false)));
+  }
+}

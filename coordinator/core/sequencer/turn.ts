@@ -1,0 +1,485 @@
+// Everything that clients ask of one key goes through here. What waits for a key takes one turn
+// together, which has three steps:
+//
+//   look    at the value that a quorum agrees on, if the first request depends on it (C5, C6)
+//   apply   all requests in memory, one after the other (key-state.ts)
+//   send    the result to the replicas, once. Each request is answered when enough of them have it
+//
+//   increment, increment, get   →   read "40"   →   write "42"   →   answer 41, 42 and "42"
+//   put "a", put "b"            →                   write "b"    →   answer both
+//
+// That is correct because all of them take effect at one moment, in this order. The key is free
+// again when a quorum has the result. If no quorum has it in time, the outcome is unknown and the
+// version is in doubt (C5).
+import { type Coroutine, run } from "../coroutine.ts";
+import { KvError } from "../../../shared/errors.ts";
+import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
+import { type NodeId, originOf, type Version, ZERO } from "../../../shared/model/record.ts";
+import type { Epoch } from "./epoch.ts";
+import { firstAttempt, isRetry } from "./first-attempt.ts";
+import type { KeyTask } from "./key-queue.ts";
+import { type Applied, KeyState } from "./key-state.ts";
+import {
+  type EndReason,
+  failed,
+  NEVER_SENT,
+  neverBegan,
+  type Outcome,
+  type ReadOperation,
+  type Reply,
+  type Ticking,
+  type Timing,
+  tooFewAcks,
+  tooFewReplicas,
+  type WriteOperation,
+} from "./operation.ts";
+import { askReplicas, type ReplicaIo } from "./replica-io.ts";
+import { QuickRead } from "./quick-read.ts";
+import { buildWrite, Replication, type ReplicationListener, REPORT_WAIT_MS } from "./replicate.ts";
+import type { Slot } from "./slot.ts";
+
+type Operation = ReadOperation | WriteOperation;
+
+/** A request on one key, from its place in the queue to its answer. */
+export class KeyRequest implements KeyTask, Ticking {
+  readonly operation: Operation;
+  /** A read needs the lock only if it has to write: replicas disagree, or the value has expired. */
+  needsLock: boolean;
+  /** Set when its turn has applied it. */
+  applied: Applied | undefined;
+  readonly #epoch: Epoch;
+  readonly #reply: Reply<never, never>;
+  readonly #ended: ((operation: Operation, outcome: Outcome) => void) | undefined;
+  #isAnswered = false;
+  /** Undefined while it waits in the queue. */
+  #turn: Turn | undefined;
+
+  /**
+   * @param reply For this kind of operation. Called once
+   * @param ended Called after it
+   */
+  constructor(
+    epoch: Epoch,
+    operation: Operation,
+    reply: Reply<never, never>,
+    ended?: (operation: Operation, outcome: Outcome) => void,
+  ) {
+    this.#epoch = epoch;
+    this.operation = operation;
+    this.#reply = reply;
+    this.needsLock = operation.type === "write";
+    this.#ended = ended;
+  }
+
+  get answered(): boolean {
+    return this.#isAnswered;
+  }
+
+  /**
+   * Retries run alone, because they look for their first attempt. So do reads that need every
+   * replica.
+   */
+  get joins(): boolean {
+    const { operation } = this;
+    return operation.type === "write" ? !isRetry(operation) : operation.level !== "all";
+  }
+
+  /** Takes its place in the queue. */
+  enter(): void {
+    this.#epoch.ticks.add(this);
+    this.#epoch.queues.acquire(this);
+  }
+
+  start(together: readonly KeyTask[]): void {
+    const requests = together as readonly KeyRequest[]; // nothing else joins
+    const turn = new Turn(this.#epoch, requests);
+    for (const request of requests) request.#turn = turn;
+    turn.begin();
+  }
+
+  /** It has to write after all, and gets another turn. */
+  startAgain(): void {
+    this.needsLock = true;
+    this.#turn = undefined;
+  }
+
+  answer(outcome: Outcome): void {
+    if (this.#isAnswered) return;
+    this.#isAnswered = true;
+    this.#reply(outcome as never, this.operation as never, this.#turn ?? NEVER_SENT);
+    this.#ended?.(this.operation, outcome);
+  }
+
+  tick(now: number): boolean {
+    // One request ticks the turn for all.
+    if (this.#turn?.isFirst(this)) return this.#turn.tick(now);
+    if (this.#turn || this.#isAnswered) return !this.#isAnswered;
+    if (now < this.operation.deadline) return true;
+    this.#epoch.queues.withdraw(this);
+    this.answer(failed(neverBegan(this.#epoch.slot(this.operation.slot).held)));
+    return false;
+  }
+
+  interrupt(slots: ReadonlySet<number>): void {
+    if (slots.has(this.operation.slot)) this.#turn?.interrupt();
+  }
+
+  /** Also stops the turn. It may have released the key and still wait for the last replica. */
+  abandon(reason: EndReason): void {
+    this.answer(failed(reason(this.operation.type === "write" && this.#turn?.hasSent === true)));
+    this.#turn?.stop();
+  }
+}
+
+/** Requests of one key that run together. */
+class Turn implements ReplicationListener, Timing {
+  readonly #epoch: Epoch;
+  readonly #slot: Slot;
+  readonly #requests: readonly KeyRequest[];
+  /** The latest deadline of its requests. */
+  readonly #deadline: number;
+  /** Whether it only reads, without the lock of the key. */
+  readonly #onlyReads: boolean;
+  #quickRead: QuickRead | undefined;
+  /** Undefined if it does not have to look closer, or wait. */
+  #io: ReplicaIo | undefined;
+  /** Undefined until the result is sent. */
+  #replication: Replication | undefined;
+  /** Whether the next turn may begin. Some requests may still wait for the last replica. */
+  #isOver = false;
+  /** When the first write with `report` had enough acknowledgements. */
+  #reportSince: number | undefined;
+
+  /** @param requests At least one, in the order in which they came */
+  constructor(epoch: Epoch, requests: readonly KeyRequest[]) {
+    let deadline = 0;
+    let onlyReads = true;
+    for (const { operation, needsLock } of requests) {
+      deadline = Math.max(deadline, operation.deadline);
+      onlyReads &&= !needsLock;
+    }
+    this.#epoch = epoch;
+    this.#requests = requests;
+    this.#slot = epoch.slot(this.#first.slot);
+    this.#deadline = deadline;
+    this.#onlyReads = onlyReads;
+  }
+
+  get #first(): Operation {
+    return (this.#requests[0] as KeyRequest).operation;
+  }
+
+  /** The first operation that was not refused. */
+  get #next(): Operation | undefined {
+    return this.#requests.find(isOpen)?.operation;
+  }
+
+  isFirst(request: KeyRequest): boolean {
+    return request === this.#requests[0];
+  }
+
+  get hasSent(): boolean {
+    return this.#replication !== undefined;
+  }
+
+  get sentAt(): number | undefined {
+    return this.#quickRead?.sentAt ?? this.#io?.sentAt ?? this.#replication?.sentAt;
+  }
+
+  get slowest(): readonly NodeId[] {
+    return this.#replication?.waitingFor ?? this.#io?.slowest ?? [];
+  }
+
+  begin(): void {
+    // The usual ways have no coroutine, because that would take longer than all the rest.
+    const isReady = !this.#slot.held && this.#mayBegin();
+    if (isReady && !this.#onlyReads && this.#sendAtOnce()) return;
+    if (this.#onlyReads) this.#epoch.queues.share(this.#first.key);
+    if (isReady && this.#onlyReads && this.#first.level !== "all") this.#readQuickly();
+    else run(this.#prepare());
+  }
+
+  /**
+   * Sends the result if it does not depend on the value, or if this leader knows the value (C7).
+   * @returns false if the turn has to look at the value
+   */
+  #sendAtOnce(): boolean {
+    const { readCache } = this.#epoch;
+    const next = this.#next;
+    const mustLook = !next || isRetry(next) || next.level === "all";
+    const found = isPlain(next) ? NOT_READ : mustLook ? undefined : readCache.get(next.key, this.#slot);
+    const state = found && this.#apply(found);
+    // Without a write, nothing would confirm that this leader still leads.
+    if (!state?.isChanged) return false;
+    this.#send(state);
+    return true;
+  }
+
+  #readQuickly(): void {
+    this.#quickRead = new QuickRead(this.#epoch, this.#slot, (found) => {
+      if (found) this.#finish(found);
+      else run(this.#prepare());
+    });
+    this.#quickRead.start(this.#first.key);
+  }
+
+  /**
+   * Refuses requests for which too few replicas are up (C11).
+   * @returns whether the others can be sent
+   */
+  #mayBegin(): boolean {
+    const { replicas } = this.#epoch;
+    const { members } = this.#slot;
+    const reachable = replicas.reachable(members);
+    if (reachable === members.length) return true;
+    const available = replicas.available(members);
+    for (const request of this.#requests) {
+      const needed = this.#needed(request.operation);
+      if (available < needed) this.#refuse(request, tooFewReplicas(request.operation, available, needed));
+    }
+    const open = this.#requests.filter(isOpen);
+    return open.length === 0 || open.some((request) => reachable >= this.#needed(request.operation));
+  }
+
+  // Look.
+
+  *#prepare(): Coroutine<void> {
+    const error = yield* askReplicas(this.#epoch, this.#first, this.#deadline, (io) => this.#look(io));
+    if (!error || this.#epoch.ticks.ended) return; // each request is told why
+    for (const request of this.#requests) this.#refuse(request, error);
+    this.#end();
+  }
+
+  /** @returns why it cannot look */
+  *#look(io: ReplicaIo): Coroutine<KvError | undefined> {
+    this.#io = io;
+    yield* io.when(() => this.#mayBegin());
+    const next = this.#next;
+    if (io.interrupted) return undefined; // it begins again
+    if (next === undefined) this.#end();
+    else if (!this.#mayBegin())
+      return tooFewReplicas(next, this.#epoch.replicas.reachable(this.#slot.members), this.#needed(next));
+    else if (isPlain(next)) this.#finish(NOT_READ);
+    else {
+      const found = yield* this.#onlyReads ? this.#read(io, next) : this.#agree(io, next);
+      if (found instanceof KvError) return found;
+      if (found && !io.interrupted) this.#finish(found);
+    }
+    return undefined;
+  }
+
+  /** Returns what a quorum holds (C6). If the replicas disagree, the requests get another turn. */
+  *#read(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
+    const { disabledRules, clientHasRoom } = this.#epoch;
+    const { members, quorum } = this.#slot;
+    const needed = disabledRules.has("C6") ? 1 : next.level === "all" ? members.length : quorum;
+    const hasRoom = ({ answered, operation }: KeyRequest): boolean => !answered && clientHasRoom(operation.client);
+    const { answered, isAgreed, result } = yield* io.read(needed, () => this.#requests.some(hasRoom));
+    if (answered < needed) return tooFewReplicas(next, answered, needed);
+    if (!result) return new KvError("NO_QUORUM", "no replica sent the value in time");
+    if (isAgreed) return result;
+    if (!io.interrupted) this.#takeLock();
+    return undefined;
+  }
+
+  /** Its requests have to write after all: they get the next turn, with the lock of the key. */
+  #takeLock(): void {
+    this.#isOver = true;
+    const open = this.#requests.filter(isOpen);
+    for (const request of open) request.startAgain();
+    this.#epoch.queues.release(this.#first.key, this.#requests, open);
+  }
+
+  /** Makes a quorum agree on the value. Returns nothing if the turn has gone on already. */
+  *#agree(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
+    const { readCache, disabledRules } = this.#epoch;
+    const retry = isRetry(next) ? next : undefined;
+    const agreed = yield* io.agree(next);
+    if (agreed instanceof KvError || io.interrupted) return agreed;
+    // U2: look for the first attempt before looking at the time. Its own value may have expired.
+    const earlier = retry && firstAttempt(this.#epoch, retry, agreed);
+    if (earlier) {
+      this.#requests[0]?.answer(earlier);
+      this.#end();
+      return undefined;
+    }
+    // U1: the requests get the very value in which the first attempt was looked for.
+    const { members } = this.#slot;
+    const found = disabledRules.has("U1") ? ((yield* io.read(members.length)).result ?? agreed) : agreed;
+    if (next.type === "write") readCache.found(next.key, found, this.#slot);
+    return found;
+  }
+
+  // Apply.
+
+  /** Requests that were refused are left out: their clients know that nothing happened. */
+  #apply(found: Omit<ReadResult, "status">): KeyState {
+    const state = new KeyState(this.#epoch, this.#first.key, found);
+    for (const request of this.#requests) if (!request.answered) request.applied = state.apply(request.operation);
+    return state;
+  }
+
+  #finish(found: Omit<ReadResult, "status">): void {
+    if (!this.#slot.inDoubt.isEmpty) this.#confirm(found);
+    const state = this.#apply(found);
+    // A refused retry says that its first attempt had no effect. Writing the value again makes sure
+    // that no replica can bring the first attempt back.
+    const mustWrite = state.isChanged || isRetry(this.#first);
+    if (mustWrite) {
+      if (this.#onlyReads) return this.#takeLock();
+      if (found !== NOT_READ) this.#noteBefore(originOf(found));
+      return this.#send(state);
+    }
+    for (const request of this.#requests) this.#answer(request);
+    this.#end();
+  }
+
+  /** W6: watchers hear of a write that was in doubt before somebody else reads it. */
+  #confirm({ version }: Omit<ReadResult, "status">): void {
+    const { inDoubt } = this.#slot;
+    const write = inDoubt.get(this.#first.key);
+    if (write && inDoubt.stored(write.key, version)) this.#epoch.announce(write);
+  }
+
+  // Send.
+
+  /** For retries of other operations on this key. */
+  #noteBefore(origin: Version): void {
+    const { dedup, number } = this.#epoch;
+    const first = this.#first;
+    if (first.type === "write" && first.operation !== "" && origin[0] < number) dedup.before.set(first.key, origin);
+  }
+
+  #send({ content, expiresAt, version }: KeyState): void {
+    const epoch = this.#epoch;
+    const slot = this.#slot;
+    if (epoch.disabledRules.has("U3"))
+      for (const request of this.#requests) if (request.applied?.writes === false) this.#answer(request);
+    slot.operationBegan();
+    const issued = buildWrite(slot, version ?? epoch.nextVersion(), content, expiresAt);
+    this.#replication = new Replication(epoch, slot, issued, this);
+    this.#replication.start();
+  }
+
+  replicaAnswered(replication: Replication): void {
+    for (const request of this.#requests)
+      if (!request.answered && replication.acks >= this.#needed(request.operation)) this.#acknowledged(request);
+    if (replication.hasQuorum) this.#end();
+    else if (replication.refusedForGood && replication.hadNoEffect) this.#giveUp();
+    if (replication.isComplete && this.#requests.some(isOpen)) this.#answerReports();
+  }
+
+  #acknowledged(request: KeyRequest): void {
+    if (request.operation.type === "write" && request.operation.report) this.#reportSince ??= this.#epoch.timers.now;
+    else this.#answer(request);
+  }
+
+  /** Answers the writes with `report` that have enough acknowledgements. */
+  #answerReports(): void {
+    const replication = this.#replication as Replication;
+    for (const request of this.#requests) {
+      if (request.answered || replication.acks < this.#needed(request.operation)) continue;
+      const outcome = (request.applied as Applied).outcome;
+      request.answer(outcome.type === "written" ? { ...outcome, replicas: replication.reports() } : outcome);
+    }
+  }
+
+  #answer(request: KeyRequest): void {
+    if (request.applied) request.answer(request.applied.outcome);
+  }
+
+  /** Replicas that must have the result before this request is answered. */
+  #needed({ type, level }: Operation): number {
+    if (level === "one" && type === "write") return 1;
+    return level === "all" ? this.#slot.members.length : this.#slot.quorum;
+  }
+
+  // The end.
+
+  tick(now: number): boolean {
+    const replication = this.#replication;
+    if (!replication) return this.#tickUnsent(now);
+    // If the key was released without a quorum, the slot may have other members by now. Then only
+    // settling what is in doubt may send this version again.
+    if (!this.#isOver || replication.hasQuorum) replication.resend(now);
+    if (this.#reportSince !== undefined && now >= this.#reportSince + REPORT_WAIT_MS) this.#answerReports();
+    for (const request of this.#requests) if (now >= request.operation.deadline) this.#expire(request, replication);
+    if (now >= this.#deadline && !this.#isOver) this.#giveUp();
+    return !this.#isOver || this.#requests.some(isOpen);
+  }
+
+  /** At the last deadline, the present step ends and says why. */
+  #tickUnsent(now: number): boolean {
+    if (this.#quickRead && now - this.#quickRead.sentAt >= QUICK_MS) this.#quickRead.end();
+    for (const request of this.#requests) {
+      const { deadline } = request.operation;
+      if (now >= deadline && deadline < this.#deadline) this.#refuse(request, neverBegan(this.#slot.held));
+    }
+    return !this.#isOver;
+  }
+
+  /** The result was sent, and not enough replicas have it in time. */
+  #expire(request: KeyRequest, replication: Replication): void {
+    const needed = this.#needed(request.operation);
+    if (request.answered) return;
+    if (replication.acks >= needed) return this.#answerReports();
+    const error = tooFewAcks(needed, replication);
+    // This attempt may have failed for certain, but the first one can still appear: unknown.
+    if (isRetry(request.operation)) request.answer(failed(new KvError("TIMEOUT", error.message)));
+    else request.answer(failed(request.applied?.writes === true ? error : unsettledBefore()));
+  }
+
+  /** Without a quorum, the version is in doubt (C5). Late answers still count. */
+  #giveUp(): void {
+    const replication = this.#replication as Replication;
+    for (const request of this.#requests) this.#expire(request, replication);
+    replication.giveUp();
+    this.#end();
+  }
+
+  #refuse(request: KeyRequest, error: KvError): void {
+    // For a retry the outcome is unknown: its first attempt may have happened.
+    const text = `the first attempt's outcome could not be found out: ${error.message}`;
+    request.answer(failed(isRetry(request.operation) ? new KvError("TIMEOUT", text) : error));
+  }
+
+  /**
+   * The slot is about to be sealed (M2). What was sent becomes unknown. What was not begins again
+   * afterwards.
+   */
+  interrupt(): void {
+    if (!this.#replication) this.#io?.interrupt();
+    else if (!this.#isOver) this.#giveUp();
+  }
+
+  /** Sends nothing more, and ignores all further answers. */
+  stop(): void {
+    this.#io?.interrupt();
+    this.#replication?.stop();
+  }
+
+  /** The next turn may begin. */
+  #end(): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    if (this.#replication) this.#slot.operationEnded();
+    this.#epoch.queues.release(this.#first.key, this.#requests);
+  }
+}
+
+/** If a read has no answer after this time, all replicas are asked. */
+const QUICK_MS = 40;
+const NOT_READ = { value: null, expiresAt: 0, version: ZERO };
+
+function isOpen({ answered }: KeyRequest): boolean {
+  return !answered;
+}
+
+/** Whether its result does not depend on what the key holds. */
+function isPlain(operation: Operation | undefined): boolean {
+  return operation?.type === "write" && operation.update === undefined && !isRetry(operation);
+}
+
+function unsettledBefore(): KvError {
+  return new KvError("NO_QUORUM", "the write before it on this key has no known outcome yet; nothing was changed");
+}

@@ -1,0 +1,47 @@
+// What a transaction does to its keys, as one pure function: it gets the values before, and returns
+// the values after, or why nothing may change.
+import { KvError } from "../../../shared/errors.ts";
+import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
+import { format } from "../../../shared/model/record.ts";
+import { applyUpdate, type Content, type Current, expiryOf, type Surroundings } from "../sequencer/apply-update.ts";
+
+/**
+ * @param before The value of each key that is checked or incremented
+ * @returns the new value of each key that changes
+ */
+export function changesOf(
+  { checks, changes }: { readonly checks: readonly AtomicCheck[]; readonly changes: readonly AtomicChange[] },
+  before: ReadonlyMap<string, Current>,
+  now: Surroundings,
+): ReadonlyMap<string, Content> | KvError {
+  for (const check of checks) {
+    const current = before.get(check.key) ?? ABSENT;
+    const version = current.value === null ? null : format(current.version);
+    if (version !== check.version) return unmet(check, version);
+  }
+  const after = new Map<string, Content>();
+  for (const change of changes) {
+    const { key } = change;
+    if (change.op === "put") after.set(key, { value: change.value, expiresAt: expiryOf(change, now.time) });
+    else if (change.op === "delete") after.set(key, ABSENT);
+    else {
+      const current = { ...(before.get(key) ?? ABSENT), ...after.get(key) };
+      const { by } = change;
+      const counted = applyUpdate(current, { id: 0, op: "increment", key, ...(by !== undefined && { by }) }, now);
+      if (counted.type === "refuse") return new KvError(counted.error.code, counted.error.message, { key });
+      if (counted.type === "write") after.set(key, counted.content);
+    }
+  }
+  return after;
+}
+
+const ABSENT: Current = { value: null, expiresAt: 0, version: [0, 0] };
+
+function unmet({ key, version: wanted }: AtomicCheck, version: string | null): KvError {
+  const expected = wanted === null ? "be absent" : `be at version ${wanted}`;
+  const found = version === null ? "it is absent" : `it is at version ${version}`;
+  return new KvError("CONDITION_FAILED", `expected "${key}" to ${expected}, but ${found}; nothing was changed`, {
+    key,
+    ...(version !== null && { version }),
+  });
+}

@@ -1,0 +1,208 @@
+// The journals of all slots, as the leader keeps them: which transactions are open (T1, T6).
+//
+// A journal is written as a whole. Writes that wait for each other are sent as one (turn.ts), so
+// many transactions in one slot share a write.
+import { all, type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
+import type { KvError } from "../../../shared/errors.ts";
+import { type JournalRecord, journalNames } from "../../../shared/model/journal.ts";
+import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
+import { format, valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
+import { type ClientNumber, MAINTENANCE, ownWrite, type WriteOutcome } from "../sequencer/operation.ts";
+import { KeyRequest } from "../sequencer/turn.ts";
+
+/** A journal without transactions is emptied after this time, so that tombstones can go (T9). */
+const IDLE_MS = 1_000;
+/** How long a committed transaction waits before it writes its keys: see `company`. */
+const COMPANY_MS = 5;
+/** Estimated size of the other fields of a record, and of those beside each key. */
+const RECORD_BYTES = 128;
+const KEY_BYTES = 16;
+
+interface Journal {
+  readonly records: Map<string, JournalRecord>;
+  /** Estimated size of the records. */
+  bytes: number;
+  writtenAt: number;
+  hasValue: boolean;
+}
+
+export class Journals {
+  readonly #epoch: Epoch;
+  readonly #seed: number;
+  /** Has to come before the first record. Writes to the cluster state that there are journals. */
+  readonly announce: () => Future<KvError | undefined>;
+  #isTidying = false;
+  /** Committed transactions that have not begun to write their keys. */
+  #waiting: Future<void>[] = [];
+  /** Done when the next transaction has ended. */
+  #removed = new Future<void>();
+  #names: readonly string[] | undefined;
+  /** Those that are not known to be empty on the disks. */
+  readonly #journals = new Map<number, Journal>();
+
+  /**
+   * @param seed Of the hash that maps keys to slots.
+   * @param announce Returns why it is not possible. Every new leader reads the journals from then
+   *   on (T7).
+   */
+  constructor(epoch: Epoch, seed: number, announce: () => Future<KvError | undefined>) {
+    this.#epoch = epoch;
+    this.#seed = seed;
+    this.announce = announce;
+  }
+
+  nameOf(slot: number): string {
+    this.#names ??= journalNames(this.#seed);
+    return this.#names[slot] as string;
+  }
+
+  /** Whether a quorum is known to have an empty journal. */
+  isEmpty(slot: number): boolean {
+    return this.#epoch.slot(slot).takenOver && !this.#journals.has(slot);
+  }
+
+  /** Slots in which the journal counts as a key. */
+  get stored(): number[] {
+    return [...this.#journals].flatMap(([slot, { hasValue }]) => (hasValue ? [slot] : []));
+  }
+
+  /** Slots with open transactions. */
+  get busySlots(): number[] {
+    return [...this.#journals].flatMap(([slot, { records }]) => (records.size > 0 ? [slot] : []));
+  }
+
+  /**
+   * Waits until the transactions that are open in a slot now have ended, for a list of its keys: a
+   * committed one may not have written all of its keys yet.
+   * @param isListed Whether the list has a key. Other transactions do not matter.
+   * @returns false if that takes too long
+   */
+  *ended(slot: number, timeoutMs: number, isListed: (key: string) => boolean): Coroutine<boolean> {
+    const { timers } = this.#epoch;
+    const records = (): string[] =>
+      [...(this.#journals.get(slot)?.records ?? [])].flatMap(([id, { writes }]) =>
+        writes.some(([key]) => isListed(key)) ? [id] : [],
+      );
+    const open = records();
+    const until = timers.now + timeoutMs;
+    if (open.length > 0) this.goOn();
+    while (records().some((id) => open.includes(id))) {
+      if (timers.now >= until) return false;
+      yield* wait(gather(timers, [this.#removed], until - timers.now, () => false));
+    }
+    return true;
+  }
+
+  /**
+   * Waits until none of these journals is full. The caller must `add` its records before it waits
+   * for anything else.
+   * @returns false if the deadline comes first
+   */
+  *capacity(slots: readonly number[], deadline: number): Coroutine<boolean> {
+    const { timers, ticks } = this.#epoch;
+    while (slots.some((slot) => (this.#journals.get(slot)?.bytes ?? 0) > JOURNAL_BYTES_MAX)) {
+      yield* wait(gather(timers, [this.#removed], deadline - timers.now, () => false));
+      if (timers.now >= deadline || ticks.ended) return false;
+    }
+    return true;
+  }
+
+  /**
+   * Done when the keys of a committed transaction should be written: together with the next
+   * journal, so that the disks need no sync of their own for them, or when somebody wants one of
+   * the keys.
+   */
+  company(): Future<void> {
+    const next = new Future<void>();
+    if (this.#waiting.length === 0) this.#epoch.timers.after(COMPANY_MS, () => this.goOn());
+    this.#waiting.push(next);
+    return next;
+  }
+
+  goOn(): void {
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    for (const next of waiting) next.resolve();
+  }
+
+  /** Takes effect with the next `store`. */
+  add(slot: number, record: JournalRecord): void {
+    const journal = this.#journals.get(slot) ?? {
+      records: new Map<string, JournalRecord>(),
+      bytes: 0,
+      writtenAt: 0,
+      hasValue: true,
+    };
+    this.#journals.set(slot, journal);
+    if (!this.#isTidying) run(this.#tidy());
+    const id = format(record.id);
+    journal.bytes += bytesOf(record) - bytesOf(journal.records.get(id));
+    journal.records.set(id, record);
+  }
+
+  /** Takes effect with the next `store`. */
+  remove(slots: readonly number[], id: Version): void {
+    const name = format(id);
+    for (const slot of slots) {
+      const journal = this.#journals.get(slot);
+      if (!journal) continue;
+      journal.bytes -= bytesOf(journal.records.get(name));
+      journal.records.delete(name);
+    }
+    const removed = this.#removed;
+    this.#removed = new Future<void>();
+    removed.resolve();
+  }
+
+  /** Writes the journal to a quorum. */
+  store(slot: number, deadline: number): Future<WriteOutcome> {
+    const records = [...(this.#journals.get(slot)?.records.values() ?? [])];
+    return this.write(slot, records.length === 0 ? null : JSON.stringify(records), deadline, MAINTENANCE);
+  }
+
+  write(slot: number, value: WireValue | null, deadline: number, client: ClientNumber): Future<WriteOutcome> {
+    const { timers } = this.#epoch;
+    const outcome = new Future<WriteOutcome>();
+    this.goOn();
+    const journal = this.#journals.get(slot);
+    if (journal) Object.assign(journal, { writtenAt: timers.now, hasValue: value !== null });
+    const operation = ownWrite({ client, key: this.nameOf(slot), slot, value, startedAt: timers.now, deadline });
+    new KeyRequest(this.#epoch, operation, (found: WriteOutcome) => outcome.resolve(found)).enter();
+    return outcome;
+  }
+
+  /** Empties journals that are not used any more, while there are any. */
+  *#tidy(): Coroutine<void> {
+    const { timers, ticks } = this.#epoch;
+    this.#isTidying = true;
+    while (!ticks.ended && this.#journals.size > 0) {
+      yield* wait(sleep(timers, IDLE_MS / 2));
+      const idle = [...this.#journals].filter(([, journal]) => this.#isIdle(journal));
+      yield* wait(all(idle.map(([slot, journal]) => this.#empty(slot, journal))));
+    }
+    this.#isTidying = false;
+  }
+
+  #isIdle({ records, writtenAt }: Journal): boolean {
+    return records.size === 0 && this.#epoch.timers.now - writtenAt >= IDLE_MS;
+  }
+
+  #empty(slot: number, journal: Journal): Future<WriteOutcome> {
+    const { now } = this.#epoch.timers;
+    const emptied = this.store(slot, now + DEADLINE_MS_DEFAULT);
+    emptied.whenDone(({ type }) => {
+      const isUnused = journal.records.size === 0 && journal.writtenAt === now;
+      if (type === "written" && isUnused) this.#journals.delete(slot);
+    });
+    return emptied;
+  }
+}
+
+function bytesOf(record: JournalRecord | undefined): number {
+  if (!record) return 0;
+  let bytes = RECORD_BYTES + record.slots.length;
+  for (const [key, value] of record.writes) bytes += KEY_BYTES + key.length + valueWeight(value);
+  for (const key of record.checked) bytes += KEY_BYTES + key.length;
+  return bytes;
+}

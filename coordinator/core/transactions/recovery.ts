@@ -1,0 +1,256 @@
+// A new leader finds out which transactions were open when the last one ended (T7). It reads the
+// journal of every slot. Nobody else gets a lock in a slot before that (epoch.ts). Then it locks
+// the keys that the journal names, and decides:
+//
+//   all journals of the transaction have it  →  it has happened: write its keys, unless they are newer
+//   one of them lacks it                     →  it has not happened, and never will
+//
+// A slot without a quorum is taken over when it has one again. Until then, transactions that need
+// its journal stay undecided, and their other keys stay locked.
+import { all, type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
+import type { ErrorCode } from "../../../shared/errors.ts";
+import { JOURNAL_PREFIX, type JournalRecord, type JournalWrite } from "../../../shared/model/journal.ts";
+import { DEADLINE_MS_DEFAULT, PAGE_KEYS_MAX } from "../../../shared/limits.ts";
+import type { ListedRow, ListResult, OpResult, ReadResult } from "../../../shared/protocol/node-messages.ts";
+import { compare, equal, format, type NodeId, originOf, type Stamp, ZERO } from "../../../shared/model/record.ts";
+import type { Epoch, StoredWrite } from "../sequencer/epoch.ts";
+import { RECOVERY } from "../sequencer/operation.ts";
+import { agreedAmong, highestOf } from "../sequencer/replica-io.ts";
+import type { Slot } from "../sequencer/slot.ts";
+import type { Journals } from "./journals.ts";
+import { LockedKey } from "./locked-key.ts";
+
+/** How often it looks at the slots although no answer has come. */
+const LOOK_MS = 20;
+/** Answers that come so soon after each other are looked at together. */
+const TOGETHER_MS = 2;
+/**
+ * When a quorum has answered, how long the new leader waits for a member to connect, and for the
+ * answer of one that is connected. After that it has to write every journal, which is far more
+ * work.
+ */
+const CONNECT_MS_MAX = 50;
+const ANSWER_MS_MAX = 500;
+const RETRY_MS = 50;
+/** Why a node refuses to list a slot. */
+const SLOT_REFUSALS: ReadonlySet<ErrorCode> = new Set(["NOT_OWNER", "STALE_SLOT"]);
+
+/** What the members of a slot have said of its journal. */
+interface Reading {
+  readonly members: readonly NodeId[];
+  readonly stamp: Stamp;
+  readonly answers: Map<NodeId, ReadResult>;
+  /** Members that owe an answer, or have refused one a moment ago. */
+  readonly asked: Set<NodeId>;
+  quorumAt: number | undefined;
+  isWriting: boolean;
+}
+
+/** A transaction that was found in at least one journal. */
+interface Found {
+  readonly record: JournalRecord;
+  /** The slots whose journals have it. */
+  readonly slots: Set<number>;
+  readonly keys: { readonly locked: LockedKey; readonly write: JournalWrite | undefined }[];
+  isDecided: boolean;
+}
+
+export class TakeOver {
+  readonly #epoch: Epoch;
+  readonly #journals: Journals;
+  #slots: readonly Slot[];
+  readonly #readings = new Map<number, Reading>();
+  readonly #found = new Map<string, Found>();
+  /** Done when an answer has come since it looked. */
+  #news = new Future<void>();
+
+  constructor(epoch: Epoch, journals: Journals, slots: readonly Slot[]) {
+    this.#epoch = epoch;
+    this.#journals = journals;
+    this.#slots = slots.filter(({ takenOver }) => !takenOver);
+  }
+
+  /** Runs until every slot is taken over and every transaction is decided. */
+  *run(): Coroutine<void> {
+    const { timers, ticks, queues } = this.#epoch;
+    const isOpen = ({ isDecided }: Found): boolean => !isDecided;
+    while (!ticks.ended && (this.#slots.length > 0 || [...this.#found.values()].some(isOpen))) {
+      this.#news = new Future<void>();
+      this.#ask();
+      for (const slot of this.#slots) this.#judge(slot, this.#readingOf(slot));
+      this.#slots = this.#slots.filter(({ takenOver }) => !takenOver);
+      for (const found of this.#found.values()) if (!found.isDecided) this.#decide(found);
+      queues.proceedAll();
+      yield* wait(gather(timers, [this.#news], LOOK_MS, () => false));
+      yield* wait(sleep(timers, TOGETHER_MS));
+    }
+  }
+
+  /** Asks each node for all the journals that it has, in one message. */
+  #ask(): void {
+    const wanted = new Map<NodeId, Slot[]>();
+    for (const slot of this.#slots) {
+      const { asked, answers, isWriting, members } = this.#readingOf(slot);
+      if (slot.held || isWriting) continue;
+      for (const node of members) {
+        if (asked.has(node) || answers.has(node) || !this.#epoch.replicas.reaches(node)) continue;
+        asked.add(node);
+        const slots = wanted.get(node);
+        if (slots) slots.push(slot);
+        else wanted.set(node, [slot]);
+      }
+    }
+    for (const [node, slots] of wanted) this.#askFor(node, slots);
+  }
+
+  #askFor(node: NodeId, slots: readonly Slot[]): void {
+    const readings = slots.map((slot) => this.#readingOf(slot));
+    const settled = (_node: NodeId, result: OpResult): void => {
+      this.#news.resolve();
+      if (result.status !== "ok") {
+        // The node refuses all slots because of one.
+        if (SLOT_REFUSALS.has(result.code) && slots.length > 1)
+          return slots.forEach((slot) => this.#askFor(node, [slot]));
+        this.#epoch.timers.after(RETRY_MS, () => readings.forEach(({ asked }) => asked.delete(node)));
+        return;
+      }
+      const { entries, next } = result as ListResult;
+      const rows = new Map(entries.map((row) => [row[0], row]));
+      let isListed = true;
+      for (const [index, { slot }] of slots.entries()) {
+        const { answers, asked } = readings[index] as Reading;
+        if (isListed) answers.set(node, journalOf(rows.get(slot)));
+        else asked.delete(node);
+        if (slot === next?.slot) isListed = false;
+      }
+    };
+    const [numbers, stamps] = [slots.map(({ slot }) => slot), readings.map(({ stamp }) => stamp)];
+    const op = {
+      op: "list",
+      slots: numbers,
+      stamps,
+      prefix: JOURNAL_PREFIX,
+      limit: PAGE_KEYS_MAX,
+      values: true,
+    } as const;
+    this.#epoch.replicas.send(node, op, { settled });
+  }
+
+  /** Begins again if the slot has moved. */
+  #readingOf({ slot, members, stamp }: Slot): Reading {
+    const known = this.#readings.get(slot);
+    if (known && known.members === members && known.stamp === stamp) return known;
+    const answers = new Map<NodeId, ReadResult>();
+    const asked = new Set<NodeId>();
+    const reading = { members, stamp, answers, asked, quorumAt: undefined, isWriting: false };
+    this.#readings.set(slot, reading);
+    return reading;
+  }
+
+  #judge(slot: Slot, reading: Reading): void {
+    const { timers, disabledRules, replicas } = this.#epoch;
+    if (slot.held || reading.isWriting || reading.answers.size < slot.quorum) return;
+    const answers = [...reading.answers.values()];
+    reading.quorumAt ??= timers.now;
+    const newest = highestOf(answers);
+    const isComplete = answers.length === slot.members.length;
+    const isSettled = disabledRules.has("T7-settle")
+      ? agreedAmong(answers, slot.quorum) !== undefined
+      : isComplete && answers.every(({ version }) => equal(version, newest.version));
+    if (isSettled) return this.#adopt(slot, newest);
+    const owesAnswer = (node: NodeId): boolean => !reading.answers.has(node) && replicas.reaches(node);
+    const patienceMs = reading.members.some(owesAnswer) ? ANSWER_MS_MAX : CONNECT_MS_MAX;
+    if (!isComplete && timers.now - reading.quorumAt < patienceMs) return;
+    // A member that did not answer may have another journal. Nobody believes it any more when a
+    // quorum has this one with a new version.
+    reading.isWriting = true;
+    const written = this.#journals.write(slot.slot, newest.value, timers.now + DEADLINE_MS_DEFAULT, RECOVERY);
+    written.whenDone(({ type }) => {
+      this.#news.resolve();
+      if (type === "written") this.#adopt(slot, newest);
+      else this.#readings.delete(slot.slot);
+    });
+  }
+
+  #adopt(slot: Slot, { value }: ReadResult): void {
+    const records = typeof value === "string" ? (JSON.parse(value) as readonly JournalRecord[]) : [];
+    this.#readings.delete(slot.slot);
+    for (const record of records) this.#note(slot.slot, record);
+    slot.takeOver();
+  }
+
+  #note(slot: number, record: JournalRecord): void {
+    const id = format(record.id);
+    const found = this.#found.get(id) ?? { record, slots: new Set(), keys: [], isDecided: false };
+    this.#found.set(id, found);
+    this.#journals.add(slot, record);
+    if (found.isDecided) return this.#journals.remove([slot], record.id); // another journal lacks it
+    found.slots.add(slot);
+    const writes = record.writes.map((write) => ({ key: write[0], write }));
+    const checked = record.checked.map((key) => ({ key, write: undefined }));
+    for (const { key, write } of [...writes, ...checked]) {
+      const locked = new LockedKey(this.#epoch, key, slot, RECOVERY, Infinity);
+      found.keys.push({ locked, write });
+      if (this.#epoch.disabledRules.has("T7-lock")) continue;
+      locked.isCommitted = true;
+      locked.lock();
+    }
+  }
+
+  #decide(found: Found): void {
+    const { record, slots, keys } = found;
+    const isTaken = (slot: number): boolean => this.#epoch.slot(slot).takenOver;
+    const isMissing = record.slots.some((slot) => isTaken(slot) && !slots.has(slot));
+    if (!isMissing && !record.slots.every(isTaken)) return;
+    found.isDecided = true;
+    if (isMissing) {
+      for (const { locked } of keys) locked.release();
+      return this.#journals.remove(record.slots, record.id);
+    }
+    run(this.#finish(found));
+  }
+
+  *#finish({ record, keys }: Found): Coroutine<void> {
+    if (this.#epoch.disabledRules.has("T7-lock")) for (const { locked } of keys) locked.lock();
+    const written = yield* wait(all(keys.map(({ locked, write }) => run(this.#apply(record, locked, write)))));
+    this.#journals.remove(record.slots, record.id);
+    finish(this.#epoch, written);
+  }
+
+  /** T5: writes the key, unless it has a newer value. */
+  *#apply({ id, operation }: JournalRecord, locked: LockedKey, write: JournalWrite | undefined): Coroutine<WrittenKey> {
+    const { ticks, timers, disabledRules } = this.#epoch;
+    yield* wait(locked.acquired);
+    while (write && !ticks.ended) {
+      const agreed = yield* locked.agree();
+      if (agreed instanceof Error) {
+        yield* wait(sleep(timers, RETRY_MS));
+        continue;
+      }
+      if (compare(originOf(agreed), id) >= 0 && !disabledRules.has("T5-origin"))
+        return { locked, stored: { ...agreed, key: locked.key } };
+      const [, value, expiresAt] = write;
+      return { locked, stored: yield* locked.apply({ value, operation, origin: id }, expiresAt) };
+    }
+    return { locked, stored: undefined };
+  }
+}
+
+/** A key that a transaction has written, unless the leadership has ended. */
+interface WrittenKey {
+  readonly locked: LockedKey;
+  readonly stored: StoredWrite | undefined;
+}
+
+/** All keys of a transaction are written: watchers hear of them together, and the locks end. */
+function finish(epoch: Epoch, keys: readonly WrittenKey[]): void {
+  for (const { locked } of keys) locked.isCommitted = false;
+  for (const { stored } of keys) if (stored) epoch.announce(stored);
+  for (const { locked } of keys) locked.release();
+}
+
+function journalOf(row: ListedRow | undefined): ReadResult {
+  if (!row) return { status: "ok", version: ZERO, value: null, expiresAt: 0 };
+  const [, , version, , expiresAt, origin, value = null] = row;
+  return { status: "ok", version, ...(origin && { origin }), value, expiresAt };
+}

@@ -1,0 +1,134 @@
+// A pass tells watchers the latest state of all keys with a prefix, or of those that have changed
+// since a version (W3). A majority of each slot's members lists its keys, and each key is then read
+// like a client would, which also settles what the members disagree on (C6).
+//
+// A slot that cannot be listed now holds up no other: it is tried again at the end.
+import { all, type Coroutine, Future, sleep, wait } from "../coroutine.ts";
+import { firstPartOf, SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
+import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
+import type { NodeId, Version } from "../../../shared/model/record.ts";
+import type { Timers } from "../../../shared/timers.ts";
+import type { Leader } from "../leader.ts";
+import { type ListedKey, listWindow } from "../scan/list-window.ts";
+import type { Position } from "../replicas/listing.ts";
+import { ownRead, type ReadOutcome } from "../sequencer/operation.ts";
+
+/** Keys that a pass reads at the same time. */
+const READS_AT_ONCE = 64;
+/** Pause before slots that could not be listed are tried again. */
+const RETRY_MS = 200;
+
+/** The latest state of a key. Without a value, it is absent. */
+export interface KeyState extends Omit<Extract<ReadOutcome, { readonly type: "value" }>, "type" | "stale"> {
+  readonly key: string;
+}
+
+export interface PassProgress {
+  /** When it has begun to read the keys that it tells next. Infinity: it reads none. */
+  readAt: number;
+}
+
+interface PassRequest {
+  readonly prefix: string;
+  /** Undefined: all keys that have a value. */
+  readonly since: Version | undefined;
+  /** Whether it makes room for clients, because nobody waits for it. */
+  readonly inBackground: boolean;
+  /** Whether somebody still wants to hear. */
+  readonly wanted: () => boolean;
+  readonly progress: PassProgress;
+  /** Gets the keys in groups. The pass goes on when it returns. */
+  readonly tell: (states: readonly KeyState[]) => Coroutine<void>;
+}
+
+/** From a position up to the slot `end`, which is not included. */
+interface Range {
+  readonly from: Position;
+  readonly end: number;
+}
+
+interface Round {
+  readonly range: Range;
+  /** How long the read of a key may take. */
+  readonly timeoutMs: number;
+}
+
+/** All keys with the same first part are in one slot. */
+function slotsOf(prefix: string, seed: number): Range {
+  if (seed < SORTED_SEEDS || firstPartOf(prefix) === undefined) return { from: { slot: 0 }, end: SLOTS };
+  const slot = slotOf(prefix, seed);
+  return { from: { slot }, end: slot + 1 };
+}
+
+/** Returns when every slot was listed, or when nobody wants to hear any more. */
+export function* pass(leader: Leader, timers: Timers, request: PassRequest): Coroutine<void> {
+  let ranges: Range[] = [slotsOf(request.prefix, leader.state.seed)];
+  // A large value can take longer on a slow network. If it were given up each time, nobody would
+  // ever get it, and asking again would use up the network.
+  for (let timeoutMs = DEADLINE_MS_DEFAULT; ranges.length > 0; timeoutMs = Math.min(2 * timeoutMs, DEADLINE_MS_MAX)) {
+    const later: Range[] = [];
+    for (let range = ranges.shift(); range; range = ranges.shift()) {
+      const { left, failed } = yield* listRange(leader, timers, { ...request, range, timeoutMs });
+      if (!leader.active || !request.wanted()) return;
+      if (left) ranges.unshift(left);
+      later.push(...failed);
+    }
+    ranges = later;
+    if (ranges.length > 0) yield* wait(sleep(timers, RETRY_MS));
+  }
+}
+
+/** Lists one window at the beginning of the range. Returns what is left of it, and what failed. */
+function* listRange(
+  leader: Leader,
+  timers: Timers,
+  { range: { from, end }, timeoutMs, prefix, since, inBackground, progress, tell }: PassRequest & Round,
+): Coroutine<{ readonly left: Range | undefined; readonly failed: readonly Range[] }> {
+  const window = yield* listWindow(leader, {
+    from,
+    width: end - from.slot,
+    prefix,
+    ...(since && { since }),
+    limit: PAGE_KEYS_UNDER_LOAD,
+    avoid: NONE,
+  });
+  if (window.type !== "listed")
+    return { left: rangeFrom({ slot: from.slot + 1 }, end), failed: [{ from, end: from.slot + 1 }] };
+  const failed = new Set<number>();
+  const wanted = window.found.filter(
+    ({ tombstone, hasOlderValue }) => since !== undefined || !tombstone || hasOlderValue,
+  );
+  for (let start = 0; start < wanted.length; start += READS_AT_ONCE) {
+    const group = wanted.slice(start, start + READS_AT_ONCE);
+    progress.readAt = timers.now;
+    const readGroup = (): Coroutine<ReadOutcome[]> => wait(all(group.map((listed) => read(leader, listed, timeoutMs))));
+    const outcomes = yield* inBackground ? leader.epoch.throttle.run(readGroup) : readGroup();
+    const states: KeyState[] = [];
+    outcomes.forEach((outcome, index) => {
+      const { key, slot } = group[index] as ListedKey;
+      if (outcome.type === "error") failed.add(slot);
+      else if (since !== undefined || outcome.value !== null) states.push({ ...outcome, key });
+    });
+    if (states.length > 0) yield* tell(states);
+    progress.readAt = Infinity;
+  }
+  // A slot in which a key could not be read is listed once more: hearing a state twice does no
+  // harm.
+  return {
+    left: rangeFrom(window.upTo, end),
+    failed: [...failed].map((slot) => ({ from: slot === from.slot ? from : { slot }, end: slot + 1 })),
+  };
+}
+
+function rangeFrom(from: Position, end: number): Range | undefined {
+  return from.slot < end ? { from, end } : undefined;
+}
+
+function read({ sequencer }: Leader, listed: ListedKey, timeoutMs: number): Future<ReadOutcome> {
+  const outcome = new Future<ReadOutcome>();
+  const operation = ownRead(listed, sequencer.epoch.timers.now, timeoutMs);
+  sequencer.read(operation, (found) => outcome.resolve(found));
+  return outcome;
+}
+
+const NONE: ReadonlySet<NodeId> = new Set();

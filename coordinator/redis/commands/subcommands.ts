@@ -1,0 +1,27 @@
+// Commands that have subcommands, such as CLIENT LIST. Each also has HELP.
+import { hasArity } from "../keyspace/working-set.ts";
+import { RedisError } from "../resp.ts";
+import type { Command } from "../session.ts";
+
+interface Subcommand extends Pick<Command, "arity" | "run"> {
+  /** Its arguments and what it does. */
+  readonly help: string;
+}
+
+/** @param name That of the command, in lower case. */
+export function withSubcommands(name: string, table: Readonly<Record<string, Subcommand>>): Command["run"] {
+  const help: Subcommand = { arity: 2, help: "- prints this help.", run: () => lines };
+  const all = new Map(Object.entries({ ...table, help }));
+  const lines = [
+    `${name.toUpperCase()} <subcommand> [<arg>]. Subcommands are:`,
+    ...[...all].map(([each, { help: text }]) => `${each.toUpperCase()} ${text}`),
+  ].map((line) => ({ status: line }));
+  return ([word = "", ...words], session) => {
+    const found = all.get(word.toLowerCase());
+    if (found === undefined)
+      throw new RedisError(`ERR unknown subcommand '${word.slice(0, 128)}'. Try ${name.toUpperCase()} HELP.`);
+    if (!hasArity(found.arity, words.length + 2))
+      throw new RedisError(`ERR wrong number of arguments for '${name}|${word.toLowerCase()}' command`);
+    return found.run(words, session);
+  };
+}

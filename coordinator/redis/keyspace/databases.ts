@@ -1,0 +1,90 @@
+// Redis has databases 0 to 15. Here, the keys of databases 1 to 15 begin with `~db1:` to `~db15:`,
+// and all other keys belong to database 0. So a session only needs to put a prefix before each key.
+// Loaded scripts are in keys that belong to no database.
+import type { ScanPage } from "../../../shared/client/client.ts";
+import type { ScanPageOptions } from "../../../shared/client/options.ts";
+import { SCAN_LIMIT_MAX, SLOTS } from "../../../shared/limits.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { keyOf, type Word } from "../arguments.ts";
+import { RedisError } from "../resp.ts";
+import type { Store } from "../store.ts";
+
+export const DATABASES = 16;
+/** Up to this number of keys, counts are exact. Beyond, they are estimated. */
+const COUNTED_MAX = 10_000;
+const PREFIX = /^~(?:db([1-9]|1[0-5])|lua):/;
+/** Before the SHA-1 of a loaded script. */
+export const SCRIPT_PREFIX = "~lua:";
+const NO_DATABASE = -1;
+
+export function prefixOf(database: number): string {
+  return database === 0 ? "" : `~db${database}:`;
+}
+
+/** The database of a key of the cluster. -1 for a loaded script. */
+export function databaseOf(key: string): number {
+  const match = key.startsWith("~") ? PREFIX.exec(key) : null;
+  return match === null ? 0 : Number(match[1] ?? NO_DATABASE);
+}
+
+/** The cluster's key for an argument. @throws RedisError if there can be no such key */
+export function keyIn(database: number, word: Word): string {
+  const key = keyOf(word);
+  const owner = databaseOf(key);
+  if (database !== 0 || owner === 0) return key === "" ? key : prefixOf(database) + key;
+  throw new RedisError(
+    owner === NO_DATABASE
+      ? "NOPERM this key has a loaded script"
+      : `NOPERM this key belongs to database ${owner}: send SELECT ${owner} first`,
+  );
+}
+
+/** A page of the keys of one database. They come without the prefix of their database. */
+export async function pageOf(
+  kv: Store,
+  database: number,
+  { prefix = "", ...options }: Pick<ScanPageOptions, "prefix" | "pageKeys" | "cursor" | "signal">,
+): Promise<ScanPage> {
+  const start = prefixOf(database);
+  const page = await kv.scanPage({ ...options, prefix: start + prefix });
+  const own = page.keys.filter((key) => databaseOf(key) === database);
+  return { ...page, keys: own.map((key) => key.slice(start.length)) };
+}
+
+/** All pages of a scan. @param read Reads the page that begins at a cursor. */
+export async function* pagesOf(
+  read: (cursor: string | undefined) => Promise<ScanPage>,
+  cursor?: string,
+): AsyncGenerator<ScanPage, void> {
+  let next = cursor;
+  do {
+    const page = await read(next);
+    yield page;
+    next = page.cursor;
+  } while (next !== undefined);
+}
+
+/**
+ * How many keys each database has, among the keys with this prefix. After 10,000 keys, or when the
+ * time is over, this takes the other slots to be like those before.
+ */
+export async function countKeys(
+  kv: Store,
+  options: Pick<ScanPageOptions, "prefix" | "timeoutMs">,
+): Promise<ReadonlyMap<number, number>> {
+  const counts = new Map<number, number>();
+  const untilMs = monotonicMs() + (options.timeoutMs ?? Number.POSITIVE_INFINITY);
+  let [counted, seen] = [0, SLOTS];
+  for await (const page of pagesOf((cursor) => kv.scanPage({ ...options, pageKeys: SCAN_LIMIT_MAX, cursor }))) {
+    counted += page.keys.length;
+    for (const database of page.keys.map(databaseOf)) counts.set(database, (counts.get(database) ?? 0) + 1);
+    seen = page.cursor === undefined ? SLOTS : Math.max(slotIn(page.cursor), 1);
+    if (counted >= COUNTED_MAX || monotonicMs() >= untilMs) break;
+  }
+  return new Map([...counts].map(([database, count]) => [database, Math.round((count * SLOTS) / seen)]));
+}
+
+/** The slot where the next page begins. */
+export function slotIn(cursor: string): number {
+  return Number.parseInt(cursor, 10);
+}

@@ -1,0 +1,187 @@
+// The clients of this coordinator: TCP connections, and the REST API in the same process.
+//
+// The core knows each client only by its number. Small requests must not wait behind megabytes of
+// large ones, so each turn takes at most one large request, and the others wait here. The requests
+// of one connection keep their order.
+
+import { LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
+import type { ConnectionHandlers, NdjsonConnection } from "../../shared/net/connection.ts";
+import type { ClientStatus } from "../../shared/protocol/client-messages.ts";
+import type { CoordinatorEvent } from "../core/coordinator.ts";
+import type { ClientNumber } from "../core/sequencer/operation.ts";
+
+type Line = Readonly<Record<string, unknown>>;
+
+/** A client in this process. It speaks the coordinator's protocol without a socket. */
+export interface LocalClient {
+  /** Sends a request, with its `id`. Returns false if this coordinator is not running. */
+  send(message: Line): boolean;
+  /**
+   * Says whether the client keeps up with its answers. If not, large ones wait. Default: it does.
+   */
+  readonly setBehind?: (behind: boolean) => void;
+  /** Further answers are dropped. */
+  close(): void;
+}
+
+/** No large request begins while the nodes still have this much to write. */
+const WRITING_BYTES_MAX = 1024 * 1024;
+
+interface Receiver {
+  send(message: object): void;
+  flush?(): void;
+}
+
+interface Delayed {
+  readonly client: ClientNumber;
+  readonly event: CoordinatorEvent;
+  readonly bytes: number;
+}
+
+export class Clients {
+  readonly #enqueue: (event: CoordinatorEvent) => void;
+  readonly #writingBytes: () => number;
+  readonly #receivers = new Map<ClientNumber, Receiver>();
+  readonly #connections = new Map<ClientNumber, NdjsonConnection>();
+  readonly #lines = new Map<ClientNumber, number>();
+  /** Large requests that wait, and the later requests of the same clients. */
+  #delayed: Delayed[] = [];
+  /** How many of them each client has. */
+  readonly #delayedOf = new Map<ClientNumber, number>();
+  #delayedBytes = 0;
+  /** Whether this turn already has a large request. */
+  #hasLarge = false;
+  #lastNumber = 0;
+
+  /**
+   * @param enqueue Gives an event to the core.
+   * @param writingBytes Returns the size of the values that are being written.
+   */
+  constructor(enqueue: (event: CoordinatorEvent) => void, writingBytes: () => number) {
+    this.#enqueue = enqueue;
+    this.#writingBytes = writingBytes;
+  }
+
+  /** Size of the requests that wait here. */
+  get delayedBytes(): number {
+    return this.#delayedBytes;
+  }
+
+  accept(connection: NdjsonConnection): ConnectionHandlers {
+    const client = ++this.#lastNumber;
+    this.#receivers.set(client, connection);
+    this.#connections.set(client, connection);
+    connection.onBacklog = (behind) => this.#enqueue({ type: "clientBehind", client, behind });
+    let bytesSeen = 0;
+    return {
+      lines: (lines) => {
+        let bytes = connection.receivedBytes - bytesSeen;
+        bytesSeen = connection.receivedBytes;
+        // Only the first can be large.
+        for (const line of lines) {
+          this.#received(client, { type: "line", client, line }, bytes);
+          bytes = 0;
+        }
+        this.#lines.set(client, (this.#lines.get(client) ?? 0) + lines.length);
+      },
+      badLine: ({ code, message }) => {
+        const refusal = code === "LINE_TOO_LONG" ? "TOO_LARGE" : "BAD_REQUEST";
+        connection.send({ id: null, status: "error", code: refusal, message, retryable: false, outcome: "failed" });
+      },
+      closed: () => {
+        this.#connections.delete(client);
+        this.#lines.delete(client);
+        this.#disconnected(client);
+      },
+    };
+  }
+
+  /** @param answered Gets every answer. Must not change it. */
+  openLocal(answered: (message: Line) => void, isRunning: () => boolean): LocalClient {
+    const client = ++this.#lastNumber;
+    this.#receivers.set(client, { send: (message) => answered(message as Line) });
+    return {
+      send: (message) => {
+        if (isRunning()) this.#received(client, { type: "line", client, line: message }, sizeOf(message));
+        return isRunning();
+      },
+      setBehind: (behind) => {
+        if (this.#receivers.has(client)) this.#enqueue({ type: "clientBehind", client, behind });
+      },
+      close: () => {
+        if (this.#receivers.has(client)) this.#disconnected(client);
+      },
+    };
+  }
+
+  send(client: ClientNumber, message: object): void {
+    this.#receivers.get(client)?.send(message);
+  }
+
+  flush(client: ClientNumber): void {
+    this.#receivers.get(client)?.flush?.();
+  }
+
+  /** Lets the next large request into the next turn. */
+  turnEnded(): void {
+    this.#hasLarge = false;
+    while (this.#delayed.length > 0 && this.#mayBegin(this.#delayed[0] as Delayed)) {
+      const { client, event, bytes } = this.#delayed.shift() as Delayed;
+      const left = (this.#delayedOf.get(client) ?? 1) - 1;
+      if (left === 0) this.#delayedOf.delete(client);
+      else this.#delayedOf.set(client, left);
+      this.#delayedBytes -= bytes;
+      this.#hasLarge = isLarge(bytes);
+      this.#enqueue(event);
+    }
+  }
+
+  counts(): { readonly connected: number; readonly paused: number } {
+    let paused = 0;
+    for (const { isPaused } of this.#connections.values()) if (isPaused) paused++;
+    return { connected: this.#connections.size, paused };
+  }
+
+  /** For the command `clients`. Those with the most traffic come first. */
+  status(watches: ReadonlyMap<ClientNumber, number>): ClientStatus[] {
+    const clients = [...this.#connections].map(([client, connection]): ClientStatus => {
+      const { peer: address, receivedBytes, sentBytes, bufferedBytes: unreadBytes, isPaused: paused } = connection;
+      const requests = this.#lines.get(client) ?? 0;
+      return { address, requests, watches: watches.get(client) ?? 0, receivedBytes, sentBytes, unreadBytes, paused };
+    });
+    const traffic = ({ receivedBytes, sentBytes }: ClientStatus): number => receivedBytes + sentBytes;
+    return clients.sort((a, b) => traffic(b) - traffic(a));
+  }
+
+  /** The requests of one client keep their order. */
+  #received(client: ClientNumber, event: CoordinatorEvent, bytes: number): void {
+    if (!this.#delayedOf.has(client) && this.#mayBegin({ bytes })) {
+      this.#hasLarge ||= isLarge(bytes);
+      return this.#enqueue(event);
+    }
+    this.#delayed.push({ client, event, bytes });
+    this.#delayedOf.set(client, (this.#delayedOf.get(client) ?? 0) + 1);
+    this.#delayedBytes += bytes;
+  }
+
+  #mayBegin({ bytes }: Pick<Delayed, "bytes">): boolean {
+    return !isLarge(bytes) || (!this.#hasLarge && this.#writingBytes() < WRITING_BYTES_MAX);
+  }
+
+  #disconnected(client: ClientNumber): void {
+    this.#receivers.delete(client);
+    this.#received(client, { type: "clientGone", client }, 0);
+  }
+}
+
+function isLarge(bytes: number): boolean {
+  // Twice the usual limit: one socket chunk can hold 64 KiB of small requests and the start of
+  // another.
+  return bytes >= 2 * LARGE_REQUEST_BYTES;
+}
+
+function sizeOf({ value }: Line): number {
+  if (typeof value === "string") return value.length;
+  const { base64 } = (value ?? {}) as { readonly base64?: unknown };
+  return typeof base64 === "string" ? base64.length : 0;
+}

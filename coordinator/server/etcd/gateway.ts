@@ -1,0 +1,177 @@
+// Sends the requests of core/election/etcd-calls.ts to an etcd, through its JSON API (etcd 3.4 or
+// later). It tries the members in turn and starts with the one that answered last. If none answers
+// in time, or all refuse, the result is `silent`, and the request may or may not have been carried
+// out.
+//
+// A user logs in with a password and gets a token. etcd forgets tokens when it restarts, when users
+// change, and after minutes without requests. Then the user logs in again.
+
+import { Buffer } from "node:buffer";
+import type { TlsMaterial } from "../../../shared/net/sockets.ts";
+import type { Entry, EtcdAnswer, EtcdRequest } from "../../core/election/etcd-calls.ts";
+import { type Json, JsonClient } from "./json-client.ts";
+import type { EtcdLocation, EtcdLogin } from "./location.ts";
+
+/**
+ * After this time, the next member is asked: a healthy one answers after one disk sync. The last
+ * one gets all the time that is left, because it may just be busy.
+ */
+const MEMBER_MS_MAX = 1_000;
+/** The limit for a request, however many members it tries. */
+const CALL_MS_MAX = 2_500;
+/** etcd's error code for a lease that does not exist. */
+const NOT_FOUND = 5;
+/** What etcd says about a token that it does not know, or that is older than a change of users. */
+const OLD_TOKEN = /invalid auth token|revision (?:in header|of auth store) is old/;
+
+export class EtcdGateway {
+  readonly #endpoints: readonly string[];
+  readonly #login: EtcdLogin | undefined;
+  readonly #client: JsonClient;
+  /** The member that answered last. */
+  #first = 0;
+  #token: string | undefined;
+  #closed = false;
+
+  /** @param tls The certificates for `etcds://`. */
+  constructor({ endpoints, tls, login }: Pick<EtcdLocation, "endpoints" | "tls" | "login">, material?: TlsMaterial) {
+    this.#endpoints = endpoints;
+    this.#login = login;
+    this.#client = new JsonClient(tls, material);
+  }
+
+  /** Never rejects. */
+  async call(request: EtcdRequest): Promise<EtcdAnswer> {
+    const endsAt = performance.now() + CALL_MS_MAX;
+    let message = "";
+    for (let turn = 0; turn < this.#endpoints.length; turn++) {
+      const member = (this.#first + turn) % this.#endpoints.length;
+      const endpoint = this.#endpoints[member] ?? "";
+      const isLast = turn === this.#endpoints.length - 1;
+      const leftMs = Math.min(isLast ? CALL_MS_MAX : MEMBER_MS_MAX, endsAt - performance.now());
+      if (leftMs <= 0 || this.#closed) break;
+      try {
+        const found = await this.#ask(endpoint, request, performance.now() + leftMs);
+        this.#first = member;
+        return decode(request, found);
+      } catch (error) {
+        message = `${endpoint}: ${(error as Error).message}`;
+      }
+    }
+    return { type: "silent", message };
+  }
+
+  /** Open requests end as `silent`. */
+  close(): void {
+    this.#closed = true;
+    this.#client.close();
+  }
+
+  /** Logs in if needed. @throws Error if etcd refuses */
+  async #ask(endpoint: string, request: EtcdRequest, endsAt: number): Promise<Json> {
+    const [path, body] = encode(request);
+    for (;;) {
+      const token = this.#login && (this.#token ??= await this.#logIn(endpoint, this.#login, endsAt));
+      const { ok, answer } = await this.#post(endpoint, path, { body, token, endsAt });
+      if (ok || answer["code"] === NOT_FOUND) return answer;
+      const refusal = String(answer["message"] ?? answer["error"]);
+      if (token === undefined || !OLD_TOKEN.test(refusal)) throw new Error(this.#explain(refusal));
+      if (this.#token === token) this.#token = undefined;
+    }
+  }
+
+  async #logIn(endpoint: string, login: EtcdLogin, endsAt: number): Promise<string> {
+    const { ok, answer } = await this.#post(endpoint, "auth/authenticate", { body: login, token: undefined, endsAt });
+    if (ok) return String(answer["token"]);
+    throw new Error(`${String(answer["message"] ?? answer["error"])} (user ${login.name})`);
+  }
+
+  #post(
+    endpoint: string,
+    call: string,
+    { endsAt, ...rest }: { readonly body: object; readonly token: string | undefined; readonly endsAt: number },
+  ): Promise<{ ok: boolean; answer: Json }> {
+    const timeoutMs = Math.max(1, endsAt - performance.now());
+    return this.#client.post(endpoint, { path: `/v3/${call}`, ...rest, timeoutMs });
+  }
+
+  #explain(refusal: string): string {
+    if (!/user name is empty|permission denied/.test(refusal)) return refusal;
+    return this.#login === undefined
+      ? "it has users. Name one with --state etcds://user@host:port and --state-password-file"
+      : `user ${this.#login.name} may not read and write the keys with this prefix`;
+  }
+}
+
+function encode(request: EtcdRequest): readonly [path: string, body: object] {
+  switch (request.op) {
+    case "read":
+      return ["kv/txn", { compare: [], success: request.keys.map(range), failure: [] }];
+    case "change":
+      return [
+        "kv/txn",
+        {
+          compare: request.expected.map(({ key, revision }) => ({
+            key: base64(key),
+            target: "MOD",
+            result: "EQUAL",
+            mod_revision: String(revision),
+          })),
+          success: request.puts.map(({ key, value, lease }) => ({
+            request_put: { key: base64(key), value: base64(value), ...(lease !== undefined && { lease }) },
+          })),
+          failure: request.otherwise.map(range),
+        },
+      ];
+    case "grant":
+      return ["lease/grant", { TTL: String(request.seconds) }];
+    case "keepAlive":
+      return ["lease/keepalive", { ID: request.lease }];
+    case "revoke":
+      return ["lease/revoke", { ID: request.lease }];
+  }
+}
+
+const range = (key: string): object => ({ request_range: { key: base64(key) } });
+
+/** @throws TypeError if the answer is not etcd's */
+function decode(request: EtcdRequest, found: Json): EtcdAnswer {
+  if (found["code"] === NOT_FOUND) return { type: "leaseOver" };
+  switch (request.op) {
+    case "read":
+      return { type: "entries", entries: entriesOf(found) };
+    case "change":
+      // etcd leaves the field out if the transaction did nothing.
+      return found["succeeded"] === true
+        ? { type: "changed", revision: Number((found["header"] as Json)["revision"]) }
+        : { type: "entries", entries: entriesOf(found) };
+    case "grant":
+      return { type: "lease", lease: String(found["ID"]) };
+    case "keepAlive": {
+      const { ID, TTL } = found["result"] as { readonly ID: string; readonly TTL?: string };
+      return Number(TTL ?? 0) > 0 ? { type: "lease", lease: ID } : { type: "leaseOver" };
+    }
+    case "revoke":
+      return { type: "revoked" };
+  }
+}
+
+interface Range {
+  readonly response_range: {
+    readonly kvs?: readonly { readonly key: string; readonly value?: string; readonly mod_revision: string }[];
+  };
+}
+
+function entriesOf({ responses = [] }: { readonly responses?: unknown }): Entry[] {
+  return (responses as readonly Range[]).flatMap(({ response_range: { kvs = [] } }) =>
+    kvs.map(({ key, value = "", mod_revision: revision }) => ({
+      key: textOf(key),
+      value: textOf(value),
+      revision: Number(revision),
+    })),
+  );
+}
+
+const base64 = (text: string): string => Buffer.from(text).toString("base64");
+
+const textOf = (bytes: string): string => Buffer.from(bytes, "base64").toString();

@@ -1,0 +1,426 @@
+// The coordinator process: sockets, timers and files around the pure core.
+//
+// The core (coordinator.ts) gets events and returns effects. This file collects the events of one
+// turn of the event loop, gives them to the core, and carries out the effects:
+//
+//   { type: "line", … }  →  core.handle()  →  { type: "send", … }, { type: "answer", … }
+//
+// Requests for the same node that arise in one turn leave in one line.
+
+import { randomUUID } from "node:crypto";
+import { lineBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
+import { Backpressure } from "../../shared/net/backpressure.ts";
+import type { NdjsonConnection } from "../../shared/net/connection.ts";
+import type { KeepValue } from "../../shared/net/large-values.ts";
+import { Dialer } from "../../shared/net/dialer.ts";
+import { listen, type Listener } from "../../shared/net/listener.ts";
+import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
+import { type Address, advertisedAddress, formatAddress } from "../../shared/net/sockets.ts";
+import { monotonicMs } from "../../shared/process/clock.ts";
+import type { CoordinatorRole } from "../../shared/protocol/client-messages.ts";
+import { FOUND_FIELDS, ROW_FIELDS } from "../../shared/protocol/compact.ts";
+import { Encoded, type OwnerId, type WireValue } from "../../shared/model/record.ts";
+import { Clients, type LocalClient } from "./client-connections.ts";
+import type { ClusterFile } from "../../shared/model/cluster-state.ts";
+import { Coordinator, type CoordinatorEffect, type CoordinatorEvent } from "../core/coordinator.ts";
+import type { EtcdRequest } from "../core/election/etcd-calls.ts";
+import { EtcdGateway } from "./etcd/gateway.ts";
+import type { EtcdLocation } from "./etcd/location.ts";
+import { CoordinatorFiles } from "./state-files.ts";
+import type { ClientCounts } from "../http/prometheus.ts";
+import type { NoticeSubject, RoleChange } from "../core/leader.ts";
+import type { LatencySeries } from "../core/requests/metrics.ts";
+import { LineEncoder } from "../core/replicas/encode-line.ts";
+import { type Answer, type Channel, CHANNELS } from "../core/replicas/link.ts";
+import type { Gauges } from "../core/requests/status.ts";
+
+const CONNECTIONS_MAX = 10_000;
+/** A stopping leader waits this long for a standby to take over. */
+const HAND_OVER_MS_MAX = 2_000;
+const OUTPUT_BYTES_MAX = 256 * 1024 * 1024;
+/** Memory for the large requests of all clients. */
+const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
+/** Operations that the core handles at a time, if many arrive together. */
+const SLICE_OPS = 128;
+
+/** A large value goes to the nodes as it came. */
+const keepValue: KeepValue = ({ bytes, isText, pieces: piecesOf }) => {
+  const pieces = piecesOf();
+  const decode = (): WireValue => {
+    const base64 = Buffer.concat(pieces).toString("latin1");
+    return isText ? Buffer.from(base64, "base64").toString() : { base64 };
+  };
+  return new Encoded({ pieces, isText, valueBytes: bytes.length, decode });
+};
+
+export interface ServerOptions {
+  readonly host: string;
+  /** 0 for any free port. */
+  readonly port: number;
+  readonly clusterFile: string;
+  /** The cluster that `--join` has found, if there is no cluster file yet. */
+  readonly foundCluster?: ClusterFile | undefined;
+  /** A node that is down for this long is replaced. 0 for never. */
+  readonly replaceAfterMs?: number;
+  /** See `CoordinatorOptions`. */
+  readonly directory?: string | undefined;
+  /** Size of the read cache. 0 for none. */
+  readonly readCacheBytes?: number;
+  readonly join: readonly string[];
+  readonly valueBytesMax: number;
+  /** Where others reach this coordinator, if that is another address (containers, NAT). */
+  readonly advertise?: Address | undefined;
+  /** Default: no tokens, no TLS. */
+  readonly security?: Security;
+  /** The etcd that elects the leader and stores the cluster state. Default: storage nodes vote. */
+  readonly etcd?: EtcdLocation | undefined;
+  readonly role: (news: RoleChange) => void;
+  readonly notice: (about: NoticeSubject, text: string) => void;
+  /** Logs clients without a valid token, and requests that our parser failed on. */
+  readonly rejected?: (text: string) => void;
+  /** Must end the process: another coordinator has created a cluster with the same cluster file. */
+  readonly failed: (error: Error) => void;
+}
+
+export class CoordinatorServer {
+  /** `host:port` of the REST API, as soon as it is served. */
+  httpAddress: string | undefined;
+  /** Shared by the clients of the TCP port and of the REST API. */
+  readonly backpressure: Backpressure;
+  readonly #options: ServerOptions;
+  readonly #etcd: EtcdGateway | undefined;
+  #core: Coordinator | undefined;
+  #listener: Listener | undefined;
+  #files: CoordinatorFiles | undefined;
+  readonly #clients = new Clients(
+    (event) => this.#enqueue(event),
+    () => this.#core?.requestBytes ?? 0,
+  );
+  readonly #dialers = new Map<string, Record<Channel, Dialer>>();
+  readonly #lineEncoder = new LineEncoder((text) => Buffer.from(text));
+  #events: CoordinatorEvent[] = [];
+  #scheduled = false;
+  #timer: NodeJS.Timeout | undefined;
+  #wakeAt = Number.POSITIVE_INFINITY;
+  #resolveRoleDecided: () => void = () => {};
+  #onHandedOver: () => void = () => {};
+  /** Resolves when the coordinator has its first role: leader, standby, new or waiting. */
+  readonly roleDecided = new Promise<void>((resolve) => (this.#resolveRoleDecided = resolve));
+
+  constructor(options: ServerOptions) {
+    this.#options = options;
+    this.#etcd = options.etcd && new EtcdGateway(options.etcd, options.security?.credentials.tls);
+    this.backpressure = new Backpressure({
+      bytesMax: REQUEST_BYTES_MAX,
+      requestBytesMax: lineBytesMax(options.valueBytesMax),
+      inUse: () => (this.#core?.requestBytes ?? 0) + this.#clients.delayedBytes,
+      report: ({ peer }, what) => options.notice("client", `client ${peer} ${what}`),
+    });
+  }
+
+  /** Where others reach this coordinator. */
+  get address(): string {
+    return advertisedAddress(this.#listening, this.#options.advertise);
+  }
+
+  /** Where it listens. Good for this machine only. */
+  get localAddress(): string {
+    return formatAddress(this.#listening);
+  }
+
+  get #listening(): Address {
+    return { host: this.#listener?.host ?? "", port: this.#listener?.port ?? 0 };
+  }
+
+  get #security(): Security {
+    return this.#options.security ?? NO_SECURITY;
+  }
+
+  get role(): CoordinatorRole {
+    return this.#core?.role ?? "waiting";
+  }
+
+  /** Latencies of everything that this process has answered. */
+  series(): LatencySeries[] {
+    return this.#core?.metrics.series() ?? [];
+  }
+
+  clients(): ClientCounts {
+    return { ...this.#clients.counts(), dropped: this.backpressure.dropped };
+  }
+
+  /** Undefined while this coordinator does not lead. */
+  gauges(): Gauges | undefined {
+    return this.#core?.gauges;
+  }
+
+  /** @throws Error if the port is taken, or a file cannot be read */
+  async start(): Promise<void> {
+    const { host, port, clusterFile, foundCluster, join, valueBytesMax, etcd, replaceAfterMs, readCacheBytes } =
+      this.#options;
+    const connection = {
+      lineBytesMax: lineBytesMax(valueBytesMax),
+      requireObjectFirst: true,
+      outputBytesMax: OUTPUT_BYTES_MAX,
+      backpressure: this.backpressure,
+      keepValue,
+    };
+    const files = await CoordinatorFiles.open(clusterFile, (text) => this.#options.notice("coordinator", text));
+    this.#files = files;
+    try {
+      const log = (text: string): void => this.#options.rejected?.(text);
+      const security = this.#security;
+      this.#listener = await listen(
+        { host, port, connectionsMax: CONNECTIONS_MAX, log, connection, security, kind: "coordinator" },
+        (client) => this.#clients.accept(client),
+      );
+    } catch (error) {
+      await files.close();
+      throw error;
+    }
+    const { warning } = this.#security;
+    if (warning !== undefined) this.#options.notice("coordinator", warning);
+    const known = files.readCluster() ?? foundCluster;
+    if (known !== undefined && known === foundCluster) files.saveCluster(foundCluster, true);
+    this.#core = new Coordinator(
+      {
+        owner: randomUUID() as OwnerId,
+        address: this.address,
+        clusterFile: known,
+        join,
+        voterFile: files.readVoter(known?.cluster),
+        voterId: `coordinator:${randomUUID()}`,
+        directory: this.#options.directory,
+        valueBytesMax,
+        ...(etcd && { etcd }),
+        http: () => this.httpAddress,
+        certificate: () => this.#security.tlsFiles?.report,
+        uuid: randomUUID,
+        random: Math.random,
+        wallClock: Date.now,
+        ...(replaceAfterMs !== undefined && { maintenance: { replaceAfterMs } }),
+        ...(readCacheBytes !== undefined && { readCacheBytes }),
+      },
+      monotonicMs(),
+    );
+    this.#enqueue({ type: "start" });
+  }
+
+  /** Hands over the leadership, answers open requests, then closes everything. */
+  async stop(): Promise<void> {
+    await this.#handOver();
+    clearTimeout(this.#timer);
+    const effects = this.#core?.stop() ?? [];
+    this.#core = undefined;
+    for (const effect of effects) this.#execute(effect);
+    for (const address of this.#dialers.keys()) this.#hangUp(address);
+    this.#etcd?.close();
+    await this.#listener?.close();
+    await this.#files?.close();
+  }
+
+  /** Waits until a standby leads, if there is one. */
+  async #handOver(): Promise<void> {
+    if (this.#core?.role !== "leader") return;
+    await new Promise<void>((resolve) => {
+      const timer = setTimeout(resolve, HAND_OVER_MS_MAX);
+      this.#onHandedOver = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+      this.#enqueue({ type: "retire" });
+    });
+  }
+
+  /**
+   * Opens a client in this process, without a socket.
+   * @param answered Must not change the answers.
+   */
+  openLocalClient(answered: (message: Readonly<Record<string, unknown>>) => void): LocalClient {
+    return this.#clients.openLocal(answered, () => this.#core !== undefined);
+  }
+
+  /** Keeps an event until the end of this turn. */
+  #enqueue(event: CoordinatorEvent): void {
+    this.#events.push(event);
+    if (this.#scheduled) return;
+    this.#scheduled = true;
+    setImmediate(() => this.#turn());
+  }
+
+  #turn(): void {
+    this.#scheduled = false;
+    const events = this.#events;
+    this.#events = [];
+    const core = this.#core;
+    if (!core) return;
+    for (let done = 0; done < events.length;) {
+      const end = sliceEnd(events, done);
+      const slice = done === 0 && end === events.length ? events : events.slice(done, end);
+      const effects = core.handle(slice, monotonicMs());
+      for (const effect of effects) this.#execute(effect);
+      this.#lineEncoder.clear();
+      this.#flush(effects);
+      done = end;
+    }
+    this.#clients.turnEnded();
+    this.backpressure.resumeWaiting();
+    this.#wake(core.wakeAt);
+  }
+
+  /**
+   * Sends what this slice has produced. Otherwise it would wait for the next turn of the event
+   * loop.
+   */
+  #flush(effects: readonly CoordinatorEffect[]): void {
+    for (const dialers of this.#dialers.values()) for (const channel of CHANNELS) dialers[channel].connection?.flush();
+    let flushed: number | undefined;
+    for (const effect of effects) {
+      if (effect.type !== "answer" || effect.client === flushed) continue;
+      flushed = effect.client;
+      this.#clients.flush(flushed);
+    }
+  }
+
+  #wake(at: number | undefined): void {
+    if (at === undefined || (at === this.#wakeAt && this.#timer !== undefined)) return;
+    const delayMs = Math.ceil(at - monotonicMs());
+    if (delayMs <= 0) return this.#enqueue({ type: "tick" }); // a timer takes a millisecond at least
+    clearTimeout(this.#timer);
+    this.#wakeAt = at;
+    this.#timer = setTimeout(() => {
+      this.#timer = undefined;
+      this.#enqueue({ type: "tick" });
+    }, delayMs);
+  }
+
+  #execute(effect: CoordinatorEffect): void {
+    switch (effect.type) {
+      case "answer":
+        this.#clients.send(effect.client, effect.message);
+        return;
+      case "clients":
+        this.#clients.send(effect.client, {
+          id: effect.id,
+          status: "ok",
+          clients: this.#clients.status(effect.watches),
+        });
+        return;
+      case "send":
+        this.#sendTo(this.#dialers.get(effect.address)?.[effect.channel].connection, effect.message);
+        return;
+      case "dial":
+        this.#dial(effect.address);
+        return;
+      case "hangUp":
+        this.#hangUp(effect.address);
+        return;
+      case "redial":
+        this.#redial(effect.address);
+        return;
+      case "saveVoter": {
+        const durable = this.#files?.saveVoter(effect.file) ?? false;
+        this.#enqueue({ type: "voterSaved", token: effect.token, durable });
+        return;
+      }
+      case "saveCluster":
+        this.#saveCluster(effect.file, effect.create);
+        return;
+      case "etcdRequest":
+        void this.#callEtcd(effect.call, effect.request);
+        return;
+      case "role":
+        this.#options.role(effect);
+        this.#resolveRoleDecided();
+        return;
+      case "retired":
+        this.#onHandedOver();
+        return;
+      case "notice":
+        return this.#options.notice(effect.about, effect.text);
+      case "fault":
+        return this.#options.rejected?.(effect.text);
+    }
+  }
+
+  #sendTo(connection: NdjsonConnection | null | undefined, message: object): void {
+    if (!connection) return;
+    const line = this.#lineEncoder.encode(message);
+    if (typeof line === "string") connection.sendRaw(line);
+    else connection.sendShared(line.head, ...line.rest);
+  }
+
+  async #callEtcd(call: number, request: EtcdRequest): Promise<void> {
+    const answer = await this.#etcd?.call(request);
+    if (answer) this.#enqueue({ type: "etcdAnswer", call, answer });
+  }
+
+  #saveCluster(file: ClusterFile, create: boolean): void {
+    try {
+      this.#files?.saveCluster(file, create);
+    } catch (error) {
+      this.#options.failed(new Error(`cannot write ${this.#options.clusterFile}: ${(error as Error).message}`));
+    }
+  }
+
+  #dial(address: string): void {
+    this.#dialers.set(address, {
+      data: this.#dialer(address, "data"),
+      bulk: this.#dialer(address, "bulk"),
+      control: this.#dialer(address, "control"),
+    });
+  }
+
+  #redial(address: string): void {
+    const dialers = this.#dialers.get(address);
+    if (!dialers) return;
+    for (const channel of CHANNELS) dialers[channel].connection?.destroy("the node does not answer");
+  }
+
+  #dialer(address: string, channel: Channel): Dialer {
+    const connection = {
+      // Not the limit of this cluster: even small values can fill a large page.
+      lineBytesMax: STORED_LINE_BYTES_MAX,
+      requireObjectFirst: false,
+      outputBytesMax: OUTPUT_BYTES_MAX,
+    };
+    return new Dialer(
+      address,
+      { connection, credentials: this.#security.credentials },
+      {
+        connected: () => this.#enqueue({ type: "linkUp", address, channel }),
+        lines: (lines: Answer[]) => {
+          for (const line of lines) this.#enqueue({ type: "linkLine", address, line });
+        },
+        disconnected: () => this.#enqueue({ type: "linkDown", address, channel }),
+      },
+    );
+  }
+
+  #hangUp(address: string): void {
+    const dialers = this.#dialers.get(address);
+    if (!dialers) return;
+    this.#dialers.delete(address);
+    for (const channel of CHANNELS) dialers[channel].stop();
+  }
+}
+
+/**
+ * The end of the slice that begins at `start`. Without slices, the first of a thousand operations
+ * would only be sent after the core has handled the last one.
+ */
+function sliceEnd(events: readonly CoordinatorEvent[], start: number): number {
+  let operations = 0;
+  let end = start;
+  while (end < events.length && operations < SLICE_OPS) operations += operationsIn(events[end++] as CoordinatorEvent);
+  return end;
+}
+
+function operationsIn(event: CoordinatorEvent): number {
+  if (event.type !== "line" && event.type !== "linkLine") return 0;
+  const { ops, results, found, rows } = event.line as Readonly<Record<string, unknown>>;
+  const list = ops ?? results;
+  if (Array.isArray(list)) return list.length;
+  if (Array.isArray(found)) return found.length / FOUND_FIELDS;
+  return Array.isArray(rows) ? rows.length / ROW_FIELDS : 1;
+}

@@ -1,0 +1,257 @@
+// The two files of a coordinator:
+//
+//   data/cluster.json         which cluster this is, and addresses where it can be found
+//   data/cluster.json.voter   this coordinator's own vote, if it has one
+//
+// Both are replaced atomically. If the cluster file cannot be written, the coordinator goes on, and
+// tries again every second. A vote is different: it only counts once it is on disk.
+//
+// If somebody deletes a file while the coordinator runs, it is written again. Otherwise the next
+// start would not know that there is a cluster. But if the whole directory is gone, it stays so.
+
+import {
+  accessSync,
+  closeSync,
+  constants,
+  existsSync,
+  fsyncSync,
+  linkSync,
+  mkdirSync,
+  openSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { stat } from "node:fs/promises";
+import path from "node:path";
+import { readClusterFile, readJson } from "../../shared/client/connection/cluster-file.ts";
+import type { ClusterFile } from "../../shared/model/cluster-state.ts";
+import { KvError } from "../../shared/errors.ts";
+import { DirectoryInUseError, LOCK_FILE, lockDirectory } from "../../shared/process/directory-lock.ts";
+import type { ClusterId } from "../../shared/model/record.ts";
+import type { LocalVoterFile } from "../core/election/local-voter.ts";
+
+/** Coordinators that can share one cluster file. */
+const VOTER_FILES_MAX = 16;
+/** Time between two looks at whether the files are there. */
+const CHECK_MS = 1_000;
+
+/**
+ * Checks that the first start of a coordinator can write its files. Later starts skip this: a
+ * cluster must also start when the disk is full.
+ * @param otherwise What to do if the directory has to stay as it is.
+ * @throws KvError
+ */
+export function checkWritable(file: string, otherwise = "use another --cluster-file"): void {
+  if (existsSync(file)) return;
+  const directory = path.dirname(file);
+  try {
+    mkdirSync(directory, { recursive: true });
+    accessSync(directory, constants.W_OK);
+  } catch (error) {
+    const { message } = error as NodeJS.ErrnoException;
+    throw new KvError("BAD_REQUEST", `cannot write to ${directory} (${message}); make it writable, or ${otherwise}`);
+  }
+}
+
+/** A voter file that this process has locked. */
+interface ClaimedVoterFile {
+  readonly file: string;
+  release(): Promise<void>;
+}
+
+/**
+ * Locks the first free voter file. Each file is one voter, so two processes must never share one. A
+ * second coordinator with the same cluster file gets `cluster.json.voter-2`.
+ */
+async function claimVoterFile(clusterFile: string): Promise<ClaimedVoterFile> {
+  for (let number = 1; ; number++) {
+    const file = number === 1 ? `${clusterFile}.voter` : `${clusterFile}.voter-${number}`;
+    try {
+      return await lockVoterFile(file);
+    } catch (error) {
+      if (!(error instanceof DirectoryInUseError) || number >= VOTER_FILES_MAX) throw error;
+    }
+  }
+}
+
+async function lockVoterFile(file: string): Promise<ClaimedVoterFile> {
+  const directory = lockOf(file);
+  mkdirSync(directory, { recursive: true });
+  const lock = await lockDirectory(directory);
+  return { file, release: () => lock.release() };
+}
+
+function lockOf(voterFile: string): string {
+  return `${voterFile}.lock`;
+}
+
+/** False only if there is certainly no such file. Does not block the process if the disk hangs. */
+async function exists(file: string): Promise<boolean> {
+  try {
+    await stat(file);
+    return true;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code !== "ENOENT";
+  }
+}
+
+export class CoordinatorFiles {
+  readonly #clusterFile: string;
+  /** Undefined if none could be locked. Then this coordinator does not vote. */
+  #voterFile: ClaimedVoterFile | undefined;
+  readonly #warn: (text: string) => void;
+  #clusterFailed = false;
+  #voterFailed = false;
+  /** What the files should contain. */
+  #cluster: ClusterFile | undefined;
+  #voter: LocalVoterFile | undefined;
+  #check: NodeJS.Timeout | undefined;
+  #closed = false;
+
+  private constructor(clusterFile: string, voterFile: ClaimedVoterFile | undefined, warn: (text: string) => void) {
+    this.#clusterFile = clusterFile;
+    this.#voterFile = voterFile;
+    this.#warn = warn;
+  }
+
+  /** @param warn Called when a file cannot be written, and again when it can. */
+  static async open(clusterFile: string, warn: (text: string) => void): Promise<CoordinatorFiles> {
+    const voterFile = await claimVoterFile(clusterFile).catch((error: Error) => {
+      if (error instanceof DirectoryInUseError) throw error;
+      warn(`This coordinator cannot vote: ${error.message}. Free some disk space, then restart it.`);
+      return undefined;
+    });
+    const files = new CoordinatorFiles(clusterFile, voterFile, warn);
+    files.#checkLater();
+    return files;
+  }
+
+  #checkLater(): void {
+    this.#check = setTimeout(() => void this.#writeMissing().then(() => this.#closed || this.#checkLater()), CHECK_MS);
+  }
+
+  /** Writes the files again that somebody has deleted, or that could not be written. */
+  async #writeMissing(): Promise<void> {
+    if (!(await exists(path.dirname(this.#clusterFile)))) return;
+    if (this.#cluster && (this.#clusterFailed || !(await exists(this.#clusterFile)))) this.saveCluster(this.#cluster);
+    const claimed = this.#voterFile;
+    if (!claimed || !this.#voter) return;
+    // Without the lock, another coordinator would use the same vote (V2).
+    if (!(await exists(path.join(lockOf(claimed.file), LOCK_FILE)))) {
+      await claimed.release();
+      this.#voterFile = await lockVoterFile(claimed.file).catch((error: Error) => {
+        this.#warn(`This coordinator cannot vote: ${error.message}. Restart it.`);
+        return undefined;
+      });
+    }
+    if (!(await exists(claimed.file))) this.saveVoter(this.#voter);
+  }
+
+  /** @throws KvError as `readClusterFile` does */
+  readCluster(): ClusterFile | undefined {
+    this.#cluster = readClusterFile(this.#clusterFile);
+    return this.#cluster;
+  }
+
+  /**
+   * Returns this coordinator's vote, unless it belongs to an earlier cluster: then it would refuse
+   * everything in this one.
+   * @throws KvError as `readClusterFile` does
+   */
+  readVoter(cluster: ClusterId | undefined): LocalVoterFile | undefined {
+    const found = this.#voterFile && (readJson(this.#voterFile.file) as LocalVoterFile | undefined);
+    this.#voter = found?.cluster === cluster ? found : undefined;
+    return this.#voter;
+  }
+
+  /** Returns whether the vote is on disk. If not, it must not be told to anybody. */
+  saveVoter(record: LocalVoterFile): boolean {
+    if (!this.#voterFile) return false;
+    this.#voter = record;
+    const { file } = this.#voterFile;
+    try {
+      writeDurably(file, record, (written) => renameSync(written, file));
+    } catch (error) {
+      if (!this.#voterFailed)
+        this.#warn(`This coordinator cannot vote until ${file} can be written: ${(error as Error).message}`);
+      this.#voterFailed = true;
+      return false;
+    }
+    if (this.#voterFailed) this.#warn(`This coordinator can vote again: ${file} was written`);
+    this.#voterFailed = false;
+    return true;
+  }
+
+  /**
+   * Writes the cluster file. If that fails, tries again every second.
+   * @param isNew The cluster was created just now, and has no data yet (C0).
+   * @throws Error if it is new, and the file belongs to another cluster by now
+   */
+  saveCluster(content: ClusterFile, isNew = false): void {
+    const file = this.#clusterFile;
+    this.#cluster = content;
+    try {
+      writeDurably(file, content, (written) => installClusterFile(written, file, content.cluster));
+    } catch (error) {
+      if (isNew && error instanceof OtherClusterError) throw error;
+      const join = content.addresses.map((address) => ` --join ${address}`).join("");
+      const why = (error as Error).message;
+      if (!this.#clusterFailed)
+        this.#warn(`Cannot write ${file}: ${why}. The cluster works, but a restart needs${join}`);
+      this.#clusterFailed = true;
+      return;
+    }
+    if (this.#clusterFailed) this.#warn(`${file} was written`);
+    this.#clusterFailed = false;
+  }
+
+  async close(): Promise<void> {
+    this.#closed = true;
+    clearTimeout(this.#check);
+    await this.#writeMissing();
+    await this.#voterFile?.release();
+  }
+}
+
+/** Writes a cluster file even if there is one of another cluster. */
+export function replaceClusterFile(file: string, content: ClusterFile): void {
+  writeDurably(file, content, (written) => renameSync(written, file));
+}
+
+class OtherClusterError extends Error {}
+
+/** Renames a new cluster file, but never replaces the file of another cluster. */
+function installClusterFile(written: string, file: string, cluster: ClusterId): void {
+  try {
+    linkSync(written, file); // unlike a rename, this fails if the file exists
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
+    if (readClusterFile(file)?.cluster !== cluster)
+      throw new OtherClusterError("another coordinator has just created a cluster with this file");
+    renameSync(written, file);
+  }
+}
+
+/** Writes a temporary file and syncs it. @param install Renames it. */
+function writeDurably(file: string, content: object, install: (written: string) => void): void {
+  const directory = path.dirname(file);
+  mkdirSync(directory, { recursive: true });
+  const temporary = `${file}.${process.pid}.new`;
+  try {
+    writeFileSync(temporary, `${JSON.stringify(content)}\n`, { mode: 0o600, flush: true });
+    install(temporary);
+  } finally {
+    rmSync(temporary, { force: true });
+  }
+  syncDirectory(directory);
+}
+
+function syncDirectory(directory: string): void {
+  const handle = openSync(directory, "r");
+  try {
+    fsyncSync(handle);
+  } finally {
+    closeSync(handle);
+  }
+}

@@ -1,0 +1,151 @@
+// The command `atomic`. It reads further lines, until `commit` sends all of them at once:
+//
+//   > atomic
+//   atomic> check email:a absent
+//   atomic> put email:a user:1
+//   atomic> commit
+//
+// Without `commit`, nothing is sent: the input may have ended too early, as in a broken pipe.
+
+import { TTL_MS_MAX } from "../../../shared/limits.ts";
+import { type AtomicChange, atomicBytes, type AtomicCheck } from "../../../shared/protocol/atomic.ts";
+import {
+  type Arguments,
+  type ArgumentSpec,
+  commandNamed,
+  type CommandSpec,
+  type ShellContext,
+  KEY,
+  VALUE,
+} from "../command.ts";
+import { DEL, PUT, valueOf } from "./data.ts";
+import { HELP } from "./builtins.ts";
+import { DECR, INCR } from "./updates.ts";
+import { UsageError } from "../failure.ts";
+import { parseCommand, parseDuration, required, splitWords, withoutId } from "../parse.ts";
+import { countOf, safeText, truncate } from "../text.ts";
+
+/** What was typed so far. */
+interface Draft {
+  readonly checks: AtomicCheck[];
+  readonly changes: AtomicChange[];
+}
+
+export const ATOMIC: CommandSpec = {
+  name: "atomic",
+  group: "data",
+  args: [],
+  help: "change several keys at one moment, or none",
+  details: [
+    "The next lines are only collected. `commit` sends them, `cancel` drops them:",
+    "  check <key> <version>   only if the key still has this version",
+    "  check <key> absent      only if the key has no value",
+    "  put, del, incr, decr    as usual, but without a level",
+    "`get <key> --json` shows versions. If a check does not hold, nothing changes.",
+    "A single command reads these lines from standard input:",
+    "  printf 'decr ann 5\\nincr bob 5\\ncommit\\n' | ./runtime atomic",
+  ],
+  examples: ["atomic"],
+  writes: true,
+  checkWith: () => "get <key>",
+  run: async (context) => {
+    const draft: Draft = { checks: [], changes: [] };
+    const isWanted = await collect(context, draft);
+    if (!isWanted) return { lines: ["Nothing was sent."], json: { status: "ok", sent: false } };
+    const answer = await context.call<"atomic">({ op: "atomic", ...draft });
+    const done = draft.changes.length === 0 ? "All checks hold" : `Made ${countOf(draft.changes.length, "change")}`;
+    return { lines: [`${done} (version ${answer.version})`], json: withoutId(answer) };
+  },
+};
+
+/** Reads lines until `commit` or `cancel`. @returns whether to commit */
+async function collect(context: ShellContext, draft: Draft): Promise<boolean> {
+  const commands = [...collecting(draft), COMMIT, CANCEL, HELP];
+  let mistake: unknown;
+  for (;;) {
+    const count = draft.checks.length + draft.changes.length;
+    const line = await context.readLine(count === 0 ? "atomic> " : `atomic (${countOf(count, "line")})> `, commands);
+    if (line === undefined) throw mistake ?? new UsageError("`commit` is missing at the end, so nothing was sent");
+    try {
+      const words = splitWords(line);
+      if (words.length === 0) continue;
+      refuseOthers(words[0]?.text ?? "", commands, context);
+      const { command, args } = parseCommand(words, commands);
+      if (command === CANCEL) return false;
+      if (command === COMMIT) break;
+      context.print((await command.run({ ...context, commands }, args)).lines);
+    } catch (error) {
+      // The other lines still belong to this command. They must not be carried out one by one.
+      mistake ??= nothingSent(error, line);
+      context.report(error);
+    }
+  }
+  // Somebody may have pasted the lines, and not have seen the error.
+  if (mistake === undefined || (await context.confirm("A wrong line was left out. Commit the others?"))) return true;
+  throw mistake;
+}
+
+/** @throws UsageError for a command that works elsewhere, such as `get` */
+function refuseOthers(typed: string, commands: readonly CommandSpec[], context: ShellContext): void {
+  if (commandNamed(typed, commands) || !commandNamed(typed, context.commands)) return;
+  throw new UsageError(`${typed} cannot be part of a transaction`, { hint: "first `commit` or `cancel`" });
+}
+
+function nothingSent(error: unknown, line: string): unknown {
+  if (!(error instanceof UsageError)) return error;
+  return new UsageError(`nothing was sent, because of "${safeText(truncate(line, 40))}": ${error.message}`, error);
+}
+
+const VERSION: ArgumentSpec = { name: "version|absent", kind: "version" };
+
+/** A command of one line. It only takes a note. */
+function noting(
+  { name, help, aliases }: Pick<CommandSpec, "name" | "help" | "aliases">,
+  example: string,
+  args: readonly ArgumentSpec[],
+  note: (args: Arguments, context: ShellContext) => unknown = () => undefined,
+): CommandSpec {
+  const run: CommandSpec["run"] = async (context, given) => {
+    await note(given, context);
+    return { lines: [], json: {} };
+  };
+  return { name, help, ...(aliases && { aliases }), group: "data", args, examples: [example], run };
+}
+
+const COMMIT = noting({ name: "commit", help: "make all changes now, if all checks hold" }, "commit", []);
+const CANCEL = noting({ name: "cancel", aliases: ["exit", "quit"], help: "forget these lines" }, "cancel", []);
+
+/** The commands that add to a draft. */
+function collecting({ checks, changes }: Draft): readonly CommandSpec[] {
+  const check = { name: "check", help: "only if the key has this version, or no value" };
+  const increment = (args: Arguments, sign: bigint): void => {
+    const by = sign * BigInt(args.words["by"] ?? "1");
+    changes.push({ op: "increment", key: required(args, "key"), by: String(by) });
+  };
+  return [
+    noting(check, "check email:a absent", [KEY, VERSION], (args) => {
+      const version = required(args, VERSION.name);
+      checks.push({ key: required(args, "key"), version: version === "absent" ? null : version });
+    }),
+    {
+      ...noting(PUT, "put apple 123", [KEY, VALUE], async (args, context) => {
+        if (args.words["value"] === "-" || args.options["file"] === "-")
+          throw new UsageError("standard input has these lines", { hint: "use --file with the name of a file" });
+        const { ttl } = args.options;
+        const lifetime = ttl === undefined ? {} : { ttlMs: parseDuration(ttl, TTL_MS_MAX) };
+        const put = {
+          op: "put",
+          key: required(args, "key"),
+          value: await valueOf(context, args),
+          ...lifetime,
+        } as const;
+        atomicBytes(checks, [...changes, put]);
+        changes.push(put);
+      }),
+      options: (PUT.options ?? []).filter(({ name }) => !name.startsWith("if-")),
+    },
+    noting(DEL, "del apple", [KEY], (args) => changes.push({ op: "delete", key: required(args, "key") })),
+    noting(INCR, "incr stock 5", INCR.args, (args) => increment(args, 1n)),
+    noting(DECR, "decr stock 5", INCR.args, (args) => increment(args, -1n)),
+  ];
+}

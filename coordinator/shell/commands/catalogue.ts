@@ -1,0 +1,56 @@
+// All commands of the shell, in the order in which `help` shows them.
+
+import type { CommandSpec } from "../command.ts";
+import { ADDNODE, CANCEL, OPS, PLAN, RECOVER, REMOVENODE, REPAIR, SETREPLICA, STEPDOWN } from "./cluster.ts";
+import { ATOMIC } from "./atomic.ts";
+import { DEL, GET, PUT, SCAN, WHERE } from "./data.ts";
+import { EXPORT, IMPORT } from "./import-export.ts";
+import { RESTORE } from "./restore.ts";
+import { RETYPE } from "./retype.ts";
+import { CLEAR, CONSISTENCY, EXIT, HELP, LOGS, SWITCH } from "./builtins.ts";
+import { APPEND, DECR, EXPIRE, INCR, PERSIST, TTL_OF } from "./updates.ts";
+import { CLIENTS, METRICS, NODES, RING, SHOW, SLOWLOG, STATS, STATUS } from "./view.ts";
+import { WATCH } from "./watch.ts";
+
+export const COMMANDS: readonly CommandSpec[] = [
+  PUT,
+  GET,
+  DEL,
+  INCR,
+  DECR,
+  APPEND,
+  TTL_OF,
+  EXPIRE,
+  PERSIST,
+  ATOMIC,
+  SCAN,
+  WATCH,
+  EXPORT,
+  IMPORT,
+  RESTORE,
+  RETYPE,
+  ADDNODE,
+  REMOVENODE,
+  SETREPLICA,
+  PLAN,
+  REPAIR,
+  STEPDOWN,
+  RECOVER,
+  OPS,
+  CANCEL,
+  SHOW,
+  STATS,
+  STATUS,
+  NODES,
+  RING,
+  WHERE,
+  METRICS,
+  SLOWLOG,
+  CLIENTS,
+  LOGS,
+  CONSISTENCY,
+  SWITCH,
+  HELP,
+  CLEAR,
+  EXIT,
+];

@@ -1,0 +1,192 @@
+// The commands export and import. The file has one key per line:
+//
+//   {"key":"apple","value":"123"}
+//   {"key":"photo","value":{"base64":"/9j/4AAQ"}}
+//   {"key":"session:1","value":"x","expiresAt":1893456000000}
+//   {"key":"pear","deleted":true}                                only in the files of `follow`
+//
+// An export is not a snapshot: every value is as it was when it was read. A key that exists during
+// the whole export appears exactly once. An import overwrites keys, so one that was interrupted can
+// be run again.
+
+import { KvError } from "../../../shared/errors.ts";
+import type { WireValue } from "../../../shared/model/record.ts";
+import { sameValue } from "../../../shared/model/value.ts";
+import { type CommandSpec, type ShellContext, PREFIX } from "../command.ts";
+import { pagesOf } from "./data.ts";
+import { InterruptedError, UsageError } from "../failure.ts";
+import { required } from "../parse.ts";
+import { persist } from "../retry.ts";
+import { type Entry, LIFETIMES, type PlacedEntry, readEntries } from "../import/read-entries.ts";
+import { countOf, safeText, truncate } from "../text.ts";
+
+/** /dev/stdout must not be renamed either: with root's rights, that would replace the device. */
+export const STANDARD_OUTPUT: readonly string[] = ["-", "/dev/stdout"];
+
+/** Keys that are stored at the same time. */
+const AT_A_TIME = 64;
+
+export const EXPORT: CommandSpec = {
+  name: "export",
+  group: "data",
+  args: [{ name: "file", kind: "file" }, PREFIX],
+  options: [{ name: "force", help: "replace the file if it exists" }],
+  help: "write keys and values to a file",
+  details: [
+    'The file has lines such as {"key":"apple","value":"123"}.',
+    "- is standard output: ./runtime export - | gzip > backup.gz",
+  ],
+  examples: ["export backup.ndjson", "export users.ndjson user:"],
+  run: async (context, args) => {
+    const file = required(args, "file");
+    const replace = args.options["force"] !== undefined;
+    const isOutput = STANDARD_OUTPUT.includes(file);
+    if (isOutput && context.json) throw new UsageError("--json does not work with -: name a file");
+    let keys = 0;
+    const texts = exported(context, args.words["prefix"] ?? "", (count) => {
+      keys = count;
+      if (!isOutput || !context.isTerminal) context.progress(`export: ${countOf(keys, "key")}`);
+    });
+    await context.files.write(file, texts, { replace });
+    const message = [`Exported ${countOf(keys, "key")} to ${isOutput ? "standard output" : safeText(file)}.`];
+    return { ...(isOutput ? { lines: [], notes: message } : { lines: message }), json: { status: "ok", file, keys } };
+  },
+};
+
+export const IMPORT: CommandSpec = {
+  name: "import",
+  group: "data",
+  args: [{ name: "file", kind: "file" }],
+  options: [{ name: "if-absent", help: "keep the values of existing keys" }],
+  help: "store keys and values from a file",
+  details: [
+    "Reads what export writes, JSON, CSV with the columns key and value,",
+    "and the JSON of etcdctl and consul kv export.",
+    "Checks the whole file first. Overwrites existing keys.",
+    "If it was interrupted, run it again.",
+    "- is standard input: zcat backup.gz | ./runtime import -",
+  ],
+  examples: ["import backup.ndjson"],
+  writes: true,
+  repeatable: true,
+  run: async (context, args) => {
+    const file = required(args, "file");
+    const ifAbsent = args.options["if-absent"] !== undefined;
+    const ignored = new Set<string>();
+    const { keys, kept } = await readAll(context, { file, ifAbsent, ignored });
+    const others = ifAbsent ? ` Kept ${countOf(kept, "key")} that had a value.` : "";
+    const names = [...ignored].slice(0, 5).map((name) => safeText(truncate(name, 40)));
+    return {
+      lines: [`Imported ${countOf(keys, "key")} from ${nameOf(file)}.${others}`],
+      notes: names.length === 0 ? [] : [`Not used: ${names.join(", ")}. To let keys expire, name it ${LIFETIMES}.`],
+      json: { status: "ok", file, keys, ...(ifAbsent && { kept }) },
+    };
+  },
+};
+
+/** The lines of the file, in pieces. @param written Gets the number of keys so far. */
+async function* exported(
+  context: ShellContext,
+  prefix: string,
+  written: (keys: number) => void,
+): AsyncGenerator<string> {
+  let keys = 0;
+  for await (const { entries = [] } of pagesOf(context, { prefix, values: true })) {
+    checkStillWanted(context);
+    yield entries.map(({ key, value, expiresAt }) => `${JSON.stringify({ key, value, expiresAt })}\n`).join("");
+    keys += entries.length;
+    written(keys);
+  }
+}
+
+function nameOf(file: string): string {
+  return file === "-" ? "standard input" : safeText(file);
+}
+
+/**
+ * Checks a file before it stores anything. Standard input and pipes can only be read once.
+ * @returns how many keys were stored, and how many kept their value because of `ifAbsent`
+ */
+async function readAll(
+  context: ShellContext,
+  { file, ifAbsent, ignored }: { readonly file: string; readonly ifAbsent: boolean; readonly ignored: Set<string> },
+): Promise<{ readonly keys: number; readonly kept: number }> {
+  const valueBytesMax = await context.valueBytesMax();
+  const name = nameOf(file);
+  const read = (): AsyncIterable<readonly PlacedEntry[]> =>
+    groupsOf(readEntries(context.files.chunks(file), { file: name, valueBytesMax, ignored }));
+  let keys = 0;
+  let kept = 0;
+  let line = 0;
+  try {
+    const total = (await context.files.isRepeatable(file)) ? ` of ${await check(context, read())}` : "";
+    for await (const group of read()) {
+      checkStillWanted(context);
+      const answers = await Promise.all(group.map(({ entry }) => storeEntry(context, entry, ifAbsent)));
+      const stored = answers.filter(Boolean).length;
+      keys += stored;
+      kept += group.length - stored;
+      line = group.at(-1)?.line ?? 0;
+      context.progress(`import: ${keys + kept}${total} keys`);
+    }
+    return { keys, kept };
+  } catch (error) {
+    if (!(error instanceof UsageError && error.message.startsWith(`${name}:`))) throw error; // not about the content
+    const stored = line === 0 ? "nothing was stored" : `stored up to line ${line}`;
+    throw new UsageError(`${error.message} (${stored})`, { hint: error.hint });
+  }
+}
+
+/** @returns the number of entries @throws UsageError for the first one that is wrong */
+async function check(context: ShellContext, groups: AsyncIterable<readonly PlacedEntry[]>): Promise<number> {
+  let checked = 0;
+  for await (const group of groups) {
+    checkStillWanted(context);
+    checked += group.length;
+    context.progress(`import: checked ${countOf(checked, "key")}`);
+  }
+  return checked;
+}
+
+/**
+ * Entries that can be stored at the same time. Of one key that comes twice, the later line wins.
+ */
+async function* groupsOf(entries: AsyncIterable<PlacedEntry>): AsyncGenerator<readonly PlacedEntry[]> {
+  let group = new Map<string, PlacedEntry>();
+  for await (const placed of entries) {
+    if (group.size >= AT_A_TIME || group.has(placed.entry.key)) {
+      yield [...group.values()];
+      group = new Map();
+    }
+    group.set(placed.entry.key, placed);
+  }
+  if (group.size > 0) yield [...group.values()];
+}
+
+/** @returns false if the key has a value, and keeps it */
+export async function storeEntry(context: ShellContext, entry: Entry, ifAbsent: boolean): Promise<boolean> {
+  const { key, value } = entry;
+  if (value === null && ifAbsent) return false;
+  return await persist(context, async (attempt) => {
+    if (value === null) {
+      await context.call<"delete">({ op: "delete", key, consistency: "quorum" });
+      return true;
+    }
+    try {
+      await context.call<"put">({ op: "put", ...entry, value, consistency: "quorum", ...(ifAbsent && { ifAbsent }) });
+      return true;
+    } catch (error) {
+      if (!ifAbsent || !(error instanceof KvError) || error.code !== "CONDITION_FAILED") throw error;
+      return attempt > 1 && (await holds(context, key, value)); // an earlier attempt may have stored it
+    }
+  });
+}
+
+async function holds(context: ShellContext, key: string, value: WireValue): Promise<boolean> {
+  const found = await context.call<"get">({ op: "get", key });
+  return sameValue(found.value, value);
+}
+
+function checkStillWanted({ isCancelled: over }: ShellContext): void {
+  if (over) throw new InterruptedError();
+}

@@ -1,0 +1,107 @@
+// Compares a cluster with a state of its backup, and writes nothing. Everything that can refuse a
+// restore does so here, so a dry run finds what the real one would.
+import { KvError } from "../../../shared/errors.ts";
+import { KeyTable } from "../../../shared/model/key-hash-table.ts";
+import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
+import { valueBytes } from "../../../shared/model/record.ts";
+import type { PastState, SavedEntry, ShellContext } from "../command.ts";
+import { pagesOf } from "./data.ts";
+import { InterruptedError, UsageError } from "../failure.ts";
+import { countOf, safeText, truncate } from "../text.ts";
+
+/** Of the keys to restore, and of those to delete. */
+const NAMED_KEYS_MAX = 10_000;
+
+export interface RestoreScope {
+  readonly prefix: string;
+  /** Only keys that have no value are written, and none is deleted. */
+  readonly ifAbsent: boolean;
+}
+
+export interface Tally {
+  count: number;
+  /** The first of the keys. */
+  readonly keys: string[];
+}
+
+export interface RestorePlan {
+  readonly writes: Tally;
+  readonly deletes: Tally;
+  /** Writes that replace a value. */
+  readonly overwrites: number;
+  readonly unchanged: number;
+  /** Reads the files again. */
+  entriesToWrite(): AsyncGenerator<SavedEntry, void>;
+}
+
+/** @throws UsageError if the cluster would refuse an entry */
+export async function planRestore(context: ShellContext, state: PastState, scope: RestoreScope): Promise<RestorePlan> {
+  const { prefix, ifAbsent } = scope;
+  const valueBytesMax = await context.valueBytesMax();
+  const identityOf = ifAbsent ? ({ key }: SavedEntry): string => key : contentOf;
+  const present = new KeyTable();
+  const [writes, deletes]: [Tally, Tally] = [
+    { count: 0, keys: [] },
+    { count: 0, keys: [] },
+  ];
+  let compared = 0;
+  let inBoth = 0;
+  for await (const page of pagesOf(context, { prefix, values: !ifAbsent })) {
+    checkStillWanted(context);
+    for (const entry of page.entries ?? page.keys.map((key) => ({ key, value: "" }))) {
+      if (state.has(entry.key)) {
+        present.set(identityOf(entry), 1);
+        inBoth++;
+      } else if (!ifAbsent) add(deletes, entry.key);
+    }
+    compared += page.keys.length;
+    context.progress(`restore: compared ${countOf(compared, "key")}`);
+  }
+  const needsWrite = (entry: SavedEntry): boolean => present.get(identityOf(entry)) === 0;
+  let unchanged = 0;
+  for await (const entry of state.entries()) {
+    if (!entry.key.startsWith(prefix)) continue;
+    if (needsWrite(entry)) {
+      checkFits(entry, valueBytesMax);
+      add(writes, entry.key);
+    } else unchanged++;
+  }
+  return {
+    writes,
+    deletes,
+    overwrites: inBoth - unchanged,
+    unchanged,
+    entriesToWrite: async function* () {
+      if (writes.count === 0) return;
+      for await (const entry of state.entries()) if (entry.key.startsWith(prefix) && needsWrite(entry)) yield entry;
+    },
+  };
+}
+
+function add(tally: Tally, key: string): void {
+  tally.count++;
+  if (tally.keys.length < NAMED_KEYS_MAX) tally.keys.push(key);
+}
+
+function checkFits(entry: SavedEntry, valueBytesMax: number): void {
+  try {
+    parseCoordinatorRequest({ id: 0, op: "put", ...entry }, valueBytesMax);
+  } catch (error) {
+    if (!(error instanceof KvError)) throw error;
+    const what = `the key ${safeText(truncate(entry.key, 200))} cannot be restored, so nothing was changed`;
+    const bytes = valueBytes(entry.value);
+    if (bytes <= valueBytesMax) throw new UsageError(`${what}: ${error.message}`);
+    throw new UsageError(`${what}: its value has ${bytes} bytes, and this cluster's limit is ${valueBytesMax}`, {
+      hint: "start the cluster with the --max-value of the original one",
+    });
+  }
+}
+
+/** Equal for two entries if one need not replace the other. */
+function contentOf({ key, value, expiresAt }: SavedEntry): string {
+  return `${key}\0${expiresAt ?? ""}\0${JSON.stringify(value)}`;
+}
+
+export function checkStillWanted({ isCancelled }: ShellContext): void {
+  if (isCancelled) throw new InterruptedError();
+}

@@ -1,0 +1,150 @@
+// The command restore: point-in-time restore from a folder that `./runtime follow` writes.
+//
+// It verifies the files and compares them with the cluster (restore-plan.ts) before its first
+// write. Then it writes what is missing or different. Deletes come last, so a restore that stops
+// halfway has destroyed as little as possible.
+import { KvError } from "../../../shared/errors.ts";
+import { cursorCluster, parseCursor } from "../../../shared/protocol/cursor.ts";
+import { batchesOf } from "../batches.ts";
+import type { CommandSpec, PastState, Reply, ShellContext } from "../command.ts";
+import { pagesOf } from "./data.ts";
+import { storeEntry } from "./import-export.ts";
+import { UsageError } from "../failure.ts";
+import { required } from "../parse.ts";
+import { checkStillWanted, planRestore, type RestorePlan, type RestoreScope, type Tally } from "./restore-plan.ts";
+import { countOf, durationText, safeText, sizeText } from "../text.ts";
+
+/** Limits for the entries that are written concurrently. */
+const BATCH_KEYS = 64;
+const BATCH_BYTES = 8 * 1024 * 1024;
+/** A running follower writes a mark at least once a minute. */
+const GAP_MS = 90_000;
+/** After the last mark, changes may be lost with the end of a file, so a short gap counts, too. */
+const LAST_MARK_GAP_MS = 1_000;
+const TERMINAL_KEYS_MAX = 20;
+
+export const RESTORE: CommandSpec = {
+  name: "restore",
+  group: "data",
+  args: [{ name: "folder", kind: "file" }],
+  options: [
+    { name: "at", value: "time", help: 'now, "10m ago", or a time such as "2026-12-22 14:05"' },
+    { name: "prefix", value: "prefix", help: "only keys that begin with this text" },
+    { name: "if-absent", help: "only bring back missing keys, and delete nothing" },
+    { name: "dry-run", help: "verify the backup, and list what would change" },
+  ],
+  help: "bring keys back to an earlier moment",
+  details: [
+    "The folder is one that `./runtime follow <folder>` writes.",
+    "Keys get their values of that time, and newer keys are deleted.",
+    "A damaged backup is refused before the first write.",
+    "These are many writes, so stop your applications first.",
+    "If it was interrupted, run it again.",
+  ],
+  examples: ['restore backups --at "2026-12-22 14:05" --dry-run', 'restore backups --at "10m ago" --if-absent'],
+  writes: true,
+  repeatable: true,
+  run: async (context, args) => {
+    const { at = "", prefix = "" } = args.options;
+    const scope = { prefix, ifAbsent: args.options["if-absent"] !== undefined };
+    let isWriting = false;
+    const backup = await context.files.pastState(required(args, "folder"), at, (bytes) => {
+      checkStillWanted(context);
+      if (!isWriting) context.progress(`restore: checking the backup, read ${sizeText(bytes)}`);
+    });
+    try {
+      const { state, note } = backup;
+      if (note !== undefined) context.warn(note);
+      const plan = await planRestore(context, state, scope);
+      const isDryRun = args.options["dry-run"] !== undefined;
+      const otherCluster = await isOtherCluster(context, state);
+      if (otherCluster) await confirmOtherCluster(context, plan, isDryRun);
+      const facts = { at: state.mark.at, gapMs: state.gapMs, otherCluster };
+      isWriting = !isDryRun;
+      const reply = isDryRun ? dryRunReply(context, plan) : await apply(context, state, plan, scope);
+      return { ...reply, notes: markNotes(state), json: { status: "ok", ...facts, ...reply.json } };
+    } finally {
+      await backup.close();
+    }
+  },
+};
+
+async function isOtherCluster(context: ShellContext, { mark }: PastState): Promise<boolean> {
+  const { cluster } = await context.call<"status">({ op: "status" });
+  return cluster !== null && parseCursor(mark.cursor)?.cluster !== cursorCluster(cluster);
+}
+
+/** Filling an empty cluster destroys nothing, and neither does a second run after an interruption. */
+async function confirmOtherCluster(context: ShellContext, plan: RestorePlan, isDryRun: boolean): Promise<void> {
+  if (plan.deletes.count + plan.overwrites === 0) return;
+  context.warn(
+    "Warning: this is a backup of another cluster, and this cluster has data.\n" +
+      `Restoring it deletes ${countOf(plan.deletes.count, "key")} and overwrites ${plan.overwrites}.`,
+  );
+  if (isDryRun || !context.hasPerson || (await context.confirm("Restore it anyway?"))) return;
+  throw new KvError("CANCELLED", "Nothing was restored.");
+}
+
+async function apply(context: ShellContext, state: PastState, plan: RestorePlan, scope: RestoreScope): Promise<Reply> {
+  let restored = 0;
+  let { unchanged } = plan;
+  try {
+    for await (const batch of batchesOf(plan.entriesToWrite(), { keys: BATCH_KEYS, bytes: BATCH_BYTES })) {
+      checkStillWanted(context);
+      const stored = await Promise.all(batch.map((entry) => storeEntry(context, entry, scope.ifAbsent)));
+      for (const isStored of stored)
+        if (isStored) restored++;
+        else unchanged++;
+      context.progress(`restore: restored ${restored} of ${countOf(plan.writes.count, "key")}`);
+    }
+  } catch (error) {
+    if (!(error instanceof UsageError)) throw error;
+    // The status of a UsageError says that nothing was written.
+    throw new Error(`${error.message}, after ${countOf(restored, "key")} had been restored; run it again`);
+  }
+  const deleted = plan.deletes.count === 0 ? 0 : await deleteOthers(context, state, scope.prefix);
+  return {
+    lines: [`Restored ${countOf(restored, "key")} and deleted ${deleted}. ${unchanged} did not change.`],
+    json: { restored, deleted, unchanged, dryRun: false },
+  };
+}
+
+/** @returns how many keys were deleted */
+async function deleteOthers(context: ShellContext, state: PastState, prefix: string): Promise<number> {
+  let deleted = 0;
+  for await (const { keys } of pagesOf(context, { prefix, values: false })) {
+    checkStillWanted(context);
+    const others = keys.filter((key) => !state.has(key));
+    await Promise.all(others.map((key) => storeEntry(context, { key, value: null }, false)));
+    deleted += others.length;
+    context.progress(`restore: deleted ${countOf(deleted, "key")}`);
+  }
+  return deleted;
+}
+
+function dryRunReply({ isTerminal }: ShellContext, { writes, deletes, unchanged }: RestorePlan): Reply {
+  const keyLines = (verb: string, { count, keys }: Tally): readonly string[] => {
+    const named = (isTerminal ? keys.slice(0, TERMINAL_KEYS_MAX) : keys).map((key) => `  ${verb} ${safeText(key)}`);
+    return named.length === count ? named : [...named, `  … and ${count - named.length} more to ${verb}`];
+  };
+  return {
+    lines: [
+      `Would restore ${countOf(writes.count, "key")} and delete ${deletes.count}. ${unchanged} did not change.`,
+      ...keyLines("restore", writes),
+      ...keyLines("delete", deletes),
+    ],
+    json: {
+      restored: writes.count,
+      deleted: deletes.count,
+      unchanged,
+      dryRun: true,
+      keys: { restored: writes.keys, deleted: deletes.keys },
+    },
+  };
+}
+
+function markNotes({ mark, gapMs, isLast }: PastState): readonly string[] {
+  const state = `This is the state of ${mark.at}.`;
+  if (gapMs <= (isLast ? LAST_MARK_GAP_MS : GAP_MS)) return [state];
+  return [state, `It is ${durationText(gapMs)} older than you asked: the backup has no mark in between.`];
+}

@@ -1,0 +1,127 @@
+// Commands that change a key in one atomic step: counters, append, and expiry.
+
+import { TTL_MS_MAX } from "../../../shared/limits.ts";
+import type { GetAnswer } from "../../../shared/protocol/client-messages.ts";
+import {
+  type Arguments,
+  type CommandSpec,
+  type OptionSpec,
+  type Reply,
+  type ShellContext,
+  KEY,
+  VALUE,
+} from "../command.ts";
+import { notFound, nullIfAbsent, valueOf } from "./data.ts";
+import { UsageError } from "../failure.ts";
+import { parseDuration, quoteWord, required, withoutId } from "../parse.ts";
+import { countOf, durationText, safeText } from "../text.ts";
+
+const INTEGER = /^-?\d{1,19}$/;
+
+const MAX: OptionSpec = { name: "max", value: "n", help: "the counter stays as it is if it would pass this" };
+const TTL: OptionSpec = { name: "ttl", value: "time", help: "let a new counter expire after 30s, 1h, …" };
+
+export const INCR: CommandSpec = {
+  name: "incr",
+  aliases: ["increment"],
+  group: "data",
+  args: [KEY, { name: "by", kind: "integer", optional: true }],
+  options: [MAX, TTL],
+  help: "add to a counter",
+  details: ["A key without a value counts as 0."],
+  examples: ["incr visits", "incr stock -5", "incr logins:ann --max 3 --ttl 1h"],
+  writes: true,
+  checkWith,
+  run: (context, args) => increment(context, args, args.words["by"] ?? "1"),
+};
+
+export const DECR: CommandSpec = {
+  name: "decr",
+  aliases: ["decrement"],
+  group: "data",
+  args: INCR.args,
+  help: "subtract from a counter",
+  examples: ["decr stock", "decr stock 5"],
+  writes: true,
+  checkWith,
+  run: (context, args) => increment(context, args, String(-BigInt(args.words["by"] ?? "1"))),
+};
+
+export const APPEND: CommandSpec = {
+  name: "append",
+  group: "data",
+  args: [KEY, VALUE],
+  help: "add text to the end of a value",
+  examples: ['append log "started; "'],
+  writes: true,
+  checkWith,
+  run: async (context, args) => {
+    const key = required(args, "key");
+    const value = await valueOf(context, args);
+    const answer = await context.call<"append">({ op: "append", key, value });
+    const lines = [`${safeText(key)} has ${countOf(answer.bytes ?? 0, "byte")}`];
+    return { lines, json: { status: "ok", key, ...withoutId(answer) } };
+  },
+};
+
+export const TTL_OF: CommandSpec = {
+  name: "ttl",
+  group: "data",
+  args: [KEY],
+  help: "when a key expires",
+  examples: ["ttl session:1"],
+  run: async (context, args) => {
+    const key = required(args, "key");
+    const answer = await nullIfAbsent(context.call<"get">({ op: "get", key }));
+    if (answer === null) return notFound(key);
+    const { ttlMs, expiresAt, version } = answer;
+    return { lines: [lifetimeText(key, ttlMs)], json: { status: "ok", key, ttlMs, expiresAt, version } };
+  },
+};
+
+export const EXPIRE: CommandSpec = {
+  name: "expire",
+  group: "data",
+  args: [KEY, { name: "time", kind: "duration" }],
+  help: "let a key expire after some time",
+  examples: ["expire session:1 30m"],
+  writes: true,
+  checkWith: (args) => `ttl ${quoteWord(required(args, "key"))}`,
+  run: (context, args) => expire(context, args, parseDuration(required(args, "time"), TTL_MS_MAX)),
+};
+
+export const PERSIST: CommandSpec = {
+  name: "persist",
+  group: "data",
+  args: [KEY],
+  help: "let a key never expire",
+  examples: ["persist session:1"],
+  writes: true,
+  checkWith: EXPIRE.checkWith as (args: Arguments) => string,
+  run: (context, args) => expire(context, args, null),
+};
+
+function checkWith(args: Arguments): string {
+  return `get ${quoteWord(required(args, "key"))}`;
+}
+
+async function increment(context: ShellContext, args: Arguments, by: string): Promise<Reply> {
+  const key = required(args, "key");
+  const { max, ttl } = args.options;
+  if (max !== undefined && !INTEGER.test(max)) throw new UsageError(`--max is a whole number, not ${safeText(max)}`);
+  const ttlMs = ttl === undefined ? {} : { ttlMs: parseDuration(ttl, TTL_MS_MAX) };
+  const answer = await context.call<"increment">({ op: "increment", key, by, ...(max && { max }), ...ttlMs });
+  const reply = { lines: [`${safeText(key)} -> ${answer.value}`], json: { status: "ok", key, ...withoutId(answer) } };
+  return answer.applied === false ? { ...reply, notes: [`(not changed: it would pass ${max})`] } : reply;
+}
+
+async function expire(context: ShellContext, args: Arguments, ttlMs: number | null): Promise<Reply> {
+  const key = required(args, "key");
+  const answer = await nullIfAbsent(context.call<"expire">({ op: "expire", key, ttlMs }));
+  if (answer === null) return notFound(key);
+  return { lines: [lifetimeText(key, ttlMs ?? undefined)], json: { status: "ok", key, ttlMs, ...withoutId(answer) } };
+}
+
+function lifetimeText(key: string, ttlMs: GetAnswer["ttlMs"]): string {
+  return ttlMs === undefined ? `${safeText(key)} never expires` : `${safeText(key)} expires in ${durationText(ttlMs)}`;
+}

@@ -1,0 +1,213 @@
+// Commands that show the cluster: show, stats, status, nodes, ring, metrics, slowlog and clients.
+
+import { KvError } from "../../../shared/errors.ts";
+import type {
+  AnswerTo,
+  ClientStatus,
+  CoordinatorMessage,
+  MetricsAnswer,
+  NodeStatus,
+  OperationWindow,
+  StatsAnswer,
+  StatusAnswer,
+} from "../../../shared/protocol/client-messages.ts";
+import type { CommandSpec, ShellContext } from "../command.ts";
+import { withoutId } from "../parse.ts";
+import {
+  keysText,
+  NO_NODES,
+  NODE_COLUMNS,
+  nodeDetailLines,
+  nodeLines,
+  ringLines,
+  slowLines,
+  statusLines,
+} from "../render.ts";
+import { countOf, durationText, roundedText, safeText, sizeText, type Style, tableLines, truncate } from "../text.ts";
+
+/** A command that asks one question, and shows the answer. */
+function view<Op extends "stats" | "ring" | "metrics" | "slowlog" | "clients">(
+  op: Op,
+  linesOf: (answer: AnswerTo<Op>, context: ShellContext) => readonly string[],
+): CommandSpec["run"] {
+  return async (context) => {
+    const answer = await context.call<Op>({ op } as CoordinatorMessage & { readonly op: Op });
+    return { lines: linesOf(answer, context), json: withoutId(answer) };
+  };
+}
+
+export const SHOW: CommandSpec = {
+  name: "show",
+  group: "inspect",
+  args: [],
+  help: "nodes and their number of keys",
+  examples: ["show"],
+  run: async (context) => {
+    const { nodes } = await context.call<"status">({ op: "status" });
+    const lines = nodes.map((node) => `  ${node.id} (${node.address}, keys=${keysText(node)}${unlessUp(node)})`);
+    return { lines: ["Active Nodes:", ...lines], json: { status: "ok", nodes } };
+  },
+};
+
+export const STATS: CommandSpec = {
+  name: "stats",
+  group: "inspect",
+  args: [],
+  help: "number of nodes and keys",
+  details: ["Total Keys counts every copy of a key, Distinct Keys counts each key once."],
+  examples: ["stats"],
+  run: view("stats", statsLines),
+};
+
+export const STATUS: CommandSpec = {
+  name: "status",
+  group: "inspect",
+  args: [{ name: "id", kind: "node", optional: true }],
+  help: "overview of the cluster, or of one node",
+  examples: ["status", "status A"],
+  run: async (context, args) => {
+    const answer = await context.call<"status">({ op: "status" });
+    const id = args.words["id"] ?? (context.connection.kind === "node" ? context.connection.name : undefined);
+    if (id === undefined) {
+      const lines = statusLines(answer, context.style, context.restartCommand(answer.cluster));
+      return { lines, json: withoutId(answer) };
+    }
+    const node = findNode(answer, id);
+    return { lines: nodeDetailLines(node, context.style), json: { status: "ok", ...node } };
+  },
+};
+
+export const NODES: CommandSpec = {
+  name: "nodes",
+  group: "inspect",
+  args: [],
+  help: "state and load of all nodes",
+  details: NODE_COLUMNS,
+  examples: ["nodes"],
+  run: async (context) => {
+    const { nodes } = await context.call<"status">({ op: "status" });
+    const lines = nodes.length === 0 ? [NO_NODES] : nodeLines(nodes, context.style);
+    return { lines, json: { status: "ok", nodes } };
+  },
+};
+
+export const RING: CommandSpec = {
+  name: "ring",
+  group: "inspect",
+  args: [],
+  help: "how the slots are distributed over the nodes",
+  examples: ["ring"],
+  run: view("ring", (answer, context) => ringLines(answer, context)),
+};
+
+export const METRICS: CommandSpec = {
+  name: "metrics",
+  group: "inspect",
+  args: [],
+  help: "number and latency of operations",
+  details: ["For the last minute and the last 15 minutes."],
+  examples: ["metrics"],
+  run: view("metrics", (answer, context) => metricsLines(answer, context.style)),
+};
+
+export const SLOWLOG: CommandSpec = {
+  name: "slowlog",
+  group: "inspect",
+  args: [],
+  help: "slow operations, and what they waited for",
+  details: [
+    "The latest 128 operations that took at least 100 ms.",
+    "queued    time until it was sent to replicas: it waited for earlier writes",
+    "          of its key, or its slot was moving to other nodes",
+    "replicas  time until enough replicas had answered",
+    "slowest   the nodes that answered last",
+    "key       of a scan: its prefix",
+  ],
+  examples: ["slowlog"],
+  run: view("slowlog", (answer, context) => slowLines(answer.operations, context)),
+};
+
+export const CLIENTS: CommandSpec = {
+  name: "clients",
+  group: "inspect",
+  args: [],
+  help: "connected clients and their traffic",
+  examples: ["clients"],
+  run: view("clients", (answer, context) => clientLines(answer.clients, context.style)),
+};
+
+/** Only these are shown. `--json` has all clients. */
+const CLIENTS_SHOWN = 30;
+
+function clientLines(clients: readonly ClientStatus[], style: Style): readonly string[] {
+  const titles = ["client", ">requests", ">watches", ">received", ">sent", ">unread", ""];
+  const rows = clients
+    .slice(0, CLIENTS_SHOWN)
+    .map((client) => [
+      client.address,
+      String(client.requests),
+      String(client.watches ?? 0),
+      ...[client.receivedBytes, client.sentBytes, client.unreadBytes].map(sizeText),
+      client.paused ? style.yellow("paused") : "",
+    ]);
+  const more = clients.length - rows.length;
+  return [...tableLines(titles, rows, style), ...(more > 0 ? [style.dim(`${countOf(more, "more client")}`)] : [])];
+}
+
+function unlessUp(node: NodeStatus): string {
+  return node.state === "up" ? "" : `, ${node.state}`;
+}
+
+function statsLines(answer: StatsAnswer, { isTerminal, style }: ShellContext): readonly string[] {
+  return [
+    "[System Stats]",
+    `Nodes: ${answer.nodes}`,
+    `Total Keys: ${answer.totalKeys}`,
+    `Avg Keys per Node: ${roundedText(answer.averageKeys)}`,
+    `Distinct Keys: ${answer.distinctKeys}`,
+    ...(answer.notes ?? []).map((note) => `Not exact: ${note}.`),
+    ...(isTerminal && answer.totalKeys > answer.distinctKeys
+      ? [style.dim("Total Keys counts each copy of a key.")]
+      : []),
+  ];
+}
+
+function findNode(answer: StatusAnswer, id: string): NodeStatus {
+  const node =
+    answer.nodes.find((candidate) => candidate.id === id) ??
+    answer.nodes.find((candidate) => candidate.id.toLowerCase() === id.toLowerCase());
+  if (node) return node;
+  const ids = answer.nodes.map((candidate) => candidate.id).join(", ");
+  throw new KvError("NO_SUCH_NODE", `there is no node ${safeText(truncate(id, 70))}. The nodes are: ${ids}`);
+}
+
+export function metricsLines(answer: MetricsAnswer, style: Style): readonly string[] {
+  const titles = ["op", "level", "last", ">ok", ">failed", ">unknown", ">per s", ">p50", ">p99", ">max"];
+  const recent = answer.operations.filter(({ last15Minutes: { ok, failed, unknown } }) => ok + failed + unknown > 0);
+  const rows = recent.flatMap(({ operation, level, lastMinute, last15Minutes }) => [
+    [operation, level, "1 min", ...windowCells(lastMinute, style)],
+    ["", "", "15 min", ...windowCells(last15Minutes, style)],
+  ]);
+  const load = [
+    `in flight ${answer.inFlight}`,
+    `queued ${answer.queued}`,
+    `refused ${answer.shed}`,
+    `in doubt ${answer.inDoubt}`,
+    countOf(answer.readRepairs, "read repair"),
+    ...(answer.slotsHeld > 0 ? [`${countOf(answer.slotsHeld, "slot")} on hold`] : []),
+  ].join(", ");
+  const table = rows.length === 0 ? ["No operations in the last 15 minutes."] : tableLines(titles, rows, style);
+  return [...table, style.dim(load)];
+}
+
+function windowCells(window: OperationWindow, style: Style): readonly string[] {
+  const { ok, failed, unknown, perSecond } = window;
+  const times = [window.p50Ms, window.p99Ms, window.maxMs];
+  return [
+    String(ok),
+    failed === 0 ? "0" : style.yellow(String(failed)),
+    unknown === 0 ? "0" : style.red(String(unknown)),
+    String(perSecond < 10 ? roundedText(perSecond) : Math.round(perSecond)),
+    ...times.map((ms) => (ok + failed + unknown === 0 ? "-" : durationText(ms))),
+  ];
+}

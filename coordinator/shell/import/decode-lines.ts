@@ -1,0 +1,112 @@
+// Turns the bytes of a file into lines of text. It reads UTF-8, with or without a byte-order mark,
+// and UTF-16 with one, as Windows PowerShell and Excel write it.
+//
+// Other encodings have no mark that tells them apart, and guessing wrong would store garbage. So
+// such a file is refused, with the line and what to type.
+
+import { IMPORT_LINE_BYTES_MAX } from "../../../shared/limits.ts";
+import { UsageError } from "../failure.ts";
+import { asLinesWith } from "./foreign-formats.ts";
+
+/** One line of a file. */
+export interface Line {
+  /** The first one is 1. */
+  readonly number: number;
+  /** With its line end. */
+  readonly text: string;
+}
+
+/** The first bytes of files that are not text, and what to do with them. */
+const NOT_TEXT: readonly (readonly [start: readonly number[], what: string, hint: string])[] = [
+  [[0x1f, 0x8b], "the file is compressed with gzip", "unpack it on the way: zcat backup.gz | ./runtime import -"],
+  [
+    [0x50, 0x4b, 0x03, 0x04],
+    "the file is a spreadsheet or a ZIP archive",
+    "save it as CSV (UTF-8) in the spreadsheet, or unpack it",
+  ],
+];
+const MARK_BYTES_MAX = 4;
+
+const CONVERT =
+  "save it as UTF-8, or convert it from its encoding, such as WINDOWS-1252 or GBK: iconv -f <encoding> -t UTF-8 old > new";
+
+const NUL = "there is a NUL character, as in UTF-16 without a byte-order mark";
+const CONVERT_UTF_16 = CONVERT.replace("WINDOWS-1252 or GBK", "UTF-16LE");
+
+/** Some programs end lines with a carriage return alone. */
+const LINE_END = /(?<=\n)|(?<=\r)(?!\n)/;
+
+/** @throws UsageError without the name of the file */
+export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Line, undefined> {
+  let number = 0;
+  let rest = "";
+  const split = function* (text: string): Iterable<Line> {
+    for (const line of text.split(LINE_END)) {
+      number++;
+      if (line.includes("\0")) throw new UsageError(`:${number}: ${NUL}`, { hint: CONVERT_UTF_16 });
+      yield { number, text: line };
+    }
+  };
+  for await (const text of textsOf(chunks, () => number + 1)) {
+    const end = text.lastIndexOf("\n") + 1;
+    if (end > 0) {
+      yield* split(rest + text.slice(0, end));
+      rest = "";
+    }
+    rest += text.slice(end);
+    if (rest.length > IMPORT_LINE_BYTES_MAX) throw tooLong(number + 1, rest);
+  }
+  if (rest !== "") yield* split(rest);
+}
+
+/** The text in pieces. @param line The number of the line that is being read. */
+async function* textsOf(chunks: AsyncIterable<Uint8Array>, line: () => number): AsyncGenerator<string> {
+  let decoder: InstanceType<typeof TextDecoder> | undefined;
+  let bytes = new Uint8Array(0);
+  for await (const chunk of chunks) {
+    bytes = joined(bytes, chunk);
+    // A short first line of a script must not wait for the next one.
+    if (decoder === undefined && bytes.length < MARK_BYTES_MAX && !bytes.includes(0x0a)) continue;
+    decoder ??= decoderFor(bytes);
+    // Line by line, because an error does not say where it is.
+    for (let end = 1; end > 0; bytes = bytes.subarray(end)) {
+      end = bytes.indexOf(0x0a) + 1;
+      yield decoded(decoder, end === 0 ? bytes : bytes.subarray(0, end), line());
+    }
+    bytes = new Uint8Array(0);
+  }
+  decoder ??= decoderFor(bytes);
+  yield decoded(decoder, bytes, line());
+  yield decoded(decoder, undefined, line());
+}
+
+function decoderFor(start: Uint8Array): InstanceType<typeof TextDecoder> {
+  for (const [mark, what, hint] of NOT_TEXT)
+    if (mark.every((byte, index) => start[index] === byte)) throw new UsageError(`: ${what}`, { hint });
+  const mark = (start[0] ?? 0) * 256 + (start[1] ?? 0);
+  const encoding = mark === 0xfffe ? "utf-16le" : mark === 0xfeff ? "utf-16be" : "utf-8";
+  return new TextDecoder(encoding, { fatal: true }); // it removes the byte-order mark
+}
+
+/** @param bytes Undefined at the end of the file. */
+function decoded(decoder: InstanceType<typeof TextDecoder>, bytes: Uint8Array | undefined, line: number): string {
+  try {
+    return decoder.decode(bytes, { stream: bytes !== undefined });
+  } catch {
+    const name = decoder.encoding.slice(0, 6).toUpperCase();
+    throw new UsageError(`:${line}: the text is not valid ${name}`, { hint: CONVERT });
+  }
+}
+
+/** @param text The beginning of the line or document. */
+export function tooLong(line: number, text: string): UsageError {
+  const what = `a line, or JSON that is not one entry a line, may have ${IMPORT_LINE_BYTES_MAX / 1024 / 1024} MiB`;
+  return new UsageError(`:${line}: ${what}`, { hint: `write one entry a line: ${asLinesWith(text.slice(0, 2_000))}` });
+}
+
+function joined(first: Uint8Array, second: Uint8Array): Uint8Array<ArrayBuffer> {
+  const both = new Uint8Array(first.length + second.length);
+  both.set(first);
+  both.set(second, first.length);
+  return both;
+}

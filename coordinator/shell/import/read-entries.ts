@@ -1,0 +1,324 @@
+// Reads the keys and values of a file for `import`. What the first line looks like decides how:
+//
+//   {"key":"apple","value":"123"}        one entry a line, as `export` writes them
+//   [{"key":"apple","value":"123"}, …]   a JSON array of entries
+//   {"apple":"123", …}                   a JSON object of keys and values
+//   key;value                            CSV, separated by commas, semicolons or tabs
+//
+// Exports of other stores are JSON, too (other-stores.ts).
+// Lines and tables are read piece by piece, so they can be of any size. The other two are kept in
+// memory until the file ends.
+
+import { parse as parseCsv } from "csv-parse/sync";
+import { KvError } from "../../../shared/errors.ts";
+import { IMPORT_LINE_BYTES_MAX, TTL_MS_MAX } from "../../../shared/limits.ts";
+import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
+import { isWireValue, type WireValue } from "../../../shared/model/record.ts";
+import { type Line, linesOf, tooLong } from "./decode-lines.ts";
+import { UsageError } from "../failure.ts";
+import { entriesOfOtherStore } from "./foreign-formats.ts";
+import { parseDuration } from "../parse.ts";
+import { safeText, truncate } from "../text.ts";
+
+export interface Entry {
+  readonly key: string;
+  /** Null: delete the key. Only in the files of `follow`. */
+  readonly value: WireValue | null;
+  /** When the key expires, in ms since 1970. */
+  readonly expiresAt?: number;
+  readonly ttlMs?: number;
+}
+
+export interface PlacedEntry {
+  readonly entry: Entry;
+  /** The line in which it begins. For a JSON array or object, the last one of the file. */
+  readonly line: number;
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+const EXPECTED =
+  'write lines such as {"key":"apple","value":"123"}, a JSON array of them, a JSON object of keys and values, or CSV with the columns key and value';
+const ENTRY = 'an entry is {"key":"apple","value":"123"}';
+
+interface Reading {
+  readonly valueBytesMax: number;
+  /** Gets the names of fields in JSON that look like an expiry, and are the application's own. */
+  readonly ignored: Set<string>;
+}
+
+/**
+ * @param chunks The bytes of the file.
+ * @param file Its name, for errors.
+ * @throws UsageError with the name and the line
+ */
+export async function* readEntries(
+  chunks: AsyncIterable<Uint8Array>,
+  { file, ...reading }: Reading & { readonly file: string },
+): AsyncGenerator<PlacedEntry> {
+  try {
+    yield* entriesIn(linesOf(chunks), reading);
+  } catch (error) {
+    if (!(error instanceof UsageError) || !error.message.startsWith(":")) throw error;
+    throw new UsageError(`${file}${error.message}`, { hint: error.hint });
+  }
+}
+
+type Lines = AsyncGenerator<Line, undefined>;
+type Entries = AsyncGenerator<PlacedEntry, void>;
+
+/** Chooses the format at the first line that is not blank. */
+async function* entriesIn(lines: Lines, reading: Reading): Entries {
+  const first = await nextLine(lines);
+  if (first === undefined) return;
+  const text = first.text.trim();
+  if (text.startsWith("{") && text.endsWith("}")) yield* jsonLines(first, lines, reading);
+  else if (/^[[{]/.test(text)) yield* jsonDocument(first, lines, reading);
+  else yield* csvTable(first, lines, reading);
+}
+
+/** Leaves out blank lines. */
+async function nextLine(lines: Lines): Promise<Line | undefined> {
+  let line = (await lines.next()).value;
+  while (line?.text.trim() === "") line = (await lines.next()).value;
+  return line;
+}
+
+async function* jsonLines(first: Line, lines: Lines, reading: Reading): Entries {
+  const found = parsedJson(first);
+  if (isObject(found) && !isEntry(found) && !isMark(found)) {
+    const other = await nextLine(lines);
+    if (other === undefined) return yield* documentEntries(found, first.number, reading);
+    parsedJson(other);
+    const what = "there are several JSON objects without key and value";
+    throw new UsageError(`:${other.number}: ${what}`, { hint: ENTRY });
+  }
+  for (let line: Line | undefined = first; line !== undefined; line = await nextLine(lines)) {
+    const item = parsedJson(line);
+    if (isMark(item)) continue;
+    yield { entry: at(`:${line.number}`, () => jsonEntry(item, reading)), line: line.number };
+  }
+}
+
+async function* jsonDocument(first: Line, lines: Lines, reading: Reading): Entries {
+  let { number, text } = first;
+  for await (const line of lines) {
+    number = line.number;
+    text += line.text;
+    if (text.length > IMPORT_LINE_BYTES_MAX) throw tooLong(number, text);
+  }
+  yield* documentEntries(parsedJson({ text }), number, reading);
+}
+
+/** All of them are checked before the first one is returned. */
+function documentEntries(found: unknown, line: number, reading: Reading): readonly PlacedEntry[] {
+  return itemsIn(found).map((item, index) => ({
+    entry: at(`: entry ${index + 1}`, () => jsonEntry(item, reading)),
+    line,
+  }));
+}
+
+function itemsIn(found: unknown): readonly unknown[] {
+  const others = entriesOfOtherStore(found);
+  if (others !== undefined) return others;
+  if (Array.isArray(found)) return found;
+  if (!isObject(found) || isEntry(found)) return [found];
+  const { status, entries } = found;
+  if (status === "ok" && Array.isArray(entries)) return entries; // from `scan --values --json`
+  return Object.entries(found).map(([key, value]) => ({ key, value }));
+}
+
+async function* csvTable(first: Line, lines: Lines, reading: Reading): Entries {
+  const named = /^"?sep=(.)"?$/i.exec(first.text.replace(/[\r\n]+$/, ""))?.[1]; // for Excel
+  const header = named === undefined ? first : await nextLine(lines);
+  if (header === undefined) return;
+  const separators = named === undefined ? [",", ";", "\t"] : [named];
+  const [separator, names] = at(`:${header.number}`, () => columnsIn(header.text, separators));
+  const options = {
+    delimiter: separator,
+    record_delimiter: ["\r\n", "\n", "\r"],
+    relax_column_count: true,
+    // With a space after each separator of the header, those in the rows do not count either.
+    ltrim: header.text.split(separator).every((name, index) => index === 0 || name.startsWith(" ")),
+  };
+  for await (const rows of rowsIn(lines)) {
+    for (const [index, cells] of cellsOf(rows, options).entries()) {
+      if (cells.every((cell) => cell.trim() === "")) continue; // spreadsheets leave such rows
+      const line = rows[index]?.number ?? 0;
+      yield { entry: at(`:${line}`, () => entryOf(rowFields(names, cells, separator), reading)), line };
+    }
+  }
+}
+
+/** Rows are parsed together, because that is faster. */
+const CHARS_AT_ONCE = 256 * 1024;
+
+/** A row ends with a line in which all quotes are closed, so this only has to count them. */
+async function* rowsIn(lines: Lines): AsyncGenerator<readonly Line[]> {
+  let rows: Line[] = [];
+  let chars = 0;
+  let open: Line | undefined;
+  for await (const { number, text } of lines) {
+    if (open === undefined && text.trim() === "") continue;
+    const row: Line = open === undefined ? { number, text } : { number: open.number, text: open.text + text };
+    const opensOrCloses = text.split('"').length % 2 === 0;
+    open = opensOrCloses === (open === undefined) ? row : undefined;
+    if (open === undefined) rows.push(row);
+    else if (open.text.length > IMPORT_LINE_BYTES_MAX) throw notClosed(open);
+    chars += text.length;
+    if (chars < CHARS_AT_ONCE) continue;
+    yield rows;
+    rows = [];
+    chars = 0;
+  }
+  if (open !== undefined) throw notClosed(open);
+  yield rows;
+}
+
+function notClosed({ number }: Line): UsageError {
+  return new UsageError(`:${number}: a quote is opened and never closed`, { hint: QUOTES });
+}
+
+const QUOTES = 'put the whole value in quotes, and double each quote in it: "a 5"" disk"';
+
+/** The cells of each row. @throws UsageError with the line */
+function cellsOf(rows: readonly Line[], options: object): readonly (readonly string[])[] {
+  try {
+    return parseCsv(rows.map(({ text }) => text).join(""), options) as unknown as string[][];
+  } catch (error) {
+    const { records } = error as { readonly records?: number }; // rows before the error
+    if (records === undefined) throw error;
+    throw new UsageError(`:${rows[records]?.number}: there is a quote in the middle of a value`, { hint: QUOTES });
+  }
+}
+
+/** Finds the separator that gives a header with a key and a value. @throws UsageError */
+function columnsIn(header: string, separators: readonly string[]): [separator: string, names: readonly string[]] {
+  for (const separator of separators) {
+    const names = header.split(separator).map((name) => fieldNamed(name.trim().replace(/^"(.*)"$/, "$1")));
+    if (!names.includes("key") || !names.includes("value")) continue;
+    const unclear = names.find(isLikeExpiry);
+    if (unclear === undefined) return [separator, names];
+    throw new UsageError(`${safeText(truncate(unclear, 40))} is not known`, { hint: `name it ${LIFETIMES}` });
+  }
+  throw new UsageError("this is neither JSON nor a CSV header with the columns key and value", { hint: EXPECTED });
+}
+
+function rowFields(names: readonly string[], cells: readonly string[], separator: string): Fields {
+  if (cells.slice(names.length).some((cell) => cell.trim() !== "")) {
+    const shown = separator === "\t" ? "a tab" : separator;
+    throw new UsageError("the row has more values than the header", { hint: `put a value with ${shown} in quotes` });
+  }
+  return Object.fromEntries(cells.map((cell, index) => [names[index] ?? "", cell]));
+}
+
+const FIELDS = ["key", "value", "expiresAt", "ttl", "ttlMs"];
+
+export const LIFETIMES = "expiresAt, in ms since 1970, or ttl, such as 30m";
+
+/** Our name of a field. People write `Expires At` as well. */
+function fieldNamed(name: string): string {
+  const plain = plainName(name);
+  return FIELDS.includes(name) ? name : (FIELDS.find((field) => field.toLowerCase() === plain) ?? name);
+}
+
+/** Whether this may be meant as an expiry, but has none of our names. */
+function isLikeExpiry(name: string): boolean {
+  return !FIELDS.includes(name) && /^(?:expir|ttl)/.test(plainName(name));
+}
+
+function plainName(name: string): string {
+  return name.toLowerCase().replace(/[\s_-]/g, "");
+}
+
+function isObject(found: unknown): found is Fields {
+  return typeof found === "object" && found !== null && !Array.isArray(found);
+}
+
+function isEntry(found: Fields): boolean {
+  return Object.keys(found).some((name) => /^(?:key|value)$/i.test(name));
+}
+
+/** `follow` writes a mark each second: see coordinator/backup/folder/format.ts. */
+function isMark(found: unknown): boolean {
+  if (!isObject(found) || Object.keys(found).join() !== "at,cursor") return false;
+  return /^\d+\.\d+-/.test(String(found["cursor"])) && /^\d{4}-\d\d-\d\dT/.test(String(found["at"]));
+}
+
+/** @param number Of the line. None for a whole file. */
+function parsedJson({ number, text }: Partial<Line> & Pick<Line, "text">): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    const reason = safeText((error as Error).message.replace(/\s+/g, " ")); // it quotes the text
+    throw new UsageError(`${number === undefined ? "" : `:${number}`}: no JSON: ${reason}`, { hint: ENTRY });
+  }
+}
+
+/** JSON may have fields of the application's own. @throws UsageError */
+function jsonEntry(found: unknown, reading: Reading): Entry {
+  if (!isObject(found)) throw new UsageError("there is no key", { hint: ENTRY });
+  const { key, deleted } = found;
+  if (deleted === true && typeof key === "string" && Object.keys(found).length === 2) return { key, value: null };
+  for (const name of Object.keys(found))
+    if (name === "lease" || isLikeExpiry(fieldNamed(name))) reading.ignored.add(name);
+  return entryOf(Object.fromEntries(Object.entries(found).map(([name, value]) => [fieldNamed(name), value])), reading);
+}
+
+/** @throws UsageError */
+function entryOf(fields: Fields, { valueBytesMax }: Reading): Entry {
+  const key = typeof fields["key"] === "number" ? valueOf(fields["key"]) : fields["key"];
+  const entry = { key, value: valueOf(fields["value"]), ...lifetimeOf(fields) } as Entry;
+  try {
+    parseCoordinatorRequest({ id: 0, op: "put", ...entry }, valueBytesMax);
+  } catch (error) {
+    if (error instanceof KvError)
+      throw new UsageError(error.message, { hint: error.code === "TOO_LARGE" ? "" : ENTRY });
+    throw error;
+  }
+  if (/\p{Surrogate}/u.test(entry.key) || (typeof entry.value === "string" && /\p{Surrogate}/u.test(entry.value)))
+    throw new UsageError("half of a character is missing: an unpaired surrogate, \\ud800 to \\udfff", { hint: ENTRY });
+  return entry;
+}
+
+/** Text and bytes as they are, other JSON as its text. @throws UsageError */
+function valueOf(found: unknown): WireValue {
+  if (isWireValue(found)) return found;
+  if (found === undefined) throw new UsageError("there is no value", { hint: ENTRY });
+  if (found === null)
+    throw new UsageError("the value is null", { hint: 'write "" for an empty value, or remove the key' });
+  if (isObject(found) && Object.keys(found).join() === "base64")
+    throw new UsageError("the value is not base64 with padding", { hint: 'such a value is {"base64":"/9j/4AAQ"}' });
+  return JSON.stringify(found, (_name, part: unknown) => {
+    if (typeof part !== "number" || Math.abs(part) <= Number.MAX_SAFE_INTEGER) return part;
+    throw new UsageError("a number has more digits than JSON programs keep", { hint: "write it in quotes" });
+  });
+}
+
+/** An earlier time can only be in seconds: it is in 1973. */
+const EXPIRES_AT_MIN = 100_000_000_000;
+
+/** If both are there, as in the answer to a get, expiresAt counts. @throws UsageError */
+function lifetimeOf({ expiresAt, ttl, ttlMs }: Fields): Pick<Entry, "expiresAt" | "ttlMs"> {
+  if (isGiven(expiresAt)) {
+    const time = /^\d+$/.test(String(expiresAt).trim()) ? Number(expiresAt) : 0;
+    if (time >= EXPIRES_AT_MIN) return { expiresAt: time };
+    throw new UsageError("expiresAt is no time in ms since 1970", { hint: "one looks like 1893456000000" });
+  }
+  if (isGiven(ttl)) return { ttlMs: parseDuration(String(ttl).trim(), TTL_MS_MAX) };
+  return isGiven(ttlMs) ? { ttlMs: Number(ttlMs) } : {};
+}
+
+function isGiven(value: unknown): boolean {
+  return value !== undefined && value !== null && value !== "";
+}
+
+/** Puts a place before the message of an error. */
+function at<T>(place: string, read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    if (!(error instanceof UsageError)) throw error;
+    throw new UsageError(`${place}: ${error.message}`, { hint: error.hint });
+  }
+}

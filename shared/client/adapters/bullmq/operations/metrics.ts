@@ -1,0 +1,65 @@
+// How many jobs have finished in each minute: `metrics/completed/MINUTE`, and the same for
+// `failed`.
+// `metrics/completed/total` counts all of them, and `metrics/completed/since` has the first minute.
+
+import type { SharedQueue } from "../store/queue-state.ts";
+import type { Tx } from "../store/transaction.ts";
+
+type FinishedState = "completed" | "failed";
+const MINUTE_MS = 60_000;
+const DIGITS = 10;
+
+/** `metrics/completed/since` */
+interface Since {
+  readonly minute: number;
+  readonly pointsMax: number;
+}
+
+/** @param pointsMax Older minutes are forgotten. */
+export async function countFinished(
+  tx: Tx,
+  queue: SharedQueue,
+  state: FinishedState,
+  pointsMax: number,
+): Promise<void> {
+  const minute = Math.floor(tx.nowMs / MINUTE_MS);
+  const since = queue.name(`metrics/${state}/since`);
+  if ((await tx.peek(since)) === undefined) tx.put(since, { minute, pointsMax } satisfies Since);
+  tx.increment(queue.name(`metrics/${state}/total`));
+  tx.increment(queue.name(`metrics/${state}/${minuteText(minute)}`));
+  tx.afterwards(() => queue.onceInMinute(`${state}/${minute}`, () => forgetBefore(queue, state, minute - pointsMax)));
+}
+
+async function forgetBefore(queue: SharedQueue, state: FinishedState, minute: number): Promise<void> {
+  const keys = await queue.keys(`metrics/${state}/`, { to: minuteText(minute) });
+  await queue.deleteAll(keys);
+}
+
+/**
+ * In the form of Redis: count, time and count of the last whole minute; then the minutes, latest
+ * first.
+ */
+export async function readMetrics(
+  queue: SharedQueue,
+  state: FinishedState,
+  start: number,
+  end: number,
+): Promise<[string[], string[], number]> {
+  const total = (await queue.get<number>(`metrics/${state}/total`)) ?? 0;
+  const since = await queue.get<Since>(`metrics/${state}/since`);
+  const counts = new Map<number, number>();
+  for (const key of await queue.keys(`metrics/${state}/`, { to: "a" }))
+    counts.set(Number(key.slice(-DIGITS)), (await queue.get<number>(key)) ?? 0);
+  const last = [...counts.keys()].at(-1);
+  if (!since || last === undefined) return [[String(total), "0", "0"], [], 0];
+  const points: string[] = [];
+  for (let minute = last - 1; minute >= since.minute && points.length < since.pointsMax; minute--)
+    points.push(String(counts.get(minute) ?? 0));
+  const whole = total - (counts.get(last) ?? 0);
+  const chosen = points.slice(start, end < 0 ? undefined : end + 1);
+  return [[String(total), String(last * MINUTE_MS), String(whole)], chosen, points.length];
+}
+
+function minuteText(minute: number): string {
+  return String(minute).padStart(DIGITS, "0");
+}

@@ -1,0 +1,53 @@
+// Removes finished jobs that are too many or too old, as `removeOnComplete` and `removeOnFail` say.
+
+import { deleteJob } from "./jobs.ts";
+import { idOf, timeText } from "../store/schema.ts";
+import type { Keep } from "../options.ts";
+import { findJob } from "../store/job-state.ts";
+import type { SharedQueue } from "../store/queue-state.ts";
+import { forEach } from "./remove.ts";
+import type { Tx } from "../store/transaction.ts";
+
+/** If many jobs are kept, they are looked at again when this share of them is new. */
+const TRIM_SHARE = 0.1;
+
+export class Trimmer {
+  readonly #queue: SharedQueue;
+  readonly #finished = { completed: 0, failed: 0 };
+  /** Jobs that finish in one transaction share the work, if they want the same. */
+  #latest: { readonly tx: Tx; readonly wanted: string; readonly done: Promise<void> } | undefined;
+
+  constructor(queue: SharedQueue) {
+    this.#queue = queue;
+  }
+
+  /** @param tx The transaction in which a job has finished */
+  async finished(tx: Tx, state: "completed" | "failed", keep: Keep): Promise<void> {
+    const count = keep.count ?? 0;
+    if (count <= 0 && keep.age === undefined) return;
+    const wanted = JSON.stringify([state, keep]);
+    if (this.#latest?.tx !== tx || this.#latest.wanted !== wanted) {
+      if (++this.#finished[state] < count * TRIM_SHARE) return;
+      this.#finished[state] = 0;
+      // The job is finished whatever happens here, and a later one tries again.
+      this.#latest = { tx, wanted, done: trim(this.#queue, state, keep).catch(() => {}) };
+    }
+    await this.#latest.done;
+  }
+}
+
+async function trim(queue: SharedQueue, state: "completed" | "failed", keep: Keep): Promise<void> {
+  const { age, count, limit = 1_000 } = keep;
+  const places: string[] = [];
+  if (count !== undefined && count > 0)
+    places.push(...(await queue.keys(`${state}/`, { reverse: true, limit: count + limit })).slice(count));
+  if (age !== undefined)
+    places.push(...(await queue.keys(`${state}/`, { to: timeText(Date.now() - age * 1_000 + 1), limit })));
+  await forEach([...new Set(places)], async (place) => {
+    const id = idOf(place);
+    await queue.run(async (tx) => {
+      const record = await findJob(tx, queue, id);
+      if (record?.place === place) await deleteJob(tx, queue, id, record);
+    });
+  });
+}

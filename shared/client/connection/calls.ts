@@ -1,0 +1,454 @@
+// All requests of one connection: queued, in flight, and answered.
+//
+// A caller must know whether its request may have had an effect. So the error of a failed call says
+// whether it was sent: TIMEOUT and LOST mean that it was, OVERLOADED, NO_LEADER and CANCELLED that
+// it was not.
+
+import { KvError } from "../../errors.ts";
+import type { PlainAnswer } from "../../protocol/client-messages.ts";
+import { isOperation, isShared, OPERATIONS } from "../../protocol/operations.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { onAbort } from "../requests/abort.ts";
+import { errorOf, LineBuilder, type SessionMessage } from "./wire.ts";
+
+/**
+ * A request, and what happens with its answer. A call can be submitted once. From then on `Calls`
+ * owns the fields that it may write to.
+ */
+export interface Call {
+  readonly op: SessionMessage["op"];
+  readonly signal: AbortSignal | undefined;
+  /**
+   * On the monotonic clock, in ms. Infinity once a long operation has sent its first progress line.
+   */
+  readonly deadlineAtMs: number;
+  /** Number of the request. 0 until it is submitted. */
+  id: number;
+  /** Number of the line that it was sent in. 0 until it is sent. */
+  line: number;
+  /** Its size while it is in flight, if it is large. Otherwise 0. */
+  bytes: number;
+  /** Removes the listener from `signal`. */
+  forgetSignal: (() => void) | null;
+  /** The request as JSON, without the opening brace. */
+  json(): string;
+  /**
+   * The request as a row of a compact line, without its id. Undefined if it does not fit into one.
+   */
+  row(): string | undefined;
+  /** An answer of a long operation that is not the last one. */
+  progressed(answer: PlainAnswer): void;
+  /** The end of the call: either of these two is called, once. They must not throw. */
+  answered(answer: PlainAnswer): void;
+  failed(error: KvError): void;
+}
+
+export interface CallLimits {
+  readonly inFlightMax: number;
+  readonly waitingMax: number;
+}
+
+export interface CallEvents {
+  /** `take` may return something. */
+  work(): void;
+  /** The other side has not answered in time. */
+  late(): void;
+}
+
+/** A request of this size is large. */
+const LARGE_BYTES_MIN = 16 * 1024;
+/**
+ * Large requests in flight, in bytes. The others wait here, where a missed deadline is harmless:
+ * what was not sent has certainly not happened.
+ */
+const LARGE_BYTES_MAX = 4 * 1024 * 1024;
+/**
+ * The coordinator gets this much less time than the caller has, so that its answer arrives in time.
+ */
+export const ANSWER_MARGIN_MS = 50;
+
+export class Calls {
+  readonly #address: string;
+  readonly #limits: CallLimits;
+  readonly #on: CallEvents;
+  readonly #inFlight = new InFlightCalls<Call>();
+  #waiting: Call[] = [];
+  #largeBytes = 0;
+  #nextId = 1;
+  /** The latest `timeoutMs` field, and its number. The calls of one line mostly share it. */
+  #lastTimeoutMs = 0;
+  #lastTimeoutField = { time: "" };
+  #drained: (() => void)[] = [];
+  #endReason: string | null = null;
+  #timer: NodeJS.Timeout | undefined;
+  #compact = false;
+  /** When the timer fires, on the monotonic clock. */
+  #timerAtMs = Number.POSITIVE_INFINITY;
+
+  constructor(address: string, limits: CallLimits, on: CallEvents) {
+    this.#address = address;
+    this.#limits = limits;
+    this.#on = on;
+  }
+
+  /** Why the connection has ended, or null. */
+  get endReason(): string | null {
+    return this.#endReason;
+  }
+
+  /** Calls without an answer yet. */
+  get pending(): number {
+    return this.#inFlight.size + this.#waiting.length;
+  }
+
+  /** Calls that were not sent yet. */
+  get waiting(): number {
+    return this.#waiting.length;
+  }
+
+  /** Whether `take` would return something. */
+  get canSend(): boolean {
+    return this.#waiting.length > 0 && !this.#isFull;
+  }
+
+  get #isFull(): boolean {
+    return this.#inFlight.size >= this.#limits.inFlightMax || this.#largeBytes >= LARGE_BYTES_MAX;
+  }
+
+  /** Whether a data operation is in flight. Looks at every call. */
+  get awaitsData(): boolean {
+    return this.#inFlight.all().some(({ op }) => isShared(op) || op === "scan");
+  }
+
+  /**
+   * When all large requests in flight will have ended, on the monotonic clock. 0 if there are none.
+   */
+  get largeUntilMs(): number {
+    return Math.max(0, ...this.#inFlight.all().map(({ bytes, deadlineAtMs }) => (bytes > 0 ? deadlineAtMs : 0)));
+  }
+
+  /** The other side understands compact lines. */
+  useCompactLines(): void {
+    this.#compact = true;
+  }
+
+  submit(call: Call): void {
+    const { signal } = call;
+    const refusal = this.#refusal(call.op, signal);
+    if (refusal !== null) return call.failed(refusal);
+    call.id = this.#nextId++;
+    if (signal !== undefined) this.#listen(call, signal);
+    if (call.deadlineAtMs < this.#timerAtMs) this.#setTimer(call.deadlineAtMs);
+    this.#waiting.push(call);
+    this.#on.work();
+  }
+
+  /**
+   * Takes waiting calls, in their order, and returns the lines to send. Stops at the limit for
+   * calls in flight, or after about `bytesMax`.
+   * @param lineBytesMax Longest line with several operations.
+   */
+  take({ bytesMax, lineBytesMax }: { bytesMax: number; lineBytesMax: number }): readonly string[] {
+    const nowMs = monotonicMs();
+    const builder = new LineBuilder(lineBytesMax, () => this.#nextId++, nowMs);
+    let taken = 0;
+    for (const call of this.#waiting) {
+      if (this.#isFull || builder.bytes > bytesMax) break;
+      taken++;
+      this.#inFlight.add(call);
+      const bytesBefore = builder.bytes;
+      call.line = this.#addTo(builder, call, nowMs);
+      const bytes = builder.bytes - bytesBefore;
+      call.bytes = bytes < LARGE_BYTES_MIN ? 0 : bytes;
+      this.#largeBytes += call.bytes;
+    }
+    this.#waiting = this.#waiting.slice(taken);
+    return builder.end();
+  }
+
+  /** Passes an answer to its call. Returns the operation if it has succeeded, otherwise null. */
+  answered(message: Record<string, unknown>): SessionMessage["op"] | null {
+    const call = this.#inFlight.get(message["id"] as number);
+    if (call === undefined) this.#lineRefused(message); // or the answer came after the deadline
+    else if (message["status"] !== "ok") this.#reject(call, errorOf(message, this.#address));
+    else if (message["done"] === false) call.progressed(message as unknown as PlainAnswer);
+    else {
+      this.#remove(call);
+      call.answered(message as unknown as PlainAnswer);
+      return call.op;
+    }
+    return null;
+  }
+
+  /** Resolves when all present calls have ended. */
+  async drain(): Promise<void> {
+    if (this.pending > 0) await new Promise<void>((resolve) => this.#drained.push(resolve));
+  }
+
+  /** The connection has ended: all present and future calls fail. */
+  end(reason: string): void {
+    if (this.#endReason !== null) return;
+    this.#endReason = reason;
+    clearTimeout(this.#timer);
+    for (const call of [...this.#inFlight.all(), ...this.#waiting]) this.#reject(call, this.#lost(call, reason));
+  }
+
+  /** Adds a call to a line, with the time that it has left. Returns the id of the line. */
+  #addTo(builder: LineBuilder, call: Call, nowMs: number): number {
+    const { id, op } = call;
+    if (!isShared(op) && op !== "scan") return builder.add(`{"id":${id},${call.json()}`, "alone");
+    const time = this.#timeoutField(call, nowMs);
+    const row = this.#compact ? call.row() : undefined;
+    if (row !== undefined) return builder.add(`${id},${row}`, time);
+    const json = `{"id":${id}${time.time}${call.json()}`;
+    return builder.add(json, isShared(op) && json.length < LARGE_BYTES_MIN ? "objects" : "alone");
+  }
+
+  #timeoutField({ deadlineAtMs }: Call, nowMs: number): { readonly time: string } {
+    const leftMs = deadlineAtMs - nowMs;
+    const timeoutMs = Math.max(1, Math.floor(leftMs - Math.min(ANSWER_MARGIN_MS, leftMs / 10)));
+    if (timeoutMs !== this.#lastTimeoutMs) this.#lastTimeoutField = { time: `,"timeoutMs":${timeoutMs},` };
+    this.#lastTimeoutMs = timeoutMs;
+    return this.#lastTimeoutField;
+  }
+
+  /** Why a call cannot be accepted, or null. */
+  #refusal(op: string, signal: AbortSignal | undefined): KvError | null {
+    const details = { op, address: this.#address };
+    if (this.#endReason !== null) {
+      const text = `the connection to ${this.#address} has ended (${this.#endReason}); nothing was sent`;
+      return new KvError("NO_LEADER", text, details);
+    }
+    if (signal?.aborted) return notSent(op, details);
+    if (this.#waiting.length < this.#limits.waitingMax) return null;
+    const text = `${this.#limits.waitingMax} operations are already waiting for ${this.#address}, which is the limit`;
+    return new KvError("OVERLOADED", `${text}; nothing was sent: send fewer at a time`, details);
+  }
+
+  /**
+   * An error with the id of a line is for every operation in it. This is rare, so searching is
+   * fine.
+   */
+  #lineRefused(message: Record<string, unknown>): void {
+    if (message["status"] !== "error" || typeof message["id"] !== "number") return;
+    for (const call of this.#inFlight.all()) {
+      if (call.line === message["id"]) this.#reject(call, errorOf(message, this.#address));
+    }
+  }
+
+  #listen(call: Call, signal: AbortSignal): void {
+    call.forgetSignal = onAbort(signal, () => this.#giveUp(call, this.#aborted(call)));
+  }
+
+  #giveUp(call: Call, error: KvError): void {
+    this.#reject(call, error);
+    this.#on.work(); // there may be room for another call
+  }
+
+  #aborted({ op, line }: Call): KvError {
+    const details = { op, address: this.#address };
+    if (line === 0) return notSent(op, details);
+    const text = `${op} was aborted by the caller after it was sent to ${this.#address}${doubt(op)}`;
+    return new KvError("TIMEOUT", text, { ...details, aborted: true });
+  }
+
+  #late({ op, line }: Call): KvError {
+    const details = { op, address: this.#address };
+    if (line !== 0) return new KvError("TIMEOUT", `${this.#address} did not answer ${op} in time${doubt(op)}`, details);
+    const text = `${op} could not be sent in time: ${this.#address} still has ${this.#inFlight.size} operations to answer`;
+    return new KvError("OVERLOADED", text, details);
+  }
+
+  #lost({ op, line }: Call, reason: string): KvError {
+    const details = { op, address: this.#address };
+    const text = `the connection to ${this.#address} was lost (${reason}) before ${op} was`;
+    if (line === 0) return new KvError("NO_LEADER", `${text} sent`, details);
+    return new KvError("LOST", `${text} answered${doubt(op)}`, details);
+  }
+
+  #reject(call: Call, error: KvError): void {
+    this.#remove(call);
+    call.failed(error);
+  }
+
+  #remove(call: Call): void {
+    call.forgetSignal?.();
+    if (call.line !== 0) {
+      this.#inFlight.remove(call);
+      this.#largeBytes -= call.bytes;
+    } else this.#waiting.splice(this.#waiting.indexOf(call), 1); // rare, and nearly always the first
+    if (this.#drained.length > 0 && this.pending === 0) for (const resolve of this.#drained.splice(0)) resolve();
+  }
+
+  /** One timer serves all calls. A timer for each would cost as much as the rest of the call. */
+  #setTimer(timeMs: number): void {
+    clearTimeout(this.#timer);
+    this.#timerAtMs = timeMs;
+    this.#timer = setTimeout(() => this.#expire(), Math.max(1, Math.ceil(timeMs - monotonicMs())));
+  }
+
+  /**
+   * Ends the calls whose deadline has passed. Most have been answered long before, so few are left
+   * to look at.
+   */
+  #expire(): void {
+    this.#timerAtMs = Number.POSITIVE_INFINITY;
+    const nowMs = monotonicMs();
+    let nextMs = Number.POSITIVE_INFINITY;
+    let isLate = false;
+    for (const call of [...this.#inFlight.all(), ...this.#waiting]) {
+      if (call.deadlineAtMs <= nowMs) {
+        isLate ||= call.line !== 0;
+        this.#giveUp(call, this.#late(call));
+      } else nextMs = Math.min(nextMs, call.deadlineAtMs);
+    }
+    if (nextMs < this.#timerAtMs) this.#setTimer(nextMs);
+    if (isLate) this.#on.late();
+  }
+}
+
+export interface CallOptions {
+  /**
+   * Time until the answer, or until the first progress line, in ms. Default: that of the session.
+   */
+  readonly timeoutMs?: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Called with each answer of a long operation except the last. */
+export type OnProgress<Answer> = (answer: Answer) => void;
+
+/** A call that settles a promise. */
+export class PromiseCall implements Call {
+  readonly op: SessionMessage["op"];
+  readonly signal: AbortSignal | undefined;
+  deadlineAtMs: number;
+  id = 0;
+  line = 0;
+  bytes = 0;
+  forgetSignal: (() => void) | null = null;
+  readonly #request: CallRequest;
+
+  constructor(request: CallRequest) {
+    this.op = request.message.op;
+    this.signal = request.signal;
+    this.deadlineAtMs = request.deadlineAtMs;
+    this.#request = request;
+  }
+
+  json(): string {
+    return JSON.stringify(this.#request.message).slice(1);
+  }
+
+  row(): undefined {}
+
+  progressed(answer: PlainAnswer): void {
+    this.deadlineAtMs = Number.POSITIVE_INFINITY;
+    this.#request.onProgress?.(answer);
+  }
+
+  answered(answer: PlainAnswer): void {
+    // Compact lines answer an absent key with null, which costs less than an error.
+    const isAbsent = this.op === "get" && answer["value"] === null;
+    if (isAbsent) this.#request.reject(new KvError("NOT_FOUND", "no value under that key"));
+    else this.#request.resolve(answer);
+  }
+
+  failed(error: KvError): void {
+    this.#request.reject(error);
+  }
+}
+
+interface CallRequest {
+  readonly message: SessionMessage;
+  readonly deadlineAtMs: number;
+  readonly signal: AbortSignal | undefined;
+  readonly onProgress: OnProgress<PlainAnswer> | undefined;
+  readonly resolve: (answer: PlainAnswer) => void;
+  readonly reject: (error: KvError) => void;
+}
+
+/**
+ * Size of the ring below: about as many calls as a session has in flight. Must be a power of two.
+ */
+const RING_SIZE = 4_096;
+const RING_MASK = RING_SIZE - 1;
+
+/**
+ * Calls in flight, by id. Works like a Map, but three Map lookups for each call would take 10 % of
+ * a busy client's CPU.
+ *
+ * Ids are given out in order, so the call `id` is kept in a ring at `id % 4096`. A slow call whose
+ * place is needed again moves to a Map.
+ */
+export class InFlightCalls<Item extends { readonly id: number }> {
+  readonly #ring: (Item | undefined)[] = Array.from({ length: RING_SIZE }, () => undefined);
+  readonly #slow = new Map<number, Item>();
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /** The id must be new. */
+  add(call: Item): void {
+    const index = call.id & RING_MASK;
+    const slow = this.#ring[index];
+    if (slow !== undefined) this.#slow.set(slow.id, slow);
+    this.#ring[index] = call;
+    this.#size++;
+  }
+
+  get(id: number): Item | undefined {
+    const call = this.#ring[id & RING_MASK];
+    return call?.id === id ? call : this.#slow.get(id);
+  }
+
+  remove({ id }: Item): void {
+    const index = id & RING_MASK;
+    if (this.#ring[index]?.id === id) this.#ring[index] = undefined;
+    else if (!this.#slow.delete(id)) return;
+    this.#size--;
+  }
+
+  /** Sorted by id. */
+  all(): Item[] {
+    const calls = [...this.#slow.values(), ...this.#ring.filter((call) => call !== undefined)];
+    return calls.sort((a, b) => a.id - b.id);
+  }
+}
+
+type Resolve = (result: unknown) => void;
+type Reject = (error: unknown) => void;
+
+let latestResolve: Resolve;
+let latestReject: Reject;
+
+/** The Promise constructor calls this before it returns. */
+function executor(resolve: Resolve, reject: Reject): void {
+  latestResolve = resolve;
+  latestReject = reject;
+}
+
+/**
+ * A promise, and the functions that settle it. All promises share one executor: a closure for each
+ * would take 56 more bytes an operation.
+ */
+export function deferred(): {
+  readonly promise: Promise<unknown>;
+  readonly resolve: Resolve;
+  readonly reject: Reject;
+} {
+  const promise = new Promise<unknown>(executor);
+  return { promise, resolve: latestResolve, reject: latestReject };
+}
+
+function notSent(op: string, details: object): KvError {
+  return new KvError("CANCELLED", `${op} was aborted by the caller; nothing was sent`, { ...details, aborted: true });
+}
+
+/** The end of an error's message if the request was sent. */
+function doubt(op: SessionMessage["op"]): string {
+  const kind = isOperation(op) ? OPERATIONS[op].kind : "view";
+  return ["update", "atomic", "topology"].includes(kind) ? ": it may have happened" : "";
+}

@@ -1,0 +1,49 @@
+// The cluster file of a coordinator: which cluster this is, and where to find it.
+
+import { readFileSync } from "node:fs";
+import type { ClusterFile } from "../../model/cluster-state.ts";
+import { KvError } from "../../errors.ts";
+
+/** Returns undefined if there is no such file. @throws KvError if it is damaged, or too new */
+export function readJson(file: string): Readonly<Record<string, unknown>> | undefined {
+  let text: string;
+  try {
+    text = readFileSync(file, "utf8");
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    if (code === "ENOENT") return undefined;
+    throw new KvError("BAD_REQUEST", `${file} cannot be read: ${message}`);
+  }
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(text);
+  } catch {
+    throw damaged(file);
+  }
+  if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) throw damaged(file);
+  const { format } = parsed as { readonly format?: unknown };
+  if (typeof format === "number" && format > 1)
+    throw new KvError(
+      "UNSUPPORTED_PROTOCOL",
+      `${file} was written by a newer version of Holdfast (format ${format}): upgrade this one`,
+    );
+  if (format !== 1) throw damaged(file);
+  return parsed as Readonly<Record<string, unknown>>;
+}
+
+function damaged(file: string): KvError {
+  return new KvError(
+    "BAD_REQUEST",
+    `${file} is damaged; restore it, or move it away and start with --join host:port of any node`,
+  );
+}
+
+/** @throws KvError if the file is damaged, or too new */
+export function readClusterFile(file: string): ClusterFile | undefined {
+  const found = readJson(file);
+  if (found === undefined) return undefined;
+  const { cluster, addresses } = found;
+  const text = (item: unknown): boolean => typeof item === "string";
+  if (!text(cluster) || !Array.isArray(addresses) || !addresses.every(text)) throw damaged(file);
+  return found as unknown as ClusterFile;
+}

@@ -1,0 +1,43 @@
+// Where `connect` looks for the leader: at the addresses that it got, or else at the cluster of
+// this directory (home.ts).
+
+import { KvError } from "../../errors.ts";
+import { parseAddress } from "../../net/sockets.ts";
+import { homeCluster } from "./default-cluster.ts";
+import { LeaderFinder } from "./leader-finder.ts";
+import { type ConnectOptions, credentialsOf } from "../options.ts";
+import { openSession } from "./session.ts";
+
+/** @throws KvError BAD_REQUEST */
+export function finderAt(addresses: string | readonly string[], options: ConnectOptions): LeaderFinder {
+  const seeds = (typeof addresses === "string" ? addresses.split(",") : addresses).map((address) => address.trim());
+  checkSeeds(seeds);
+  return new LeaderFinder(seeds, credentialsOf(options));
+}
+
+/** @throws KvError BAD_REQUEST if it is not clear which cluster is meant */
+export function finderAtHome(options: ConnectOptions): LeaderFinder {
+  const { addresses, check } = homeCluster();
+  return new LeaderFinder(addresses, credentialsOf(options), async (address, sessionOptions) => {
+    const session = await openSession(address, sessionOptions);
+    try {
+      check(session.hello, session.address);
+    } catch (error) {
+      await session.close();
+      throw error;
+    }
+    return session;
+  });
+}
+
+function checkSeeds(seeds: readonly string[]): void {
+  if (seeds.length === 0)
+    throw new KvError("BAD_REQUEST", "connect needs at least one address, such as 127.0.0.1:7401");
+  for (const seed of seeds) {
+    try {
+      parseAddress(seed);
+    } catch (error) {
+      throw new KvError("BAD_REQUEST", error instanceof Error ? error.message : `${seed} is not an address`);
+    }
+  }
+}

@@ -1,0 +1,362 @@
+// Finds the coordinator that leads, and keeps a session with it.
+//
+// Any coordinator or storage node can name the leader, so one working address is enough. The finder
+// asks the addresses that it knows, a few at a time, and follows the answers:
+//
+//   127.0.0.1:5001  a storage node: "the leader is at 127.0.0.1:7402"
+//   127.0.0.1:7402  a coordinator: "I lead epoch 3"
+//
+// A leader that hangs keeps its connections open, and a firewall can forget a connection without
+// telling anybody. So the finder also watches for answers that do not come (`LeaderTimeout`). It
+// then looks for a newer leader, and checks whether the present one answers on a new connection.
+
+import { randomUUID } from "node:crypto";
+import { isIP } from "node:net";
+import { KvError } from "../../errors.ts";
+import { VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
+import type { Credentials } from "../../net/auth.ts";
+import { lookupHost } from "../../net/lookup.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { backoffMs, type Deadline, waitFor, type WaitResult } from "../requests/retry.ts";
+import { type OpenSession, openSession, type Session } from "./session.ts";
+
+/**
+ * Addresses that are asked at the same time. One that does not answer must not hold up the others.
+ */
+const DIALS_MAX = 3;
+const DIAL_TIMEOUT_MS = 1_000;
+/**
+ * Time to answer hello. If all clients connect to a busy coordinator at once, it may need seconds.
+ */
+const HELLO_TIMEOUT_MS = 10_000;
+const FOUND_ADDRESSES_MAX = 32;
+/**
+ * After this time, all addresses are asked again: a standby may lead by now, while a stopped
+ * machine does not even refuse. Late answers count as well.
+ */
+const ROUND_MS_MAX = 400;
+const CHECK_INTERVAL_MS = 1_000;
+/**
+ * The names of all addresses are looked up this often. If the DNS server does not answer when the
+ * leader dies, the client still knows where the others are, even if they were replaced one by one.
+ */
+const LOOKUP_INTERVAL_MS = 5_000;
+/** The leader answers nowhere. It may just be busy, so keep the connection for this long. */
+const UNREACHABLE_MS_MIN = 3_000;
+/**
+ * A leader of a lower epoch is ignored for this long after a higher one was named. Not for ever:
+ * epochs go back when old data directories are restored. Nodes fence a deposed leader anyway (N2).
+ */
+const EPOCH_MEMORY_MS = 3_000;
+
+/** Why a coordinator with another role cannot help. */
+const NOT_LEADING = {
+  standby: "it is a standby",
+  new: "it has no nodes yet",
+  waiting: "it is waiting for a majority of the voters",
+} as const;
+
+/** What one address has answered. */
+interface Probe {
+  /** If it claims to lead. */
+  readonly session?: Session;
+  /** The leader's address, if it named one. */
+  readonly hint?: string | undefined;
+  /** Why it is not the leader. */
+  readonly why?: string;
+}
+
+export class LeaderFinder {
+  /** Opens a session with the credentials of this client. */
+  readonly open: OpenSession;
+  readonly #seeds: readonly string[];
+  /** Addresses learned from answers, the latest first. */
+  #foundAddresses: string[] = [];
+  #session: Session | null = null;
+  #cluster: string | null = null;
+  #valueBytesMax = VALUE_BYTES_MAX_DEFAULT;
+  /** The highest epoch that a coordinator has named lately. */
+  #seen = { epoch: 0, atMs: Number.NEGATIVE_INFINITY };
+  readonly #waiters = new Set<() => void>();
+  /** Addresses that have not answered yet. */
+  readonly #asking = new Set<string>();
+  #searching = false;
+  /** Whether somebody has waited in vain since there was a leader. */
+  #isMissed = false;
+  /** Why the latest search found nobody, by address. */
+  #reasons = new Map<string, string>();
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
+  /** Old sessions that still have calls to finish. */
+  readonly #retiring = new Set<Session>();
+  readonly #leaderTimeout: LeaderTimeout;
+  readonly #lookups: NodeJS.Timeout;
+  #closed = false;
+  /** Ends probes that are still open when the client is closed. */
+  readonly #closing = new AbortController();
+
+  /**
+   * @param seeds Addresses of coordinators or storage nodes, at least one.
+   * @param clientId A process that passes the id of its predecessor fences it (C14).
+   */
+  constructor(
+    seeds: readonly string[],
+    credentials: Credentials = {},
+    open: OpenSession = openSession,
+    clientId: string = randomUUID(),
+  ) {
+    this.open = (address, options) => open(address, { ...options, credentials, clientId });
+    this.#seeds = seeds;
+    this.#leaderTimeout = new LeaderTimeout(
+      () => this.session,
+      (session, silentMs) => this.checkLeader(session, { keep: silentMs < UNREACHABLE_MS_MIN }),
+    );
+    this.#lookups = setInterval(() => this.#lookUpAll(), LOOKUP_INTERVAL_MS).unref();
+  }
+
+  /** The session with the leader, or null if none is known. */
+  get session(): Session | null {
+    return this.#session?.open ? this.#session : null;
+  }
+
+  /** The cluster's limit for values, as the latest leader has told it. */
+  get valueBytesMax(): number {
+    return this.#valueBytesMax;
+  }
+
+  /** False if somebody has waited in vain for a leader, and there is still none. */
+  get isReachable(): boolean {
+    return this.session !== null || !this.#isMissed;
+  }
+
+  /** Waits for a leader. After `done`, there is one, or there was one a moment ago. */
+  async wait(deadline: Deadline): Promise<WaitResult> {
+    if (this.session !== null) return "done";
+    const result = await waitFor(deadline, (done) => {
+      this.#waiters.add(done);
+      void this.#search(); // never rejects
+      return () => this.#waiters.delete(done);
+    });
+    if (result === "deadline" && this.session === null) this.#isMissed = true;
+    return result;
+  }
+
+  /** The error for a caller who waited in vain. @param waited How long, for the message. */
+  noLeader(waited: string): KvError {
+    const reasons = [...this.#reasons].map(([address, why]) => `${address}: ${why}`).join("; ");
+    return new KvError("NO_LEADER", `no leader found (${waited}); nothing was sent. ${reasons}`.trim());
+  }
+
+  /**
+   * The coordinator says that it does not lead.
+   * @param hint The leader's address, if it named one.
+   */
+  notLeader(session: Session, hint: unknown): void {
+    if (typeof hint === "string") this.#addAddress(hint);
+    if (this.#session !== session) return;
+    this.#session = null;
+    this.#retire(session);
+  }
+
+  /**
+   * The leader does not answer. Looks for a newer one, and checks whether the old one can be
+   * reached, and by our connection.
+   * @param options.keep Keep the session even if it cannot be reached at all.
+   */
+  checkLeader(session: Session, { keep = false } = {}): void {
+    const nowMs = monotonicMs();
+    if (this.#session !== session || this.#closed || nowMs - this.#checkedAtMs < CHECK_INTERVAL_MS) return;
+    this.#checkedAtMs = nowMs;
+    // On a new connection, because this one may be busy with a large request.
+    this.open(session.address, { timeoutMs: DIAL_TIMEOUT_MS }).then(
+      (answering) => {
+        this.#retire(answering);
+        void session.giveUpIfSilent(); // never rejects
+      },
+      () => void (keep || session.abandon("it does not answer")),
+    );
+    void this.#askAll({ newerThan: session.epoch }).then((found) => {
+      if (found === null) return;
+      this.#adopt(found);
+      if (this.#session === found) session.abandon(`${found.address} is the new leader`);
+    });
+  }
+
+  /** Closes all sessions. All operations must have ended before. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#closing.abort();
+    this.#leaderTimeout.stop();
+    clearInterval(this.#lookups);
+    for (const done of this.#waiters) done();
+    const sessions = [...this.#retiring, ...(this.#session === null ? [] : [this.#session])];
+    this.#session = null;
+    await Promise.all(sessions.map((session) => session.close()));
+  }
+
+  #lookUpAll(): void {
+    const addresses = [...this.#foundAddresses, ...this.#seeds];
+    const hosts = new Set(addresses.flatMap((address) => /^([\w.-]+):\d+$/.exec(address)?.[1] ?? []));
+    for (const name of hosts) if (isIP(name) === 0) lookupHost(name, { all: true }, () => {}); // it remembers the answers
+  }
+
+  #addAddress(address: string): void {
+    const others = this.#foundAddresses.filter((known) => known !== address);
+    this.#foundAddresses = [address, ...others].slice(0, FOUND_ADDRESSES_MAX);
+  }
+
+  /**
+   * Asks again and again until there is a leader. Ends early if nobody waits for one, unless
+   * somebody has done so in vain: then `isReachable` has to become true again.
+   */
+  async #search(): Promise<void> {
+    if (this.#searching) return;
+    this.#searching = true;
+    for (let round = 1; (this.#waiters.size > 0 || this.#isMissed) && this.session === null && !this.#closed; round++) {
+      const asked = this.#askAll({ newerThan: -1 }).then((found) => found !== null && this.#adopt(found));
+      await Promise.race([asked, pauseMs(ROUND_MS_MAX)]);
+      if (this.session === null) await pauseMs(backoffMs(round));
+    }
+    this.#searching = false;
+    for (const done of this.#waiters) done();
+  }
+
+  #adopt(session: Session): void {
+    if (this.#closed || (this.session !== null && this.session.epoch >= session.epoch)) return this.#retire(session);
+    if (this.#session !== null) this.#retire(this.#session);
+    this.#session = session;
+    this.#isMissed = false;
+    this.#cluster = session.hello.cluster ?? this.#cluster;
+    this.#valueBytesMax = session.hello.valueBytesMax;
+    for (const address of session.hello.others ?? []) if (!this.#seeds.includes(address)) this.#addAddress(address);
+    this.#addAddress(session.address);
+    for (const done of this.#waiters) done();
+  }
+
+  /**
+   * Asks every known address once. Resolves with the first leader whose epoch is higher than
+   * `newerThan`. If there is none, a coordinator without any nodes yet will do. Otherwise null.
+   */
+  #askAll({ newerThan }: { newerThan: number }): Promise<Session | null> {
+    const queue = [...this.#foundAddresses, ...this.#seeds];
+    const asked = new Set<string>();
+    // Old reasons stay until their address is asked again: a caller may give up in the meantime.
+    this.#reasons = new Map([...this.#reasons].filter(([address]) => queue.includes(address)));
+    return new Promise((resolve) => {
+      let running = 0;
+      let found: Session | null = null;
+      let fallback: Session | null = null;
+      const take = (session: Session): void => {
+        if (found !== null || session.epoch <= newerThan) this.#retire(session);
+        else if (session.hello.role === "leader") resolve((found = session));
+        else if (fallback === null) fallback = session;
+        else this.#retire(session);
+      };
+      const proceed = (): void => {
+        while (found === null && running < DIALS_MAX && queue.length > 0) {
+          const address = queue.shift() as string;
+          // A second connection would only give a busy coordinator more to do.
+          if (asked.has(address) || this.#asking.has(address)) continue;
+          asked.add(address);
+          running++;
+          // Never rejects.
+          void this.#probe(address).then(({ session, hint, why }) => {
+            running--;
+            if (why !== undefined) this.#reasons.set(address, why);
+            if (hint !== undefined) queue.unshift(hint);
+            if (session !== undefined) take(session);
+            proceed();
+          });
+        }
+        if (running > 0) return;
+        if (found !== null && fallback !== null) this.#retire(fallback);
+        resolve(found ?? fallback);
+      };
+      proceed();
+    });
+  }
+
+  async #probe(address: string): Promise<Probe> {
+    this.#asking.add(address);
+    if (!this.#reasons.has(address)) this.#reasons.set(address, "it has not answered yet");
+    try {
+      const limits = { timeoutMs: DIAL_TIMEOUT_MS, helloMs: HELLO_TIMEOUT_MS, signal: this.#closing.signal };
+      const session = await this.open(address, limits);
+      const { role, epoch, cluster, leader } = session.hello;
+      const isForeign = cluster !== null && this.#cluster !== null && cluster !== this.#cluster;
+      if (!isForeign && !session.isNode) this.#sawEpoch(epoch);
+      // An old leader may not know yet that it was replaced. Its epoch gives it away.
+      const leads = role === "leader" ? epoch >= this.#seen.epoch : role === "new" && this.#cluster === null;
+      if (leads && !isForeign) return { session };
+      this.#retire(session);
+      if (isForeign) return { why: "it belongs to another cluster" };
+      if (role === "leader") return { hint: leader, why: "it is no longer the leader" };
+      return { hint: leader, why: session.isNode ? "it is a storage node" : NOT_LEADING[role] };
+    } catch (error) {
+      return { why: error instanceof Error ? error.message : String(error) };
+    } finally {
+      this.#asking.delete(address);
+    }
+  }
+
+  #sawEpoch(epoch: number): void {
+    const atMs = monotonicMs();
+    if (epoch >= this.#seen.epoch || atMs - this.#seen.atMs > EPOCH_MEMORY_MS) this.#seen = { epoch, atMs };
+  }
+
+  /** Closes a session when its calls have ended. */
+  #retire(session: Session): void {
+    this.#retiring.add(session);
+    void session // never rejects
+      .drain()
+      .then(() => session.close())
+      .finally(() => this.#retiring.delete(session));
+  }
+}
+
+function pauseMs(ms: number): Promise<void> {
+  return new Promise((resolve) => void setTimeout(resolve, ms).unref());
+}
+
+const LOOK_INTERVAL_MS = 250;
+/**
+ * Reports after this many looks without anything new. One is not enough if our own process was
+ * stopped.
+ */
+const LOOKS_MAX = 4;
+
+/**
+ * Notices that the leader owes us answers but sends nothing, for example because its cable is cut.
+ * Looks at the session four times a second, so operations need no timers for it. An operation that
+ * was given up counts, too: a client may wait for each of its few operations only for a moment.
+ */
+class LeaderTimeout {
+  readonly #timer: NodeJS.Timeout;
+  readonly #current: () => Session | null;
+  readonly #onSilence: (session: Session, silentMs: number) => void;
+  #session: Session | null = null;
+  #chunksReceived = 0;
+  #looks = 0;
+
+  /** @param onSilence Called once a second while the leader is silent. */
+  constructor(current: () => Session | null, onSilence: (session: Session, silentMs: number) => void) {
+    this.#current = current;
+    this.#onSilence = onSilence;
+    this.#timer = setInterval(() => this.#look(), LOOK_INTERVAL_MS).unref();
+  }
+
+  stop(): void {
+    clearInterval(this.#timer);
+  }
+
+  #look(): void {
+    const session = this.#current();
+    const isSilent = session !== null && session === this.#session && session.chunksReceived === this.#chunksReceived;
+    this.#session = session;
+    this.#chunksReceived = session?.chunksReceived ?? 0;
+    if (session === null || !isSilent || !session.awaitsAnswer) {
+      this.#looks = 0;
+      return;
+    }
+    if (++this.#looks % LOOKS_MAX === 0) this.#onSilence(session, this.#looks * LOOK_INTERVAL_MS);
+  }
+}

@@ -1,0 +1,448 @@
+// A connection to one coordinator or storage node: hello first, then requests.
+//
+// Requests that are made in one turn of the event loop leave together. A session never sends a
+// request twice, and does not care who leads: see operation.ts for retries and leader.ts for the
+// leader.
+
+import { KvError } from "../../errors.ts";
+import { changesKeys } from "../../protocol/operations.ts";
+import { DEADLINE_MS_DEFAULT, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
+import type { Credentials } from "../../net/auth.ts";
+import { NdjsonConnection } from "../../net/connection.ts";
+import { type Address, dial, parseAddress, type TlsMaterial } from "../../net/sockets.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import type { AnswerTo, ClientHelloAnswer, PlainAnswer } from "../../protocol/client-messages.ts";
+import { answersIn } from "../../protocol/compact.ts";
+import { PROTOCOL_VERSIONS } from "../../protocol/version.ts";
+import { parsePair, ZERO } from "../../model/record.ts";
+import { onAbort } from "../requests/abort.ts";
+import { type Call, type CallOptions, Calls, type OnProgress, PromiseCall } from "./calls.ts";
+import { batchBytesMax, LINE_OPS_MAX, type SessionMessage } from "./wire.ts";
+
+export interface SessionOptions {
+  /** Time to connect and say hello, and the default for each call, in ms. Default: 2000. */
+  readonly timeoutMs?: number;
+  /** Time to say hello once the other machine has accepted the connection. Default: `timeoutMs`. */
+  readonly helloMs?: number;
+  /** Operations in flight. Further calls wait in the session. Default: 4096. */
+  readonly inFlightMax?: number;
+  /** Calls that wait in the session. Further ones are refused as OVERLOADED. Default: 16,384. */
+  readonly waitingMax?: number;
+  /** Default: no token, no TLS. */
+  readonly credentials?: Credentials | undefined;
+  /** Once this session has written, the leader fences others with this id (C14). Default: none. */
+  readonly clientId?: string;
+  /** Aborts connecting. It has no effect later. */
+  readonly signal?: AbortSignal;
+  /** How to connect. Default: TCP, or TLS. */
+  readonly connect?: Connect;
+}
+
+export type OpenSession = (address: string, options?: SessionOptions) => Promise<Session>;
+
+/** What a session uses of its connection. The simulator has another implementation. */
+export type SessionConnection = Pick<
+  NdjsonConnection,
+  | "start"
+  | "sendRaw"
+  | "flush"
+  | "bufferedBytes"
+  | "receivedBytes"
+  | "expectBytesBehind"
+  | "pause"
+  | "resume"
+  | "isPaused"
+  | "close"
+  | "destroy"
+>;
+
+const IN_FLIGHT_MAX_DEFAULT = 4_096;
+const WAITING_MAX_DEFAULT = 16_384;
+/**
+ * A connection can die without telling anybody, for example if a firewall forgets it. It is given
+ * up if a ping is not answered for this time, which is longer than a busy process needs.
+ */
+const SILENT_MS_MAX = 4_000;
+/** During a long operation, the connection is checked this often. */
+const CHECK_INTERVAL_MS = 10_000;
+/** With this much unsent output, the session sends nothing more for now. */
+const BUFFERED_BYTES_MAX = 8 * 1024 * 1024;
+
+/**
+ * Connects to a coordinator or storage node.
+ * @param address `host:port`
+ * @throws KvError NODE_UNREACHABLE if there is no answer in time, UNSUPPORTED_PROTOCOL (the message
+ * says which side to upgrade), BAD_REQUEST for a malformed address
+ */
+export async function openSession(address: string, options: SessionOptions = {}): Promise<Session> {
+  const timeoutMs = options.timeoutMs ?? DEADLINE_MS_DEFAULT;
+  const startedAtMs = monotonicMs();
+  const tls = options.credentials?.tls;
+  const { helloMs = timeoutMs, signal, connect = connectTo } = options;
+  const connection = await connect(address, { timeoutMs, helloMs, signal, tls });
+  const session = new Session(address, connection, options);
+  try {
+    const leftMs = Math.max(1, helloMs - (monotonicMs() - startedAtMs));
+    await session.handshake(options, { timeoutMs: leftMs, signal });
+    return session;
+  } catch (error) {
+    await session.close();
+    if (error instanceof KvError && !["TIMEOUT", "LOST"].includes(error.code)) throw error;
+    const how = tls === undefined ? "without TLS" : "with TLS and our certificate";
+    const text =
+      tls === undefined && error instanceof KvError && error.code === "LOST"
+        ? `${address} closed the connection instead of answering hello without TLS. Does the port need TLS? If not, is it a Holdfast port?`
+        : `${address} accepts connections but did not answer hello ${how}. Does its process run, and is it a Holdfast port?`;
+    throw new KvError("NODE_UNREACHABLE", text, { address });
+  }
+}
+
+export class Session {
+  /** As given to `openSession`. */
+  readonly address: string;
+  /** Resolves with the reason when the connection has ended. Never rejects. */
+  readonly closed: Promise<string>;
+  readonly #connection: SessionConnection;
+  readonly #calls: Calls;
+  readonly #timeoutMs: number;
+  #hello: ClientHelloAnswer | null = null;
+  #isNode = false;
+  #incarnation: string | null = null;
+  #epoch = 0;
+  /** How the versions of this epoch begin. */
+  #epochText = "0.";
+  #latest = "0.0";
+  #flushScheduled = false;
+  #chunksReceived = 0;
+  /** Whether something was sent since the last chunk arrived. */
+  #hasAsked = false;
+  #isPinging = false;
+  #resolveClosed: (reason: string) => void = () => {};
+
+  /** Use `openSession`. */
+  constructor(address: string, connection: SessionConnection, options: SessionOptions) {
+    this.address = address;
+    this.#connection = connection;
+    this.#timeoutMs = options.timeoutMs ?? DEADLINE_MS_DEFAULT;
+    const limits = {
+      inFlightMax: options.inFlightMax ?? IN_FLIGHT_MAX_DEFAULT,
+      waitingMax: options.waitingMax ?? WAITING_MAX_DEFAULT,
+    };
+    this.#calls = new Calls(address, limits, {
+      work: () => this.#scheduleFlush(),
+      late: () => void this.giveUpIfSilent(),
+    });
+    this.closed = new Promise((resolve) => (this.#resolveClosed = resolve));
+    connection.start({
+      lines: (messages) => this.#received(messages),
+      badLine: ({ message }) => connection.destroy(`${address} does not speak the protocol: ${message}`),
+      closed: (reason) => this.#ended(reason),
+    });
+  }
+
+  /**
+   * What the other side said about itself. A storage node looks like a standby, since it does not
+   * lead.
+   */
+  get hello(): ClientHelloAnswer {
+    if (this.#hello === null) throw new KvError("NODE_UNREACHABLE", `${this.address} has not answered hello yet`);
+    return this.#hello;
+  }
+
+  /** Whether the other side is a storage node. It only answers `read`, `ping` and `stats`. */
+  get isNode(): boolean {
+    return this.#isNode;
+  }
+
+  /** Identifies the data directory of a storage node. Null for a coordinator. */
+  get incarnation(): string | null {
+    return this.#incarnation;
+  }
+
+  /**
+   * The epoch in which the coordinator carries out new requests, or a lower one. Known from its
+   * hello and from the versions that it gives to writes. Versions of reads say nothing: at level
+   * `one` they may come from a newer leader.
+   */
+  get epoch(): number {
+    return this.#epoch;
+  }
+
+  /** The latest version that the coordinator has told. A new write gets a later one. */
+  get latest(): string {
+    return this.#latest;
+  }
+
+  /** Grows whenever something arrives. */
+  get chunksReceived(): number {
+    return this.#chunksReceived;
+  }
+
+  /** Also grows within a line, which can take long on a slow link. Too slow for each operation. */
+  get receivedBytes(): number {
+    return this.#connection.receivedBytes;
+  }
+
+  /** Whether the other side has something to answer, even if nobody waits for it any more. */
+  get awaitsAnswer(): boolean {
+    return this.#hasAsked || this.#calls.awaitsData;
+  }
+
+  /** Whether calls are still accepted. */
+  get open(): boolean {
+    return this.#calls.endReason === null;
+  }
+
+  /**
+   * Sends a request and resolves with its last answer.
+   * @param onProgress Gets the earlier answers of a long operation. After the first, there is no
+   * deadline.
+   * @throws KvError as the other side answered. TIMEOUT or LOST: it was sent, but there was no
+   * answer. OVERLOADED, NO_LEADER or CANCELLED: it was not sent.
+   */
+  call<Message extends SessionMessage>(
+    message: Message,
+    onProgress?: OnProgress<AnswerTo<Message["op"]>>,
+    options: CallOptions = {},
+  ): Promise<AnswerTo<Message["op"]>> {
+    const { signal, timeoutMs = this.#timeoutMs } = options;
+    const deadlineAtMs = monotonicMs() + timeoutMs;
+    const answer = new Promise<PlainAnswer>((resolve, reject) => {
+      const progressed = onProgress as OnProgress<PlainAnswer> | undefined;
+      this.submit(new PromiseCall({ message, deadlineAtMs, signal, onProgress: progressed, resolve, reject }));
+    });
+    if (onProgress !== undefined) this.#watch(answer);
+    return answer as Promise<unknown> as Promise<AnswerTo<Message["op"]>>; // the protocol says which answer it gets
+  }
+
+  /** Like `call`, without a promise: the result goes to the `Call` object. */
+  submit(call: Call): void {
+    // An older coordinator would refuse the whole line, with the requests of others.
+    if (call.op === "atomic" && !this.#isNode && this.hello.atomic !== true) {
+      const text = `the coordinator at ${this.address} is older and knows no transactions: upgrade it; nothing was sent`;
+      return call.failed(new KvError("UNSUPPORTED_PROTOCOL", text, { address: this.address }));
+    }
+    this.#calls.submit(call);
+  }
+
+  /**
+   * Sends a ping, and cuts the connection if nothing arrives. The ping waits behind large requests,
+   * and these may take as long as their callers allow. Never rejects.
+   */
+  async giveUpIfSilent(): Promise<void> {
+    if (this.#isPinging || !this.open) return;
+    this.#isPinging = true;
+    const { chunksReceived, receivedBytes } = this;
+    const timeoutMs = Math.max(SILENT_MS_MAX, this.#calls.largeUntilMs - monotonicMs());
+    await this.call({ op: "ping" }, undefined, { timeoutMs }).catch(() => {}); // any answer will do
+    // If our own process was stopped, the answer may be there, but not read yet.
+    await new Promise((resolve) => setImmediate(resolve));
+    this.#isPinging = false;
+    const isSilent = this.#chunksReceived === chunksReceived && this.receivedBytes === receivedBytes;
+    if (!this.open || this.#connection.isPaused || !isSilent) return;
+    this.abandon("nothing arrives on it any more");
+  }
+
+  /** A long operation has no deadline. So the connection is checked until it has ended. */
+  #watch(answer: Promise<unknown>): void {
+    const timer = setInterval(() => void this.giveUpIfSilent(), CHECK_INTERVAL_MS).unref();
+    const stop = (): void => clearInterval(timer);
+    answer.then(stop, stop);
+  }
+
+  /** Stops reading answers, so that the other side has to wait. */
+  pauseReading(): void {
+    this.#connection.pause();
+  }
+
+  resumeReading(): void {
+    this.#chunksReceived++; // the silence until now says nothing
+    this.#connection.resume();
+  }
+
+  /** Resolves when all present calls have ended. */
+  async drain(): Promise<void> {
+    await this.#calls.drain();
+  }
+
+  /** Ends the connection. Calls that are still open fail, so `drain` first if they matter. */
+  async close(): Promise<void> {
+    this.#connection.close("closed by this side");
+    this.#ended("closed by this side");
+    await this.closed;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** Cuts the connection without waiting for unsent output. For a peer that does not answer. */
+  abandon(reason: string): void {
+    this.#connection.destroy(reason);
+    this.#ended(reason);
+  }
+
+  /** Says hello. Called once, by `openSession`. */
+  async handshake({ credentials, clientId }: SessionOptions, options: CallOptions): Promise<void> {
+    const token = credentials?.token;
+    const hello: PlainAnswer | ClientHelloAnswer = await this.call(
+      {
+        op: "hello",
+        versions: PROTOCOL_VERSIONS,
+        compact: true,
+        sentAt: Math.floor(monotonicMs()),
+        ...(token !== undefined && { token }),
+        ...(clientId !== undefined && { clientId }),
+      },
+      undefined,
+      options,
+    );
+    const { role, incarnation } = hello as { role?: unknown; incarnation?: unknown };
+    this.#isNode = role === "node";
+    if (this.#isNode) this.#connection.expectBytesBehind();
+    this.#incarnation = this.#isNode && typeof incarnation === "string" ? incarnation : null;
+    this.#hello = {
+      ...(hello as ClientHelloAnswer),
+      ...(this.#isNode ? { role: "standby", epoch: 0 } : {}),
+      valueBytesMax: numberOr(hello.valueBytesMax, VALUE_BYTES_MAX_DEFAULT),
+    };
+    if (!this.#isNode) this.#noteVersion(hello["latest"] ?? `${numberOr(hello.epoch, 0)}.0`);
+    if (!this.#isNode && hello.compact === true) this.#calls.useCompactLines();
+  }
+
+  /**
+   * Sends waiting calls at the end of the turn. A full line leaves at once, so that the coordinator
+   * can begin with it.
+   */
+  #scheduleFlush(): void {
+    if (!this.#calls.canSend) return;
+    if (this.#calls.waiting >= LINE_OPS_MAX) this.flush();
+    if (this.#flushScheduled || !this.#calls.canSend) return;
+    this.#flushScheduled = true;
+    setImmediate(() => {
+      this.#flushScheduled = false;
+      this.flush();
+    });
+  }
+
+  /** Sends as many calls as the limits allow. The others follow when answers have made room. */
+  flush(): void {
+    if (!this.open || this.#connection.bufferedBytes > BUFFERED_BYTES_MAX) return;
+    const lineBytesMax = batchBytesMax(this.#hello?.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT);
+    for (const line of this.#calls.take({ bytesMax: BUFFERED_BYTES_MAX, lineBytesMax })) {
+      this.#connection.sendRaw(line);
+      this.#hasAsked = true;
+    }
+    this.#connection.flush();
+  }
+
+  #received(messages: Record<string, unknown>[]): void {
+    this.#chunksReceived++;
+    this.#hasAsked = false;
+    for (const message of messages) {
+      if (message["id"] === undefined) for (const answer of answersIn(message)) this.#answered(answer);
+      else this.#answered(message);
+    }
+    this.#scheduleFlush();
+  }
+
+  #answered(answer: Record<string, unknown>): void {
+    const op = this.#calls.answered(answer);
+    if (changesKeys(op)) this.#noteVersion(answer["version"]);
+  }
+
+  /**
+   * Nearly all versions are from the known epoch. A look at the first characters saves parsing
+   * them. In one epoch, the longer version is the later one.
+   */
+  #noteVersion(version: unknown): void {
+    if (typeof version !== "string") return;
+    if (version.startsWith(this.#epochText)) {
+      const longer = version.length - this.#latest.length;
+      if (longer > 0 || (longer === 0 && version > this.#latest)) this.#latest = version;
+      return;
+    }
+    const [epoch] = parsePair(version) ?? ZERO;
+    if (epoch <= this.#epoch) return;
+    this.#epoch = epoch;
+    this.#epochText = `${epoch}.`;
+    this.#latest = version;
+  }
+
+  #ended(reason: string): void {
+    this.#calls.end(reason);
+    this.#resolveClosed(reason);
+  }
+}
+
+function numberOr(value: unknown, otherwise: number): number {
+  return typeof value === "number" && Number.isFinite(value) ? value : otherwise;
+}
+
+const CONNECTION = {
+  lineBytesMax: STORED_LINE_BYTES_MAX, // the other side's limit is not known before hello
+  requireObjectFirst: false,
+  outputBytesMax: 64 * 1024 * 1024,
+} as const;
+
+/**
+ * Makes one attempt to connect. The caller must `start` the connection in the same turn.
+ * @throws KvError
+ */
+type Connect = (
+  address: string,
+  options: {
+    readonly timeoutMs: number;
+    readonly helloMs: number;
+    readonly signal: AbortSignal | undefined;
+    readonly tls: TlsMaterial | undefined;
+  },
+) => Promise<SessionConnection>;
+
+const connectTo: Connect = async (address, options) => {
+  const { host, port } = parsed(address);
+  if (options.signal?.aborted) throw cancelled(address);
+  return await new Promise((resolve, reject) => {
+    const { socket, ready } = dial({ host, port }, options.tls);
+    const settle = (error: KvError | null): void => {
+      clearTimeout(timer);
+      forgetSignal?.();
+      socket.off(ready, connected).off("error", failed);
+      if (error === null) return resolve(new NdjsonConnection(socket, CONNECTION));
+      socket.on("error", () => {}); // further errors of a socket that we gave up do not matter
+      socket.destroy();
+      reject(error);
+    };
+    const connected = (): void => settle(null);
+    const failed = (error: NodeJS.ErrnoException): void => settle(unreachable(address, reasonOf(error)));
+    const forgetSignal = options.signal && onAbort(options.signal, () => settle(cancelled(address)));
+    const limit = (ms: number): NodeJS.Timeout =>
+      setTimeout(() => settle(unreachable(address, `no answer within ${ms} ms`)), ms);
+    let timer = limit(options.timeoutMs);
+    socket.once("connect", () => {
+      clearTimeout(timer);
+      timer = limit(options.helloMs);
+    });
+    socket.on(ready, connected).on("error", failed);
+  });
+};
+
+function parsed(address: string): Address {
+  try {
+    return parseAddress(address);
+  } catch (error) {
+    throw new KvError("BAD_REQUEST", error instanceof Error ? error.message : `${address} is not an address`);
+  }
+}
+
+function reasonOf({ code, message }: NodeJS.ErrnoException): string {
+  return code === "ERR_SSL_WRONG_VERSION_NUMBER" ? "this client uses TLS, and the port does not" : (code ?? message);
+}
+
+function unreachable(address: string, why: string): KvError {
+  return new KvError("NODE_UNREACHABLE", `cannot reach ${address}: ${why}`, { address });
+}
+
+function cancelled(address: string): KvError {
+  return new KvError("CANCELLED", `connecting to ${address} was aborted by the caller`, { address, aborted: true });
+}

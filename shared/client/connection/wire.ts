@@ -1,0 +1,253 @@
+// How requests become lines, and answers become results or errors.
+//
+// Operations that are started together are sent together: up to 32 share one `batch` line. Plain
+// puts and gets travel as rows of a compact line (see ../protocol/compact.ts), which is cheaper to
+// parse. The JSON is put together by hand because that takes a third of the time of JSON.stringify.
+
+import { ERRORS, isErrorCode, KvError } from "../../errors.ts";
+import { BATCH_LINE_BYTES, lineBytesMax, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
+import type { CoordinatorMessage, ScanRequest, WithoutId } from "../../protocol/client-messages.ts";
+import type { AtomicRequest } from "../atomic.ts";
+import { fitsLine, fitted, type Receiver } from "./line-fit.ts";
+import { Scratch } from "../../net/scratch.ts";
+import type { Level, UpdateName } from "../../protocol/operations.ts";
+import type { NodeRequestOf } from "../../protocol/node-messages.ts";
+import { jsonEscaped, type WireValue } from "../../model/record.ts";
+
+/**
+ * Everything that can be sent in a session: requests for coordinators, and direct reads for nodes.
+ */
+export type SessionMessage = CoordinatorMessage | WithoutId<NodeRequestOf<"read" | "reads">>;
+
+/**
+ * Turns an error line into a KvError. Its other fields (`leader`, `version`, …) become details.
+ *
+ * An older client may not know the code. It then relies on the outcome that the line states:
+ * unknown must never become failed.
+ * @param address Of the process that answered.
+ */
+export function errorOf(answer: Readonly<Record<string, unknown>>, address: string): KvError {
+  const { id: _id, status: _status, code, message, retryable: _retryable, outcome, ...rest } = answer;
+  const text = typeof message === "string" ? message : `${address} refused the request without a reason`;
+  const details = { ...rest, address };
+  if (!isErrorCode(code))
+    return new KvError("INTERNAL", `${text} (this client does not know the code ${String(code)})`, details);
+  if (outcome === "unknown" && ERRORS[code].outcome === "failed")
+    return new KvError("LOST", text, { ...details, code });
+  return new KvError(code, text, details);
+}
+
+/** An operation of the client library. `requestOf` turns it into a request. */
+export type ClientMessage = UpdateMessage | GetMessage | ScanMessage | CountMessage | AtomicClientMessage;
+
+/**
+ * Every operation that changes a key. Fields that are not used are undefined instead of missing: V8
+ * is faster when all messages have the same shape.
+ */
+export interface UpdateMessage {
+  readonly op: UpdateName;
+  readonly key: string;
+  readonly value: WireValue | undefined;
+  readonly ttlMs: number | undefined;
+  readonly consistency: Level | undefined;
+  readonly operation: string;
+  /** All other fields of the request. */
+  readonly more: object | undefined;
+}
+
+export interface GetMessage {
+  readonly op: "get";
+  readonly key: string;
+  readonly consistency: Level | undefined;
+}
+
+export type ScanMessage = Pick<ScanRequest, "op"> & {
+  readonly [Field in "prefix" | "limit" | "cursor" | "values"]?: ScanRequest[Field] | undefined;
+};
+
+/** All changes and checks of a transaction. */
+export interface AtomicClientMessage extends AtomicRequest {
+  readonly op: "atomic";
+  /** Undefined if there are only checks: a retry then simply checks again. */
+  readonly operation: string | undefined;
+}
+
+export interface CountMessage {
+  readonly op: "stats";
+}
+
+export function requestOf(message: ClientMessage): SessionMessage {
+  if (!("more" in message)) return message as SessionMessage; // JSON omits undefined fields
+  const { more, ...rest } = message;
+  return { ...rest, ...more } as SessionMessage;
+}
+
+/** The end of a message, by its level. */
+const ENDS: Readonly<Record<Level | "", string>> = {
+  "": '"}',
+  one: '","consistency":"one"}',
+  quorum: '","consistency":"quorum"}',
+  all: '","consistency":"all"}',
+};
+
+/** Text of this length travels as base64, which the leader passes on as it is. */
+const ENCODED_CHARS_MIN = 16 * 1024;
+
+/** A coordinator of the first release, with its default limit. */
+const OLDEST: Receiver = { valueBytesMax: VALUE_BYTES_MAX_DEFAULT };
+
+/** The message as JSON without its opening brace, so that the caller can put more fields first. */
+export function operationJson(message: ClientMessage, receiver = OLDEST): string {
+  const json = usualJson(message, receiver.encodedText === true);
+  return fitsLine(json, receiver) ? json : JSON.stringify(fitted(requestOf(message), receiver)).slice(1);
+}
+
+function usualJson(message: ClientMessage, encodesText: boolean): string {
+  if (!("key" in message)) return JSON.stringify(message).slice(1);
+  const key = jsonEscaped(message.key);
+  const end = ENDS[message.consistency ?? ""];
+  if (message.op === "get") return `"op":"get","key":"${key}${end}`;
+  const { op, value, ttlMs, operation } = message;
+  const more = message.more === undefined ? "" : `,${JSON.stringify(message.more).slice(1, -1)}`;
+  const begin = `"op":"${op}"${ttlMs === undefined ? "" : `,"ttlMs":${ttlMs}`}${more},"key":"${key}"`;
+  if (value === undefined) return `${begin},"operation":"${operation}${end}`;
+  if (typeof value === "string") {
+    const isEncoded = encodesText && value.length >= ENCODED_CHARS_MIN;
+    const json = isEncoded ? `{"base64":"${base64Of(value)}","text":true}` : `"${jsonEscaped(value)}"`;
+    return `${begin},"value":${json},"operation":"${operation}${end}`;
+  }
+  return `${begin},"value":{"base64":"${value.base64}"},"operation":"${operation}${end}`;
+}
+
+const encoding = new Scratch();
+
+function base64Of(text: string): string {
+  const bytes = encoding.take(text.length * BYTES_PER_UNIT_MAX);
+  return bytes.toString("base64", 0, bytes.write(text));
+}
+
+/**
+ * The message as a row of a compact line, without its id. Undefined unless it is a plain put or
+ * get.
+ */
+export function operationRow(message: ClientMessage, receiver = OLDEST): string | undefined {
+  const { op } = message;
+  if ((op !== "put" && op !== "get") || (message.consistency ?? "quorum") !== "quorum") return undefined;
+  if (op === "get") return `"${jsonEscaped(message.key)}",false,"",0`;
+  const { value, ttlMs = 0, operation, more } = message;
+  if (more !== undefined || typeof value !== "string") return undefined;
+  if (value.length >= ENCODED_CHARS_MIN) return undefined;
+  const row = `"${jsonEscaped(message.key)}","${jsonEscaped(value)}","${operation}",${ttlMs}`;
+  return fitsLine(row, receiver) ? row : undefined;
+}
+
+/**
+ * Operations in one line, at most. The protocol allows more, but long lines make everybody else
+ * wait: operations that are sent together are also answered and repeated together. Of 16 to 128, 32
+ * was the fastest for 64 gets in flight.
+ */
+export const LINE_OPS_MAX = 32;
+/** Room for `{"sentAt":…,"id":…,"op":"batch","timeoutMs":…,"rows":[]}`. */
+const ENVELOPE_BYTES = 128;
+/**
+ * Every line is dated, so that a late write can be refused (C15). From this size on, the field is
+ * `sentAt` and not `at`: the time in buffers then also shortens the deadline, which sheds load.
+ */
+const SLOW_LINE_BYTES_MIN = 16 * 1024;
+/** The exact size is only computed for texts from this length on. */
+const COUNTED_UNITS_MIN = 2_048;
+/** In UTF-8, a UTF-16 unit takes at most three bytes. */
+const BYTES_PER_UNIT_MAX = 3;
+
+/** Longest line with several operations, for a cluster with this limit for values. */
+export function batchBytesMax(valueBytesMax: number): number {
+  return Math.min(BATCH_LINE_BYTES, lineBytesMax(valueBytesMax));
+}
+
+/**
+ * What an operation can share its line with: nothing, other objects, or other compact rows with the
+ * same `timeoutMs` field (its JSON, between two commas).
+ */
+export type LineKind = "alone" | "objects" | { readonly time: string };
+
+/** Distributes operations over lines, in their order. */
+export class LineBuilder {
+  readonly #bytesMax: number;
+  readonly #nowMs: number;
+  readonly #nextId: () => number;
+  readonly #lines: string[] = [];
+  // The line that is being filled:
+  #text = "";
+  #count = 0;
+  #lineId = 0;
+  #lineBytes = 0;
+  #kind: LineKind = "alone";
+  #bytes = 0;
+
+  /**
+   * @param bytesMax Longest line. An operation that is longer gets a line of its own.
+   * @param nextId Returns a new id, for the line itself.
+   * @param nowMs Time, by the same clock as `sentAt` in `hello`.
+   */
+  constructor(bytesMax: number, nextId: () => number, nowMs: number) {
+    this.#bytesMax = bytesMax;
+    this.#nowMs = nowMs;
+    this.#nextId = nextId;
+  }
+
+  /** Size of everything that was added, or a little more. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /**
+   * Adds an operation: an object as JSON, or a row of a compact line.
+   * @returns the id of its line
+   */
+  add(text: string, kind: LineKind): number {
+    const bytes = bytesAtMost(text) + 1;
+    const fits = this.#lineBytes + bytes <= this.#bytesMax && this.#count < LINE_OPS_MAX;
+    if (this.#count > 0 && fits && canShare(kind, this.#kind)) this.#text += `,${text}`;
+    else this.#begin(text, kind);
+    this.#count++;
+    this.#lineBytes += bytes;
+    this.#bytes += bytes;
+    return this.#lineId;
+  }
+
+  /** Returns all lines. Can be called once. */
+  end(): readonly string[] {
+    this.#finish();
+    return this.#lines;
+  }
+
+  #begin(text: string, kind: LineKind): void {
+    this.#finish();
+    this.#text = text;
+    this.#kind = kind;
+    this.#lineId = this.#nextId();
+    this.#lineBytes = ENVELOPE_BYTES;
+  }
+
+  #finish(): void {
+    if (this.#count > 0) this.#lines.push(this.#datedLine());
+    this.#count = 0;
+  }
+
+  #datedLine(): string {
+    const kind = this.#kind;
+    const date = `{"${this.#lineBytes < SLOW_LINE_BYTES_MIN ? "at" : "sentAt"}":${Math.floor(this.#nowMs)},`;
+    if (typeof kind === "object") return `${date}"id":${this.#lineId},"op":"batch"${kind.time}"rows":[${this.#text}]}`;
+    if (this.#count === 1) return date + this.#text.slice(1);
+    return `${date}"id":${this.#lineId},"op":"batch","ops":[${this.#text}]}`;
+  }
+}
+
+function canShare(kind: LineKind, other: LineKind): boolean {
+  if (typeof kind === "object") return typeof other === "object" && other.time === kind.time;
+  return kind === "objects" && other === "objects";
+}
+
+function bytesAtMost(json: string): number {
+  return json.length < COUNTED_UNITS_MIN ? json.length * BYTES_PER_UNIT_MAX : Buffer.byteLength(json);
+}

@@ -1,0 +1,351 @@
+// Runs the operations of one client: sends each to the leader and retries until the outcome is
+// clear or the deadline passes.
+//
+//   OperationRunner   starts operations and limits how many run at a time
+//   Operation         one operation: its message, its place in the order of its key, its promise
+//   RetryLoop         takes over when the first attempt fails, or cannot be sent at once (retry-loop.ts)
+//
+// Nearly all operations succeed at the first attempt. So that attempt is made without any promise
+// or closure beside the caller's promise.
+
+import { KvError } from "../../errors.ts";
+import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import type { GetAnswer, PlainAnswer, ScanAnswer, StatsAnswer, WriteAnswer } from "../../protocol/client-messages.ts";
+import { valueWeight } from "../../model/record.ts";
+import { onAbort } from "./abort.ts";
+import { type Call, deferred } from "../connection/calls.ts";
+import { HolderTable } from "../reads/slot-map.ts";
+import { KeyOrder, type Place } from "./per-key-ordering.ts";
+import { LargeReads } from "../reads/large-read.ts";
+import type { LeaderFinder } from "../connection/leader-finder.ts";
+import { checkFitsLine } from "../connection/line-fit.ts";
+import { ManyOperations } from "./bulk.ts";
+import { NodeSessions } from "../connection/node-sessions.ts";
+import type { OperationOptions } from "../options.ts";
+import { type QuorumReader, QuorumReads } from "../reads/quorum-read.ts";
+import { mayChange, RetryBudget } from "./retry.ts";
+import { type FailedAttempt, type RetriedOperation, type RetryContext, RetryLoop } from "./retry-loop.ts";
+import type { Session } from "../connection/session.ts";
+import { operations, traced } from "../tracing.ts";
+import { type ClientMessage, type GetMessage, operationJson, operationRow, requestOf } from "../connection/wire.ts";
+
+/** Operations of one client at a time. Further ones are refused as OVERLOADED. */
+const OPERATIONS_MAX = 16_384;
+/** Memory for the values of running writes, in UTF-16 units. */
+const VALUE_UNITS_MAX = 128 * 1024 * 1024;
+
+/**
+ * Tells the key order that a read goes to a storage node and not through a session with the leader.
+ */
+const DIRECT = {};
+
+/** The leader's answer. Null if the key has no value. */
+type AnswerOf<Message> = Message extends { readonly op: "get" }
+  ? GetAnswer | null
+  : Message extends { readonly op: "scan" }
+    ? ScanAnswer
+    : Message extends { readonly op: "stats" }
+      ? StatsAnswer
+      : WriteAnswer | null;
+
+/** Turns an answer into the caller's result. Must not throw. */
+export type ToResult<Message, Result> = (answer: AnswerOf<Message>, message: Message) => Result;
+type AnyToResult = (answer: object | null, message: ClientMessage) => unknown;
+
+export type TimeLimits = Pick<OperationOptions, "timeoutMs" | "signal">;
+
+export class OperationRunner {
+  readonly many = new ManyOperations();
+  readonly #finder: LeaderFinder;
+  readonly #nodes: NodeSessions;
+  readonly #largeReads: LargeReads;
+  readonly #quorumReads: QuorumReads;
+  readonly #keyOrder = new KeyOrder();
+  readonly #retryContext: RetryContext;
+  readonly #timeoutMs: number;
+  #running = 0;
+  #valueUnits = 0;
+  #onIdle: (() => void) | null = null;
+  #closed = false;
+
+  /** @param timeoutMs For operations without a timeout of their own. */
+  constructor(finder: LeaderFinder, timeoutMs = DEADLINE_MS_DEFAULT) {
+    this.#finder = finder;
+    this.#nodes = new NodeSessions(finder.open);
+    const table = new HolderTable(() => finder.session, this.#nodes);
+    this.#quorumReads = new QuorumReads(table, this.#nodes);
+    this.#largeReads = new LargeReads(table, this.#nodes);
+    this.#retryContext = { finder, budget: new RetryBudget() };
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /**
+   * Runs an operation: at the leader, or, for some reads, at storage nodes.
+   * @throws KvError SHUTTING_DOWN, OVERLOADED or TOO_LARGE, at once. Other errors reject the promise.
+   */
+  run<Message extends ClientMessage, Result>(
+    message: Message,
+    limits: TimeLimits,
+    toResult: ToResult<Message, Result>,
+  ): Promise<Result> {
+    if (!operations.hasSubscribers) return this.#run(message, limits, toResult);
+    // An error that is thrown at once would have no `asyncEnd`.
+    const run = async (): Promise<Result> => await this.#run(message, limits, toResult);
+    return operations.tracePromise(run, traced(message, this.#finder.session?.address));
+  }
+
+  #run<Message extends ClientMessage, Result>(
+    message: Message,
+    limits: TimeLimits,
+    toResult: ToResult<Message, Result>,
+  ): Promise<Result> {
+    const operation = this.#start(message, limits, toResult as AnyToResult); // the protocol says which answer it gets
+    if (message.op !== "get") this.#send(operation);
+    else if (!this.#readFromNodes(operation, message)) this.#readElsewhere(operation);
+    return operation.promise as Promise<Result>;
+  }
+
+  /** Returns false if the leader has to answer. */
+  #readFromNodes(operation: Operation, { key, consistency = "quorum" }: GetMessage): boolean {
+    const { signal, place } = operation;
+    if (consistency === "all" || signal?.aborted || place?.maySend(DIRECT) === false) return false;
+    if (signal) operation.forgetSignal = onAbort(signal, () => this.#abortRead(operation));
+    place?.sent(DIRECT);
+    if (this.#quorumReads.read(key, consistency, operation)) return true;
+    place?.returned();
+    operation.forgetSignal?.();
+    return false;
+  }
+
+  /** The caller does not wait for the storage nodes. */
+  #abortRead(operation: Operation): void {
+    const text = "get was aborted by the caller after it was sent";
+    operation.isAborted = true;
+    this.#fail(operation, new KvError("TIMEOUT", text, { op: "get", aborted: true }));
+  }
+
+  /** The storage nodes could not answer. Called by the operation. */
+  askLeader(operation: Operation): void {
+    operation.place?.returned();
+    this.#readElsewhere(operation);
+  }
+
+  /** At level `one`, any node will do, also without a leader. */
+  #readElsewhere(operation: Operation): void {
+    const { message, place } = operation;
+    const mayBeStale = "consistency" in message && message.consistency === "one";
+    if (mayBeStale && place?.maySend(DIRECT) !== false) void this.#fetch(operation);
+    else this.#send(operation);
+  }
+
+  /** A quorum has this version of a large value. Called by the operation. */
+  async fetchLarge(operation: Operation, answer: Omit<GetAnswer, "id">): Promise<void> {
+    const { key } = operation.message as GetMessage;
+    const found = await this.#largeReads.read(key, answer.version, operation);
+    if (found) this.succeeded(operation, { ...answer, ...found });
+    else this.askLeader(operation); // the value is being replaced
+  }
+
+  /** Refuses new operations and waits until the running ones have ended. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    await this.many.close();
+    if (this.#running > 0) await new Promise<void>((resolve) => (this.#onIdle = resolve));
+    await this.#nodes.close();
+  }
+
+  /** The first attempt was answered. Called by the operation. */
+  succeeded(operation: Operation, answer: object | null): void {
+    this.#end(operation, "effect");
+    operation.succeed(answer);
+  }
+
+  /** The first attempt has failed. Called by the operation. */
+  firstAttemptFailed(operation: Operation, error: KvError): void {
+    const { session, after } = operation;
+    if (session !== null) void this.#retry(operation, { session, after, error });
+  }
+
+  #start(message: ClientMessage, limits: TimeLimits, toResult: AnyToResult): Operation {
+    const valueUnits = valueUnitsOf(message);
+    if (this.#closed && !this.many.isContinuing)
+      throw new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent");
+    if (this.#running >= OPERATIONS_MAX || (this.#running > 0 && this.#valueUnits + valueUnits > VALUE_UNITS_MAX)) {
+      const limit = `${OPERATIONS_MAX} operations or ${VALUE_UNITS_MAX / 1024 / 1024} MiB of values`;
+      const text = `this client is running ${limit}, which is its limit; nothing was sent: wait for some to finish`;
+      throw new KvError("OVERLOADED", text);
+    }
+    if (mayHaveSeveralValues(message)) checkFitsLine(requestOf(message), this.#finder.valueBytesMax);
+    this.#running++;
+    this.#valueUnits += valueUnits;
+    this.#retryContext.budget.earn();
+    const place = this.#placeOf(message);
+    const { timeoutMs = this.#timeoutMs, signal } = limits;
+    return new Operation(this, { message, deadlineAtMs: monotonicMs() + timeoutMs, signal, toResult, place });
+  }
+
+  #placeOf(message: ClientMessage): Place | null {
+    if ("key" in message) return this.#keyOrder.enter(message.key, mayChange(message));
+    return message.op === "atomic" ? this.#keyOrder.enterAll(message) : null;
+  }
+
+  #end({ place, message }: Operation, outcome: "effect" | "none"): void {
+    place?.leave(outcome);
+    this.#valueUnits -= valueUnitsOf(message);
+    if (--this.#running === 0) this.#onIdle?.();
+  }
+
+  /**
+   * Makes the first attempt, if there is a leader and no other operation on the key has to go
+   * first.
+   */
+  #send(operation: Operation): void {
+    const { session } = this.#finder;
+    if (session === null || operation.place?.maySend(session) === false) return void this.#retry(operation, null);
+    operation.place?.sent(session);
+    operation.session = session;
+    operation.after = session.latest;
+    session.submit(operation);
+  }
+
+  /** Never rejects. @param failure The failed first attempt, or null if there was none. */
+  async #retry(operation: Operation, failure: FailedAttempt | null): Promise<void> {
+    // The session may be in the middle of reporting many failures. Let it finish first.
+    if (failure !== null) await Promise.resolve();
+    try {
+      this.succeeded(operation, await new RetryLoop(operation, this.#retryContext).run(failure));
+    } catch (error) {
+      this.#fail(operation, error);
+    }
+  }
+
+  /** Gets the value that some storage node has, for level `one`. */
+  async #fetch(operation: Operation): Promise<void> {
+    const { key } = operation.message as GetMessage;
+    operation.place?.sent(DIRECT);
+    const found = await this.#largeReads.read(key, undefined, operation);
+    if (found !== undefined) return this.succeeded(operation, found);
+    operation.place?.returned();
+    return await this.#retry(operation, null); // a retry gets the value from the leader
+  }
+
+  #fail(operation: Operation, error: unknown): void {
+    this.#end(operation, error instanceof KvError && isWithoutEffect(operation, error) ? "none" : "effect");
+    const isAbsent = error instanceof KvError && error.code === "NOT_FOUND";
+    if (isAbsent) operation.succeed(null);
+    else operation.fail(error);
+  }
+}
+
+/** Whether the operation changed nothing, and its caller learned nothing about the key. */
+function isWithoutEffect({ message }: Operation, { code, outcome }: KvError): boolean {
+  return (outcome === "failed" || !mayChange(message)) && code !== "CONDITION_FAILED" && code !== "NOT_FOUND";
+}
+
+/** Memory that the value of an operation takes, in UTF-16 units. */
+function valueUnitsOf(message: ClientMessage): number {
+  return "value" in message ? valueWeight(message.value ?? null) : 0;
+}
+
+/** One running operation. It is also the `Call` that makes its first attempt. */
+class Operation implements Call, QuorumReader, RetriedOperation {
+  readonly message: ClientMessage;
+  readonly deadlineAtMs: number;
+  /** On the wall clock. */
+  readonly startedAtMs = Date.now();
+  readonly signal: AbortSignal | undefined;
+  /** Null if it has no key. */
+  readonly place: Place | null;
+  /** What the caller waits for. */
+  readonly promise: Promise<unknown>;
+  /** Where the first attempt was sent. Null before. */
+  session: Session | null = null;
+  /** See `FailedAttempt`. */
+  after = "";
+  id = 0;
+  line = 0;
+  bytes = 0;
+  forgetSignal: (() => void) | null = null;
+  /** Its caller did not wait for the storage nodes. Their answers are ignored. */
+  isAborted = false;
+  readonly #runner: OperationRunner;
+  readonly #toResult: AnyToResult;
+  readonly #resolve: (result: unknown) => void;
+  readonly #reject: (error: unknown) => void;
+
+  constructor(
+    runner: OperationRunner,
+    fields: {
+      message: ClientMessage;
+      deadlineAtMs: number;
+      signal: AbortSignal | undefined;
+      toResult: AnyToResult;
+      place: Place | null;
+    },
+  ) {
+    const { promise, resolve, reject } = deferred();
+    this.message = fields.message;
+    this.deadlineAtMs = fields.deadlineAtMs;
+    this.signal = fields.signal;
+    this.place = fields.place;
+    this.promise = promise;
+    this.#runner = runner;
+    this.#toResult = fields.toResult;
+    this.#resolve = resolve;
+    this.#reject = reject;
+  }
+
+  get op(): ClientMessage["op"] {
+    return this.message.op;
+  }
+
+  json(): string {
+    return operationJson(this.message, this.session?.hello);
+  }
+
+  row(): string | undefined {
+    return operationRow(this.message, this.session?.hello);
+  }
+
+  /** Data operations have one answer. Progress lines for them are ignored. */
+  progressed(): void {}
+
+  answered(answer: PlainAnswer): void {
+    this.#runner.succeeded(this, answer);
+  }
+
+  failed(error: KvError): void {
+    this.#runner.firstAttemptFailed(this, error);
+  }
+
+  /** A quorum of the storage nodes has answered. */
+  found(answer: object | null): void {
+    this.forgetSignal?.();
+    if (!this.isAborted) this.#runner.succeeded(this, answer);
+  }
+
+  foundLarge(answer: Omit<GetAnswer, "id">): void {
+    this.forgetSignal?.();
+    if (!this.isAborted) void this.#runner.fetchLarge(this, answer); // never rejects
+  }
+
+  askLeader(): void {
+    this.forgetSignal?.();
+    if (!this.isAborted) this.#runner.askLeader(this);
+  }
+
+  /** @param answer Null if there was nothing to get or to delete. */
+  succeed(answer: object | null): void {
+    this.#resolve(this.#toResult(answer, this.message));
+  }
+
+  fail(error: unknown): void {
+    this.#reject(error);
+  }
+}
+
+/** One value always fits into a line. */
+function mayHaveSeveralValues(message: ClientMessage): boolean {
+  return message.op === "atomic" || (message.op === "put" && message.more !== undefined && "ifValue" in message.more);
+}

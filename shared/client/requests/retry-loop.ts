@@ -1,0 +1,150 @@
+// Sends an operation again until it has an answer, or until retry.ts says that this would be of no
+// use. Before each attempt, it waits for a leader, and for the operation's turn on its key.
+
+import { KvError } from "../../errors.ts";
+import { DEADLINE_MS_MAX } from "../../limits.ts";
+import { ANSWER_MARGIN_MS } from "../connection/calls.ts";
+import type { Place } from "./per-key-ordering.ts";
+import type { LeaderFinder } from "../connection/leader-finder.ts";
+import { fitted } from "../connection/line-fit.ts";
+import {
+  AttemptHistory,
+  backoffMs,
+  type Deadline,
+  endOf,
+  type OperationMessage,
+  pause,
+  remainingMs,
+  type RetryBudget,
+  waitFor,
+  type WaitResult,
+} from "./retry.ts";
+import type { Session } from "../connection/session.ts";
+import { type ClientMessage, requestOf } from "../connection/wire.ts";
+
+export interface RetriedOperation extends Deadline {
+  readonly message: ClientMessage;
+  /** On the wall clock. */
+  readonly startedAtMs: number;
+  /** Null if it has no key. */
+  readonly place: Place | null;
+}
+
+/** What all retries of one client share. */
+export interface RetryContext {
+  readonly finder: LeaderFinder;
+  readonly budget: RetryBudget;
+}
+
+export interface FailedAttempt {
+  readonly session: Session;
+  /** A version that the leader had given out before this attempt was sent. */
+  readonly after: string;
+  readonly error: KvError;
+}
+
+/**
+ * Waits for a leader and for the operation's turn, sends it, and repeats this while retry.ts allows
+ * it.
+ */
+export class RetryLoop {
+  readonly #operation: RetriedOperation;
+  readonly #context: RetryContext;
+  readonly #attempts: AttemptHistory;
+
+  constructor(operation: RetriedOperation, context: RetryContext) {
+    this.#operation = operation;
+    this.#context = context;
+    this.#attempts = new AttemptHistory(requestOf(operation.message) as OperationMessage);
+  }
+
+  /**
+   * Resolves with the leader's answer.
+   * @param failed The attempt that was made already, if there was one.
+   * @throws KvError for the caller
+   */
+  async run(failed: FailedAttempt | null): Promise<object> {
+    const { place, signal } = this.#operation;
+    let failure = failed;
+    for (;;) {
+      if (failure !== null) await this.#prepareRetry(failure);
+      const session = await this.#waitForLeader(failure?.error ?? null);
+      // C8: the leader remembers for some minutes what has happened. The monotonic clock may stand
+      // still while this machine sleeps, and the deadline with it.
+      const hasSlept = Date.now() - this.#operation.startedAtMs > DEADLINE_MS_MAX;
+      if (hasSlept && failure !== null && this.#attempts.mayHaveHappened)
+        throw this.#attempts.finalError(failure.error);
+      place?.sent(session);
+      const after = session.latest;
+      try {
+        const timeoutMs = Math.max(1, remainingMs(this.#operation));
+        return await session.call(fitted(this.#attempts.message, session.hello), undefined, { timeoutMs, signal });
+      } catch (error) {
+        if (!(error instanceof KvError)) throw error;
+        failure = { session, after, error };
+      }
+    }
+  }
+
+  /**
+   * Waits until other operations on the key have moved on.
+   * @param last Error of the latest attempt.
+   */
+  async #waitForTurn(last: KvError | null): Promise<void> {
+    const { place } = this.#operation;
+    if (place === null) return;
+    const result = await waitFor(this.#operation, (done) => place.onChange(done));
+    const text = "earlier operations on the same key did not finish in time; this one was not sent";
+    this.#check(result, last ?? new KvError("OVERLOADED", text));
+  }
+
+  /**
+   * Waits until there is a leader that may get the operation now.
+   * @param last Error of the latest attempt.
+   */
+  async #waitForLeader(last: KvError | null): Promise<Session> {
+    const { finder } = this.#context;
+    const { place } = this.#operation;
+    for (;;) {
+      if (last !== null && place?.overtaken) throw this.#attempts.finalError(last);
+      const { session } = finder;
+      if (session === null) {
+        const result = await finder.wait(this.#operation);
+        this.#check(result, finder.noLeader("waited until the deadline"));
+      } else if (place?.maySend(session) === false) await this.#waitForTurn(last);
+      else return session;
+    }
+  }
+
+  /** Returns when the operation may be sent again. Throws the caller's error if it may not. */
+  async #prepareRetry({ session, after, error }: FailedAttempt): Promise<void> {
+    const { finder, budget } = this.#context;
+    const { place } = this.#operation;
+    place?.returned(endOf(error));
+    if ((error.code === "TIMEOUT" && !error.details["aborted"]) || error.code === "NO_QUORUM")
+      finder.checkLeader(session);
+    // Late for the leader, but not here: our clock has stalled, as in a machine's sleep. The leader
+    // compares the clocks anew on the next connection (C15).
+    if (error.details["late"] === true && remainingMs(this.#operation) > ANSWER_MARGIN_MS)
+      finder.notLeader(session, undefined);
+    const decision = this.#attempts.failed(error, after);
+    if (decision.kind === "find leader") finder.notLeader(session, error.details["leader"]);
+    if (decision.kind === "fail") throw decision.error;
+    const isFirstMove = decision.kind === "find leader" && decision.times === 1;
+    const delayMs = isFirstMove ? 0 : backoffMs(decision.times);
+    if (delayMs >= remainingMs(this.#operation)) throw this.#attempts.finalError(error);
+    // What was in flight when a leader died is no additional load for the next one.
+    if (decision.kind === "retry" && error.outcome === "failed" && !budget.spend())
+      throw this.#attempts.finalError(error);
+    this.#check(await pause(this.#operation, delayMs), error);
+  }
+
+  /** @throws KvError if waiting did not end well */
+  #check(result: WaitResult, atDeadline: KvError): void {
+    if (result === "deadline") throw this.#attempts.finalError(atDeadline);
+    if (result === "aborted")
+      throw this.#attempts.finalError(
+        new KvError("CANCELLED", "aborted by the caller; nothing was sent", { aborted: true }),
+      );
+  }
+}

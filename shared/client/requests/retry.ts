@@ -1,0 +1,196 @@
+// Decides whether a failed operation is tried again, and when. Also: waiting that ends at a
+// deadline.
+//
+// A retry is safe if the first attempt did nothing (OVERLOADED, for example). If its answer was
+// lost, it may have happened: a read is then simply repeated, and a write is sent again with the
+// same operation id, so that the leader can recognize it (C8).
+
+import type { ErrorCode } from "../../errors.ts";
+import { KvError } from "../../errors.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import type { DataRequest, ScanRequest, WithoutId } from "../../protocol/client-messages.ts";
+import { changesKeys, type RequestOf } from "../../protocol/operations.ts";
+import { parsePair } from "../../model/record.ts";
+import { onAbort } from "./abort.ts";
+import type { FailedEnd } from "./per-key-ordering.ts";
+
+/** What helps after an error. Errors that are not listed here are never retried. */
+const REACTIONS: Partial<Readonly<Record<ErrorCode, "find leader" | "retry">>> = {
+  NOT_LEADER: "find leader",
+  NO_LEADER: "find leader",
+  SHUTTING_DOWN: "find leader",
+  OVERLOADED: "retry",
+  NO_QUORUM: "retry",
+  MOVING: "retry",
+  LOST: "retry",
+  TIMEOUT: "retry",
+};
+
+/** What a failed attempt says about later operations on the same connection. */
+export function endOf({ code, outcome }: KvError): FailedEnd {
+  if (outcome === "unknown") return "lost";
+  return code === "NOT_LEADER" || code === "SHUTTING_DOWN" ? "turned away" : "refused";
+}
+
+/** Whether it can change a key. A transaction can have nothing but checks. */
+export function mayChange(message: {
+  readonly op: string;
+  readonly changes?: readonly unknown[] | undefined;
+}): boolean {
+  return changesKeys(message.op) && message.changes?.length !== 0;
+}
+
+/** How often one operation is sent at most. Being sent on to another leader does not count. */
+const ATTEMPTS_MAX = 3;
+
+export type OperationMessage = WithoutId<DataRequest | ScanRequest>;
+export type AtomicMessage = WithoutId<RequestOf<"atomic">>;
+
+/**
+ * What to do after a failed attempt. `find leader`: ask another coordinator. `retry`: costs one
+ * retry from the budget if the attempt was refused. `times`: how often that was the answer.
+ */
+export type Decision =
+  | { readonly kind: "fail"; readonly error: KvError }
+  | { readonly kind: "find leader" | "retry"; readonly times: number };
+
+/** The failed attempts of one operation, and what follows from them. */
+export class AttemptHistory<Message extends OperationMessage | AtomicMessage = OperationMessage> {
+  readonly #message: Message;
+  readonly #writes: boolean;
+  #attempts = 0;
+  #moves = 0;
+  /** The first attempt that may have had an effect. */
+  #firstUnknown: { readonly error: KvError; readonly epoch: number; readonly after: string } | null = null;
+
+  constructor(message: Message) {
+    this.#message = message;
+    this.#writes = mayChange(message);
+  }
+
+  /**
+   * The message for the next attempt. The retry of a write says when the first attempt was sent that
+   * may have had an effect, so that the leader knows how far back it has to look for it.
+   */
+  get message(): Message {
+    const first = this.#firstUnknown;
+    if (!this.#writes || first === null) return this.#message;
+    return { ...this.#message, firstEpoch: first.epoch, firstAfter: first.after };
+  }
+
+  /** Whether an attempt may have changed something. */
+  get mayHaveHappened(): boolean {
+    return this.#writes && this.#firstUnknown !== null;
+  }
+
+  /**
+   * Records a failed attempt.
+   * @param after A version that the leader had given out before it was sent. In epoch 0 if none is
+   * known: then a write whose outcome is unknown is not sent again.
+   */
+  failed(error: KvError, after: string): Decision {
+    if (error.outcome === "unknown") this.#firstUnknown ??= { error, epoch: parsePair(after)?.[0] ?? 0, after };
+    const reaction = REACTIONS[error.code];
+    if (reaction === undefined || error.details["aborted"] === true) return this.#fail(error);
+    if (this.#writes && this.#firstUnknown?.epoch === 0) return this.#fail(error);
+    if (reaction === "find leader") return { kind: reaction, times: ++this.#moves };
+    return ++this.#attempts < ATTEMPTS_MAX ? { kind: reaction, times: this.#attempts } : this.#fail(error);
+  }
+
+  /**
+   * The error for the caller when there will be no further attempt.
+   *
+   * If an earlier attempt of a write may have had an effect, the outcome stays unknown, whatever
+   * the last attempt was refused with. Only an answer about the key itself settles it.
+   */
+  finalError(last: KvError): KvError {
+    const first = this.#firstUnknown?.error;
+    const isSettled = last.code === "CONDITION_FAILED" || last.code === "NOT_FOUND";
+    if (!this.#writes || first === undefined || last.outcome === "unknown" || isSettled) return last;
+    const text = `${first.message}; the retry failed: ${last.message}`;
+    const isAborted = last.details["aborted"] === true;
+    return new KvError("TIMEOUT", text, { ...first.details, last: last.code, ...(isAborted && { aborted: true }) });
+  }
+
+  #fail(error: KvError): Decision {
+    return { kind: "fail", error: this.finalError(error) };
+  }
+}
+
+const BACKOFF_MS_MIN = 25;
+const BACKOFF_MS_MAX = 1_000;
+
+/**
+ * How long to wait before the next attempt: a random part of a limit that doubles ("full jitter").
+ * @param attempt Attempts made so far, at least 1.
+ * @see Brooker 2015, "Exponential Backoff And Jitter"
+ */
+export function backoffMs(attempt: number): number {
+  return Math.random() * Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** attempt);
+}
+
+/** One retry for ten operations: clients add at most 10 % to the load of an overloaded cluster. */
+const RETRIES_PER_OPERATION = 0.1;
+/** For clusters that refuse operations only for a moment. */
+const BUDGET_MAX = 1_000;
+
+/** Limits how often one client sends again what was refused. Starts full. */
+export class RetryBudget {
+  #left = BUDGET_MAX;
+
+  /** A new operation begins. */
+  earn(): void {
+    this.#left = Math.min(BUDGET_MAX, this.#left + RETRIES_PER_OPERATION);
+  }
+
+  /** Takes one retry. Returns false if none is left. */
+  spend(): boolean {
+    if (this.#left < 1) return false;
+    this.#left -= 1;
+    return true;
+  }
+}
+
+/** How long a caller is ready to wait. */
+export interface Deadline {
+  /** On the monotonic clock, in ms. */
+  readonly deadlineAtMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export type WaitResult = "done" | "deadline" | "aborted";
+
+/** Time left until the deadline, at least 0. */
+export function remainingMs(deadline: Deadline): number {
+  return Math.max(0, deadline.deadlineAtMs - monotonicMs());
+}
+
+/**
+ * Waits for a callback, but not beyond the deadline. Never rejects.
+ * @param subscribe Registers the callback, and returns a function that removes it again.
+ */
+export function waitFor(deadline: Deadline, subscribe: (done: () => void) => () => void): Promise<WaitResult> {
+  const { signal } = deadline;
+  if (signal?.aborted) return Promise.resolve("aborted");
+  return new Promise((resolve) => {
+    let unsubscribe = (): void => {}; // the callback may come before there is anything to remove
+    const end = (result: WaitResult): void => {
+      clearTimeout(timer);
+      forgetSignal?.();
+      unsubscribe();
+      resolve(result);
+    };
+    const timer = setTimeout(() => end("deadline"), remainingMs(deadline));
+    const forgetSignal = signal && onAbort(signal, () => end("aborted"));
+    unsubscribe = subscribe(() => end("done"));
+  });
+}
+
+/** Waits for `delayMs`, but not beyond the deadline. */
+export function pause(deadline: Deadline, delayMs: number): Promise<WaitResult> {
+  if (delayMs <= 0) return Promise.resolve(deadline.signal?.aborted ? "aborted" : "done");
+  return waitFor(deadline, (done) => {
+    const timer = setTimeout(done, delayMs);
+    return () => clearTimeout(timer);
+  });
+}

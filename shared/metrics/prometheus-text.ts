@@ -1,0 +1,73 @@
+// Writes metrics as text for Prometheus (format 0.0.4). Names are `kv_<noun>_<unit>[_total]`, in
+// seconds and bytes. A key is never a label.
+
+import { assert } from "../assert.ts";
+import type { Counted } from "./latency-histogram.ts";
+import { withOldMetric } from "./deprecated-names.ts";
+
+export type Labels = Readonly<Record<string, string>>;
+
+/** One line: a value, with the family's name and an optional suffix. */
+export interface Sample {
+  readonly suffix?: "_bucket" | "_sum" | "_count";
+  readonly labels?: Labels;
+  readonly value: number;
+}
+
+export interface Family {
+  readonly name: string;
+  readonly type: "counter" | "gauge" | "histogram";
+  /** One line. */
+  readonly help: string;
+  readonly samples: readonly Sample[];
+}
+
+/** The media type of `prometheusText`. */
+export const PROMETHEUS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8";
+
+export function counter(name: string, help: string, ...samples: readonly Sample[]): Family {
+  assert(name.endsWith("_total"), "a counter says so");
+  return { name, type: "counter", help, samples };
+}
+
+export function gauge(name: string, help: string, ...samples: readonly Sample[]): Family {
+  return { name, type: "gauge", help, samples };
+}
+
+export function histogram(name: string, help: string, ...samples: readonly Sample[]): Family {
+  return { name, type: "histogram", help, samples };
+}
+
+/** The lines of one histogram. */
+export function histogramSamples({ count, sumSeconds, buckets }: Counted, labels: Labels = {}): Sample[] {
+  const bucket = (le: string, value: number): Sample => ({ suffix: "_bucket", labels: { ...labels, le }, value });
+  return [
+    ...buckets.map(({ upToSeconds, count: upTo }) => bucket(String(upToSeconds), upTo)),
+    bucket("+Inf", count),
+    { suffix: "_sum", labels, value: sumSeconds },
+    { suffix: "_count", labels, value: count },
+  ];
+}
+
+/** Families without samples are left out. */
+export function prometheusText(families: readonly Family[]): string {
+  return families
+    .filter(({ samples }) => samples.length > 0)
+    .flatMap(withOldMetric)
+    .map(familyText)
+    .join("");
+}
+
+function familyText({ name, type, help, samples }: Family): string {
+  const lines = samples.map(({ suffix = "", labels = {}, value }) => `${name}${suffix}${labelText(labels)} ${value}`);
+  return [`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`, ...lines, ""].join("\n");
+}
+
+function labelText(labels: Labels): string {
+  const pairs = Object.entries(labels).map(([name, value]) => `${name}="${escaped(value)}"`);
+  return pairs.length === 0 ? "" : `{${pairs.join(",")}}`;
+}
+
+function escaped(text: string): string {
+  return text.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n");
+}

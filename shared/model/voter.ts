@@ -1,0 +1,141 @@
+// A voter keeps one record: the epoch that it promised, and the newest cluster state that it
+// accepted. With the other voters, it decides who leads (V1 to V4). Storage nodes keep the record
+// in their log. In a cluster of two nodes, a coordinator keeps a third one in a file (V5).
+//
+// These functions only decide. The caller stores `changes` on disk before it sends `answer`.
+
+import { KvError } from "../errors.ts";
+import { LEADER_DISCONNECTED_MS, LEADER_TIMEOUT_MS } from "../limits.ts";
+import { type Ballot, compare, format, type OwnerId, ZERO } from "./record.ts";
+
+/** Undefined until the process becomes a voter. */
+export interface VoterRecord {
+  promised: number;
+  owner: OwnerId | "";
+  ballot: Ballot;
+  state: string;
+}
+
+export type VoterChange =
+  | { readonly type: "promise"; readonly epoch: number; readonly owner: OwnerId }
+  | { readonly type: "accept"; readonly ballot: Ballot; readonly state: string };
+
+export interface VoterDecision {
+  /** Must be on disk before the answer is sent. */
+  readonly changes: readonly VoterChange[];
+  readonly answer: { readonly promised: number; readonly ballot: Ballot; readonly state: string };
+}
+
+/**
+ * V2: says yes if the epoch is higher than the promised one, or if it is the same promise again.
+ * @throws KvError NO_VOTER, OUT_PROMISED
+ */
+export function prepare(record: VoterRecord | undefined, epoch: number, owner: OwnerId): VoterDecision {
+  const known = requireRecord(record);
+  const repeated = epoch === known.promised && owner === known.owner;
+  if (epoch <= known.promised && !repeated) throw outPromised(known);
+  return {
+    changes: repeated ? [] : [{ type: "promise", epoch, owner }],
+    answer: { promised: epoch, ballot: known.ballot, state: known.state },
+  };
+}
+
+/**
+ * V4: whether this voter would support a new leader. Promises nothing.
+ * @param alive The current leader, if it seems to be alive.
+ * @throws KvError NO_VOTER, OUT_PROMISED, LEADER_ALIVE
+ */
+export function prevote(record: VoterRecord | undefined, epoch: number, alive: Heartbeat | undefined): void {
+  if (record && epoch <= record.promised) throw outPromised(record);
+  // Also without a record: if etcd elects the leader, no node has one.
+  if (alive)
+    throw new KvError("LEADER_ALIVE", `the leader of epoch ${alive.epoch}, at ${alive.leader}, was heard just now`, {
+      leader: alive.leader,
+    });
+  requireRecord(record);
+}
+
+/**
+ * V3: says yes if no higher epoch was promised, and no newer state was accepted.
+ * @param proposal `initialize`: makes this process a voter if it is none (V5).
+ * @throws KvError NO_VOTER, OUT_PROMISED
+ */
+export function accept(
+  record: VoterRecord | undefined,
+  proposal: { readonly ballot: Ballot; readonly owner: OwnerId; readonly state: string; readonly initialize?: boolean },
+): VoterDecision {
+  const { ballot, owner, state } = proposal;
+  const known =
+    proposal.initialize && !record
+      ? { promised: 0, owner: "" as const, ballot: ZERO, state: "" }
+      : requireRecord(record);
+  const rival = ballot[0] === known.promised && owner !== known.owner;
+  if (ballot[0] < known.promised || rival || compare(ballot, known.ballot) < 0) throw outPromised(known);
+  const changes: VoterChange[] = [];
+  if (ballot[0] > known.promised) changes.push({ type: "promise", epoch: ballot[0], owner });
+  if (compare(ballot, known.ballot) > 0) changes.push({ type: "accept", ballot, state });
+  return { changes, answer: { promised: ballot[0], ballot, state: "" } };
+}
+
+/** Returns the record after a change. */
+export function applyVoterChange(record: VoterRecord | undefined, change: VoterChange): VoterRecord {
+  const known = record ?? { promised: 0, owner: "", ballot: ZERO, state: "" };
+  if (change.type === "promise") return { ...known, promised: change.epoch, owner: change.owner };
+  return { ...known, ballot: change.ballot, state: change.state };
+}
+
+/** V1: without a record, the answer is never yes. */
+function requireRecord(record: VoterRecord | undefined): VoterRecord {
+  if (!record) throw new KvError("NO_VOTER", "this process holds no voter record of the cluster");
+  return record;
+}
+
+function outPromised(record: VoterRecord): KvError {
+  return new KvError("OUT_PROMISED", `promised to epoch ${record.promised}, accepted ballot ${format(record.ballot)}`, {
+    promised: record.promised,
+    ballot: record.ballot,
+  });
+}
+
+// What a voter knows of the leader from its heartbeats, and so whether it would support a new one
+// (V4). A wrong answer only costs an election, so nothing of this is stored.
+
+/** The sender of a heartbeat. */
+export interface Heartbeat {
+  readonly epoch: number;
+  readonly owner: OwnerId;
+  /** The address for clients. */
+  readonly leader: string;
+}
+
+export class LeaderWatch {
+  #sign: Heartbeat | undefined;
+  #heardAt = 0;
+  /** The connection of the latest heartbeat. */
+  #connection: number | undefined;
+  #goneAt: number | undefined;
+
+  /** A heartbeat arrived. Those of an older epoch are ignored. */
+  heard(sign: Heartbeat, connection: number, now: number): void {
+    if (this.#sign && sign.epoch < this.#sign.epoch) return;
+    this.#sign = sign;
+    this.#heardAt = now;
+    this.#connection = connection;
+    this.#goneAt = undefined;
+  }
+
+  connectionClosed(connection: number, now: number): void {
+    if (connection === this.#connection) this.#goneAt ??= now;
+  }
+
+  /** V4: whether the leader seems to be alive. */
+  isAlive(now: number): boolean {
+    if (!this.#sign || now - this.#heardAt >= LEADER_TIMEOUT_MS) return false;
+    return this.#goneAt === undefined || now - this.#goneAt < LEADER_DISCONNECTED_MS;
+  }
+
+  /** The latest leader, alive or not. */
+  get leader(): Heartbeat | undefined {
+    return this.#sign;
+  }
+}

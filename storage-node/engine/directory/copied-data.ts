@@ -1,0 +1,88 @@
+// What `node_server --new-cluster-id` does. The data directory is a copy of one that belongs to
+// another node, which may be running. The copy keeps its keys and values, and becomes a part of a
+// new cluster, so that the two can never take each other's requests (N1).
+//
+// Every node of the copied cluster does this alone. So the new ids are computed from the old ones:
+// all nodes then agree on who the members of the new cluster are. It can be interrupted and
+// repeated.
+
+import { createHash } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { type ClusterState, decodeState, encodeState } from "../../../shared/model/cluster-state.ts";
+import { SLOTS } from "../../../shared/limits.ts";
+import type { ClusterId, Incarnation } from "../../../shared/model/record.ts";
+import { slotState } from "../control-state.ts";
+import { DataDirectoryError, FORMAT_FILE, writeFormat } from "./data-directory.ts";
+import { type DiskEngine, openDiskEngine } from "../disk-engine.ts";
+import type { WalRecord } from "../engine.ts";
+import { realFiles } from "../wal/files.ts";
+import { addContribution, contributionOf, emptySummary } from "../slot-summary.ts";
+
+const PAGE = 256;
+
+/**
+ * Makes the data in a directory a part of this cluster, unless it is that already. Does nothing if
+ * there is no data yet.
+ * @throws DataDirectoryError if the copy is damaged. Or what `openDiskEngine` throws
+ */
+export async function moveToCluster(directory: string, cluster: ClusterId): Promise<void> {
+  if (!existsSync(join(directory, FORMAT_FILE))) return;
+  const engine = await openDiskEngine({ directory, events: { durable: () => {}, failed: () => {} } });
+  const { identity, voter } = engine.recovered;
+  const isNew = identity.cluster !== cluster;
+  const incarnation = isNew ? newIncarnation(identity.incarnation, cluster) : identity.incarnation;
+  try {
+    if (isNew) {
+      checkContents(engine, directory);
+      const named = identity.cluster === undefined ? {} : { cluster }; // a blank node stays blank
+      const records: WalRecord[] = [{ type: "identity", identity: { ...identity, incarnation, ...named } }];
+      if (voter !== undefined && voter.state !== "") {
+        const state = encodeState(withNewIds(decodeState(voter.state), cluster));
+        records.push({ type: "accept", ballot: voter.ballot, state });
+      }
+      engine.append(records);
+    }
+  } finally {
+    await engine.close(); // throws if the records are not on disk
+  }
+  // For people, and for programs that must not open the data.
+  if (!readFileSync(join(directory, FORMAT_FILE), "utf8").includes(incarnation))
+    await writeFormat(realFiles, directory, { ...identity, incarnation });
+}
+
+function withNewIds(state: ClusterState, cluster: ClusterId): ClusterState {
+  const members = state.members.map((member) => ({
+    ...member,
+    incarnation: newIncarnation(member.incarnation, cluster),
+  }));
+  return { ...state, cluster, members };
+}
+
+/** A UUID. */
+function newIncarnation(old: Incarnation, cluster: ClusterId): Incarnation {
+  const digits = createHash("sha256").update(`${cluster} ${old}`).digest("hex");
+  const parts = [digits.slice(0, 8), digits.slice(8, 12), `8${digits.slice(13, 16)}`, `8${digits.slice(17, 20)}`];
+  return [...parts, digits.slice(20, 32)].join("-") as Incarnation;
+}
+
+/**
+ * Files that changed while they were copied do not fit together. Opening notices that for the log,
+ * but not always for the table. So all registers are counted again.
+ */
+function checkContents(engine: DiskEngine, directory: string): void {
+  for (let slot = 0; slot < SLOTS; slot++) {
+    if (!engine.mayHold(slot)) continue;
+    const { purged } = slotState(engine.recovered, slot);
+    const counted = emptySummary();
+    for (let after: string | undefined; ;) {
+      const page = engine.list(slot, after, PAGE);
+      for (const { key, record } of page) addContribution(counted, contributionOf(key, record, purged), 1);
+      after = page.at(-1)?.key;
+      if (page.length < PAGE) break;
+    }
+    const { digest, keys } = engine.summary(slot);
+    if (counted.keys !== keys || counted.digest.some((part, index) => part !== digest[index]))
+      throw new DataDirectoryError(`the data in ${directory} changed while it was copied`);
+  }
+}

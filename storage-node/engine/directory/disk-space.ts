@@ -1,0 +1,220 @@
+// Decides what a node still accepts while its disk fills up:
+//
+// - Space is tight: checkpoints and log segments get smaller, so that they fit in what is left.
+// - The disk is full except for a reserve: puts are refused. Deletes go on and use the reserve.
+// - Most of the reserve is gone: deletes are refused, too. The rest is for fences, votes and
+//   checkpoints.
+//
+// The node recovers by itself when there is space again. The file of the table never shrinks, but
+// LMDB reuses its free pages, so they count as free space.
+
+import type { EngineLimits, Room } from "../engine.ts";
+import { type FileLayer, isIoError, isNoSpace } from "../wal/files.ts";
+
+/** Which write found the disk full. */
+type SpaceReason = "log" | "table";
+
+/** Space in the file of the table, in bytes. */
+export interface TableSpace {
+  /** Pages that are not in use. */
+  readonly free: number;
+  /** Pages of large values, which need several pages next to each other. */
+  readonly large: number;
+  /** How much the file may still grow before this process runs out of addresses for it. */
+  readonly growth: number;
+}
+
+/** On a smaller volume, everything that takes space shrinks with it. */
+const SMALL_VOLUME_BYTES = 1024 ** 3;
+/** Some file systems do not know their size, and report 0. */
+const VOLUME_BYTES_MIN = 1024 ** 2;
+/** Each transaction is a write to the disk, so they must not get too small. */
+const TRANSACTION_OPERATIONS_MIN = 250;
+
+/** The limits for a volume of this size. */
+export function fitTo(volumeBytes: number, limits: EngineLimits): EngineLimits {
+  const share = Math.max(volumeBytes, VOLUME_BYTES_MIN) / SMALL_VOLUME_BYTES;
+  if (share >= 1) return limits;
+  const part = (limit: number): number => Math.floor(limit * share);
+  return {
+    ...limits,
+    memtableBytesMax: part(limits.memtableBytesMax),
+    walBytesMax: part(limits.walBytesMax),
+    segmentBytesFirst: part(limits.segmentBytesFirst),
+    segmentBytesMax: part(limits.segmentBytesMax),
+    batchBytesMax: part(limits.batchBytesMax),
+    transactionOperationsMax: Math.max(part(limits.transactionOperationsMax), TRANSACTION_OPERATIONS_MIN),
+    transactionBytesMax: part(limits.transactionBytesMax),
+    freeBytesMin: part(limits.freeBytesMin),
+  };
+}
+
+/**
+ * Space is tight below this many reserves. Below that, the largest checkpoint and its log might not
+ * fit.
+ */
+const TIGHT_RESERVES = 12;
+/** The smallest checkpoint, compared with a normal one. */
+const SCALE_MIN = 1 / 32;
+/** Deletes leave this part of the reserve for fences, votes and checkpoints. */
+const LAST_PART = 1 / 4;
+/**
+ * Large values need neighbouring pages, and few free pages have free neighbours. So free space of
+ * this share of their size cannot be used.
+ */
+const SCATTERED_SHARE = 1 / 8;
+/**
+ * After the disk was full, puts are accepted again when this part of the reserve is free on top of
+ * it. Otherwise the node would switch back and forth.
+ */
+const AGAIN_PART = 1 / 4;
+
+const REFUSED = {
+  deletes: "puts are refused, reads and deletes still work",
+  nothing: "all writes are refused, reads still work",
+} as const;
+
+export interface SpaceOptions {
+  readonly files: FileLayer;
+  readonly directory: string;
+  /** The reserve, which puts never use. */
+  readonly freeBytesMin: number;
+  readonly retryMs: number;
+  readonly log: (message: string) => void;
+  readonly table: () => TableSpace;
+  /** Disk space that the next checkpoints will need. Negative if they free more than that. */
+  readonly bytesNeeded: () => number;
+  /**
+   * Called from time to time while puts are refused. Deleted data frees space only after a
+   * checkpoint.
+   */
+  readonly whileFull: () => void;
+}
+
+export class DiskSpace {
+  readonly #options: SpaceOptions;
+  readonly #reasons = new Set<SpaceReason>();
+  readonly #sleepers = new Set<() => void>();
+  #checkpointScale = 1;
+  #room: Room = "puts";
+  /** Result of the latest check. A failed write can make `#room` worse than that. */
+  #checked: Room = "puts";
+  /** The table will run out of addresses before the disk is full. */
+  #growthEnds = false;
+  #watch: NodeJS.Timeout | undefined;
+  #closed = false;
+
+  constructor(options: SpaceOptions) {
+    this.#options = options;
+  }
+
+  get room(): Room {
+    return this.#room;
+  }
+
+  /** Size of checkpoints compared with normal ones. Below 1 while space is tight. */
+  get checkpointScale(): number {
+    return this.#checkpointScale;
+  }
+
+  /** A write failed because the disk is full. */
+  diskWasFull(reason: SpaceReason): void {
+    this.#reasons.add(reason);
+    this.#update();
+  }
+
+  /** The same kind of write succeeded again. */
+  writeSucceeded(reason: SpaceReason): void {
+    if (this.#reasons.delete(reason)) this.#update();
+  }
+
+  /**
+   * Checks the disk, and again later while space is tight. Call it when a segment or a checkpoint
+   * has taken or freed space.
+   */
+  async check(): Promise<void> {
+    const { files, directory, whileFull: full } = this.#options;
+    const free = await files.freeBytes(directory);
+    if (this.#closed) return;
+    this.#decide(free);
+    if (this.#room !== "puts") full();
+    if (this.#checkpointScale < 1) this.#checkLater();
+  }
+
+  #checkLater(): void {
+    this.#watch ??= setTimeout(() => {
+      this.#watch = undefined;
+      // A failure of statfs says nothing about the space.
+      this.check().catch(() => this.#closed || this.#checkLater());
+    }, this.#options.retryMs);
+  }
+
+  #decide(freeBytes: number): void {
+    const { freeBytesMin: reserve, table, bytesNeeded: owed } = this.#options;
+    const { free, large, growth } = table();
+    this.#growthEnds = growth < freeBytes;
+    const later = Math.min(freeBytes, growth) - owed();
+    const room = later + free;
+    const certain = later + Math.max(0, free - large * SCATTERED_SHARE);
+    const beyond = Math.min(room - reserve, certain - reserve / 2);
+    const ample = reserve * TIGHT_RESERVES;
+    this.#checkpointScale = room >= ample ? 1 : Math.max(SCALE_MIN, (room - reserve / 2) / ample);
+    const full = beyond < (this.#checked === "puts" ? 0 : reserve * AGAIN_PART);
+    this.#checked = Math.min(freeBytes, growth + free) < reserve * LAST_PART ? "nothing" : full ? "deletes" : "puts";
+    this.#update();
+  }
+
+  #update(): void {
+    const room = this.#reasons.size > 0 ? "nothing" : this.#checked;
+    if (room === this.#room) return;
+    this.#room = room;
+    const { directory, log } = this.#options;
+    log(`${directory}: ${room === "puts" ? "the disk has space again: puts are accepted" : this.#refusal(room)}`);
+  }
+
+  #refusal(room: Exclude<Room, "puts">): string {
+    if (this.#reasons.size === 0 && this.#growthEnds)
+      return `the table cannot grow, because this process may not use more addresses: ${REFUSED[room]}. Raise its limit (\`ulimit -v\`), or delete data`;
+    if (room === "nothing") return `the disk is full: ${REFUSED[room]}. Free space on this disk`;
+    const reserve = Math.ceil(this.#options.freeBytesMin / 1e6);
+    return `the disk is full, except for a reserve of ${reserve} MB: ${REFUSED[room]}. Delete data, or free space on this disk`;
+  }
+
+  /**
+   * True if an error of the table was caused by a full disk. LMDB reports a write that was cut
+   * short as EIO. That counts as a full disk if less space is free than the transaction may have
+   * needed.
+   */
+  async isCauseOf(error: unknown, neededBytes: number): Promise<boolean> {
+    const { files, directory } = this.#options;
+    if (isNoSpace(error)) return true;
+    return isIoError(error) && (await files.freeBytes(directory)) < neededBytes;
+  }
+
+  /** Waits until `bytes` are free, or until the engine is closed. */
+  async waitFor(bytes: number): Promise<void> {
+    const { files, directory } = this.#options;
+    do await this.retryLater();
+    while (!this.#closed && (await files.freeBytes(directory)) < bytes);
+  }
+
+  /** Resolves when it is time to try again, or when the engine is closed. */
+  retryLater(): Promise<void> {
+    if (this.#closed) return Promise.resolve();
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        clearTimeout(timer);
+        this.#sleepers.delete(wake);
+        resolve();
+      };
+      const timer = setTimeout(wake, this.#options.retryMs);
+      this.#sleepers.add(wake);
+    });
+  }
+
+  close(): void {
+    this.#closed = true;
+    clearTimeout(this.#watch);
+    for (const wake of this.#sleepers) wake();
+  }
+}

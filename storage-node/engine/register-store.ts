@@ -1,0 +1,531 @@
+// All registers of a node, wherever they are: in one of the two memtables or in the table on disk.
+// The newest place wins: active memtable, then immutable memtable, then table. If a memtable has
+// wiped a slot, everything older in that slot is hidden.
+//
+// This file also keeps the summary of each slot. Every write changes the counts in it. The first
+// write of a register in a memtable has to take its older state out of them, and that may be on
+// disk. So `count` does this right after the write is confirmed, and the checkpoint reuses what it
+// has found. The digest changes only when somebody asks for it or when a checkpoint writes the
+// register. Many overwrites of one key are then digested once. Only if a slot gets many registers,
+// `count` updates the digest, too.
+
+import { assert } from "../../shared/assert.ts";
+import { type Digest, toggle } from "../../shared/model/hash.ts";
+import {
+  compare,
+  compareKeys,
+  highest,
+  isZero,
+  nextKey,
+  type StoredRecord,
+  type Version,
+  ZERO,
+} from "../../shared/model/record.ts";
+import { type Body, expiryAt, versionAt } from "./codec.ts";
+import type { KeyRange, ListedEntry, RegisterKey, ScannedPage, ScanRange } from "./engine.ts";
+import { Gaps } from "./tombstone-runs.ts";
+import { Memtable, type Handle } from "./memtable/memtable.ts";
+import { type Entry, NONE } from "./memtable/register-row.ts";
+import { SlotParts } from "./range-digests.ts";
+import {
+  addSize,
+  type Contribution,
+  emptySummary,
+  type MutableSummary,
+  type PartsPage,
+  type SlotCounts,
+  type SlotSummary,
+} from "./slot-summary.ts";
+import { digestOfBody, replaceSize, sizeOf, type TableRegister } from "./table/format.ts";
+import { type Table, TABLE_PAGE_MAX } from "./table/table.ts";
+
+/** Registers that are counted, or looked at for a purge, between two looks at the clock. */
+const COUNTED_AT_ONCE = 16;
+/**
+ * If a slot gets many new registers, `count` adds the others to its digest. If not, a
+ * question for it after an import would stop the node for half a second.
+ */
+const UNDIGESTED_MAX = 1_024;
+/** Tombstones that a purge removes between two looks for the gap that they leave. */
+const PURGED_AT_ONCE = 256;
+/** Registers that one page of a scan looks at, about. Clients wait meanwhile. */
+const LOOKS_MAX = 2_048;
+
+export class RegisterStore {
+  readonly #table: Table;
+  /** A slot's purged version. */
+  readonly #purged: (slot: number) => Version;
+  /** What is durable. See the beginning of this file for what is still missing in it. */
+  readonly #summaries: MutableSummary[];
+  /** No register of the table has a higher version. */
+  #newestInTable: Version;
+  /** For each slot, a time before which no value expires. Undefined: nobody has looked yet. */
+  readonly #nextExpiry: (number | undefined)[] = [];
+  /**
+   * Where to begin in the table's list of expiring keys: all before this place have changed since,
+   * and most of them were deleted.
+   */
+  readonly #expiredFrom = new Map<number, Buffer>();
+  /** Without any register that counts. */
+  readonly #gaps = new Gaps();
+  /** The same for scans, which also leave out old tombstones. */
+  readonly #deletedGaps = new Gaps();
+  /** The slots whose tombstones are being purged. Each step looks at one register. */
+  readonly #purges = new Map<number, { readonly upTo: Version; readonly steps: Iterator<unknown> }>();
+  /** Of the slots that somebody has asked for. */
+  readonly #parts = new Map<number, SlotParts>();
+  #active = new Memtable();
+  #immutable: Memtable | undefined;
+  /** The register that `#holder` found last, and its handle if it is in the active memtable. */
+  #entry: Entry = NONE;
+  #handle: Handle = NONE;
+
+  /** @param options `summaries`: those of the table, one for each slot. The store changes them. */
+  constructor(
+    table: Table,
+    options: {
+      readonly summaries: MutableSummary[];
+      readonly purged: (slot: number) => Version;
+      readonly newestInTable: Version;
+    },
+  ) {
+    this.#table = table;
+    this.#summaries = options.summaries;
+    this.#purged = options.purged;
+    this.#newestInTable = options.newestInTable;
+  }
+
+  get newestInTable(): Version {
+    return this.#newestInTable;
+  }
+
+  get activeBytes(): number {
+    return this.#active.bytes;
+  }
+
+  get immutable(): Memtable | undefined {
+    return this.#immutable;
+  }
+
+  // Changes.
+
+  write(slot: number, key: string, body: Body, handle: Handle = NONE): void {
+    const expiresAt = expiryAt(body.bytes, body.start);
+    if (expiresAt !== 0 && expiresAt < (this.#nextExpiry[slot] ?? 0)) this.#nextExpiry[slot] = expiresAt;
+    this.#gaps.written(slot, key);
+    this.#deletedGaps.written(slot, key);
+    const purge = this.#purges.size > 0 ? this.#purges.get(slot) : undefined;
+    // A purge must not forget a tombstone that arrives after it.
+    if (purge && compare(versionAt(body.bytes, body.start), purge.upTo) <= 0) this.#finishPurge(slot);
+    this.#set(slot, key, body, handle);
+  }
+
+  remove(slot: number, keys: readonly string[]): void {
+    for (const key of keys) this.#set(slot, key, undefined);
+  }
+
+  #set(slot: number, key: string, body: Body | undefined, handle?: Handle): Entry {
+    const active = this.#active;
+    const summary = this.#summary(slot);
+    const entry = active.findOrAdd(slot, key, handle);
+    const before = active.valueSize(entry);
+    if (body) active.put(entry, body);
+    else active.remove(entry);
+    replaceSize(summary, key, before, active.valueSize(entry));
+    return entry;
+  }
+
+  wipe(slot: number): void {
+    this.#purges.delete(slot);
+    this.#parts.delete(slot);
+    this.#active.wipe(slot);
+    this.#summaries[slot] = emptySummary();
+  }
+
+  /**
+   * N9: forgets tombstones up to a version. There may be many, so `count` removes them in slices.
+   * Until then they are still found, as at a replica that purges later.
+   */
+  purge(slot: number, upTo: Version): void {
+    this.#finishPurge(slot);
+    if (this.#summary(slot).tombstones > 0) this.#purges.set(slot, { upTo, steps: this.#purgeSteps(slot, upTo) });
+  }
+
+  *#purgeSteps(slot: number, upTo: Version): Generator<unknown> {
+    let removed = 0;
+    let start: string | undefined;
+    for (const key of this.#tombstones(slot)) {
+      yield;
+      if (key === undefined) continue;
+      const entry = this.#entryOf(slot, key);
+      if (entry?.tombstone !== true || compare(entry.version, upTo) > 0) continue;
+      this.#digest(slot, this.#active, this.#set(slot, key, undefined));
+      if (++removed % PURGED_AT_ONCE !== 0) continue;
+      // Listings note the gap, and this one does while it is short.
+      const [next] = this.list(slot, start, 1);
+      if (next && compareKeys(next.key, key) < 0) start = key;
+    }
+  }
+
+  /**
+   * Keys that may have a tombstone, and undefined for each register without one. If a checkpoint
+   * moves keys to the table meanwhile, they are still found in their memtable.
+   */
+  *#tombstones(slot: number): Generator<string | undefined> {
+    const memtables = this.#memtables(slot).reverse();
+    if (!this.#isTableHidden(slot)) yield* this.#table.tombstones(slot);
+    for (const memtable of memtables) {
+      for (let after = ""; ;) {
+        const page = memtable.order.page(slot, { from: after }, TABLE_PAGE_MAX);
+        for (const entry of page) yield memtable.listed(entry)?.tombstone === true ? memtable.key(entry) : undefined;
+        if (page.length < TABLE_PAGE_MAX) break;
+        after = nextKey(memtable.key(page.at(-1) as Entry));
+      }
+    }
+  }
+
+  #finishPurge(slot: number): void {
+    const steps = this.#purges.get(slot)?.steps;
+    while (steps && steps.next().done !== true);
+    this.#purges.delete(slot);
+  }
+
+  /** Registers whose values have expired by a time, at most `limit`. */
+  expired(slot: number, time: number, limit: number): ListedEntry[] {
+    if (time < (this.#nextExpiry[slot] ?? 0)) return [];
+    const hidden = this.#isTableHidden(slot);
+    let next = hidden ? Infinity : this.#table.nextExpiry(slot, time);
+    const keys: string[] = [];
+    for (const memtable of this.#memtables(slot)) {
+      const queue = memtable.expiring(slot);
+      if (!queue) continue;
+      const expiryOf = (entry: Entry): number =>
+        this.#holder(slot, memtable.key(entry)) === memtable ? memtable.expiresAt(entry) : 0;
+      for (const entry of queue.expired(time, limit - keys.length, expiryOf)) keys.push(memtable.key(entry));
+      next = Math.min(next, queue.next);
+    }
+    let isChanged = true;
+    for (const { key, place } of hidden ? [] : this.#table.expired(slot, time, this.#expiredFrom.get(slot))) {
+      if (keys.length >= limit) break;
+      if (this.#holder(slot, key) === "table") {
+        keys.push(key);
+        isChanged = false;
+      } else if (isChanged) this.#expiredFrom.set(slot, place);
+    }
+    if (keys.length === 0) this.#nextExpiry[slot] = next;
+    return keys.map((key) => this.#entryOf(slot, key)).filter((entry) => entry !== undefined);
+  }
+
+  #entryOf(slot: number, key: string): ListedEntry | undefined {
+    const holder = this.#holder(slot, key);
+    return holder === "table" ? this.#table.entry(slot, key) : holder?.listed(this.#entry);
+  }
+
+  /** Whether a memtable has wiped the slot, so that nothing in the table counts. */
+  #isTableHidden(slot: number): boolean {
+    return this.#active.wiped(slot) || this.#immutable?.wiped(slot) === true;
+  }
+
+  /** Starts a new memtable. The old one becomes immutable, for a checkpoint. */
+  rotate(): Memtable {
+    assert(!this.#immutable, "one checkpoint at a time");
+    // After a crash, the log is only replayed from here on.
+    for (const slot of this.#purges.keys()) this.#finishPurge(slot);
+    this.#immutable = this.#active;
+    this.#active = new Memtable(this.#immutable.nextHandle);
+    return this.#immutable;
+  }
+
+  /** The checkpoint is done: the table has everything. */
+  dropImmutable(): void {
+    this.#immutable = undefined;
+    this.#gaps.clear(); // most of the removed keys are gone
+    this.#expiredFrom.clear();
+  }
+
+  // Lookups.
+
+  /** @param handle From `locate`, just now. */
+  read(slot: number, key: string, handle?: Handle, rawFrom?: number): StoredRecord | undefined {
+    const holder = this.#holder(slot, key, handle);
+    return holder === "table" ? this.#table.get(slot, key, rawFrom) : holder?.record(this.#entry, rawFrom);
+  }
+
+  /**
+   * See `Engine.version`. Versions grow with every write, so nearly every write is newer than the
+   * whole table. To look up the old version on disk would be the larger part of the cost of a write
+   * to a key that was not written lately.
+   */
+  version(slot: number, key: string, handle?: Handle, below?: Version): Version | undefined {
+    const holder = this.#holder(slot, key, handle);
+    if (holder !== "table") return holder?.version(this.#entry);
+    return below && compare(this.#newestInTable, below) < 0 ? undefined : this.#table.version(slot, key);
+  }
+
+  /** `NONE` for registers that are in no memtable. */
+  locate(registers: readonly RegisterKey[]): readonly Handle[] {
+    const places = this.#active.locate(registers);
+    const immutable = this.#immutable;
+    if (!immutable) return places;
+    const others = immutable.locate(registers.filter((_, index) => places[index] === NONE));
+    let next = 0;
+    return places.map((place) => (place === NONE ? (others[next++] ?? NONE) : place));
+  }
+
+  /** Loads what `write` will need into the processor's cache. */
+  prefetchWrites(records: readonly { readonly type: string; readonly handle?: Handle }[]): void {
+    this.#active.prefetchWrites(records);
+  }
+
+  /**
+   * The register that the last lookup found, for `write`. Once that memtable is immutable, the
+   * handle is ignored.
+   */
+  get lastHandle(): Handle {
+    return this.#handle;
+  }
+
+  /**
+   * The memtable that has the newest state of a key (`#entry` in it), or "table". Undefined if the
+   * key was wiped.
+   */
+  #holder(slot: number, key: string, handle?: Handle): Memtable | "table" | undefined {
+    const active = this.#active;
+    this.#entry = handle === undefined ? active.find(slot, key) : active.entryAt(handle);
+    this.#handle = this.#entry === NONE ? NONE : active.handleOf(this.#entry);
+    if (this.#entry !== NONE) return active;
+    if (active.wiped(slot)) return undefined;
+    const immutable = this.#immutable;
+    if (!immutable) return "table";
+    this.#entry = handle === undefined ? immutable.find(slot, key) : immutable.entryAt(handle);
+    if (this.#entry !== NONE) return immutable;
+    return immutable.wiped(slot) ? undefined : "table";
+  }
+
+  list(slot: number, after: string | undefined, limit: number): readonly ListedEntry[] {
+    const range = { from: after === undefined ? "" : nextKey(after), leavesOut: ZERO };
+    return this.#scan(slot, range, { limit, looksMax: Infinity }).entries;
+  }
+
+  scan(slot: number, range: ScanRange, limit: number): ScannedPage {
+    return this.#scan(slot, range, { limit, looksMax: LOOKS_MAX });
+  }
+
+  #scan(
+    slot: number,
+    { from, to, reverse = false, leavesOut }: KeyRange & Pick<ScanRange, "leavesOut">,
+    { limit, looksMax }: { readonly limit: number; readonly looksMax: number },
+  ): ScannedPage {
+    const gaps = isZero(leavesOut) ? this.#gaps : this.#deletedGaps;
+    const entries: ListedEntry[] = [];
+    let size = Math.min(TABLE_PAGE_MAX, Math.max(limit, 16));
+    // Where the scan is. Between `start` and that, it has left out `looks` registers.
+    let at = reverse ? (to as string) : from;
+    let [start, looks, newest] = [at, 0, ZERO];
+    const note = (end: string): void =>
+      gaps.found(slot, { start: reverse ? end : start, end: reverse ? start : end, looks, newest });
+    for (let looked = 0; entries.length < limit;) {
+      const gap = gaps.at(slot, at, leavesOut);
+      if (gap) {
+        if (looks === 0) start = reverse ? gap.end : gap.start;
+        looks += gap.looks;
+        newest = highest(newest, gap.newest);
+        at = reverse ? gap.start : gap.end;
+      }
+      const range = reverse ? { from, to: at, reverse } : { from: at, to };
+      const { keys, inTable } = this.#keys(slot, range, size);
+      for (const key of keys) {
+        const holder = this.#holder(slot, key);
+        const entry = holder === "table" ? inTable.get(key) : holder?.listed(this.#entry);
+        at = reverse ? key : nextKey(key);
+        if (!entry || (entry.tombstone && compare(entry.version, leavesOut) <= 0)) {
+          looks++;
+          if (entry) newest = highest(newest, entry.version);
+          continue;
+        }
+        if (looks > 0) note(reverse ? nextKey(key) : key);
+        [start, looks, newest] = [at, 0, ZERO];
+        entries.push(entry);
+        if (entries.length === limit) return { entries, next: key };
+      }
+      if (keys.length < size) break;
+      looked += keys.length;
+      if (looks >= size) size = Math.min(TABLE_PAGE_MAX, 4 * size);
+      if (looked < looksMax) continue;
+      if (looks > 0) note(at);
+      return { entries, next: keys.at(-1) };
+    }
+    if (looks > 0) note(at);
+    return { entries };
+  }
+
+  /** The first keys of a part of a slot, also removed ones, and the entries that the table has. */
+  #keys(
+    slot: number,
+    range: KeyRange,
+    limit: number,
+  ): { readonly keys: readonly string[]; readonly inTable: ReadonlyMap<string, ListedEntry> } {
+    const table = this.#isTableHidden(slot) ? [] : this.#table.page(slot, range, limit);
+    const inTable = new Map(table.map((entry) => [entry.key, entry]));
+    const pages = this.#memtables(slot).map((memtable) =>
+      memtable.order.page(slot, range, limit).map((entry) => memtable.key(entry)),
+    );
+    const [page = [], ...others] = [...pages, [...inTable.keys()]].filter(({ length }) => length > 0);
+    if (others.length === 0) return { keys: page, inTable };
+    const sign = range.reverse === true ? -1 : 1;
+    const keys = [...new Set([page, ...others].flat())].sort((a, b) => sign * compareKeys(a, b));
+    return { keys: keys.slice(0, limit), inTable };
+  }
+
+  /** Visible memtables that have changes in a slot, the newest first. */
+  #memtables(slot: number): Memtable[] {
+    const active = this.#active;
+    const immutable = active.wiped(slot) ? undefined : this.#immutable;
+    return [active, immutable].filter((memtable) => memtable?.hasChanges(slot) === true) as Memtable[];
+  }
+
+  // Summaries.
+
+  summary(slot: number): SlotSummary {
+    this.#finishPurge(slot); // or replicas would seem to differ
+    for (const memtable of this.#memtables(slot).reverse())
+      for (const entry of memtable.undigested(slot)) this.#digest(slot, memtable, entry);
+    return { ...this.#summary(slot) };
+  }
+
+  /** See `Engine.parts`. */
+  parts(slot: number, after: string | undefined, keysMax: number): PartsPage {
+    this.summary(slot); // now all changes are in the digests
+    const parts = this.#parts.get(slot) ?? new SlotParts();
+    this.#parts.set(slot, parts);
+    const list = (last: string | undefined, limit: number): readonly ListedEntry[] => this.list(slot, last, limit);
+    return parts.page(after, keysMax, { list, purged: this.#purged(slot) });
+  }
+
+  /** Too high by up to `uncounted` registers. */
+  counts(slot: number): SlotCounts {
+    return this.#summary(slot);
+  }
+
+  mayHold(slot: number): boolean {
+    const { keys, tombstones } = this.#summary(slot);
+    return keys + tombstones > 0;
+  }
+
+  /**
+   * How many registers, at most, are still counted in addition to their older state, or will be
+   * purged.
+   */
+  get uncounted(): number {
+    let purged = 0;
+    for (const slot of this.#purges.keys()) purged += this.#summary(slot).tombstones;
+    return this.#active.uncounted + (this.#immutable?.uncounted ?? 0) + purged;
+  }
+
+  /**
+   * Corrects the counts for registers that were written lately, and goes on with purges.
+   * @param isOver Whether to stop and go on later.
+   * @returns true if all counts are right
+   */
+  count(isOver: () => boolean): boolean {
+    let looked = 0;
+    for (const [slot, { steps }] of this.#purges) {
+      while (steps.next().done !== true) if (++looked % COUNTED_AT_ONCE === 0 && isOver()) return false;
+      this.#purges.delete(slot);
+    }
+    for (const memtable of [this.#immutable, this.#active]) {
+      if (!memtable) continue;
+      for (let entry = memtable.nextUncounted(); entry !== NONE; entry = memtable.nextUncounted()) {
+        const slot = memtable.slotOf(entry);
+        const isLarge = memtable === this.#active && memtable.undigestedCount(slot) >= UNDIGESTED_MAX;
+        if (isLarge) this.#digest(slot, memtable, entry);
+        else this.#count(slot, memtable, entry);
+        if (++looked % COUNTED_AT_ONCE === 0 && isOver()) return false;
+      }
+    }
+    return true;
+  }
+
+  /** Takes the older state of a register out of the counts, once. */
+  #count(slot: number, memtable: Memtable, entry: Entry): void {
+    if (memtable.isCounted(entry)) return;
+    memtable.markCounted(entry);
+    // After a wipe, the counts have nothing from before it.
+    if (memtable !== this.#active && this.#active.wiped(slot)) return;
+    const older = this.#older(slot, memtable, entry);
+    if (older) addSize(this.#summary(slot), older, -1);
+  }
+
+  /** Updates the digest of a slot for one register. */
+  #digest(slot: number, memtable: Memtable, entry: Entry): void {
+    this.#count(slot, memtable, entry);
+    const summary = this.#summary(slot);
+    const known = memtable.digest(entry);
+    const before = known === undefined ? this.#older(slot, memtable, entry)?.digest : known;
+    if (before) summary.digest = toggle(summary.digest, before);
+    const after = this.#markDigested(slot, memtable, entry);
+    if (after) summary.digest = toggle(summary.digest, after);
+    if (this.#parts.size > 0) this.#parts.get(slot)?.changed(memtable.key(entry), before ?? undefined, after);
+  }
+
+  #markDigested(slot: number, memtable: Memtable, entry: Entry): Digest | undefined {
+    const digest = memtable.isRemoved(entry)
+      ? undefined
+      : digestOfBody(memtable.key(entry), memtable.body(entry), this.#purged(slot));
+    memtable.markDigested(entry, digest);
+    return digest;
+  }
+
+  /** What the summary included for a register before this memtable changed it. */
+  #older(slot: number, memtable: Memtable, entry: Entry): Contribution | null {
+    const immutable = memtable === this.#active && !memtable.wiped(slot) ? this.#immutable : undefined;
+    const found = immutable?.find(slot, memtable.key(entry)) ?? NONE;
+    if (immutable && found !== NONE) {
+      if (!immutable.isDigested(found)) this.#digest(slot, immutable, found); // the older one first
+      return contributionOf(immutable, found);
+    }
+    if (immutable?.wiped(slot) === true) return null;
+    return this.#inTable(slot, memtable, entry);
+  }
+
+  /** What the checkpoint of this memtable will replace in the table. Looks it up only once. */
+  #inTable(slot: number, memtable: Memtable, entry: Entry): TableRegister | null {
+    const known = memtable.inTable(entry);
+    if (known !== undefined) return known;
+    const found = memtable.wiped(slot) ? null : this.#table.contribution(slot, memtable.key(entry));
+    memtable.keepInTable(entry, found);
+    return found;
+  }
+
+  /**
+   * For a checkpoint, just before it replaces a register in the table: updates the summary while
+   * the old register can still be read. Returns what the table has and what it gets.
+   */
+  replaceInTable(slot: number, entry: Entry): Replacement {
+    const immutable = this.#immutable;
+    assert(immutable !== undefined, "a checkpoint has an immutable memtable");
+    this.#newestInTable = highest(this.#newestInTable, immutable.version(entry) ?? ZERO);
+    const before = this.#inTable(slot, immutable, entry);
+    if (this.#active.wiped(slot)) this.#markDigested(slot, immutable, entry);
+    else if (!immutable.isDigested(entry)) this.#digest(slot, immutable, entry);
+    return { before, after: contributionOf(immutable, entry) };
+  }
+
+  #summary(slot: number): MutableSummary {
+    const summary = this.#summaries[slot];
+    assert(summary !== undefined, "a slot is within range");
+    return summary;
+  }
+}
+
+/** What a checkpoint changes in the table. Null: no such register. */
+export interface Replacement {
+  readonly before: TableRegister | null;
+  readonly after: Contribution | null;
+}
+
+function contributionOf(memtable: Memtable, entry: Entry): Contribution | null {
+  const size = sizeOf(memtable.key(entry), memtable.valueSize(entry));
+  // To spread `size` would take as long as everything else here.
+  return size ? { live: size.live, bytes: size.bytes, digest: memtable.digest(entry) ?? undefined } : null;
+}

@@ -1,0 +1,444 @@
+// The table on disk, an LMDB database. No other file uses LMDB. It has three parts: the registers;
+// an index of the registers that can be removed one day; and the control state with the summaries
+// of the slots. One transaction changes all of them, so they always match.
+//
+// Rules for using lmdb-js 3.5.6 safely:
+//
+// - `overlappingSync` must be off. Otherwise reads see data that is not durable yet, and still see
+//   it after a failed sync.
+// - `eventTurnBatching` must be off. Otherwise a failed commit rejects a promise that we cannot
+//   reach.
+// - Do not use its cache, its synchronous writes, `clear` or `backup`.
+// - Do not change the bytes of keys and values before the commit has ended.
+// - Do not await anything while reading a range.
+
+import { constants, statSync } from "node:fs";
+import { mkdir, open as openFile } from "node:fs/promises";
+import { totalmem } from "node:os";
+import { join } from "node:path";
+import { type Database, open, type RootDatabase } from "lmdb";
+import { SLOTS } from "../../../shared/limits.ts";
+import { addressBytesLeft } from "../../../shared/process/system-limits.ts";
+import type { StoredRecord, Version } from "../../../shared/model/record.ts";
+import { type Body, LazyEntry, readBody, RecordWriter, versionAt } from "../codec.ts";
+import type { TableSpace } from "../directory/disk-space.ts";
+import type { KeyRange, ListedEntry } from "../engine.ts";
+import { failIfStuck, type FileLayer, systemCode } from "../wal/files.ts";
+import { emptySummary, type MutableSummary } from "../slot-summary.ts";
+import {
+  AT_ANY_TIME,
+  CRC_BYTES,
+  decodeMeta,
+  decodeSummary,
+  encodeMeta,
+  encodeSummary,
+  indexKey,
+  NEVER,
+  removableFrom,
+  slotKey,
+  tableBody,
+  type TableMeta,
+  type TableRegister,
+  tableRegister,
+  writeTableKey,
+} from "./format.ts";
+import { Views } from "../views.ts";
+
+const PAGE_KINDS = ["treeBranchPageCount", "treeLeafPageCount", "overflowPages"] as const;
+
+/** The part of lmdb-js's `getStats` that we use. */
+interface Stats extends Readonly<Record<(typeof PAGE_KINDS)[number], number>> {
+  readonly pageSize: number;
+  readonly lastPageNumber: number;
+  /** The list of databases, and the list of free pages. */
+  readonly root: Stats;
+  readonly free: Stats;
+}
+
+/** The file begins with two pages that name the last transaction. */
+const HEADER_PAGES = 2;
+
+/** A register to put or to remove. Its bytes must not change until the transaction has ended. */
+export interface TableChange {
+  readonly key: Buffer;
+  /** Undefined for a removal. */
+  readonly value: Buffer | undefined;
+  /** `removableFrom` of the register that is replaced. */
+  readonly oldRemovableFrom: number;
+}
+
+/** A key with a tombstone or an expiry, and its place in the list of them. */
+export interface RemovableKey {
+  readonly key: string;
+  readonly place: Buffer;
+}
+
+/** What one transaction changes. */
+export interface TableCommit {
+  readonly changes?: readonly TableChange[];
+  /** New summaries of the slots that the changes touch. */
+  readonly summaries?: readonly (readonly [slot: number, summary: MutableSummary])[];
+  readonly meta?: TableMeta;
+  /** Table keys of tombstones that the index lacks. */
+  readonly tombstones?: readonly Buffer[];
+}
+
+/** Longer than any key, so that the buffer never has to grow. */
+const KEY_BYTES_MAX = 4096;
+
+/** Most entries that one range may return. A long read would keep LMDB from reusing old pages. */
+export const TABLE_PAGE_MAX = 256;
+
+const META_KEY = Buffer.from("state");
+const SUMMARY_PREFIX = 0x73; // "s"
+
+function summaryKey(slot: number): Buffer {
+  return Buffer.from([SUMMARY_PREFIX, slot >> 8, slot & 0xff]);
+}
+
+const TABLE_FILE = "data.mdb";
+const LOCK_FILE = "lock.mdb";
+/** Stands in the first page of every LMDB file, in the machine's byte order. */
+const LMDB_MAGIC = 0xbe_ef_c0_de;
+const MAGIC_WITHIN_BYTES = 64;
+
+/** The two header pages. LMDB's largest page has 64 KB. */
+const HEADER_BYTES_MAX = HEADER_PAGES * 64 * 1024;
+
+/**
+ * Writes the header of the table again. If the process before this one has stopped while the header
+ * was being written, the new one may be in the memory of the operating system, but not on the disk.
+ * After a power cut the table would then lack records that were already deleted from the log.
+ */
+export async function rewriteHeader(files: FileLayer, directory: string): Promise<void> {
+  const path = join(directory, TABLE_FILE);
+  const head = await firstBytes(path, HEADER_BYTES_MAX);
+  if (!head || head.length === 0) return;
+  const file = await files.open(path, { create: false });
+  try {
+    await file.write(head, 0);
+  } finally {
+    await file.close();
+  }
+}
+
+/**
+ * True if the directory holds an LMDB file, or no file yet. LMDB may crash the process on any other
+ * file.
+ */
+export async function isTable(directory: string): Promise<boolean> {
+  const head = await firstBytes(join(directory, TABLE_FILE), MAGIC_WITHIN_BYTES);
+  if (!head || head.length === 0) return true;
+  for (let at = 0; at + 4 <= head.length; at += 4) {
+    if (head.readUInt32LE(at) === LMDB_MAGIC || head.readUInt32BE(at) === LMDB_MAGIC) return true;
+  }
+  return false;
+}
+
+/**
+ * The largest map: half of the addresses that this process may still use. If a map does not fit
+ * into them, LMDB crashes the process.
+ */
+const mapBytesMax = (): number => Math.floor(addressBytesLeft() / 2);
+
+/**
+ * Whether the system reads what is next to a page, too. That warms up a table that fits in memory.
+ * A larger one would fill the memory with pages that nobody needs: with a table of three times the
+ * memory, a get then takes four times as long. (The option is missing in the types of lmdb-js.)
+ */
+function readAheadFor(directory: string): { readonly noReadAhead: boolean } {
+  const size = statSync(join(directory, TABLE_FILE), { throwIfNoEntry: false })?.size ?? 0;
+  const limit = process.constrainedMemory(); // 0: none
+  return { noReadAhead: size > Math.min(totalmem(), limit > 0 ? limit : Infinity) / 2 };
+}
+
+/**
+ * Opens the files of the table as LMDB will do, and creates them. If LMDB cannot open, fill or map
+ * them, it crashes the process.
+ * @throws an error that says why
+ */
+export async function checkFiles(directory: string): Promise<void> {
+  await mkdir(directory, { recursive: true });
+  for (const name of [TABLE_FILE, LOCK_FILE]) {
+    const file = await openFile(join(directory, name), constants.O_RDWR | constants.O_CREAT, 0o600);
+    try {
+      const { size } = await file.stat();
+      if (size > mapBytesMax()) {
+        throw new Error(
+          `${join(directory, name)} has ${Math.ceil(size / 1e9)} GB, but this process may not use enough addresses to map it. Raise its limit (\`ulimit -v\`)`,
+        );
+      }
+      if (size > 0) continue;
+      await file.writeFile(Buffer.alloc(HEADER_BYTES_MAX));
+      await file.truncate(0);
+    } finally {
+      await file.close();
+    }
+  }
+}
+
+async function firstBytes(path: string, count: number): Promise<Buffer | undefined> {
+  try {
+    const file = await openFile(path, "r");
+    try {
+      const { buffer, bytesRead } = await file.read(Buffer.alloc(count), 0, count, 0);
+      return buffer.subarray(0, bytesRead);
+    } finally {
+      await file.close();
+    }
+  } catch (error) {
+    if (systemCode(error) === "ENOENT") return undefined;
+    throw error;
+  }
+}
+
+export class Table {
+  readonly #root: RootDatabase<Buffer, Buffer>;
+  readonly #registers: Database<Buffer, Buffer>;
+  readonly #meta: Database<Buffer, Buffer>;
+  /**
+   * Tombstones and values that expire. Without it, finding them would mean reading the whole slot.
+   */
+  readonly #removable: Database<Buffer, Buffer>;
+  readonly #stuckMs: number;
+  readonly #bytesMax: number;
+  readonly #key = new RecordWriter(KEY_BYTES_MAX);
+  readonly #keyViews = new Views(this.#key.buffer);
+  #valueViews = new Views(NOTHING);
+
+  private constructor(
+    root: RootDatabase<Buffer, Buffer>,
+    { stuckMs, bytesMax }: { stuckMs: number; bytesMax: number },
+  ) {
+    const encodings = { encoding: "binary", keyEncoding: "binary" } as const;
+    this.#root = root;
+    this.#registers = root.openDB<Buffer, Buffer>({ name: "registers", ...encodings });
+    this.#meta = root.openDB<Buffer, Buffer>({ name: "meta", ...encodings });
+    this.#removable = root.openDB<Buffer, Buffer>({ name: "going", ...encodings });
+    this.#stuckMs = stuckMs;
+    this.#bytesMax = bytesMax;
+  }
+
+  /**
+   * Opens or creates the table in a directory.
+   *
+   * If the table outgrows its map, LMDB makes one of twice the size. The old one stays until the
+   * table is closed, so what points into it remains valid. So a table that grows can need four
+   * times its size in addresses.
+   * @param options `mapBytes`: size of the first map.
+   */
+  static open(directory: string, options: { readonly mapBytes: number; readonly stuckMs: number }): Table {
+    const half = mapBytesMax();
+    const mapSize = Math.min(options.mapBytes, half);
+    const root = open<Buffer, Buffer>({
+      path: directory,
+      noSubdir: false,
+      encoding: "binary",
+      keyEncoding: "binary",
+      overlappingSync: false,
+      eventTurnBatching: false,
+      ...readAheadFor(directory),
+      mapSize,
+      maxDbs: 4,
+      maxReaders: 16,
+    });
+    return new Table(root, { stuckMs: options.stuckMs, bytesMax: Math.max(mapSize, half / 2) });
+  }
+
+  /** @param rawFrom See `Engine.read`. */
+  get(slot: number, key: string, rawFrom?: number): StoredRecord | undefined {
+    const body = this.#body(slot, key);
+    return body && readBody(body, rawFrom);
+  }
+
+  version(slot: number, key: string): Version | undefined {
+    const body = this.#body(slot, key);
+    return body && versionAt(body.bytes, body.start);
+  }
+
+  /** What a register adds to the summary of its slot. Null if there is no such register. */
+  contribution(slot: number, key: string): TableRegister | null {
+    const body = this.#body(slot, key);
+    return body ? tableRegister(key, body) : null;
+  }
+
+  /** The same as `page`, for one key. */
+  entry(slot: number, key: string): ListedEntry | undefined {
+    const body = this.#body(slot, key);
+    return body && new LazyEntry(key, { ...body, bytes: Buffer.from(body.bytes) });
+  }
+
+  /**
+   * A register, valid until the next read from LMDB.
+   *
+   * lmdb-js returns one shared buffer of 16 MB and sets its `length` property to the size of the
+   * value. Since Node 24, methods such as `subarray` ignore that property and use the real length.
+   * We therefore use views that have the right length. `get` and `getRange` return plain copies.
+   */
+  #body(slot: number, key: string): Body | undefined {
+    const bytes = this.#keyBytes(slot, key);
+    const shared = this.#registers.getBinaryFast(bytes);
+    if (!shared) return undefined;
+    if (shared !== this.#valueViews.buffer) this.#valueViews = new Views(shared, CRC_BYTES);
+    return tableBody(bytes, shared, this.#valueViews.upTo(shared.length));
+  }
+
+  /** Registers of a part of a slot. At most TABLE_PAGE_MAX. */
+  page(slot: number, { from, to, reverse }: KeyRange, limit: number): ListedEntry[] {
+    const low = Buffer.from(this.#keyBytes(slot, from));
+    const high = to === undefined ? slotKey(slot + 1) : Buffer.from(this.#keyBytes(slot, to));
+    const range =
+      reverse === true
+        ? { start: high, exclusiveStart: true, end: low, inclusiveEnd: true, reverse }
+        : { start: low, end: high };
+    const entries: ListedEntry[] = [];
+    for (const { key, value } of this.#registers.getRange({ ...range, limit: Math.min(limit, TABLE_PAGE_MAX) }))
+      entries.push(new LazyEntry(key.toString("utf8", 2), tableBody(key, value)));
+    return entries;
+  }
+
+  /**
+   * Table keys of a slot after `after`, in order, each with its `removableFrom`. At most
+   * TABLE_PAGE_MAX.
+   */
+  keys(slot: number, after: Buffer | undefined): (readonly [key: Buffer, removableFrom: number])[] {
+    const keys: (readonly [Buffer, number])[] = [];
+    const start = after ? Buffer.concat([after, Buffer.from([0])]) : slotKey(slot);
+    const range = { start, end: slotKey(slot + 1), limit: TABLE_PAGE_MAX };
+    for (const { key, value } of this.#registers.getRange(range)) keys.push([Buffer.from(key), removableFrom(value)]);
+    return keys;
+  }
+
+  /** Keys with a tombstone. */
+  *tombstones(slot: number): Iterable<string> {
+    const range = [indexKey(slotKey(slot), AT_ANY_TIME), indexKey(slotKey(slot), AT_ANY_TIME + 1)] as const;
+    for (const { key } of this.#removableKeys(...range)) yield key;
+  }
+
+  /**
+   * Keys whose values have expired by `time`, the oldest first.
+   * @param from The place of the first one. Default: that of the oldest
+   */
+  expired(slot: number, time: number, from = indexKey(slotKey(slot), AT_ANY_TIME + 1)): Iterable<RemovableKey> {
+    return this.#removableKeys(from, indexKey(slotKey(slot), Math.floor(time) + 1));
+  }
+
+  *#removableKeys(start: Buffer, end: Buffer): Generator<RemovableKey, void> {
+    for (let from = start; ;) {
+      const page = [...this.#removable.getKeys({ start: from, end, limit: TABLE_PAGE_MAX })];
+      for (const place of page) yield { key: place.toString("utf8", 8), place };
+      const last = page.at(-1);
+      if (!last || page.length < TABLE_PAGE_MAX) return;
+      from = Buffer.concat([last, Buffer.from([0])]);
+    }
+  }
+
+  /** When the next value expires after `time`. Infinity: none does. */
+  nextExpiry(slot: number, time: number): number {
+    const range = { start: indexKey(slotKey(slot), Math.floor(time) + 1), end: slotKey(slot + 1), limit: 1 };
+    const [key] = this.#removable.getKeys(range);
+    return key ? key.readUIntBE(2, 6) : Infinity;
+  }
+
+  #keyBytes(slot: number, key: string): Buffer {
+    const writer = this.#key;
+    writer.length = 0;
+    writeTableKey(writer, slot, key);
+    return this.#keyViews.upTo(writer.length);
+  }
+
+  /** The state of the last complete checkpoint. Undefined in a new table. */
+  meta(): TableMeta | undefined {
+    const bytes = this.#meta.get(META_KEY);
+    return bytes && decodeMeta(bytes);
+  }
+
+  /** One summary for each slot. */
+  summaries(): MutableSummary[] {
+    const summaries = Array.from({ length: SLOTS }, emptySummary);
+    for (const { key, value } of this.#meta.getRange({ start: summaryKey(0), end: summaryKey(SLOTS) })) {
+      summaries[key.readUInt16BE(1)] = decodeSummary(value);
+    }
+    return summaries;
+  }
+
+  /**
+   * Commits one durable transaction.
+   * @throws StuckError if it does not end. Otherwise the error of LMDB; then nothing was changed.
+   */
+  async commit({ changes = [], summaries = [], meta, tombstones = [] }: TableCommit): Promise<void> {
+    const committed = this.#registers.batch(() => {
+      const owned = new IgnoredRejections();
+      for (const { key, value, oldRemovableFrom: before } of changes) {
+        const after = value ? removableFrom(value) : NEVER;
+        // LMDB merges nearly empty pages after a removal, but not after a value became shorter. So
+        // a tombstone removes the old value first.
+        if (!value || after === AT_ANY_TIME) owned.take(this.#registers.remove(key));
+        if (value) owned.take(this.#registers.put(key, value));
+        if (before === after) continue;
+        if (before !== NEVER) owned.take(this.#removable.remove(indexKey(key, before)));
+        if (after !== NEVER) owned.take(this.#removable.put(indexKey(key, after), NOTHING));
+      }
+      for (const key of tombstones) owned.take(this.#removable.put(indexKey(key, AT_ANY_TIME), NOTHING));
+      for (const [slot, summary] of summaries) owned.take(this.#meta.put(summaryKey(slot), encodeSummary(summary)));
+      if (meta) owned.take(this.#meta.put(META_KEY, encodeMeta(meta)));
+    });
+    try {
+      await failIfStuck("a transaction of the table", committed, this.#stuckMs);
+    } catch (error) {
+      throw await commitCause(error);
+    }
+  }
+
+  /** Takes about 20 µs. */
+  space(): TableSpace {
+    const registers = this.#registers.getStats() as Stats;
+    const others = [this.#meta, this.#removable].map((database) => database.getStats() as Stats);
+    const pages = [registers, ...others, registers.root, registers.free].flatMap((stats) =>
+      PAGE_KINDS.map((kind) => stats[kind]),
+    );
+    const used = pages.reduce((sum, count) => sum + count, HEADER_PAGES);
+    const { pageSize, overflowPages, lastPageNumber } = registers;
+    const size = (lastPageNumber + 1) * pageSize;
+    return { free: size - used * pageSize, large: overflowPages * pageSize, growth: this.#bytesMax - size };
+  }
+
+  /** Makes the next read see everything that was committed. */
+  refresh(): void {
+    this.#root.resetReadTxn();
+  }
+
+  async close(): Promise<void> {
+    await this.#root.close();
+  }
+}
+
+/**
+ * lmdb-js returns a promise for each operation. They fail together with the transaction, which the
+ * caller awaits, so their own rejections are ignored.
+ */
+class IgnoredRejections {
+  #last: Promise<unknown> | undefined;
+
+  /** Most operations share one promise. */
+  take(operation: Promise<unknown>): void {
+    if (operation === this.#last) return;
+    this.#last = operation;
+    operation.then(undefined, () => undefined);
+  }
+}
+
+/** lmdb-js keeps the reason of a failed commit in a second promise. */
+async function commitCause(error: unknown): Promise<unknown> {
+  const cause = (error as { commitError?: unknown } | null)?.commitError;
+  if (!(cause instanceof Promise)) return error;
+  return Promise.race([
+    cause.then(
+      () => error,
+      (reason: unknown) => reason,
+    ),
+    new Promise((resolve) => setTimeout(resolve, 100, error)),
+  ]);
+}
+
+const NOTHING = Buffer.alloc(0);

@@ -1,0 +1,179 @@
+// Replays the part of the log that the table does not have yet. Batches are numbered without gaps,
+// so damage can be told from a normal end:
+//
+// - Whole batches follow the damage, in the same segment or in a later one: the log is corrupt, and
+//   the node does not start.
+// - Nothing follows: a power cut interrupted the last write, or the last batch was damaged later.
+//   The log is cut there. Because acknowledged writes may be gone, the node reports `tailCut`, and
+//   the leader compares its slots.
+// - The next segment continues with the number that is missing: an earlier recovery has cut the log
+//   there. That is no gap.
+//
+// If the process before this one has stopped because a write failed, the operating system may still
+// return the new bytes, although they are not on the disk: Linux keeps them in memory and does not
+// write them again. The next power cut would remove them. So the end of the log, which is all that
+// one write can have changed, is written once more before anybody relies on it.
+
+import { join } from "node:path";
+import type { FileLayer } from "./files.ts";
+import { isPreparing, type SegmentFile, segmentName, segmentNumber } from "./segments.ts";
+import { type BatchHeader, HEADER_BYTES, hasLaterBatch, readBatch } from "./format.ts";
+
+/** The log cannot be trusted. The node has to start again with an empty directory. */
+export class DamagedLogError extends Error {}
+
+export interface Recovered {
+  /** Number of the last whole batch. */
+  readonly batch: number;
+  /** Number of records up to there. */
+  readonly position: number;
+  /** Highest segment number on disk. */
+  readonly segment: number;
+  /** Segments that were replayed. */
+  readonly used: readonly SegmentFile[];
+  /** Size of the replayed batches, and their number of records. */
+  readonly bytes: number;
+  readonly records: number;
+  readonly tailCut: boolean;
+}
+
+interface RecoveryOptions {
+  readonly files: FileLayer;
+  readonly directory: string;
+  /** What the table already has. */
+  readonly from: { readonly applied: number; readonly batch: number; readonly position: number };
+  /** Called with the records of each batch, in order. */
+  readonly replay: (payload: Buffer) => void;
+  readonly log: (message: string) => void;
+  /** Milliseconds of a monotonic clock. */
+  readonly now: () => number;
+}
+
+/** A long replay logs its progress this often. */
+const SAY_EVERY_MS = 1_000;
+
+/** @throws DamagedLogError */
+export async function recover(options: RecoveryOptions): Promise<Recovered> {
+  const { files, directory, from, now } = options;
+  const replay = new Replay(options);
+  const used: SegmentFile[] = [];
+  const numbers = await segmentNumbers(options);
+  const behind = numbers.filter((number) => number > from.applied);
+  for (const number of numbers) if (number <= from.applied) await files.remove(join(directory, segmentName(number)));
+  let saidAt = now();
+  for (const number of behind) {
+    const path = join(directory, segmentName(number));
+    const bytes = await files.read(path);
+    // The segment was prepared but never used. Delete it: the disk may be full.
+    if (replay.segment(number, bytes)) used.push({ number, bytes: bytes.length });
+    else await files.remove(path);
+    if (now() - saidAt < SAY_EVERY_MS) continue;
+    saidAt = now();
+    options.log(`replaying the log: ${used.length} of ${behind.length} segments, ${replay.records} records`);
+  }
+  if (replay.end) await writeAgain(options, replay.end);
+  return {
+    batch: replay.batch,
+    position: replay.position,
+    segment: Math.max(from.applied, ...numbers),
+    used,
+    bytes: replay.bytes,
+    records: replay.records,
+    tailCut: replay.damaged,
+  };
+}
+
+/** The end of the log in its last segment. */
+interface LogEnd {
+  readonly segment: number;
+  /** Where the last batch begins. */
+  readonly offset: number;
+  /** The last batch, and the end mark behind it. */
+  readonly bytes: Buffer;
+}
+
+async function writeAgain({ files, directory }: RecoveryOptions, { segment, offset, bytes }: LogEnd): Promise<void> {
+  const file = await files.open(join(directory, segmentName(segment)), { create: false });
+  try {
+    await file.write(bytes, offset);
+  } finally {
+    await file.close();
+  }
+}
+
+/** Numbers of the segments on disk, in order. Deletes files that were still being prepared. */
+async function segmentNumbers({ files, directory }: RecoveryOptions): Promise<number[]> {
+  const names = await files.names(directory);
+  for (const name of names.filter(isPreparing)) await files.remove(join(directory, name));
+  return names
+    .map(segmentNumber)
+    .filter((number) => number !== undefined)
+    .sort((a, b) => a - b);
+}
+
+class Replay {
+  readonly #options: RecoveryOptions;
+  batch: number;
+  position: number;
+  bytes = 0;
+  /** The end of a segment was damaged, with nothing behind it. */
+  damaged = false;
+  end: LogEnd | undefined;
+
+  constructor(options: RecoveryOptions) {
+    this.#options = options;
+    this.batch = options.from.batch;
+    this.position = options.from.position;
+  }
+
+  get records(): number {
+    return this.position - this.#options.from.position;
+  }
+
+  /** @returns false if the segment was never used */
+  segment(number: number, bytes: Buffer): boolean {
+    let [last, offset] = [0, 0];
+    for (;;) {
+      const found = readBatch(bytes, offset, number);
+      if (found.kind === "end" && offset === 0) return false;
+      if (found.kind !== "batch") {
+        if (found.kind === "bad") this.#bad(number, bytes, offset);
+        this.end = { segment: number, offset: last, bytes: bytes.subarray(last, offset + HEADER_BYTES) };
+        return true;
+      }
+      this.#take(found.header, found.payload);
+      last = offset;
+      offset = found.next;
+    }
+  }
+
+  #take(header: BatchHeader, payload: Buffer): void {
+    if (header.number !== this.batch + 1 || header.position !== this.position) {
+      throw this.#corrupt(
+        `batch ${this.batch + 1} is missing or damaged, but batch ${header.number} follows in ${segmentName(header.segment)}`,
+      );
+    }
+    this.#options.replay(payload);
+    this.batch = header.number;
+    this.position += header.records;
+    this.bytes += payload.length;
+  }
+
+  #bad(segment: number, bytes: Buffer, offset: number): void {
+    if (hasLaterBatch(bytes, offset, { segment, number: this.batch + 1 })) {
+      throw this.#corrupt(`${segmentName(segment)} is damaged at byte ${offset}, and undamaged writes follow`);
+    }
+    this.damaged = true;
+    bytes.subarray(offset, offset + HEADER_BYTES).fill(0); // so that the damaged batch never becomes whole again
+    this.#options.log(
+      `the end of the log is damaged (${segmentName(segment)}, byte ${offset}) and was cut off, probably after a power cut. The leader will compare the data of this node with the other replicas`,
+    );
+  }
+
+  #corrupt(what: string): DamagedLogError {
+    return new DamagedLogError(
+      `the log in ${this.#options.directory} is corrupt: ${what}. Acknowledged writes may be missing, so this node does not start. ` +
+        "Move the directory away and start the node with an empty one: the other replicas have the data",
+    );
+  }
+}

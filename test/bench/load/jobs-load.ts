@@ -1,0 +1,115 @@
+// What the load process does with BullMQ: it adds jobs, or works on them. Jobs do nothing, and
+// stay in the queue when they are finished, as BullMQ's defaults have it.
+import { setTimeout as sleep } from "node:timers/promises";
+import type * as Package from "bullmq";
+import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
+import { connect } from "../../../shared/client/client.ts";
+import type { BullMq, Work } from "../../clients/bullmq.ts";
+import { load } from "../../clients/packages.ts";
+import type { Target } from "../systems/driver.ts";
+import type { JobOrder, Measured } from "./load-process.ts";
+import { Tally } from "./tally.ts";
+
+type Tell = (moment: "measuring" | "measuredUntil") => void;
+
+const QUEUE = "mail";
+const DATA = { to: "ann@example.com", subject: "Welcome", template: "welcome-mail", language: "en" };
+/** Lets the worker fall asleep again. */
+const IDLE_MS = 10;
+
+export async function measureJobs(order: JobOrder, tell: Tell): Promise<Measured> {
+  const [producer, consumer] = [await open(order.target), await open(order.target)];
+  try {
+    if (order.work === "add") return await add(producer, order, tell);
+    return order.work === "finish" ? await finish(consumer, order, tell) : await start(producer, consumer, order, tell);
+  } finally {
+    await Promise.all([producer.close(), consumer.close()]);
+  }
+}
+
+/** BullMQ with connections of its own, as another process would have it. */
+interface Side {
+  readonly bull: BullMq;
+  readonly connection: object;
+  close(): Promise<void>;
+}
+
+async function open({ store, address }: Target): Promise<Side> {
+  // This copy is installed beside ioredis and pg, which BullMQ needs for the other stores.
+  const bullmq = load<typeof Package>("bullmq");
+  if (store === "holdfast") {
+    const kv = await connect(address, { timeoutMs: 10_000 });
+    return { bull: bullmq.withBackend(bullmqBackend(kv)), connection: {}, close: () => kv.close() };
+  }
+  const [host, port] = address.split(":");
+  const connection = { host, port: Number(port) };
+  const close = async (): Promise<void> => {}; // queues and workers close their own connections
+  if (store === "redis") return { bull: bullmq, connection, close };
+  const bull = bullmq.withBackend(bullmq.createPostgresBackend) as BullMq;
+  return { bull, connection: { ...connection, user: "postgres", migrate: true }, close };
+}
+
+async function add({ bull, connection }: Side, order: JobOrder, tell: Tell): Promise<Measured> {
+  const queue = new bull.Queue(QUEUE, { connection });
+  await queue.waitUntilReady();
+  const tally = new Tally();
+  const { atOnce, jobs = Infinity, ms = Infinity } = order;
+  tell("measuring");
+  const beganAtMs = performance.now();
+  let left = jobs;
+  const caller = async (): Promise<void> => {
+    for (let nowMs = beganAtMs; nowMs - beganAtMs < ms && left-- > 0; nowMs = performance.now()) {
+      await queue.add("welcome", DATA);
+      tally.done(performance.now() - nowMs);
+    }
+  };
+  await Promise.all(Array.from({ length: atOnce }, caller));
+  const measured = tally.measured((performance.now() - beganAtMs) / 1_000);
+  tell("measuredUntil");
+  await queue.close();
+  return measured;
+}
+
+/** The latencies are those from the start of a job until the worker hears that it is finished. */
+async function finish({ bull, connection }: Side, { atOnce, jobs = 0 }: JobOrder, tell: Tell): Promise<Measured> {
+  const startedAtMs = new Map<string | undefined, number>();
+  const work: Work = async ({ id }) => void startedAtMs.set(id, performance.now());
+  const worker = new bull.Worker(QUEUE, work, { connection, concurrency: atOnce, autorun: false });
+  await worker.waitUntilReady();
+  const tally = new Tally();
+  tell("measuring");
+  const beganAtMs = performance.now();
+  let left = jobs;
+  const measured = await new Promise<Measured>((resolve, reject) => {
+    worker.on("completed", ({ id }) => {
+      tally.done(performance.now() - (startedAtMs.get(id) ?? 0));
+      if (--left === 0) resolve(tally.measured((performance.now() - beganAtMs) / 1_000));
+    });
+    worker.run().catch(reject);
+  });
+  tell("measuredUntil");
+  await worker.close();
+  return measured;
+}
+
+/** The pauses between the jobs do not count. */
+async function start(producer: Side, consumer: Side, { ms = 0 }: JobOrder, tell: Tell): Promise<Measured> {
+  let started = (): void => {};
+  const queue = new producer.bull.Queue(QUEUE, { connection: producer.connection });
+  const worker = new consumer.bull.Worker(QUEUE, async () => started(), { connection: consumer.connection });
+  await Promise.all([queue.waitUntilReady(), worker.waitUntilReady()]);
+  const tally = new Tally();
+  let allMs = 0;
+  tell("measuring");
+  for (const endAtMs = performance.now() + ms; performance.now() < endAtMs;) {
+    await sleep(IDLE_MS);
+    const beganAtMs = performance.now();
+    const starting = new Promise<number>((resolve) => (started = () => resolve(performance.now() - beganAtMs)));
+    const [tookMs] = await Promise.all([starting, queue.add("welcome", DATA)]);
+    tally.done(tookMs);
+    allMs += tookMs;
+  }
+  tell("measuredUntil");
+  await Promise.all([worker.close(), queue.close()]);
+  return tally.measured(allMs / 1_000);
+}

@@ -1,0 +1,124 @@
+// Controls the load process: sends orders, receives figures, and measures the CPU time of every
+// process of a store meanwhile.
+import { type ChildProcess, fork } from "node:child_process";
+import { fileURLToPath } from "node:url";
+import { cpuByRole, cpuMicros, type Roles } from "../systems/process-figures.ts";
+import type { Target } from "../systems/driver.ts";
+import type { Store } from "../systems/store.ts";
+import type { Workload } from "./workload.ts";
+
+export type ToLoad =
+  | ({ readonly type: "jobs" } & JobOrder)
+  | { readonly type: "fill"; readonly target: Target; readonly keys: number; readonly valueBytes: number }
+  | {
+      readonly type: "measure";
+      readonly target: Target;
+      readonly workload: Workload;
+      readonly seed: number;
+      readonly warmMs: number;
+      readonly measureMs: number;
+      /**
+       * With a rate, operations are sent on schedule (open loop). Without it, each caller sends its
+       * next operation when the last one is answered (closed loop).
+       */
+      readonly ratePerSecond?: number;
+    };
+
+export interface JobOrder {
+  readonly target: Target;
+  /** `start`: how long it takes until an idle worker starts a new job. */
+  readonly work: "add" | "finish" | "start";
+  readonly atOnce: number;
+  /** It ends after so many jobs, or after this time. */
+  readonly jobs?: number;
+  readonly ms?: number;
+}
+
+export type FromLoad =
+  | { readonly type: "filled" | "measuring" | "measuredUntil" }
+  | ({ readonly type: "measured" } & Measured)
+  | { readonly type: "failed"; readonly message: string };
+
+export interface Measured {
+  readonly operations: number;
+  readonly seconds: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  readonly p999Ms: number;
+  readonly maxMs: number;
+  /** How often each error occurred. Failed operations are not in `operations`. */
+  readonly errors: Readonly<Record<string, number>>;
+  /** Operations of each connection. Absent in an open loop. */
+  readonly byConnection?: readonly number[];
+}
+
+/** Figures of one run. `cpu` is in microseconds per operation, by role, including the load. */
+export interface RunFigures extends Measured {
+  readonly cpu: Readonly<Record<string, number>>;
+}
+
+export class LoadProcess {
+  readonly #child: ChildProcess;
+  /** Received, but not yet read by `#answer`: two messages can arrive at once. */
+  readonly #messages: FromLoad[] = [];
+  #taker: ((message: FromLoad) => void) | undefined;
+
+  constructor() {
+    this.#child = fork(fileURLToPath(new URL("load-main.js", import.meta.url)), { stdio: ["ignore", 2, 2, "ipc"] });
+    this.#child.on("message", (message) => this.#received(message as FromLoad));
+    this.#child.on("exit", () => this.#received({ type: "failed", message: "the load process ended" }));
+  }
+
+  get pid(): number {
+    return this.#child.pid ?? 0;
+  }
+
+  async fill(target: Target, keys: number, valueBytes: number): Promise<void> {
+    this.#order({ type: "fill", target, keys, valueBytes });
+    await this.#answer("filled");
+  }
+
+  async measure(order: Omit<Extract<ToLoad, { type: "measure" }>, "type">, roles: Roles): Promise<RunFigures> {
+    return await this.#measure({ type: "measure", ...order }, { roles });
+  }
+
+  async measureJobs(order: JobOrder, store: Pick<Store, "roles">): Promise<RunFigures> {
+    return await this.#measure({ type: "jobs", ...order }, store);
+  }
+
+  /** @param store Is asked twice, because PostgreSQL starts a process for each connection. */
+  async #measure(order: ToLoad, store: Pick<Store, "roles">): Promise<RunFigures> {
+    const cpu = () => cpuByRole([...store.roles, { role: "load", pid: this.pid }]);
+    this.#order(order);
+    await this.#answer("measuring");
+    const before = cpu();
+    await this.#answer("measuredUntil");
+    const after = cpu();
+    const { type: _, ...measured } = await this.#answer("measured");
+    return { ...measured, cpu: cpuMicros(before, after, measured.operations) };
+  }
+
+  stop(): void {
+    this.#child.kill("SIGKILL");
+  }
+
+  #order(order: ToLoad): void {
+    this.#child.send(order);
+  }
+
+  #received(message: FromLoad): void {
+    this.#messages.push(message);
+    const taker = this.#taker;
+    this.#taker = undefined;
+    const first = taker && this.#messages.shift();
+    if (first) taker?.(first);
+  }
+
+  /** @throws Error if the load failed or its process ended */
+  async #answer<Type extends FromLoad["type"]>(type: Type): Promise<Extract<FromLoad, { type: Type }>> {
+    const message = this.#messages.shift() ?? (await new Promise<FromLoad>((resolve) => (this.#taker = resolve)));
+    if (message.type === "failed") throw new Error(`load: ${message.message}`);
+    if (message.type !== type) throw new Error(`load: expected ${type}, got ${message.type}`);
+    return message as Extract<FromLoad, { type: Type }>;
+  }
+}

@@ -1,0 +1,96 @@
+// Runs `redis-benchmark`, the load tool of Redis, against Redis and against our Redis port.
+//
+// The tool does not send WAIT. So Redis has no replicas here: it confirms a write when it is on one
+// disk, and Holdfast when it is on two.
+import { freePort } from "../../support/processes/cluster-process.ts";
+import { killProcess, startProgram } from "../../support/processes/node-process.ts";
+import { short } from "../report/figure-text.ts";
+import { OURS, rateOf, type Report, type Row, rowOf } from "../report/figures.ts";
+import { outputOf } from "../http-rounds.ts";
+import type { RunFigures } from "../load/load-process.ts";
+import { cpuByRole, cpuMicros, type Roles } from "./process-figures.ts";
+import type { Plan } from "../rounds.ts";
+import { versionOf } from "./store.ts";
+import type { Systems } from "./systems.ts";
+import { undisturbed } from "../undisturbed.ts";
+
+const KEYS = 100_000;
+const TESTS = ["set", "get", "incr"] as const;
+/**
+ * How many commands a client sends at a time, and how many all clients send per second of a turn.
+ */
+const PIPELINES = { 1: 20_000, 16: 80_000 };
+/** Before the first turn, so that the keys exist and the processes have compiled their code. */
+const WARM_UP = 300_000;
+
+interface Server {
+  readonly name: string;
+  readonly port: number;
+  readonly roles: Roles;
+}
+
+/** Nothing, with a note, if Redis or its tool is not installed. */
+export async function besideRedis(systems: Systems, plan: Plan): Promise<Pick<Report, "rows" | "versions">> {
+  if (versionOf("redis-benchmark", "--version") === undefined) {
+    plan.note("redis-benchmark is not installed (apt-get install redis-tools): it is left out");
+    return { rows: [], versions: {} };
+  }
+  const redis = await systems.redis(plan.note, 0);
+  if (redis === undefined) return { rows: [], versions: {} };
+  const holdfast = await systems.holdfast();
+  const port = await freePort();
+  const args = ["redis", "--port", String(port), "--connect", holdfast.cluster.address];
+  const portProcess = startProgram("runtime", args, holdfast.cluster.folder);
+  await portProcess.ready;
+  const roles = [...holdfast.roles, { role: "port", pid: portProcess.child.pid ?? 0 }];
+  const redisPort = Number(redis.target.address.split(":")[1]);
+  const rows = await measure(
+    [
+      { name: OURS, port, roles },
+      { name: redis.name, port: redisPort, roles: redis.roles },
+    ],
+    plan,
+  );
+  await killProcess(portProcess);
+  await Promise.all([systems.stop(redis), systems.stop(holdfast)]);
+  return { rows, versions: { [OURS]: holdfast.version, [redis.name]: redis.version } };
+}
+
+async function measure(servers: readonly Server[], { rounds, measureMs, note }: Plan): Promise<Row[]> {
+  const rows: Row[] = [];
+  for (const test of TESTS) {
+    for (const server of servers) await run(server, { test, pipeline: 16, requests: WARM_UP });
+    for (const [pipeline, perSecond] of Object.entries(PIPELINES)) {
+      const name = `redis-benchmark ${test}, pipeline ${pipeline}`;
+      const runs: Record<string, RunFigures[]> = {};
+      for (let round = 1; round <= rounds; round++) {
+        for (const server of servers) {
+          const requests = Math.ceil((perSecond * measureMs) / 1_000);
+          const figures = await undisturbed(() => run(server, { test, pipeline: Number(pipeline), requests }));
+          (runs[server.name] ??= []).push(figures);
+          note(`${name} · round ${round} · ${server.name}: ${short(rateOf(figures))}/s`);
+        }
+      }
+      rows.push(rowOf(name, runs));
+    }
+  }
+  return rows;
+}
+
+/** @throws Error if the server answers with an error, since the tool then ends */
+async function run(
+  { port, roles }: Server,
+  { test, pipeline, requests }: { readonly test: string; readonly pipeline: number; readonly requests: number },
+): Promise<RunFigures> {
+  const load = ["-c", "50", "-d", "100", "-r", KEYS, "-t", test, "-P", pipeline, "-n", requests];
+  const before = cpuByRole(roles);
+  const text = await outputOf("redis-benchmark", ["-p", port, ...load, "--csv"].map(String));
+  const cpu = cpuMicros(before, cpuByRole(roles), requests);
+  // "test","rps","avg_latency_ms","min_latency_ms","p50_latency_ms","p95_latency_ms","p99_latency_ms","max_latency_ms"
+  const [rate = 0, , , p50Ms = 0, , p99Ms = 0, maxMs = 0] = (text.trim().split("\n").at(-1) ?? "")
+    .split(",")
+    .slice(1)
+    .map((cell) => Number(cell.replaceAll('"', "")));
+  // The tool does not tell the 99.9th percentile. The maximum is not lower.
+  return { operations: requests, seconds: requests / rate, p50Ms, p99Ms, p999Ms: maxMs, maxMs, errors: {}, cpu };
+}

@@ -1,0 +1,69 @@
+// Starts the stores of a run, and makes sure that no process and no directory is left over.
+import { closeClusters } from "../../support/processes/cluster-process.ts";
+import { startEtcd } from "./etcd-store.ts";
+import { type HoldfastStore, startHoldfast } from "./holdfast-store.ts";
+import { LoadProcess } from "../load/load-process.ts";
+import { startPostgres } from "./postgres-store.ts";
+import { startRedis } from "./redis-store.ts";
+import type { Store } from "./store.ts";
+
+export class Systems {
+  readonly #stores: Store[] = [];
+  readonly #loads: LoadProcess[] = [];
+  #stopping: Promise<void> | undefined;
+
+  /** @param build Folder of another build to run instead of this one. */
+  async holdfast(nodes = 3, build?: string): Promise<HoldfastStore> {
+    return this.#kept(await startHoldfast(nodes, build));
+  }
+
+  /** Prints a note and returns undefined if Redis is not installed. */
+  async redis(note: (text: string) => void, replicas = 2): Promise<Store | undefined> {
+    const store = await startRedis(replicas);
+    if (store === undefined) note("Redis is not installed (apt-get install redis-server): its column stays empty");
+    return store && this.#kept(store);
+  }
+
+  /** Prints a note and returns undefined if etcd is not installed. */
+  async etcd(note: (text: string) => void): Promise<Store | undefined> {
+    const store = await startEtcd();
+    if (store === undefined)
+      note("etcd is not installed (apt-get install etcd-server etcd-client): its column stays empty");
+    return store && this.#kept(store);
+  }
+
+  /** Prints a note and returns undefined if PostgreSQL is not installed. */
+  async postgres(note: (text: string) => void): Promise<Store | undefined> {
+    const store = await startPostgres();
+    if (store === undefined) note("PostgreSQL is not installed (apt-get install postgresql): its column stays empty");
+    return store && this.#kept(store);
+  }
+
+  load(): LoadProcess {
+    const load = new LoadProcess();
+    this.#loads.push(load);
+    return load;
+  }
+
+  /** Stops one store early. */
+  async stop(store: Store): Promise<void> {
+    this.#stores.splice(this.#stores.indexOf(store), 1);
+    await store.stop();
+  }
+
+  /** Stops everything. Can be called more than once. */
+  stopAll(): Promise<void> {
+    return (this.#stopping ??= this.#stopAll());
+  }
+
+  async #stopAll(): Promise<void> {
+    for (const load of this.#loads) load.stop();
+    await Promise.all(this.#stores.splice(0).map((store) => store.stop()));
+    await closeClusters(); // including one that was still starting
+  }
+
+  #kept<Kind extends Store>(store: Kind): Kind {
+    this.#stores.push(store);
+    return store;
+  }
+}

@@ -1,0 +1,46 @@
+// Whole zones are killed with SIGKILL under load: their storage nodes, and the coordinator there.
+import { afterEach, expect } from "vitest";
+import { closeEverything, expectKept, loadOn, PATIENT } from "../../support/processes/cluster-checks.ts";
+import { ClusterProcess, until } from "../../support/processes/cluster-process.ts";
+import { longTest } from "../../support/long.ts";
+
+/** Acknowledged operations between two events. */
+const STRETCH = 300;
+const ZONES = ["eu-1a", "eu-1b", "eu-1c"];
+const COORDINATORS: Readonly<Record<string, string>> = { "eu-1a": "first", "eu-1b": "second" };
+
+afterEach(() => closeEverything());
+
+longTest("M8: six nodes in three zones serve everything while each zone is killed and restarted in turn", async () => {
+  const cluster = await ClusterProcess.start({ nodes: 6, coordinators: 2, zones: ZONES });
+  await until("copies in different zones", async () => {
+    const { zones = [], operations } = await cluster.call({ op: "status" });
+    const isSpread = zones.length === ZONES.length && zones.every(({ slotsStopped }) => slotsStopped === 0);
+    return isSpread && operations.every(({ phase }) => phase === "done") ? true : undefined;
+  });
+  const load = await loadOn(cluster, PATIENT);
+  const gaps: string[] = [];
+  for (const zone of ZONES) {
+    await load.progress(STRETCH);
+    load.gapMs();
+    const ids = cluster.nodeIds.filter((id) => cluster.zoneOf(id) === zone);
+    const coordinator = COORDINATORS[zone];
+    await Promise.all([
+      ...ids.map((id) => cluster.kill(id)),
+      ...(coordinator === undefined ? [] : [cluster.killCoordinator(coordinator)]),
+    ]);
+    await load.progress(STRETCH);
+    gaps.push(`${zone}: ${load.gapMs()} ms`);
+    await Promise.all([
+      ...ids.map((id) => cluster.startNode(id)),
+      ...(coordinator === undefined ? [] : [cluster.startCoordinator(coordinator)]),
+    ]);
+    await cluster.healthy();
+    await cluster.standbys(1);
+  }
+  process.stdout.write(`longest time without an acknowledgement after the loss of ${gaps.join(", ")}\n`);
+  // The leader's death leaves some outcomes unknown, but nothing may be refused.
+  const { failed, errors } = await load.stop();
+  expect(failed, JSON.stringify([...errors])).toBe(0);
+  await expectKept(load);
+});

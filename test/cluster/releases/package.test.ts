@@ -1,0 +1,293 @@
+// What users get: the package as `npm pack` makes it, unpacked in a project of its own, where
+// nothing is built and nothing of the sources is.
+import { execFileSync } from "node:child_process";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { LONG } from "../../support/long.ts";
+import { buildProgram } from "../../support/processes/node-process.ts";
+
+const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+
+let project = "";
+let installed = "";
+
+beforeAll(() => {
+  buildProgram();
+  run(process.execPath, ["test/support/run.mjs", "package"], ROOT);
+  project = mkdtempSync(path.join(os.tmpdir(), "holdfast-package-"));
+  installed = install("holdfast", ROOT);
+  install("holdfast-client", path.join(ROOT, "dist", "client"));
+  linkPackages();
+  writeFileSync(path.join(project, "package.json"), '{ "name": "application", "type": "module", "private": true }');
+});
+
+afterAll(() => rmSync(project, { recursive: true, force: true }));
+
+/** Unpacks what `npm pack` makes of a folder, as npm would. */
+function install(name: string, from: string): string {
+  const packed = run("npm", ["pack", "--json", "--ignore-scripts", "--pack-destination", project], from);
+  const [{ filename }] = JSON.parse(packed) as [{ filename: string }];
+  const folder = path.join(project, "node_modules", name);
+  mkdirSync(folder, { recursive: true });
+  run("tar", ["-xzf", filename, "-C", folder, "--strip-components=1"], project);
+  return folder;
+}
+
+/**
+ * What the package depends on, as an installation would have it; the compiler beside it, for types.
+ */
+function linkPackages(): void {
+  const from = path.join(ROOT, "node_modules");
+  mkdirSync(path.join(project, "node_modules", "@types"));
+  for (const name of [...Object.keys(manifest().dependencies), "@types/node"]) {
+    symlinkSync(path.join(from, name), path.join(project, "node_modules", name));
+  }
+}
+
+interface Manifest {
+  readonly dependencies: Readonly<Record<string, string>>;
+  readonly bin: Readonly<Record<string, string>>;
+  readonly exports: Readonly<Record<string, unknown>>;
+  readonly scripts?: Readonly<Record<string, string>>;
+  readonly overrides?: unknown;
+}
+
+/** An entry of package-lock.json. */
+interface LockedPackage {
+  readonly dev?: true;
+  /** It is inside of our package. */
+  readonly inBundle?: true;
+  readonly engines?: { readonly node?: string };
+}
+
+/** The package.json that applications get. */
+function manifest(): Manifest {
+  return JSON.parse(readFileSync(path.join(installed, "package.json"), "utf8")) as Manifest;
+}
+
+/** Of a range such as `^18 || >=20`; 0 where any version will do. */
+function oldestMajor(range = "0"): number {
+  return Math.min(...range.split("||").map((part) => Number(/\d+/.exec(part)?.[0] ?? 0)));
+}
+
+function run(command: string, args: readonly string[], folder: string): string {
+  const env = { ...process.env, NO_COLOR: "1", HOLDFAST_SKIP_BUILD: "" };
+  return execFileSync(command, args, { cwd: folder, encoding: "utf8", env, stdio: ["ignore", "pipe", "pipe"] });
+}
+
+function script(name: string, text: string): string {
+  writeFileSync(path.join(project, name), text);
+  return run(process.execPath, [name], project);
+}
+
+test("it holds programs, library and types, and neither sources, tests nor anything that runs when it is installed", () => {
+  const { scripts = {}, bin } = manifest();
+  for (const name of ["preinstall", "install", "postinstall"]) expect(scripts).not.toHaveProperty(name);
+  for (const file of Object.values(bin)) expect(statSync(path.join(installed, file)).mode & 0o111).not.toBe(0);
+  for (const file of ["README.md", "LICENSE", "SECURITY.md"]) expect(existsSync(path.join(installed, file))).toBe(true);
+  const all = readdirSync(installed, { recursive: true, encoding: "utf8" });
+  const own = all.filter((file) => !/^node_modules(?:$|\/lua-redis-wasm(?:\/|$))/.test(file)); // this one is inside
+  const foreign = own.filter((file) =>
+    /(?:^|\/)(?:test|\.git|node_modules)(?:\/|$)|\.map$|(?<!\.d)\.ts$|tsconfig/.test(file),
+  );
+  expect(foreign).toEqual([]);
+  expect(all).toContain("dist/coordinator/http/console/static/index.html");
+});
+
+test("both commands run where there is nothing to build with, and say how to start them there", () => {
+  const { bin } = manifest();
+  expect(Object.keys(bin)).toEqual(["holdfast", "holdfast-node"]);
+  for (const file of Object.values(bin)) {
+    const help = run(process.execPath, [path.join(installed, file), "--help"], project);
+    expect(help).toMatch(/^Usage: npx holdfast/);
+    expect(help).not.toMatch(/\.\/(?:runtime|node_server)/);
+  }
+  const about = (...words: string[]): string =>
+    run(process.execPath, [path.join(installed, "runtime"), ...words], project);
+  expect(about("help", "up")).toBe(about("up", "--help"));
+});
+
+test("an application connects, and tests itself against a cluster in its own process", () => {
+  const said = script(
+    "application.mjs",
+    `import { connect, KvError } from "holdfast";
+     import { startCluster } from "holdfast/testing";
+     const cluster = await startCluster({ nodes: 2 });
+     const kv = await connect(cluster.addresses);
+     await kv.put("greeting", "hello");
+     console.log((await kv.get("greeting")).text());
+     await kv.put("greeting", "x", { ifAbsent: true }).catch((error) => console.log(error instanceof KvError, error.code));
+     await kv.close();
+     await cluster.close();`,
+  );
+  expect(said).toBe("hello\ntrue CONDITION_FAILED\n");
+});
+
+test("an application in CommonJS loads all entries with require, without the libraries that the adapters are for", () => {
+  const entries = Object.keys(manifest().exports).map((entry) => entry.replace(".", "holdfast"));
+  const said = script(
+    "application.cjs",
+    `console.log(${JSON.stringify(entries)}.flatMap((entry) => Object.keys(require(entry))).join());`,
+  );
+  for (const name of ["connect", "startCluster", "KeyvStore", "SessionStore", "RateLimitStore", "storageDriver"])
+    expect(said).toContain(name);
+});
+
+const CLIENTS = ["holdfast", "holdfast-client"];
+
+test.each(CLIENTS)("the client library of %s is also CommonJS, for Jest and old compilers", (name) => {
+  const said = script(
+    `${name}.cjs`,
+    `const { isModuleNamespaceObject } = require("node:util/types");
+     const entries = ["", "/bullmq", "/keyv", "/session", "/rate-limit", "/unstorage"].map((entry) => require("${name}" + entry));
+     console.log(entries.some(isModuleNamespaceObject));
+     import("${name}").then(({ connect }) =>
+       connect("nowhere").catch((error) => console.log(error instanceof entries[0].KvError, error.code)));`,
+  );
+  expect(said).toBe("false\ntrue BAD_REQUEST\n");
+});
+
+test.each(CLIENTS)("the client library of %s fits into one file, which needs no packages", (name) => {
+  const text = `import { connect } from "${name}";
+    import { KeyvStore } from "${name}/keyv";
+    connect("nowhere").catch((error) => console.log(error.code, typeof KeyvStore));`;
+  writeFileSync(path.join(project, "bundled.mjs"), text);
+  const bundler = path.join(ROOT, "node_modules", "rolldown", "bin", "cli.mjs"); // that of vitest
+  for (const [format, file] of [
+    ["esm", "alone.mjs"],
+    ["cjs", "alone.cjs"],
+  ] as const) {
+    const alone = mkdtempSync(path.join(os.tmpdir(), "holdfast-bundle-"));
+    const output = path.join(alone, file);
+    run(
+      process.execPath,
+      [bundler, "bundled.mjs", "--platform", "node", "--format", format, "--file", output],
+      project,
+    );
+    expect(run(process.execPath, [output], alone)).toBe("BAD_REQUEST function\n");
+    rmSync(alone, { recursive: true });
+  }
+});
+
+/**
+ * Installers do not look at what a package that is inside of ours says about Node.js. Our tests run
+ * it on the oldest.
+ */
+test("no package that installers get for it needs a newer Node.js", () => {
+  const { overrides } = manifest();
+  const { packages } = JSON.parse(readFileSync(path.join(ROOT, "package-lock.json"), "utf8")) as {
+    readonly packages: Readonly<Record<string, LockedPackage>>;
+  };
+  const oldest = oldestMajor(packages[""]?.engines?.node);
+  const demanding = Object.entries(packages).filter(
+    ([, { dev, inBundle, engines }]) => !dev && !inBundle && oldestMajor(engines?.node) > oldest,
+  );
+  expect(demanding.map(([name]) => name)).toEqual([]);
+  expect(overrides).toBeUndefined(); // npm ignores those of a package that is installed into an application
+});
+
+test("its types are strict and complete for TypeScript, as ES modules and CommonJS, with nodenext and bundler resolution", () => {
+  const source = `import { connect, type ConnectOptions, type Entry, type KvClient, KvError, type Written } from "holdfast";
+import { KeyvStore } from "holdfast/keyv";
+import { RateLimitStore } from "holdfast/rate-limit";
+import { SessionStore } from "holdfast/session";
+import { startCluster, type TestCluster } from "holdfast/testing";
+import { storageDriver } from "holdfast/unstorage";
+${ADAPTERS}
+export async function use(options: ConnectOptions): Promise<string | undefined> {
+  const cluster: TestCluster = await startCluster({ nodes: 3 });
+  const kv: KvClient = await connect(["127.0.0.1:7401"], { ...options, token: "0123456789abcdef" });
+  const written: Written = await kv.put("a", new Uint8Array(1), { consistency: "quorum" });
+  const entry: Entry | null = await kv.get("a");
+  // @ts-expect-error the level is one of three
+  await kv.get("a", { consistency: "most" });
+  adapters(await cluster.connect());
+  await cluster.close();
+  return entry === null ? new KvError("NOT_FOUND", written.version).code : entry.text();
+}
+`;
+  const files = ["application.mts", "application.cts"];
+  for (const file of files) writeFileSync(path.join(project, file), source);
+  expect(compile(files, ["--module", "nodenext"])).toBe("");
+  expect(compile(files, ["--module", "preserve", "--moduleResolution", "bundler"])).toBe("");
+});
+
+test("the types of both packages fit every module setting of TypeScript", () => {
+  const files = CLIENTS.flatMap((name) => [`${name}.mts`, `${name}-require.cts`]);
+  for (const file of files) {
+    const name = file.replace(/(?:-require)?\.[cm]ts$/, "");
+    const source = `import { connect, type KvClient } from "${name}";
+import { KeyvStore } from "${name}/keyv";
+import { RateLimitStore } from "${name}/rate-limit";
+import { SessionStore } from "${name}/session";
+import { storageDriver } from "${name}/unstorage";
+${ADAPTERS}
+export const all = connect("127.0.0.1:7401").then(adapters);
+`;
+    writeFileSync(path.join(project, file), source);
+  }
+  for (const module of LONG ? ["commonjs", "node16", "nodenext", "esnext"] : ["commonjs", "nodenext"])
+    expect(compile(files, ["--module", module]), module).toBe("");
+});
+
+test("the types of the client need no TypeScript 5.6", () => {
+  const folder = path.join(project, "node_modules", "holdfast", "dist", "shared", "client");
+  const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".d.ts"));
+  expect(files).toContain("live.d.ts");
+  const isNew = (file: string): boolean =>
+    /\b(?:Map|Set|Array)Iterator</.test(readFileSync(path.join(folder, file), "utf8"));
+  expect(files.filter(isNew)).toEqual([]);
+});
+
+test("programs of earlier releases compile, also with the newest types of Node.js", () => {
+  const source = `import { type KvClient, type ScanPageOptions } from "holdfast";
+import type { StorageDriver } from "holdfast/unstorage";
+export class Memory implements StorageDriver {
+  readonly name = "memory";
+  readonly #items = new Map<string, string>();
+  hasItem = async (key: string): Promise<boolean> => this.#items.has(key);
+  getItem = async (key: string): Promise<string | null> => this.#items.get(key) ?? null;
+  setItem = async (key: string, value: string): Promise<void> => void this.#items.set(key, value);
+  removeItem = async (key: string): Promise<void> => void this.#items.delete(key);
+  getKeys = async (): Promise<string[]> => [...this.#items.keys()];
+  clear = async (): Promise<void> => this.#items.clear();
+}
+export async function keysOf(kv: KvClient, options: ScanPageOptions, values: boolean): Promise<string[]> {
+  const keys: string[] = [];
+  for await (const key of kv.scan(options)) keys.push(key);
+  const chosen = { prefix: "a", values };
+  for await (const key of kv.scan(chosen)) keys.push(key);
+  return keys;
+}
+`;
+  writeFileSync(path.join(project, "earlier.ts"), source);
+  const link = path.join(project, "node_modules", "@types", "node");
+  for (const types of ["types-node-26", "@types/node"]) {
+    rmSync(link);
+    symlinkSync(path.join(ROOT, "node_modules", types), link);
+    expect(compile(["earlier.ts"], ["--module", "nodenext"]), types).toBe("");
+  }
+});
+
+const ADAPTERS = `export const adapters = (kv: KvClient): object[] =>
+  [new KeyvStore(kv), new RateLimitStore(kv), new SessionStore(kv), storageDriver(kv, { prefix: "files:" })];`;
+
+/** Returns what the compiler complains about. */
+function compile(files: readonly string[], module: readonly string[]): string {
+  const compiler = path.join(ROOT, "node_modules", "typescript", "bin", "tsc");
+  const flags = ["--noEmit", "--strict", "--exactOptionalPropertyTypes", "--target", "es2023", "--lib", "es2023"];
+  return run(process.execPath, [compiler, ...flags, "--types", "node", ...module, ...files], project);
+}

@@ -1,0 +1,198 @@
+// The present code opens what a release has written: data directories, a job queue and a backup.
+// test/fixtures/make.mjs writes them, and records in expected.json how the release itself read them.
+import { execFileSync } from "node:child_process";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { withBackend } from "bullmq";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
+import { connect, type KvClient } from "../../../shared/client/client.ts";
+import { ask } from "../../coordinator/redis/talk.ts";
+import { listenOn, until } from "../../support/processes/cluster-process.ts";
+import { buildProgram, killNodes, startProgram } from "../../support/processes/node-process.ts";
+
+const FIXTURES = path.join(import.meta.dirname, "../../fixtures");
+const RELEASES = fs.readdirSync(FIXTURES).filter((name) => name.startsWith("release-"));
+/** The ports of a fixture are fixed. A run holds this one while it uses them, so others wait. */
+const CLAIM_PORT = 19_400;
+const CLAIM_MS_MAX = 300_000;
+const PATIENT = { timeoutMs: 30_000 };
+const OPTIONS = { connection: {} };
+
+interface Stored {
+  readonly text?: string;
+  readonly base64?: string;
+  readonly version?: string | undefined;
+  readonly expiresAt?: number | undefined;
+}
+type Entries = Readonly<Record<string, Stored>>;
+
+interface Expected {
+  readonly ports: Readonly<Record<"coordinator" | "A" | "B" | "redis", number>>;
+  readonly data: Entries;
+  /** By the name of the job. */
+  readonly jobs: Readonly<Record<string, { readonly queue: string; readonly id: string; readonly state: string }>>;
+  /** A mark of each hour, with the entries at that time. */
+  readonly backup: readonly { readonly at: string; readonly entries: Entries }[];
+}
+
+describe.each(RELEASES)("%s", (release) => {
+  const fixture = path.join(FIXTURES, release);
+  const expected = JSON.parse(fs.readFileSync(path.join(fixture, "expected.json"), "utf8")) as Expected;
+  const { ports } = expected;
+  const address = `127.0.0.1:${ports.coordinator}`;
+  let folder = "";
+
+  beforeAll(() => {
+    buildProgram();
+    folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-fixture-"));
+    execFileSync("tar", ["-xzf", path.join(fixture, "files.tar.gz"), "-C", folder]);
+  });
+  afterAll(() => fs.rmSync(folder, { recursive: true, force: true }));
+
+  test("the backup restores the exact state of each hour, forwards and backwards", async () => {
+    await using cluster = await startCluster();
+    const kv = await cluster.connect(PATIENT);
+    for (const { at, entries } of [...expected.backup, ...expected.backup.slice(0, 1)]) {
+      const args = ["restore", "backup", "--at", at, "--json", "--connect", cluster.addresses.join()];
+      const { code, stdout, stderr } = await startProgram("runtime", args, folder).ended;
+      expect(code, stderr).toBe(0);
+      expect(JSON.parse(stdout)).toMatchObject({ status: "ok", at });
+      expect(withoutVersions(await entriesOf(kv))).toEqual(withoutVersions(unexpired(entries)));
+    }
+  });
+
+  describe("the data directories", () => {
+    let claim: Awaited<ReturnType<typeof listenOn>>;
+    let kv: KvClient;
+
+    beforeAll(async () => {
+      claim = await until(`port ${CLAIM_PORT}`, () => listenOn(CLAIM_PORT), CLAIM_MS_MAX);
+      const start = (program: "node_server" | "runtime", ...args: (string | number)[]) =>
+        startProgram(program, args.map(String), folder).ready;
+      await Promise.all(
+        (["A", "B"] as const).map((id) => start("node_server", ports[id], "--data-dir", `cluster/${id}`)),
+      );
+      await start(
+        "runtime",
+        "serve",
+        "--port",
+        ports.coordinator,
+        "--no-http",
+        "--cluster-file",
+        "cluster/cluster.json",
+      );
+      kv = await connect(address, PATIENT);
+      await start("runtime", "redis", "--port", ports.redis, "--no-http", "--connect", address);
+    });
+    afterAll(async () => {
+      await kv?.close();
+      await killNodes();
+      claim?.close();
+    });
+
+    test("have every value with its version and expiry, and nothing that was deleted or has expired", async () => {
+      expect(await entriesOf(kv)).toEqual(unexpired(expected.data));
+      for (const key of ["user:ann", "orders~1", "expired"]) expect(await kv.get(key), key).toBeNull();
+    });
+
+    test("keep sorted keys in order", async () => {
+      const { keys } = await kv.scanPage({ prefix: "orders~", reverse: true });
+      expect(keys).toEqual(["orders~5", "orders~4", "orders~3", "orders~20", "orders~2"]);
+    });
+
+    test("take a transaction on the keys of the release's last one", async () => {
+      const [a, b] = [expected.data["account:a"], expected.data["account:b"]];
+      const transfer = kv.atomic();
+      transfer.check("account:a", a?.version ?? null).increment("account:a", -65);
+      transfer.check("account:b", b?.version ?? null).increment("account:b", 65);
+      await transfer.commit();
+      expect([(await kv.get("account:a"))?.text(), (await kv.get("account:b"))?.text()]).toEqual(["0", "100"]);
+    });
+
+    test("have the Redis collections", async () => {
+      const reads = ["HGETALL hash", "SMEMBERS set", "ZRANGE zset 0 -1 WITHSCORES", "RPUSH list d", "LRANGE list 0 -1"];
+      expect(await ask(ports.redis, ...reads)).toEqual([
+        ["a", "1", "b", "2", "c", "3"],
+        ["x", "y"],
+        ["low", "1.5", "high", "20"],
+        3,
+        ["b", "c", "d"],
+      ]);
+    });
+
+    test("have a job in every state, and workers finish them", async () => {
+      const { Queue, Worker } = withBackend(bullmqBackend(kv));
+      const [mail, paused] = [new Queue("mail", OPTIONS), new Queue("paused", OPTIONS)];
+      const jobOf = (name: string) => {
+        const { queue, id = "" } = expected.jobs[name] ?? {};
+        return (queue === "mail" ? mail : paused).getJob(id);
+      };
+      const names = Object.keys(expected.jobs);
+      const states = async () =>
+        Object.fromEntries(await Promise.all(names.map(async (name) => [name, await (await jobOf(name))?.getState()])));
+
+      expect(await states()).toEqual(Object.fromEntries(names.map((name) => [name, expected.jobs[name]?.state])));
+      for (const name of names) expect(await jobOf(name)).toMatchObject({ name, data: { to: `${name} ü` } });
+      expect(await mail.getJobCounts()).toMatchObject({
+        waiting: 2,
+        prioritized: 2,
+        delayed: 3,
+        active: 1,
+        completed: 1,
+        failed: 1,
+        "waiting-children": 1,
+      });
+      expect(await jobOf("active")).toMatchObject({ progress: 40 });
+      expect(await jobOf("completed")).toMatchObject({ returnvalue: { sent: true } });
+      expect(await jobOf("failed")).toMatchObject({ failedReason: "no such mailbox", attemptsMade: 1 });
+      const { logs } = await mail.getJobLogs(expected.jobs["completed"]?.id ?? "");
+      expect(logs).toEqual(["first line", "second line"]);
+      expect([await mail.isPaused(), await paused.isPaused()]).toEqual([false, true]);
+      const scheduler = await mail.getJobScheduler("yearly");
+      expect(scheduler).toMatchObject({ pattern: "0 0 1 1 *", tz: "UTC", iterationCount: 1 });
+
+      // The worker of the active job is gone, so the job stalls and runs again.
+      const started: string[] = [];
+      const work = async ({ name }: { readonly name: string }) => started.push(name);
+      const workers = ["mail", "paused"].map((name) => new Worker(name, work, { ...OPTIONS, stalledInterval: 200 }));
+      try {
+        const finished = Object.fromEntries(names.map((name) => [name, "completed"]));
+        await expect.poll(states).toEqual({ ...finished, failed: "failed", delayed: "delayed", paused: "waiting" });
+        await paused.resume();
+        await (await jobOf("delayed"))?.promote();
+        await (await jobOf("failed"))?.retry();
+        await expect.poll(states).toEqual(finished);
+      } finally {
+        await Promise.all(workers.map((worker) => worker.close()));
+      }
+      expect(started.toSorted()).toEqual(names.filter((name) => name !== "completed").toSorted());
+      expect(started.indexOf("high priority")).toBeLessThan(started.indexOf("low priority"));
+      expect(started.indexOf("child")).toBeLessThan(started.indexOf("parent"));
+      expect(await mail.getJobScheduler("yearly")).toMatchObject({ iterationCount: 2 });
+      await Promise.all([mail.close(), paused.close()]);
+    });
+  });
+});
+
+/** In the form of expected.json, which leaves out the keys of queues. */
+async function entriesOf(kv: KvClient): Promise<Entries> {
+  const found: Record<string, Stored> = {};
+  for await (const entry of kv.scan({ values: true })) {
+    const { key, version, expiresAt } = entry;
+    const value = entry.isText ? { text: entry.text() } : { base64: Buffer.from(entry.bytes).toString("base64") };
+    if (!key.startsWith("bull")) found[key] = { ...value, version, expiresAt: expiresAt?.getTime() };
+  }
+  return found;
+}
+
+function unexpired(entries: Entries): Entries {
+  return Object.fromEntries(Object.entries(entries).filter(([, { expiresAt = Infinity }]) => expiresAt > Date.now()));
+}
+
+/** A restore is a series of new writes. */
+function withoutVersions(entries: Entries): Entries {
+  return Object.fromEntries(Object.entries(entries).map(([key, stored]) => [key, { ...stored, version: undefined }]));
+}

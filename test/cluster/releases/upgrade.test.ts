@@ -1,0 +1,308 @@
+// Yesterday's programs and data work with today's cluster. Earlier releases are built from the
+// history of the repository.
+import { spawnSync } from "node:child_process";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
+import { connect as connectToday } from "../../../shared/client/client.ts";
+import { ask } from "../../coordinator/redis/talk.ts";
+import { closeEverything, expectKept, loadOn, PATIENT } from "../../support/processes/cluster-checks.ts";
+import { ClusterProcess, freePort, until } from "../../support/processes/cluster-process.ts";
+import type { Load } from "../../support/load/load.ts";
+import { LONG, longTest } from "../../support/long.ts";
+import { buildProgram, killProcess, startProgram } from "../../support/processes/node-process.ts";
+import { buildRelease, clientOf, hasReleases, RELEASES } from "../../support/processes/release.ts";
+
+const TODAY = fileURLToPath(new URL("../../../", import.meta.url));
+/** Acknowledged operations between two steps of an upgrade. */
+const STRETCH = 100;
+const ATTEMPTS = 3;
+/** Clusters that these releases have created do not sort keys. */
+const UNSORTED = ["first", "second", "third"];
+
+/**
+ * Run by the shell of each release. Together, the answers have all fields that programs can read.
+ */
+const COMMANDS = [
+  "put apple 123",
+  "get apple",
+  "get none",
+  "put apple 1 --if-absent",
+  "put pear 456 --if-absent",
+  "put apple 124 all",
+  "setreplica 2",
+  "setreplica 1",
+  "scan",
+  "where apple",
+  "status",
+  "nodes",
+  "ring",
+  "stats",
+  "metrics",
+  "ops",
+  "plan setreplica 2",
+  "show",
+  "help get",
+  "del pear",
+  "removenode X",
+];
+
+const canBuild = hasReleases();
+
+beforeAll(() => buildProgram());
+afterEach(() => closeEverything());
+
+describe.skipIf(!canBuild)("after an upgrade", () => {
+  let folder = "";
+  let ports: readonly string[] = [];
+
+  beforeEach(async () => {
+    folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-upgrade-"));
+    ports = ["--port", String(await freePort()), "--http", String(await freePort())];
+  });
+  afterEach(() => {
+    runtime(TODAY, ["down"]);
+    fs.rmSync(folder, { recursive: true, force: true });
+  });
+
+  /** Runs a command of a release to its end. */
+  function runtime(release: string, args: readonly string[], input = ""): { out: string; err: string; status: number } {
+    const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
+    const options = { cwd: folder, input, env, encoding: "utf8" } as const;
+    const { stdout, stderr, status } = spawnSync(process.execPath, [path.join(release, "runtime"), ...args], options);
+    return { out: stdout, err: stderr, status: status ?? -1 };
+  }
+
+  /** The fields of all answers that a release gives to programs. */
+  async function surface(release: string): Promise<readonly string[]> {
+    const { out, err } = runtime(release, ["shell", "--json"], COMMANDS.join("\n"));
+    const answers = out
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line) as { readonly status: string });
+    expect(answers, err).toHaveLength(COMMANDS.length);
+    // The next coordinator has the same port, so this must not keep connections.
+    const read = (at: string): Promise<Response> =>
+      fetch(`http://127.0.0.1:${ports[3]}${at}`, { headers: { connection: "close" } });
+    const metrics = await (await read("/metrics")).text();
+    const { paths, components } = (await (await read("/openapi.json")).json()) as Readonly<Record<string, unknown>>;
+    return [
+      // Errors have the same fields everywhere, and sometimes a command times out.
+      ...answers.flatMap((answer, index) =>
+        fieldsOf(answer, answer.status === "ok" ? `${COMMANDS[index]}: ` : "error: "),
+      ),
+      ...[...metrics.matchAll(/^kv_\w+/gm)].map(([name]) => name),
+      ...fieldsOf({ paths, components }, "REST: ").filter(
+        (name) => !/\.(?:description|summary|examples?|minLength)\b/.test(name),
+      ),
+    ];
+  }
+
+  // The next tests use all of them, too.
+  test.each(Object.entries(RELEASES).filter(([name]) => LONG || name === "first" || name === "fourth"))(
+    "data of the %s release is complete, and its programs find all fields that they know",
+    async (name, commit) => {
+      const old = buildRelease(commit);
+      const start = ["up", "--detach", "--nodes", "2", ...ports];
+      expect(runtime(old, start)).toMatchObject({ status: 0 });
+      const before = await surface(old);
+
+      const beside = runtime(TODAY, start);
+      if (versionOf(old) !== versionOf(TODAY))
+        expect(beside.err).toContain("type ./runtime down and then ./runtime up");
+      expect(beside.status).toBe(name === "first" ? 1 : 0); // they cannot talk to each other
+      runtime(TODAY, ["down"]);
+      expect(runtime(TODAY, start)).toMatchObject({ status: 0 });
+      expect(runtime(TODAY, ["get", "apple"]).out).toBe("apple -> 124\n");
+      if (UNSORTED.includes(name)) await expectUnsorted();
+      else expect(runtime(TODAY, ["scan", "apple~", "--reverse"])).toMatchObject({ status: 0 });
+
+      let missing = before;
+      for (let attempt = 0; attempt < ATTEMPTS && missing.length > 0; attempt++) {
+        const fields = new Set(await surface(old));
+        missing = missing.filter((field) => !fields.has(field));
+      }
+      expect(missing).toEqual([]);
+      await useClient(old, name === "first" ? "connect" : "client");
+    },
+  );
+
+  async function expectUnsorted(): Promise<void> {
+    expect(runtime(TODAY, ["scan", "apple~", "--reverse"]).err).toContain(
+      "an older version has created this cluster, and it does not sort keys. Use export, and import into a new cluster",
+    );
+    const kv = await connectToday(`127.0.0.1:${ports[1]}`, { timeoutMs: 10_000 });
+    const job = { name: "welcome", data: "{}", opts: {}, timestamp: 0 };
+    await expect(bullmqBackend(kv)("mail", {}).addJob(job, "a")).rejects.toThrow("it does not sort keys");
+    await kv.close();
+  }
+
+  /** Uses the client library of a release as an application would. */
+  async function useClient(release: string, entry: string): Promise<void> {
+    const { connect } = await clientOf(release, entry);
+    const kv = await connect(`127.0.0.1:${ports[1]}`, { timeoutMs: 10_000 });
+    const keys = Array.from({ length: 100 }, (_, index) => `key:${index}`);
+    const written = await Promise.all(keys.map((key) => kv.put(key, `value of ${key}`)));
+    const read = await Promise.all(keys.map((key) => kv.get(key)));
+    expect(read.map((found) => [found?.text(), found?.version])).toEqual(
+      keys.map((key, index) => [`value of ${key}`, written[index]?.version]),
+    );
+    expect((await kv.get("key:1", { consistency: "one" }))?.text()).toBe("value of key:1");
+    await expect(kv.put("key:1", "x", { ifVersion: "1.1" })).rejects.toMatchObject({ code: "CONDITION_FAILED" });
+    await kv.delete("key:1", { ifVersion: written[1]?.version });
+    expect(await kv.get("key:1")).toBeNull();
+    const scanned: string[] = [];
+    for await (const key of kv.scan({ prefix: "key:" })) scanned.push(key);
+    expect(scanned).toHaveLength(99);
+    await kv.close();
+  }
+});
+
+test.skipIf(!canBuild)("clients of earlier releases find keys in two parts, and older nodes refuse them", async () => {
+  const cluster = await ClusterProcess.start({ nodes: 1 });
+  const releases = Object.values(RELEASES).map(buildRelease);
+  const clients = await Promise.all([
+    connectToday(cluster.address, { timeoutMs: 10_000 }),
+    ...releases.map(async (release, index) => {
+      const { connect } = await clientOf(release, index === 0 ? "connect" : "client");
+      return connect(cluster.address, { timeoutMs: 10_000 });
+    }),
+  ]);
+  const large = "large ".repeat(10_000);
+  for (const [number, writer] of clients.entries()) {
+    const keys = Array.from({ length: 20 }, (_, index) => `list:${index % 4}~${number}:${index}`);
+    await Promise.all(keys.map((key) => writer.put(key, key)));
+    await writer.put(`large~${number}`, large);
+    for (const reader of clients)
+      for (const consistency of ["quorum", "one"] as const) {
+        const found = await Promise.all(keys.map((key) => reader.get(key, { consistency })));
+        expect(found.map((entry) => entry?.text())).toEqual(keys);
+        expect((await reader.get(`large~${number}`, { consistency }))?.text() === large).toBe(true);
+      }
+  }
+  await Promise.all(clients.map((client) => client.close()));
+
+  cluster.build = releases[2];
+  await cluster.startNode("D");
+  await expect(cluster.addNode("D")).rejects.toThrow(
+    "runs an older version, which cannot store keys in two parts: upgrade it",
+  );
+  await cluster.kill("A", "SIGTERM");
+  await expect(cluster.startNode("A")).rejects.toThrow("has format 3");
+});
+
+longTest("a cluster is upgraded step by step, and no operation of an old client fails", async ({ skip }) => {
+  skip(!canBuild);
+  const old = buildRelease(RELEASES.second);
+  const cluster = await ClusterProcess.start({ build: old, coordinators: 2 });
+  const { connect } = await clientOf(old);
+  const load = await loadOn(cluster, { ...PATIENT, connect });
+  const step = async (): Promise<void> => {
+    await load.progress(STRETCH);
+    await exchangeLargeValues(cluster.addresses.join(","), [connect, connectToday]);
+  };
+  await step();
+  await useRedisPort(cluster);
+  await upgrade(cluster, step);
+  await expectNoneFailed(load);
+});
+
+test.skipIf(!canBuild)(
+  "old and new clients share transactions and watches while the last release is upgraded",
+  async () => {
+    const old = buildRelease(RELEASES.fourth);
+    const cluster = await ClusterProcess.start({ build: old, coordinators: 2 });
+    const libraries = [(await clientOf(old)).connect, connectToday];
+    const loads = await Promise.all(libraries.map((connect) => loadOn(cluster, { ...PATIENT, clients: 1, connect })));
+    const clients = await Promise.all(libraries.map((connect) => connect(cluster.addresses, { timeoutMs: 30_000 })));
+    onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
+    const copies = await Promise.all(clients.map((client) => client.live({ prefix: "count:" })));
+    let count = 0;
+    const step = async (): Promise<void> => {
+      await Promise.all(loads.map((load) => load.progress(STRETCH)));
+      await exchangeLargeValues(cluster.addresses.join(","), libraries);
+      for (const client of clients) await client.atomic().increment("count:a").increment("count:b").commit();
+      count += clients.length;
+      const seen = () => copies.flatMap((copy) => [copy.get("count:a")?.text(), copy.get("count:b")?.text()]);
+      await expect.poll(() => [...new Set(seen())]).toEqual([String(count)]);
+    };
+    await step();
+    await upgrade(cluster, step);
+    for (const load of loads) await expectNoneFailed(load);
+  },
+);
+
+/** Restarts each node and then each coordinator with our build. @param step Runs after each */
+async function upgrade(cluster: ClusterProcess, step: () => Promise<void>): Promise<void> {
+  cluster.build = undefined; // ours
+  for (const id of cluster.nodeIds) {
+    await cluster.kill(id, "SIGTERM");
+    await cluster.startNode(id);
+    await until(`node ${id} to have everything`, async () => {
+      const { nodes } = await cluster.call({ op: "status" });
+      return nodes.every(({ state, behindMs }) => state === "up" && behindMs === null) ? true : undefined;
+    });
+    await step();
+  }
+  for (const name of cluster.coordinatorNames.toReversed()) {
+    await cluster.killCoordinator(name, "SIGTERM");
+    await cluster.startCoordinator(name);
+    await cluster.standbys(1);
+    await step();
+  }
+}
+
+async function expectNoneFailed(load: Load): Promise<void> {
+  const { failed, unknown, errors } = await load.stop();
+  expect({ failed, unknown }, JSON.stringify([...errors])).toEqual({ failed: 0, unknown: 0 });
+  await expectKept(load);
+}
+
+/** An older leader knows no transactions. */
+async function useRedisPort(cluster: ClusterProcess): Promise<void> {
+  const port = await freePort();
+  const flags = ["--port", String(port), "--no-http", "--connect", cluster.address];
+  const program = startProgram("runtime", ["redis", ...flags], cluster.folder);
+  await program.ready;
+  const done = await ask(port, "MSET r 1 s 2", "MULTI", "SELECT 1", "INCR r", "SELECT 0", "INCR r", "EXEC", "MGET r s");
+  expect([done[0], ...done.slice(6)]).toEqual(["+OK", ["+OK", 1, "+OK", 2], ["2", "2"]]);
+  const refused: unknown = expect.stringMatching(/^-TRYAGAIN .* is older and knows no transactions: upgrade it/);
+  const watched = await ask(port, "WATCH r", "MULTI", "INCR r", "EXEC", "MSETNX t 1 u 2", "GET r");
+  expect(watched.slice(3)).toEqual([refused, refused, "2"]);
+  await killProcess(program, "SIGTERM");
+}
+
+/**
+ * Large values travel in another form in each release. Clients of both read what the other wrote.
+ */
+async function exchangeLargeValues(address: string, releases: readonly (typeof connectToday)[]): Promise<void> {
+  const clients = await Promise.all(releases.map((connect) => connect(address, { timeoutMs: 10_000 })));
+  const text = "naïve 😀 ".repeat(10_000);
+  const bytes = new Uint8Array(100_000).fill(200);
+  for (const writer of clients) {
+    await Promise.all([writer.put("large text", text), writer.put("large bytes", bytes)]);
+    for (const reader of clients)
+      for (const consistency of ["quorum", "one"] as const) {
+        const [found, other] = await Promise.all(
+          ["large text", "large bytes"].map((key) => reader.get(key, { consistency })),
+        );
+        expect([found?.isText, found?.text() === text, other?.isText]).toEqual([true, true, false]);
+        expect(Buffer.compare(other?.bytes ?? new Uint8Array(), bytes)).toBe(0);
+      }
+  }
+  await Promise.all(clients.map((client) => client.close()));
+}
+
+function versionOf(release: string): string {
+  return (JSON.parse(fs.readFileSync(path.join(release, "package.json"), "utf8")) as { version: string }).version;
+}
+
+/** The paths of all fields of a JSON document. Items of lists count as one. */
+function fieldsOf(value: unknown, at: string): string[] {
+  if (Array.isArray(value)) return value.flatMap((item) => fieldsOf(item, `${at}[]`));
+  if (typeof value !== "object" || value === null) return [];
+  return Object.entries(value).flatMap(([name, field]) => [`${at}.${name}`, ...fieldsOf(field, `${at}.${name}`)]);
+}

@@ -1,0 +1,211 @@
+// V4, C10: when a standby takes over, and when it does not. Runs on the simulated network.
+
+import { expect, test } from "vitest";
+import { simulateSlots } from "../../../../shared/limits.ts";
+import { addMembers } from "../../../simulation/world/members.ts";
+import type { Message } from "../../../simulation/world/network.ts";
+import type { Process } from "../../../simulation/world/process.ts";
+import { World, type WorldOptions } from "../../../simulation/world/world.ts";
+
+const FIRST = "127.0.0.1:7401";
+const SECOND = "127.0.0.1:7402";
+
+function cluster(seed: number, nodes = 3, options: WorldOptions = {}): World {
+  simulateSlots(64);
+  const world = new World(seed, options);
+  for (let index = 0; index < nodes; index++) world.addNode(`127.0.0.1:${5001 + index}`);
+  world.startCoordinator();
+  addMembers(world, nodes);
+  world.startCoordinator(SECOND);
+  world.runUntil(() => roleOf(world, SECOND) === "standby");
+  world.runFor(1_000);
+  return world;
+}
+
+function roleOf(world: World, address: string): string | undefined {
+  return world.coordinators.get(address)?.core?.role;
+}
+
+test("a second coordinator becomes a standby, and status shows it", () => {
+  const world = cluster(1);
+  expect(world.ask({ op: "status" })).toMatchObject({ standbys: [SECOND] });
+  expect(world.ask({ op: "get", key: "k" }, 5_000, SECOND)).toMatchObject({ code: "NOT_LEADER", leader: FIRST });
+  world.runFor(20_000);
+  expect(roleOf(world, FIRST)).toBe("leader");
+});
+
+test("an older standby only stops what it cannot read", () => {
+  const world = cluster(4);
+  const follow = { op: "follow", address: "127.0.0.1:7409", ballot: [1, 0] };
+  const change = { op: "atomic", changes: [{ op: "put", key: "k", value: "1" }] };
+  world.ask({ ...follow, owner: "99999999-9999-4999-8999-999999999992", stateFormat: 2 });
+  expect(world.ask(change)).toMatchObject({ code: "NO_LEADER", message: expect.stringContaining("older version") });
+  world.runFor(20_000);
+  world.ask({ ...follow, owner: "99999999-9999-4999-8999-999999999994", stateFormat: 4 });
+  expect(world.ask(change)).toMatchObject({ status: "ok" });
+});
+
+test("V4: when the leader dies, the standby leads within a second and has every acknowledged write", () => {
+  const world = cluster(2);
+  expect(world.ask({ op: "put", key: "k", value: "kept" })).toMatchObject({ status: "ok" });
+  const diedAt = world.timers.now;
+  world.crashCoordinator();
+  world.runUntil(() => roleOf(world, SECOND) === "leader", 5_000);
+  expect(world.timers.now - diedAt).toBeLessThan(1_000);
+  expect(world.ask({ op: "get", key: "k" }, 5_000, SECOND)).toMatchObject({ value: "kept" });
+  world.startCoordinator(FIRST);
+  world.runUntil(() => roleOf(world, FIRST) === "standby", 5_000);
+});
+
+test("V4: a standby that cannot reach the leader does not replace it while voters still hear the leader", () => {
+  const world = cluster(3);
+  const epochs = world.epochs.size;
+  world.network.block(FIRST, SECOND);
+  world.network.block(SECOND, FIRST);
+  world.runFor(15_000);
+  expect(roleOf(world, FIRST)).toBe("leader");
+  expect(world.epochs.size).toBe(epochs);
+});
+
+test.each([
+  ["hears nothing from its storage nodes", false, false],
+  ["is cut off from its storage nodes", true, false],
+  ["is cut off from its storage nodes, while etcd answers it", true, true],
+])("C10: a standby takes over from a leader that %s", (_name, bothWays, etcd) => {
+  const world = cluster(8, 3, { etcd });
+  for (const node of world.nodes.keys()) {
+    world.network.block(node, FIRST);
+    if (bothWays) world.network.block(FIRST, node);
+  }
+  const cutAt = world.timers.now;
+  world.runUntil(() => roleOf(world, SECOND) === "leader", 20_000);
+  expect(world.timers.now - cutAt).toBeLessThan(3_000);
+  expect(world.ask({ op: "put", key: "k", value: "new" }, 5_000, SECOND)).toMatchObject({ status: "ok" });
+  world.network.heal();
+  world.runUntil(() => roleOf(world, FIRST) === "standby", 5_000);
+});
+
+test("V4: the leader stays when the only storage node restarts, however long that takes", () => {
+  for (let seed = 1; seed <= 6; seed++) {
+    const world = cluster(seed, 1);
+    const epochs = world.epochs.size;
+    world.crashNode("127.0.0.1:5001");
+    world.runFor(1_000 * seed);
+    world.startNode("127.0.0.1:5001");
+    world.runFor(3_000);
+    expect(world.epochs.size, `seed ${seed}`).toBe(epochs);
+    expect(world.ask({ op: "put", key: "k", value: "v" })).toMatchObject({ status: "ok" });
+  }
+});
+
+/** From now on, every process stands still half of the time, for up to two seconds. */
+function overload(world: World): void {
+  const disturb = (process: Process): void => {
+    const pauseMs = world.random() * 2_000;
+    process.pause();
+    world.timers.after(pauseMs, () => {
+      process.resume();
+      world.timers.after(1 + world.random() * 2 * pauseMs, () => disturb(process));
+    });
+  };
+  for (const { process } of [...world.nodes.values(), ...world.coordinators.values()]) disturb(process);
+}
+
+test("V4: on a machine with far too much to do, the leader does not change back and forth", () => {
+  let changes = 0;
+  for (let seed = 1; seed <= 3; seed++) {
+    const world = cluster(seed);
+    const epochs = world.epochs.size;
+    overload(world);
+    world.runFor(240_000);
+    changes += world.epochs.size - epochs;
+  }
+  expect(changes).toBeLessThan(8);
+});
+
+test("C10: a leader that was suspended finds its successor and steps down within a second", () => {
+  const world = cluster(4);
+  const zombie = world.coordinators.get(FIRST);
+  zombie?.process.pause();
+  world.runUntil(() => roleOf(world, SECOND) === "leader", 10_000);
+  expect(world.ask({ op: "put", key: "k", value: "new" }, 5_000, SECOND)).toMatchObject({ status: "ok" });
+  world.runFor(5_000);
+  const wokenAt = world.timers.now;
+  zombie?.process.resume();
+  world.runUntil(() => roleOf(world, FIRST) === "standby", 5_000);
+  expect(world.timers.now - wokenAt).toBeLessThan(1_000);
+});
+
+test("C10: without a majority of the voters operations wait and are then refused; with one they go on", () => {
+  const world = cluster(5);
+  for (const port of [5001, 5002]) world.nodes.get(`127.0.0.1:${port}`)?.process.pause();
+  world.runFor(1_000);
+  let held: unknown;
+  world.request({ op: "put", key: "k", value: "held", timeoutMs: 5_000 }, (answer) => (held = answer["status"]));
+  world.runFor(200);
+  expect(held).toBeUndefined();
+  for (const port of [5001, 5002]) world.nodes.get(`127.0.0.1:${port}`)?.process.resume();
+  world.runUntil(() => held !== undefined, 3_000);
+  expect(held).toBe("ok");
+  for (const port of [5001, 5002]) world.nodes.get(`127.0.0.1:${port}`)?.process.pause();
+  world.runFor(4_000);
+  expect(world.ask({ op: "put", key: "k", value: "refused" })).toMatchObject({ code: "NO_LEADER", outcome: "failed" });
+  expect(world.ask({ op: "get", key: "k", consistency: "one" })).toMatchObject({ status: "ok", stale: true });
+});
+
+test("stepdown hands over within 200 ms, and the old leader becomes a standby", () => {
+  const world = cluster(16);
+  const askedAt = world.timers.now;
+  expect(world.ask({ op: "stepdown" })).toMatchObject({ status: "ok", leader: SECOND });
+  world.runUntil(() => roleOf(world, SECOND) === "leader", 1_000);
+  expect(world.timers.now - askedAt).toBeLessThan(200);
+  world.runUntil(() => roleOf(world, FIRST) === "standby", 1_000);
+  world.runFor(1_000);
+  expect(world.ask({ op: "stepdown" }, 5_000, SECOND)).toMatchObject({ leader: FIRST });
+});
+
+test("stepdown without a standby is refused, and the leader continues", () => {
+  const world = cluster(7);
+  world.crashCoordinator(SECOND);
+  world.runFor(3_000);
+  expect(world.ask({ op: "stepdown" })).toMatchObject({ code: "NO_STANDBY" });
+  expect(world.ask({ op: "put", key: "k", value: "v" })).toMatchObject({ status: "ok" });
+});
+
+test("all of ten nodes know the new leader within a second, even if every tenth message breaks its connection", () => {
+  for (let seed = 1; seed <= 5; seed++) {
+    const world = cluster(seed, 10);
+    world.network.faults.breakage = 0.1;
+    world.crashCoordinator();
+    world.runUntil(() => roleOf(world, SECOND) === "leader", 30_000);
+    const electedAt = world.timers.now;
+    const known = new Set<string>();
+    world.network.intercept = ({ from, message }) => {
+      if (message["role"] === "node" && message["leader"] === SECOND) known.add(from);
+      return undefined;
+    };
+    const ask = (): void => {
+      for (const address of world.nodes.keys())
+        world.request({ op: "hello", versions: [2, 2] }, () => undefined, address);
+      world.timers.after(50, ask);
+    };
+    ask();
+    world.runUntil(() => known.size === 10, 5_000);
+    expect(world.timers.now - electedAt, `seed ${seed}`).toBeLessThan(1_000);
+  }
+});
+
+test("a client gets an answer to its operation even if the leader hands over while it is being cancelled", () => {
+  for (let afterMs = 0; afterMs <= 40; afterMs += 2) {
+    const world = cluster(100 + afterMs, 2);
+    world.addNode("127.0.0.1:5003");
+    let answer: Message | undefined;
+    world.request({ op: "addnode", node: "C", address: "127.0.0.1:5003" }, (found) => (answer = found));
+    world.runFor(10);
+    world.request({ op: "cancel", operation: "2" }, () => undefined);
+    world.runFor(afterMs);
+    world.request({ op: "stepdown" }, () => undefined);
+    world.runUntil(() => answer !== undefined, 20_000);
+    expect(["done", "cancelled", undefined]).toContain(answer?.["phase"]);
+  }
+});

@@ -1,0 +1,67 @@
+// Expired keys are deleted at all replicas, even if nobody reads them. Whole clusters run on a
+// virtual clock.
+import { expect, test } from "vitest";
+import { allSlots } from "../../../../shared/model/hash.ts";
+import { simulateSlots } from "../../../../shared/limits.ts";
+import { World } from "../../../simulation/world/world.ts";
+
+simulateSlots(64);
+
+const ADDRESSES = ["127.0.0.1:5001", "127.0.0.1:5002", "127.0.0.1:5003"] as const;
+const [A, B, C] = ADDRESSES;
+
+function cluster(seed: number): World {
+  const world = new World(seed, { maintenance: { collectAfterMs: 3_600_000 } });
+  for (const address of ADDRESSES) world.addNode(address);
+  world.startCoordinator();
+  for (const [index, address] of ADDRESSES.entries())
+    expect(world.ask({ op: "addnode", node: "ABC"[index], address })).toMatchObject({ phase: "done" });
+  return world;
+}
+
+/** What a node stores for a key. A deleted key is null. */
+function stored(world: World, address: string, key: string): unknown {
+  const { disk } = world.nodes.get(address) ?? {};
+  for (const slot of allSlots()) {
+    const record = disk?.register(slot, key);
+    if (record) return record.value;
+  }
+  return undefined;
+}
+
+function everywhere(world: World, key: string): unknown[] {
+  return ADDRESSES.map((address) => stored(world, address, key));
+}
+
+test("an expired key is deleted at all replicas although nobody reads it, and no other key is", () => {
+  const world = cluster(1);
+  for (let index = 0; index < 300; index++)
+    expect(world.ask({ op: "put", key: `session:${index}`, value: "x", ttlMs: 2_000 })).toMatchObject({ status: "ok" });
+  expect(world.ask({ op: "put", key: "later", value: "x", ttlMs: 3_600_000 })).toMatchObject({ status: "ok" });
+  expect(world.ask({ op: "put", key: "never", value: "x" })).toMatchObject({ status: "ok" });
+  const isGone = (index: number): boolean => everywhere(world, `session:${index}`).every((value) => value === null);
+  world.runUntil(() => Array.from({ length: 300 }, (_, index) => index).every(isGone), 30_000);
+  expect(everywhere(world, "later")).toEqual(["x", "x", "x"]);
+  expect(everywhere(world, "never")).toEqual(["x", "x", "x"]);
+});
+
+test("an expired key is deleted in a slot that the leader did not look at any more", () => {
+  const world = cluster(3);
+  expect(world.ask({ op: "put", key: "never", value: "x" })).toMatchObject({ status: "ok" });
+  world.runFor(10_000); // the leader learns that nothing expires
+  expect(world.ask({ op: "put", key: "session", value: "x", ttlMs: 2_000 })).toMatchObject({ status: "ok" });
+  world.runUntil(() => everywhere(world, "session").every((value) => value === null), 10_000);
+});
+
+test("a key that was written again in time stays, even if one replica missed that write", () => {
+  const world = cluster(2);
+  expect(world.ask({ op: "put", key: "lease", value: "old", ttlMs: 3_000 })).toMatchObject({ status: "ok" });
+  world.runUntil(() => everywhere(world, "lease").every((value) => value === "old"));
+  world.crashNode(C);
+  expect(world.ask({ op: "put", key: "lease", value: "new", ttlMs: 3_600_000 })).toMatchObject({ status: "ok" });
+  world.runFor(5_000);
+  world.startNode(C);
+  world.runFor(20_000);
+  expect([stored(world, A, "lease"), stored(world, B, "lease")]).toEqual(["new", "new"]);
+  expect(world.ask({ op: "get", key: "lease" })).toMatchObject({ value: "new" });
+});

@@ -1,0 +1,65 @@
+import { expect, test } from "vitest";
+import { simulateSlots } from "../../../../shared/limits.ts";
+import { addMembers } from "../../../simulation/world/members.ts";
+import { World } from "../../../simulation/world/world.ts";
+
+simulateSlots(64);
+
+const LEADER = "127.0.0.1:7401";
+const B = "127.0.0.1:5002";
+
+function threeNodes(seed: number, notices: string[]): World {
+  const world = new World(seed, { trace: (text) => void notices.push(text) });
+  for (const port of [5001, 5002, 5003]) world.addNode(`127.0.0.1:${port}`);
+  world.startCoordinator();
+  addMembers(world, 3);
+  return world;
+}
+
+function stateOf(world: World, id: string): unknown {
+  const { nodes } = world.ask({ op: "nodes" }) as unknown as { nodes: { id: string; state: string }[] };
+  return nodes.find((node) => node.id === id)?.state;
+}
+
+test("a node that hangs is suspect, then down, and up again when it goes on", () => {
+  const notices: string[] = [];
+  const world = threeNodes(1, notices);
+  world.nodes.get(B)?.process.pause();
+  const states = new Set<unknown>();
+  for (let step = 0; step < 43; step++) {
+    states.add(stateOf(world, "B"));
+    world.runFor(100);
+  }
+  expect([...states]).toEqual(["up", "suspect", "down"]);
+  expect(stateOf(world, "B")).toBe("down");
+  world.nodes.get(B)?.process.resume();
+  world.runFor(1_500);
+  expect(stateOf(world, "B")).toBe("up");
+  expect(notices.filter((text) => text.includes(": node B"))).toHaveLength(2);
+});
+
+test("a node that other nodes reach is suspect, but never down", () => {
+  const world = threeNodes(2, []);
+  world.network.block(B, LEADER);
+  world.runFor(2_200);
+  for (let second = 0; second < 10; second++) {
+    expect(stateOf(world, "B")).toBe("suspect");
+    world.runFor(1_000);
+  }
+  world.network.heal();
+  world.runFor(2_000);
+  expect(stateOf(world, "B")).toBe("up");
+});
+
+test("a leader that was stopped for a while does not report nodes as down", () => {
+  const notices: string[] = [];
+  const world = threeNodes(3, notices);
+  const leader = world.coordinators.get(LEADER);
+  leader?.process.pause();
+  world.runFor(8_000);
+  leader?.process.resume();
+  world.runFor(3_000);
+  expect(notices.filter((text) => text.includes("is down"))).toEqual([]);
+  expect(notices.filter((text) => text.includes("this coordinator stood still"))).toHaveLength(1);
+  expect(stateOf(world, "B")).toBe("up");
+});

@@ -1,0 +1,28 @@
+// The connections to all nodes.
+import { expect, test } from "vitest";
+import { Links } from "../../../../coordinator/core/replicas/links.ts";
+import { Timers } from "../../../../shared/timers.ts";
+
+const FENCED = { status: "error", code: "FENCED", message: "epoch 1 is over", fence: 7 };
+
+test.each([
+  ["a line", { id: 1, ...FENCED }],
+  ["the only operation of a line", { id: 1, status: "ok", results: [FENCED] }],
+])(
+  "C4: a node that refuses %s because of a higher epoch ends the leadership, before anybody gets the answer",
+  (_, answer) => {
+    const links = new Links(new Timers(0), () => undefined);
+    const events: string[] = [];
+    links.onFenced = (epoch) => void events.push(`epoch ${epoch}`);
+    links.to("a:1");
+    links.up("a:1", "control");
+    links
+      .to("a:1")
+      .call({ op: "ping" }, 1_000)
+      .whenDone(() => void events.push("answer"));
+    links.received("a:1", answer);
+    expect(events).toEqual(["epoch 7", "answer"]);
+    links.received("a:1", { id: 2, status: "error", code: "NOT_OWNER", message: "" });
+    expect(events).toHaveLength(2);
+  },
+);

@@ -1,0 +1,57 @@
+// The numbers of keys that `stats` and `plan` show. Storage nodes always know them.
+import { expect, test } from "vitest";
+import { simulateSlots } from "../../../../shared/limits.ts";
+import { World } from "../../../simulation/world/world.ts";
+
+simulateSlots(64);
+
+const ADDRESSES = ["127.0.0.1:5001", "127.0.0.1:5002", "127.0.0.1:5003"];
+const KEYS = 60;
+
+/** Three nodes with three copies of 60 keys. */
+function cluster(seed: number): World {
+  const world = new World(seed);
+  for (const address of ADDRESSES) world.addNode(address);
+  world.startCoordinator();
+  for (const [index, address] of ADDRESSES.entries()) world.ask({ op: "addnode", node: "ABC".charAt(index), address });
+  for (let index = 0; index < KEYS; index++) world.ask({ op: "put", key: `key ${index}`, value: "v" });
+  return world;
+}
+
+test("stats and plan need no digests", () => {
+  const world = cluster(71);
+  world.network.intercept = ({ message }) => (JSON.stringify(message).includes('"digest"') ? "lost" : undefined);
+  const askedAt = world.timers.now;
+  expect(world.ask({ op: "stats" })).toMatchObject({ totalKeys: 3 * KEYS, distinctKeys: KEYS });
+  const planned = world.ask({ op: "plan", change: { op: "addnode", node: "D", address: "127.0.0.1:5004" } });
+  expect(planned["keys"]).toBeGreaterThan(KEYS / 2);
+  expect(world.timers.now - askedAt).toBeLessThan(100);
+});
+
+test("stats says which nodes are missing in its totals, and which slots", () => {
+  const world = cluster(72);
+  expect(world.ask({ op: "stats" })).not.toHaveProperty("notes");
+  world.crashNode("127.0.0.1:5003");
+  expect(world.ask({ op: "stats" })).toMatchObject({
+    totalKeys: 2 * KEYS,
+    distinctKeys: KEYS,
+    notes: ["C does not answer, so its copies are not counted"],
+  });
+  world.crashNode("127.0.0.1:5001");
+  world.crashNode("127.0.0.1:5002");
+  expect(world.ask({ op: "stats" })["notes"]).toContain(
+    "64 slots have no copy on a node that answers, so their keys are not counted at all",
+  );
+});
+
+test("keys that were deleted while a node was down are not counted when it is back", () => {
+  const world = cluster(73);
+  world.crashNode("127.0.0.1:5003");
+  for (let index = 0; index < KEYS / 2; index++) world.ask({ op: "delete", key: `key ${index}` });
+  world.startNode("127.0.0.1:5003");
+  world.runUntil(() => {
+    const stats = world.ask({ op: "stats" });
+    expect(stats).toMatchObject({ distinctKeys: KEYS / 2 });
+    return stats["totalKeys"] === (3 * KEYS) / 2 && stats["notes"] === undefined;
+  });
+});

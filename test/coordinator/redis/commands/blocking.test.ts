@@ -1,0 +1,70 @@
+// Commands that wait for new items, with real connections and several ports.
+import { once } from "node:events";
+import { connect, type Socket } from "node:net";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { createContext } from "../../../../coordinator/redis/context.ts";
+import type { Reply } from "../../../../coordinator/redis/resp.ts";
+import { RedisServer } from "../../../../coordinator/redis/server.ts";
+import { RedisSession } from "../../../../coordinator/redis/session.ts";
+import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { NO_SECURITY } from "../../../../shared/net/security.ts";
+import { memoryStore } from "../memory-store.ts";
+import { ask, replies, type Value } from "../talk.ts";
+
+let cluster: TestCluster;
+let servers: readonly RedisServer[] = [];
+
+beforeAll(async () => {
+  cluster = await startCluster();
+  const kv = await cluster.connect({ timeoutMs: 30_000 });
+  const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} };
+  servers = [await RedisServer.start(options), await RedisServer.start(options)];
+});
+afterAll(async () => {
+  for (const server of servers) await server.stop();
+  await cluster.close();
+});
+
+const portOf = (index: number): number => Number(servers[index]?.address.split(":")[1]);
+
+/** A client that has sent a request, and waits. The reply to PING shows that it is connected. */
+async function waitingClient(line: string): Promise<{ readonly socket: Socket; readonly reply: Promise<Value> }> {
+  const socket = connect({ port: portOf(0), host: "127.0.0.1" }).setEncoding("latin1");
+  socket.write("PING\r\n");
+  await replies(socket, 1);
+  socket.write(`${line}\r\n`);
+  return { socket, reply: replies(socket, 1).then(([reply = null]) => reply) };
+}
+
+test("the clients of a port get items in the order of their requests", async () => {
+  const context = createContext({ kv: memoryStore() });
+  const send = async (id: number, ...words: readonly string[]): Promise<Reply> =>
+    await new RedisSession(context, { id, peer: "test" }).execute(words);
+  const waiting = [1, 2, 3].map((id) => send(id, "BRPOP", "queue", "0"));
+  await send(4, "LPUSH", "queue", "a", "b");
+  await send(4, "LPUSH", "queue", "c");
+  expect(await Promise.all(waiting)).toEqual(["a", "b", "c"].map((item) => ["queue", item]));
+});
+
+test("a client gets what comes through another port, in one of several lists", async () => {
+  const { socket, reply } = await waitingClient("BLPOP none queue 0");
+  expect(await ask(portOf(1), "RPUSH queue 1")).toEqual([1]);
+  expect(await reply).toEqual(["queue", "1"]);
+  socket.destroy();
+});
+
+test("a client that has left takes nothing", async () => {
+  const { socket, reply } = await waitingClient("BLPOP left 0");
+  reply.catch(() => {});
+  const before = servers[0]?.clients.connected ?? 0;
+  socket.end();
+  await once(socket, "close");
+  while ((servers[0]?.clients.connected ?? 0) >= before) await new Promise((resolve) => setTimeout(resolve, 5));
+  expect(await ask(portOf(0), "RPUSH left a", "LLEN left")).toEqual([1, 1]);
+});
+
+test("the time ends, and the next requests of the client wait until then", async () => {
+  const { socket, reply } = await waitingClient("BLMOVE empty to LEFT LEFT 0.01\r\nPING");
+  expect(await reply).toBeNull();
+  socket.destroy();
+});

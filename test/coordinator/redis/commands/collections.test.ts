@@ -1,0 +1,81 @@
+// How collections are stored, and what earlier versions have stored in other forms.
+import { expect, test } from "vitest";
+import { createContext } from "../../../../coordinator/redis/context.ts";
+import { encode } from "../../../../coordinator/redis/resp.ts";
+import { RedisSession } from "../../../../coordinator/redis/session.ts";
+import { storedOf, type Value, valueIn } from "../../../../coordinator/redis/keyspace/values.ts";
+import { clientOf, memoryStore } from "../memory-store.ts";
+
+test.each([
+  ["HSET k name Alice", '\u0001hash {"name":"Alice"}'],
+  ["SADD k a b", '\u0001set ["a","b"]'],
+  ["ZADD k 12.5 alice inf bob", '\u0001zset {"alice":12.5,"bob":"inf"}'],
+  ["RPUSH k a a", '\u0001list ["a","a"]'],
+  ["SADD k \xc3\xa4 \xff", '\u0001set ["ä","\\udcff"]'],
+])("%s stores a text that people can read", async (line, stored) => {
+  const kv = memoryStore();
+  await clientOf(kv)(line);
+  expect((await kv.get("k"))?.text()).toBe(stored);
+});
+
+const EVERY_BYTE = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte)).toString("latin1");
+const MEMBERS = ["", "a", "\xc3\xa4", "\xf0\x9f\x98\x80", "\xff", "\xc3\xa4\xff", "__proto__", "7", EVERY_BYTE];
+
+test.each<readonly [string, Value]>([
+  ["hash", new Map(MEMBERS.map((member) => [member, member]))],
+  ["set", new Set(MEMBERS)],
+  ["zset", new Map(MEMBERS.map((member, index) => [member, index / 3]))],
+  ["list", [...MEMBERS, ...MEMBERS]],
+  ["string", EVERY_BYTE],
+])("a %s is read as it was written, whatever its bytes are", (_type, value) => {
+  expect(valueIn(storedOf(value))).toEqual(value);
+});
+
+test("a client's own text that looks like a collection stays a string", async () => {
+  const kv = memoryStore();
+  const send = clientOf(kv);
+  await send('SET new \u0001list["a"]');
+  await kv.put("old", '\u0001set {"a":1}'); // as earlier versions have stored it
+  expect(await send("TYPE new")).toBe("+string");
+  expect(await send("GET old")).toBe('$12 \u0001set {"a":1}');
+  expect(storedOf('\u0001set ["a"]')).toBeInstanceOf(Uint8Array);
+});
+
+test("Symfony's locks from earlier versions are sorted sets", async () => {
+  const kv = memoryStore();
+  const send = clientOf(kv);
+  const expiresAt = new Date(Date.now() + 60_000);
+  await kv.put("lock", "lock 0:me%20too 10000:__write__", { expiresAt });
+  expect(await send("TYPE lock")).toBe("+zset");
+  expect(await send("ZRANGE lock 0 -1 WITHSCORES")).toBe(
+    `*4 $9 __write__ $13 ${expiresAt.getTime() - 10_000} $6 me too $13 ${expiresAt.getTime()}`,
+  );
+  expect(await send("GET lock")).toMatch(/^\$31 lock 0:me/);
+  expect(await send("ZREM lock __write__")).toBe(":1");
+  expect((await kv.get("lock"))?.text()).toBe(`\u0001zset {"me too":${expiresAt.getTime()}}`);
+  expect((await kv.get("lock"))?.expiresAt).toEqual(expiresAt);
+});
+
+test("Laravel's throttles from earlier versions are hashes for its script only", async () => {
+  const kv = memoryStore();
+  const send = clientOf(kv);
+  const expiresAt = new Date(Date.now() + 60_000);
+  await kv.put("hits", "5", { expiresAt });
+  expect(await send("HGETALL hits")).toMatch(/^-WRONGTYPE /);
+  expect(await send("HGET hits end")).toBe(`$10 ${Math.floor(expiresAt.getTime() / 1_000)}`);
+  expect(await send("HINCRBY hits count 1")).toBe(":6");
+  expect(await send("HGET hits count")).toBe("$1 6");
+});
+
+test("changes that wait for the same key share a write", async () => {
+  let writes = 0;
+  const context = createContext({ kv: memoryStore((call) => void (call === "put" && writes++)) });
+  const replies = await Promise.all(
+    Array.from({ length: 100 }, async (_, id) => {
+      const session = new RedisSession(context, { id, peer: "test" });
+      return encode(await session.execute(["zadd", "k", String(id), `member ${id}`]), 2);
+    }),
+  );
+  expect(replies).toEqual(Array.from({ length: 100 }, () => ":1\r\n"));
+  expect(writes).toBe(2);
+});

@@ -1,0 +1,93 @@
+// The value of --state, and requests to something that is not an etcd.
+
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { expect, test } from "vitest";
+import { EtcdGateway } from "../../../../coordinator/server/etcd/gateway.ts";
+import { parseEtcdLocation } from "../../../../coordinator/server/etcd/location.ts";
+
+test("an address lists the members of an etcd, and a prefix if several clusters share it", () => {
+  expect(parseEtcdLocation("etcd://10.0.0.1:2379,10.0.0.2:2379")).toEqual({
+    endpoints: ["10.0.0.1:2379", "10.0.0.2:2379"],
+    prefix: "holdfast",
+    location: "etcd://10.0.0.1:2379,10.0.0.2:2379/holdfast",
+    tls: false,
+  });
+  expect(parseEtcdLocation("etcd://[::1]:2379/team/orders/")).toMatchObject({
+    endpoints: ["[::1]:2379"],
+    prefix: "team/orders",
+  });
+});
+
+test.each([
+  "",
+  "etcd://",
+  "http://h:1",
+  "etcd:///prefix",
+  "etcd://h:1/a b",
+  "etcd://h:1//a",
+  "etcd://h:0",
+  "etcd://h:1,",
+])("%s is refused", (text) => {
+  expect(() => parseEtcdLocation(text)).toThrow(/expected|port from 1|not an address/);
+});
+
+test("etcds:// means TLS, and a user has a password in a file", () => {
+  const folder = mkdtempSync(path.join(tmpdir(), "holdfast-etcd-password-"));
+  const file = path.join(folder, "password");
+  writeFileSync(file, "a secret\n");
+  expect(parseEtcdLocation("etcds://me@db1:2379", file)).toEqual({
+    endpoints: ["db1:2379"],
+    prefix: "holdfast",
+    location: "etcds://db1:2379/holdfast",
+    tls: true,
+    login: { name: "me", password: "a secret" },
+  });
+  rmSync(folder, { recursive: true });
+  expect(() => parseEtcdLocation("etcds://me@db1:2379", file)).toThrow("cannot read the password file");
+  expect(() => parseEtcdLocation("etcds://me@db1:2379")).toThrow("--state-password-file");
+  expect(() => parseEtcdLocation("etcds://db1:2379", file)).toThrow("user@host:port");
+});
+
+test("an etcd without its JSON API is told from other servers", async () => {
+  const server = createServer((_request, response) => response.writeHead(404).end("404 page not found\n"));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const { port } = server.address() as AddressInfo;
+  const gateway = new EtcdGateway({ endpoints: [`127.0.0.1:${port}`], tls: false });
+  const message = expect.stringContaining("enable-grpc-gateway");
+  expect(await gateway.call({ op: "read", keys: ["k"] })).toEqual({ type: "silent", message });
+  gateway.close();
+  server.close();
+});
+
+test("a busy etcd gets more than a second to answer", async () => {
+  const answer = JSON.stringify({ header: { revision: "7" }, succeeded: true });
+  const server = createServer((_request, response) => void setTimeout(() => response.end(answer), 1_200));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const { port } = server.address() as AddressInfo;
+  const gateway = new EtcdGateway({ endpoints: [`127.0.0.1:${port}`], tls: false });
+  const request = { op: "change", expected: [], puts: [], otherwise: [] } as const;
+  expect(await gateway.call(request)).toEqual({ type: "changed", revision: 7 });
+  gateway.close();
+  server.close();
+});
+
+test("an unusable answer never throws: the next member is asked, and then the result is `silent`", async () => {
+  let asked = 0;
+  const stranger = createServer((_request, response) => {
+    asked++;
+    response.end(asked % 2 === 0 ? "hello" : "[]");
+  }).listen(0, "127.0.0.1");
+  await once(stranger, "listening");
+  const { port } = stranger.address() as AddressInfo;
+  const gateway = new EtcdGateway({ endpoints: [`127.0.0.1:${port}`, "127.0.0.1:1", `127.0.0.1:${port}`], tls: false });
+  expect(await gateway.call({ op: "keepAlive", lease: "1" })).toMatchObject({ type: "silent" });
+  expect(asked).toBe(2);
+  gateway.close();
+  expect(await gateway.call({ op: "read", keys: ["k"] })).toMatchObject({ type: "silent" });
+  stranger.close();
+});

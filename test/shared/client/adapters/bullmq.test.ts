@@ -1,0 +1,231 @@
+// What holdfast/bullmq stores, without BullMQ. test/clients/bullmq.test.ts has BullMQ itself.
+import { setImmediate as turn } from "node:timers/promises";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
+import { bullmqBackend } from "../../../../shared/client/adapters/bullmq.ts";
+import { addJob } from "../../../../shared/client/adapters/bullmq/operations/add.ts";
+import { Line } from "../../../../shared/client/adapters/bullmq/store/head-cache.ts";
+import { orderAt, waitPlace } from "../../../../shared/client/adapters/bullmq/store/schema.ts";
+import { Site, type SharedQueue } from "../../../../shared/client/adapters/bullmq/store/queue-state.ts";
+import type { Committed } from "../../../../shared/client/atomic.ts";
+import { attempt, type KvClient } from "../../../../shared/client/client.ts";
+import { KvError } from "../../../../shared/errors.ts";
+
+let cluster: TestCluster;
+let kv: KvClient;
+let queue: SharedQueue;
+
+beforeAll(async () => {
+  cluster = await startCluster();
+  kv = await cluster.connect({ timeoutMs: 30_000 });
+  queue = new Site(Promise.resolve(kv)).queue("bull:mail");
+  await add(); // so that the fence is there
+});
+afterAll(() => cluster.close());
+
+async function add(): Promise<string> {
+  const job = { name: "welcome", data: "{}", opts: {}, timestamp: Date.now() };
+  const added = { id: await queue.newId(), isNumbered: true, job } as const;
+  return await queue.run((tx) => addJob(tx, queue, added));
+}
+
+/** The answer of the next transaction is lost. @param send Called in its place */
+function loseAnswer(send: (commit: () => Promise<Committed>) => Promise<unknown>): void {
+  const atomic = kv.atomic();
+  const commit = atomic.commit.bind(atomic);
+  atomic.commit = async () => {
+    await send(commit);
+    throw new KvError("TIMEOUT", "the answer was lost");
+  };
+  vi.spyOn(kv, "atomic").mockReturnValueOnce(atomic);
+}
+
+test("a job whose answer is lost is in the queue once", async () => {
+  const before = await queue.keys("wait/");
+  loseAnswer((commit) => commit());
+  await add();
+  expect(await queue.keys("wait/")).toHaveLength(before.length + 1);
+});
+
+test("a request that arrives after its sender has given it up changes nothing", async () => {
+  const before = await queue.keys("wait/");
+  let late: (() => Promise<Committed>) | undefined;
+  loseAnswer(async (commit) => (late = commit));
+  await add();
+  expect(await queue.keys("wait/")).toHaveLength(before.length + 1);
+  expect(await attempt((late as () => Promise<Committed>)())).toMatchObject({ error: { code: "CONDITION_FAILED" } });
+  expect(await queue.keys("wait/")).toHaveLength(before.length + 1);
+});
+
+test("a function connects for the first queue, and again until there is a leader", async () => {
+  const connect = vi.fn(async () => kv);
+  connect.mockRejectedValueOnce(new KvError("NO_LEADER", "not yet"));
+  const factory = bullmqBackend(connect);
+  expect(connect).not.toHaveBeenCalled();
+  expect(await factory("early", {}).getCounts(["waiting"])).toEqual([0]);
+  expect(await factory("late", {}).getCounts(["waiting"])).toEqual([0]);
+  expect(connect).toHaveBeenCalledTimes(2);
+});
+
+test("a long list is counted once, and then follows what all processes do", async () => {
+  const backend = bullmqBackend(kv)("long", {});
+  const worker = bullmqBackend(await cluster.connect({ timeoutMs: 30_000 }))("long", {}, { blocking: true });
+  const places = Array.from({ length: 1_100 }, (_, index) => waitPlace(`old${index}`, index < 100 ? 5 : 0));
+  const job = { name: "old", data: "{}", opts: {}, timestamp: Date.now() };
+  await kv.putMany(places.map((place) => [`bull:long~${place}`, ""]));
+  await kv.putMany(places.map((place) => [`bull:long~job/${place.split("/")[3]}`, JSON.stringify({ job, place })]));
+  expect(await backend.getCounts(["waiting", "prioritized"])).toEqual([1_000, 100]);
+
+  const scans = vi.spyOn(kv, "scan");
+  const isWhole = ([options = {}]: Parameters<typeof kv.scan>): boolean => !options.from && options.to === undefined;
+  await worker.addJob(job, undefined);
+  await expect.poll(() => backend.getCounts(["waiting"])).toEqual([1_001]);
+  await worker.moveToActive("token");
+  await expect.poll(() => backend.getCounts(["waiting"])).toEqual([1_000]);
+  expect(scans.mock.calls.filter(isWhole)).toEqual([]);
+  scans.mockRestore();
+  await Promise.all([backend.close(), worker.close()]);
+});
+
+test("a long line is read again before it ends, and nobody waits for that", async () => {
+  const places = Array.from({ length: 1_500 }, (_, index) => `wait/${10_000 + index}`);
+  const read = vi.fn(async (limit: number) => places.slice(0, limit));
+  const line = new Line(read);
+  await line.load(50);
+  for (const place of places.splice(0, 800)) line.remove(place);
+  const loaded = line.load(50);
+  const [taken = ""] = line;
+  line.remove(taken); // while it is read
+  await loaded;
+  expect(read).toHaveBeenCalledTimes(2);
+  await expect.poll(() => [...line]).toEqual(places.slice(1));
+});
+
+test("a worker does not wait until its process has added many jobs", async () => {
+  const backend = bullmqBackend(kv)("bulk", {}, { blocking: true });
+  await backend.waitUntilReady();
+  const job = { name: "job", data: "{}", opts: {}, timestamp: Date.now() };
+  await backend.addJob(job, undefined);
+  const ended: string[] = [];
+  const adding = backend.addJobs(Array.from({ length: 400 }, () => ({ job, jobId: "" }))).then((ids) => {
+    ended.push("added");
+    return ids;
+  });
+  await turn(); // all of them wait for their transactions now
+  await backend.moveToActive("token");
+  ended.push("taken");
+  expect(new Set(await adding).size).toBe(400);
+  expect(ended).toEqual(["taken", "added"]);
+  await backend.close();
+});
+
+test("large values that no job has are orphans after a day", async () => {
+  const backend = bullmqBackend(kv)("reports", {});
+  const large = (ageMs: number): string => `bull:reports~large/${orderAt(Date.now() - ageMs)}-x`;
+  const day = 24 * 3_600_000;
+  const id = await backend.addJob({ name: "big", data: "x".repeat(20_000), opts: {}, timestamp: 0 }, undefined);
+  const [kept, lost, young] = [large(3 * day), large(2 * day), large(day / 2)];
+  for (const key of [kept, lost, young]) await kv.put(key, "text");
+  const record = (await kv.get(`bull:reports~job/${id}`))?.json<object>();
+  await kv.putJson("bull:reports~job/old", { ...record, largeData: kept.split("/")[1] });
+  expect(await backend.removeOrphanedJobs()).toBe(1);
+  expect(await kv.get(lost)).toBeNull();
+  for (const key of [kept, young]) expect(await kv.get(key)).not.toBeNull();
+  expect(await backend.getJobData(id)).toMatchObject({ data: "x".repeat(20_000) });
+});
+
+const JOB = { name: "job", data: "{}", opts: {}, timestamp: 0 };
+
+test.each(["a~b", "mail/", "x".repeat(600)])("a queue whose keys would not stay together is refused: %#", (name) => {
+  expect(() => bullmqBackend(kv)(name, {})).toThrow(/needs another name|at most 512 bytes/);
+});
+
+test("every id that is accepted can be finished", async () => {
+  const backend = bullmqBackend(kv)("ids", {});
+  await expect(backend.addJob(JOB, "x".repeat(972))).rejects.toThrow("at most 971 bytes, this one has 972");
+  for (const id of ["x".repeat(971), "__proto__", "a/b~wait/c"]) {
+    await backend.addJob(JOB, id);
+    expect((await backend.moveToActive("token"))[1]).toBe(id);
+    await backend.moveToCompleted({ id, opts: {} }, 1, false, "token", false);
+    expect(await backend.getState(id)).toBe("completed");
+  }
+});
+
+test("a process works on more jobs at once than one transaction has room for", async () => {
+  const backend = bullmqBackend(kv)("wide", {});
+  const token = "t".repeat(1_000);
+  const heard: number[] = [];
+  const entries = Array.from({ length: 300 }, () => ({ job: JOB, jobId: "" }));
+  const ids = await backend.addJobs(entries, (index) => heard.push(index));
+  expect(heard).toEqual([...ids.keys()]);
+  await backend.setQueueMeta({ concurrency: 299 });
+  const started = await Promise.all(ids.map(async () => (await backend.moveToActive(token))[1]));
+  expect(started).toEqual([...ids.slice(0, 299), 0]);
+  expect(await backend.getCounts(["active"])).toEqual([299]);
+  await Promise.all(ids.slice(0, 299).map((id) => backend.moveToCompleted({ id, opts: {} }, 1, true, token, false)));
+  expect((await kv.scanPage({ prefix: "bull:wide~active/" })).keys).toEqual([]);
+});
+
+test("a job's log is not listed for each line", async () => {
+  const backend = bullmqBackend(kv)("logs", {});
+  const id = await backend.addJob(JOB, undefined);
+  const scans = vi.spyOn(kv, "scan");
+  expect(await Promise.all(["a", "b", "c"].map((line) => backend.addLog(id, line)))).toEqual([1, 2, 3]);
+  expect(scans).not.toHaveBeenCalled();
+  scans.mockRestore();
+  expect(await backend.addLog(id, "d", 2)).toBe(2);
+  expect(await backend.addLog(id, "e")).toBe(3);
+  await backend.clearLogs(id, 1);
+  expect(await backend.addLog(id, "f")).toBe(2);
+  expect(await backend.getJobLogs(id, 0, -1, true)).toEqual({ logs: ["e", "f"], count: 2 });
+});
+
+test("an idle worker starts a new job without reading it", async () => {
+  const other = await cluster.connect({ timeoutMs: 30_000 });
+  const worker = bullmqBackend(other)("quick", {}, { blocking: true });
+  await worker.moveToActive("token");
+  const gets = vi.spyOn(other, "get");
+  const id = await bullmqBackend(kv)("quick", {}).addJob(JOB, undefined);
+  await worker.waitForJob(60);
+  expect((await worker.moveToActive("token"))[0]).toMatchObject({ id, name: "job" });
+  expect(gets.mock.calls.filter(([key]) => key.includes("~job/"))).toEqual([]);
+  await worker.close();
+});
+
+test("a worker whose client was closed lets timers run between its attempts", async () => {
+  const closed = await cluster.connect();
+  const worker = bullmqBackend(closed)("closed", {});
+  await closed.close();
+  const first = await Promise.race([worker.moveToActive("token").catch(() => "failed"), turn("timer")]);
+  expect(first).toBe("timer");
+  await worker.close();
+});
+
+test("a queue is in the list of all queues until it is obliterated, and again when it is used", async () => {
+  const backend = bullmqBackend(kv)("listed", {});
+  await backend.pause(true);
+  expect(await kv.get("bullmq~bull:listed")).not.toBeNull();
+  await backend.obliterate();
+  expect(await kv.get("bullmq~bull:listed")).toBeNull();
+  await backend.addJob(JOB, undefined);
+  expect(await kv.get("bullmq~bull:listed")).not.toBeNull();
+});
+
+test("jobs that finish together look for older ones only once", async () => {
+  const backend = bullmqBackend(kv)("trimmed", {});
+  const ids = await backend.addJobs(Array.from({ length: 10 }, () => ({ job: JOB, jobId: "" })));
+  await Promise.all(ids.map(() => backend.moveToActive("token")));
+  const scans = vi.spyOn(kv, "scan");
+  await Promise.all(ids.map((id) => backend.moveToCompleted({ id, opts: {} }, 1, 3, "token", false)));
+  expect(scans.mock.calls.filter(([options]) => options?.prefix === "bull:trimmed~completed/")).toHaveLength(1);
+  scans.mockRestore();
+  expect(await backend.getRanges(["completed"], 0, -1, true)).toEqual([ids.slice(-3)]);
+});
+
+test("a worker that has heard nothing of what others took still gets the next job", async () => {
+  const [deaf, other] = [kv, await cluster.connect({ timeoutMs: 30_000 })].map((one) => bullmqBackend(one)("race", {}));
+  const ids = await deaf?.addJobs(Array.from({ length: 150 }, () => ({ job: JOB, jobId: "" })));
+  await deaf?.moveToActive("token");
+  await Promise.all(Array.from({ length: 148 }, async () => await other?.moveToActive("token")));
+  expect((await deaf?.moveToActive("token"))?.[1]).toBe(ids?.at(-1));
+});

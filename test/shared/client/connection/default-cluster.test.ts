@@ -1,0 +1,81 @@
+// Which cluster is used if nobody names one.
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { connect } from "../../../../shared/client/client.ts";
+import { checkOwner, findHome } from "../../../../shared/client/connection/default-cluster.ts";
+import type { ClientHelloAnswer } from "../../../../shared/protocol/client-messages.ts";
+import { CLUSTER, FakeServer } from "../fake-server.ts";
+
+let folder = "";
+beforeEach(() => {
+  folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-home-"));
+});
+afterEach(() => {
+  fs.rmSync(folder, { recursive: true, force: true });
+});
+
+function write(file: string, content: object = {}): string {
+  fs.mkdirSync(path.dirname(path.join(folder, file)), { recursive: true });
+  fs.writeFileSync(path.join(folder, file), JSON.stringify(content));
+  return path.relative("", path.join(folder, file));
+}
+
+test("the cluster files of a directory count in all folders below it, up to the next ones", () => {
+  const outer = write("data/up/cluster.json");
+  const inner = write("packages/shop/data/cluster.json");
+  write("packages/shop/src/main.ts");
+  expect(findHome(path.join(folder, "packages"), {}).files).toEqual([outer]);
+  expect(findHome(path.join(folder, "packages/shop/src"), {}).files).toEqual([inner]);
+});
+
+test("without a cluster file, HOLDFAST_CONNECT names the cluster in the way of --connect", () => {
+  const named = findHome(folder, { HOLDFAST_CONNECT: "db1:7401,7402" });
+  expect(named).toEqual({ files: [], addresses: ["db1:7401", "127.0.0.1:7402"], isGuess: false });
+  expect(findHome(folder, {})).toEqual({ files: [], addresses: ["127.0.0.1:7401"], isGuess: true });
+  expect(() => findHome(folder, { HOLDFAST_CONNECT: "db1" })).toThrow('HOLDFAST_CONNECT: "db1" is not an address');
+});
+
+test("a coordinator of another project is refused, and one of the machine is not", () => {
+  const hello = { role: "leader" } as ClientHelloAnswer;
+  expect(() => checkOwner(hello, "127.0.0.1:7401")).not.toThrow();
+  expect(() => checkOwner({ ...hello, directory: "/srv/shop" }, "127.0.0.1:7401")).toThrow(
+    "belongs to /srv/shop; start your own with ./runtime up, or use that one with --connect 127.0.0.1:7401",
+  );
+});
+
+describe("connect without an address", () => {
+  const home = process.cwd();
+  const SHORT = { timeoutMs: 300 };
+  let server: FakeServer;
+  beforeEach(async () => {
+    server = await FakeServer.start();
+    process.chdir(folder);
+  });
+  afterEach(async () => {
+    process.chdir(home);
+    vi.unstubAllEnvs();
+    await server.stop();
+  });
+
+  test("finds the cluster of the directory, and takes no other one for it", async () => {
+    write("data/up/cluster.json", { format: 1, cluster: CLUSTER, addresses: [server.address] });
+    const kv = await connect();
+    await kv.put("a", "1");
+    await kv.close();
+    expect(server.of("put")).toHaveLength(1);
+    server.hello = { ...server.hello, cluster: "5a3c1c1e-0000-4000-8000-000000000002" };
+    await expect(connect(SHORT)).rejects.toThrow("it does not belong to the cluster in data/up/cluster.json");
+    write("data/cluster.json", { format: 1, cluster: "another", addresses: [] });
+    await expect(connect()).rejects.toThrow("there are two clusters, in data/cluster.json and data/up/cluster.json");
+  });
+
+  test("uses HOLDFAST_CONNECT elsewhere", async () => {
+    vi.stubEnv("HOLDFAST_CONNECT", server.address);
+    server.hello = { ...server.hello, directory: "/srv/shop" }; // somebody has named it, so it may
+    const kv = await connect({ timeoutMs: 1_000 });
+    expect(await kv.get("a")).toBeNull();
+    await kv.close();
+  });
+});

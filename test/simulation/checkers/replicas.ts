@@ -1,0 +1,66 @@
+// Compares the replicas of a key, as they are on the disks of the simulated nodes.
+import { effectiveCopies, majority, memberOf, type Placement } from "../../../shared/model/cluster-state.ts";
+import { slotOf } from "../../../shared/model/hash.ts";
+import { format, type NodeId, type StoredRecord, type WireValue, ZERO } from "../../../shared/model/record.ts";
+import type { World } from "../world/world.ts";
+
+/** Whether all members of the key's slot have the same version. False if nobody leads. */
+export function isEqual(world: World, key: string): boolean {
+  const replicas = replicasOf(world, key);
+  return replicas !== undefined && new Set(replicas.map((record) => format(record?.version ?? ZERO))).size <= 1;
+}
+
+/**
+ * Compares everything, not only the version (E1).
+ * @returns the difference, in words
+ */
+export function differenceOf(world: World, key: string): string | undefined {
+  const texts = new Set((replicasOf(world, key) ?? []).map((record) => JSON.stringify(record ?? null)));
+  return texts.size <= 1 ? undefined : `E1: replicas of ${key} differ: ${[...texts].join(" and ")}`;
+}
+
+/**
+ * The value on the first replica. Null: absent. Undefined: only a read can tell, because it
+ * expires.
+ */
+export function heldForGood(world: World, key: string): WireValue | null | undefined {
+  const record = replicasOf(world, key)?.[0];
+  return record && record.expiresAt !== 0 ? undefined : (record?.value ?? null);
+}
+
+/** Whether the key can be read and written, although machines were lost for good. */
+export function isServed(world: World, key: string): boolean {
+  const state = world.leader?.core?.state;
+  const placement = state?.slots[slotOf(key, state.seed)];
+  return placement !== undefined && liveMembers(world, placement).length >= majority(placement.members.length);
+}
+
+/**
+ * Every slot that has a majority must have all copies that the machines allow.
+ * @returns the first that lacks one, in words
+ */
+export function missingCopy(world: World): string | undefined {
+  const state = world.leader?.core?.state;
+  if (!state) return "nobody leads";
+  const nodes = state.members.filter(({ address }) => !world.lost.has(address)).length;
+  const copies = effectiveCopies(state.rf, nodes);
+  for (const [slot, placement] of state.slots.entries()) {
+    const { length } = liveMembers(world, placement);
+    if (length >= majority(placement.members.length) && length < copies)
+      return `slot ${slot} has ${length} copies, and could have ${copies}`;
+  }
+  return undefined;
+}
+
+function liveMembers({ leader, lost }: World, { members }: Placement): readonly NodeId[] {
+  const state = leader?.core?.state;
+  return members.filter((id) => state && !lost.has(memberOf(state, id)?.address ?? ""));
+}
+
+function replicasOf(world: World, key: string): readonly (StoredRecord | undefined)[] | undefined {
+  const state = world.leader?.core?.state;
+  if (!state) return undefined;
+  const slot = slotOf(key, state.seed);
+  const members = state.slots[slot]?.members ?? [];
+  return members.map((id) => world.nodes.get(memberOf(state, id)?.address ?? "")?.disk.register(slot, key));
+}

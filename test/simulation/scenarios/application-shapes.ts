@@ -1,0 +1,104 @@
+// Scenarios with applications on top of the client library. The others are in shapes.ts.
+import type { ApplicationPlan } from "../workloads/applications.ts";
+import { between, pick, type Random } from "../world/random.ts";
+import { type Fault, quiet, type Scenario, SERVED_MIN } from "./scenario.ts";
+
+/** The base of these shapes. Hardly anybody else uses the cluster. */
+function only(random: Random, keys: number, applications: ApplicationPlan): Scenario {
+  const scenario = quiet(random, keys);
+  return {
+    ...scenario,
+    clients: { ...scenario.clients, clients: 1, operations: 5, pauseMsMax: 1_000 },
+    applications,
+    transactors: undefined,
+    spareNodes: 0,
+    standbys: 1,
+  };
+}
+
+/** Clients take turns with a lock, while answers are slow and leaders change (U4). */
+function locking(random: Random): Scenario {
+  return {
+    ...only(random, 1, { does: "locks", clients: 4, turns: 6, pauseMsMax: 1_000, timeoutMs: 5_000 }),
+    faults: pick<readonly Fault[]>(random, [
+      ["delay answers"],
+      [
+        "wrong clock",
+        "restart machine",
+        "crash node",
+        "pause node",
+        "partition",
+        "break connections",
+        "crash coordinator",
+        "hand over",
+      ],
+    ]),
+    faultEveryMs: pick(random, [0, 1_000, 4_000]),
+    delayMsMax: pick(random, [3, 80]),
+    syncMsMax: pick(random, [3, 300]),
+    downMsMax: 1_000,
+  };
+}
+
+/**
+ * Clients move money between accounts, through the Redis port, while some slots have no majority
+ * for a moment.
+ */
+function transferring(random: Random): Scenario {
+  const timeoutMs = pick(random, [300, 1_000]);
+  return {
+    ...only(random, 1, { does: "transfers", clients: between(random, 2, 4), turns: 15, pauseMsMax: 300, timeoutMs }),
+    slots: 16,
+    nodes: between(random, 3, 6),
+    faults: ["pause node", "partition", "crash node", "crash coordinator"],
+    faultEveryMs: pick(random, [300, 1_000]),
+    delayMsMax: pick(random, [3, 20]),
+    downMsMax: 2_000,
+  };
+}
+
+/**
+ * Clients send several operations on one key without waiting, and the leader dies before its
+ * answers arrive.
+ */
+function pipelining(random: Random): Scenario {
+  const keys = between(random, 1, 3);
+  return {
+    ...only(random, keys, { does: "pipelines", clients: 4, turns: 12, pauseMsMax: 100, timeoutMs: 5_000 }),
+    faults: ["lose answers"],
+    faultEveryMs: 500,
+    delayMsMax: pick(random, [3, 20]),
+  };
+}
+
+/**
+ * The leader reaches no storage node for a long time, and its standby does. So the standby has to
+ * lead, and clients are served again within seconds.
+ */
+function secluded(random: Random): Scenario {
+  const scenario = only(random, 5, { does: "pipelines", clients: 4, turns: 10, pauseMsMax: 500, timeoutMs: 5_000 });
+  return {
+    ...scenario,
+    clients: { ...scenario.clients, clients: 0 },
+    standbys: between(random, 1, 2),
+    faults: ["seclude leader"],
+    faultEveryMs: 1_000,
+    servedMin: SERVED_MIN,
+  };
+}
+
+/**
+ * Clients are cut off or killed while they write, and the bytes of their closed connections arrive
+ * up to 20 s later (C14, C15).
+ */
+function retransmitting(random: Random): Scenario {
+  return {
+    ...only(random, 1, { does: "lateWrites", clients: 4, turns: 3, pauseMsMax: 300, timeoutMs: 2_000 }),
+    faults: pick<readonly Fault[]>(random, [[], ["hand over", "crash coordinator", "pause node", "pause coordinator"]]),
+    faultEveryMs: 4_000,
+    lateness: 1,
+    delayMsMax: pick(random, [3, 20]),
+  };
+}
+
+export const APPLICATION_SHAPES = { locking, transferring, pipelining, secluded, retransmitting } as const;

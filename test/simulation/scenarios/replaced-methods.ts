@@ -1,0 +1,58 @@
+// Bugs that can be planted where the code has no switch for its rule, as in the client library.
+// Each of these replaces one method.
+import { Heartbeats } from "../../../coordinator/core/election/heartbeats.ts";
+import { StaleConnectionCheck } from "../../../coordinator/core/requests/stale-connections.ts";
+import { TransitTime } from "../../../coordinator/core/requests/transit-time.ts";
+import { KeyOrder } from "../../../shared/client/requests/per-key-ordering.ts";
+import { LockClaim } from "../../../shared/client/lock.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { replace } from "../world/virtual-time.ts";
+
+type Method<This, Args extends unknown[]> = (this: This, ...args: Args) => unknown;
+
+const BUGS: Readonly<Record<string, () => () => void>> = {
+  /** An operation is sent again although a later one on its key may have taken effect. */
+  "C3-retry": () => {
+    const enter = Reflect.get(KeyOrder.prototype, "enter") as Method<KeyOrder, [string, boolean]>;
+    return replace(KeyOrder.prototype, {
+      enter(this: KeyOrder, key: string, writes: boolean) {
+        return Object.defineProperty(enter.call(this, key, writes), "overtaken", { value: false });
+      },
+    });
+  },
+  /** A leader answers its standbys although no majority answers it. */
+  "C10-follow": () => replace(Heartbeats.prototype, { hasMajority: true }),
+  /** The leader does not know which connections belong to one client. */
+  C14: () => {
+    const connected = Reflect.get(StaleConnectionCheck.prototype, "connected") as Method<
+      StaleConnectionCheck,
+      [number]
+    >;
+    return replace(StaleConnectionCheck.prototype, {
+      connected(this: StaleConnectionCheck, client: number) {
+        connected.call(this, client);
+      },
+    });
+  },
+  /** No request counts as late. */
+  C15: () => replace(TransitTime.prototype, { measure: () => 0 }),
+  /** The TTL of a lock counts from the answer. */
+  U4: () => {
+    const succeeded = Reflect.get(LockClaim.prototype, "succeeded") as Method<LockClaim, [number]>;
+    return replace(LockClaim.prototype, {
+      succeeded(this: LockClaim) {
+        succeeded.call(this, monotonicMs());
+      },
+    });
+  },
+  /** Nobody looks whether the time of a lock is over when the answer arrives. */
+  "U4-late": () => replace(LockClaim.prototype, { isHeld: () => true }),
+};
+
+/** @returns a function that mends them again */
+export function plantBugs(disabledRules: ReadonlySet<string>): () => void {
+  const mend = Object.entries(BUGS).flatMap(([rule, plant]) => (disabledRules.has(rule) ? plant() : []));
+  return () => {
+    for (const each of mend) each();
+  };
+}

@@ -1,0 +1,68 @@
+// Applications on top of the real client library. Each of their clients does the same thing again
+// and again, while the cluster has faults.
+import { type Application, type ApplicationContext, sleep } from "./application.ts";
+import { LateWriters } from "./late-writers.ts";
+import { libraryClient } from "./library-client.ts";
+import { Locks } from "./locks.ts";
+import { Pipelines } from "./pipelines.ts";
+import { Process } from "../world/process.ts";
+import { Transfers } from "./transfers.ts";
+import type { World } from "../world/world.ts";
+
+export interface ApplicationPlan {
+  readonly does: keyof typeof APPLICATIONS;
+  readonly clients: number;
+  /** How often each client does it. */
+  readonly turns: number;
+  /** Longest pause before each turn. */
+  readonly pauseMsMax: number;
+  /** How long an operation takes at most, with its retries. */
+  readonly timeoutMs: number;
+}
+
+const APPLICATIONS = { locks: Locks, pipelines: Pipelines, transfers: Transfers, lateWrites: LateWriters } as const;
+/** Numbers of their clients in the history start here. */
+const CLIENT_FIRST = 500;
+
+/** The clients of one application. */
+export class ApplicationClients {
+  readonly application: Application;
+  readonly #world: World;
+  readonly #plan: ApplicationPlan;
+  #running = 0;
+  #crash: string | undefined;
+
+  constructor(context: ApplicationContext, plan: ApplicationPlan) {
+    this.#world = context.world;
+    this.#plan = plan;
+    this.application = new APPLICATIONS[plan.does](context);
+  }
+
+  get done(): boolean {
+    return this.#running === 0;
+  }
+
+  /** What may not happen, in words. @param valueOf Reads a key */
+  violation(valueOf: (key: string) => unknown): string | undefined {
+    return this.#crash ?? this.application.violation ?? this.application.judge?.(valueOf);
+  }
+
+  start(): void {
+    for (let number = CLIENT_FIRST; number < CLIENT_FIRST + this.#plan.clients; number++) {
+      this.#running++;
+      void this.#work(number)
+        .catch((error: unknown) => (this.#crash ??= error instanceof Error ? error.stack : String(error)))
+        .finally(() => this.#running--);
+    }
+  }
+
+  async #work(number: number): Promise<void> {
+    const { turns, pauseMsMax, timeoutMs } = this.#plan;
+    await using kv = libraryClient(this.#world, new Process(`client ${number}`, this.#world.timers), timeoutMs);
+    const turn = this.application.begin(kv, number);
+    for (let left = turns; left > 0; left--) {
+      await sleep(this.#world.random() * pauseMsMax);
+      await turn();
+    }
+  }
+}

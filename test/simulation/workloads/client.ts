@@ -1,0 +1,173 @@
+// One client of a simulated cluster. It sends one operation after the other, over connections that
+// break, and the client library's own state machine decides what is retried.
+import { type AtomicMessage, AttemptHistory, type OperationMessage } from "../../../shared/client/requests/retry.ts";
+import { type ErrorCode, KvError } from "../../../shared/errors.ts";
+import { changesKeys } from "../../../shared/protocol/operations.ts";
+import { format, highest, parsePair, type Version, ZERO } from "../../../shared/model/record.ts";
+import { inTime } from "./connected.ts";
+import type { Message } from "../world/network.ts";
+import { Process } from "../world/process.ts";
+import { between, pick } from "../world/random.ts";
+import { Asking, type World } from "../world/world.ts";
+
+export type ClientMessage = OperationMessage | AtomicMessage;
+
+export interface Recorded {
+  ok(answer: Message): void;
+  failed(error: KvError): void;
+}
+
+export interface ClientHost<Sent extends ClientMessage> {
+  draw(): { readonly message: Sent; readonly pauseMs: number };
+  drawBurst(): readonly Sent[] | undefined;
+  inOrder(burst: readonly Answered<Sent>[]): void;
+  record(client: number, message: Sent): Recorded;
+  ended(): void;
+  readonly retryMsMax: number;
+  readonly anyCoordinator: boolean;
+}
+
+/** An operation that was sent together with others, and the version in its answer. */
+export interface Answered<Sent extends ClientMessage> {
+  readonly message: Sent;
+  version: Version | undefined;
+}
+
+interface Connection {
+  readonly asking: Asking;
+  readonly address: string;
+  /** The latest version that its leader has given out, as far as is known here. */
+  latest: Version;
+}
+
+/** An answer, and a version that the leader had given out before it got the request. */
+type Settled = (answer: Message, after: string) => void;
+
+/**
+ * One client. It sends one operation after the other, or several at once over one connection. Every
+ * second client uses the compact form of messages.
+ */
+export class Client<Sent extends ClientMessage> {
+  readonly #world: World;
+  readonly #number: number;
+  readonly #host: ClientHost<Sent>;
+  readonly #process: Process;
+  #left: number;
+  #counter = 0;
+  #connection: Connection | undefined;
+
+  constructor(world: World, number: number, operations: number, host: ClientHost<Sent>) {
+    this.#world = world;
+    this.#number = number;
+    this.#left = operations;
+    this.#host = host;
+    this.#process = new Process(`client ${number}`, world.timers);
+    this.#process.start();
+  }
+
+  next(): void {
+    if (this.#left-- <= 0) return this.#host.ended();
+    const burst = this.#host.drawBurst();
+    const { message, pauseMs } = this.#host.draw();
+    this.#world.timers.after(pauseMs, () => (burst ? this.#beginAll(burst) : this.#begin(message)));
+  }
+
+  #begin(message: Sent): void {
+    const recorded = this.#host.record(this.#number, message);
+    this.#attempt(this.#sendingOf(message), recorded, this.#world.timers.now);
+  }
+
+  #sendingOf(message: Sent): AttemptHistory<Sent> {
+    const operation = `${this.#number}:${++this.#counter}`;
+    return new AttemptHistory<Sent>(changesKeys(message.op) ? ({ ...message, operation } as Sent) : message);
+  }
+
+  /** Sends all of them at once. None is retried, because that would change their order. */
+  #beginAll(messages: readonly Sent[]): void {
+    const burst = messages.map((message): Answered<Sent> => ({ message, version: undefined }));
+    let open = burst.length;
+    for (const one of burst) {
+      const recorded = this.#host.record(this.#number, one.message);
+      const sending = this.#sendingOf(one.message);
+      this.#send(sending, (answer, after) => {
+        if (answer["status"] === "ok") {
+          // A counter that has reached its bound has the version of an earlier write.
+          if (answer["applied"] !== false) one.version = parsePair(String(answer["version"]));
+          recorded.ok(answer);
+        } else recorded.failed(finalError(sending, errorOf(answer), after));
+        if (--open > 0) return;
+        this.#host.inOrder(burst);
+        this.next();
+      });
+    }
+  }
+
+  #attempt(sending: AttemptHistory<Sent>, recorded: Recorded, startedAt: number): void {
+    this.#send(sending, (answer, after) => {
+      if (answer["status"] === "ok") {
+        recorded.ok(answer);
+        this.next();
+      } else this.#failed(sending, recorded, startedAt, { error: errorOf(answer), after });
+    });
+  }
+
+  /** @param settled Called once. */
+  #send(sending: AttemptHistory<Sent>, settled: Settled): void {
+    const connection = this.#connected();
+    const message = sending.message as unknown as Message;
+    let after = connection.latest;
+    const end = (answer: Message): void => {
+      if (answer["status"] === "ok" && changesKeys(sending.message.op))
+        connection.latest = highest(connection.latest, parsePair(String(answer["version"])) ?? ZERO);
+      settled(answer, format(after));
+    };
+    const settle = inTime(this.#world, message, end, () => this.#leave());
+    const compact = this.#number % 2 === 0;
+    connection.asking.ask({ op: "hello", versions: [2, 2], compact }, (answer) => {
+      const latest = parsePair(String(answer["latest"])) ?? [Number(answer["epoch"]), 0];
+      if (answer["status"] === "ok") after = highest(after, latest);
+    });
+    connection.asking.ask(message, settle, compact);
+  }
+
+  #failed(
+    sending: AttemptHistory<Sent>,
+    recorded: Recorded,
+    startedAt: number,
+    { error, after }: { readonly error: KvError; readonly after: string },
+  ): void {
+    const decision = sending.failed(error, after);
+    const over = this.#world.timers.now - startedAt > this.#host.retryMsMax;
+    if (decision.kind === "fail" || over || (decision.kind === "find leader" && decision.times > 5)) {
+      recorded.failed(decision.kind === "fail" ? decision.error : sending.finalError(error));
+      return this.next();
+    }
+    if (decision.kind === "find leader") this.#leave();
+    this.#world.timers.after(between(this.#world.random, 1, 300), () => this.#attempt(sending, recorded, startedAt));
+  }
+
+  /** Connects to the leader, or to any coordinator if nobody leads. */
+  #connected(): Connection {
+    if (this.#connection?.asking.usable === true) return this.#connection;
+    const { coordinators, network, random } = this.#world;
+    const leader = this.#host.anyCoordinator ? undefined : this.#world.leader;
+    const address = leader?.process.name ?? pick(random, [...coordinators.keys()]) ?? "";
+    this.#connection = { asking: new Asking(network, this.#process, address), address, latest: ZERO };
+    return this.#connection;
+  }
+
+  #leave(): void {
+    this.#connection?.asking.close();
+    this.#connection = undefined;
+  }
+}
+
+/** The error of an operation that is not retried. */
+function finalError<Sent extends ClientMessage>(sending: AttemptHistory<Sent>, error: KvError, after: string): KvError {
+  const decision = sending.failed(error, after);
+  return decision.kind === "fail" ? decision.error : sending.finalError(error);
+}
+
+export function errorOf({ status: _status, code, message, ...details }: Message): KvError {
+  return new KvError(code as ErrorCode, String(message), details);
+}

@@ -1,0 +1,70 @@
+// Clients that take turns with one lock (U4). A client that gets the lock must be alone with it,
+// and gets a higher fencing token than everyone before. If a leader had to guess the time, only the
+// tokens are sure.
+//
+// At times a client cannot renew the lock. Then the next one gets it as soon as the key has
+// expired.
+import type { KvClient } from "../../../shared/client/client.ts";
+import { acquire, type Lock } from "../../../shared/client/lock.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { type Application, type ApplicationContext, sleep } from "./application.ts";
+import { chance, pick } from "../world/random.ts";
+
+const KEY = "lock";
+const TTLS_MS = [1_000, 2_000];
+/** Nobody holds a lock for so long without renewing it. */
+const LOST_MS_MAX = 5_000;
+const CUT_OFF = 0.3;
+const WAIT_MS = 3_000;
+const HELD_MS_MAX = 500;
+
+export class Locks implements Application {
+  readonly keys = [];
+  violation: string | undefined;
+  readonly #world: ApplicationContext["world"];
+  #holder: { readonly name: string; readonly lock: Lock } | undefined;
+  #token = 0n;
+
+  constructor({ world }: ApplicationContext) {
+    this.#world = world;
+  }
+
+  begin(kv: KvClient, number: number): () => Promise<void> {
+    return async () => {
+      const { random } = this.#world;
+      let isCutOff = false;
+      const store: Parameters<typeof acquire>[0] = {
+        put: async (...args) => {
+          if (isCutOff) throw new KvError("NO_LEADER", "this client is cut off");
+          return await kv.put(...args);
+        },
+        delete: async (...args) => await kv.delete(...args),
+      };
+      const ttlMs = pick(random, TTLS_MS);
+      try {
+        const lock = await acquire(store, KEY, { ttlMs, waitMs: WAIT_MS });
+        this.#got(`client ${number}`, lock);
+        isCutOff = chance(random, CUT_OFF);
+        await sleep(isCutOff ? LOST_MS_MAX : random() * HELD_MS_MAX, lock.signal);
+        if (this.#holder?.lock === lock) this.#holder = undefined;
+        this.#world.trace(`client ${number} ${lock.signal.aborted ? "has lost" : "releases"} the lock`);
+        await lock.release();
+      } catch (error) {
+        if (!(error instanceof KvError)) throw error;
+      }
+    };
+  }
+
+  #got(name: string, lock: Lock): void {
+    const world = this.#world;
+    const other = this.#holder;
+    world.trace(`${name} has the lock, with token ${lock.fencingToken}`);
+    if (lock.signal.aborted) return;
+    if (other && !other.lock.signal.aborted && !world.isTimeUnsure)
+      this.violation ??= `U4: ${name} got the lock at ${world.timers.now}, which ${other.name} still held`;
+    if (lock.fencingToken <= this.#token)
+      this.violation ??= `U4: the fencing token of ${name} is ${lock.fencingToken}, after ${this.#token}`;
+    this.#token = lock.fencingToken;
+    this.#holder = { name, lock };
+  }
+}

@@ -1,0 +1,67 @@
+// Clients that send several operations on one key without waiting for answers. The library promises
+// that they take effect in this order, also when it has to send some of them again.
+import type { KvClient } from "../../../shared/client/client.ts";
+import type { OperationMessage } from "../../../shared/client/requests/retry.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { parsePair } from "../../../shared/model/record.ts";
+import type { Application, ApplicationContext } from "./application.ts";
+import type { Answered } from "./client.ts";
+import { disorderIn } from "./clients.ts";
+import type { Observation } from "../checkers/history.ts";
+import { between, chance, pick } from "../world/random.ts";
+
+const LENGTH_MAX = 5;
+
+type Sent = Answered<OperationMessage>;
+type Asked =
+  | { readonly op: "get"; readonly key: string }
+  | { readonly op: "put"; readonly key: string; readonly value: string };
+
+export class Pipelines implements Application {
+  readonly keys = [];
+  violation: string | undefined;
+  readonly #context: ApplicationContext;
+  #values = 0;
+
+  constructor(context: ApplicationContext) {
+    this.#context = context;
+  }
+
+  begin(kv: KvClient, number: number): () => Promise<void> {
+    return async () => {
+      const { world, sharedKeys } = this.#context;
+      const key = pick(world.random, sharedKeys) ?? "";
+      const length = between(world.random, 2, LENGTH_MAX);
+      const sent = Array.from({ length }, () =>
+        chance(world.random, 0.5) ? this.#get(kv, number, key) : this.#put(kv, number, key),
+      );
+      this.violation ??= disorderIn(await Promise.all(sent));
+    };
+  }
+
+  #get(kv: KvClient, client: number, key: string): Promise<Sent> {
+    const found = kv.get(key).then((entry) => entry && { value: entry.text(), version: entry.version });
+    return this.#record(client, { op: "get", key }, found);
+  }
+
+  #put(kv: KvClient, client: number, key: string): Promise<Sent> {
+    const value = `p${++this.#values}`;
+    const written = kv.put(key, value).then(({ version }) => ({ value, version }));
+    return this.#record(client, { op: "put", key, value }, written);
+  }
+
+  /** @param found Null: the key is absent. */
+  async #record(client: number, message: Asked, found: Promise<Required<Observation> | null>): Promise<Sent> {
+    const handle = this.#context.history.invoke({ client, ...message });
+    try {
+      const result = await found;
+      handle.ok({ result: result ?? { value: null } });
+      return { message, version: result ? parsePair(result.version) : undefined };
+    } catch (error) {
+      if (!(error instanceof KvError)) throw error;
+      if (message.op === "get" || error.outcome === "failed") handle.failed();
+      else handle.unknown();
+      return { message, version: undefined };
+    }
+  }
+}

@@ -1,0 +1,96 @@
+// A client that scans keys with the same first part, page by page and in both directions. For every
+// key, a page says what a read would have said (C12). So each page goes into the history of all
+// clients as one read of each key that it covers.
+import { compareKeys } from "../../../shared/model/record.ts";
+import { textOf } from "../../../shared/model/value.ts";
+import type { WireValue } from "../../../shared/model/record.ts";
+import { labelOf } from "./large-clients.ts";
+import type { Message } from "../world/network.ts";
+import { Process } from "../world/process.ts";
+import type { BeginReading } from "./quorum-readers.ts";
+import { between, chance, pick } from "../world/random.ts";
+import { Asking, type World } from "../world/world.ts";
+
+const EVERY_MS = 150;
+const TIMEOUTS_MS = [300, 1_000];
+
+interface Page {
+  readonly entries: readonly { readonly key: string; readonly value: WireValue; readonly version: string }[];
+  readonly cursor?: string;
+}
+
+export class Scanner {
+  /** Pages that were answered. */
+  answered = 0;
+  /** What is wrong with a page, in words. */
+  violation: string | undefined;
+  readonly #world: World;
+  readonly #number: number;
+  readonly #prefix: string;
+  /** In order. */
+  readonly #keys: readonly string[];
+  readonly #begin: BeginReading;
+  readonly #process: Process;
+  #isOn = true;
+
+  constructor(world: World, number: number, prefix: string, keys: readonly string[], begin: BeginReading) {
+    this.#world = world;
+    this.#number = number;
+    this.#prefix = prefix;
+    this.#keys = keys.filter((key) => key.startsWith(prefix)).sort(compareKeys);
+    this.#begin = begin;
+    this.#process = new Process(`scanner ${number}`, world.timers);
+    this.#process.start();
+  }
+
+  stop(): void {
+    this.#isOn = false;
+  }
+
+  /** Scans again and again. */
+  start(): void {
+    const { timers, random } = this.#world;
+    timers.after(random() * 2 * EVERY_MS, () => {
+      if (!this.#isOn) return;
+      const reverse = chance(random, 0.5);
+      this.#next(
+        { reverse, limit: between(random, 1, this.#keys.length) },
+        reverse ? this.#keys.toReversed() : this.#keys,
+      );
+    });
+  }
+
+  /** @param left The keys that the scan has not come to, in its order. */
+  #next(options: Message, left: readonly string[]): void {
+    const { coordinators, leader, network, random } = this.#world;
+    const address = leader?.process.name ?? pick(random, [...coordinators.keys()]) ?? "";
+    const asking = new Asking(network, this.#process, address);
+    const reads = left.map((key) => this.#begin(key, this.#number));
+    const timeoutMs = pick(random, TIMEOUTS_MS);
+    asking.ask({ op: "scan", prefix: this.#prefix, values: true, timeoutMs, ...options }, (answer) => {
+      asking.close();
+      if (answer["status"] !== "ok") return this.start();
+      this.answered++;
+      const { entries, cursor } = answer as unknown as Page;
+      const last = cursor?.split(".").slice(2).join(".");
+      const covered = last === undefined ? left.length : left.indexOf(last) + 1;
+      this.#check(
+        entries.map(({ key }) => key),
+        left.slice(0, covered),
+      );
+      for (const [index, key] of left.slice(0, covered).entries()) {
+        const found = entries.find((entry) => entry.key === key);
+        const value = found ? labelOf(textOf(found.value) ?? "") : null;
+        reads[index]?.({ value, version: found?.version ?? "" });
+      }
+      if (cursor === undefined) this.start();
+      else this.#next({ ...options, cursor }, left.slice(covered));
+    });
+  }
+
+  #check(found: readonly string[], covered: readonly string[]): void {
+    const expected = covered.filter((key) => found.includes(key));
+    if (found.join(" ") === expected.join(" ")) return;
+    this.violation ??= `scan: ${found.join(", ")} are not in the order or in the part of ${covered.join(", ")}`;
+  }
+}

@@ -1,0 +1,262 @@
+// Clients that change several keys at once (T1 to T10), beside the other clients and with keys of
+// their own. There are three kinds of keys:
+//
+//   left, right    get the same value, or are deleted together
+//   debit, credit  counters that go up together
+//   seat 1, …      are never deleted: one is taken if another one is free
+import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retry.ts";
+import type { KvError } from "../../../shared/errors.ts";
+import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
+import { textOf } from "../../../shared/model/value.ts";
+import { Client, type Recorded } from "./client.ts";
+import type { Message } from "../world/network.ts";
+import { Process } from "../world/process.ts";
+import type { Reading } from "./quorum-readers.ts";
+import { between, chance, pick, type Random } from "../world/random.ts";
+import { type AtomicRecord, checkAtomic, type Seen } from "../checkers/serializability.ts";
+import { Asking, type World } from "../world/world.ts";
+
+export interface TransactorPlan {
+  readonly clients: number;
+  /** Operations of each client. */
+  readonly operations: number;
+  readonly pauseMsMax: number;
+  readonly timeoutsMs: readonly number[];
+  /** How long a client retries. */
+  readonly retryMsMax: number;
+}
+
+const PAIR = ["left", "right"] as const;
+const COUNTERS = ["debit", "credit"] as const;
+const SEATS = Array.from({ length: 5 }, (_, index) => `seat ${index + 1}`);
+const TTLS_MS = [100, 500];
+const READ_MS_MAX = 20_000;
+/** Their numbers, so that they are no one else's. Even ones use compact messages. */
+const CLIENT_FIRST = 1_000;
+
+type Sent = AtomicMessage | OperationMessage;
+
+export class Transactors {
+  readonly keys: readonly string[] = [...PAIR, ...COUNTERS, ...SEATS];
+  readonly #world: World;
+  readonly #random: Random;
+  readonly #plan: TransactorPlan;
+  readonly #records: AtomicRecord[] = [];
+  /** The latest version that was seen of each key. Null: absent. */
+  readonly #known = new Map<string, string | null>();
+  /** What watchers knew, by its text. */
+  readonly #marks = new Map<string, AtomicRecord>();
+  /** Reads from the nodes. They may see a write before the leader knows that a quorum has it. */
+  readonly #directReads = new Set<AtomicRecord>();
+  #running = 0;
+  #values = 0;
+
+  constructor(world: World, plan: TransactorPlan) {
+    this.#world = world;
+    this.#random = world.random;
+    this.#plan = plan;
+  }
+
+  get done(): boolean {
+    return this.#running === 0;
+  }
+
+  start(): void {
+    const { clients, operations, pauseMsMax, retryMsMax } = this.#plan;
+    for (let index = 0; index < clients; index++) {
+      this.#running++;
+      new Client<Sent>(this.#world, CLIENT_FIRST + 2 * index, operations, {
+        draw: () => ({ message: this.#draw(), pauseMs: this.#random() * pauseMsMax }),
+        drawBurst: () => undefined,
+        inOrder: () => undefined,
+        record: (client, message) => this.#record(`client ${client}`, message),
+        ended: () => void this.#running--,
+        retryMsMax,
+        anyCoordinator: false,
+      }).next();
+    }
+  }
+
+  #draw(): Sent {
+    const random = this.#random;
+    const timeoutMs = pick(random, this.#plan.timeoutsMs) ?? 1_000;
+    const dice = random();
+    if (dice < 0.35) return { op: "get", key: pick(random, this.keys) ?? "", timeoutMs };
+    const value = `v${++this.#values}`;
+    if (dice < 0.45) {
+      const key = pick(random, [...PAIR, ...SEATS]) ?? "";
+      const deletes = dice < 0.4 && !SEATS.includes(key);
+      return deletes ? { op: "delete", key, timeoutMs } : { op: "put", key, value, timeoutMs };
+    }
+    const shuffled = <T>(items: readonly T[]): readonly T[] => (chance(random, 0.5) ? items : items.toReversed());
+    if (dice < 0.6)
+      return { op: "atomic", changes: shuffled(COUNTERS).map((key) => ({ op: "increment", key })), timeoutMs };
+    if (dice < 0.8) return { op: "atomic", ...this.#drawPair(shuffled(PAIR), value), timeoutMs };
+    const free = between(random, 0, SEATS.length - 1);
+    const taken = SEATS[(free + between(random, 1, SEATS.length - 1)) % SEATS.length] ?? "";
+    const checks = [{ key: dice < 0.85 ? (pick(random, PAIR) ?? "") : (SEATS[free] ?? ""), version: null }];
+    return { op: "atomic", checks, changes: [{ op: "put", key: taken, value }], timeoutMs };
+  }
+
+  #drawPair(
+    pair: readonly string[],
+    value: string,
+  ): { readonly checks?: readonly AtomicCheck[]; readonly changes: readonly AtomicChange[] } {
+    const random = this.#random;
+    const ttlMs = pick(random, TTLS_MS) ?? 100;
+    const expires = chance(random, 0.2);
+    const deletes = chance(random, 0.15);
+    const changes = pair.map((key): AtomicChange =>
+      deletes ? { op: "delete", key } : { op: "put", key, value, ...(expires && { ttlMs }) },
+    );
+    const [key = ""] = pair;
+    const version = this.#known.get(key);
+    return { changes, ...(version !== undefined && chance(random, 0.5) && { checks: [{ key, version }] }) };
+  }
+
+  #record(client: string, message: Sent): Recorded {
+    const changes = message.op === "atomic" ? (message.changes ?? []) : [];
+    const writes = new Map<string, string | null>();
+    for (const change of changes) writes.set(change.key, change.op === "put" ? (textOf(change.value) ?? "") : null);
+    if (message.op === "put" || message.op === "delete")
+      writes.set(message.key, message.op === "put" ? (textOf(message.value) ?? "") : null);
+    const number = this.#records.length + 1;
+    const name = `${number}: ${client} ${describe(message)}`;
+    const { now } = this.#world.timers;
+    const record: AtomicRecord = {
+      name,
+      invoked: now,
+      completed: null,
+      outcome: "unknown",
+      version: undefined,
+      writes,
+      reads: [],
+      absent: [],
+    };
+    this.#records.push(record);
+    return {
+      ok: (answer) => this.#ok(record, message, answer),
+      failed: (error) => this.#failed(record, message, error),
+    };
+  }
+
+  #ok(record: AtomicRecord, message: Sent, answer: Message): void {
+    const version = String(answer["version"]);
+    this.#end(record, "ok");
+    this.#world.trace(`${record.name}: ${version} ${message.op === "get" ? String(answer["value"]) : ""}`);
+    if (message.op === "get") {
+      const value = answer["value"] === null ? null : (textOf(answer["value"] as string) ?? "");
+      record.reads = this.#isForgotten(message.key, version) ? [] : [{ key: message.key, version, value }];
+      this.#known.set(message.key, value === null ? null : version);
+      if (value === null) record.absent = [message.key];
+      return;
+    }
+    if (answer["version"] !== undefined) record.version = version;
+    const checks = message.op === "atomic" ? (message.checks ?? []) : [];
+    record.absent = checks.flatMap(({ key, version: wanted }) => (wanted === null ? [key] : []));
+    if (message.op === "atomic") record.reads = (message.checks ?? []).flatMap((check) => this.#seenBy(check));
+    for (const [key, value] of record.writes) this.#known.set(key, value === null ? null : version);
+  }
+
+  /** Whether the key's tombstone may have been purged, so that its version says nothing. */
+  #isForgotten(key: string, version: string): boolean {
+    return version === "0.0" && !SEATS.includes(key);
+  }
+
+  /** Seats are never deleted, so a free one has never been written. */
+  #seenBy({ key, version }: AtomicCheck): readonly Seen[] {
+    if (version !== null) return [{ key, version, value: "?" }];
+    return SEATS.includes(key) ? [{ key, version: "0.0", value: null }] : [];
+  }
+
+  #end(record: AtomicRecord, outcome: AtomicRecord["outcome"]): void {
+    record.outcome = outcome;
+    record.completed = this.#world.timers.now;
+  }
+
+  #failed(record: AtomicRecord, message: Sent, error: KvError): void {
+    this.#world.trace(`${record.name}: ${error.code}`);
+    if (error.code === "CONDITION_FAILED") {
+      this.#end(record, "refused");
+      const { key, version } = error.details;
+      if (typeof version === "string") record.reads = [{ key: String(key), version, value: "?" }];
+    } else if (error.code === "NOT_FOUND" && message.op === "delete") this.#end(record, "ok");
+    else if (message.op === "get" || error.outcome === "failed") this.#end(record, "failed");
+  }
+
+  /** Somebody else reads one of the keys. */
+  beginReading(key: string, reader: number): (found: Reading) => void {
+    const recorded = this.#record(`quorum reader ${reader}`, { op: "get", key });
+    this.#directReads.add(this.#records.at(-1) as AtomicRecord);
+    return (found) => recorded.ok({ status: "ok", ...found });
+  }
+
+  /** What a watcher knows at a cursor. W6: as if it had read all keys at one moment. */
+  readonly marked = (watcher: string, state: readonly Seen[]): void => {
+    const reads = state.filter(({ key }) => this.keys.includes(key));
+    const text = `${watcher} ${JSON.stringify(reads)}`;
+    if (this.#marks.has(text)) return;
+    this.#marks.set(text, {
+      name: `W6: ${watcher} at cursor ${this.#marks.size}`,
+      invoked: -Infinity,
+      completed: this.#world.timers.now,
+      outcome: "ok",
+      version: undefined,
+      writes: new Map(),
+      reads,
+      absent: [],
+    });
+  };
+
+  /** Reads everything once more. Compact answers have the version of a tombstone, too. */
+  readAll(): void {
+    const { timers, network } = this.#world;
+    const reader = new Process("last reader", timers);
+    reader.start();
+    const until = timers.now + READ_MS_MAX;
+    for (const key of this.keys) {
+      const message = { op: "get", key, timeoutMs: 2_000 } as const;
+      const recorded = this.#record("last reader", message);
+      let answer: Message | undefined;
+      while (answer?.["status"] !== "ok") {
+        if (timers.now > until)
+          throw new Error(`get ${key} still failed long after the last fault: ${JSON.stringify(answer)}`);
+        answer = undefined;
+        const asking = new Asking(network, reader, this.#world.leader?.process.name ?? "");
+        asking.ask({ op: "hello", versions: [2, 2], compact: true }, () => undefined);
+        asking.ask(message, (found) => (answer = found), true);
+        this.#world.runUntil(() => answer !== undefined);
+        asking.close();
+        if (answer?.["status"] !== "ok") this.#world.runFor(100);
+      }
+      recorded.ok(answer);
+    }
+  }
+
+  /** What was violated, in words. */
+  violation(): string | undefined {
+    const [debit, credit] = COUNTERS.map((counter) => this.#countAtTheEnd(counter));
+    if (debit !== credit) return `debit is ${debit}, and credit is ${credit}`;
+    const counts = this.#records.filter(({ writes }) => writes.has(COUNTERS[0]));
+    const sure = counts.filter(({ outcome }) => outcome === "ok").length;
+    const possible = sure + counts.filter(({ outcome }) => outcome === "unknown").length;
+    const counted = Number(debit ?? 0);
+    if (counted < sure || counted > possible) return `debit is ${counted} after ${sure} to ${possible} transactions`;
+    const viaLeader = this.#records.filter((record) => !this.#directReads.has(record));
+    return checkAtomic(this.#records) ?? checkAtomic([...viaLeader, ...this.#marks.values()]);
+  }
+
+  #countAtTheEnd(counter: string): string | null | undefined {
+    return this.#records.flatMap(({ reads }) => reads).findLast(({ key }) => key === counter)?.value;
+  }
+}
+
+function describe(message: Sent): string {
+  if (message.op !== "atomic")
+    return `${message.op} ${"key" in message ? message.key : ""}${"value" in message ? `=${textOf(message.value)}` : ""}`;
+  const checks = (message.checks ?? []).map(({ key, version }) => `check ${key}=${version}`);
+  const changes = (message.changes ?? []).map((change) =>
+    change.op === "put" ? `${change.key}=${textOf(change.value)}` : `${change.op} ${change.key}`,
+  );
+  return `[${[...checks, ...changes].join(", ")}]`;
+}

@@ -1,0 +1,230 @@
+// A coordinator in the simulator: the real core, with virtual connections, files and clock. Its two
+// files survive a crash.
+import { Coordinator, type CoordinatorEffect, type CoordinatorEvent } from "../../../coordinator/core/coordinator.ts";
+import type { ClusterFile } from "../../../shared/model/cluster-state.ts";
+import type { LocalVoterFile } from "../../../coordinator/core/election/local-voter.ts";
+import { CHANNELS, type Channel } from "../../../coordinator/core/replicas/link.ts";
+import type { Maintenance } from "../../../coordinator/core/leader.ts";
+import type { OwnerId } from "../../../shared/model/record.ts";
+import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
+import type { CoordinatorRole } from "../../../shared/protocol/client-messages.ts";
+import type { Timers } from "../../../shared/timers.ts";
+import type { Connection, Network } from "./network.ts";
+import { asSent } from "../../support/compact-line.ts";
+import type { Process } from "./process.ts";
+import type { SimulatedEtcd } from "./simulated-etcd.ts";
+import { uuid, type Random } from "./random.ts";
+import { SealCheck } from "../checkers/seal-check.ts";
+
+const REDIAL_MS_MAX = 200;
+const FILE_MS_MAX = 3;
+/**
+ * A client that has more than this to read gets further answers later. The real server does the
+ * same.
+ */
+const CLIENT_OUTPUT_BYTES = 1024 * 1024;
+const CATCH_UP_MS = 20;
+
+export interface CoordinatorHost {
+  readonly timers: Timers;
+  readonly network: Network;
+  readonly random: Random;
+  /** Protocol rules that are switched off. */
+  readonly disabledRules: ReadonlySet<string>;
+  readonly maintenance: Partial<Maintenance>;
+  readonly readCache: boolean;
+  /** Undefined: voters elect the leader. */
+  readonly etcd: SimulatedEtcd | undefined;
+  /** Called when its role changes. */
+  readonly role: (coordinator: SimulatedCoordinator, role: CoordinatorRole) => void;
+  readonly notice: (coordinator: SimulatedCoordinator, text: string) => void;
+}
+
+export class SimulatedCoordinator {
+  readonly process: Process;
+  clusterFile: ClusterFile | undefined;
+  /** Whether writes to its files fail. */
+  diskFull = false;
+  core: Coordinator | undefined;
+  owner = "" as OwnerId;
+  readonly #host: CoordinatorHost;
+  readonly #clients = new Map<number, Connection>();
+  /** Answers for clients that are behind with reading. */
+  readonly #delayed = new Map<number, object[]>();
+  readonly #links = new Map<string, Map<Channel, Connection | undefined>>();
+  #seals = new SealCheck();
+  #voterFile: LocalVoterFile | undefined;
+  #wakeAt: number | undefined;
+
+  constructor(process: Process, host: CoordinatorHost) {
+    this.process = process;
+    this.#host = host;
+    host.network.listen(process, {
+      line: (connection, message) => {
+        this.#clients.set(connection.id, connection);
+        this.#happened({ type: "line", client: connection.id, line: message });
+      },
+      down: ({ id }) => {
+        this.#clients.delete(id);
+        this.#delayed.delete(id);
+        this.#happened({ type: "clientGone", client: id });
+      },
+    });
+  }
+
+  start(): void {
+    const { random, disabledRules, maintenance, readCache, etcd } = this.#host;
+    this.process.start();
+    this.#clients.clear();
+    this.#delayed.clear();
+    this.#links.clear();
+    this.#seals = new SealCheck();
+    this.#wakeAt = undefined;
+    this.owner = uuid(random) as OwnerId;
+    this.core = new Coordinator(
+      {
+        owner: this.owner,
+        address: this.process.name,
+        clusterFile: this.clusterFile,
+        join: [],
+        voterFile: this.#voterFile,
+        voterId: `coordinator:${uuid(random)}`,
+        valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
+        http: () => undefined,
+        uuid: () => uuid(random),
+        random,
+        wallClock: () => this.process.wallTime,
+        disabledRules,
+        maintenance,
+        ...(!readCache && { readCacheBytes: 0 }),
+        ...(etcd && { etcd: { location: "etcd://simulated/k", prefix: "k" } }),
+      },
+      this.process.now,
+    );
+    this.#happened({ type: "start" });
+  }
+
+  crash(): void {
+    if (!this.process.up) return;
+    this.process.die();
+    this.core = undefined;
+    this.#host.network.breakAll(this.process);
+  }
+
+  #happened(event: CoordinatorEvent): void {
+    const { core } = this;
+    if (!core) return;
+    for (const effect of core.handle([event], this.process.now)) this.#carryOut(effect);
+    this.#wake(core.wakeAt);
+  }
+
+  #wake(at: number | undefined): void {
+    const { now } = this.process;
+    if (at === undefined || (this.#wakeAt !== undefined && this.#wakeAt <= at && this.#wakeAt > now)) return;
+    this.#wakeAt = at;
+    this.process.after(at - now, () => {
+      if (this.#wakeAt !== at) return;
+      this.#wakeAt = undefined;
+      this.#happened({ type: "tick" });
+    });
+  }
+
+  #carryOut(effect: CoordinatorEffect): void {
+    switch (effect.type) {
+      case "answer":
+        return this.#answer(effect.client, effect.message);
+      case "send":
+        this.#seals.sent(effect.address, effect.message);
+        return this.#links.get(effect.address)?.get(effect.channel)?.send(this.process, asSent(effect.message));
+      case "dial":
+        this.#links.set(effect.address, new Map());
+        for (const channel of CHANNELS) this.#dial(effect.address, channel);
+        return;
+      case "hangUp":
+        return this.#hangUp(effect.address);
+      case "redial":
+        for (const connection of this.#links.get(effect.address)?.values() ?? []) connection?.break();
+        return;
+      case "saveVoter":
+        return this.process.after(this.#host.random() * FILE_MS_MAX, () => {
+          const durable = !this.diskFull;
+          if (durable) this.#voterFile = effect.file;
+          this.#happened({ type: "voterSaved", token: effect.token, durable });
+        });
+      case "saveCluster":
+        if (!this.diskFull || !this.clusterFile) this.clusterFile = effect.file; // the real coordinator tries again
+        return;
+      case "etcdRequest":
+        return this.#host.etcd?.call(this.process, effect.request, (answer) =>
+          this.#happened({ type: "etcdAnswer", call: effect.call, answer }),
+        );
+      case "role":
+        return this.#host.role(this, effect.role);
+      case "retired":
+      case "clients":
+        return;
+      case "notice":
+        return this.#host.notice(this, effect.text);
+      case "fault":
+        throw new Error(effect.text);
+    }
+  }
+
+  #answer(client: number, message: object): void {
+    const connection = this.#clients.get(client);
+    const delayed = this.#delayed.get(client);
+    if (!connection) return;
+    if (delayed) return void delayed.push(message);
+    if (connection.unsentBytes(this.process) <= CLIENT_OUTPUT_BYTES) return connection.send(this.process, message);
+    this.#delayed.set(client, [message]);
+    this.process.after(0, () => this.#happened({ type: "clientBehind", client, behind: true }));
+    this.#sendDelayed(client, connection);
+  }
+
+  #sendDelayed(client: number, connection: Connection): void {
+    this.process.after(CATCH_UP_MS, () => {
+      const delayed = this.#delayed.get(client);
+      if (!delayed) return;
+      while (delayed.length > 0 && connection.unsentBytes(this.process) <= CLIENT_OUTPUT_BYTES)
+        connection.send(this.process, delayed.shift() as object);
+      if (delayed.length > 0) return this.#sendDelayed(client, connection);
+      this.#delayed.delete(client);
+      this.#happened({ type: "clientBehind", client, behind: false });
+    });
+  }
+
+  #dial(address: string, channel: Channel): void {
+    const channels = this.#links.get(address);
+    if (!channels) return;
+    const wanted = (): boolean => this.#links.get(address) === channels;
+    this.#host.network.connect(this.process, address, {
+      up: (connection) => {
+        if (!wanted()) return connection.break();
+        channels.set(channel, connection);
+        this.#happened({ type: "linkUp", address, channel });
+      },
+      line: (_connection, message) => {
+        if (wanted()) this.#happened({ type: "linkLine", address, line: message });
+      },
+      down: (connection) => {
+        if (!wanted()) return;
+        if (channels.get(channel) === connection) {
+          channels.set(channel, undefined);
+          this.#happened({ type: "linkDown", address, channel });
+        }
+        if (wanted())
+          this.process.after(this.#host.random() * REDIAL_MS_MAX, () => this.#redial(address, channel, channels));
+      },
+    });
+  }
+
+  #redial(address: string, channel: Channel, channels: unknown): void {
+    if (this.#links.get(address) === channels) this.#dial(address, channel);
+  }
+
+  #hangUp(address: string): void {
+    const channels = this.#links.get(address);
+    this.#links.delete(address);
+    for (const connection of channels?.values() ?? []) connection?.break();
+  }
+}

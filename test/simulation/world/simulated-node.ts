@@ -1,0 +1,214 @@
+// A storage node in the simulator: the real core, with a disk in memory, and virtual connections
+// and syncs. The disk checks what is written: a register or a fence that goes back is a violation.
+import { assert } from "../../../shared/assert.ts";
+import { compare, format, type Incarnation } from "../../../shared/model/record.ts";
+import { StorageNode, type NodeEffect, type NodeEvent } from "../../../storage-node/core/node.ts";
+import { slotState } from "../../../storage-node/engine/control-state.ts";
+import type { WalRecord } from "../../../storage-node/engine/engine.ts";
+import { MemoryDisk, MemoryEngine } from "../../support/engine/memory-engine.ts";
+import type { Connection, Message, Network } from "./network.ts";
+import type { Process } from "./process.ts";
+import { uuid, type Random } from "./random.ts";
+
+/** How long a node waits for another one that it copies from. The real server does the same. */
+const CALL_TIMEOUT_MS = 3_000;
+
+/** A disk on which versions and fences only rise. */
+class CheckedDisk extends MemoryDisk {
+  readonly #faults: DiskFaults;
+  readonly #records: WalRecord[] = [];
+  /** Whether it was a copy when it was made. */
+  isCopy = false;
+  /** The node was told to start empty. */
+  isEmptied = false;
+
+  constructor(incarnation: Incarnation, faults: DiskFaults) {
+    super(incarnation);
+    this.#faults = faults;
+  }
+
+  /** What a backup has that was made when the disk had this many records. Default: now. */
+  copy(position = this.position): CheckedDisk {
+    assert(this.#records.length === this.position, "copies can be made");
+    const copy = new CheckedDisk(this.control.identity.incarnation, this.#faults);
+    for (const record of this.#records.slice(0, position)) copy.apply(record);
+    copy.isCopy = true;
+    return copy;
+  }
+
+  /** The same disk without the records between two positions. */
+  without(from: number, to: number): CheckedDisk {
+    const rest = this.copy(from);
+    for (const record of this.#records.slice(to)) rest.apply(record);
+    return rest;
+  }
+
+  override apply(record: WalRecord): void {
+    if (record.type === "write") {
+      const old = this.register(record.slot, record.key);
+      const fine = !old || compare(record.record.version, old.version) > 0;
+      assert(
+        fine,
+        `N4: ${record.key} at ${format(record.record.version)} does not follow ${old ? format(old.version) : ""}`,
+      );
+    }
+    if (record.type === "write" && record.record.value !== null) {
+      const { purged } = slotState(this.control, record.slot);
+      const fine = compare(record.record.version, purged) > 0;
+      assert(
+        fine,
+        `N9: ${record.key} at ${format(record.record.version)} came back after a purge up to ${format(purged)}`,
+      );
+    }
+    if (record.type === "fence") assert(record.epoch > this.control.fence, "N2: a fence only rises");
+    super.apply(record);
+    if (this.#faults.canBeCopied === true) this.#records.push(record);
+  }
+}
+
+export interface DiskFaults {
+  /** Usual time of a sync: 0.1 ms up to this. */
+  syncMsMax: number;
+  /** Whether copies of the disks can be made. This needs memory for every record. */
+  canBeCopied?: boolean;
+}
+
+export class SimulatedNode {
+  readonly process: Process;
+  disk: CheckedDisk;
+  readonly disks: DiskFaults;
+  /** The leader has found that the disk is an old copy (N11). */
+  onStartEmpty = (): void => undefined;
+  /** Where it stands. Undefined: it does not say. */
+  zone: string | undefined;
+  /** Until when the disk finishes no sync. */
+  stalledUntil = 0;
+  readonly #network: Network;
+  readonly #random: Random;
+  readonly #disabledRules: ReadonlySet<string>;
+  readonly #connections = new Map<number, Connection>();
+  #engine: MemoryEngine | undefined;
+  #core: StorageNode | undefined;
+  #syncing = false;
+  /** Records that a failed write has left in memory only. A power cut removes them (N10). */
+  #notOnDisk: readonly [from: number, to: number] | undefined;
+
+  constructor(
+    process: Process,
+    network: Network,
+    random: Random,
+    disks: DiskFaults,
+    disabledRules: ReadonlySet<string>,
+  ) {
+    this.#disabledRules = disabledRules;
+    this.process = process;
+    this.#network = network;
+    this.#random = random;
+    this.disks = disks;
+    this.disk = new CheckedDisk(uuid(random) as Incarnation, disks);
+    network.listen(process, {
+      line: (connection, message) => this.#line(connection, message),
+      down: ({ id }) => {
+        this.#connections.delete(id);
+        this.#happened({ type: "gone", peer: id });
+      },
+    });
+  }
+
+  start(): void {
+    this.process.start();
+    // The engine writes the end of its log again when it opens.
+    if (!this.#disabledRules.has("N10")) this.#notOnDisk = undefined;
+    this.#connections.clear();
+    this.#syncing = false;
+    this.#engine = new MemoryEngine(this.disk, {
+      durable: (position) => this.#happened({ type: "durable", position }),
+      failed: (error) => {
+        throw error;
+      },
+    });
+    this.#core = new StorageNode(this.#engine, () => this.process.wallTime, this.#disabledRules);
+    this.#core.zone = this.zone;
+  }
+
+  /** Kills the process. Of the writes that were not synced, the first few survive. */
+  crash(): void {
+    if (!this.process.up) return;
+    this.#engine?.syncPartly(Math.floor(this.#random() * (this.#engine.unsynced + 1)));
+    this.process.die();
+    this.#network.breakAll(this.process);
+  }
+
+  /** A write fails, which ends the process. The next one still reads what was to be written. */
+  failWrite(): void {
+    if (!this.process.up) return;
+    const { position } = this.disk;
+    this.#engine?.syncPartly(this.#engine.unsynced);
+    this.crash();
+    this.#notOnDisk = [position, this.disk.position];
+  }
+
+  losePower(): void {
+    this.crash();
+    if (this.#notOnDisk) this.disk = this.disk.without(...this.#notOnDisk);
+    this.#notOnDisk = undefined;
+  }
+
+  /** Replaces the disk by an empty one, with another incarnation. */
+  wipe(): void {
+    this.disk = new CheckedDisk(uuid(this.#random) as Incarnation, this.disks);
+  }
+
+  #line(connection: Connection, message: Message): void {
+    this.#connections.set(connection.id, connection);
+    this.#happened({ type: "lines", peer: connection.id, lines: [message] });
+  }
+
+  #happened(event: NodeEvent): void {
+    this.#effects(this.#core?.handle(event, this.process.now) ?? []);
+  }
+
+  #effects(effects: readonly NodeEffect[]): void {
+    for (const effect of effects) {
+      if (effect.type === "answer") this.#connections.get(effect.peer)?.send(this.process, effect.message);
+      else if (effect.type === "fault") throw new Error(effect.text);
+      else if (effect.type === "startEmpty") this.onStartEmpty();
+      else this.#call(effect);
+    }
+    this.#syncLater();
+  }
+
+  #call({ call, address, request }: Extract<NodeEffect, { type: "call" }>): void {
+    let settled = false;
+    const { life } = this.process;
+    const settle = (answer: Message | null): void => {
+      if (settled || this.process.life !== life) return;
+      settled = true;
+      this.#happened({ type: "answer", call, answer });
+    };
+    this.#network.connect(this.process, address, {
+      up: (connection) => connection.send(this.process, { id: 1, ...request }),
+      line: (connection, message) => {
+        settle(message);
+        connection.break();
+      },
+      down: () => settle(null),
+    });
+    this.process.after(CALL_TIMEOUT_MS, () => settle(null));
+  }
+
+  #syncLater(): void {
+    const engine = this.#engine;
+    if (this.#syncing || !engine || engine.unsynced === 0) return;
+    this.#syncing = true;
+    this.process.after(0.1 + this.#random() * this.disks.syncMsMax, () => this.#synced(engine));
+  }
+
+  #synced(engine: MemoryEngine): void {
+    const stalledMs = this.stalledUntil - this.process.now;
+    if (stalledMs > 0) return this.process.after(stalledMs, () => this.#synced(engine));
+    this.#syncing = false;
+    engine.sync();
+    this.#syncLater();
+  }
+}

@@ -1,0 +1,85 @@
+// Lets asynchronous code, such as the client library, run on the virtual clock. While this is
+// installed, the timers and clocks of JavaScript are those of the simulated world, and its random
+// numbers come from the seed.
+import { performance } from "node:perf_hooks";
+import { assert } from "../../../shared/assert.ts";
+import type { Timer, Timers } from "../../../shared/timers.ts";
+import { WALL_TIME_AT_START } from "./process.ts";
+import type { Random } from "./random.ts";
+
+/** Node.js would take a longer delay for 1 ms. */
+const DELAY_MS_MAX = 2 ** 31 - 1;
+
+/** Above 0, so that everything that waits for a promise goes on first. */
+const IMMEDIATE_MS = 0.001;
+
+type Callback = (...args: unknown[]) => void;
+
+/** What `setTimeout` returns. */
+class VirtualTimer {
+  #timer: Timer | undefined;
+
+  constructor(timers: Timers, delayMs: number, callback: () => void, repeats: boolean) {
+    assert(delayMs <= DELAY_MS_MAX, `a timer cannot wait for ${delayMs} ms`);
+    const begin = (): void => {
+      this.#timer = timers.after(delayMs, () => {
+        if (repeats) begin();
+        callback();
+      });
+    };
+    begin();
+  }
+
+  ref(): this {
+    return this;
+  }
+
+  unref(): this {
+    return this;
+  }
+
+  cancel(): void {
+    this.#timer?.cancel();
+  }
+}
+
+/** @returns a function that brings the real ones back */
+export function installVirtualTime(timers: Timers, random: Random): () => void {
+  const timer =
+    (repeats: boolean) =>
+    (callback: Callback, delayMs = 0, ...args: unknown[]) =>
+      // As in Node.js, a timer takes at least a millisecond.
+      new VirtualTimer(timers, Math.max(1, delayMs), () => callback(...args), repeats);
+  const immediate = (callback: Callback, ...args: unknown[]): VirtualTimer =>
+    new VirtualTimer(timers, IMMEDIATE_MS, () => callback(...args), false);
+  const clear = (known: VirtualTimer | undefined): void => known?.cancel();
+  const undo = [
+    replace(globalThis, {
+      setTimeout: timer(false),
+      setInterval: timer(true),
+      setImmediate: immediate,
+      clearTimeout: clear,
+      clearInterval: clear,
+      clearImmediate: clear,
+    }),
+    replace(performance, { now: () => timers.now }),
+    replace(Date, { now: () => Math.floor(WALL_TIME_AT_START + timers.now) }),
+    replace(Math, { random }),
+  ];
+  return () => {
+    for (const each of undo) each();
+  };
+}
+
+/** Gives an object other fields. @returns a function that brings the old ones back */
+export function replace(target: object, fields: Readonly<Record<string, unknown>>): () => void {
+  const before = Object.keys(fields).map((name) => [name, Object.getOwnPropertyDescriptor(target, name)] as const);
+  for (const [name, value] of Object.entries(fields))
+    Object.defineProperty(target, name, { value, configurable: true, writable: true });
+  return () => {
+    for (const [name, descriptor] of before) {
+      if (descriptor) Object.defineProperty(target, name, descriptor);
+      else Reflect.deleteProperty(target, name);
+    }
+  };
+}

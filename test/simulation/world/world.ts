@@ -1,0 +1,315 @@
+// A whole cluster in one process: storage nodes, coordinators and clients run their real code on a
+// virtual clock, network and disk. One seed decides everything that happens by chance, so a run can
+// be repeated exactly. This file only connects the parts. Faults are in faults.ts.
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { TIME_UNSURE } from "../../../shared/model/cluster-time.ts";
+import { answersIn } from "../../../shared/protocol/compact.ts";
+import { asRequested } from "../../support/compact-line.ts";
+import type { Coordinator } from "../../../coordinator/core/coordinator.ts";
+import type { Maintenance } from "../../../coordinator/core/leader.ts";
+import { Timers } from "../../../shared/timers.ts";
+import { Network, type Connection, type Message } from "./network.ts";
+import { Process } from "./process.ts";
+import { seeded, type Random } from "./random.ts";
+import { SimulatedCoordinator, type CoordinatorHost } from "./simulated-coordinator.ts";
+import { SimulatedEtcd } from "./simulated-etcd.ts";
+import { SimulatedNode, type DiskFaults } from "./simulated-node.ts";
+
+export type { Message } from "./network.ts";
+export { seeded } from "./random.ts";
+
+const FIRST_COORDINATOR = "127.0.0.1:7401";
+const ETCD_SEEDS = 1_000_000;
+/** Pause before a node asks to join. */
+const JOIN_MS = 300;
+
+export interface WorldOptions {
+  /** Protocol rules that are switched off, such as "C5". */
+  readonly disabledRules?: ReadonlySet<string>;
+  /** When leaders repair, collect tombstones and replace nodes. */
+  readonly maintenance?: Partial<Maintenance>;
+  /** Whether leaders cache values. Default: yes. */
+  readonly readCache?: boolean;
+  /** Whether an etcd elects the leader, and not voters. */
+  readonly etcd?: boolean;
+  /** Gets a line for everything that happens. */
+  readonly trace?: (text: string) => void;
+}
+
+export class World {
+  /** Whether a leader had to guess the time (E2). */
+  isTimeUnsure = false;
+  readonly timers = new Timers(0);
+  readonly random: Random;
+  readonly network: Network;
+  readonly nodes = new Map<string, SimulatedNode>();
+  readonly coordinators = new Map<string, SimulatedCoordinator>();
+  readonly disks: DiskFaults = { syncMsMax: 2 };
+  readonly etcd: SimulatedEtcd | undefined;
+  /** Addresses of nodes that ask to join by themselves. */
+  readonly rejoining = new Set<string>();
+  /** Addresses of nodes that are gone for good. */
+  readonly lost = new Set<string>();
+  /** The coordinator that has won each epoch. */
+  readonly epochs = new Map<number, string>();
+  readonly #options: WorldOptions;
+  readonly #observer: Process;
+  /** The connection over which `request` asks each coordinator. */
+  readonly #asking = new Map<string, Asking>();
+
+  constructor(seed: number, options: WorldOptions = {}) {
+    this.random = seeded(seed);
+    this.#options = options;
+    this.network = new Network(this.timers, this.random);
+    this.#observer = new Process("observer", this.timers);
+    this.#observer.start();
+    // Its own random numbers: a seed means the same cluster with and without etcd.
+    if (options.etcd === true) this.etcd = new SimulatedEtcd(this.timers, seeded(seed + ETCD_SEEDS));
+  }
+
+  trace(text: string): void {
+    this.#options.trace?.(`${this.timers.now.toFixed(1).padStart(9)}  ${text}`);
+  }
+
+  // Storage nodes.
+
+  /** @param zone Where the node stands, if it says that. */
+  addNode(address: string, zone?: string): void {
+    const process = new Process(address, this.timers);
+    const node = new SimulatedNode(
+      process,
+      this.network,
+      this.random,
+      this.disks,
+      this.#options.disabledRules ?? new Set(),
+    );
+    node.onStartEmpty = () => this.#startEmpty(address);
+    node.zone = zone;
+    this.nodes.set(address, node);
+    node.start();
+  }
+
+  startNode(address: string): void {
+    this.trace(`node ${address} starts`);
+    this.#node(address).start();
+  }
+
+  /** Kills the process. Of the writes that were not synced, the first few survive. */
+  crashNode(address: string): void {
+    this.trace(`node ${address} dies`);
+    this.#node(address).crash();
+  }
+
+  /** Does the same as the real program. @throws Error if the data is no copy */
+  #startEmpty(address: string): void {
+    const node = this.#node(address);
+    const { id } = node.disk.control.identity;
+    if (!node.disk.isCopy || id === undefined) throw new Error(`N11: the data of ${address} is no old copy`);
+    if (node.disk.isEmptied) return;
+    node.disk.isEmptied = true;
+    this.timers.after(1, () => {
+      this.crashNode(address);
+      this.trace(`node ${address} moves its data aside`);
+      node.wipe();
+      this.startNode(address);
+      this.join({ op: "join", node: id, address });
+    });
+  }
+
+  /** A node asks to join until it has an answer that is final. */
+  join(message: Message): void {
+    const address = String(message["address"]);
+    this.rejoining.add(address);
+    this.timers.after(JOIN_MS, () => {
+      this.request(
+        message,
+        ({ status, code, retryable }) => {
+          if (status !== "ok" && retryable !== false) return this.join(message);
+          this.trace(`${String(message["node"])} at ${address}: ${status === "ok" ? "joined" : String(code)}`);
+          this.rejoining.delete(address);
+        },
+        this.leader?.process.name,
+      );
+    });
+  }
+
+  #node(address: string): SimulatedNode {
+    const node = this.nodes.get(address);
+    if (!node) throw new Error(`no node ${address}`);
+    return node;
+  }
+
+  // Coordinators.
+
+  /** The core of the first coordinator, if it is up. */
+  get coordinator(): Coordinator | undefined {
+    return this.coordinators.get(FIRST_COORDINATOR)?.core;
+  }
+
+  startCoordinator(address = FIRST_COORDINATOR): void {
+    this.trace(`coordinator ${address} starts`);
+    const known = this.coordinators.get(address);
+    const coordinator = known ?? new SimulatedCoordinator(new Process(address, this.timers), this.#host());
+    // A new coordinator gets a copy of the cluster file, as from an operator.
+    coordinator.clusterFile ??= [...this.coordinators.values()].find(({ clusterFile }) => clusterFile)?.clusterFile;
+    this.coordinators.set(address, coordinator);
+    coordinator.start();
+  }
+
+  crashCoordinator(address = FIRST_COORDINATOR): void {
+    this.trace(`coordinator ${address} dies`);
+    this.coordinators.get(address)?.crash();
+  }
+
+  /** The coordinator that leads. */
+  get leader(): SimulatedCoordinator | undefined {
+    // An old leader may not know yet that it is deposed. The highest epoch counts.
+    return [...this.coordinators.values()]
+      .filter(({ process, core }) => process.up && !process.paused && core?.role === "leader")
+      .sort((one, other) => (other.core?.epoch ?? 0) - (one.core?.epoch ?? 0))[0];
+  }
+
+  #host(): CoordinatorHost {
+    return {
+      timers: this.timers,
+      network: this.network,
+      random: this.random,
+      disabledRules: this.#options.disabledRules ?? new Set(),
+      maintenance: this.#options.maintenance ?? {},
+      readCache: this.#options.readCache ?? true,
+      etcd: this.etcd,
+      role: (coordinator, role) => {
+        const { core, process } = coordinator;
+        this.trace(`coordinator ${process.name}: ${role}${core?.epoch === undefined ? "" : ` of epoch ${core.epoch}`}`);
+        if (role === "leader") this.#leads(coordinator);
+      },
+      notice: (coordinator, text) => {
+        if (text === TIME_UNSURE) this.isTimeUnsure = true;
+        this.trace(`coordinator ${coordinator.process.name}: ${text}`);
+      },
+    };
+  }
+
+  /** Fails if two coordinators lead in the same epoch. */
+  #leads({ owner, process, core }: SimulatedCoordinator): void {
+    const epoch = core?.epoch;
+    if (epoch === undefined) return;
+    const known = this.epochs.get(epoch);
+    if (known !== undefined && known !== owner)
+      throw new Error(`C1: ${process.name} leads epoch ${epoch}, as another owner did`);
+    this.epochs.set(epoch, owner);
+  }
+
+  // Requests, and the clock.
+
+  /** Sends a request to a coordinator. `done` gets the last line of the answer. */
+  request(message: Message, done: (answer: Message) => void, address = FIRST_COORDINATOR): void {
+    const known = this.#asking.get(address);
+    const asking = known?.usable === true ? known : new Asking(this.network, this.#observer, address);
+    this.#asking.set(address, asking);
+    asking.ask(message, done);
+  }
+
+  /** Sends a request, and runs the clock until it is answered. */
+  ask(message: Message, limitMs = 60_000, address = FIRST_COORDINATOR): Message {
+    let answer: Message | undefined;
+    this.request(
+      message,
+      (found) => {
+        answer = found;
+      },
+      address,
+    );
+    this.runUntil(() => answer !== undefined, limitMs);
+    return answer as unknown as Message;
+  }
+
+  /** Runs the clock until the condition holds. @throws Error after `limitMs` */
+  runUntil(condition: () => boolean, limitMs = 60_000): void {
+    const limit = this.timers.now + limitMs;
+    while (!condition()) this.#step(limit);
+  }
+
+  /** The same with asynchronous code: after each event, all of it goes on until it has to wait. */
+  async runAsyncUntil(condition: () => boolean, limitMs = 60_000): Promise<void> {
+    const limit = this.timers.now + limitMs;
+    while (!condition()) {
+      this.#step(limit);
+      await nextTurn();
+    }
+  }
+
+  #step(limit: number): void {
+    const next = this.timers.nextAt;
+    if (next === undefined || next > limit) throw new Error(`the condition did not come true by ${limit} ms`);
+    this.timers.advance(next);
+  }
+
+  /** Runs the clock for a while. */
+  runFor(durationMs: number): void {
+    const until = this.timers.now + durationMs;
+    for (let next = this.timers.nextAt; next !== undefined && next <= until; next = this.timers.nextAt)
+      this.timers.advance(next);
+    this.timers.advance(until);
+  }
+}
+
+/** A client's connection to a coordinator. Matches answers with requests. */
+export class Asking {
+  readonly #process: Process;
+  readonly #open = new Map<number, (answer: Message) => void>();
+  readonly #unsent: Message[] = [];
+  #connection: Connection | undefined;
+  #ids = 0;
+  usable = true;
+
+  constructor(network: Network, process: Process, address: string) {
+    this.#process = process;
+    network.connect(process, address, {
+      up: (connection) => {
+        this.#connection = connection;
+        for (const message of this.#unsent) connection.send(process, message);
+      },
+      line: (_connection, message) => this.#line(message),
+      down: () => this.#lost(),
+    });
+  }
+
+  /** @param compact Whether the hello has announced the compact form. */
+  ask(message: Message, done: (answer: Message) => void, compact = false): void {
+    const id = ++this.#ids;
+    const line = compact ? asRequested({ ...message, id }) : { ...message, id };
+    this.#open.set(id, done);
+    if (this.#connection) this.#connection.send(this.#process, line);
+    else this.#unsent.push(line);
+  }
+
+  get connected(): boolean {
+    return this.#connection !== undefined;
+  }
+
+  close(): void {
+    this.usable = false;
+    this.#connection?.break();
+  }
+
+  #line(line: Message): void {
+    for (const message of line["id"] === undefined ? answersIn(line) : [line]) this.#answered(message);
+  }
+
+  #answered(message: Message): void {
+    if (message["done"] === false) return;
+    const id = Number(message["id"]);
+    const done = this.#open.get(id);
+    this.#open.delete(id);
+    done?.(message);
+  }
+
+  #lost(): void {
+    this.usable = false;
+    const open = [...this.#open.values()];
+    this.#open.clear();
+    const code = this.#connection ? "LOST" : "NO_LEADER";
+    for (const done of open) done({ status: "error", code, message: "the connection was lost" });
+  }
+}

@@ -1,0 +1,144 @@
+// How the engine tells a full disk from a failing one, and how it notices that there is space
+// again.
+import { constants } from "node:os";
+import { afterEach, describe, expect, test } from "vitest";
+import { DiskSpace, type SpaceOptions, type TableSpace } from "../../../../storage-node/engine/directory/disk-space.ts";
+import { SimulatedFiles } from "../../../support/engine/files.ts";
+
+const spaces: DiskSpace[] = [];
+
+const EMPTY: TableSpace = { free: 0, large: 0, growth: Infinity };
+
+function spaceOn(files: SimulatedFiles, messages: string[] = [], more: Partial<SpaceOptions> = {}): DiskSpace {
+  const space = new DiskSpace({
+    files,
+    directory: "/data",
+    freeBytesMin: 100,
+    retryMs: 1,
+    log: (message) => messages.push(message),
+    table: () => EMPTY,
+    bytesNeeded: () => 0,
+    whileFull: () => {},
+    ...more,
+  });
+  spaces.push(space);
+  return space;
+}
+
+afterEach(() => {
+  for (const space of spaces.splice(0)) space.close();
+});
+
+function failure(code: string | number): Error {
+  return Object.assign(new Error("failed"), { code });
+}
+
+describe("disk space", () => {
+  test.each(["ENOSPC", "EDQUOT", constants.errno.ENOSPC])("%s always means that the disk is full", async (code) => {
+    expect(await spaceOn(new SimulatedFiles(1)).isCauseOf(failure(code), 1)).toBe(true);
+  });
+
+  test("EIO of the table means a full disk if the transaction may not have fitted, and else a failing one", async () => {
+    const files = new SimulatedFiles(1);
+    const space = spaceOn(files);
+    files.free = 999;
+    expect(await space.isCauseOf(failure(constants.errno.EIO), 1000)).toBe(true);
+    files.free = 1000;
+    expect(await space.isCauseOf(failure(constants.errno.EIO), 1000)).toBe(false);
+    expect(await space.isCauseOf(failure("EROFS"), 2000)).toBe(false);
+    expect(await space.isCauseOf(new Error("anything"), 2000)).toBe(false);
+  });
+
+  test("writes are accepted again when both the log and the table can be written, and each change is logged once", () => {
+    const messages: string[] = [];
+    const space = spaceOn(new SimulatedFiles(1), messages);
+    space.diskWasFull("log");
+    space.diskWasFull("table");
+    space.diskWasFull("log");
+    space.writeSucceeded("log");
+    expect(space.room).toBe("nothing");
+    space.writeSucceeded("table");
+    expect(space.room).toBe("puts");
+    expect(messages).toEqual([expect.stringContaining("the disk is full"), expect.stringContaining("space again")]);
+  });
+
+  test("the engine checks a nearly full disk again and again", async () => {
+    const files = new SimulatedFiles(1);
+    const space = spaceOn(files);
+    const seen = async (free: number): Promise<unknown> => {
+      const before = space.room;
+      files.free = free;
+      while (space.room === before) await new Promise((resolve) => setTimeout(resolve, 1));
+      return space.room;
+    };
+    files.free = 100;
+    await space.check();
+    expect(space.room).toBe("puts");
+    expect(await seen(99)).toBe("deletes");
+    expect(await seen(24)).toBe("nothing");
+    expect(await seen(25)).toBe("deletes");
+    expect(await seen(125)).toBe("puts");
+  });
+
+  test.each([
+    {
+      free: 90,
+      table: { free: 30, large: 0, growth: Infinity },
+      room: "puts",
+      why: "the free pages of the table count",
+    },
+    {
+      free: 40,
+      table: { free: 1_000, large: 8_000, growth: Infinity },
+      room: "deletes",
+      why: "large values need free pages next to each other, so not all free pages count",
+    },
+    {
+      free: 40,
+      table: { free: 1_011, large: 8_000, growth: Infinity },
+      room: "puts",
+      why: "there are enough free pages",
+    },
+    {
+      free: 1_000,
+      table: { free: 0, large: 0, growth: 99 },
+      room: "deletes",
+      why: "the process has no addresses for a larger table",
+    },
+    { free: 110, owed: 20, room: "deletes", why: "the memtable will need space in the table" },
+    { free: 90, owed: -20, room: "puts", why: "a checkpoint will delete a part of the log" },
+  ])("with $free free bytes the room is for $room: $why", async ({ free, table = EMPTY, owed = 0, room }) => {
+    const files = new SimulatedFiles(1);
+    files.free = free;
+    const space = spaceOn(files, [], { table: () => table, bytesNeeded: () => owed });
+    await space.check();
+    expect(space.room).toBe(room);
+  });
+
+  test("checkpoints get smaller as the disk fills up", async () => {
+    const files = new SimulatedFiles(1);
+    const space = spaceOn(files);
+    const shares: number[] = [];
+    for (files.free of [1_200, 650, 0]) {
+      await space.check();
+      shares.push(space.checkpointScale);
+    }
+    expect(shares).toEqual([1, 1 / 2, 1 / 32]);
+  });
+
+  test("waiting for space ends when there is enough, or when the engine closes", async () => {
+    const files = new SimulatedFiles(1);
+    const space = spaceOn(files);
+    files.free = 0;
+    let ended = false;
+    const waiting = space.waitFor(10).then(() => (ended = true));
+    await new Promise((resolve) => setTimeout(resolve, 20));
+    expect(ended).toBe(false);
+    files.free = 10;
+    await waiting;
+    files.free = 0;
+    const second = space.waitFor(10);
+    space.close();
+    await second;
+  });
+});

@@ -1,0 +1,59 @@
+// The free space that the table reports for its file, and how the system reads it.
+import { readFileSync, truncateSync } from "node:fs";
+import { totalmem } from "node:os";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { RecordWriter, writeBody } from "../../../../storage-node/engine/codec.ts";
+import { Table, type TableChange } from "../../../../storage-node/engine/table/table.ts";
+import { writeTableKey, writeTableValue, NEVER } from "../../../../storage-node/engine/table/format.ts";
+import { value } from "../../../contract/engine.ts";
+import { removeDirectory, temporaryDirectory } from "../../../support/engine/harness.ts";
+
+test("deleting most of the small values frees pages", async () => {
+  const directory = await temporaryDirectory();
+  const table = Table.open(directory, { mapBytes: 2 ** 30, stuckMs: 10_000 });
+  const commit = async (text: string | null, keys: readonly number[]): Promise<void> => {
+    await table.commit({ changes: keys.map((key) => change(key, text)) });
+    table.refresh();
+  };
+  const keys = Array.from({ length: 2_000 }, (_, key) => key);
+  await commit("v".repeat(1_000), keys);
+  const before = table.space().free;
+  await commit(
+    null,
+    keys.filter((key) => key % 10 > 0),
+  );
+  await commit(null, []); // LMDB counts pages as free one transaction later
+  expect(table.space().free - before).toBeGreaterThan(1_500_000);
+  await table.close();
+  await removeDirectory(directory);
+});
+
+test.runIf(process.platform === "linux")(
+  "a table that is larger than the memory is read without read-ahead",
+  async () => {
+    const directory = await temporaryDirectory();
+    const isRandom = async (): Promise<boolean> => {
+      const table = Table.open(directory, { mapBytes: 2 ** 40, stuckMs: 10_000 });
+      const maps = readFileSync("/proc/self/smaps", "utf8").split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m);
+      await table.close();
+      return maps.some((map) => map.includes(`${directory}/data.mdb`) && /^VmFlags:.* rr /m.test(map));
+    };
+    expect(await isRandom()).toBe(false);
+    truncateSync(join(directory, "data.mdb"), 2 * totalmem());
+    expect(await isRandom()).toBe(true);
+    await removeDirectory(directory);
+  },
+);
+
+/** Stores a register. */
+function change(key: number, text: string | null): TableChange {
+  const body = new RecordWriter(2_048);
+  writeBody(body, value(1, text));
+  const writer = new RecordWriter(4_096);
+  writeTableKey(writer, 7, `key ${String(key).padStart(6, "0")}`);
+  const { length } = writer;
+  writeTableValue(writer, 0, { body: { bytes: body.buffer, start: 0, end: body.length }, leftOut: false });
+  const { buffer } = writer;
+  return { key: buffer.subarray(0, length), value: buffer.subarray(length, writer.length), oldRemovableFrom: NEVER };
+}

@@ -1,0 +1,279 @@
+// The storage engine in memory, for the simulator and for tests. It has no clock and no files.
+//
+// The disk (`MemoryDisk`) outlives the engine, so a test crashes a node like this: drop the engine,
+// and open a new one on the same disk. Records become durable only when the test calls `sync`. To
+// crash in the middle of a write, it calls `syncPartly`, because a crash may keep any first part of
+// what was appended.
+
+import { assert } from "../../../shared/assert.ts";
+import {
+  compare,
+  compareKeys,
+  nextKey,
+  type Incarnation,
+  type StoredRecord,
+  type Version,
+} from "../../../shared/model/record.ts";
+import {
+  blankControlState,
+  cloneControlState,
+  slotState,
+  takeEffect,
+} from "../../../storage-node/engine/control-state.ts";
+import type {
+  ControlState,
+  Engine,
+  EngineEvents,
+  KeyRange,
+  ListedEntry,
+  Room,
+  ScannedPage,
+  ScanRange,
+  WalRecord,
+} from "../../../storage-node/engine/engine.ts";
+import { SlotParts } from "../../../storage-node/engine/range-digests.ts";
+import { pageOf } from "../../../storage-node/engine/sorted.ts";
+import {
+  addContribution,
+  contributionOf,
+  type Contribution,
+  emptySummary,
+  type PartsPage,
+  type SlotCounts,
+  type SlotSummary,
+} from "../../../storage-node/engine/slot-summary.ts";
+
+/** Registers that one page of a scan looks at. Few, so that the simulator also sees short pages. */
+const LOOKS_MAX = 64;
+
+interface Held {
+  readonly record: StoredRecord;
+  readonly counted: Contribution;
+}
+
+/** The registers of one slot. */
+class MemorySlot {
+  readonly #registers = new Map<string, Held>();
+  readonly summary = emptySummary();
+  #sorted: string[] | undefined;
+  #parts: SlotParts | undefined;
+  /** Whether a value with an expiry was ever written. */
+  #expiring = false;
+
+  read(key: string): StoredRecord | undefined {
+    return this.#registers.get(key)?.record;
+  }
+
+  write(key: string, record: StoredRecord, purged: Version): void {
+    const old = this.#registers.get(key);
+    if (old) addContribution(this.summary, old.counted, -1);
+    else this.#sorted = undefined;
+    if (record.expiresAt !== 0) this.#expiring = true;
+    const held = { record, counted: contributionOf(key, record, purged) };
+    this.#registers.set(key, held);
+    addContribution(this.summary, held.counted, 1);
+    this.#parts?.changed(key, old?.counted.digest, held.counted.digest);
+  }
+
+  remove(key: string): void {
+    const old = this.#registers.get(key);
+    if (!old) return;
+    this.#registers.delete(key);
+    this.#sorted = undefined;
+    addContribution(this.summary, old.counted, -1);
+    this.#parts?.changed(key, old.counted.digest, undefined);
+  }
+
+  /** Forgets tombstones up to a version. */
+  purge(upTo: Version): void {
+    for (const [key, { record }] of this.#registers) {
+      if (record.value === null && compare(record.version, upTo) <= 0) this.remove(key);
+    }
+  }
+
+  page(range: KeyRange, limit: number): ListedEntry[] {
+    this.#sorted ??= [...this.#registers.keys()].sort(compareKeys);
+    return pageOf(this.#sorted, (key) => key, range, limit).map((key) => {
+      const record = this.read(key);
+      assert(record !== undefined, "a listed key has a register");
+      return { key, version: record.version, tombstone: record.value === null, expiresAt: record.expiresAt, record };
+    });
+  }
+
+  partsPage(after: string | undefined, keysMax: number, purged: Version): PartsPage {
+    this.#parts ??= new SlotParts();
+    const list = (last: string | undefined, limit: number): ListedEntry[] =>
+      this.page({ from: last === undefined ? "" : nextKey(last) }, limit);
+    return this.#parts.page(after, keysMax, { list, purged });
+  }
+
+  expired(time: number, limit: number): ListedEntry[] {
+    const due = ({ expiresAt }: ListedEntry): boolean => expiresAt !== 0 && expiresAt <= time;
+    return this.#expiring ? this.page({ from: "" }, this.#registers.size).filter(due).slice(0, limit) : [];
+  }
+}
+
+/** What a node has on disk. */
+export class MemoryDisk {
+  room: Room = "puts";
+  /** What the next engine reports as `tailCut`. */
+  tailCut = false;
+  /** Do not change it. Engines hand out copies. */
+  readonly control: ControlState;
+  /**
+   * The engine that was opened last. Older ones belong to crashed processes and can no longer
+   * write.
+   */
+  owner: MemoryEngine | undefined;
+  readonly #slots: (MemorySlot | undefined)[] = [];
+  #position = 0;
+
+  constructor(incarnation: Incarnation) {
+    this.control = blankControlState(incarnation);
+  }
+
+  /** Number of records that were ever made durable. */
+  get position(): number {
+    return this.#position;
+  }
+
+  /** Makes one record durable. */
+  apply(record: WalRecord): void {
+    this.#position++;
+    if (record.type !== "write") return takeEffect(this, this.control, record);
+    this.slot(record.slot).write(record.key, record.record, slotState(this.control, record.slot).purged);
+  }
+
+  remove(slot: number, keys: readonly string[]): void {
+    for (const key of keys) this.slot(slot).remove(key);
+  }
+
+  purge(slot: number, upTo: Version): void {
+    this.slot(slot).purge(upTo);
+  }
+
+  wipe(slot: number): void {
+    this.#slots[slot] = undefined;
+  }
+
+  slot(slot: number): MemorySlot {
+    return (this.#slots[slot] ??= new MemorySlot());
+  }
+
+  register(slot: number, key: string): StoredRecord | undefined {
+    return this.slot(slot).read(key);
+  }
+}
+
+/** Opening an engine takes the disk away from the previous one. */
+export class MemoryEngine implements Engine {
+  readonly recovered: ControlState;
+  readonly tailCut: boolean;
+  readonly lastHandle = -1;
+  readonly uncounted = 0;
+  readonly #disk: MemoryDisk;
+  readonly #events: EngineEvents;
+  #buffer: WalRecord[] = [];
+
+  constructor(disk: MemoryDisk, events: EngineEvents) {
+    this.#disk = disk;
+    this.#events = events;
+    this.recovered = cloneControlState(disk.control);
+    this.tailCut = disk.tailCut;
+    disk.owner = this;
+  }
+
+  get position(): number {
+    return this.#disk.position;
+  }
+
+  get room(): Room {
+    return this.#disk.room;
+  }
+
+  /** Number of records that were appended and are not durable yet. */
+  get unsynced(): number {
+    return this.#buffer.length;
+  }
+
+  read(slot: number, key: string): StoredRecord | undefined {
+    return this.#disk.register(slot, key);
+  }
+
+  version(slot: number, key: string): Version | undefined {
+    return this.read(slot, key)?.version;
+  }
+
+  locate(): undefined {
+    return undefined;
+  }
+
+  list(slot: number, after: string | undefined, limit: number): ListedEntry[] {
+    return this.#disk.slot(slot).page({ from: after === undefined ? "" : nextKey(after) }, limit);
+  }
+
+  scan(slot: number, range: ScanRange, limit: number): ScannedPage {
+    const page = this.#disk.slot(slot).page(range, LOOKS_MAX);
+    const found = page.filter(({ tombstone, version }) => !tombstone || compare(version, range.leavesOut) > 0);
+    const entries = found.slice(0, limit);
+    if (found.length > limit) return { entries, next: entries.at(-1)?.key };
+    return { entries, next: page.length < LOOKS_MAX ? undefined : page.at(-1)?.key };
+  }
+
+  expired(slot: number, time: number, limit: number): ListedEntry[] {
+    return this.#disk.slot(slot).expired(time, limit);
+  }
+
+  summary(slot: number): SlotSummary {
+    return { ...this.#disk.slot(slot).summary };
+  }
+
+  parts(slot: number, after: string | undefined, keysMax: number): PartsPage {
+    return this.#disk.slot(slot).partsPage(after, keysMax, slotState(this.#disk.control, slot).purged);
+  }
+
+  counts(slot: number): SlotCounts {
+    return this.#disk.slot(slot).summary;
+  }
+
+  mayHold(slot: number): boolean {
+    const { keys, tombstones } = this.counts(slot);
+    return keys + tombstones > 0;
+  }
+
+  accepts(_bytes: number): boolean {
+    return true;
+  }
+
+  append(records: readonly WalRecord[]): number {
+    for (const record of records) this.#buffer.push(record);
+    return this.#disk.position + this.#buffer.length;
+  }
+
+  /**
+   * Makes everything that was appended durable, and reports it. Does nothing if another engine has
+   * the disk.
+   */
+  sync(): void {
+    if (this.#buffer.length === 0) return;
+    if (this.syncPartly(this.#buffer.length)) this.#events.durable(this.#disk.position);
+  }
+
+  /**
+   * Makes the first `count` waiting records durable without reporting them, as a crash may do.
+   * @returns false if another engine has the disk. Then nothing was written.
+   */
+  syncPartly(count: number): boolean {
+    if (this.#disk.owner !== this) return false;
+    const kept = this.#buffer;
+    this.#buffer = kept.slice(count);
+    for (const record of kept.slice(0, count)) this.#disk.apply(record);
+    return true;
+  }
+
+  close(): Promise<void> {
+    this.sync();
+    if (this.#disk.owner === this) this.#disk.owner = undefined;
+    return Promise.resolve();
+  }
+}

@@ -1,0 +1,78 @@
+// Decides in which order vitest runs the test files.
+//
+// Some files compute, and keep a core busy. Others start real processes, and mostly wait. Both
+// kinds begin at once and are spread over the whole run, the longest files first. So there is
+// always something to compute while others wait, and no long file begins at the end.
+import path from "node:path";
+import { BaseSequencer, type TestSpecification } from "vitest/node";
+
+/**
+ * How long the slowest files take on two cores. The list is fixed, because a fresh clone has no
+ * times of earlier runs.
+ */
+const SECONDS: Readonly<Record<string, number>> = {
+  "test/cluster/releases/upgrade.test.ts": 90,
+  "test/cluster/up.test.ts": 80,
+  "test/console/console.test.ts": 50,
+  "test/cluster/failover/standby.test.ts": 40,
+  "test/docs/examples.test.ts": 40,
+  "test/cluster/failover/etcd.test.ts": 28,
+  "test/cluster/failover/topology.test.ts": 25,
+  "test/cluster/failover/kill.test.ts": 25,
+  "test/cluster/demo.test.ts": 24,
+  "test/cluster/waiting.test.ts": 20,
+  "test/cluster/failover/etcd-agreement.test.ts": 20,
+  "test/cluster/releases/package.test.ts": 20,
+  "test/cluster/failover/recover.test.ts": 19,
+  "test/cluster/failover/chaos.test.ts": 17,
+  "test/cluster/security.test.ts": 17,
+  "test/cluster/bootstrap.test.ts": 16,
+  "test/console/signed-in.test.ts": 15,
+  "test/cluster/failover/repair.test.ts": 12,
+  "test/cluster/rest.test.ts": 10,
+  "test/cluster/releases/release-fixtures.test.ts": 7,
+  "test/cluster/client.test.ts": 7,
+  "test/cluster/join.test.ts": 7,
+  "test/cluster/node-server.test.ts": 7,
+  "test/simulation/mutation.test.ts": 25,
+  "test/simulation/simulation.test.ts": 25,
+  "test/clients/bullmq-kills.test.ts": 25,
+  "test/simulation/steps.test.ts": 18,
+  "test/storage-node/engine/power-cut.test.ts": 16,
+  "test/coordinator/core/ring/placement.test.ts": 15,
+  "test/storage-node/engine/wal/log-damage.test.ts": 8,
+  "test/storage-node/engine/engine.test.ts": 7,
+  "test/clients/keyv.test.ts": 7,
+  "test/simulation/etcd.test.ts": 6,
+  "test/simulation/checkers/linearizability-random.test.ts": 5,
+  "test/clients/failover.test.ts": 5,
+  "test/clients/bullmq.test.ts": 3,
+  "test/simulation/world/world.test.ts": 5,
+};
+const SECONDS_OTHERWISE = 1;
+
+export class LongestFirst extends BaseSequencer {
+  override sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const waits = ({ moduleId }: TestSpecification): boolean => /\/test\/(?:cluster|console|docs)\//.test(moduleId);
+    const kinds = [files.filter(waits), files.filter((file) => !waits(file))];
+    const placed = kinds.flatMap((kind) => this.#places(kind));
+    return Promise.resolve(placed.toSorted((a, b) => a.at - b.at).map(({ file }) => file));
+  }
+
+  /** For each file: after which share of the total time of its kind it begins. */
+  #places(files: readonly TestSpecification[]): { readonly file: TestSpecification; readonly at: number }[] {
+    const sorted = files.toSorted((a, b) => this.#seconds(b) - this.#seconds(a));
+    const total = sorted.reduce((sum, file) => sum + this.#seconds(file), 0);
+    let before = 0;
+    return sorted.map((file) => {
+      const at = before / total;
+      before += this.#seconds(file);
+      return { file, at };
+    });
+  }
+
+  #seconds({ moduleId }: TestSpecification): number {
+    const name = path.relative(this.ctx.config.root, moduleId).replaceAll(path.sep, "/");
+    return SECONDS[name] ?? SECONDS_OTHERWISE;
+  }
+}
