@@ -3,9 +3,9 @@
 //
 // Each mark reads that key. So the follower notices a cluster that is down, emptied or rolled back,
 // and a switchover (switchover.ts).
-import { setTimeout as sleep } from "node:timers/promises";
 import type { KvClient } from "../../shared/client/client.ts";
 import { Entry } from "../../shared/client/entry.ts";
+import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
 import { KeyTable } from "../../shared/model/key-hash-table.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
@@ -37,12 +37,12 @@ export class ClusterCopy implements Copy {
   readonly #kv: KvClient;
   readonly #report: (text: string) => void;
   readonly #released = new AbortController();
+  readonly #closing = new AbortController();
   /** The keys of a full copy while it is being made, if others may be there. */
   #seen: KeyTable | undefined;
   /** What `FOLLOW_KEY` has, unless another process has changed it. */
   #checkpoint = "";
   #name = "";
-  #isClosed = false;
 
   /** @param report Gets transient problems. */
   constructor(kv: KvClient, report: (text: string) => void) {
@@ -94,7 +94,7 @@ export class ClusterCopy implements Copy {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.#closing.abort();
     await this.#kv.close();
   }
 
@@ -115,18 +115,15 @@ export class ClusterCopy implements Copy {
   async #store({ key, value, expiresAt }: WatchedChange): Promise<void> {
     if (key === FOLLOW_KEY || key === SWITCHOVER_KEY || this.released.aborted) return;
     const expiry = expiresAt === undefined ? {} : { expiresAt: new Date(expiresAt) };
-    for (;;) {
-      try {
-        if (value === null) await this.#kv.delete(key, { ...WRITE, found: false });
-        else await this.#kv.put(key, contentOf(key, value), { ...WRITE, ...expiry });
-        return;
-      } catch (error) {
-        const isTransient = error instanceof KvError && (error.retryable || error.outcome === "unknown");
-        if (!isTransient || this.#isClosed) throw error;
-        this.#report(`cannot write to the other cluster: ${error.message}; trying again`);
-        await sleep(RETRY_MS);
-      }
-    }
+    const write = async (): Promise<void> => {
+      if (value === null) await this.#kv.delete(key, { ...WRITE, found: false });
+      else await this.#kv.put(key, contentOf(key, value), { ...WRITE, ...expiry });
+    };
+    await retryTransient(write, {
+      pauseMs: RETRY_MS,
+      signal: this.#closing.signal,
+      onRetry: ({ message }) => this.#report(`cannot write to the other cluster: ${message}; trying again`),
+    });
   }
 
   /** Keys that were deleted while no follower ran. */

@@ -4,9 +4,9 @@
 // About once a second, the copy makes everything up to a cursor durable. Only then is that cursor
 // acknowledged to the leader, so `status` shows what is stored and not what was sent. After an
 // error, the copy is opened again, and the feed resumes from its last mark.
-import { setTimeout as sleep } from "node:timers/promises";
 import { ChangeFeed, type ReachedCursor } from "../../shared/client/change-feed.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
+import { isTransient, retryTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
@@ -74,15 +74,15 @@ export class Follower {
 
   /** Runs until the signal aborts. @throws KvError if trying again does not help */
   async run(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
-      try {
-        await this.#follow(signal);
-      } catch (error) {
-        if (error instanceof KvError && !error.retryable && error.outcome !== "unknown") throw error;
-        this.#report(`${(error as Error).message}; trying again`);
-        await sleep(RETRY_MS, undefined, { signal }).catch(() => {});
-      }
-    }
+    await retryTransient(() => this.#follow(signal), {
+      pauseMs: RETRY_MS,
+      signal,
+      shouldRetry: mayRecover,
+      onRetry: ({ message }) => this.#report(`${message}; trying again`),
+    }).catch((error: Error) => {
+      if (!mayRecover(error)) throw error;
+      this.#report(error.message); // the signal has ended the retries
+    });
   }
 
   async #follow(signal: AbortSignal): Promise<void> {
@@ -123,8 +123,8 @@ export class Follower {
           const asOfMs = Math.min(monotonicMs(), reached.asOfMs + LATENCY_MS_MAX);
           next(() => this.#reached({ ...reached, asOfMs }));
         },
-        failed: (error, mayPass) => {
-          if (mayPass) this.#report(error.message);
+        failed: (error, willRetry) => {
+          if (willRetry) this.#report(error.message);
           else end(error.code === "BAD_REQUEST" && since !== undefined ? ofAnotherCluster() : error);
         },
       });
@@ -160,6 +160,11 @@ export class Follower {
     this.#isWhole = true;
     reached.acknowledge();
   }
+}
+
+/** Errors of the file system count as transient, such as a full disk. */
+function mayRecover(error: unknown): boolean {
+  return !(error instanceof KvError) || isTransient(error);
 }
 
 function ofAnotherCluster(): KvError {

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ChangeFeed } from "../../shared/client/change-feed.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
+import { isTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
@@ -82,7 +83,7 @@ function isOnSameTimeline(copied: Cursor, current: Cursor): boolean {
 }
 
 function transientText(error: unknown): string {
-  if (error instanceof KvError && (error.retryable || error.outcome === "unknown")) return error.message;
+  if (isTransient(error)) return error.message;
   throw error;
 }
 
@@ -124,7 +125,7 @@ class SourceWrites implements Disposable {
           if (!this.#reached) this.needed = highest(this.needed, cursor?.version ?? ZERO);
           this.#reached = { cursor, asOfMs };
         },
-        failed: (error, mayPass) => (this.#error = mayPass ? undefined : error),
+        failed: (error, willRetry) => (this.#error = willRetry ? undefined : error),
       },
     );
     this.#feed.start();

@@ -7,6 +7,7 @@ import { monotonicMs } from "../process/clock.ts";
 import type { WatchAnswer, WatchedChange } from "../protocol/client-messages.ts";
 import { resumeFields, withTimeline } from "../protocol/cursor.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
+import { isTransient } from "./requests/retry-transient.ts";
 import { backoffMs } from "./requests/retry.ts";
 import type { Session } from "./connection/session.ts";
 
@@ -38,9 +39,9 @@ export interface FeedListener {
   reached(reached: ReachedCursor): void;
   /**
    * The connection has ended. Unless the listener closes the feed, it tries again.
-   * @param mayPass Whether that can help
+   * @param isTransient Whether that can help
    */
-  failed(error: KvError, mayPass: boolean): void;
+  failed(error: KvError, isTransient: boolean): void;
 }
 
 interface FeedOptions {
@@ -115,7 +116,7 @@ export class ChangeFeed {
     for (let attempt = 0; !this.#isClosed; attempt++) {
       const error = await this.#follow();
       if (this.#isClosed) return;
-      this.#listener.failed(error, isPassing(error, this.#wasAccepted));
+      this.#listener.failed(error, canReconnect(error, this.#wasAccepted));
       if (!this.#isClosed) await new Promise((resolve) => setTimeout(resolve, backoffMs(attempt)));
     }
   }
@@ -185,7 +186,7 @@ export class ChangeFeed {
 }
 
 /** Whether it helps to try again. @param hasWorked Whether the watch was connected before */
-function isPassing({ code, retryable, outcome }: KvError, hasWorked: boolean): boolean {
-  if (code === "OVERLOADED") return hasWorked;
-  return retryable || outcome === "unknown" || code === "NODE_UNREACHABLE";
+function canReconnect(error: KvError, hasWorked: boolean): boolean {
+  if (error.code === "OVERLOADED") return hasWorked;
+  return error.code === "NODE_UNREACHABLE" || isTransient(error);
 }

@@ -168,7 +168,7 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
       reset: (isRewound) => this.#reset(isRewound),
       changed: (changes) => this.#changed(changes),
       reached: ({ asOfMs }) => this.#reached(asOfMs),
-      failed: (error, mayPass) => this.#failed(error, mayPass),
+      failed: (error, isTransient) => this.#failed(error, isTransient),
     });
     this.#feed.start();
   }
@@ -217,12 +217,12 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
     return true;
   }
 
-  #failed(error: KvError, mayPass: boolean): void {
+  #failed(error: KvError, isTransient: boolean): void {
     this.#error = error;
-    if (this.#hasBegun && !mayPass) {
+    if (this.#hasBegun && !isTransient) {
       this.#isRewound = true; // such as after the cluster was replaced
       this.#feed?.startOver();
-    } else if (!this.#hasBegun && (!mayPass || error.code === "NO_LEADER")) this.close();
+    } else if (!this.#hasBegun && (!isTransient || error.code === "NO_LEADER")) this.close();
   }
 
   /** Keeps what it has, and looks again later. */

@@ -92,7 +92,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
         reset: (isRewound) => this.#reset(isRewound),
         changed: (changes) => this.#changed(changes),
         reached: ({ cursor }) => this.#reached(cursor),
-        failed: (error, mayPass) => void (mayPass || this.#end(error)),
+        failed: (error, isTransient) => void (isTransient || this.#end(error)),
       },
     );
     this.#feed.start();

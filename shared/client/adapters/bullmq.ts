@@ -9,6 +9,7 @@ import { randomUUID } from "node:crypto";
 import { KvError } from "../../errors.ts";
 import type { Atomic } from "../atomic.ts";
 import type { KvClient } from "../client.ts";
+import { retryTransient } from "../requests/retry-transient.ts";
 import type { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";
 import { newJobKeys } from "./bullmq/operations/jobs.ts";
@@ -39,13 +40,10 @@ export function bullmqBackend(
 }
 
 async function connected(connect: () => Promise<KvClient>): Promise<KvClient> {
-  for (;;) {
-    try {
-      return await connect();
-    } catch (error) {
-      if (!(error instanceof KvError && error.retryable)) throw error;
-    }
-  }
+  return await retryTransient(() => connect(), {
+    pauseMs: 0,
+    shouldRetry: (error) => error instanceof KvError && error.retryable,
+  });
 }
 
 /** What `addJob` uses of BullMQ's `Queue`. */
