@@ -77,9 +77,7 @@ async function obstacleTo(source: SourceWrites, target: KvClient): Promise<strin
 /** Versions of other epochs prove nothing: the source may have gone back to older data (W7). */
 function isOnSameTimeline(copied: Cursor, current: Cursor): boolean {
   const isOlderFollower = copied.timeline === undefined;
-  return (
-    copied.version[0] === current.version[0] && (isOlderFollower || copied.timeline?.name === current.timeline?.name)
-  );
+  return copied.version[0] === current.version[0] && (isOlderFollower || copied.timeline === current.timeline);
 }
 
 function transientText(error: unknown): string {

@@ -42,7 +42,6 @@ import { NodeReplacement, type ReplacementTimes } from "./repair/replace-node.ts
 import { settleDoubts } from "./repair/settle.ts";
 import { detectFailures } from "./replicas/failure-detector.ts";
 import type { Links } from "./replicas/links.ts";
-import type { LogPositions } from "./replicas/log-positions.ts";
 import { hasZones } from "./ring/zone-report.ts";
 import { Peers } from "./replicas/peers.ts";
 import { Slot } from "./sequencer/slot.ts";
@@ -51,7 +50,7 @@ import { DoubtTotals } from "./sequencer/in-doubt.ts";
 import type { DedupTable } from "./sequencer/dedup.ts";
 import type { ClientNumber } from "./sequencer/operation.ts";
 import { type Paused, Sequencer } from "./sequencer/sequencer.ts";
-import { expireCursors, timelineOf } from "./watch/timelines.ts";
+import { expireCursors } from "./watch/timelines.ts";
 
 /** For a planned hand-over: time for running operations, and then for the standby. */
 const DRAIN_MS = 200;
@@ -163,7 +162,6 @@ export class Leader {
     };
     const stateLog = new StateLog(host.agreement, leading, won, (state) => this.#accepted(state));
     voters.logs.follow(won.state);
-    voters.logs.beginTimeline(timelineOf(won.state, won.epoch));
     const doubts = new DoubtTotals();
     const hasJournal = won.state.journals === true;
     const options = { epoch: won.epoch, changes: this.slotChanges, hasJournal, doubts, disabledRules };
@@ -226,10 +224,6 @@ export class Leader {
 
   get state(): ClusterState {
     return this.epoch.state;
-  }
-
-  get logs(): LogPositions {
-    return this.#host.voters.logs;
   }
 
   get active(): boolean {

@@ -1,27 +1,19 @@
 // The position of a watcher, as applications save it:
 //
-//   3.1042-5f0c2a91.9be2c1f0.417
-//
-// That is a version, the cluster, and the name and position of the leader's timeline (W7).
+//   3.1042-5f0c2a91.9be2c1f0      version, cluster, and the timeline of that version's epoch (W7)
 //
 // Older coordinators refuse a cursor with a timeline, and give out none. So the protocol carries the
 // timeline in a field of its own, which they ignore.
 import { type ClusterId, format, parsePair, type Version } from "../model/record.ts";
 
 const CLUSTER_CHARS = 8;
-const CURSOR = /^(\d+\.\d+)-([\w-]{1,8})(?:\.(\w{1,8})\.(\d{1,15}))?$/;
-
-export interface Timeline {
-  readonly name: string;
-  /** The voters had stored this position when the cursor was made. */
-  readonly position: number;
-}
+const CURSOR = /^(\d+\.\d+)-([\w-]{1,8})(?:\.(\w{1,8}))?$/;
 
 export interface Cursor {
   readonly version: Version;
   /** As `cursorCluster` returns it. */
   readonly cluster: string;
-  readonly timeline: Timeline | undefined;
+  readonly timeline: string | undefined;
 }
 
 /** How a cursor names its cluster. */
@@ -34,19 +26,14 @@ export function formatCursor(version: Version, cluster: string): string {
   return `${format(version)}-${cluster}`;
 }
 
-export function formatTimeline({ name, position }: Timeline): string {
-  return `${name}.${position}`;
-}
-
 export function withTimeline(cursor: string, timeline: string | undefined): string {
   return timeline === undefined ? cursor : `${cursor}.${timeline}`;
 }
 
 /** Undefined if the text is no cursor. */
 export function parseCursor(text: string): Cursor | undefined {
-  const [, pair = "", cluster = "", name, position] = CURSOR.exec(text) ?? [];
+  const [, pair = "", cluster = "", timeline] = CURSOR.exec(text) ?? [];
   const version = parsePair(pair);
-  const timeline = name === undefined ? undefined : { name, position: Number(position) };
   return version && { version, cluster, timeline };
 }
 
@@ -54,5 +41,5 @@ export function parseCursor(text: string): Cursor | undefined {
 export function resumeFields(since: string): { readonly since: string; readonly timeline?: string } {
   const cursor = parseCursor(since);
   if (cursor?.timeline === undefined) return { since };
-  return { since: formatCursor(cursor.version, cursor.cluster), timeline: formatTimeline(cursor.timeline) };
+  return { since: formatCursor(cursor.version, cursor.cluster), timeline: cursor.timeline };
 }

@@ -211,7 +211,7 @@ export const OPERATIONS = {
       since: { type: "text", optional: true, charsMax: 64, about: "the cursor of an earlier change, or `now`" },
       follower: { type: "text", optional: true, charsMax: 256, about: "what copies all keys: `status` names it" },
       /** That of `since` (cursor.ts). */
-      timeline: { type: "text", optional: true, charsMax: 32 },
+      timeline: { type: "text", optional: true, charsMax: 8 },
       /** The follower returns the `token` of each cursor that it has stored. */
       acknowledges: FLAG,
     },

@@ -16,30 +16,17 @@ import { installVirtualTime } from "./world/virtual-time.ts";
 import { World } from "./world/world.ts";
 
 type State = Record<string, string>;
-const STEPS = [
-  "put a",
-  "put b",
-  "delete a",
-  "restart",
-  "copy",
-  "snapshot",
-  "put back",
-  "save cursor",
-  "check",
-] as const;
+const STEPS = ["put a", "put b", "delete a", "restart", "copy", "put back", "save cursor", "check"] as const;
 type Step = (typeof STEPS)[number];
 
 /** A client ignores a lower epoch for three seconds, and then backs off for up to one. */
 const RECOVERY_MS = 8_000;
-/** The loss of a write is noticed by cursors from this much later. */
-const UNNOTICED_MS = 3_000;
 
 class History {
   readonly #world: World;
   readonly #kv: KvClient;
   #state: State = {};
   #values = 0;
-  #isSnapshot = false;
   #backup: { readonly state: State; readonly disks: readonly SimulatedNode["disk"][] } | undefined;
   #saved: { readonly state: State; readonly cursor: string; mayExpire: boolean } | undefined;
 
@@ -70,12 +57,10 @@ class History {
     const [verb, key = ""] = step.split(" ");
     if (step === "restart") this.#whileStopped(() => {});
     else if (step === "copy") this.#whileStopped(() => this.#copy());
-    else if (step === "snapshot") await this.#snapshot();
     else if (step === "put back") this.#whileStopped(() => this.#putBack());
     else if (step === "save cursor") this.#saved = { ...(await this.#catchUp({})), mayExpire: false };
     else if (verb === "put") await this.#kv.put(key, (this.#state[key] = String(++this.#values)));
     else if (verb === "delete") await this.#kv.delete(key).then(() => delete this.#state[key]);
-    if (this.#isSnapshot && step !== "snapshot") await sleep(UNNOTICED_MS);
     await sleep(100); // a write is not sent on a connection that is about to be reported as lost
   }
 
@@ -86,14 +71,6 @@ class History {
     change();
     for (const address of world.nodes.keys()) world.startNode(address);
     world.startCoordinator();
-  }
-
-  /** Of the running cluster, in the middle of an epoch. */
-  async #snapshot(): Promise<void> {
-    await this.#kv.get("a");
-    await sleep(100); // all replicas have the last write
-    this.#copy();
-    this.#isSnapshot = true;
   }
 
   #copy(): void {
@@ -155,19 +132,15 @@ async function play(steps: readonly Step[], without: readonly string[] = []): Pr
 
 test("W7: watchers end with the cluster's state, and a cursor only expires if its history is lost", async () => {
   const some = fc.array(fc.constantFrom(...STEPS), { maxLength: 6, size: "max" });
-  const histories = fc
-    .tuple(some, fc.constantFrom<Step>("copy", "snapshot"), some, some)
-    .map(([a, backup, b, c]): Step[] => [...a, backup, ...b, "put back", ...c]);
+  const histories = fc.tuple(some, some, some).map(([a, b, c]): Step[] => [...a, "copy", ...b, "put back", ...c]);
   await fc.assert(
     fc.asyncProperty(histories, (steps) => play(steps)),
     { numRuns: LONG ? 1_000 : 20 },
   );
 });
 
-test.each<[string, Step[]]>([
-  ["a version that is given out twice hides a change", ["copy", "put a", "check", "put back", "put a"]],
-  ["a write after a snapshot of the running cluster is never undone", ["snapshot", "put a", "put back"]],
-])("without W7, %s", async (_what, steps) => {
+test("without W7, a version that is given out twice hides a change", async () => {
+  const steps: Step[] = ["copy", "put a", "save cursor", "check", "put back", "put a"];
   await play(steps);
   await expect(play(steps, ["W7"])).rejects.toThrow("the live copy");
 });

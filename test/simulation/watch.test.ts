@@ -240,14 +240,14 @@ test("W7: a cursor without a timeline stays valid, and so does one from before t
   const first = new Listener(world);
   world.runUntil(() => first.cursor !== undefined);
   const { cursor: since, timeline } = first.lines.findLast((line) => line["cursor"] !== undefined) ?? {};
-  expect(timeline).toMatch(/^\w{8}\.\d+$/);
+  expect(timeline).toMatch(/^\w{8}$/);
   const resets = (request: Message): boolean => {
     const again = new Listener(world, request);
     world.runUntil(() => again.cursor !== undefined);
     return again.lines.some(isReset);
   };
   elect();
-  expect([{ since }, { since, timeline }, { since, timeline: "other.0" }].map(resets)).toEqual([false, false, true]);
+  expect([{ since }, { since, timeline }, { since, timeline: "other" }].map(resets)).toEqual([false, false, true]);
   for (let count = 0; count < 100; count++) elect();
   expect(resets({ since, timeline })).toBe(false);
 });

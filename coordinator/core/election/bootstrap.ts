@@ -14,7 +14,6 @@ import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import { type Ballot, type ClusterId, isZone, type OwnerId } from "../../../shared/model/record.ts";
 import type { Links } from "../replicas/links.ts";
 import { FIRST_STAMP } from "../replicas/peers.ts";
-import { withNewTimeline } from "../watch/timelines.ts";
 import type { Agreement, WonEpoch } from "./agreement.ts";
 
 const INIT_TIMEOUT_MS = 2_000;
@@ -55,7 +54,7 @@ export function* bootstrapCluster(
   if (found instanceof KvError) return found;
   if (found.cluster !== null) return belongsToOtherCluster(change.address, found.cluster);
   if (!stillWanted()) return undefined;
-  const state = withNewTimeline(firstState(context, change, found), 1, owner);
+  const state = firstState(context, change, found);
   const { cluster, seed } = state;
   const ballot: Ballot = [1, 1];
   const message = { op: "init", cluster, node: change.node, seed, owner, ballot, state: encodeState(state) };

@@ -4,18 +4,13 @@
 // position of each, and its heartbeats pass on to the voters what has changed. They store it. A new
 // leader hears it from them before it is elected. So a node that starts on an old copy of its data
 // is noticed, also after all processes have restarted.
-//
-// The leader's timeline is stored as one more log, whose position rises with every change of the
-// others. If all nodes have old copies, that tells which cursors are newer than them (W7).
 
-import { type ClusterState, confirmersOf, votesNeeded } from "../../../shared/model/cluster-state.ts";
-import { LOG_POSITIONS_MAX, VOTERS_MAX } from "../../../shared/limits.ts";
+import { type ClusterState, confirmersOf } from "../../../shared/model/cluster-state.ts";
+import { VOTERS_MAX } from "../../../shared/limits.ts";
 import { type LogPosition, OLD_DATA_ACCEPTED } from "../../../shared/model/log-positions.ts";
 
 /** Voters write to their disks what they hear, so they hear it at most this often. */
 const TELL_EVERY_MS = 1_000;
-/** A voter answers before its disk does. */
-const DURABLE_AFTER_MS = 500;
 
 interface Known {
   readonly position: number;
@@ -34,8 +29,6 @@ export class LogPositions {
   /** Those that store the positions, by id. */
   #holders = new Map<string, Holder>();
   #changes = 0;
-  /** That of this leader. Its position is `#changes`, once that has risen above `from`. */
-  #timeline: { readonly name: string; readonly from: number; stored: number } | undefined;
   readonly #isDisabled: boolean;
 
   constructor(disabledRules: ReadonlySet<string> = new Set()) {
@@ -65,27 +58,6 @@ export class LogPositions {
     return this.#isDisabled ? 0 : (this.#logs.get(log)?.position ?? 0);
   }
 
-  /** How far a timeline has got, as far as the voters know. */
-  ofTimeline(name: string): number {
-    return name === this.#timeline?.name ? this.#changes : (this.#logs.get(name)?.position ?? 0);
-  }
-
-  /** This coordinator begins to lead. */
-  beginTimeline(name: string | undefined): void {
-    this.#timeline = name === undefined ? undefined : { name, from: this.#changes, stored: 0 };
-  }
-
-  /** The position of this leader's timeline that a majority has on disk. 0 if there is none yet. */
-  storedOfTimeline(now: number): number {
-    const timeline = this.#timeline;
-    if (!timeline) return 0;
-    const holders = [...this.#holders.values()];
-    const stored = holders.map(({ knows, toldAt }) => (now - toldAt >= DURABLE_AFTER_MS ? knows : 0));
-    const atMajority = stored.toSorted((a, b) => b - a)[votesNeeded(holders) - 1] ?? 0;
-    if (atMajority > timeline.from) timeline.stored = Math.max(timeline.stored, atMajority);
-    return timeline.stored;
-  }
-
   /** A member has said how far its log is, or a voter what it has heard of others. */
   hear(positions: unknown): void {
     if (!Array.isArray(positions)) return;
@@ -101,7 +73,6 @@ export class LogPositions {
     const logs = new Set<string>([
       ...state.members.map(({ incarnation }) => incarnation),
       ...state.voters.map(({ id }) => id),
-      ...(state.timelines ?? []).map(([, name]) => name),
     ]);
     for (const log of this.#logs.keys()) if (!logs.has(log)) this.#logs.delete(log);
     const ids = confirmersOf(state)
@@ -115,11 +86,7 @@ export class LogPositions {
     const holder = this.#holders.get(id);
     if (!holder || holder.knows === this.#changes || now - holder.toldAt < TELL_EVERY_MS) return undefined;
     holder.toldAt = now;
-    const news = [...this.#logs].filter(([, { change }]) => change > holder.knows);
-    // A late answer of a voter can bring back logs that `follow` has dropped. They come last.
-    const positions = news.slice(0, LOG_POSITIONS_MAX - 1).map(([log, { position }]): LogPosition => [log, position]);
-    const timeline = this.#timeline;
-    return timeline && this.#changes > timeline.from ? [...positions, [timeline.name, this.#changes]] : positions;
+    return [...this.#logs].flatMap(([log, { position, change }]) => (change > holder.knows ? [[log, position]] : []));
   }
 
   /** It has answered what it was told when `changes` had this value. */

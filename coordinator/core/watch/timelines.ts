@@ -1,14 +1,11 @@
 // Detects cursors from a history that the cluster has lost (W7).
 //
 // When old data directories are put back, epochs are won a second time, and versions repeat. So each
-// election also records a random name for its epoch, the timeline, and cursors carry it. A copy
-// can also be from the middle of an epoch. So cursors carry a position in their timeline as well, one
-// that the voters have stored (replicas/log-positions.ts).
+// election also records a random name for its epoch, the timeline, and cursors carry it.
 import { type ClusterState, FORMAT_PURGED, type Member } from "../../../shared/model/cluster-state.ts";
 import type { Coroutine } from "../coroutine.ts";
 import type { Cursor } from "../../../shared/protocol/cursor.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
-import type { LogPositions } from "../replicas/log-positions.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
 
 /** The state has the timelines of so many elections. */
@@ -21,20 +18,15 @@ export function withNewTimeline(state: ClusterState, epoch: number, owner: Owner
   return { ...state, timelines: [...(state.timelines ?? []), timeline].slice(-TIMELINES_MAX) };
 }
 
-/** Undefined if an older version has led the epoch. */
+/** Undefined for the first epoch, which cannot repeat, and if an older version has led it. */
 export function timelineOf({ timelines = [] }: ClusterState, epoch: number): string | undefined {
   return timelines.find(([number]) => number === epoch)?.[1];
 }
 
 /** False if there is no evidence: the cursor has no timeline, or is older than all that are kept. */
-export function isOnLostTimeline(
-  { version: [epoch], timeline }: Cursor,
-  state: ClusterState,
-  logs: LogPositions,
-): boolean {
+export function isOnLostTimeline(state: ClusterState, { version: [epoch], timeline }: Cursor): boolean {
   const [oldest = 0] = state.timelines?.at(-TIMELINES_MAX) ?? [];
-  if (timeline === undefined || epoch < oldest) return false;
-  return timeline.name !== timelineOf(state, epoch) || timeline.position > logs.ofTimeline(timeline.name);
+  return timeline !== undefined && epoch >= oldest && timeline !== timelineOf(state, epoch);
 }
 
 /**

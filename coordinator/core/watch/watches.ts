@@ -11,13 +11,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { BATCH_LINE_BYTES, LEASE_MS, WATCHERS_MAX } from "../../../shared/limits.ts";
 import type { FollowerStatus, WatchAnswer, WatchedChange } from "../../../shared/protocol/client-messages.ts";
-import {
-  cursorCluster,
-  formatCursor,
-  formatTimeline,
-  parseCursor,
-  withTimeline,
-} from "../../../shared/protocol/cursor.ts";
+import { cursorCluster, formatCursor, parseCursor, withTimeline } from "../../../shared/protocol/cursor.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import { compare, format, originOf, valueWeight, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Replies } from "../requests/data.ts";
@@ -164,7 +158,7 @@ export class Watches {
       throw new KvError("BAD_REQUEST", text);
     }
     if (cursor.version[0] > epoch.number) return { state: "ahead", since: undefined, isRewound: true };
-    if (isOnLostTimeline(cursor, state, this.leader.logs) && !epoch.disabledRules.has("W7"))
+    if (isOnLostTimeline(state, cursor) && !epoch.disabledRules.has("W7"))
       return { state: "waiting", since: undefined, isRewound: true };
     return { state: "waiting", since: cursor.version, isRewound: false };
   }
@@ -257,7 +251,7 @@ export class Watches {
       if (pending.size > 0) lines.set(prefix, this.#lines([...pending.values()]));
       pending.clear();
     }
-    const cursor = this.#cursorAt(settled);
+    const cursor = formatCursor(settled, cursorCluster(leader.state.cluster));
     for (const watcher of this.#watchers) {
       if (watcher.state === "ahead") continue;
       const { client, id } = watcher;
@@ -269,28 +263,22 @@ export class Watches {
       if (isLive) watcher.since = settled;
       if (!this.#clients.canReceive(client)) continue;
       // Without a cursor it says that this leader is alive.
-      this.#clients.answer(client, id, { ...(isLive && { ...cursor, ...this.#timingFor(client) }), done: false });
+      this.#clients.answer(client, id, { ...(isLive && this.#cursorFields(client, cursor)), done: false });
     }
     this.#told.turn(now, Math.min(...[...this.#passes].map(({ readAt }) => readAt)));
     this.#startPasses();
   }
 
-  #cursorAt(version: Version): Pick<WatchAnswer, "cursor" | "timeline"> {
-    const { state, epoch, logs } = this.leader;
-    const cursor = formatCursor(version, cursorCluster(state.cluster));
-    const name = timelineOf(state, epoch.number);
-    if (name === undefined) return { cursor };
-    return { cursor, timeline: formatTimeline({ name, position: logs.storedOfTimeline(epoch.timers.now) }) };
-  }
-
-  /** What a cursor says to this client alone (W8). */
-  #timingFor(client: ClientNumber): Partial<WatchAnswer> {
-    const { epoch, heartbeats } = this.leader;
+  #cursorFields(client: ClientNumber, cursor: string): Partial<WatchAnswer> {
+    const { state, epoch, heartbeats } = this.leader;
+    const timeline = timelineOf(state, epoch.number);
     const clock = this.#clients.clockOf(client);
     // Once the lease has run out, another leader may be confirming writes (C10).
     const staleMs = Math.max(0, heartbeats.unconfirmedMs - LEASE_MS);
     const token = this.#followers.cursorSent(client, epoch.timers.now);
     return {
+      cursor,
+      ...(timeline !== undefined && { timeline }),
       ...(clock !== undefined && { asOf: Math.floor(clock - staleMs) }),
       ...(token !== undefined && { token }),
     };
