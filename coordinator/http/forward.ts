@@ -4,6 +4,8 @@
 // A request runs here first. If this coordinator does not lead, it is forwarded to the leader, and
 // during a failover it waits for one. It is only sent again if the last attempt certainly had no
 // effect, or if it is a read. A write that may have reached a leader ends with an unknown outcome.
+// It cannot take effect after that (C15): both coordinators of `up` have the same wall clock, so the
+// leader refuses a forwarded request that arrives late.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FastifyReply } from "fastify";
@@ -11,7 +13,14 @@ import { KvError } from "../../shared/errors.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import type { Backend } from "./backend.ts";
-import { askLeader, isFromCoordinator, type LeaderAnswer, payloadOf, sendAnswer } from "./console/relay.ts";
+import {
+  ARRIVE_BY_HEADER,
+  askLeader,
+  isFromCoordinator,
+  type LeaderAnswer,
+  payloadOf,
+  sendAnswer,
+} from "./console/relay.ts";
 import type { PlainReply, PlainRequest, PlainRoute } from "./plain.ts";
 import type { Route } from "./routes.ts";
 
@@ -20,6 +29,10 @@ const WAIT_MS_DEFAULT = 5_000;
 const RETRY_MS = 50;
 /** How often a forwarded request checks that its leader is still the leader. */
 const CHECK_MS = 1_000;
+/** Less than two checks, after which a forwarded request can be given up. */
+const TRANSIT_MS_MAX = 1_500;
+/** How long the leader's own answer may take beyond `timeoutMs`. */
+const ANSWER_MS = 500;
 /** Memory for the bodies of requests that are being forwarded, or wait for a leader. */
 const HELD_BYTES_MAX = 256 * 1024 * 1024;
 
@@ -37,6 +50,8 @@ export class Forwarder {
   route<Kind extends Route | PlainRoute>(route: Kind): Kind {
     const { handle } = route as PlainRoute;
     const forwarding: PlainRoute["handle"] = async (request, reply) => {
+      if (Number(request.headers[ARRIVE_BY_HEADER]) < Date.now())
+        throw new KvError("NO_LEADER", "the forwarded request arrived too late; nothing was done");
       try {
         return await handle(request, reply);
       } catch (error) {
@@ -90,8 +105,14 @@ export class Forwarder {
     const { leader, leaderHttp } = details;
     if (typeof leaderHttp !== "string") return undefined;
     const deposed = this.#watchLeader(leader);
+    const { timeoutMs } = request.query as { readonly timeoutMs?: number };
+    const overdue = new AbortController();
+    const giveUp = (): void => overdue.abort(new Error("timeoutMs has passed"));
+    const timer = timeoutMs === undefined ? undefined : setTimeout(giveUp, timeoutMs + ANSWER_MS);
+    const signal = AbortSignal.any([deposed.signal, overdue.signal]);
+    const arriveBy = Date.now() + Math.min(timeoutMs ?? Infinity, TRANSIT_MS_MAX);
     try {
-      const answer = await askLeader(leaderHttp, request, this.#credentials, deposed.signal);
+      const answer = await askLeader(leaderHttp, request, this.#credentials, { signal, arriveBy });
       if (answer.body === undefined) answer.message.once("close", deposed.stop);
       else deposed.stop();
       return isFromFormerLeader(answer) ? undefined : answer;
@@ -100,6 +121,8 @@ export class Forwarder {
       const isRead = request.method === "GET" || request.method === "HEAD";
       if (error instanceof KvError && (isRead || error.outcome === "failed")) return undefined;
       throw error;
+    } finally {
+      clearTimeout(timer);
     }
   }
 

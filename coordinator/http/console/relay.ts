@@ -16,6 +16,8 @@ import { beginEvents, EVENT_TYPE } from "../watch.ts";
 
 /** The console sets this header. Browsers do not let other sites send it without asking first. */
 export const RELAY_HEADER = "x-holdfast-relay";
+/** From forward.ts: the request must not begin after this time, in ms since 1970. */
+export const ARRIVE_BY_HEADER = "x-holdfast-arrive-by";
 const ASKED = "page";
 const PASSED_ON = "coordinator";
 /** Passed on for an application, whose requests count in the metrics. */
@@ -67,7 +69,7 @@ export async function askLeader(
   leaderHttp: string,
   request: Relayed,
   { tls }: Credentials,
-  signal?: AbortSignal,
+  { signal, arriveBy }: { readonly signal?: AbortSignal; readonly arriveBy?: number } = {},
 ): Promise<LeaderAnswer> {
   const body = payloadOf(request);
   const headers = {
@@ -76,6 +78,7 @@ export async function askLeader(
     ...(body !== undefined && body !== request.body && { "content-type": "application/json" }),
     ...(body !== undefined && { "content-length": String(body.length) }),
     "x-request-id": request.id,
+    ...(arriveBy !== undefined && { [ARRIVE_BY_HEADER]: String(Math.floor(arriveBy)) }),
     [RELAY_HEADER]: isFromPage(request) ? PASSED_ON : PASSED_ON_FOR_APPLICATION,
   };
   // Fastify answers a HEAD with the length of the body that it is given, and drops that body.

@@ -208,3 +208,17 @@ longTest("bodies beyond 256 MiB are refused while they wait for a leader", async
   isLeading = true;
   expect((await Promise.all(puts)).filter(({ status }) => status === 200)).toHaveLength(64);
 });
+
+test("a forwarded write ends at its timeoutMs, and is refused if it arrives after that", async () => {
+  let arriveBy = "";
+  const stalled = await brokenLeader(({ req }) => (arriveBy = String(req.headers["x-holdfast-arrive-by"])));
+  const port = await forwarding(() => ledBy(stalled.address));
+  const answer = await port.ask("PUT", "/keys/late?timeoutMs=300", { body: "old" });
+  expect(answer.status).toBe(504);
+  await expect.poll(() => arriveBy).toMatch(/^\d+$/);
+  const leading = await forwarding(() => WRITTEN);
+  const arriving = (by: string) =>
+    leading.ask("PUT", "/keys/late", { body: "old", headers: { "x-holdfast-arrive-by": by } });
+  expect((await arriving(arriveBy)).status).toBe(503);
+  expect((await arriving(String(Date.now() + 60_000))).status).toBe(200);
+});
