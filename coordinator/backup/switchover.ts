@@ -60,8 +60,11 @@ export async function switchOver(
 async function obstacleTo(source: SourceWrites, target: KvClient): Promise<string | undefined> {
   const text = (await target.get(FOLLOW_KEY))?.text();
   if (text === undefined) {
-    const why = "the other cluster is no copy, or the switchover is done";
-    throw new KvError("BAD_REQUEST", `${why}; to make a copy, run follow --to with an empty cluster`);
+    const isEmpty = (await target.count()).estimate === 0;
+    const next = isEmpty
+      ? "it is empty, so run follow --to first"
+      : "it has data, so check --to, unless an earlier switchover has detached it";
+    throw new KvError("BAD_REQUEST", `the other cluster is no copy of this one; ${next}`);
   }
   const copied = parseCursor(parseCheckpoint(text).cursor ?? "");
   const current = source.cursor();
