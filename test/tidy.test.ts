@@ -79,6 +79,23 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
       file("test/b.test.ts", 'import { x } from "../coordinator/x.ts";'),
     ],
   },
+  clientsStayOutside: {
+    bad: [
+      file("coordinator/redis/a.ts", 'import { x } from "../core/x.ts";'),
+      file("coordinator/shell/io/b.ts", 'import type { x } from "../../server/x.ts";'),
+      file("coordinator/backup/c.ts", 'import { x } from "../core/watch/x.ts";'),
+    ],
+    complaints: 3,
+    good: [
+      file("coordinator/redis/a.ts", 'import { x } from "./server.ts";'),
+      file("coordinator/http/b.ts", 'import { x } from "../core/x.ts";'),
+    ],
+  },
+  citedFilesExist: {
+    bad: [file("shared/net/a.ts", "// See gone.ts."), file("README.md", "It is in `client/a.ts`.")],
+    complaints: 2,
+    good: [file("shared/net/a.ts", '// See ../net/a.ts.\nconst name = "gone.ts";'), file("README.md", "`a.ts`")],
+  },
   noCycles: {
     bad: [
       file("shared/a.ts", 'import { b } from "./b.ts";'),

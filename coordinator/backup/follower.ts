@@ -1,5 +1,5 @@
-// Replicates all changes of a cluster to a copy: a folder (folder-copy.ts), or another cluster
-// (cluster-copy.ts).
+// Replicates all changes of a cluster to a copy: a folder (folder-sink.ts), or another cluster
+// (cluster-sink.ts).
 //
 // About once a second, the copy makes everything up to a cursor durable. Only then is that cursor
 // acknowledged to the leader, so `status` shows what is stored and not what was sent. After an

@@ -1,7 +1,7 @@
 // Finds the coordinator for a shell or a single command.
 //
 // Any coordinator or node will do, because each of them knows the leader. Without `--connect`, the
-// addresses come from home.ts. If the cluster files of a directory lead to two different clusters,
+// addresses come from connection/default-cluster.ts. If the cluster files of a directory lead to two different clusters,
 // the user has to choose.
 
 import { existsSync } from "node:fs";

@@ -78,7 +78,7 @@ interface PlainFlags {
   readonly withParent?: boolean;
   /** For `up`: this process runs in the background, and the cluster survives its death. */
   readonly background?: boolean;
-  /** For `up`: this process is the partner of the first one (partner.ts). */
+  /** For `up`: this process is the partner of the first one (up/co-supervisor.ts). */
   readonly partner?: Seat;
   /** `redis`: offer commands for tests, such as FLUSHALL. */
   readonly devCommands?: boolean;

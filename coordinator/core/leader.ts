@@ -1,9 +1,9 @@
 // Everything that exists while this coordinator leads one epoch. This file creates the parts and
 // connects them:
 //
-//   - slots/ serves reads and writes.
+//   - sequencer/ serves reads and writes.
 //   - replicas/ has the connections to the nodes and knows which of them answer.
-//   - moves/ moves slots when nodes join or leave.
+//   - rebalance/ moves slots when nodes join or leave.
 //   - repair/ keeps replicas equal and replaces dead nodes.
 //   - election/ sends heartbeats and changes the cluster state.
 //

@@ -116,7 +116,7 @@ export class NdjsonReader {
     this.#lineBytesMax = bytes;
   }
 
-  /** From now on, bytes may follow a line (see bytes-behind.ts). */
+  /** From now on, bytes may follow a line (see protocol/trailing-payload.ts). */
   expectBytesBehind(): void {
     this.#mayHaveBytesBehind = true;
   }

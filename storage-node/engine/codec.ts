@@ -7,7 +7,7 @@
 //
 // Numbers are big-endian. Text is stored as UTF-8 and other values as raw bytes. A flag says which,
 // so that a value is returned in the form in which it came. The expiry is there only if a flag says
-// so. Checksums are added in wal-format.ts and table.ts.
+// so. Checksums are added in wal/format.ts and table.ts.
 
 import { assert } from "../../shared/assert.ts";
 import { RawValue, type StoredRecord, valueWeight, type Version, type WireValue } from "../../shared/model/record.ts";

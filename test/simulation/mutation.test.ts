@@ -12,7 +12,7 @@
 //
 // Other rules need rare moments. Tests bring these about, and switch the rules off there: W1 and W4
 // in watch.test.ts, T2, T3 and T7 to T9 in transactions.test.ts, Q2 in quorum-reads.test.ts, C8-before in
-// coordinator/slots/update.test.ts, W7 in timelines.test.ts, and C12 in coordinator/scan.test.ts.
+// core/sequencer/update.test.ts, W7 in timelines.test.ts, and C12 in scan/scan.test.ts.
 import { afterAll, expect, test } from "vitest";
 import { runSeed } from "./run.ts";
 import { QUICK, SLOW } from "./scenarios/planted-bugs.ts";

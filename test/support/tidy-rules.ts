@@ -66,6 +66,33 @@ export const importsPointOneWay: Rule = (files) =>
     return wrong.map(({ target }) => `${file.path}: imports ${target}, which is not ${allowed.join(" or ")}`);
   });
 
+/** The Redis port, the shell and the backup use the cluster as any other client does. */
+export const clientsStayOutside: Rule = (files) =>
+  files
+    .filter((file) => isOurs(file) && /^coordinator\/(?:redis|shell|backup)\//.test(file.path))
+    .flatMap((file) =>
+      importsOf(file)
+        .filter(({ target }) => /^coordinator\/(?:core|server)\//.test(target))
+        .map(({ target }) => `${file.path}: imports ${target}, although it is a client of the cluster`),
+    );
+
+const COMMENT_LINE = /^\s*(?:\/\/|\/?\*)/;
+const CITED_FILE = /(?<![\w/.*>-])[\w./-]*\w(?<!\.d)\.ts\b/g;
+
+/** A source file that a comment or a page cites exists. A citation may be the end of its path. */
+export const citedFilesExist: Rule = (files) => {
+  const exists = (cited: string): boolean => {
+    const end = `/${cited.replace(/^(?:\.\.?\/)+/, "")}`;
+    return files.some(({ path }) => `/${path}`.endsWith(end));
+  };
+  return files.flatMap((file) => {
+    const lines = file.text.split("\n");
+    const prose = file.path.endsWith(".md") ? lines : lines.filter((line) => isScript(file) && COMMENT_LINE.test(line));
+    const cited = prose.flatMap((line) => line.match(CITED_FILE) ?? []);
+    return cited.filter((name) => !exists(name)).map((name) => `${file.path}: cites ${name}, which does not exist`);
+  });
+};
+
 /** No import cycles, not even of types. */
 export const noCycles: Rule = (files) => {
   const graph = new Map(
@@ -186,6 +213,8 @@ export const lockfileNamesNoSource: Rule = (files) =>
 export const RULES: Readonly<Record<string, Rule>> = {
   pureFoldersArePure,
   importsPointOneWay,
+  clientsStayOutside,
+  citedFilesExist,
   noCycles,
   noBarrels,
   librariesHaveOneHome,

@@ -2,7 +2,7 @@
 //
 // This object is in the first process, which is also one of the coordinators. It starts all others,
 // and starts them again if they die. If the first process itself dies, the other coordinator takes
-// its place (partner.ts).
+// its place (co-supervisor.ts).
 
 import path from "node:path";
 import { EventEmitter } from "node:events";

@@ -1,5 +1,5 @@
 // Makes the new members of a slot equal to its sealed old members (M3). Only slots whose digests
-// differ are compared key by key, and only where they differ (replicas/parts.ts):
+// differ are compared key by key, and only where they differ (replicas/range-digests.ts):
 //
 //   - Members have different versions of a key: write the highest value again, under a new version,
 //     to the whole new set. Nobody knows whether it was acknowledged, so now a quorum has it.

@@ -1,6 +1,6 @@
 // Answers the operations on keys: get, put, delete, increment and so on. Each takes this path:
 //
-//   client → requests.ts (parse) → here → sequencer (order, replicate) → here → client
+//   client → router.ts (parse) → here → sequencer (order, replicate) → here → client
 //
 // This file fills in defaults, refuses what cannot work, and turns the outcome into an answer.
 

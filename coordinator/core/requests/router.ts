@@ -1,7 +1,7 @@
 // Parses every line that clients send, and passes it on:
 //
-//   get, put, delete, increment, …    data-requests.ts
-//   addnode, removenode, setreplica   topology-requests.ts
+//   get, put, delete, increment, …    data.ts
+//   addnode, removenode, setreplica   topology.ts
 //   status, nodes, ring, …            status.ts
 //   prepare, accept, …                the coordinator's own vote, see election/local-voter.ts
 //

@@ -1,4 +1,4 @@
-// Requests that change which nodes are in the cluster. Each starts a change (moves/topology.ts) and
+// Requests that change which nodes are in the cluster. Each starts a change (rebalance/topology.ts) and
 // is answered with its progress: one line after another, until one is `done`. If the client
 // disconnects, the change goes on.
 

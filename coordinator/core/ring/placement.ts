@@ -11,7 +11,7 @@
 // more than others.
 //
 // The same input gives the same table on every machine. This file moves nothing: plan.ts lists what
-// has to move, and moves/ moves it.
+// has to move, and rebalance/ moves it.
 
 import { assert } from "../../../shared/assert.ts";
 import { allSlots, hash32 } from "../../../shared/model/hash.ts";

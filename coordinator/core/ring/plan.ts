@@ -1,4 +1,4 @@
-// Decides where every slot should be. moves/change.ts compares that with the present members.
+// Decides where every slot should be. rebalance/change.ts compares that with the present members.
 //
 // A node that does not answer is not always replaced at once. Example: slot 7 is on A and B, and B
 // is down. After some seconds the leader marks B as `away`, and A alone holds the slot, so that

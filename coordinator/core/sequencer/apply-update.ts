@@ -1,5 +1,5 @@
 // One pure function for each update: it gets the current value of a key, and returns the new one.
-// update.ts calls it while it holds the key's lock, and writes the result.
+// turn.ts calls it while it holds the key's lock, and writes the result.
 //
 //   increment({ value: "41", … }, { by: "1" })   →   write "42", answer { value: "42", … }
 import { KvError } from "../../../shared/errors.ts";

@@ -5,7 +5,7 @@
 //   key-queue.ts          whose turn it is on a key, and who waits
 //   turn.ts               looks at the value if necessary, applies all that has waited, sends it once
 //   replicate.ts          sends a write to the replicas and counts acknowledgements
-//   ../atomic/            changes of several keys
+//   ../transactions/      changes of several keys
 //
 // Every operation gets exactly one answer: its outcome, or an error when its deadline passes, when
 // its slot moves for too long, or when the leadership ends.

@@ -6,7 +6,7 @@
 //   record   "3.7: a = 1, b = 2" in the journals of both slots. Both stored: it has happened
 //   apply    a = 1 and b = 2, like any other write, and unlock them
 //
-// If the leader dies in between, the next one finds the journals and goes on (take-over.ts).
+// If the leader dies in between, the next one finds the journals and goes on (recovery.ts).
 import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { JournalRecord } from "../../../shared/model/journal.ts";

@@ -1,7 +1,7 @@
 // Tells clients how keys change (W1 to W8). Changes of one key arrive in order, and its latest
 // state is never missed. States in between may be skipped, and the latest may be repeated.
 //
-// A watcher first hears what it has missed, in a pass (pass.ts), and live changes at the same time.
+// A watcher first hears what it has missed, in a pass (catch-up.ts), and live changes at the same time.
 // When the pass has ended, it also gets cursors: a watcher that comes back with one goes on from
 // there. If a client reads too slowly, its watcher gets nothing more until there is room, and then
 // another pass from its last cursor. So it needs no memory here, and costs others nothing.

@@ -1,6 +1,6 @@
 // All commands that need nothing but their keys, for clients.
 //
-// A command runs in one step if the cluster can do that (shortcuts.ts). Otherwise it runs on a
+// A command runs in one step if the cluster can do that (fast-paths.ts). Otherwise it runs on a
 // draft of its keys, and what it has changed is written (updates.ts).
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Words } from "../arguments.ts";

@@ -41,7 +41,7 @@ export interface DataCommand {
   readonly keys?: Keys;
   /** Changes keys, so the read token is not enough. */
   readonly writes?: boolean;
-  /** Outside of EXEC and scripts, it waits for any of its keys, or for the first one (waiting.ts). */
+  /** Outside of EXEC and scripts, it waits for any of its keys, or for the first one (commands/blocking.ts). */
   readonly waits?: "any" | "first";
   /** @param words The arguments. @throws RedisError. Then it has changed nothing */
   readonly run: (words: Words, draft: Draft) => Reply;

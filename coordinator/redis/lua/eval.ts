@@ -1,6 +1,6 @@
 // EVAL, EVALSHA and SCRIPT.
 //
-// A script is one atomic change. It runs in another thread (lua-thread.ts), on what its keys have.
+// A script is one atomic change. It runs in another thread (thread.ts), on what its keys have.
 // If it needs a key that was not read, it runs again with that key. Scripts that wait for the same
 // keys share one write. Loaded scripts are in the cluster, so all ports know them.
 import { integerOf, type Words } from "../arguments.ts";

@@ -1,4 +1,4 @@
-// The thread that runs Lua scripts (lua-worker.ts). It starts with the first script, and serves all
+// The thread that runs Lua scripts (worker.ts). It starts with the first script, and serves all
 // clients of this process. A script that never ends is ended with its thread, and so is one that
 // needs too much memory. The others run again in the next thread.
 import { Worker } from "node:worker_threads";

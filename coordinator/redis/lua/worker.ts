@@ -1,4 +1,4 @@
-// Runs Lua scripts. This is the other side of lua-thread.ts, and runs in a thread of its own.
+// Runs Lua scripts. This is the other side of thread.ts, and runs in a thread of its own.
 //
 // lua-redis-wasm is the Lua 5.1 of Redis with `cjson`, `cmsgpack`, `bit` and `struct`, compiled to
 // WebAssembly. `redis.call` runs our commands on a draft, so a script waits for nothing. A script

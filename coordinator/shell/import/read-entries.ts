@@ -5,7 +5,7 @@
 //   {"apple":"123", …}                   a JSON object of keys and values
 //   key;value                            CSV, separated by commas, semicolons or tabs
 //
-// Exports of other stores are JSON, too (other-stores.ts).
+// Exports of other stores are JSON, too (foreign-formats.ts).
 // Lines and tables are read piece by piece, so they can be of any size. The other two are kept in
 // memory until the file ends.
 

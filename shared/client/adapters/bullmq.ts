@@ -3,7 +3,7 @@
 //   setDefaultBackendFactory(bullmqBackend(await connect()));
 //
 // `Queue`, `Worker`, `QueueEvents` and `FlowProducer` then work as they do with Redis. How the
-// queues are stored is in bullmq/model.ts.
+// queues are stored is in store/schema.ts.
 
 import { randomUUID } from "node:crypto";
 import { KvError } from "../../errors.ts";

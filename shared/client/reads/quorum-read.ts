@@ -5,7 +5,7 @@
 //
 //   - the versions differ, or a node refuses or is slow
 //   - the value is due to expire
-//   - the slot is moving, or the client does not know yet who holds it (holders.ts)
+//   - the slot is moving, or the client does not know yet who holds it (slot-map.ts)
 //
 // All reads of a turn go to the same nodes, so each node gets one line. A large value is left out,
 // and follows on its own (large-read.ts).
