@@ -22,6 +22,8 @@ export interface Chain {
   readonly isTrusted: boolean;
   /** Whether a file has a certificate that is cut short or damaged, which OpenSSL skips. */
   readonly isDamaged: boolean;
+  /** The subject alternative names of the leaf, such as `DNS:db1.example`. */
+  readonly names: readonly string[];
 }
 
 /** @throws Error with the reason if TLS cannot work with this material */
@@ -44,6 +46,7 @@ export function inspectChain({ ca, cert, key }: TlsMaterial): Chain {
     expiresAt: expiryOf(first),
     part: first === leaf ? "leaf" : authorities.includes(first) ? "ca" : "intermediate",
     isTrusted,
+    names: leaf.subjectAltName?.split(", ") ?? [],
     isDamaged: begun.length > authorities.length + intermediates.length + 1,
   };
 }

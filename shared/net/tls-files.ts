@@ -160,6 +160,10 @@ function chainOrError(material: TlsMaterial): Chain | Error {
 function checkReplacement(current: Chain, next: Chain, now: number): void {
   if (next.isDamaged && !current.isDamaged) throw new Error("a certificate in the files is cut short or damaged");
   if (current.isTrusted && !next.isTrusted) throw new Error("the certificate is not signed by a CA in the CA file");
+  // Most likely the pair of another machine. A wildcard may cover the same hosts under another name.
+  const hasWildcard = [...current.names, ...next.names].some((name) => name.includes("*"));
+  if (current.names.length > 0 && !hasWildcard && !current.names.some((name) => next.names.includes(name)))
+    throw new Error(`the certificate names none of ${current.names.join(", ")}; another host needs a restart`);
   const problem = validityProblem(next, "the new files", now);
   if (problem !== undefined && validityProblem(current, "", now) === undefined) throw new Error(problem);
 }

@@ -45,6 +45,8 @@ interface Wish {
   readonly expiresInMs?: number;
   /** A certificate whose name and key are used again. */
   readonly renews?: Signed;
+  /** Its only name, instead of those of loopback. */
+  readonly host?: string;
 }
 
 export function sign(kind: "authority" | "leaf", wish: Wish = {}): Signed {
@@ -54,7 +56,8 @@ export function sign(kind: "authority" | "leaf", wish: Wish = {}): Signed {
   const cwd = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-sign-"));
   try {
     const serial = `01${randomBytes(8).toString("hex")}`;
-    const files = { config: CONFIG, index: "", serial, key, issuer: issuer ? issuer.cert + issuer.key : key };
+    const config = wish.host === undefined ? CONFIG : CONFIG.replace(/IP:.*/, `DNS:${wish.host}`);
+    const files = { config, index: "", serial, key, issuer: issuer ? issuer.cert + issuer.key : key };
     for (const [file, text] of Object.entries(files)) fs.writeFileSync(path.join(cwd, file), text);
     const openssl = (line: string): string =>
       execFileSync("openssl", line.split(" "), { cwd, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });

@@ -198,3 +198,15 @@ describe("expiry", () => {
     (sent) => expect(parseReport(sent)).toBeUndefined(),
   );
 });
+
+test("the pair of another host is refused, and the old one stays in use", async () => {
+  const { secret, warnings, poll, inUse } = mounted(materialFor(first, ca));
+  secret.swap(materialFor(sign("leaf", { issuer: ca, host: "db2.example" }), ca));
+  await poll();
+  expect(inUse()).toEqual(materialFor(first, ca));
+  expect(warnings).toEqual([expect.stringContaining("names none of")]);
+  const renewed = materialFor(sign("leaf", { issuer: ca, host: "localhost" }), ca);
+  secret.swap(renewed);
+  await poll();
+  expect(inUse()).toEqual(renewed);
+});
