@@ -5,7 +5,7 @@
 // - All other tests need only the processor. They run together with those that wait.
 // A process runs many files, because loading the program takes longer than most tests.
 // `npm run test:long` has stricter time limits, so it runs only one file with processes at a time.
-// `npm run test:fast` leaves out all files that can start a process, and the longest searches.
+// `npm run test:fast` leaves out all files that can start a process, and the slowest ones.
 import os from "node:os";
 import { defineConfig } from "vitest/config";
 import { filesWithProcesses } from "./test/support/runner/process-files.ts";
@@ -14,11 +14,12 @@ import { SkipReporter } from "./test/support/runner/skips.ts";
 
 const TIMED = ["standby", "kill", "topology", "etcd", "chaos"].map((name) => `test/cluster/failover/${name}.test.ts`);
 const PROCESSES = ["test/cluster/**/*.test.ts", "test/console/**/*.test.ts"];
-/** These searches would double the time of `npm run test:fast`. */
-const SEARCHES = [
+/** These files would double the time of `npm run test:fast`. */
+const SLOW = [
   "test/simulation/{simulation,mutation,steps,watch}.test.ts",
   "test/simulation/checkers/linearizability-random.test.ts",
   "test/storage-node/engine/power-cut.test.ts",
+  "test/storage-node/engine/directory/full-disk.test.ts",
 ];
 const long = process.env["HOLDFAST_LONG"] === "1";
 const fast = process.env["HOLDFAST_FAST"] === "1";
@@ -31,7 +32,7 @@ export default defineConfig({
     environment: "node",
     pool: "forks",
     isolate: false,
-    exclude: fast ? [...filesWithProcesses(import.meta.dirname), ...SEARCHES] : [],
+    exclude: fast ? [...filesWithProcesses(import.meta.dirname), ...SLOW] : [],
     setupFiles: ["test/support/runner/all-slots.ts", ...(fast ? ["test/support/runner/no-processes.ts"] : [])],
     passWithNoTests: true, // some files have only long tests
     reporters: [new SkipReporter(), "default"],
