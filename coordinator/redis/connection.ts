@@ -1,45 +1,43 @@
-// A client's connection to the Redis port: reads requests, runs them, and sends the replies in
-// order.
+// One TCP connection of the Redis port: pipelining, reply order and backpressure.
 //
-// The requests of a pipeline run at the same time, so the client library can send them to the
-// leader together. It keeps the order of requests for the same key.
+// Pipelined requests run concurrently, so the client library can batch them for the leader. It
+// preserves the order of requests for the same key.
 //
-// We stop reading from a client while too many of its requests run, or while it does not read its
-// replies. The limit starts low and grows with each small reply, because a pipeline of GETs might
-// ask for hundreds of large values.
+// Reading pauses while a client has too many requests in flight, or does not read its replies. The
+// window starts small and grows with each small reply, because a pipeline of GETs might ask for
+// hundreds of large values.
 import type { Socket } from "node:net";
 import { type Backpressure, LARGE_REQUEST_BYTES, type PausableConnection } from "../../shared/net/backpressure.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
-import { keysIn } from "./keyspace/working-set.ts";
+import { keysIn } from "./commands/data-command.ts";
 import type { RedisMetrics } from "./metrics.ts";
 import { encode, ProtocolError, RedisError, type Reply, type RequestLimits, RequestReader } from "./resp.ts";
 import type { RedisSession } from "./session.ts";
 
-export const REQUEST_LIMITS: RequestLimits = { requestBytesMax: 8 * 1024 * 1024, wordsMax: 128 * 1024 };
-/** Limits before authentication. Redis has the same. */
-const STRANGER_LIMITS: RequestLimits = { requestBytesMax: 16 * 1024, wordsMax: 10 };
-const STRANGER_MS_MAX = 10_000;
+export const REQUEST_LIMITS: RequestLimits = { requestBytesMax: 8 * 1024 * 1024, argsMax: 128 * 1024 };
+/** The same as in Redis. */
+const UNAUTHENTICATED_LIMITS: RequestLimits = { requestBytesMax: 16 * 1024, argsMax: 10 };
+const AUTH_MS_MAX = 10_000;
 
-/** How many requests of a client run at a time: at first, at most, and after a large reply. */
-const RUNNING_FIRST = 64;
-const RUNNING_MAX = 256;
-const RUNNING_AFTER_LARGE = 8;
+/** The window of requests in flight per client: initially, at most, and after a large reply. */
+const WINDOW_INITIAL = 64;
+const WINDOW_MAX = 256;
+const WINDOW_AFTER_LARGE = 8;
 const LARGE_REPLY_BYTES = 64 * 1024;
-/** If a client has this much left to read, it gets no further replies. */
+/** No further request starts while the client has this much output to read. */
 const UNREAD_BYTES_MAX = 1024 * 1024;
 /** How long a client may take to read the last reply and close the connection. */
 const LINGER_MS_MAX = 1_000;
-/** After this time without data, the system checks whether the client is still there. */
+/** Idle time before TCP keepalive probes start. */
 const KEEP_ALIVE_MS = 30_000;
 
-/** What all connections share. */
 export interface ConnectionHost {
   readonly backpressure: Backpressure;
   readonly metrics: RedisMetrics;
   closed(): void;
 }
 
-interface Answer {
+interface PendingReply {
   /** The encoded reply, or undefined while the request runs. */
   text: string | undefined;
 }
@@ -51,16 +49,15 @@ export class RedisConnection implements PausableConnection {
   readonly #host: ConnectionHost;
   readonly #reader: RequestReader;
   /** In the order of the requests. */
-  readonly #answers: Answer[] = [];
+  readonly #replies: PendingReply[] = [];
   #running = 0;
-  /** Total size of the running requests. */
   runningBytes = 0;
-  #runningMax = RUNNING_FIRST;
-  /** Whether the running request allows no others at the same time. */
-  #isAlone = false;
-  /** The keys of running requests that take several steps. Those with the same ones are in line. */
-  readonly #steps = new Set<{ readonly line: string; readonly keys: ReadonlySet<string> }>();
-  /** A request that waits until others have ended. */
+  #window = WINDOW_INITIAL;
+  /** Whether the request in flight excludes all others. */
+  #isExclusive = false;
+  /** Read-modify-write commands in flight. The batcher orders those with the same `batchKey`. */
+  readonly #keyLocks = new Set<{ readonly batchKey: string; readonly keys: ReadonlySet<string> }>();
+  /** The next request, if it has to wait for conflicting ones. */
   #waiting: readonly string[] | undefined;
   #isFlushScheduled = false;
   /** Whether backpressure counts this client's unread replies. */
@@ -77,11 +74,11 @@ export class RedisConnection implements PausableConnection {
     this.peer = session.peer;
     this.#socket = socket;
     this.session = session;
-    session.hasLeft = () => this.#hasPeerEnded || this.#state !== "open";
+    session.isDisconnected = () => this.#hasPeerEnded || this.#state !== "open";
     session.close = () => this.end();
     this.#host = host;
-    this.#reader = new RequestReader(session.isAuthenticated ? REQUEST_LIMITS : STRANGER_LIMITS);
-    if (!session.isAuthenticated) this.#timer = setTimeout(() => this.destroy(), STRANGER_MS_MAX);
+    this.#reader = new RequestReader(session.isAuthenticated ? REQUEST_LIMITS : UNAUTHENTICATED_LIMITS);
+    if (!session.isAuthenticated) this.#timer = setTimeout(() => this.destroy(), AUTH_MS_MAX);
     socket.setNoDelay(true);
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
     socket.on("data", (chunk: Buffer) => this.#received(chunk));
@@ -120,21 +117,21 @@ export class RedisConnection implements PausableConnection {
     this.#proceed();
   }
 
-  /** Starts the requests that have arrived, up to the limit. */
+  /** Starts buffered requests until the window is full. */
   #proceed(): void {
     let began = false;
-    while (this.#hasRoom) {
+    while (this.#hasCapacity) {
       const request = this.#waiting ?? this.#read();
       if (request === undefined) return this.#awaitMore(began);
       if (!this.#begin(request)) break;
       began = true;
     }
-    // Without input, we go on reading, to hear when the client leaves.
-    this.#setFull(this.#state === "open" && (this.#waiting !== undefined || this.#reader.heldBytes > 0));
+    // With no input buffered, keep reading in order to notice a disconnect.
+    this.#setFull(this.#state === "open" && (this.#waiting !== undefined || this.#reader.bufferedBytes > 0));
   }
 
-  get #hasRoom(): boolean {
-    if (this.#state !== "open" || this.#isAlone || this.#answers.length >= this.#runningMax) return false;
+  get #hasCapacity(): boolean {
+    if (this.#state !== "open" || this.#isExclusive || this.#replies.length >= this.#window) return false;
     return this.#socket.writableLength < UNREAD_BYTES_MAX;
   }
 
@@ -145,7 +142,7 @@ export class RedisConnection implements PausableConnection {
       } catch (error) {
         if (!(error instanceof RedisError)) throw error;
         const refusal = encode(this.session.refuse(error.message), this.session.version);
-        this.#answers.push({ text: this.session.takeSilence() ? "" : refusal });
+        this.#replies.push({ text: this.session.skipsReply() ? "" : refusal });
         if (error instanceof ProtocolError) this.end();
         else this.#scheduleFlush();
       }
@@ -156,7 +153,7 @@ export class RedisConnection implements PausableConnection {
   #awaitMore(began: boolean): void {
     this.#setFull(false);
     if (this.#hasPeerEnded) this.end();
-    if (this.#state === "open") this.#host.backpressure.received(this, this.#reader.heldBytes, !began);
+    if (this.#state === "open") this.#host.backpressure.received(this, this.#reader.bufferedBytes, !began);
   }
 
   #setFull(isFull: boolean): void {
@@ -171,56 +168,57 @@ export class RedisConnection implements PausableConnection {
     const session = this.session;
     const name = (request[0] ?? "").toLowerCase();
     const command = session.port.commands.get(name);
-    const words = request.slice(1);
-    const blocks = command?.blocks?.(words);
-    const isAlone = blocks === "all";
-    const needsKeys = blocks === "keys" || this.#steps.size > 0;
-    const keys = needsKeys && command?.keys !== undefined ? keysIn(words, command.keys) : [];
-    const line = blocks === "keys" ? keys.join("\n") : undefined;
-    const isBlocked = [...this.#steps].some((step) => step.line !== line && keys.some((key) => step.keys.has(key)));
-    const mustWait = isBlocked || (isAlone && this.#running > 0);
+    const args = request.slice(1);
+    const excludes = command?.excludes?.(args);
+    const isExclusive = excludes === "all";
+    const needsKeys = excludes === "keys" || this.#keyLocks.size > 0;
+    const keys = needsKeys && command?.keys !== undefined ? keysIn(args, command.keys) : [];
+    const batchKey = excludes === "keys" ? keys.join("\n") : undefined;
+    const isBlocked = [...this.#keyLocks].some(
+      (lock) => lock.batchKey !== batchKey && keys.some((key) => lock.keys.has(key)),
+    );
+    const mustWait = isBlocked || (isExclusive && this.#running > 0);
     this.#waiting = mustWait ? request : undefined;
     if (mustWait) return false;
     const beganAtMs = monotonicMs();
-    const answer: Answer = { text: undefined };
-    this.#answers.push(answer);
+    const pending: PendingReply = { text: undefined };
+    this.#replies.push(pending);
     const reply = session.execute(request);
     const { version } = session;
-    const isSilent = session.takeSilence();
+    const isSilent = session.skipsReply();
     const ended = (result: Reply): void => {
       // EXEC may contain HELLO.
-      answer.text = isSilent ? "" : encode(result, isAlone ? session.version : version);
+      pending.text = isSilent ? "" : encode(result, isExclusive ? session.version : version);
       if (command) this.#host.metrics.record(name, result, monotonicMs() - beganAtMs);
       this.#scheduleFlush();
     };
     if (reply instanceof Promise) {
-      const steps = line === undefined ? undefined : { line, keys: new Set(keys) };
-      if (steps) this.#steps.add(steps);
-      void this.#wait(reply.then(ended), request, isAlone).then(() => steps && this.#steps.delete(steps));
+      const lock = batchKey === undefined ? undefined : { batchKey, keys: new Set(keys) };
+      if (lock) this.#keyLocks.add(lock);
+      void this.#trackRunning(reply.then(ended), request, isExclusive).then(() => lock && this.#keyLocks.delete(lock));
     } else ended(reply);
-    if (session.isAuthenticated && this.#reader.limits === STRANGER_LIMITS) this.#becomeKnown();
+    if (session.isAuthenticated && this.#reader.limits === UNAUTHENTICATED_LIMITS) this.#authenticated();
     return true;
   }
 
-  /** Counts a request as running until it has ended. */
-  async #wait(ended: Promise<void>, request: readonly string[], isAlone: boolean): Promise<void> {
-    const bytes = request.reduce((sum, word) => sum + word.length, 0);
+  async #trackRunning(ended: Promise<void>, request: readonly string[], isExclusive: boolean): Promise<void> {
+    const bytes = request.reduce((sum, arg) => sum + arg.length, 0);
     this.#running++;
     this.runningBytes += bytes;
-    this.#isAlone = isAlone;
+    this.#isExclusive = isExclusive;
     await ended;
     this.#running--;
     this.runningBytes -= bytes;
-    this.#isAlone = false;
+    this.#isExclusive = false;
     if (bytes >= LARGE_REQUEST_BYTES) this.#host.backpressure.resumeWaiting();
   }
 
-  #becomeKnown(): void {
+  #authenticated(): void {
     clearTimeout(this.#timer);
     this.#reader.limits = REQUEST_LIMITS;
   }
 
-  /** Sends all replies of one turn together. */
+  /** Coalesces the replies of one event loop turn into one write. */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
@@ -232,18 +230,18 @@ export class RedisConnection implements PausableConnection {
 
   #flush(): void {
     if (this.#state === "ended") return;
-    const unfinished = this.#answers.findIndex(({ text }) => text === undefined);
-    const count = unfinished < 0 ? this.#answers.length : unfinished;
-    const replies = this.#answers.splice(0, count).map(({ text = "" }) => text);
+    const unfinished = this.#replies.findIndex(({ text }) => text === undefined);
+    const count = unfinished < 0 ? this.#replies.length : unfinished;
+    const replies = this.#replies.splice(0, count).map(({ text = "" }) => text);
     if (count > 0) this.#socket.write(replies.join(""), "latin1");
     const hasLarge = replies.some(({ length }) => length >= LARGE_REPLY_BYTES);
-    this.#runningMax = hasLarge ? RUNNING_AFTER_LARGE : Math.min(this.#runningMax + count, RUNNING_MAX);
-    this.#tellUnread();
-    if (this.#state === "ending" && this.#answers.length === 0) this.#close();
+    this.#window = hasLarge ? WINDOW_AFTER_LARGE : Math.min(this.#window + count, WINDOW_MAX);
+    this.#reportUnread();
+    if (this.#state === "ending" && this.#replies.length === 0) this.#close();
     else if (this.#isFull || this.#hasPeerEnded) this.#proceed();
   }
 
-  #tellUnread(): void {
+  #reportUnread(): void {
     const unread = this.#socket.writableNeedDrain ? this.#socket.writableLength : 0;
     if (unread > 0 || this.#isBehind) this.#host.backpressure.unread(this, unread, false);
     this.#isBehind = unread > 0;

@@ -1,14 +1,14 @@
-// What all clients of a Redis port share. It needs no sockets: `new RedisSession(context, …)` runs
-// the commands of a client against any store.
+// Builds the state that all clients of a Redis port share: command table, batchers and caches. It
+// needs no sockets, so tests can run a `RedisSession` against any store.
 import { refusalLog, type TokenSet } from "../../shared/net/auth.ts";
 import { CLIENT_COMMANDS } from "./commands/connection.ts";
 import { databaseCheck } from "./keyspace/database-numbers.ts";
-import { changeAll, CLIENT_DATA_COMMANDS } from "./commands/dispatch.ts";
-import { Info, type PortFacts } from "./commands/info.ts";
-import { Lines } from "./keyspace/write-batcher.ts";
+import { applyAll, CLIENT_DATA_COMMANDS } from "./commands/dispatch.ts";
+import { Info, type PortStats } from "./commands/info.ts";
+import { WriteBatcher } from "./keyspace/write-batcher.ts";
 import { SCAN_COMMANDS } from "./commands/scan.ts";
 import { ScanCursors } from "./scan-cursors.ts";
-import { ScriptTexts } from "./lua/script-cache.ts";
+import { ScriptCache } from "./lua/script-cache.ts";
 import { runScripts, SCRIPT_COMMANDS } from "./lua/eval.ts";
 import type { PortContext, RedisSession } from "./session.ts";
 import type { Store } from "./store.ts";
@@ -18,24 +18,24 @@ const TABLES = [CLIENT_DATA_COMMANDS, SCAN_COMMANDS, SCRIPT_COMMANDS, CLIENT_COM
 
 export interface ContextOptions {
   readonly kv: Store;
-  /** Default: the cluster has none, and any password will do. */
+  /** Default: no tokens, and any password is accepted. */
   readonly tokens?: TokenSet | undefined;
   /** Enables commands for tests and manual use, such as FLUSHALL. */
   readonly devCommands?: boolean;
   /** Clients that select these databases use database 0. */
   readonly database0For?: readonly number[] | undefined;
   readonly log?: (text: string) => void;
-  readonly facts?: () => PortFacts;
+  readonly stats?: () => PortStats;
   readonly clients?: () => readonly RedisSession[];
 }
 
-const NO_FACTS: PortFacts = { port: 0, clients: 0, connections: 0, commands: 0 };
+const NO_STATS: PortStats = { port: 0, clients: 0, connections: 0, commands: 0 };
 
 export function createContext(options: ContextOptions): PortContext {
   const { kv, tokens, devCommands = false, database0For = [], log = () => {} } = options;
-  const { facts = () => NO_FACTS, clients = () => [] } = options;
+  const { stats = () => NO_STATS, clients = () => [] } = options;
   const commands = TABLES.flatMap((table) => Object.entries(table));
-  const scriptTexts = new ScriptTexts(kv);
+  const scriptCache = new ScriptCache(kv);
   return {
     kv,
     tokens,
@@ -45,11 +45,11 @@ export function createContext(options: ContextOptions): PortContext {
     database0For,
     checkDatabase: databaseCheck({ kv, database0For, log }),
     cursors: new ScanCursors(),
-    changes: new Lines(changeAll),
-    scripts: new Lines((calls, update) => runScripts(calls, update, scriptTexts)),
-    scriptTexts,
-    info: new Info(kv, facts),
-    looks: new Map(),
+    changes: new WriteBatcher(applyAll),
+    scripts: new WriteBatcher((calls, tx) => runScripts(calls, tx, scriptCache)),
+    scriptCache,
+    info: new Info(kv, stats),
+    polls: new Map(),
     clients,
   };
 }

@@ -12,11 +12,11 @@ const EXPONENT_MAX = 308;
 /** Redis also shows up to 17 decimal places. */
 const PLACES_MAX = 17;
 
-const NO_NUMBER = "ERR value is not a valid float";
+const NOT_A_FLOAT = "ERR value is not a valid float";
 
-/** @param error For a left side that is no number. @throws RedisError */
-export function sumOf(left: string, right: string, error = NO_NUMBER): string {
-  const [b, a] = [parse(right, NO_NUMBER), parse(left, error)];
+/** @param error The reply if `left` is not a number. @throws RedisError */
+export function addDecimals(left: string, right: string, error = NOT_A_FLOAT): string {
+  const [b, a] = [parse(right, NOT_A_FLOAT), parse(left, error)];
   const places = Math.max(a.places, b.places);
   return format({ digits: scaled(a, places) + scaled(b, places), places });
 }

@@ -1,8 +1,8 @@
-// Patterns of KEYS and SCAN: `*`, `?`, `[abc]`, `[^a-c]`, and `\\` to escape a special character.
+// Glob patterns of KEYS and SCAN: `*`, `?`, `[abc]`, `[^a-c]`, and `\` as the escape character.
 //
-// This does not use regular expressions, because some patterns would take minutes. Here each star
-// first matches as little as possible. If the rest does not fit, only the latest star is extended.
-// That is fast unless a long part after a star almost fits everywhere: a limit stops that.
+// A regular expression could backtrack for minutes. This matcher backtracks only to the latest
+// star. That is fast unless a long part after a star almost matches everywhere, which a step limit
+// catches.
 import { RedisError } from "./resp.ts";
 
 /** Longer than any useful pattern, because keys are shorter. */
@@ -12,7 +12,7 @@ const STEPS_PER_BYTE_MAX = 8;
 /** No pattern takes more for a key of 128 bytes. */
 const STEPS_ALWAYS = 4_096;
 
-/** Which bytes match. */
+/** A lookup table: 1 for each byte that matches. */
 type Part = Uint8Array;
 const STAR: Part = new Uint8Array();
 
@@ -20,18 +20,17 @@ const PARTS = /\*+|\?|\\[^]|\[(\^?)((?:\\[^]|[^\]])*)\]?|[^]/g;
 const MEMBERS = /([^])-([^])|\\?([^])/g;
 
 /**
- * Reads a pattern once, for all keys of a command. All are binary strings.
- * @throws RedisError if the pattern is too long. The returned function throws it if it takes too
- *   many steps
+ * Compiles a pattern once for all keys of a command. Pattern and keys are binary strings.
+ * @throws RedisError if the pattern is too long. The matcher throws it at the step limit
  */
-export function matcherOf(pattern: string): (text: string) => boolean {
+export function compileGlob(pattern: string): (text: string) => boolean {
   if (pattern.length > PATTERN_BYTES_MAX) throw new RedisError(`ERR a pattern has at most ${PATTERN_BYTES_MAX} bytes`);
   const parts = Array.from(pattern.matchAll(PARTS), partOf);
   return (text) => {
     let stepsLeft = STEPS_ALWAYS + text.length * STEPS_PER_BYTE_MAX;
     let at = 0;
     let next = 0;
-    /** The position after the latest star. If the rest does not fit, we continue there. */
+    /** The backtracking point: the position after the latest star. */
     let star = -1;
     let starAt = 0;
     while (at < text.length) {

@@ -25,9 +25,9 @@ export class RedisMetrics {
   async text(clients: { readonly connected: number; readonly dropped: number }, version: string): Promise<string> {
     const all = [...this.#series];
     const families = [
-      gauge("kv_build_info", "1; the label tells the version of the software", { labels: { version }, value: 1 }),
+      gauge("kv_build_info", "Always 1; the label has the software version", { labels: { version }, value: 1 }),
       gauge("kv_clients", "Connections of Redis clients", { value: clients.connected }),
-      counter("kv_clients_dropped_total", "Clients closed because this process held too much for them", {
+      counter("kv_clients_dropped_total", "Clients disconnected because their buffers grew too large", {
         value: clients.dropped,
       }),
       counter(

@@ -1,4 +1,4 @@
-// How commands answer: errors become error replies, and many keys are processed in batches.
+// Maps errors to Redis error replies, and runs multi-key commands in batches.
 //
 // An unknown outcome is also an error reply, and the connection stays open. If we closed it,
 // clients such as ioredis would silently send the command again, and it might take effect twice.
@@ -10,16 +10,13 @@ import { binaryOf, type Failure, isFailure, RedisError, type Reply } from "./res
 export const OK = { status: "OK" } as const;
 /** How many keys, or commands of a transaction, are processed at a time. */
 export const BATCH = 256;
-/**
- * Between MULTI and EXEC, most commands wait for nothing. After this time, other clients get a
- * turn.
- */
+/** Most commands in a transaction do no I/O, so yield to other clients after this time. */
 const SLICE_MS = 10;
 const REPLY_BYTES_MAX = 64 * 1024 * 1024;
-const TOO_MUCH = { error: `TOO_LARGE all replies together have more than ${REPLY_BYTES_MAX} bytes` };
+const REPLY_TOO_LARGE = { error: `TOO_LARGE all replies together have more than ${REPLY_BYTES_MAX} bytes` };
 
 /** Returns the result of an action, or an error reply if it throws. */
-export function answerOf(action: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
+export function catchErrors(action: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
   try {
     const reply = action();
     return reply instanceof Promise ? reply.catch(failureOf) : reply;
@@ -28,17 +25,17 @@ export function answerOf(action: () => Reply | Promise<Reply>): Reply | Promise<
   }
 }
 
-/** Errors that Redis has, too. They say something about one command, and the others go on. */
+/** Errors that Redis has, too. They affect one command, and the others continue. */
 const COMMAND_ERROR = /^(?:ERR|WRONGTYPE|NOT_A_NUMBER|NOSCRIPT|NOPROTO|NOAUTH|WRONGPASS) /;
 
-/** Whether something has failed that does not fail in Redis, for example because nobody leads. */
-function isRefusal(reply: Reply): reply is Failure {
+/** Whether this is an error that Redis would not return, such as a missing leader. */
+function isFatal(reply: Reply): reply is Failure {
   return isFailure(reply) && !COMMAND_ERROR.test(reply.error);
 }
 
 /**
- * Processes the items in batches, and stops after a batch with a refusal. So there can be fewer
- * replies than items: see `firstRefusal` and `refusalOf`.
+ * Processes the items in batches, and stops after a batch with a fatal error. So there can be fewer
+ * replies than items: see `firstFatal` and `writeFailureOf`.
  */
 export async function inBatches<Item>(
   items: readonly Item[],
@@ -47,15 +44,15 @@ export async function inBatches<Item>(
 ): Promise<Reply[]> {
   const replies: Reply[] = [];
   let bytes = 0;
-  let isRefused = false;
+  let hasFailed = false;
   let beganAtMs = monotonicMs();
-  for (let at = 0; at < items.length && !isRefused; at += size) {
-    const batch = items.slice(at, at + size).map(async (item) => await answerOf(() => each(item)));
+  for (let at = 0; at < items.length && !hasFailed; at += size) {
+    const batch = items.slice(at, at + size).map(async (item) => await catchErrors(() => each(item)));
     for (const reply of await Promise.all(batch)) {
       if (typeof reply === "string") bytes += reply.length;
-      const shown = bytes > REPLY_BYTES_MAX ? TOO_MUCH : reply;
+      const shown = bytes > REPLY_BYTES_MAX ? REPLY_TOO_LARGE : reply;
       replies.push(shown);
-      isRefused ||= isRefusal(shown);
+      hasFailed ||= isFatal(shown);
     }
     if (monotonicMs() - beganAtMs < SLICE_MS) continue;
     await setImmediate();
@@ -64,27 +61,26 @@ export async function inBatches<Item>(
   return replies;
 }
 
-/** The error of what has changed nothing, such as a command that reads several keys. */
-export function firstRefusal(replies: readonly Reply[]): Failure | undefined {
-  return replies.find(isRefusal);
+/** The error reply of an operation without side effects, such as MGET. */
+export function firstFatal(replies: readonly Reply[]): Failure | undefined {
+  return replies.find(isFatal);
 }
 
 /**
- * The error of what changes several keys, one after the other. If a part was done, the outcome is
- * not `failed`.
- * @param count How many parts there are.
+ * The error reply of a non-atomic write to several keys. A partial write is reported as UNKNOWN.
+ * @param count The number of writes requested.
  */
-export function refusalOf(replies: readonly Reply[], count: number): Failure | undefined {
-  const refusals = replies.filter(isRefusal);
-  const refusal = refusals.find(({ error }) => error.startsWith("UNKNOWN ")) ?? refusals[0];
-  if (refusal === undefined || refusals.length === replies.length) return refusal;
-  const done = replies.length - refusals.length;
-  return { error: `UNKNOWN only ${done} of ${count} were done for sure: ${refusal.error}` };
+export function writeFailureOf(replies: readonly Reply[], count: number): Failure | undefined {
+  const failures = replies.filter(isFatal);
+  const failure = failures.find(({ error }) => error.startsWith("UNKNOWN ")) ?? failures[0];
+  if (failure === undefined || failures.length === replies.length) return failure;
+  const done = replies.length - failures.length;
+  return { error: `UNKNOWN only ${done} of ${count} were done for sure: ${failure.error}` };
 }
 
 /**
- * The error codes of Redis, for errors that Redis knows. The others keep their own: phpredis hides
- * errors that begin with ERR, and the application would not know that its data is not stored.
+ * Redis's error prefixes for codes that have an equivalent. Other codes are their own prefix, not
+ * ERR: phpredis hides ERR replies, so the application would not notice a failed write.
  */
 const PREFIXES: Partial<Readonly<Record<ErrorCode, string>>> = {
   FORBIDDEN: "NOPERM",

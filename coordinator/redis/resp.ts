@@ -1,38 +1,34 @@
-// RESP, the protocol of Redis: splits the input into requests, and encodes replies.
+// RESP2 and RESP3, the protocol of Redis: parses requests and encodes replies.
 //
 // All strings here are binary strings: each character is one byte (latin1). So keys and values can
 // hold any bytes, and V8 splits and joins them without copying. `textOf` and `binaryOf` convert
 // them.
 //
-// A request is an array of strings, or a line that somebody typed, such as `GET apple`.
+// A request is an array of bulk strings, or an inline command such as `GET apple`.
 import { isUtf8 } from "node:buffer";
 
-/** What a client gets instead of an answer, in Redis's words. Its first word is the error code. */
+/** An error reply. The first word of the message is the error code. */
 export class RedisError extends Error {}
 
-/** We cannot tell where the next request begins, so the connection must be closed. */
+/** The framing is lost, so the connection must be closed. */
 export class ProtocolError extends RedisError {}
 
 export interface RequestLimits {
   /** A longer request is read and ignored. The connection stays open. */
   readonly requestBytesMax: number;
-  /** The highest number of strings in a request. */
-  readonly wordsMax: number;
+  /** Includes the command name. */
+  readonly argsMax: number;
 }
 
-/** The longest header or typed request. */
+/** The longest header or inline command. */
 const LINE_BYTES_MAX = 64 * 1024;
 /** The same limit as in Redis. A client that sends a higher number is broken. */
 const STRING_BYTES_MAX = 512 * 1024 * 1024;
 /** The memory that a string needs in addition to its bytes. */
 const STRING_OVERHEAD_BYTES = 32;
-/**
- * V8 stores the joined input as a tree with 32 bytes per chunk. After this many chunks, we turn it
- * into a flat string.
- */
+/** V8 stores concatenated input as a rope with 32 bytes per chunk. Flatten it this often. */
 const PIECES_MAX = 1_024;
 
-/** Splits the input of one connection into requests. */
 export class RequestReader {
   /** Can be changed between two requests. */
   limits: RequestLimits;
@@ -40,7 +36,7 @@ export class RequestReader {
   #at = 0;
   #pieces = 0;
   /** The request that is being read: its strings so far, their size, and how many are missing. */
-  #words: string[] = [];
+  #args: string[] = [];
   #bytes = 0;
   #missing = 0;
   /** Missing bytes of the current string, with its line end. 0 before its header. */
@@ -50,8 +46,7 @@ export class RequestReader {
     this.limits = limits;
   }
 
-  /** The size of the input that is stored here. */
-  get heldBytes(): number {
+  get bufferedBytes(): number {
     const input = this.#input.length - this.#at;
     return this.#isTooLarge ? input : this.#bytes - this.#left + input;
   }
@@ -71,19 +66,19 @@ export class RequestReader {
     while (this.#missing === 0) {
       const line = this.#line();
       if (line === undefined) return undefined;
-      if (line.startsWith("*")) this.#missing = Math.max(0, lengthIn(line, this.limits.wordsMax, "multibulk"));
+      if (line.startsWith("*")) this.#missing = Math.max(0, lengthIn(line, this.limits.argsMax, "multibulk"));
       else {
-        const words = wordsIn(line);
-        if (words.length > 0) return words;
+        const args = parseInline(line);
+        if (args.length > 0) return args;
       }
     }
     for (; this.#missing > 0; this.#missing--) if (!this.#readString()) return undefined;
     const { requestBytesMax } = this.limits;
     const isTooLarge = this.#isTooLarge;
-    const words = this.#words;
-    this.#words = [];
+    const args = this.#args;
+    this.#args = [];
     this.#bytes = 0;
-    if (!isTooLarge) return words;
+    if (!isTooLarge) return args;
     throw new RedisError(`TOO_LARGE a request has at most ${requestBytesMax} bytes; nothing was done`);
   }
 
@@ -101,7 +96,7 @@ export class RequestReader {
       this.#left -= dropped;
     } else if (available >= this.#left) {
       const end = this.#at + this.#left;
-      this.#words.push(this.#input.slice(this.#at, end - 2));
+      this.#args.push(this.#input.slice(this.#at, end - 2));
       this.#at = end;
       this.#left = 0;
     }
@@ -116,7 +111,7 @@ export class RequestReader {
     if (length < 0) throw new ProtocolError("ERR Protocol error: invalid bulk length");
     this.#left = length + 2;
     this.#bytes += length + STRING_OVERHEAD_BYTES;
-    if (this.#isTooLarge) this.#words = [];
+    if (this.#isTooLarge) this.#args = [];
     return true;
   }
 
@@ -142,22 +137,22 @@ function lengthIn(header: string, max: number, name: string): number {
   throw new ProtocolError(`ERR Protocol error: invalid ${name} length`);
 }
 
-const WORD = /\s*(?:"([^"\\]*(?:\\.[^"\\]*)*)"(?!\S)|'([^'\\]*(?:\\.[^'\\]*)*)'(?!\S)|([^\s"']\S*))/y;
+const INLINE_ARG = /\s*(?:"([^"\\]*(?:\\.[^"\\]*)*)"(?!\S)|'([^'\\]*(?:\\.[^'\\]*)*)'(?!\S)|([^\s"']\S*))/y;
 const ESCAPES: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", b: "\b", a: "\u0007" };
 
-/** The words of a typed line. They can be quoted. */
-function wordsIn(line: string): string[] {
+/** Splits an inline command. Arguments can be quoted. */
+function parseInline(line: string): string[] {
   // A web page can make a browser send HTTP requests to any port of this machine.
   if (/ HTTP\/[\d.]+$/.test(line)) throw new ProtocolError("ERR Protocol error: this port speaks RESP, not HTTP");
-  const words: string[] = [];
+  const args: string[] = [];
   const end = line.trimEnd().length;
-  for (WORD.lastIndex = 0; WORD.lastIndex < end;) {
-    const match = WORD.exec(line);
+  for (INLINE_ARG.lastIndex = 0; INLINE_ARG.lastIndex < end;) {
+    const match = INLINE_ARG.exec(line);
     if (match === null) throw new ProtocolError("ERR Protocol error: unbalanced quotes in request");
     const [, double, single, plain] = match;
-    words.push(plain ?? single?.replaceAll("\\'", "'") ?? unescaped(double ?? ""));
+    args.push(plain ?? single?.replaceAll("\\'", "'") ?? unescaped(double ?? ""));
   }
-  return words;
+  return args;
 }
 
 function unescaped(text: string): string {
@@ -182,7 +177,7 @@ export function binaryOf(value: string | Uint8Array): string {
   return NOT_ASCII.test(value) ? Buffer.from(value).toString("latin1") : value;
 }
 
-/** The reply to a command. Strings are sent with their length, so they can hold any bytes. */
+/** A plain string is sent as a bulk string, so it can hold any bytes. */
 export type Reply =
   | string
   | number
@@ -191,14 +186,14 @@ export type Reply =
   | readonly Reply[]
   | ReadonlySet<Reply>
   | ReadonlyMap<string, Reply>
-  /** Such as `OK`. */
+  /** A simple string, such as `OK`. */
   | { readonly status: string }
   | Failure
-  /** For people. redis-cli shows it without quotes. */
+  /** A verbatim string. redis-cli shows it without quotes. */
   | { readonly text: string }
-  /** A number with decimals. In version 2 it is a string. */
+  /** A bulk string in RESP2. */
   | { readonly double: number }
-  /** Members with their scores or values. In version 2 it is one flat list. */
+  /** Members with their scores or values. One flat array in RESP2. */
   | { readonly pairs: readonly (readonly [Reply, Reply])[] };
 
 /** An error, as a binary string. Its first word is the error code. */
@@ -210,7 +205,6 @@ export function isFailure(reply: Reply): reply is Failure {
   return typeof reply === "object" && reply !== null && "error" in reply;
 }
 
-/** A number with decimals, as Redis shows it. */
 export function doubleText(value: number): string {
   if (!Number.isFinite(value)) return value < 0 ? "-inf" : "inf";
   return Object.is(value, -0) ? "-0" : String(value);

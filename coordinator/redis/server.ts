@@ -1,5 +1,5 @@
-// The Redis port: a server for Redis clients, which itself is a client of the cluster. It stores no
-// data, so you can run several.
+// The Redis port: a RESP server that is itself a client of the cluster. It is stateless, so you can
+// run several.
 //
 // It runs in its own process, because a single command takes 15 to 20 µs of CPU, mostly for writing
 // to sockets. The leader cannot spare that.
@@ -15,12 +15,12 @@ import { encode } from "./resp.ts";
 import { type PortContext, RedisSession } from "./session.ts";
 
 const CONNECTIONS_MAX = 10_000;
-/** The highest number of connections in their TLS handshake, or being refused. */
-const STRANGERS_MAX = 1_024;
+/** Extra connections that are in their TLS handshake, or being refused. */
+const HANDSHAKES_MAX = 1_024;
 /** The memory for large requests of all clients together. */
 const LARGE_REQUESTS_BYTES_MAX = 64 * 1024 * 1024;
 
-export interface RedisServerOptions extends Omit<ContextOptions, "tokens" | "facts" | "clients"> {
+export interface RedisServerOptions extends Omit<ContextOptions, "tokens" | "stats" | "clients"> {
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
@@ -37,16 +37,15 @@ export class RedisServer {
   #sessions = 0;
   #whenEmpty: () => void = () => {};
 
-  /** Use `start`. */
   private constructor(options: RedisServerOptions) {
     const { security, log } = options;
     // Clients that have a token need no certificate.
     this.#server = serve(security.credentials.tls, (socket) => this.#accept(socket), security.tokens === undefined);
-    this.#server.maxConnections = CONNECTIONS_MAX + STRANGERS_MAX;
+    this.#server.maxConnections = CONNECTIONS_MAX + HANDSHAKES_MAX;
     this.#context = createContext({
       ...options,
       tokens: security.tokens,
-      facts: () => ({
+      stats: () => ({
         port: (this.#server.address() as AddressInfo).port,
         clients: this.#connections.size,
         connections: this.#sessions,
@@ -69,7 +68,7 @@ export class RedisServer {
     return server;
   }
 
-  /** The address of the server, as `host:port`. */
+  /** `host:port` */
   get address(): string {
     const { address, port } = this.#server.address() as AddressInfo;
     return formatAddress({ host: address, port });

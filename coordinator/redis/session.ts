@@ -1,56 +1,52 @@
-// One client of the Redis port: its role, protocol version and transaction. It finds the command of
-// each request, and checks permissions.
+// The state of one Redis client (role, protocol version, database, MULTI queue), and the entry
+// point of its commands: `execute` finds the command, checks permissions, and runs or queues it.
 import type { Role } from "../../shared/protocol/roles.ts";
 import type { Level } from "../../shared/client/client.ts";
 import type { RefusalLog, TokenSet } from "../../shared/net/auth.ts";
-import { integerOf, type Word } from "./arguments.ts";
+import { parseInteger, type Arg } from "./arguments.ts";
 import { databaseFor } from "./keyspace/database-numbers.ts";
 import { DATABASES, keyIn } from "./keyspace/databases.ts";
-import { type DataCommand, hasArity } from "./keyspace/working-set.ts";
+import { type DataCommand, hasArity } from "./commands/data-command.ts";
 import type { Info } from "./commands/info.ts";
-import type { Lines } from "./keyspace/write-batcher.ts";
+import type { WriteBatcher } from "./keyspace/write-batcher.ts";
 import type { ScriptCall } from "./lua/worker.ts";
 import { missingCommand } from "./commands/unsupported.ts";
-import { answerOf } from "./replies.ts";
+import { catchErrors } from "./replies.ts";
 import { type Failure, type ProtocolVersion, RedisError, type Reply } from "./resp.ts";
 import type { ScanCursors } from "./scan-cursors.ts";
-import type { ScriptTexts } from "./lua/script-cache.ts";
+import type { ScriptCache } from "./lua/script-cache.ts";
 import type { Store } from "./store.ts";
-import { Transaction } from "./multi-queue.ts";
-import type { Target, Update } from "./keyspace/optimistic.ts";
-import { type Looks, wait } from "./commands/blocking.ts";
+import { MultiQueue } from "./multi-queue.ts";
+import type { Target, Transaction } from "./keyspace/optimistic.ts";
+import { type Polls, block } from "./commands/blocking.ts";
 
-/** Without `keys`, it has none. */
+/** Unlike a data command, it has no keys by default. */
 export interface Command extends Omit<DataCommand, "run"> {
   /** Also allowed before authentication. */
   readonly open?: boolean;
-  /** Runs at once, even between MULTI and EXEC. */
+  /** Is never queued by MULTI. */
   readonly immediate?: boolean;
   /**
-   * Which of the client's other requests wait meanwhile, because this one takes several steps and
-   * all must take effect in order: `all`, or those that share some `keys` with it. Those with
-   * exactly the same keys run in their order anyway. Default: none.
+   * Which of the client's pipelined requests wait for this one, because it takes several round
+   * trips: `all`, or those with overlapping `keys`. The batcher already orders requests with
+   * identical keys. Default: none.
    */
-  readonly blocks?: (words: readonly string[]) => "all" | "keys" | false;
+  readonly excludes?: (args: readonly string[]) => "all" | "keys" | false;
   /** Only available with `--dev-commands`. */
   readonly dev?: boolean;
-  /**
-   * @param words The arguments. @param update Within EXEC: what all changes are part of.
-   * @throws KvError, RedisError
-   */
-  readonly run: (words: readonly string[], session: RedisSession, update?: Update) => Reply | Promise<Reply>;
+  /** @param tx The enclosing transaction, within EXEC. @throws KvError, RedisError */
+  readonly run: (args: readonly string[], session: RedisSession, tx?: Transaction) => Reply | Promise<Reply>;
 }
 
 export type CommandTable = ReadonlyMap<string, Command>;
 
-/** A command with its arguments. */
 export interface Request {
   readonly command: Command;
-  readonly words: readonly string[];
+  readonly args: readonly string[];
 }
 
-/** Runs a command on a draft. */
-export type Change = (update: Update) => Promise<Reply>;
+/** Runs a command within a transaction. */
+export type Change = (tx: Transaction) => Promise<Reply>;
 
 /** Shared by all clients of a port. */
 export interface PortContext {
@@ -63,15 +59,14 @@ export interface PortContext {
   readonly allowsDev: boolean;
   /** Clients that select these databases get database 0. */
   readonly database0For: readonly number[];
-  /** Tells in the log if a client may miss keys in a database. */
-  readonly checkDatabase: (word: Word) => Promise<void>;
+  /** Logs a warning if a client that selects this database may not find its keys. */
+  readonly checkDatabase: (arg: Arg) => Promise<void>;
   readonly cursors: ScanCursors;
-  readonly changes: Lines<Change>;
-  readonly scripts: Lines<ScriptCall>;
-  readonly scriptTexts: ScriptTexts;
+  readonly changes: WriteBatcher<Change>;
+  readonly scripts: WriteBatcher<ScriptCall>;
+  readonly scriptCache: ScriptCache;
   readonly info: Info;
-  readonly looks: Looks;
-  /** All clients of this port. */
+  readonly polls: Polls;
   readonly clients: () => readonly RedisSession[];
 }
 
@@ -86,14 +81,13 @@ export class RedisSession {
   version: ProtocolVersion = 2;
   name = "";
   level: Level = "quorum";
-  /** How many replies the client does not want. Infinity after `CLIENT REPLY OFF`. */
-  silence = 0;
-  /** Whether it takes no further replies. Set by the connection, as the next one. */
-  hasLeft: () => boolean = () => false;
-  /** Ends the connection after the replies to what runs. Set by the connection. */
+  /** How many replies to suppress. Infinity after `CLIENT REPLY OFF`. */
+  skippedReplies = 0;
+  /** Set by the connection. */
+  isDisconnected: () => boolean = () => false;
+  /** Closes the connection after the outstanding replies. Set by the connection. */
   close: () => void = () => {};
-  /** Reset by `reset`. */
-  transaction = new Transaction<Request>();
+  multi = new MultiQueue<Request>();
   /** Undefined until the client has authenticated. */
   #role: Role | undefined;
   /** The number of the selected database, or -1 if it does not exist. */
@@ -114,7 +108,7 @@ export class RedisSession {
     return this.#role === "admin";
   }
 
-  /** For changes that depend on what is there, and for counters. They do not work at level `one`. */
+  /** For conditional writes and counters, which do not work at level `one`. */
   get target(): Target {
     return { kv: this.port.kv, consistency: this.level === "one" ? "quorum" : this.level };
   }
@@ -137,17 +131,15 @@ export class RedisSession {
     if (command === undefined) return this.refuse(missingCommand(request));
     const refusal = this.#refusalOf(command, request);
     if (refusal !== undefined) return this.refuse(refusal, request);
-    const words = request.slice(1);
-    if (this.transaction.isOpen && command.immediate !== true)
-      return answerOf(() => this.transaction.add({ command, words }));
-    if (command.waits === undefined) return run({ command, words }, this);
-    return answerOf(() => wait(() => run({ command, words }, this), command, words, this));
+    const args = request.slice(1);
+    if (this.multi.isOpen && command.immediate !== true) return catchErrors(() => this.multi.add({ command, args }));
+    if (command.blocksOn === undefined) return run({ command, args }, this);
+    return catchErrors(() => block(() => run({ command, args }, this), command, args, this));
   }
 
   /**
-   * The selected database. The commands of a client that has selected one that does not exist would
-   * go to the wrong database, because some clients ignore that error.
-   * @throws RedisError if there is no such database
+   * Some clients ignore a failed SELECT, and would then use the wrong database.
+   * @throws RedisError if the last SELECT failed
    */
   get database(): number {
     if (this.selected !== NO_DATABASE) return this.selected;
@@ -158,34 +150,34 @@ export class RedisSession {
   }
 
   /** @throws RedisError if there is no such database */
-  select(word: Word): void {
-    this.selected = databaseFor(word, this.port.database0For) ?? NO_DATABASE;
+  select(arg: Arg): void {
+    this.selected = databaseFor(arg, this.port.database0For) ?? NO_DATABASE;
     if (this.selected !== NO_DATABASE) return;
-    integerOf(word); // it throws if this is no number
+    parseInteger(arg); // throws if it is not an integer
     throw new RedisError("ERR DB index is out of range");
   }
 
   /** The cluster's key for an argument. @throws RedisError if there can be no such key */
-  keyOf(word: Word): string {
-    return keyIn(this.database, word);
+  keyOf(arg: Arg): string {
+    return keyIn(this.database, arg);
   }
 
-  keysOf(words: readonly string[]): string[] {
-    return words.map((word) => this.keyOf(word));
+  keysOf(args: readonly string[]): string[] {
+    return args.map((arg) => this.keyOf(arg));
   }
 
   /** @param command Its name, for the error. @throws RedisError if the client has not sent MULTI */
-  endTransaction(command: string): Transaction<Request> {
-    const { transaction } = this;
-    if (!transaction.isOpen) throw new RedisError(`ERR ${command} without MULTI`);
-    this.transaction = new Transaction();
-    return transaction;
+  endMulti(command: string): MultiQueue<Request> {
+    const { multi } = this;
+    if (!multi.isOpen) throw new RedisError(`ERR ${command} without MULTI`);
+    this.multi = new MultiQueue();
+    return multi;
   }
 
-  /** Whether the client wants no reply to the request that has just begun. */
-  takeSilence(): boolean {
-    if (this.silence === 0) return false;
-    this.silence--;
+  /** Whether to suppress the reply to the request that has just started. Counts it down. */
+  skipsReply(): boolean {
+    if (this.skippedReplies === 0) return false;
+    this.skippedReplies--;
     return true;
   }
 
@@ -193,18 +185,18 @@ export class RedisSession {
   reset(): void {
     this.version = 2;
     this.name = "";
-    this.silence = 0;
+    this.skippedReplies = 0;
     this.level = "quorum";
     this.#role = this.port.tokens === undefined ? "admin" : undefined;
-    this.transaction = new Transaction();
+    this.multi = new MultiQueue();
     this.selected = 0;
   }
 
-  /** Refuses a request, and the transaction that it belongs to. A refused EXEC ends it. */
+  /** Rejects a request, and makes an open transaction abort. A rejected EXEC discards it. */
   refuse(text: string, [name = ""]: readonly string[] = []): Failure {
-    this.transaction.spoil();
+    this.multi.abort();
     if (name.toLowerCase() !== "exec") return { error: text };
-    if (this.transaction.isOpen) this.endTransaction("EXEC");
+    if (this.multi.isOpen) this.endMulti("EXEC");
     return { error: `EXECABORT Transaction discarded because of: ${text.replace(/^ERR /, "")}` };
   }
 
@@ -223,6 +215,6 @@ export class RedisSession {
 }
 
 /** Runs a command. Only rejects if we have a bug. */
-export function run({ command, words }: Request, session: RedisSession, update?: Update): Reply | Promise<Reply> {
-  return answerOf(() => command.run(words, session, update));
+export function run({ command, args }: Request, session: RedisSession, tx?: Transaction): Reply | Promise<Reply> {
+  return catchErrors(() => command.run(args, session, tx));
 }

@@ -1,4 +1,4 @@
-// What the Redis port uses of the client library. Tests have a store in memory.
+// The subset of the client library that the Redis port uses. Tests implement it in memory.
 import type { Counter, KvClient } from "../../shared/client/client.ts";
 import type { IncrementOptions } from "../../shared/client/options.ts";
 

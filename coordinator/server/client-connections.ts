@@ -1,8 +1,8 @@
-// The clients of this coordinator: TCP connections, and the REST API in the same process.
+// Tracks the clients of a coordinator (TCP connections and the in-process REST API), and does
+// admission control for their large requests.
 //
-// The core knows each client only by its number. Small requests must not wait behind megabytes of
-// large ones, so each turn takes at most one large request, and the others wait here. The requests
-// of one connection keep their order.
+// The core knows a client only by its number. To avoid head-of-line blocking, each turn admits at
+// most one large request, and the others queue here. The requests of one client keep their order.
 
 import { LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import type { ConnectionHandlers, NdjsonConnection } from "../../shared/net/connection.ts";
@@ -16,15 +16,13 @@ type Line = Readonly<Record<string, unknown>>;
 export interface LocalClient {
   /** Sends a request, with its `id`. Returns false if this coordinator is not running. */
   send(message: Line): boolean;
-  /**
-   * Says whether the client keeps up with its answers. If not, large ones wait. Default: it does.
-   */
+  /** Backpressure: while the client is behind with reading, large responses wait. */
   readonly setBehind?: (behind: boolean) => void;
   /** Further answers are dropped. */
   close(): void;
 }
 
-/** No large request begins while the nodes still have this much to write. */
+/** No large request is admitted while the nodes still have this much to write. */
 const WRITING_BYTES_MAX = 1024 * 1024;
 
 interface Receiver {
@@ -46,7 +44,7 @@ export class Clients {
   readonly #lines = new Map<ClientNumber, number>();
   /** Large requests that wait, and the later requests of the same clients. */
   #delayed: Delayed[] = [];
-  /** How many of them each client has. */
+  /** The number of delayed requests per client. */
   readonly #delayedOf = new Map<ClientNumber, number>();
   #delayedBytes = 0;
   /** Whether this turn already has a large request. */
@@ -62,7 +60,6 @@ export class Clients {
     this.#writingBytes = writingBytes;
   }
 
-  /** Size of the requests that wait here. */
   get delayedBytes(): number {
     return this.#delayedBytes;
   }
@@ -122,7 +119,7 @@ export class Clients {
     this.#receivers.get(client)?.flush?.();
   }
 
-  /** Lets the next large request into the next turn. */
+  /** Admits delayed requests to the next turn, up to the first large one. */
   turnEnded(): void {
     this.#hasLarge = false;
     while (this.#delayed.length > 0 && this.#mayBegin(this.#delayed[0] as Delayed)) {
@@ -142,7 +139,7 @@ export class Clients {
     return { connected: this.#connections.size, paused };
   }
 
-  /** For the command `clients`. Those with the most traffic come first. */
+  /** For the `clients` command, sorted by traffic. */
   status(watches: ReadonlyMap<ClientNumber, number>): ClientStatus[] {
     const clients = [...this.#connections].map(([client, connection]): ClientStatus => {
       const { peer: address, receivedBytes, sentBytes, bufferedBytes: unreadBytes, isPaused: paused } = connection;

@@ -1,11 +1,11 @@
-// The coordinator process: sockets, timers and files around the pure core.
+// The coordinator's I/O shell: sockets, timers and files around the pure core.
 //
-// The core (coordinator.ts) gets events and returns effects. This file collects the events of one
-// turn of the event loop, gives them to the core, and carries out the effects:
+// The core (core/coordinator.ts) takes events and returns effects. This file collects the events of
+// one event loop turn, passes them to the core, and executes the effects:
 //
 //   { type: "line", … }  →  core.handle()  →  { type: "send", … }, { type: "answer", … }
 //
-// Requests for the same node that arise in one turn leave in one line.
+// Requests for the same node in one turn are batched into one message.
 
 import { randomUUID } from "node:crypto";
 import { lineBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
@@ -43,7 +43,7 @@ const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
 /** Operations that the core handles at a time, if many arrive together. */
 const SLICE_OPS = 128;
 
-/** A large value goes to the nodes as it came. */
+/** Forwards a large value to the nodes without decoding it. */
 const keepValue: KeepValue = ({ bytes, isText, pieces: piecesOf }) => {
   const pieces = piecesOf();
   const decode = (): WireValue => {
@@ -68,7 +68,7 @@ export interface ServerOptions {
   readonly readCacheBytes?: number;
   readonly join: readonly string[];
   readonly valueBytesMax: number;
-  /** Where others reach this coordinator, if that is another address (containers, NAT). */
+  /** The address to advertise, if it differs from the listening one (containers, NAT). */
   readonly advertise?: Address | undefined;
   /** Default: no tokens, no TLS. */
   readonly security?: Security;
@@ -118,12 +118,12 @@ export class CoordinatorServer {
     });
   }
 
-  /** Where others reach this coordinator. */
+  /** The advertised address. */
   get address(): string {
     return advertisedAddress(this.#listening, this.#options.advertise);
   }
 
-  /** Where it listens. Good for this machine only. */
+  /** The listening address. It may only be valid on this machine. */
   get localAddress(): string {
     return formatAddress(this.#listening);
   }
@@ -240,7 +240,7 @@ export class CoordinatorServer {
     return this.#clients.openLocal(answered, () => this.#core !== undefined);
   }
 
-  /** Keeps an event until the end of this turn. */
+  /** Queues an event for the end of this event loop turn. */
   #enqueue(event: CoordinatorEvent): void {
     this.#events.push(event);
     if (this.#scheduled) return;
@@ -268,10 +268,7 @@ export class CoordinatorServer {
     this.#wake(core.wakeAt);
   }
 
-  /**
-   * Sends what this slice has produced. Otherwise it would wait for the next turn of the event
-   * loop.
-   */
+  /** Sends this slice's output now, instead of in the next event loop turn. */
   #flush(effects: readonly CoordinatorEffect[]): void {
     for (const dialers of this.#dialers.values()) for (const channel of CHANNELS) dialers[channel].connection?.flush();
     let flushed: number | undefined;

@@ -1,13 +1,13 @@
-// The two files of a coordinator:
+// Persists the two state files of a coordinator:
 //
-//   data/cluster.json         which cluster this is, and addresses where it can be found
+//   data/cluster.json         the cluster's id, and addresses where it can be found
 //   data/cluster.json.voter   this coordinator's own vote, if it has one
 //
-// Both are replaced atomically. If the cluster file cannot be written, the coordinator goes on, and
-// tries again every second. A vote is different: it only counts once it is on disk.
+// Both are replaced atomically. If the cluster file cannot be written, the coordinator keeps
+// running and retries every second. A vote is different: it only counts once it is durable.
 //
-// If somebody deletes a file while the coordinator runs, it is written again. Otherwise the next
-// start would not know that there is a cluster. But if the whole directory is gone, it stays so.
+// A file that is deleted while the coordinator runs is written again, or the next start would not
+// know that there is a cluster. A deleted directory is not recreated.
 
 import {
   accessSync,
@@ -33,15 +33,10 @@ import type { LocalVoterFile } from "../core/election/local-voter.ts";
 
 /** Coordinators that can share one cluster file. */
 const VOTER_FILES_MAX = 16;
-/** Time between two looks at whether the files are there. */
+/** How often to check that the files still exist. */
 const CHECK_MS = 1_000;
 
-/**
- * Checks that the first start of a coordinator can write its files. Later starts skip this: a
- * cluster must also start when the disk is full.
- * @param otherwise What to do if the directory has to stay as it is.
- * @throws KvError
- */
+/** Alternative advice for the error message. */
 export function checkWritable(file: string, otherwise = "use another --cluster-file"): void {
   if (existsSync(file)) return;
   const directory = path.dirname(file);
@@ -54,7 +49,6 @@ export function checkWritable(file: string, otherwise = "use another --cluster-f
   }
 }
 
-/** A voter file that this process has locked. */
 interface ClaimedVoterFile {
   readonly file: string;
   release(): Promise<void>;
@@ -131,7 +125,7 @@ export class CoordinatorFiles {
     this.#check = setTimeout(() => void this.#writeMissing().then(() => this.#closed || this.#checkLater()), CHECK_MS);
   }
 
-  /** Writes the files again that somebody has deleted, or that could not be written. */
+  /** Rewrites files that were deleted, or whose last write failed. */
   async #writeMissing(): Promise<void> {
     if (!(await exists(path.dirname(this.#clusterFile)))) return;
     if (this.#cluster && (this.#clusterFailed || !(await exists(this.#clusterFile)))) this.saveCluster(this.#cluster);
@@ -165,7 +159,7 @@ export class CoordinatorFiles {
     return this.#voter;
   }
 
-  /** Returns whether the vote is on disk. If not, it must not be told to anybody. */
+  /** Returns whether the vote is durable. If not, it must not be sent to any candidate. */
   saveVoter(record: LocalVoterFile): boolean {
     if (!this.#voterFile) return false;
     this.#voter = record;
@@ -214,7 +208,7 @@ export class CoordinatorFiles {
   }
 }
 
-/** Writes a cluster file even if there is one of another cluster. */
+/** Overwrites even the file of another cluster. */
 export function replaceClusterFile(file: string, content: ClusterFile): void {
   writeDurably(file, content, (written) => renameSync(written, file));
 }
@@ -233,7 +227,7 @@ function installClusterFile(written: string, file: string, cluster: ClusterId): 
   }
 }
 
-/** Writes a temporary file and syncs it. @param install Renames it. */
+/** Writes and fsyncs a temporary file. @param install Moves it into place. */
 function writeDurably(file: string, content: object, install: (written: string) => void): void {
   const directory = path.dirname(file);
   mkdirSync(directory, { recursive: true });

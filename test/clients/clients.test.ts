@@ -1,4 +1,4 @@
-// Redis clients and libraries from other projects, on our Redis port, with their default settings.
+// Third-party Redis clients and libraries against the Redis port, with their default settings.
 // connect-redis is in failover.test.ts.
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { HAS_PACKAGES, load } from "./packages.ts";
@@ -100,7 +100,7 @@ describe.skipIf(!HAS_PACKAGES)("clients from other projects (test/clients/instal
     await client.quit();
   });
 
-  test("ioredis uses the database in its URL, and is told if there is none", async () => {
+  test("ioredis uses the database in its URL, and gets an error if it does not exist", async () => {
     const { Redis } = load<{ readonly Redis: new (url: string) => IoRedis }>("ioredis");
     const client = new Redis(`${url}/1`);
     await client.set("elsewhere", "1");

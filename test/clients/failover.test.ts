@@ -1,5 +1,6 @@
-// An Express application that goes on while a storage node and then the leader are killed. It keeps
-// half of its sessions with our adapter, and the others with connect-redis on the Redis port.
+// An Express application keeps serving while a storage node and then the leader are killed. It
+// stores half of its sessions with our adapter, and the others with connect-redis on the Redis
+// port.
 import { afterAll, expect, test } from "vitest";
 import { RedisServer } from "../../coordinator/redis/server.ts";
 import { RateLimitStore } from "../../shared/client/adapters/rate-limit.ts";
@@ -18,16 +19,16 @@ interface NodeRedis {
 
 /** Visits by each visitor between two events. */
 const STRETCH = 5;
-/** Other tests may have the machine during a short run. */
+/** Other tests may starve a short run of CPU. */
 const OUTAGE_MS_MAX = LONG ? 2_000 : 20_000;
 
 afterAll(() => closeClusters());
 
-/** Opens a page again and again. The application counts the visits in the session. */
+/** Opens a page repeatedly. The application counts the visits in the session. */
 class Visitor {
   /** Visits that were answered. */
   visits = 0;
-  /** What the session says. */
+  /** The count in the session. */
   counted = 0;
   longestOutageMs = 0;
   readonly path: string;

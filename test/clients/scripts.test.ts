@@ -103,7 +103,7 @@ describe.skipIf(!HAS_PACKAGES)("rate limiters (test/clients/install brings them)
     expect(countsOf(hits)).toEqual(hundred);
   });
 
-  test.each(["ioredis", "redis"])("rate-limiter-flexible never passes its limit with %s", async (name) => {
+  test.each(["ioredis", "redis"])("rate-limiter-flexible never exceeds its limit with %s", async (name) => {
     const { RateLimiterRedis } = load<{ readonly RateLimiterRedis: new (options: LimiterOptions) => Limiter }>(
       "rate-limiter-flexible",
     );

@@ -1,4 +1,4 @@
-// A client of others over TLS.
+// A third-party Redis client over TLS.
 import { expect, test } from "vitest";
 import { TokenSet } from "../../shared/net/auth.ts";
 import { NO_SECURITY } from "../../shared/net/security.ts";
@@ -36,19 +36,22 @@ async function trySet({ socket, ...options }: ClientOptions): Promise<unknown> {
   return result;
 }
 
-test.skipIf(!HAS_PACKAGES)("TLS: both sides check who the other is (test/clients/install brings clients)", async () => {
-  using authority = new Authority();
-  using stranger = new Authority();
-  const tls = authority.material();
-  const { ca } = tls;
-  {
-    await using port = await startPort({ security: { ...NO_SECURITY, credentials: { tls } } });
-    const { url } = port;
-    expect(await trySet({ url, socket: tls })).toBe("OK");
-    expect(await trySet({ url, socket: { ...tls, ca: stranger.material().ca } })).toMatch(/self-signed certificate/);
-    expect(await trySet({ url, socket: { ca } })).toMatch(/certificate required/);
-  }
-  const tokens = new TokenSet({ admin: [TOKEN], read: [] });
-  await using port = await startPort({ security: { ...NO_SECURITY, tokens, credentials: { tls } } });
-  expect(await trySet({ url: port.url, password: TOKEN, socket: { ca } })).toBe("OK");
-});
+test.skipIf(!HAS_PACKAGES)(
+  "TLS: client and server authenticate each other (test/clients/install brings clients)",
+  async () => {
+    using authority = new Authority();
+    using stranger = new Authority();
+    const tls = authority.material();
+    const { ca } = tls;
+    {
+      await using port = await startPort({ security: { ...NO_SECURITY, credentials: { tls } } });
+      const { url } = port;
+      expect(await trySet({ url, socket: tls })).toBe("OK");
+      expect(await trySet({ url, socket: { ...tls, ca: stranger.material().ca } })).toMatch(/self-signed certificate/);
+      expect(await trySet({ url, socket: { ca } })).toMatch(/certificate required/);
+    }
+    const tokens = new TokenSet({ admin: [TOKEN], read: [] });
+    await using port = await startPort({ security: { ...NO_SECURITY, tokens, credentials: { tls } } });
+    expect(await trySet({ url: port.url, password: TOKEN, socket: { ca } })).toBe("OK");
+  },
+);

@@ -1,9 +1,8 @@
-// Commands about the connection and the server: authentication, protocol version, the database, and
-// the questions that clients ask when they connect.
-import { integerOf, type Words } from "../arguments.ts";
+// Connection and server commands: HELLO, AUTH, SELECT, INFO and the rest of a client's handshake.
+import { parseInteger, type Args } from "../arguments.ts";
 import { client, setName } from "./client.ts";
 import { command } from "./command.ts";
-import { PLAIN_COMMANDS } from "./table.ts";
+import { KEYLESS_COMMANDS } from "./table.ts";
 import { REDIS_VERSION } from "./info.ts";
 import { OK } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
@@ -14,10 +13,10 @@ export const CLIENT_COMMANDS: Readonly<Record<string, Command>> = {
   auth: { arity: -2, open: true, run: auth },
   quit: { arity: -1, open: true, immediate: true, run: quit },
   reset: { arity: 1, open: true, immediate: true, run: reset },
-  select: { arity: 2, blocks: () => "all", run: select },
+  select: { arity: 2, excludes: () => "all", run: select },
   client: { arity: -2, run: client },
-  ...PLAIN_COMMANDS,
-  info: { arity: -1, run: (words, { port }) => port.info.text(words) },
+  ...KEYLESS_COMMANDS,
+  info: { arity: -1, run: (args, { port }) => port.info.text(args) },
   command: { arity: -1, run: command },
   // Redis's own test suite needs these two.
   config: { arity: -2, dev: true, run: config },
@@ -25,13 +24,13 @@ export const CLIENT_COMMANDS: Readonly<Record<string, Command>> = {
 };
 
 /** `HELLO [2 | 3 [AUTH user password] [SETNAME name]]` */
-function hello([version, ...words]: Words, session: RedisSession): Reply {
+function hello([version, ...args]: Args, session: RedisSession): Reply {
   if (version !== undefined && !/^(?:0|[1-9]\d*)$/.test(version))
     throw new RedisError("ERR Protocol version is not an integer or out of range");
   if (version !== undefined && version !== "2" && version !== "3")
     throw new RedisError("NOPROTO unsupported protocol version");
-  for (let at = 0; at < words.length;) {
-    const [option = "", first, second] = words.slice(at, at + 3);
+  for (let at = 0; at < args.length;) {
+    const [option = "", first, second] = args.slice(at, at + 3);
     const name = option.toLowerCase();
     if (name === "auth" && second !== undefined) session.authenticate(first ?? "", second);
     else if (name === "setname" && first !== undefined) setName(first, session);
@@ -45,35 +44,43 @@ function hello([version, ...words]: Words, session: RedisSession): Reply {
     );
   if (version !== undefined) session.version = version === "3" ? 3 : 2;
   const { id, version: proto } = session;
-  const facts = { server: "redis", version: REDIS_VERSION, proto, id, mode: "standalone", role: "master", modules: [] };
-  return new Map<string, Reply>(Object.entries(facts));
+  const fields = {
+    server: "redis",
+    version: REDIS_VERSION,
+    proto,
+    id,
+    mode: "standalone",
+    role: "master",
+    modules: [],
+  };
+  return new Map<string, Reply>(Object.entries(fields));
 }
 
-/** There is nothing to configure but a limit for the memory of this process. */
-function config([name = "", setting = "", value]: Words, { port }: RedisSession): Reply {
-  if (`${name} ${setting}`.toLowerCase() === "set maxmemory") port.info.memoryMax = Number(integerOf(value));
+/** Only `maxmemory` has an effect. It limits the memory of this process. */
+function config([name = "", setting = "", value]: Args, { port }: RedisSession): Reply {
+  if (`${name} ${setting}`.toLowerCase() === "set maxmemory") port.info.memoryMax = Number(parseInteger(value));
   return name.toLowerCase() === "get" ? new Map() : OK;
 }
 
 /** `AUTH [user] password` */
-function auth(words: Words, session: RedisSession): Reply {
-  if (words.length > 2) throw new RedisError("ERR syntax error");
-  const [user = "default", password = ""] = words.length === 2 ? words : [undefined, words[0]];
+function auth(args: Args, session: RedisSession): Reply {
+  if (args.length > 2) throw new RedisError("ERR syntax error");
+  const [user = "default", password = ""] = args.length === 2 ? args : [undefined, args[0]];
   session.authenticate(user, password);
   return OK;
 }
 
-function quit(_words: Words, session: RedisSession): Reply {
+function quit(_args: Args, session: RedisSession): Reply {
   session.close();
   return OK;
 }
 
-function reset(_words: Words, session: RedisSession): Reply {
+function reset(_args: Args, session: RedisSession): Reply {
   session.reset();
   return { status: "RESET" };
 }
 
-async function select([index]: Words, session: RedisSession): Promise<Reply> {
+async function select([index]: Args, session: RedisSession): Promise<Reply> {
   session.select(index);
   await session.port.checkDatabase(index);
   return OK;

@@ -1,46 +1,45 @@
-// All commands that need nothing but their keys, for clients.
-//
-// A command runs in one step if the cluster can do that (fast-paths.ts). Otherwise it runs on a
-// draft of its keys, and what it has changed is written (updates.ts).
+// Routes a client's data command to one of three paths: a native operation of the cluster
+// (fast-paths.ts), a plain read into a working set, or a batched optimistic transaction
+// (keyspace/write-batcher.ts).
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
-import type { Words } from "../arguments.ts";
+import type { Args } from "../arguments.ts";
 import { DATA_COMMANDS } from "./table.ts";
-import { type DataCommand, FIRST, keysIn } from "../keyspace/working-set.ts";
-import { answerOf, BATCH } from "../replies.ts";
+import { type DataCommand, FIRST, keysIn } from "./data-command.ts";
+import { catchErrors, BATCH } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { Change, Command } from "../session.ts";
-import { SHORTCUTS } from "./fast-paths.ts";
-import { Update } from "../keyspace/optimistic.ts";
+import { FAST_PATHS } from "./fast-paths.ts";
+import { Transaction } from "../keyspace/optimistic.ts";
 
 export const CLIENT_DATA_COMMANDS: Readonly<Record<string, Command>> = Object.fromEntries(
   Object.entries(DATA_COMMANDS).map(([name, command]) => [name, forClients(name, command)]),
 );
 
-/** If a key cannot be read, the whole update fails. All other errors are replies. */
-export async function changeAll(changes: readonly Change[], update: Update): Promise<readonly Reply[]> {
+/** A failed read aborts the whole transaction. All other errors become replies. */
+export async function applyAll(changes: readonly Change[], tx: Transaction): Promise<readonly Reply[]> {
   const replies: Reply[] = [];
-  for (const change of changes) replies.push(await answerOf(() => change(update)));
+  for (const change of changes) replies.push(await catchErrors(() => change(tx)));
   return replies;
 }
 
 function forClients(name: string, command: DataCommand): Command {
-  const { writes = false, waits, keys = FIRST } = command;
-  const shortcut = Object.hasOwn(SHORTCUTS, name) ? SHORTCUTS[name] : undefined;
-  const hasShortcut = (words: Words): boolean => shortcut !== undefined && shortcut.fits?.(words) !== false;
+  const { writes = false, blocksOn, keys = FIRST } = command;
+  const fastPath = Object.hasOwn(FAST_PATHS, name) ? FAST_PATHS[name] : undefined;
+  const hasFastPath = (args: Args): boolean => fastPath !== undefined && fastPath.supports?.(args) !== false;
   return {
     ...command,
     keys,
-    blocks: (words) =>
-      waits || (hasShortcut(words) && words.length > BATCH) ? "all" : writes && !hasShortcut(words) && "keys",
-    run: (words, session, update) => {
+    excludes: (args) =>
+      blocksOn || (hasFastPath(args) && args.length > BATCH) ? "all" : writes && !hasFastPath(args) && "keys",
+    run: (args, session, tx) => {
       const { database, port, level, target } = session;
-      if (update === undefined && shortcut !== undefined && hasShortcut(words)) return shortcut.run(words, session);
-      const names = session.keysOf(keysIn(words, keys));
+      if (tx === undefined && fastPath !== undefined && hasFastPath(args)) return fastPath.run(args, session);
+      const names = session.keysOf(keysIn(args, keys));
       if (names.length > ATOMIC_KEYS_MAX)
         throw new RedisError(`TOO_LARGE this command takes at most ${ATOMIC_KEYS_MAX} keys here; nothing was done`);
-      const run: Change = async (each) => await each.run(command, words, database);
-      if (update !== undefined || writes) return port.changes.join(run, names, target, update);
-      return run(new Update({ kv: port.kv, consistency: level }));
+      const run: Change = async (each) => await each.run(command, args, database);
+      if (tx !== undefined || writes) return port.changes.submit(run, names, target, tx);
+      return run(new Transaction({ kv: port.kv, consistency: level }));
     },
   };
 }

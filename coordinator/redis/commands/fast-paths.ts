@@ -1,30 +1,38 @@
-// Common commands that the cluster does in one step. Between MULTI and EXEC, and in scripts, they
-// run on a draft like all others.
+// Fast paths: common commands that map to native operations of the cluster, and need no optimistic
+// transaction. Within EXEC and in scripts, they run on the working set like all others.
 import { attempt } from "../../../shared/client/attempt.ts";
 import type { Entry } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
-import { integerOf, newLifetime, NO_INTEGER, setOptions, type TimeUnit, type Word, type Words } from "../arguments.ts";
+import {
+  parseInteger,
+  parseExpire,
+  NOT_AN_INTEGER,
+  parseSetOptions,
+  type TimeUnit,
+  type Arg,
+  type Args,
+} from "../arguments.ts";
 import { WRONG_TYPE } from "../keyspace/working-set.ts";
-import { firstRefusal, inBatches, OK, refusalOf } from "../replies.ts";
+import { firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { RedisSession } from "../session.ts";
 import { negative, OVERFLOW, pairsOf, stringOrNull } from "./string.ts";
 import { valueOf } from "../keyspace/optimistic.ts";
-import { storedOf } from "../keyspace/values.ts";
+import { encodeValue } from "../keyspace/values.ts";
 
-interface Shortcut {
-  /** Whether it can do a request with these arguments. Default: always. */
-  readonly fits?: (words: Words) => boolean;
-  readonly run: (words: Words, session: RedisSession) => Promise<Reply>;
+interface FastPath {
+  /** Whether the fast path supports these arguments. Default: always. */
+  readonly supports?: (args: Args) => boolean;
+  readonly run: (args: Args, session: RedisSession) => Promise<Reply>;
 }
 
-export const SHORTCUTS: Readonly<Record<string, Shortcut>> = {
+export const FAST_PATHS: Readonly<Record<string, FastPath>> = {
   get: { run: ([key], session) => read(key, session).then(stringIn) },
   mget: { run: mget },
   exists: { run: exists },
   touch: { run: exists },
-  set: { fits: ([, , ...options]) => !options.some((option) => option.toLowerCase() === "get"), run: set },
+  set: { supports: ([, , ...options]) => !options.some((option) => option.toLowerCase() === "get"), run: set },
   setnx: { run: ([key, value], session) => set([key, value, "nx"], session).then((reply) => (reply === OK ? 1 : 0)) },
   setex: { run: ([key, time, value], session) => set([key, value, "ex", time], session, "setex") },
   psetex: { run: ([key, time, value], session) => set([key, value, "px", time], session, "psetex") },
@@ -33,7 +41,7 @@ export const SHORTCUTS: Readonly<Record<string, Shortcut>> = {
   unlink: { run: del },
   incr: { run: ([key], session) => increment(key, 1n, session) },
   decr: { run: ([key], session) => increment(key, -1n, session) },
-  incrby: { run: ([key, by], session) => increment(key, integerOf(by), session) },
+  incrby: { run: ([key, by], session) => increment(key, parseInteger(by), session) },
   decrby: { run: ([key, by], session) => increment(key, negative(by), session) },
   expire: expireIn("ex", "expire"),
   pexpire: expireIn("px", "pexpire"),
@@ -41,7 +49,7 @@ export const SHORTCUTS: Readonly<Record<string, Shortcut>> = {
   pexpireat: expireIn("pxat", "pexpireat"),
 };
 
-function read(key: Word, session: RedisSession): Promise<Entry | null> {
+function read(key: Arg, session: RedisSession): Promise<Entry | null> {
   return session.port.kv.get(session.keyOf(key), { consistency: session.level });
 }
 
@@ -53,76 +61,76 @@ function stringIn(entry: Entry | null): string | null {
   throw new RedisError(WRONG_TYPE);
 }
 
-async function mget(words: Words, session: RedisSession): Promise<Reply> {
-  const values = await inBatches(words, (key) =>
+async function mget(args: Args, session: RedisSession): Promise<Reply> {
+  const values = await inBatches(args, (key) =>
     read(key, session).then((entry) => stringOrNull(entry && valueOf(entry))),
   );
-  return firstRefusal(values) ?? values;
+  return firstFatal(values) ?? values;
 }
 
-async function exists(words: Words, session: RedisSession): Promise<Reply> {
-  const replies = await inBatches(words, async (key) => ((await read(key, session)) === null ? 0 : 1));
-  return firstRefusal(replies) ?? replies.filter((reply) => reply === 1).length;
+async function exists(args: Args, session: RedisSession): Promise<Reply> {
+  const replies = await inBatches(args, async (key) => ((await read(key, session)) === null ? 0 : 1));
+  return firstFatal(replies) ?? replies.filter((reply) => reply === 1).length;
 }
 
 async function set(
-  [key, value = "", ...more]: readonly Word[],
+  [key, value = "", ...more]: readonly Arg[],
   session: RedisSession,
   command?: string,
 ): Promise<Reply> {
   const { kv, consistency } = session.target;
   if (more.length === 0)
-    return await kv.put(session.keyOf(key), storedOf(value), { consistency: session.level }).then(() => OK);
-  const options = { ...setOptions(more as Words, command), consistency };
-  const { ok } = await attempt(kv.put(session.keyOf(key), storedOf(value), options));
+    return await kv.put(session.keyOf(key), encodeValue(value), { consistency: session.level }).then(() => OK);
+  const options = { ...parseSetOptions(more as Args, command), consistency };
+  const { ok } = await attempt(kv.put(session.keyOf(key), encodeValue(value), options));
   return ok ? OK : null;
 }
 
-async function mset(words: Words, session: RedisSession): Promise<Reply> {
+async function mset(args: Args, session: RedisSession): Promise<Reply> {
   const atomic = session.port.kv.atomic();
-  const pairs = pairsOf(words, "mset");
-  for (const [key, value] of pairs) atomic.put(session.keyOf(key), storedOf(value)); // refuses invalid ones
+  const pairs = pairsOf(args, "mset");
+  for (const [key, value] of pairs) atomic.put(session.keyOf(key), encodeValue(value)); // refuses invalid ones
   if (pairs.length <= ATOMIC_KEYS_MAX) {
     try {
       await atomic.commit();
       return OK;
     } catch (error) {
-      if (!needsBatch(error)) throw error;
+      if (!needsFallback(error)) throw error;
     }
   }
   const replies = await inBatches(pairs, (pair) => set(pair, session));
-  return refusalOf(replies, pairs.length) ?? OK;
+  return writeFailureOf(replies, pairs.length) ?? OK;
 }
 
-/** Whether this is too large for a transaction, or the leader is older and knows none. */
-export function needsBatch(error: unknown): boolean {
+/** Whether the write is too large for a transaction, or the leader is too old to have them. */
+export function needsFallback(error: unknown): boolean {
   return error instanceof KvError && (error.code === "TOO_LARGE" || error.code === "UNSUPPORTED_PROTOCOL");
 }
 
-async function del(words: Words, session: RedisSession): Promise<Reply> {
+async function del(args: Args, session: RedisSession): Promise<Reply> {
   const { kv, consistency } = session.target;
-  const keys = session.keysOf(words); // refuses invalid ones before it begins
+  const keys = session.keysOf(args); // refuses invalid ones before it begins
   const replies = await inBatches(keys, async (key) => ((await kv.delete(key, { consistency })).found ? 1 : 0));
-  return refusalOf(replies, keys.length) ?? replies.filter((reply) => reply === 1).length;
+  return writeFailureOf(replies, keys.length) ?? replies.filter((reply) => reply === 1).length;
 }
 
-async function increment(key: Word, by: bigint, session: RedisSession): Promise<Reply> {
+async function increment(key: Arg, by: bigint, session: RedisSession): Promise<Reply> {
   const { kv, consistency } = session.target;
   try {
     return (await kv.increment(session.keyOf(key), by, { consistency })).value;
   } catch (error) {
     if (!(error instanceof KvError) || error.code !== "NOT_A_NUMBER") throw error;
     stringIn(await read(key, session)); // throws if it is a collection
-    throw new RedisError(error.message.includes("would leave the range") ? OVERFLOW : NO_INTEGER);
+    throw new RedisError(error.message.includes("would leave the range") ? OVERFLOW : NOT_AN_INTEGER);
   }
 }
 
-function expireIn(unit: TimeUnit, name: string): Shortcut {
+function expireIn(unit: TimeUnit, name: string): FastPath {
   return {
-    fits: (words) => words.length === 2,
+    supports: (args) => args.length === 2,
     run: async ([key, time], session) => {
       const { kv, consistency } = session.target;
-      const options = { ...newLifetime(unit, time, name), consistency };
+      const options = { ...parseExpire(unit, time, name), consistency };
       return (await kv.expire(session.keyOf(key), options)).found === true ? 1 : 0;
     },
   };

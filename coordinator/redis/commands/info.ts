@@ -1,4 +1,4 @@
-// The answer to INFO, with the fields that clients and monitoring tools read.
+// INFO, with the fields that clients and monitoring tools read.
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { countKeys } from "../keyspace/databases.ts";
 import type { Reply } from "../resp.ts";
@@ -7,28 +7,28 @@ import type { Store } from "../store.ts";
 /** The version of Redis that we report to clients. */
 export const REDIS_VERSION = "7.0.15";
 
-/** Counting keys takes at most this part of the time. */
+/** The largest share of the time that is spent counting keys. */
 const COUNTING_SHARE = 0.05;
 /** Clients wait for INFO before they send anything else, also while the cluster is stopped. */
 const TIMEOUT_MS = 500;
 const MEBIBYTE = 2 ** 20;
 
-/** What the port knows about itself: its clients now, and all connections and commands so far. */
-export type PortFacts = Readonly<Record<"port" | "clients" | "connections" | "commands", number>>;
+/** `clients` is the current number. `connections` and `commands` are totals since the start. */
+export type PortStats = Readonly<Record<"port" | "clients" | "connections" | "commands", number>>;
 
 type Section = Readonly<Record<string, string | number>>;
 
 export class Info {
-  /** Above this memory, the port refuses writes. 0: never. */
+  /** In bytes of RSS. Above it, the port refuses writes. 0 for no limit. */
   memoryMax = 0;
   readonly #kv: Store;
-  readonly #facts: () => PortFacts;
+  readonly #stats: () => PortStats;
   #keyspace: Promise<Section> | undefined;
   #freshUntilMs = 0;
 
-  constructor(kv: Store, facts: () => PortFacts) {
+  constructor(kv: Store, stats: () => PortStats) {
     this.#kv = kv;
-    this.#facts = facts;
+    this.#stats = stats;
   }
 
   /** @param names The wanted sections. Default: all. */
@@ -50,7 +50,7 @@ export class Info {
   }
 
   #sections(): Readonly<Record<string, Section>> {
-    const { port, clients, connections, commands } = this.#facts();
+    const { port, clients, connections, commands } = this.#stats();
     const seconds = Math.floor(process.uptime());
     const { rss } = process.memoryUsage();
     return {
@@ -78,7 +78,7 @@ export class Info {
     };
   }
 
-  /** Monitoring asks often, so this counts again only after some time. */
+  /** Cached, because monitoring tools poll INFO. */
   #countedKeys(): Promise<Section> {
     const begunAtMs = monotonicMs();
     if (this.#keyspace !== undefined && begunAtMs < this.#freshUntilMs) return this.#keyspace;
@@ -99,7 +99,7 @@ async function keyspaceOf(kv: Store): Promise<Section> {
     countKeys(kv, { timeoutMs: TIMEOUT_MS, prefix: "~db" }),
   ]);
   const counts = [...new Map([...others, [0, all.get(0) ?? 0] as const])].filter(([, count]) => count > 0);
-  // Clients expect these fields, but nobody counts the keys that expire.
+  // Clients expect these fields, but the cluster does not count keys with an expiry.
   return Object.fromEntries(
     counts
       .toSorted(([a], [b]) => a - b)

@@ -1,7 +1,8 @@
-// Commands for keys, whatever they have: existence, copies and expiry.
-import { type Lifetime, newLifetime, optionsIn, type TimeUnit, type Words } from "../arguments.ts";
-import { ALL, FIRST_TWO, type DataCommand, type DataCommands, type Draft, leftMs } from "../keyspace/working-set.ts";
-import { oldForm } from "../keyspace/legacy-encodings.ts";
+// Generic commands for keys of any type: existence, deletion, renaming, copying and expiry.
+import { type Lifetime, parseExpire, parseOptions, type TimeUnit, type Args } from "../arguments.ts";
+import { ALL, FIRST_TWO, type DataCommand, type DataCommands } from "./data-command.ts";
+import { type WorkingSet, remainingMs } from "../keyspace/working-set.ts";
+import { legacyCollection } from "../keyspace/legacy-encodings.ts";
 import { OK } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import { type Expiry, typeOf } from "../keyspace/values.ts";
@@ -16,10 +17,10 @@ export const KEY_COMMANDS: DataCommands = {
   rename: { arity: 3, keys: FIRST_TWO, writes: true, run: rename },
   renamenx: { arity: 3, keys: FIRST_TWO, writes: true, run: renamenx },
   copy: { arity: -3, keys: FIRST_TWO, writes: true, run: copy },
-  ttl: { arity: 2, run: timeOf((expiry) => Math.round(leftMs(expiry) / 1_000)) },
-  pttl: { arity: 2, run: timeOf(leftMs) },
-  expiretime: { arity: 2, run: timeOf((expiry) => Math.round(endOf(expiry) / 1_000)) },
-  pexpiretime: { arity: 2, run: timeOf(endOf) },
+  ttl: { arity: 2, run: timeOf((expiry) => Math.round(remainingMs(expiry) / 1_000)) },
+  pttl: { arity: 2, run: timeOf(remainingMs) },
+  expiretime: { arity: 2, run: timeOf((expiry) => Math.round(expiryTimeOf(expiry) / 1_000)) },
+  pexpiretime: { arity: 2, run: timeOf(expiryTimeOf) },
   expire: { arity: -3, writes: true, run: expireIn("ex", "expire") },
   pexpire: { arity: -3, writes: true, run: expireIn("px", "pexpire") },
   expireat: { arity: -3, writes: true, run: expireIn("exat", "expireat") },
@@ -27,97 +28,98 @@ export const KEY_COMMANDS: DataCommands = {
   persist: { arity: 2, writes: true, run: persist },
 };
 
-function count(keys: Words, draft: Draft): Reply {
-  return keys.filter((key) => draft.get(key) !== undefined).length;
+function count(keys: Args, data: WorkingSet): Reply {
+  return keys.filter((key) => data.get(key) !== undefined).length;
 }
 
-function type([key]: Words, draft: Draft): Reply {
-  const item = draft.get(key);
-  return { status: item === undefined ? "none" : typeOf(oldForm(item, "zset") ?? item.value) };
+function type([key]: Args, data: WorkingSet): Reply {
+  const item = data.get(key);
+  return { status: item === undefined ? "none" : typeOf(legacyCollection(item, "zset") ?? item.value) };
 }
 
-function del(keys: Words, draft: Draft): Reply {
-  const found = new Set(keys.filter((key) => draft.get(key) !== undefined));
-  for (const key of found) draft.put(key, undefined);
+function del(keys: Args, data: WorkingSet): Reply {
+  const found = new Set(keys.filter((key) => data.get(key) !== undefined));
+  for (const key of found) data.put(key, undefined);
   return found.size;
 }
 
 /** `DELEX key [IFEQ value]` */
-function delex([key = "", ...words]: Words, draft: Draft): Reply {
-  const { ifeq } = optionsIn(words, { ifeq: 1 });
-  return ifeq === undefined || draft.value(key, "string") === ifeq[0] ? del([key], draft) : 0;
+function delex([key = "", ...args]: Args, data: WorkingSet): Reply {
+  const { ifeq } = parseOptions(args, { ifeq: 1 });
+  return ifeq === undefined || data.value(key, "string") === ifeq[0] ? del([key], data) : 0;
 }
 
-function rename([from, to]: Words, draft: Draft): Reply {
-  const item = draft.get(from);
+function rename([from, to]: Args, data: WorkingSet): Reply {
+  const item = data.get(from);
   if (item === undefined) throw new RedisError("ERR no such key");
-  draft.put(from, undefined);
-  draft.put(to, item);
+  data.put(from, undefined);
+  data.put(to, item);
   return OK;
 }
 
-function renamenx(words: Words, draft: Draft): Reply {
-  if (words.every((key) => draft.get(key) !== undefined)) return 0;
-  rename(words, draft);
+function renamenx(args: Args, data: WorkingSet): Reply {
+  if (args.every((key) => data.get(key) !== undefined)) return 0;
+  rename(args, data);
   return 1;
 }
 
 /** `COPY source destination [REPLACE]` */
-function copy([from, to, ...words]: Words, draft: Draft): Reply {
-  const { replace, db } = optionsIn(words, { replace: 0, db: 1 });
+function copy([from, to, ...args]: Args, data: WorkingSet): Reply {
+  const { replace, db } = parseOptions(args, { replace: 0, db: 1 });
   if (db) throw new RedisError("NOPERM COPY works within one database: read the key, and write it there");
   if (from === to) throw new RedisError("ERR source and destination objects are the same");
-  const item = draft.get(from);
-  if (item === undefined || (!replace && draft.get(to) !== undefined)) return 0;
-  draft.put(to, structuredClone(item)); // later commands may change one of the two
+  const item = data.get(from);
+  if (item === undefined || (!replace && data.get(to) !== undefined)) return 0;
+  data.put(to, structuredClone(item)); // later commands may change one of the two
   return 1;
 }
 
-/** A command that returns a time of a key: -2 if the key does not exist, -1 if it never expires. */
+/** TTL and its variants: -2 if the key does not exist, -1 if it never expires. */
 function timeOf(time: (expiry: Expiry) => number): DataCommand["run"] {
-  return ([key], draft) => {
-    const item = draft.get(key);
+  return ([key], data) => {
+    const item = data.get(key);
     if (item === undefined) return -2;
-    return leftMs(item) === Infinity ? -1 : time(item);
+    return remainingMs(item) === Infinity ? -1 : time(item);
   };
 }
 
-/** In ms since 1970. */
-function endOf(expiry: Expiry): number {
-  return expiry.expiresAt === undefined ? Date.now() + leftMs(expiry) : Number(expiry.expiresAt);
+/** Unix time in ms. */
+function expiryTimeOf(expiry: Expiry): number {
+  return expiry.expiresAt === undefined ? Date.now() + remainingMs(expiry) : Number(expiry.expiresAt);
 }
 
 /** `EXPIRE key time [NX | XX | GT | LT]`, with the time in the given unit. */
 function expireIn(unit: TimeUnit, name: string): DataCommand["run"] {
-  return ([key, time, ...conditions], draft) => {
+  return ([key, time, ...conditions], data) => {
     const holds = conditionOf(conditions);
-    const lifetime = newLifetime(unit, time, name);
-    const item = draft.get(key);
+    const lifetime = parseExpire(unit, time, name);
+    const item = data.get(key);
     if (item === undefined || !holds(item, lifetime)) return 0;
-    draft.put(key, { value: item.value, ...lifetime });
+    data.put(key, { value: item.value, ...lifetime });
     return 1;
   };
 }
 
-/** For GT and LT, a key that never expires has the latest time. @throws RedisError */
-function conditionOf(words: Words): (item: Expiry, lifetime: Lifetime) => boolean {
-  const names = words.map((word) => word.toLowerCase());
+/** For GT and LT, a key without an expiry has an infinite TTL. @throws RedisError */
+function conditionOf(args: Args): (item: Expiry, lifetime: Lifetime) => boolean {
+  const names = args.map((arg) => arg.toLowerCase());
   const [nx, xx, gt, lt] = ["nx", "xx", "gt", "lt"].map((name) => names.includes(name));
-  const unknown = words.find((_word, index) => !["nx", "xx", "gt", "lt"].includes(names[index] ?? ""));
+  const unknown = args.find((_arg, index) => !["nx", "xx", "gt", "lt"].includes(names[index] ?? ""));
   if (unknown !== undefined) throw new RedisError(`ERR Unsupported option ${unknown}`);
   if (nx && (xx || gt || lt))
     throw new RedisError("ERR NX and XX, GT or LT options at the same time are not compatible");
   if (gt && lt) throw new RedisError("ERR GT and LT options at the same time are not compatible");
   return (item, lifetime) => {
-    const isEndless = leftMs(item) === Infinity;
-    const laterMs = "ttlMs" in lifetime ? lifetime.ttlMs - leftMs(item) : Number(lifetime.expiresAt) - endOf(item);
-    return (!nx || isEndless) && (!xx || !isEndless) && (!gt || laterMs > 0) && (!lt || laterMs < 0);
+    const isPersistent = remainingMs(item) === Infinity;
+    const laterMs =
+      "ttlMs" in lifetime ? lifetime.ttlMs - remainingMs(item) : Number(lifetime.expiresAt) - expiryTimeOf(item);
+    return (!nx || isPersistent) && (!xx || !isPersistent) && (!gt || laterMs > 0) && (!lt || laterMs < 0);
   };
 }
 
-function persist([key]: Words, draft: Draft): Reply {
-  const item = draft.get(key);
-  if (item === undefined || leftMs(item) === Infinity) return 0;
-  draft.put(key, { value: item.value });
+function persist([key]: Args, data: WorkingSet): Reply {
+  const item = data.get(key);
+  if (item === undefined || remainingMs(item) === Infinity) return 0;
+  data.put(key, { value: item.value });
   return 1;
 }

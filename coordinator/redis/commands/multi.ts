@@ -1,75 +1,75 @@
-// MULTI, EXEC and WATCH. All changes are made at one moment, or none.
+// MULTI, EXEC and WATCH. EXEC runs the queued commands as one optimistic transaction.
 //
-// What is larger than a transaction of the cluster may be runs as a batch, one command after the
-// other. So does everything while the leader is older and knows no transactions. With WATCH it is
-// refused, because the keys could change in between.
+// If that exceeds the limits of the cluster's transactions, or the leader is too old to have them,
+// EXEC falls back to running the commands non-atomically. With WATCH it fails instead, because the
+// watched keys could change in between.
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
-import type { Words } from "../arguments.ts";
-import { ALL, keysIn } from "../keyspace/working-set.ts";
-import { BATCH, firstRefusal, inBatches, OK, refusalOf } from "../replies.ts";
+import type { Args } from "../arguments.ts";
+import { ALL, keysIn } from "./data-command.ts";
+import { BATCH, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import { type Command, type RedisSession, type Request, run } from "../session.ts";
-import { needsBatch } from "./fast-paths.ts";
-import { Transaction } from "../multi-queue.ts";
-import { atOnce, type Update } from "../keyspace/optimistic.ts";
+import { needsFallback } from "./fast-paths.ts";
+import { MultiQueue } from "../multi-queue.ts";
+import { runOptimistically, type Transaction } from "../keyspace/optimistic.ts";
 
 export const TRANSACTION_COMMANDS: Readonly<Record<string, Command>> = {
-  multi: { arity: 1, immediate: true, run: (_words, { transaction }) => transaction.begin() },
-  exec: { arity: 1, immediate: true, blocks: () => "all", run: exec },
-  discard: { arity: 1, immediate: true, run: (_words, session) => session.endTransaction("DISCARD") && OK },
-  watch: { arity: -2, keys: ALL, immediate: true, blocks: () => "all", run: watch },
+  multi: { arity: 1, immediate: true, run: (_args, { multi }) => multi.begin() },
+  exec: { arity: 1, immediate: true, excludes: () => "all", run: exec },
+  discard: { arity: 1, immediate: true, run: (_args, session) => session.endMulti("DISCARD") && OK },
+  watch: { arity: -2, keys: ALL, immediate: true, excludes: () => "all", run: watch },
   unwatch: { arity: 1, run: unwatch },
 };
 
-async function watch(words: Words, session: RedisSession): Promise<Reply> {
-  const { transaction, port } = session;
-  if (transaction.isOpen) throw new RedisError("ERR WATCH inside MULTI is not allowed");
-  return await transaction.watch(async () => {
+async function watch(args: Args, session: RedisSession): Promise<Reply> {
+  const { multi, port } = session;
+  if (multi.isOpen) throw new RedisError("ERR WATCH inside MULTI is not allowed");
+  return await multi.watch(async () => {
     const versionOf = async (key: string) => [key, (await port.kv.get(key))?.version ?? null] as const;
-    return new Map(await Promise.all(session.keysOf(words).map(versionOf)));
+    return new Map(await Promise.all(session.keysOf(args).map(versionOf)));
   });
 }
 
-function unwatch(_words: Words, session: RedisSession): Reply {
-  session.transaction = new Transaction();
+function unwatch(_args: Args, session: RedisSession): Reply {
+  session.multi = new MultiQueue();
   return OK;
 }
 
-async function exec(_words: Words, session: RedisSession): Promise<Reply> {
-  const { requests, watched } = session.endTransaction("EXEC").end();
+async function exec(_args: Args, session: RedisSession): Promise<Reply> {
+  const { requests, watched } = session.endMulti("EXEC").end();
   if (keysOf(requests).size + watched.size <= ATOMIC_KEYS_MAX) {
     const { selected, target } = session;
     let replies: Reply = null;
-    const attempt = async (update: Update): Promise<Reply> => {
+    const attempt = async (tx: Transaction): Promise<Reply> => {
       session.selected = selected;
-      return await runAll(requests, session, update);
+      return await runAll(requests, session, tx);
     };
     try {
-      return (replies = await atOnce(target, attempt, watched));
+      return (replies = await runOptimistically(target, attempt, watched));
     } catch (error) {
-      if (!needsBatch(error) || watched.size > 0) throw error;
+      if (!needsFallback(error) || watched.size > 0) throw error;
     } finally {
-      // If nothing comes of it, the client has the same database as before.
+      // An aborted transaction also rolls back its SELECT.
       if (replies === null) session.selected = selected;
     }
   } else if (watched.size > 0)
     throw new RedisError(`TOO_LARGE with WATCH, a transaction can have ${ATOMIC_KEYS_MAX} keys; nothing was done`);
-  const inSteps = requests.some(({ command, words }) => Boolean(command.blocks?.(words)));
-  const replies = await inBatches(requests, (request) => run(request, session), inSteps ? 1 : BATCH);
-  return refusalOf(replies, requests.length) ?? replies;
+  const isSequential = requests.some(({ command, args }) => Boolean(command.excludes?.(args)));
+  const replies = await inBatches(requests, (request) => run(request, session), isSequential ? 1 : BATCH);
+  return writeFailureOf(replies, requests.length) ?? replies;
 }
 
 /**
  * Errors such as "not an integer" are replies, as in Redis.
- * @throws RedisError after any other one, because half of a transaction must not happen
+ * @throws RedisError on any other error, so that no partial transaction commits
  */
-async function runAll(requests: readonly Request[], session: RedisSession, update: Update): Promise<Reply> {
-  const replies = await inBatches(requests, (request) => run(request, session, update), 1);
-  const refusal = firstRefusal(replies);
-  if (refusal === undefined) return replies;
-  throw new RedisError(`EXECABORT Transaction discarded because of: ${refusal.error}`);
+async function runAll(requests: readonly Request[], session: RedisSession, tx: Transaction): Promise<Reply> {
+  const replies = await inBatches(requests, (request) => run(request, session, tx), 1);
+  const failure = firstFatal(replies);
+  if (failure === undefined) return replies;
+  throw new RedisError(`EXECABORT Transaction discarded because of: ${failure.error}`);
 }
 
 function keysOf(requests: readonly Request[]): ReadonlySet<string> {
-  return new Set(requests.flatMap(({ command: { keys = [0, 0, 0] }, words }) => keysIn(words, keys)));
+  return new Set(requests.flatMap(({ command: { keys = [0, 0, 0] }, args }) => keysIn(args, keys)));
 }

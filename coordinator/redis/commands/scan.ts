@@ -1,29 +1,28 @@
-// Commands on all keys of a database: SCAN, KEYS, DBSIZE and FLUSHDB; and FLUSHALL for all
-// databases.
+// Commands that scan the keyspace: SCAN, KEYS, DBSIZE, FLUSHDB and FLUSHALL.
 import type { ScanPage } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { SCAN_LIMIT_MAX } from "../../../shared/limits.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import { choiceOf, type Words } from "../arguments.ts";
+import { parseChoice, type Args } from "../arguments.ts";
 import { scanOptions } from "./collections.ts";
 import { CLIENT_DATA_COMMANDS } from "./dispatch.ts";
 import { countKeys, databaseOf, pageOf, pagesOf, prefixOf, slotIn } from "../keyspace/databases.ts";
-import { matcherOf } from "../glob.ts";
-import { firstRefusal, inBatches, OK } from "../replies.ts";
+import { compileGlob } from "../glob.ts";
+import { firstFatal, inBatches, OK } from "../replies.ts";
 import { binaryOf, RedisError, type Reply, textOf } from "../resp.ts";
 import type { Command, PortContext, RedisSession } from "../session.ts";
 import type { Store } from "../store.ts";
-import type { Update } from "../keyspace/optimistic.ts";
+import type { Transaction } from "../keyspace/optimistic.ts";
 
 export const SCAN_COMMANDS: Readonly<Record<string, Command>> = {
-  scan: { arity: -2, blocks: () => "all", run: scan },
-  dbsize: { arity: 1, blocks: () => "all", run: dbsize },
-  keys: { arity: 2, blocks: () => "all", run: keys },
-  flushdb: { arity: -1, writes: true, blocks: () => "all", run: flushdb },
-  flushall: { arity: -1, writes: true, blocks: () => "all", run: flushall },
+  scan: { arity: -2, excludes: () => "all", run: scan },
+  dbsize: { arity: 1, excludes: () => "all", run: dbsize },
+  keys: { arity: 2, excludes: () => "all", run: keys },
+  flushdb: { arity: -1, writes: true, excludes: () => "all", run: flushdb },
+  flushall: { arity: -1, writes: true, excludes: () => "all", run: flushall },
 };
 
-/** Keys in one reply of SCAN, if the client asks for more. */
+/** The cap on SCAN's COUNT. */
 const PAGE_KEYS_MAX = 10_000;
 /** What KEYS reads at most. */
 const KEYS_MAX = 50_000;
@@ -31,10 +30,10 @@ const KEYS_MAX = 50_000;
 const PAGE_MS = 500;
 
 /** `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]` */
-async function scan(words: Words, session: RedisSession): Promise<Reply> {
+async function scan(args: Args, session: RedisSession): Promise<Reply> {
   const { port, database } = session;
-  const { cursor, pattern, matches, count, type } = scanOptions(words, { type: 1 });
-  const prefix = literalOf(pattern);
+  const { cursor, pattern, matches, count, type } = scanOptions(args, { type: 1 });
+  const prefix = literalPrefix(pattern);
   if (prefix === undefined) return ["0", []];
   const { text, isExact } = port.cursors.textOf(cursor, prefixOf(database) + prefix);
   const until = monotonicMs() + PAGE_MS;
@@ -47,33 +46,30 @@ async function scan(words: Words, session: RedisSession): Promise<Reply> {
     found.push(...page.keys.map(binaryOf).filter(matches));
     missing -= page.keys.length;
     next = page.cursor;
-    // If the cursor is not exact, a scan only gets further with the whole slot.
+    // An inexact cursor restarts its slot, so the scan only makes progress by finishing the slot.
     const isStuck = !isExact && next !== undefined && slotIn(next) === slotIn(text ?? "0");
     if (!isStuck && (missing <= 0 || monotonicMs() >= until)) break;
   }
   return [port.cursors.numberOf(next), type === undefined ? found : await ofType(type, found, session)];
 }
 
-/** Those keys that have this type. Only this reads their values. */
+/** The TYPE filter. It has to read the values. */
 async function ofType(type: string, keys: readonly string[], session: RedisSession): Promise<Reply> {
   const types = await inBatches(keys, (key) => CLIENT_DATA_COMMANDS["type"]?.run([key], session) ?? null);
   return (
-    firstRefusal(types) ?? keys.filter((_key, index) => (types[index] as { readonly status: string }).status === type)
+    firstFatal(types) ?? keys.filter((_key, index) => (types[index] as { readonly status: string }).status === type)
   );
 }
 
-/**
- * What all keys begin with that match a pattern. Undefined if there are none, because no key has
- * such bytes.
- */
-function literalOf(pattern: string): string | undefined {
+/** The literal prefix of a pattern. Undefined if it is not UTF-8, so that no key can match. */
+function literalPrefix(pattern: string): string | undefined {
   return textOf(/^[^*?[\\]*/.exec(pattern)?.[0] ?? "");
 }
 
 /** Refuses to read more keys than `KEYS_MAX`, because it would keep the cluster busy for long. */
-async function keys([pattern = ""]: Words, { port, database }: RedisSession): Promise<Reply> {
-  const matches = matcherOf(pattern);
-  const prefix = literalOf(pattern);
+async function keys([pattern = ""]: Args, { port, database }: RedisSession): Promise<Reply> {
+  const matches = compileGlob(pattern);
+  const prefix = literalPrefix(pattern);
   if (prefix === undefined) return [];
   const found: string[] = [];
   let count = 0;
@@ -86,43 +82,43 @@ async function keys([pattern = ""]: Words, { port, database }: RedisSession): Pr
   return found;
 }
 
-async function dbsize(_words: Words, { port, database }: RedisSession): Promise<Reply> {
+async function dbsize(_args: Args, { port, database }: RedisSession): Promise<Reply> {
   return (await countKeys(port.kv, { prefix: prefixOf(database) })).get(database) ?? 0;
 }
 
-async function flushdb(words: Words, session: RedisSession, update?: Update): Promise<Reply> {
+async function flushdb(args: Args, session: RedisSession, tx?: Transaction): Promise<Reply> {
   const { port, database } = session;
   const reason = "FLUSHDB works in databases 1 to 15. In database 0 it deletes the data of all applications";
-  checkFlush(words, port, database === 0 ? reason : undefined);
-  return await flush(port.kv, update, database);
+  checkFlush(args, port, database === 0 ? reason : undefined);
+  return await flush(port.kv, tx, database);
 }
 
-async function flushall(words: Words, { port }: RedisSession, update?: Update): Promise<Reply> {
-  checkFlush(words, port, "FLUSHALL deletes the data of all applications");
-  return await flush(port.kv, update);
+async function flushall(args: Args, { port }: RedisSession, tx?: Transaction): Promise<Reply> {
+  checkFlush(args, port, "FLUSHALL deletes the data of all applications");
+  return await flush(port.kv, tx);
 }
 
 /**
  * `[ASYNC | SYNC]`
  * @param danger Why the port needs `--dev-commands`, if it does. @throws RedisError
  */
-function checkFlush(words: Words, { allowsDev }: PortContext, danger?: string): void {
-  if (words.length > 0) choiceOf(words.join(" "), "async", "sync");
+function checkFlush(args: Args, { allowsDev }: PortContext, danger?: string): void {
+  if (args.length > 0) parseChoice(args.join(" "), "async", "sync");
   // phpredis hides errors that begin with ERR.
   if (danger !== undefined && !allowsDev)
     throw new RedisError(`NOPERM ${danger}: start the port with --dev-commands to allow it`);
 }
 
 /** Deletes the keys of a database, or of all. */
-async function flush(kv: Store, update?: Update, database?: number): Promise<Reply> {
+async function flush(kv: Store, tx?: Transaction, database?: number): Promise<Reply> {
   const options = { prefix: prefixOf(database ?? 0), pageKeys: SCAN_LIMIT_MAX };
   const pages = pagesOf((cursor) => kv.scanPage({ ...options, cursor }));
   const first = await pages.next();
   const remove = async (): Promise<void> => {
     for (let { value: page } = first; page; { value: page } = await pages.next()) {
       const keys = page.keys.filter((key) => (database ?? Math.max(databaseOf(key), 0)) === databaseOf(key));
-      update?.draft.add({ changes: new Map(keys.map((key) => [key, null])), read: [] });
-      const results = update === undefined ? await kv.deleteMany(keys, { found: false }) : [];
+      tx?.workingSet.add({ changes: new Map(keys.map((key) => [key, null])), read: [] });
+      const results = tx === undefined ? await kv.deleteMany(keys, { found: false }) : [];
       const failed = results.find(({ status }) => status === "rejected");
       if (failed?.status === "rejected") throw failed.reason;
     }

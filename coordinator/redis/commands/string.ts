@@ -1,140 +1,149 @@
-// Commands for strings and counters.
+// String commands, including counters.
 import { VALUE_BYTES_MAX_CEILING } from "../../../shared/limits.ts";
-import { integerOf, lifetimeIn, optionsIn, setOptions, TIMES, type Word, type Words } from "../arguments.ts";
-import { sumOf } from "../decimal.ts";
-import { ALL, EVERY_SECOND, type DataCommands, type Draft } from "../keyspace/working-set.ts";
+import {
+  parseInteger,
+  parseLifetimeOption,
+  parseOptions,
+  parseSetOptions,
+  TIMES,
+  type Arg,
+  type Args,
+} from "../arguments.ts";
+import { addDecimals } from "../decimal.ts";
+import { ALL, EVERY_SECOND, type DataCommands } from "./data-command.ts";
+import type { WorkingSet } from "../keyspace/working-set.ts";
 import { OK } from "../replies.ts";
 import { binaryOf, RedisError, type Reply } from "../resp.ts";
 
 export const STRING_COMMANDS: DataCommands = {
-  get: { arity: 2, run: ([key], draft) => draft.value(key, "string") ?? null },
-  mget: { arity: -2, keys: ALL, run: (keys, draft) => keys.map((key) => stringOrNull(draft.get(key)?.value)) },
-  strlen: { arity: 2, run: ([key], draft) => draft.value(key, "string")?.length ?? 0 },
+  get: { arity: 2, run: ([key], data) => data.value(key, "string") ?? null },
+  mget: { arity: -2, keys: ALL, run: (keys, data) => keys.map((key) => stringOrNull(data.get(key)?.value)) },
+  strlen: { arity: 2, run: ([key], data) => data.value(key, "string")?.length ?? 0 },
   getrange: { arity: 4, run: getrange },
   substr: { arity: 4, run: getrange },
   set: { arity: -3, writes: true, run: set },
-  setnx: { arity: 3, writes: true, run: ([key, value], draft) => (set([key, value, "nx"], draft) === OK ? 1 : 0) },
-  setex: { arity: 4, writes: true, run: ([key, time, value], draft) => set([key, value, "ex", time], draft, "setex") },
-  psetex: { arity: 4, writes: true, run: ([key, ms, value], draft) => set([key, value, "px", ms], draft, "psetex") },
-  getset: { arity: 3, writes: true, run: (words, draft) => set([...words, "get"], draft) },
+  setnx: { arity: 3, writes: true, run: ([key, value], data) => (set([key, value, "nx"], data) === OK ? 1 : 0) },
+  setex: { arity: 4, writes: true, run: ([key, time, value], data) => set([key, value, "ex", time], data, "setex") },
+  psetex: { arity: 4, writes: true, run: ([key, ms, value], data) => set([key, value, "px", ms], data, "psetex") },
+  getset: { arity: 3, writes: true, run: (args, data) => set([...args, "get"], data) },
   getdel: { arity: 2, writes: true, run: getdel },
   getex: { arity: -2, writes: true, run: getex },
   mset: { arity: -3, keys: EVERY_SECOND, writes: true, run: mset },
   msetnx: { arity: -3, keys: EVERY_SECOND, writes: true, run: msetnx },
   append: { arity: 3, writes: true, run: append },
   setrange: { arity: 4, writes: true, run: setrange },
-  incr: { arity: 2, writes: true, run: ([key], draft) => increment(key, 1n, draft) },
-  decr: { arity: 2, writes: true, run: ([key], draft) => increment(key, -1n, draft) },
-  incrby: { arity: 3, writes: true, run: ([key, by], draft) => increment(key, integerOf(by), draft) },
-  decrby: { arity: 3, writes: true, run: ([key, by], draft) => increment(key, negative(by), draft) },
+  incr: { arity: 2, writes: true, run: ([key], data) => increment(key, 1n, data) },
+  decr: { arity: 2, writes: true, run: ([key], data) => increment(key, -1n, data) },
+  incrby: { arity: 3, writes: true, run: ([key, by], data) => increment(key, parseInteger(by), data) },
+  decrby: { arity: 3, writes: true, run: ([key, by], data) => increment(key, negative(by), data) },
   incrbyfloat: { arity: 3, writes: true, run: incrbyfloat },
 };
 
-/** For MGET, collections are nothing. */
+/** MGET returns nil for a collection. */
 export function stringOrNull(value: unknown): string | null {
   return typeof value === "string" ? value : null;
 }
 
-/** Both positions are included. Negative positions count from the end of the value. */
-function getrange([key, from, to]: Words, draft: Draft): Reply {
-  const [first, last] = [Number(integerOf(from)), Number(integerOf(to))];
-  const value = draft.value(key, "string") ?? "";
+/** Both ends are inclusive. Negative offsets count from the end. */
+function getrange([key, from, to]: Args, data: WorkingSet): Reply {
+  const [first, last] = [Number(parseInteger(from)), Number(parseInteger(to))];
+  const value = data.value(key, "string") ?? "";
   if (first < 0 && last < 0 && first > last) return "";
   const place = (index: number): number => (index < 0 ? Math.max(0, value.length + index) : index);
   return value.slice(place(first), place(last) + 1);
 }
 
 /** `SET key value [NX | XX | IFEQ value] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]` */
-function set([key, value = "", ...more]: readonly Word[], draft: Draft, command = "set"): Reply {
-  const options = setOptions(more as Words, command);
+function set([key, value = "", ...more]: readonly Arg[], data: WorkingSet, command = "set"): Reply {
+  const options = parseSetOptions(more as Args, command);
   const { ifAbsent, ifPresent, ifValue, keepTtl, previous, ...lifetime } = options;
-  // Without a condition, the changes do not depend on what is there.
+  // A blind write stays out of the read set, so it cannot conflict.
   const isBlind = !(ifAbsent ?? ifPresent ?? ifValue ?? keepTtl ?? previous);
-  const item = isBlind ? undefined : draft.get(key);
-  const before = previous === true || ifValue !== undefined ? (draft.value(key, "string") ?? null) : null;
+  const item = isBlind ? undefined : data.get(key);
+  const before = previous === true || ifValue !== undefined ? (data.value(key, "string") ?? null) : null;
   const holds =
     (ifAbsent !== true || item === undefined) &&
     (ifPresent !== true || item !== undefined) &&
     (ifValue === undefined || before === binaryOf(ifValue));
-  if (holds) draft.put(key, { ...(keepTtl === true ? item : lifetime), value });
+  if (holds) data.put(key, { ...(keepTtl === true ? item : lifetime), value });
   return previous === true ? before : holds ? OK : null;
 }
 
-function getdel([key]: Words, draft: Draft): Reply {
-  const value = draft.value(key, "string");
-  if (value !== undefined) draft.put(key, undefined);
+function getdel([key]: Args, data: WorkingSet): Reply {
+  const value = data.value(key, "string");
+  if (value !== undefined) data.put(key, undefined);
   return value ?? null;
 }
 
 /** `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]` */
-function getex([key, ...words]: Words, draft: Draft): Reply {
-  const lifetime = lifetimeIn(optionsIn(words, { persist: 0, ...TIMES }), "getex");
-  const value = draft.value(key, "string");
-  if (value !== undefined && words.length > 0) draft.put(key, { value, ...lifetime });
+function getex([key, ...args]: Args, data: WorkingSet): Reply {
+  const lifetime = parseLifetimeOption(parseOptions(args, { persist: 0, ...TIMES }), "getex");
+  const value = data.value(key, "string");
+  if (value !== undefined && args.length > 0) data.put(key, { value, ...lifetime });
   return value ?? null;
 }
 
-function mset(words: Words, draft: Draft): Reply {
-  for (const [key, value] of pairsOf(words, "mset")) draft.put(key, { value });
+function mset(args: Args, data: WorkingSet): Reply {
+  for (const [key, value] of pairsOf(args, "mset")) data.put(key, { value });
   return OK;
 }
 
-function msetnx(words: Words, draft: Draft): Reply {
-  const pairs = pairsOf(words, "msetnx");
-  if (pairs.some(([key]) => draft.get(key) !== undefined)) return 0;
-  for (const [key, value] of pairs) draft.put(key, { value });
+function msetnx(args: Args, data: WorkingSet): Reply {
+  const pairs = pairsOf(args, "msetnx");
+  if (pairs.some(([key]) => data.get(key) !== undefined)) return 0;
+  for (const [key, value] of pairs) data.put(key, { value });
   return 1;
 }
 
-/** @param command Its name, for the error. @throws RedisError if one has no partner */
-export function pairsOf(words: Words, command: string): (readonly [string, string])[] {
-  if (words.length % 2 !== 0) throw new RedisError(`ERR wrong number of arguments for '${command}' command`);
-  return Array.from({ length: words.length / 2 }, (_, at) => [words[2 * at] ?? "", words[2 * at + 1] ?? ""]);
+/** @param command Its name, for the error. @throws RedisError on an odd number of arguments */
+export function pairsOf(args: Args, command: string): (readonly [string, string])[] {
+  if (args.length % 2 !== 0) throw new RedisError(`ERR wrong number of arguments for '${command}' command`);
+  return Array.from({ length: args.length / 2 }, (_, at) => [args[2 * at] ?? "", args[2 * at + 1] ?? ""]);
 }
 
-function append([key, more = ""]: Words, draft: Draft): Reply {
-  const value = (draft.value(key, "string") ?? "") + more;
-  draft.replace(key, value);
+function append([key, more = ""]: Args, data: WorkingSet): Reply {
+  const value = (data.value(key, "string") ?? "") + more;
+  data.replace(key, value);
   return value.length;
 }
 
 /** If the value is shorter than the offset, the gap is filled with zeros. */
-function setrange([key, from, part = ""]: Words, draft: Draft): Reply {
-  const offset = Number(integerOf(from));
+function setrange([key, from, part = ""]: Args, data: WorkingSet): Reply {
+  const offset = Number(parseInteger(from));
   if (offset < 0) throw new RedisError("ERR offset is out of range");
   if (offset + part.length > VALUE_BYTES_MAX_CEILING)
     throw new RedisError("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
-  const before = draft.value(key, "string") ?? "";
+  const before = data.value(key, "string") ?? "";
   if (part === "") return before.length;
   const value = before.slice(0, offset).padEnd(offset, "\0") + part + before.slice(offset + part.length);
-  draft.replace(key, value);
+  data.replace(key, value);
   return value.length;
 }
 
-function increment(key: Word, by: bigint, draft: Draft): Reply {
-  const sum = sumOfIntegers(draft.value(key, "string") ?? "0", by);
-  draft.replace(key, String(sum));
+function increment(key: Arg, by: bigint, data: WorkingSet): Reply {
+  const sum = addIntegers(data.value(key, "string") ?? "0", by);
+  data.replace(key, String(sum));
   return sum;
 }
 
 export const OVERFLOW = "ERR increment or decrement would overflow";
 
-/** @throws RedisError if the value is no integer, or the sum has more than 64 bits */
-export function sumOfIntegers(value: string, by: bigint, error?: string): bigint {
-  const sum = integerOf(value, error) + by;
+/** @throws RedisError if the value is not an integer, or the sum overflows 64 bits */
+export function addIntegers(value: string, by: bigint, error?: string): bigint {
+  const sum = parseInteger(value, error) + by;
   if (BigInt.asIntN(64, sum) === sum) return sum;
   throw new RedisError(OVERFLOW);
 }
 
-/** @throws RedisError if it has no 64 bits */
-export function negative(word: Word): bigint {
-  const number = -integerOf(word);
+/** @throws RedisError if the result overflows 64 bits */
+export function negative(arg: Arg): bigint {
+  const number = -parseInteger(arg);
   if (BigInt.asIntN(64, number) === number) return number;
   throw new RedisError("ERR decrement would overflow");
 }
 
-function incrbyfloat([key, by = ""]: Words, draft: Draft): Reply {
-  const sum = sumOf(draft.value(key, "string") ?? "0", by);
-  draft.replace(key, sum);
+function incrbyfloat([key, by = ""]: Args, data: WorkingSet): Reply {
+  const sum = addDecimals(data.value(key, "string") ?? "0", by);
+  data.replace(key, sum);
   return sum;
 }

@@ -1,5 +1,5 @@
-// Commands that have subcommands, such as CLIENT LIST. Each also has HELP.
-import { hasArity } from "../keyspace/working-set.ts";
+// Dispatches the subcommands of a container command, such as CLIENT LIST, and generates its HELP.
+import { hasArity } from "./data-command.ts";
 import { RedisError } from "../resp.ts";
 import type { Command } from "../session.ts";
 
@@ -8,7 +8,7 @@ interface Subcommand extends Pick<Command, "arity" | "run"> {
   readonly help: string;
 }
 
-/** @param name That of the command, in lower case. */
+/** @param name The container command, in lower case. */
 export function withSubcommands(name: string, table: Readonly<Record<string, Subcommand>>): Command["run"] {
   const help: Subcommand = { arity: 2, help: "- prints this help.", run: () => lines };
   const all = new Map(Object.entries({ ...table, help }));
@@ -16,12 +16,12 @@ export function withSubcommands(name: string, table: Readonly<Record<string, Sub
     `${name.toUpperCase()} <subcommand> [<arg>]. Subcommands are:`,
     ...[...all].map(([each, { help: text }]) => `${each.toUpperCase()} ${text}`),
   ].map((line) => ({ status: line }));
-  return ([word = "", ...words], session) => {
-    const found = all.get(word.toLowerCase());
+  return ([arg = "", ...args], session) => {
+    const found = all.get(arg.toLowerCase());
     if (found === undefined)
-      throw new RedisError(`ERR unknown subcommand '${word.slice(0, 128)}'. Try ${name.toUpperCase()} HELP.`);
-    if (!hasArity(found.arity, words.length + 2))
-      throw new RedisError(`ERR wrong number of arguments for '${name}|${word.toLowerCase()}' command`);
-    return found.run(words, session);
+      throw new RedisError(`ERR unknown subcommand '${arg.slice(0, 128)}'. Try ${name.toUpperCase()} HELP.`);
+    if (!hasArity(found.arity, args.length + 2))
+      throw new RedisError(`ERR wrong number of arguments for '${name}|${arg.toLowerCase()}' command`);
+    return found.run(args, session);
   };
 }

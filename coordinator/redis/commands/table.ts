@@ -1,6 +1,6 @@
-// All commands that need nothing but their keys. Scripts can call them.
-import type { Words } from "../arguments.ts";
-import type { DataCommands } from "../keyspace/working-set.ts";
+// The table of commands that both clients and Lua scripts can call.
+import type { Args } from "../arguments.ts";
+import type { DataCommands } from "./data-command.ts";
 import { HASH_COMMANDS } from "./hash.ts";
 import { KEY_COMMANDS } from "./key.ts";
 import { LIST_COMMANDS } from "./list.ts";
@@ -9,16 +9,15 @@ import { SET_COMMANDS } from "./set.ts";
 import { SORTED_SET_COMMANDS } from "./sorted-set.ts";
 import { STRING_COMMANDS } from "./string.ts";
 
-/** Clients and scripts have them, and they need no keys. */
-export const PLAIN_COMMANDS = {
+export const KEYLESS_COMMANDS = {
   ping: { arity: -1, run: ping },
-  echo: { arity: 2, run: ([text = ""]: Words): Reply => text },
+  echo: { arity: 2, run: ([text = ""]: Args): Reply => text },
   time: { arity: 1, run: time },
 };
 
-function ping(words: Words): Reply {
-  if (words.length > 1) throw new RedisError("ERR wrong number of arguments for 'ping' command");
-  return words[0] ?? { status: "PONG" };
+function ping(args: Args): Reply {
+  if (args.length > 1) throw new RedisError("ERR wrong number of arguments for 'ping' command");
+  return args[0] ?? { status: "PONG" };
 }
 
 function time(): Reply {

@@ -1,9 +1,9 @@
-// Commands of Redis that the port does not offer, and that change or read data.
+// Error replies for the data commands of Redis that the port does not support.
 //
-// Their error begins with NOPERM, because phpredis hides errors that begin with ERR: an application
-// would go on as if its data were stored. All other commands are unknown, in Redis's words.
+// They begin with NOPERM, because phpredis hides ERR replies: an application would continue as if
+// its data were stored. Any other command gets Redis's "unknown command".
 
-/** What is missing for some commands, and what an application can do. */
+/** The missing feature and a workaround, by command names. */
 const MISSING: Readonly<Record<string, string>> = {
   ["blmpop bzmpop hrandfield lmpop lpos sintercard zdiff zdiffstore zinter zintercard zinterstore zlexcount zmpop zrandmember " +
   "zrangebylex zrangestore zremrangebylex zrevrangebylex zunion zunionstore"]:
@@ -27,13 +27,12 @@ const BY_COMMAND: ReadonlyMap<string, string> = new Map(
   Object.entries(MISSING).flatMap(([names, missing]) => names.split(" ").map((name) => [name, missing])),
 );
 
-/** The error for a command that the port does not have. */
-export function missingCommand([command = "", ...words]: readonly string[]): string {
+export function missingCommand([command = "", ...args]: readonly string[]): string {
   const name = command.toLowerCase();
   const missing = BY_COMMAND.get(name);
   if (missing !== undefined) return `NOPERM '${name}' is not offered: this server has no ${missing}`;
-  // Clients check for these words, and continue without the command.
+  // Clients match on this text, and continue without the command.
   let shown = "";
-  for (const word of words) if (shown.length < 128) shown += `'${word.slice(0, 128 - shown.length)}' `;
+  for (const arg of args) if (shown.length < 128) shown += `'${arg.slice(0, 128 - shown.length)}' `;
   return `ERR unknown command '${command.slice(0, 128)}', with args beginning with: ${shown}`;
 }

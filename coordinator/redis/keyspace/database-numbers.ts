@@ -1,19 +1,19 @@
-// Which database a client gets with SELECT.
+// Maps the argument of SELECT to a database.
 //
-// Version 0.1.0 has only database 0. It refuses SELECT 1, and many clients ignore that: their keys
-// are in database 0. The port cannot know which keys these are. With `--database-0-for 1`, clients
-// that select database 1 get database 0, as before. Nothing is moved.
-import type { Word } from "../arguments.ts";
+// Version 0.1.0 has only database 0. It refuses SELECT 1, but many clients ignore the error, so
+// their keys are in database 0. The port cannot know which keys these are. `--database-0-for 1`
+// makes database 1 an alias of database 0. No key is moved.
+import type { Arg } from "../arguments.ts";
 import { pageOf, pagesOf } from "./databases.ts";
 import type { Store } from "../store.ts";
 
-/** How long the first SELECT of a number may wait for a look at the keys. */
-const LOOK_MS_MAX = 5_000;
+/** How long the first SELECT of a database may wait for the check. */
+const CHECK_MS_MAX = 5_000;
 
-/** The database for the argument of SELECT. Undefined if there is none. */
-export function databaseFor(word: Word = "", database0For: readonly number[]): number | undefined {
-  if (database0For.some((number) => String(number) === word)) return 0;
-  return /^(?:\d|1[0-5])$/.test(word) ? Number(word) : undefined;
+/** Undefined if there is no such database. */
+export function databaseFor(arg: Arg = "", database0For: readonly number[]): number | undefined {
+  if (database0For.some((number) => String(number) === arg)) return 0;
+  return /^(?:\d|1[0-5])$/.test(arg) ? Number(arg) : undefined;
 }
 
 interface Options {
@@ -23,22 +23,22 @@ interface Options {
 }
 
 /**
- * Returns a function that looks once for each number whether a client may miss keys, and says so in
- * the log. SELECT waits for it, because the client may write into an empty database right after it.
- * It never fails.
+ * Returns a function that logs a warning, once per database, if a client may not find its keys
+ * there. SELECT waits for it, because the client's next write would hide that the database was
+ * empty. It never rejects.
  */
-export function databaseCheck(options: Options): (word: Word) => Promise<void> {
+export function databaseCheck(options: Options): (arg: Arg) => Promise<void> {
   const checked = new Map<string, Promise<void>>();
-  return (word = "") => {
-    const check = checked.get(word) ?? look(Number(word), options).catch(() => {});
-    checked.set(word, check);
+  return (arg = "") => {
+    const check = checked.get(arg) ?? warnOfHiddenKeys(Number(arg), options).catch(() => {});
+    checked.set(arg, check);
     return check;
   };
 }
 
-async function look(number: number, { kv, database0For, log }: Options): Promise<void> {
+async function warnOfHiddenKeys(number: number, { kv, database0For, log }: Options): Promise<void> {
   if (number === 0) return;
-  const signal = AbortSignal.timeout(LOOK_MS_MAX);
+  const signal = AbortSignal.timeout(CHECK_MS_MAX);
   const isEmpty = !(await hasKeys(kv, number, signal));
   if (database0For.includes(number)) {
     if (!isEmpty) log(`database ${number} has keys, which clients do not see while --database-0-for names it`);

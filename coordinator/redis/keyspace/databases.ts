@@ -1,11 +1,11 @@
-// Redis has databases 0 to 15. Here, the keys of databases 1 to 15 begin with `~db1:` to `~db15:`,
-// and all other keys belong to database 0. So a session only needs to put a prefix before each key.
-// Loaded scripts are in keys that belong to no database.
+// Implements Redis's databases 0 to 15 as key prefixes. The keys of databases 1 to 15 begin with
+// `~db1:` to `~db15:`. Loaded scripts begin with `~lua:` and belong to no database. All other keys
+// belong to database 0.
 import type { ScanPage } from "../../../shared/client/client.ts";
 import type { ScanPageOptions } from "../../../shared/client/options.ts";
 import { SCAN_LIMIT_MAX, SLOTS } from "../../../shared/limits.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import { keyOf, type Word } from "../arguments.ts";
+import { keyOf, type Arg } from "../arguments.ts";
 import { RedisError } from "../resp.ts";
 import type { Store } from "../store.ts";
 
@@ -13,7 +13,7 @@ export const DATABASES = 16;
 /** Up to this number of keys, counts are exact. Beyond, they are estimated. */
 const COUNTED_MAX = 10_000;
 const PREFIX = /^~(?:db([1-9]|1[0-5])|lua):/;
-/** Before the SHA-1 of a loaded script. */
+/** Followed by the script's SHA-1. */
 export const SCRIPT_PREFIX = "~lua:";
 const NO_DATABASE = -1;
 
@@ -21,15 +21,15 @@ export function prefixOf(database: number): string {
   return database === 0 ? "" : `~db${database}:`;
 }
 
-/** The database of a key of the cluster. -1 for a loaded script. */
+/** Takes a key of the cluster. Returns -1 for a loaded script. */
 export function databaseOf(key: string): number {
   const match = key.startsWith("~") ? PREFIX.exec(key) : null;
   return match === null ? 0 : Number(match[1] ?? NO_DATABASE);
 }
 
 /** The cluster's key for an argument. @throws RedisError if there can be no such key */
-export function keyIn(database: number, word: Word): string {
-  const key = keyOf(word);
+export function keyIn(database: number, arg: Arg): string {
+  const key = keyOf(arg);
   const owner = databaseOf(key);
   if (database !== 0 || owner === 0) return key === "" ? key : prefixOf(database) + key;
   throw new RedisError(
@@ -65,8 +65,8 @@ export async function* pagesOf(
 }
 
 /**
- * How many keys each database has, among the keys with this prefix. After 10,000 keys, or when the
- * time is over, this takes the other slots to be like those before.
+ * Counts the keys with this prefix, per database. After 10,000 keys or the timeout, it extrapolates
+ * from the slots scanned so far.
  */
 export async function countKeys(
   kv: Store,

@@ -1,10 +1,10 @@
-// Two forms in which earlier versions have stored what Redis has in collections. They knew the
-// scripts of these libraries, and ran no others. The next write stores a collection.
+// Reads two string encodings that earlier releases stored in place of collections, when they
+// emulated the scripts of these libraries. The next write stores a real collection.
 //
-// - Symfony's locks are sorted sets: the score of each holder is the time at which it loses the
-//   lock. Here, a text lists for each holder how many ms earlier than the key its time is over.
-// - Laravel's throttles are hashes with `start`, `end` and `count`. Here, they are counters.
-import type { Words } from "../arguments.ts";
+// - A Symfony lock is a sorted set whose scores are the holders' expiry times. The string lists,
+//   for each holder, how many ms before the key it expires.
+// - A Laravel throttle is a hash with `start`, `end` and `count`. The string is the count.
+import type { Args } from "../arguments.ts";
 import { binaryOf } from "../resp.ts";
 import type { Item, Type, Value } from "./values.ts";
 
@@ -13,10 +13,10 @@ const THROTTLE = /^\d{1,15}$/;
 const FIELDS = ["start", "end", "count"];
 
 /**
- * The collection of this type that a string stands for. Undefined if it is a string.
- * @param names The fields that a command asks for. All others take a throttle for what it is.
+ * The collection of this type that a string encodes. Undefined for an ordinary string.
+ * @param names The fields that the command names. Other commands see a throttle as a string.
  */
-export function oldForm({ value, expiresAt }: Item, type: Type, names: Words = []): Value | undefined {
+export function legacyCollection({ value, expiresAt }: Item, type: Type, names: Args = []): Value | undefined {
   if (expiresAt === undefined || typeof value !== "string") return undefined;
   if (type === "zset" && LOCK.test(value)) return holdersIn(value, Number(expiresAt));
   const isThrottle = type === "hash" && names.length > 0 && names.every((name) => FIELDS.includes(name));

@@ -1,21 +1,24 @@
-// Changes that depend on what keys have.
+// Optimistic transactions of the Redis port. EXEC, scripts and read-modify-write commands commit
+// here.
 //
-// An update reads keys, lets commands work on a draft, and makes all changes at one moment. If
-// somebody else has changed what was read, it begins again.
+// A transaction loads keys into a working set, runs commands on it, and commits the writes
+// atomically, on condition that the keys it read still have their versions. On a conflict,
+// `runOptimistically` runs it again.
 import type { Entry, Level } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
-import type { Words } from "../arguments.ts";
+import type { Args } from "../arguments.ts";
 import { keyIn } from "./databases.ts";
-import { type DataCommand, Draft, keysIn, Unread } from "./working-set.ts";
+import { type DataCommand, keysIn } from "../commands/data-command.ts";
+import { WorkingSet, KeyNotLoaded } from "./working-set.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { Store } from "../store.ts";
-import { type Expiry, type Item, storedOf, type Value, valueIn } from "./values.ts";
+import { type Expiry, type Item, encodeValue, type Value, decodeValue } from "./values.ts";
 
-/** The version that a key had. Null: it was absent. */
-export type Seen = ReadonlyMap<string, string | null>;
+/** By key. Null if the key was absent. */
+export type Versions = ReadonlyMap<string, string | null>;
 
-/** Where an update reads and writes. */
+/** Where a transaction reads and writes. */
 export interface Target {
   readonly kv: Store;
   readonly consistency: Level;
@@ -23,11 +26,11 @@ export interface Target {
 
 const CHANGED = "a key has changed; nothing was done";
 
-export class Update {
-  readonly draft = new Draft(new Map(), 0);
+export class Transaction {
+  readonly workingSet = new WorkingSet(new Map(), 0);
   readonly #target: Target;
   readonly #versions = new Map<string, string | null>();
-  /** Why nothing can be committed. */
+  /** The first failed read. It prevents the commit. */
   #failure: unknown;
 
   constructor(target: Target) {
@@ -45,8 +48,8 @@ export class Update {
       for (const [index, key] of missing.entries()) {
         const entry = entries[index] ?? null;
         this.#versions.set(key, entry?.version ?? null);
-        // A command may have written the key without a look at it.
-        if (!this.draft.items.has(key)) this.draft.items.set(key, itemOf(entry));
+        // Keep the result of a blind write.
+        if (!this.workingSet.items.has(key)) this.workingSet.items.set(key, itemOf(entry));
       }
     } catch (error) {
       this.#failure ??= error;
@@ -54,57 +57,54 @@ export class Update {
     }
   }
 
-  /** Runs a command on the draft. @throws RedisError, KvError */
-  async run({ run, keys }: DataCommand, words: Words, database: number): Promise<Reply> {
-    this.draft.database = database;
+  /** Runs a command on the working set, loading its keys on demand. @throws RedisError, KvError */
+  async run({ run, keys }: DataCommand, args: Args, database: number): Promise<Reply> {
+    this.workingSet.database = database;
     try {
-      return run(words, this.draft);
+      return run(args, this.workingSet);
     } catch (error) {
-      if (!(error instanceof Unread)) throw error;
+      if (!(error instanceof KeyNotLoaded)) throw error;
     }
-    await this.load(keysIn(words, keys).map((word) => keyIn(database, word)));
-    return run(words, this.draft);
+    await this.load(keysIn(args, keys).map((arg) => keyIn(database, arg)));
+    return run(args, this.workingSet);
   }
 
-  /** @throws KvError if a read has failed, whatever the commands have made of that */
+  /** @throws KvError if a read has failed, even if a command caught the error */
   check(): void {
     if (this.#failure !== undefined) throw nothingChanged(this.#failure);
   }
 
-  /**
-   * Makes all changes.
-   * @param watched What must not have changed either
-   * @throws KvError CONDITION_FAILED if somebody has changed a watched key, or one that was read
-   */
-  async commit(watched: Seen = new Map()): Promise<void> {
+  /** @throws KvError CONDITION_FAILED if a key that was watched or read has changed */
+  async commit(watched: Versions = new Map()): Promise<void> {
     const versions = this.#versions;
     for (const [key, version] of watched)
       if (versions.has(key) && versions.get(key) !== version) throw new KvError("CONDITION_FAILED", CHANGED, { key });
-    const checks = new Map([...watched, ...Array.from(this.draft.read, (key) => [key, versions.get(key)] as const)]);
-    const changes = this.draft.changes();
+    const reads = Array.from(this.workingSet.read, (key) => [key, versions.get(key)] as const);
+    const checks = new Map([...watched, ...reads]);
+    const changes = this.workingSet.changes();
     const [key, ...others] = new Set([...checks.keys(), ...changes.keys()]);
     if (key === undefined) return;
     if (others.length === 0 && watched.size === 0) {
       const item = changes.get(key);
-      if (item !== undefined) await write(this.#target, key, item, checks.get(key));
+      if (item !== undefined) await commitSingleKey(this.#target, key, item, checks.get(key));
       return;
     }
     const atomic = this.#target.kv.atomic();
     for (const [name, version] of checks) atomic.check(name, version ?? null);
     for (const [name, item] of changes) {
       if (item === null) atomic.delete(name);
-      else atomic.put(name, storedOf(item.value), expiryOf(item));
+      else atomic.put(name, encodeValue(item.value), expiryOf(item));
     }
     await atomic.commit();
   }
 }
 
 /**
- * Changes one key. Its version is enough, so this also works for values that are too large for a
+ * Commits a single key with compare-and-set, which also works for values that are too large for a
  * transaction.
- * @param version Null if the key was absent. Undefined if it does not matter
+ * @param version Null if the key was absent. Undefined for a blind write
  */
-async function write(
+async function commitSingleKey(
   { kv, consistency }: Target,
   key: string,
   item: Item | null,
@@ -112,7 +112,11 @@ async function write(
 ): Promise<void> {
   const options = { consistency, ifVersion: version ?? undefined };
   if (item !== null)
-    await kv.put(key, storedOf(item.value), { ...expiryOf(item), ...options, ifAbsent: version === null || undefined });
+    await kv.put(key, encodeValue(item.value), {
+      ...expiryOf(item),
+      ...options,
+      ifAbsent: version === null || undefined,
+    });
   else if (version !== null) await kv.delete(key, options);
 }
 
@@ -125,41 +129,39 @@ function itemOf(entry: Entry | null): Item | null {
 }
 
 export function valueOf(entry: Entry): Value {
-  return valueIn(entry.isText ? entry.text() : entry.bytes);
+  return decodeValue(entry.isText ? entry.text() : entry.bytes);
 }
 
-/** The error of a read whose answer was lost says that the outcome is unknown. */
+/** A lost read reports an unknown outcome, but the transaction has certainly written nothing. */
 function nothingChanged(error: unknown): unknown {
   if (!(error instanceof KvError)) return error;
   const code = error.outcome === "unknown" ? "NO_QUORUM" : error.code;
   return new KvError(code, `nothing was changed: ${error.message}`, error.details);
 }
 
-/** How often a command retries if others write the same key. */
-const ROUNDS_MAX = 64;
-const BUSY = "TRYAGAIN others write this key all the time; nothing was done";
+const ATTEMPTS_MAX = 64;
+const CONTENDED = "TRYAGAIN too much contention on this key; nothing was done";
 
 /**
- * Makes all changes of an action at one moment. Runs it again if somebody else has changed what it
- * has read.
+ * Runs an action in a transaction and commits it. Retries on a conflict.
  * @returns null if a watched key has changed
- * @throws KvError, RedisError. Then nothing was done, or the outcome is unknown
+ * @throws KvError, RedisError. Then nothing was written, or the outcome is unknown
  */
-export async function atOnce<Result>(
+export async function runOptimistically<Result>(
   target: Target,
-  action: (update: Update) => Promise<Result>,
-  watched: Seen = new Map(),
+  action: (tx: Transaction) => Promise<Result>,
+  watched: Versions = new Map(),
 ): Promise<Result | null> {
-  for (let round = 0; round < ROUNDS_MAX; round++) {
-    const update = new Update(target);
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const tx = new Transaction(target);
     try {
-      const result = await action(update).finally(() => update.check());
-      await update.commit(watched);
+      const result = await action(tx).finally(() => tx.check());
+      await tx.commit(watched);
       return result;
     } catch (error) {
       if (!(error instanceof KvError && error.code === "CONDITION_FAILED")) throw error;
       if (watched.has(String(error.details["key"]))) return null;
     }
   }
-  throw new RedisError(BUSY);
+  throw new RedisError(CONTENDED);
 }

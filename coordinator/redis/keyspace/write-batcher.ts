@@ -1,14 +1,13 @@
-// Lets changes of the same keys wait for each other. All that wait are made together, with one
-// write. Otherwise a hundred clients of one rate limiter would disturb each other.
+// Batches concurrent writes to the same keys into one optimistic transaction (group commit).
+// Otherwise a hundred clients of one rate limiter would keep conflicting with each other.
 import { KvError } from "../../../shared/errors.ts";
 import type { Reply } from "../resp.ts";
-import { atOnce, type Target, type Update } from "./optimistic.ts";
+import { runOptimistically, type Target, type Transaction } from "./optimistic.ts";
 
-/** How many changes are made with one write. */
-const TOGETHER_MAX = 256;
+const BATCH_JOBS_MAX = 256;
 
-/** Makes several changes, one after the other. Returns a reply for each. @throws KvError */
-type ChangeAll<Job> = (jobs: readonly Job[], update: Update) => Promise<readonly Reply[]>;
+/** Applies the jobs in order, and returns a reply for each. @throws KvError */
+type ApplyAll<Job> = (jobs: readonly Job[], tx: Transaction) => Promise<readonly Reply[]>;
 
 interface Waiting<Job> {
   readonly job: Job;
@@ -16,45 +15,45 @@ interface Waiting<Job> {
   readonly reject: (error: unknown) => void;
 }
 
-export class Lines<Job> {
-  readonly #changeAll: ChangeAll<Job>;
-  readonly #lines = new Map<string, Waiting<Job>[]>();
+export class WriteBatcher<Job> {
+  readonly #applyAll: ApplyAll<Job>;
+  readonly #queues = new Map<string, Waiting<Job>[]>();
 
-  constructor(changeAll: ChangeAll<Job>) {
-    this.#changeAll = changeAll;
+  constructor(applyAll: ApplyAll<Job>) {
+    this.#applyAll = applyAll;
   }
 
   /**
-   * Makes a change as a part of EXEC, or with all others that wait for the same keys.
-   * @param keys By their names in the cluster. @throws KvError, RedisError
+   * Applies a job within `tx` if given (EXEC), or else in the next batch for these keys.
+   * @param keys Keys of the cluster. @throws KvError, RedisError
    */
-  async join(job: Job, keys: readonly string[], target: Target, update?: Update): Promise<Reply> {
-    if (update !== undefined) return (await this.#changeAll([job], update))[0] ?? null;
+  async submit(job: Job, keys: readonly string[], target: Target, tx?: Transaction): Promise<Reply> {
+    if (tx !== undefined) return (await this.#applyAll([job], tx))[0] ?? null;
     const name = [target.consistency, ...keys].join("\n");
     return await new Promise<Reply>((resolve, reject) => {
-      const line = this.#lines.get(name);
+      const queue = this.#queues.get(name);
       const waiting = { job, resolve, reject };
-      if (line !== undefined) line.push(waiting);
-      else void this.#serve(name, [waiting], target);
+      if (queue !== undefined) queue.push(waiting);
+      else void this.#drain(name, [waiting], target);
     });
   }
 
-  async #serve(name: string, line: Waiting<Job>[], target: Target): Promise<void> {
-    this.#lines.set(name, line);
-    while (line.length > 0) await this.#change(line.splice(0, TOGETHER_MAX), target);
-    this.#lines.delete(name);
+  async #drain(name: string, queue: Waiting<Job>[], target: Target): Promise<void> {
+    this.#queues.set(name, queue);
+    while (queue.length > 0) await this.#commit(queue.splice(0, BATCH_JOBS_MAX), target);
+    this.#queues.delete(name);
   }
 
-  /** If one of them spoils the others, each is made for itself. */
-  async #change(line: readonly Waiting<Job>[], target: Target): Promise<void> {
-    const jobs = line.map(({ job }) => job);
+  /** If a batch has certainly failed, retries each job alone, so one bad job fails only itself. */
+  async #commit(batch: readonly Waiting<Job>[], target: Target): Promise<void> {
+    const jobs = batch.map(({ job }) => job);
     try {
-      const replies = await atOnce(target, async (update) => await this.#changeAll(jobs, update));
-      for (const [index, { resolve }] of line.entries()) resolve(replies?.[index] ?? null);
+      const replies = await runOptimistically(target, async (tx) => await this.#applyAll(jobs, tx));
+      for (const [index, { resolve }] of batch.entries()) resolve(replies?.[index] ?? null);
     } catch (error) {
       const isUnknown = error instanceof KvError && error.outcome === "unknown";
-      if (line.length > 1 && !isUnknown) for (const each of line) await this.#change([each], target);
-      else for (const { reject } of line) reject(error);
+      if (batch.length > 1 && !isUnknown) for (const each of batch) await this.#commit([each], target);
+      else for (const { reject } of batch) reject(error);
     }
   }
 }

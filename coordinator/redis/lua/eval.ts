@@ -1,22 +1,22 @@
 // EVAL, EVALSHA and SCRIPT.
 //
-// A script is one atomic change. It runs in another thread (thread.ts), on what its keys have.
-// If it needs a key that was not read, it runs again with that key. Scripts that wait for the same
-// keys share one write. Loaded scripts are in the cluster, so all ports know them.
-import { integerOf, type Words } from "../arguments.ts";
+// A script is one optimistic transaction. It runs in a worker thread (thread.ts) on a copy of the
+// working set. If it reads an undeclared key, that key is loaded and the script runs again.
+// Concurrent scripts with the same keys are batched into one commit.
+import { parseInteger, type Args } from "../arguments.ts";
 import { keyIn } from "../keyspace/databases.ts";
-import { countedKeys } from "../keyspace/working-set.ts";
+import { countedKeys } from "../commands/data-command.ts";
 import { LUA } from "./thread.ts";
 import type { ScriptCall } from "./worker.ts";
 import { OK } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
-import type { ScriptTexts } from "./script-cache.ts";
+import type { ScriptCache } from "./script-cache.ts";
 import type { Command, RedisSession } from "../session.ts";
 import { withSubcommands } from "../commands/subcommands.ts";
-import type { Update } from "../keyspace/optimistic.ts";
+import type { Transaction } from "../keyspace/optimistic.ts";
 
 export const SCRIPT_COMMANDS: Readonly<Record<string, Command>> = {
-  script: { arity: -2, blocks: () => "all", run: (words, session) => script(words, session) },
+  script: { arity: -2, excludes: () => "all", run: (args, session) => script(args, session) },
   eval: evaluate({ bySha: false, isReadOnly: false }),
   evalsha: evaluate({ bySha: true, isReadOnly: false }),
   eval_ro: evaluate({ bySha: false, isReadOnly: true }),
@@ -30,14 +30,14 @@ const script = withSubcommands("script", {
   kill: { arity: 2, help: "- not needed, because no script runs for long.", run: () => NOT_BUSY },
 });
 
-async function load([text = ""]: Words, session: RedisSession): Promise<Reply> {
+async function load([text = ""]: Args, session: RedisSession): Promise<Reply> {
   if (!session.mayWrite) throw new RedisError("NOPERM this token may only read, and SCRIPT LOAD writes");
-  return await session.port.scriptTexts.load(text);
+  return await session.port.scriptCache.load(text);
 }
 
-async function exists(words: Words, { port }: RedisSession): Promise<Reply> {
-  const texts = await Promise.all(words.map((sha) => port.scriptTexts.textOf(sha.toLowerCase())));
-  return texts.map((text) => (text === undefined ? 0 : 1));
+async function exists(args: Args, { port }: RedisSession): Promise<Reply> {
+  const sources = await Promise.all(args.map((sha) => port.scriptCache.textOf(sha.toLowerCase())));
+  return sources.map((text) => (text === undefined ? 0 : 1));
 }
 
 const NOT_BUSY = { error: "NOTBUSY No scripts in execution right now." };
@@ -45,13 +45,13 @@ const NOT_BUSY = { error: "NOTBUSY No scripts in execution right now." };
 /** More than any library sends. */
 const KEYS_MAX = 1_000;
 
-/** `number key … argument …`. @throws RedisError */
-function keysOf([number, ...words]: Words): Words {
-  const count = Number(integerOf(number));
-  if (count > words.length) throw new RedisError("ERR Number of keys can't be greater than number of args");
+/** `numkeys key … arg …`. @throws RedisError */
+function keysOf([number, ...args]: Args): Args {
+  const count = Number(parseInteger(number));
+  if (count > args.length) throw new RedisError("ERR Number of keys can't be greater than number of args");
   if (count < 0) throw new RedisError("ERR Number of keys can't be negative");
   if (count > KEYS_MAX) throw new RedisError(`NOPERM a script takes at most ${KEYS_MAX} keys here; nothing was done`);
-  return words.slice(0, count);
+  return args.slice(0, count);
 }
 
 function evaluate({ bySha, isReadOnly }: { readonly bySha: boolean; readonly isReadOnly: boolean }): Command {
@@ -59,33 +59,33 @@ function evaluate({ bySha, isReadOnly }: { readonly bySha: boolean; readonly isR
     arity: -3,
     keys: countedKeys(1),
     writes: !isReadOnly,
-    // Without keys, nobody knows what a script changes.
-    blocks: ([, count]) => (/^[1-9]\d*$/.test(count ?? "") ? "keys" : "all"),
-    run: ([script = "", ...words], session, update) => {
+    // A script that declares no keys might write any.
+    excludes: ([, count]) => (/^[1-9]\d*$/.test(count ?? "") ? "keys" : "all"),
+    run: ([script = "", ...args], session, tx) => {
       const { database, port, target } = session;
-      const sha = bySha ? script.toLowerCase() : port.scriptTexts.remember(script);
-      const keys = keysOf(words);
-      const args = words.slice(keys.length + 1);
-      const call = { sha, keys, args, isReadOnly, database, database0For: port.database0For };
-      return port.scripts.join(call, session.keysOf(keys), target, update);
+      const sha = bySha ? script.toLowerCase() : port.scriptCache.add(script);
+      const keys = keysOf(args);
+      const argv = args.slice(keys.length + 1);
+      const call = { sha, keys, argv, isReadOnly, database, database0For: port.database0For };
+      return port.scripts.submit(call, session.keysOf(keys), target, tx);
     },
   };
 }
 
-/** Runs scripts with the same keys one after the other. */
+/** Runs a batch of scripts in order, and again whenever they need more keys. */
 export async function runScripts(
   calls: readonly ScriptCall[],
-  update: Update,
-  texts: ScriptTexts,
+  tx: Transaction,
+  cache: ScriptCache,
 ): Promise<readonly Reply[]> {
-  const scripts = await Promise.all(calls.map(async (call) => ({ ...call, text: await texts.textOf(call.sha) })));
-  await update.load(scripts.flatMap(({ keys, database }) => keys.map((key) => keyIn(database, key))));
+  const scripts = await Promise.all(calls.map(async (call) => ({ ...call, text: await cache.textOf(call.sha) })));
+  await tx.load(scripts.flatMap(({ keys, database }) => keys.map((key) => keyIn(database, key))));
   for (;;) {
-    const answer = await LUA.run({ scripts, items: update.draft.items });
-    if (answer.unread.size === 0) {
-      update.draft.add(answer);
+    const answer = await LUA.run({ scripts, items: tx.workingSet.items });
+    if (answer.missing.size === 0) {
+      tx.workingSet.add(answer);
       return answer.replies;
     }
-    await update.load([...answer.unread]);
+    await tx.load([...answer.missing]);
   }
 }

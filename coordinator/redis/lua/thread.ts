@@ -1,11 +1,11 @@
-// The thread that runs Lua scripts (worker.ts). It starts with the first script, and serves all
-// clients of this process. A script that never ends is ended with its thread, and so is one that
-// needs too much memory. The others run again in the next thread.
+// Supervises the worker thread that runs Lua scripts (worker.ts). It starts with the first script,
+// and serves all clients of this process. A script that exceeds the time or memory limit dies with
+// the thread, and the queued scripts run in a new one.
 import { Worker } from "node:worker_threads";
 import type { ScriptAnswer, ScriptRequest } from "./worker.ts";
 import { RedisError } from "../resp.ts";
 
-/** Most scripts end earlier, because their instructions are counted. */
+/** A backstop: most runaway scripts reach the instruction limit first. */
 const SCRIPT_MS_MAX = 5_000;
 
 interface Pending {
@@ -20,7 +20,7 @@ const WORKER = import.meta.url.endsWith(".ts") ? "../../../dist/coordinator/redi
 export class LuaThread {
   readonly #scriptMsMax: number;
   #worker: Worker | undefined;
-  /** Whether the worker has started. Its first message says so. */
+  /** Set by the worker's first message. */
   #isReady = false;
   /** In the order in which they run. */
   #pending: Pending[] = [];
@@ -35,7 +35,7 @@ export class LuaThread {
     return new Promise((resolve, reject) => {
       const worker = (this.#worker ??= this.#start());
       worker.postMessage(request);
-      if (this.#pending.push({ request, resolve, reject }) === 1) this.#watch(worker);
+      if (this.#pending.push({ request, resolve, reject }) === 1) this.#resetTimeout(worker);
     });
   }
 
@@ -45,23 +45,23 @@ export class LuaThread {
     worker.on("message", (answer: ScriptAnswer | "ready") => {
       if (answer === "ready") this.#isReady = true;
       else this.#pending.shift()?.resolve(answer);
-      this.#watch(worker);
+      this.#resetTimeout(worker);
     });
     worker.on("error", ({ message }) => (problem = message.includes("OOM") ? "not enough memory" : message));
-    worker.on("exit", () => this.#ended(`ERR ${problem}`));
+    worker.on("exit", () => this.#exited(`ERR ${problem}`));
     return worker;
   }
 
-  /** Gives the next script its time. The process may end while none runs. */
-  #watch(worker: Worker): void {
+  /** Restarts the timeout for the next request. An idle worker does not keep the process alive. */
+  #resetTimeout(worker: Worker): void {
     clearTimeout(this.#timer);
     if (this.#pending.length === 0) return worker.unref();
     worker.ref();
     if (this.#isReady) this.#timer = setTimeout(() => void worker.terminate(), this.#scriptMsMax);
   }
 
-  /** The first script was running. */
-  #ended(problem: string): void {
+  /** Fails the request that was running, and resubmits the others. */
+  #exited(problem: string): void {
     const [first, ...others] = this.#pending;
     clearTimeout(this.#timer);
     this.#worker = undefined;

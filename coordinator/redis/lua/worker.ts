@@ -1,15 +1,16 @@
-// Runs Lua scripts. This is the other side of thread.ts, and runs in a thread of its own.
+// Runs Lua scripts, inside the worker thread that thread.ts starts.
 //
-// lua-redis-wasm is the Lua 5.1 of Redis with `cjson`, `cmsgpack`, `bit` and `struct`, compiled to
-// WebAssembly. `redis.call` runs our commands on a draft, so a script waits for nothing. A script
-// that fails has changed nothing.
+// lua-redis-wasm is Redis's Lua 5.1 with `cjson`, `cmsgpack`, `bit` and `struct`, compiled to
+// WebAssembly. `redis.call` runs commands on a working set, so a script does no I/O. The writes of
+// a script that fails are rolled back.
 import { parentPort } from "node:worker_threads";
 import { LuaWasmEngine, type ReplyValue } from "lua-redis-wasm";
-import type { Words } from "../arguments.ts";
-import { DATA_COMMANDS, PLAIN_COMMANDS } from "../commands/table.ts";
+import type { Args } from "../arguments.ts";
+import { DATA_COMMANDS, KEYLESS_COMMANDS } from "../commands/table.ts";
 import { databaseFor } from "../keyspace/database-numbers.ts";
 import { keyIn } from "../keyspace/databases.ts";
-import { type DataCommand, Draft, hasArity, type Items, keysIn, Unread } from "../keyspace/working-set.ts";
+import { type DataCommand, hasArity, keysIn } from "../commands/data-command.ts";
+import { WorkingSet, type Items, KeyNotLoaded } from "../keyspace/working-set.ts";
 import { missingCommand } from "../commands/unsupported.ts";
 import { OK } from "../replies.ts";
 import { doubleText, RedisError, type Reply } from "../resp.ts";
@@ -17,21 +18,21 @@ import { doubleText, RedisError, type Reply } from "../resp.ts";
 /** EVAL or EVALSHA. */
 export interface ScriptCall {
   readonly sha: string;
-  readonly keys: Words;
-  readonly args: Words;
+  readonly keys: Args;
+  readonly argv: Args;
   readonly isReadOnly: boolean;
-  /** That of the client. */
+  /** The client's selected database. */
   readonly database: number;
   readonly database0For: readonly number[];
 }
 
-/** Undefined if nobody has loaded it. */
+/** `text` is undefined if no script has this SHA-1. */
 type Script = ScriptCall & { readonly text: string | undefined };
 
 export interface ScriptRequest {
-  /** They run one after the other. */
+  /** They run in order. */
   readonly scripts: readonly Script[];
-  /** What the keys have that were read. */
+  /** The keys loaded so far. */
   readonly items: Items;
 }
 
@@ -39,28 +40,28 @@ export interface ScriptAnswer {
   readonly replies: readonly Reply[];
   readonly changes: Items;
   readonly read: ReadonlySet<string>;
-  /** Keys that a script needs, too. Then the rest of the answer does not count. */
-  readonly unread: ReadonlySet<string>;
+  /** Keys that a script read but that were not loaded. If there are any, discard the result. */
+  readonly missing: ReadonlySet<string>;
 }
 
-/** How many instructions a script runs: about a second. */
+/** About a second per script. */
 const INSTRUCTIONS_MAX = 100_000_000;
-/** How many scripts are remembered as free of syntax errors. */
+/** The size of the cache of scripts that passed the syntax check. */
 const CHECKED_MAX = 10_000;
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 const textOf = (buffer: Buffer): string => buffer.toString("latin1");
 
-/** What `redis.call` uses: of the script that runs. */
-let draft = new Draft(new Map(), 0);
+/** The state of the running script, for `redis.call`. */
+let workingSet = new WorkingSet(new Map(), 0);
 let isReadOnly = false;
 let database0For: readonly number[] = [];
-let unread = new Set<string>();
+let missing = new Set<string>();
 const checked = new Set<string>();
 
 /**
- * The library has a stack of 64 KiB for C, and what does not fit there overwrites the data of Lua.
- * Each level of nested functions or JSON takes some of it.
+ * The library's C stack has 64 KiB, and an overflow corrupts Lua's data. Each level of nested
+ * functions or JSON uses some of it, so we move the stack to a larger allocation.
  */
 const STACK_BYTES = 16 * 1024 * 1024;
 type Exports = Readonly<Record<"alloc" | "_emscripten_stack_restore", (value: number) => number>>;
@@ -98,31 +99,31 @@ parentPort?.on("message", (request: ScriptRequest) => parentPort?.postMessage(ru
 parentPort?.postMessage("ready");
 
 function runAll({ scripts, items }: ScriptRequest): ScriptAnswer {
-  const all = new Draft(items, 0);
-  unread = new Set();
+  const all = new WorkingSet(items, 0);
+  missing = new Set();
   const replies = scripts.map((script): Reply => {
-    // A script that fails may have changed its copy.
-    draft = new Draft(structuredClone(items), script.database);
+    // Each script gets a copy, because one that fails may already have mutated values.
+    workingSet = new WorkingSet(structuredClone(items), script.database);
     let changes: Items = new Map();
     try {
       const reply = run(script);
-      changes = draft.changes();
+      changes = workingSet.changes();
       return reply;
     } catch (error) {
       if (error instanceof RedisError) return { error: error.message };
       throw error;
     } finally {
-      all.add({ read: draft.read, changes });
+      all.add({ read: workingSet.read, changes });
     }
   });
-  return { replies, changes: all.changes(), read: all.read, unread };
+  return { replies, changes: all.changes(), read: all.read, missing };
 }
 
 /** `#!lua flags=no-writes` */
 const HEADER = /^#!(\S*)([^\n]*)/;
 
 /** @throws RedisError if an error has ended the script */
-function run({ sha, text: script, keys, args, ...others }: Script): Reply {
+function run({ sha, text: script, keys, argv, ...others }: Script): Reply {
   if (script === undefined) throw new RedisError("NOSCRIPT No matching script. Please use EVAL.");
   const [header = "", language = "lua", flags = ""] = HEADER.exec(script) ?? [];
   if (language !== "lua") throw new RedisError(`ERR Unexpected engine in script shebang: ${language}`);
@@ -133,7 +134,7 @@ function run({ sha, text: script, keys, args, ...others }: Script): Reply {
   if (checked.size >= CHECKED_MAX) checked.clear();
   checked.add(sha);
   const call = bytes(`${CHECKED}((function(...) ${source}\nend)())`);
-  const value = engine.evalWithArgs(call, keys.map(bytes), args.map(bytes));
+  const value = engine.evalWithArgs(call, keys.map(bytes), argv.map(bytes));
   if (value === null || typeof value !== "object" || !("err" in value) || value.meta === undefined)
     return replyOf(value);
   const { kind, name = "", line } = value.meta;
@@ -155,7 +156,7 @@ const CHECKED = `return (function(reply)
   end
   check(reply, 32) return reply end)`.replaceAll("\n", " ");
 
-/** What the library says, in the words of Redis. */
+/** Translates the library's errors into Redis's texts. */
 const ERRORS: Readonly<Record<string, (line: number, name: string) => string>> = {
   "global-read": (line, name) =>
     `user_script:${line}: Script attempted to access nonexistent global variable '${name}'`,
@@ -172,46 +173,47 @@ function checkSyntax(source: string): void {
 }
 
 const COMMANDS = new Map<string, DataCommand>(
-  Object.entries({ ...DATA_COMMANDS, ...PLAIN_COMMANDS, select: { arity: 2, run: select } }),
+  Object.entries({ ...DATA_COMMANDS, ...KEYLESS_COMMANDS, select: { arity: 2, run: select } }),
 );
-/** Commands of the port that need more than their keys. */
-const NOT_HERE =
+/** Commands that only clients may call. */
+const NO_SCRIPT =
   /^(?:auth|client|command|config|dbsize|discard|eval|eval_ro|evalsha|evalsha_ro|exec|flushall|flushdb|function|hello|info|keys|multi|quit|reset|scan|script|unwatch|watch)$/;
 
-function call(args: readonly Buffer[]): ReplyValue {
-  const [word = "", ...words] = args.map(textOf);
-  const name = word.toLowerCase();
+function call(argv: readonly Buffer[]): ReplyValue {
+  const [arg = "", ...args] = argv.map(textOf);
+  const name = arg.toLowerCase();
   const command = COMMANDS.get(name);
   try {
-    if (args.length === 0) throw new RedisError("ERR Please specify at least one argument for this redis lib call");
-    if (command === undefined) throw new RedisError(refusalOf([name, ...words]));
-    if (!hasArity(command.arity, args.length))
+    if (argv.length === 0) throw new RedisError("ERR Please specify at least one argument for this redis lib call");
+    if (command === undefined) throw new RedisError(refusalOf([name, ...args]));
+    if (!hasArity(command.arity, argv.length))
       throw new RedisError("ERR Wrong number of args calling Redis command from script");
     if (isReadOnly && command.writes === true)
       throw new RedisError("ERR Write commands are not allowed from read-only scripts.");
-    return valueOf(command.run(words, draft));
+    return valueOf(command.run(args, workingSet));
   } catch (error) {
-    if (error instanceof Unread) for (const key of keysIn(words, command?.keys)) unread.add(keyIn(draft.database, key));
+    if (error instanceof KeyNotLoaded)
+      for (const key of keysIn(args, command?.keys)) missing.add(keyIn(workingSet.database, key));
     else if (!(error instanceof RedisError)) throw error;
     return { err: bytes(error.message) };
   }
 }
 
-function refusalOf(words: Words): string {
-  if (NOT_HERE.test(words[0] ?? "")) return "ERR This Redis command is not allowed from script";
-  const refusal = missingCommand(words);
+function refusalOf(args: Args): string {
+  if (NO_SCRIPT.test(args[0] ?? "")) return "ERR This Redis command is not allowed from script";
+  const refusal = missingCommand(args);
   return refusal.startsWith("ERR ") ? "ERR Unknown Redis command called from script" : refusal;
 }
 
-/** The client has the same database as before when the script has ended. */
-function select([word]: Words): Reply {
-  const database = databaseFor(word, database0For);
+/** As in Redis, it does not change the database of the calling client. */
+function select([arg]: Args): Reply {
+  const database = databaseFor(arg, database0For);
   if (database === undefined) throw new RedisError("ERR DB index is out of range");
-  draft.database = database;
+  workingSet.database = database;
   return OK;
 }
 
-/** What a command has answered, for Lua. */
+/** Converts a command's reply to a Lua value. */
 function valueOf(reply: Reply): ReplyValue {
   if (typeof reply === "string") return bytes(reply);
   if (reply === null || typeof reply !== "object") return reply;
@@ -223,7 +225,7 @@ function valueOf(reply: Reply): ReplyValue {
   return (list as readonly Reply[]).map(valueOf);
 }
 
-/** What a script has returned, for the client. */
+/** Converts a script's return value to a reply. */
 function replyOf(value: ReplyValue): Reply {
   if (value === null || typeof value === "number" || typeof value === "bigint") return value;
   if (typeof value === "boolean") return value ? 1 : null;

@@ -1,10 +1,9 @@
-// Sends the requests of core/election/etcd-calls.ts to an etcd, through its JSON API (etcd 3.4 or
-// later). It tries the members in turn and starts with the one that answered last. If none answers
-// in time, or all refuse, the result is `silent`, and the request may or may not have been carried
-// out.
+// Executes the requests of core/election/etcd-calls.ts through etcd's JSON gateway (etcd 3.4 or
+// later). It fails over between members, starting with the one that answered last. If all time out
+// or refuse, the result is `silent`: the outcome is unknown.
 //
-// A user logs in with a password and gets a token. etcd forgets tokens when it restarts, when users
-// change, and after minutes without requests. Then the user logs in again.
+// With authentication, a password is exchanged for a token. etcd invalidates tokens on a restart,
+// when users change, and after some idle minutes. The gateway then logs in again.
 
 import { Buffer } from "node:buffer";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
@@ -13,15 +12,15 @@ import { type Json, JsonClient } from "./json-client.ts";
 import type { EtcdLocation, EtcdLogin } from "./location.ts";
 
 /**
- * After this time, the next member is asked: a healthy one answers after one disk sync. The last
- * one gets all the time that is left, because it may just be busy.
+ * The timeout per member: a healthy one answers after one fsync. The last member gets all the
+ * remaining time, because it may just be busy.
  */
 const MEMBER_MS_MAX = 1_000;
 /** The limit for a request, however many members it tries. */
 const CALL_MS_MAX = 2_500;
 /** etcd's error code for a lease that does not exist. */
 const NOT_FOUND = 5;
-/** What etcd says about a token that it does not know, or that is older than a change of users. */
+/** etcd's errors for a token that is unknown, or older than a change of users. */
 const OLD_TOKEN = /invalid auth token|revision (?:in header|of auth store) is old/;
 
 export class EtcdGateway {
@@ -33,7 +32,7 @@ export class EtcdGateway {
   #token: string | undefined;
   #closed = false;
 
-  /** @param tls The certificates for `etcds://`. */
+  /** @param material The certificates for `etcds://`. */
   constructor({ endpoints, tls, login }: Pick<EtcdLocation, "endpoints" | "tls" | "login">, material?: TlsMaterial) {
     this.#endpoints = endpoints;
     this.#login = login;
@@ -61,7 +60,7 @@ export class EtcdGateway {
     return { type: "silent", message };
   }
 
-  /** Open requests end as `silent`. */
+  /** Requests in flight end as `silent`. */
   close(): void {
     this.#closed = true;
     this.#client.close();

@@ -1,5 +1,5 @@
-// Sends JSON to the members of an etcd, with or without TLS. If an answer is not JSON, the error
-// names the likely cause.
+// The HTTP(S) client for etcd's JSON gateway. If a response is not JSON, the error names the likely
+// misconfiguration.
 
 import { Agent, type IncomingMessage, request as requestPlain } from "node:http";
 import { Agent as TlsAgent, request as requestTls } from "node:https";
@@ -17,7 +17,7 @@ export type Json = Readonly<Record<string, unknown>>;
 export interface JsonRequest {
   readonly path: string;
   readonly body: object;
-  /** Of the user, from `auth/authenticate`. */
+  /** From `auth/authenticate`. */
   readonly token?: string | undefined;
   readonly timeoutMs: number;
 }
@@ -27,7 +27,7 @@ export class JsonClient {
   readonly #material: TlsMaterial | undefined;
   readonly #agent: Agent;
 
-  /** @param material For TLS. Without it, the authorities of Node.js count. */
+  /** @param material For TLS. Default: the CA certificates of Node.js. */
   constructor(tls: boolean, material: TlsMaterial | undefined) {
     this.#tls = tls;
     this.#material = material;
@@ -64,13 +64,13 @@ export class JsonClient {
     });
   }
 
-  /** Open requests fail. */
+  /** Requests in flight fail. */
   close(): void {
     this.#agent.destroy();
   }
 
   #problemOf({ code = "", message }: NodeJS.ErrnoException): string {
-    // An etcd cuts connections that begin in the wrong way.
+    // etcd resets the connection if only one side uses TLS.
     if (code === "ECONNRESET" || code === "EPROTO")
       return this.#tls ? `${code}; if it has no TLS, use etcd://` : `${code}; if it needs TLS, use etcds://`;
     return /^E[A-Z]+$/.test(code) ? code : message;

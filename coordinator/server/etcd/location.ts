@@ -1,4 +1,4 @@
-// Where an etcd is, and who may use it: the value of `--state`.
+// Parses `--state`: the endpoints, key prefix and credentials of an etcd.
 
 import { readFileSync } from "node:fs";
 import { formatAddress, parseAddress } from "../../../shared/net/sockets.ts";
@@ -14,7 +14,7 @@ export interface EtcdLocation {
   /** As shown to users. */
   readonly location: string;
   readonly tls: boolean;
-  /** Undefined if the etcd has no users. */
+  /** Undefined without authentication. */
   readonly login?: EtcdLogin;
 }
 
@@ -26,7 +26,7 @@ export interface EtcdLogin {
 /**
  * Parses `etcd://host:port,host:port/prefix`. The default prefix is `holdfast`. `etcds://` means
  * TLS, and `etcds://user@host:port` names a user.
- * @param passwordFile Has the password of that user.
+ * @param passwordFile Contains that user's password.
  * @throws Error that says what is wrong and what is expected
  */
 export function parseEtcdLocation(text: string, passwordFile?: string): EtcdLocation {

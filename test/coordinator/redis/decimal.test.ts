@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { sumOf } from "../../../coordinator/redis/decimal.ts";
+import { addDecimals } from "../../../coordinator/redis/decimal.ts";
 
 test.each([
   ["0.1", "0.2", "0.3"],
@@ -10,9 +10,9 @@ test.each([
   ["1e-20", "1", "1"],
   ["17179869184", "+1.5", "17179869185.5"],
 ])("%s + %s is %s", (left, right, sum) => {
-  expect(sumOf(left, right)).toBe(sum);
+  expect(addDecimals(left, right)).toBe(sum);
 });
 
 test.each(["", ".", "x", " 1", "1 ", "1e999", "1e99999999999", "nan", "0x10"])("%j is refused", (text) => {
-  expect(() => sumOf(text, "1")).toThrow("ERR value is not a valid float");
+  expect(() => addDecimals(text, "1")).toThrow("ERR value is not a valid float");
 });

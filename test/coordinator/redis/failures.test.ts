@@ -5,7 +5,7 @@ import { clientOf, memoryStore } from "./memory-store.ts";
 
 const FAULTS = [
   new KvError("NO_QUORUM", "only 0 of 1 required replicas answer"),
-  new KvError("NO_LEADER", "nobody leads"),
+  new KvError("NO_LEADER", "no leader"),
   new KvError("OVERLOADED", "too many at once"),
   new KvError("TIMEOUT", "no answer in time"),
   new KvError("LOST", "the connection broke"),
@@ -43,7 +43,7 @@ describe("EXEC", () => {
     expect(await send("MGET a b")).toEqual(["*2 $3 100 $1 0"]);
   });
 
-  test("says whether it is known what a failed commit has done", async () => {
+  test("reports whether the outcome of a failed commit is known", async () => {
     const { send, fails } = unstable((call) => call === "commit" || call === "put");
     await send("MULTI", "INCR a", "INCR b");
     fails.now = NO_QUORUM;
@@ -60,7 +60,7 @@ describe("EXEC", () => {
     expect(await send("GET a")).toEqual(["$-1"]);
   });
 
-  test("goes on after an error that Redis has, too", async () => {
+  test("continues after an error that Redis has, too", async () => {
     const { send } = unstable(() => false);
     const [reply] = (await send("SET a x", "MULTI", "INCR a", "SETRANGE a -1 x", "INCR b", "EXEC")).slice(-1);
     expect(reply).toBe("*3 -ERR value is not an integer or out of range -ERR offset is out of range :1");

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { matcherOf } from "../../../coordinator/redis/glob.ts";
+import { compileGlob } from "../../../coordinator/redis/glob.ts";
 
 test.each([
   ["*", "", true],
@@ -22,25 +22,25 @@ test.each([
   ["\\", "\\", true],
   ["", "a", false],
 ])("%s against %s: %s", (pattern, text, expected) => {
-  expect(matcherOf(pattern)(text)).toBe(expected);
+  expect(compileGlob(pattern)(text)).toBe(expected);
 });
 
-describe("a pattern costs little, also if it is made to cost a lot", () => {
+describe("a pathological pattern is cheap", () => {
   const key = "a".repeat(1_024);
 
   test("with many stars", () => {
-    expect(matcherOf(`${"*a".repeat(500)}*b`)(key)).toBe(false);
+    expect(compileGlob(`${"*a".repeat(500)}*b`)(key)).toBe(false);
   });
 
   test("with a long set, for many keys", () => {
-    const matches = matcherOf(`*[${"b-z".repeat(1_300)}]`);
+    const matches = compileGlob(`*[${"b-z".repeat(1_300)}]`);
     for (let count = 0; count < 20_000; count++) expect(matches(key.slice(0, 100))).toBe(false);
   });
 
   test("with a long part after a star, because it is refused", () => {
-    const matches = matcherOf(`*${"a".repeat(500)}b`);
+    const matches = compileGlob(`*${"a".repeat(500)}b`);
     expect(() => matches(key)).toThrow(/^NOPERM this pattern takes too long/);
     expect(matches(`${key.slice(0, 500)}b`)).toBe(true);
-    expect(() => matcherOf("a".repeat(4_097))).toThrow(/^ERR a pattern has at most 4096 bytes$/);
+    expect(() => compileGlob("a".repeat(4_097))).toThrow(/^ERR a pattern has at most 4096 bytes$/);
   });
 });

@@ -1,5 +1,5 @@
-// An exception that no command expects ends the process, and with it the connections of all
-// clients.
+// Fuzzes the commands and the parser. An unexpected exception would end the process, and with it
+// the connections of all clients.
 import { expect, test } from "vitest";
 import { createContext } from "../../../coordinator/redis/context.ts";
 import { REQUEST_LIMITS } from "../../../coordinator/redis/connection.ts";
@@ -46,7 +46,7 @@ test.each(SEEDS)("no request makes a command throw anything else than its errors
   const context = createContext({ kv: memoryStore(), devCommands: true });
   const names = [...context.commands.keys()];
   const session = new RedisSession(context, { id: 1, peer: "test" });
-  session.hasLeft = () => true; // nobody waits for new items
+  session.isDisconnected = () => true; // so that blocking commands return
   for (let count = 0; count < 4_000; count++) {
     const name = pick(names);
     const arity = Math.abs(context.commands.get(name)?.arity ?? 1);

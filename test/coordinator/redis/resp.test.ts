@@ -10,7 +10,7 @@ import {
 } from "../../../coordinator/redis/resp.ts";
 import { seededRandom } from "../../support/random.ts";
 
-const LIMITS = { requestBytesMax: 1_000, wordsMax: 10 };
+const LIMITS = { requestBytesMax: 1_000, argsMax: 10 };
 
 /** Reads the input piece by piece. Returns all requests and error messages in order. */
 function read(pieces: readonly (string | Buffer)[], limits = LIMITS): (readonly string[] | string)[] {
@@ -51,7 +51,7 @@ describe("requests", () => {
     expect(read(input.split(""))).toEqual(expected);
   });
 
-  test("may be typed, with quotes and escapes", () => {
+  test("may be inline commands, with quotes and escapes", () => {
     expect(read([`set "\\x41\\n\\"" 'it\\'s' it's\n`])).toEqual([["set", 'A\n"', "it's", "it's"]]);
     expect(read(["   \r\n  get   a  \r\n"])).toEqual([["get", "a"]]);
   });
@@ -69,7 +69,7 @@ describe("requests", () => {
     for (let piece = 0; piece < 100; piece++) {
       reader.push(Buffer.alloc(100_000));
       expect(reader.next()).toBeUndefined();
-      expect(reader.heldBytes).toBe(0);
+      expect(reader.bufferedBytes).toBe(0);
     }
   });
 
@@ -77,7 +77,7 @@ describe("requests", () => {
     const reader = new RequestReader(LIMITS);
     reader.push(Buffer.from("*2\r\n$3\r\nSET\r\n$900\r\nabc"));
     expect(reader.next()).toBeUndefined();
-    expect(reader.heldBytes).toBeLessThan(100);
+    expect(reader.bufferedBytes).toBeLessThan(100);
   });
 });
 

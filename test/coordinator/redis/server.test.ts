@@ -445,7 +445,7 @@ describe("a pipeline", () => {
     expect(found).toEqual([...all.map(([, reply]) => reply), 2]);
   });
 
-  test("does not count on with a value that has expired", async () => {
+  test("does not increment an expired value", async () => {
     const lines = ["SET dead 5", "EXPIRE dead 0", "INCR dead", "GET dead", "DEL dead"];
     expect(await ask(port, ...lines)).toEqual(["+OK", 1, 1, "1", 1]);
   });
@@ -508,7 +508,7 @@ describe("with tokens", () => {
     expect((await ask(secured, `HELLO 2 AUTH default ${ADMIN} SETNAME x`, "CLIENT GETNAME"))[1]).toBe("x");
   });
 
-  test("the log tells who has no token, but not each time, and never the password", async () => {
+  test("failed authentication is logged, rate-limited and without the password", async () => {
     const log: string[] = [];
     const secured = portOf(await serve({ ...NO_SECURITY, tokens }, (text) => void log.push(text)));
     await ask(secured, "AUTH secret-guess", "HELLO 3 AUTH me secret-guess", "GET a");

@@ -1,5 +1,5 @@
-// A store in memory, with the updates of the real one. It can lie over another store: then it reads
-// from there, and sends its changes with `commit`.
+// An in-memory store with the update operations of the real one. It can overlay another store: then
+// it reads through to that store, and buffers its writes until `commit`.
 import { Atomic, type AtomicRequest, type Committed } from "../../../shared/client/atomic.ts";
 import type { Counter } from "../../../shared/client/client.ts";
 import type { Store } from "../../../coordinator/redis/store.ts";
@@ -87,7 +87,7 @@ export class StagedStore {
 
   /** Does not see the changes. */
   scanPage: Store["scanPage"] = async (options) => await this.#read(() => this.#store.scanPage(options));
-  /** Its changes are made with all others. */
+  /** Its writes are committed with all others. */
   atomic: Store["atomic"] = () =>
     new Atomic({
       wireValue: wire,
@@ -103,10 +103,9 @@ export class StagedStore {
   }
 
   /**
-   * Makes all changes.
-   * @param watched What must not have changed either
-   * @throws KvError CONDITION_FAILED if somebody has changed a watched key, or one that was read.
-   * Its name is in `details`
+   * @param watched Further keys to validate
+   * @throws KvError CONDITION_FAILED if a key that was watched or read has changed. `details` names
+   *   it
    */
   async commit(watched: Seen): Promise<void> {
     const atomic = this.#store.atomic();
@@ -191,7 +190,7 @@ export class StagedStore {
 
 const CHANGED = "a key has changed; nothing was done";
 
-/** The error of a read whose answer was lost says that the outcome is unknown. */
+/** A lost read reports an unknown outcome, but nothing was written. */
 function nothingChanged(error: unknown): unknown {
   if (!(error instanceof KvError)) return error;
   const code = error.outcome === "unknown" ? "NO_QUORUM" : error.code;
@@ -218,7 +217,7 @@ function fieldsOf({ expiresAt, ifValue, max, ...same }: UpdateOptions): object {
 /** A value that does not matter. */
 const UNKNOWN: Staged = { current: { value: null, expiresAt: 0, version: ZERO }, isChanged: false };
 
-/** Whether the result does not depend on what is there. */
+/** Whether this is a blind write. */
 function isBlind(request: object): boolean {
   const fields = ["keepTtl", "ifVersion", "ifValue", "ifAbsent", "ifPresent", "previous"];
   return "op" in request && request.op === "put" && !fields.some((name) => name in request);

@@ -18,7 +18,7 @@ export async function talk(port: number, input: string): Promise<Value[]> {
   return valuesIn(await text(socket));
 }
 
-/** Sends requests as plain lines, as somebody would type them. */
+/** Sends inline commands. */
 export async function ask(port: number, ...lines: readonly string[]): Promise<Value[]> {
   return await talk(port, lines.map((line) => `${line}\r\n`).join(""));
 }

@@ -79,7 +79,7 @@ test("V5: the voter record of an earlier cluster is ignored", () => {
   expect(files.readVoter(undefined)).toBeUndefined();
 });
 
-test.each(["the next look", "the end"])("files that somebody deletes are written again at %s", async (when) => {
+test.each(["the next check", "the end"])("deleted files are written again at %s", async (when) => {
   const record: LocalVoterFile = { format: 1, seat: "coordinator:1", cluster: "a" as ClusterId };
   files.saveCluster(content("a"), true);
   files.saveVoter(record);
@@ -88,12 +88,12 @@ test.each(["the next look", "the end"])("files that somebody deletes are written
   await expect.poll(() => existsSync(`${file}.voter`)).toBe(true);
   expect(readClusterFile(file)).toEqual(content("a"));
   const next = await CoordinatorFiles.open(file, () => {});
-  // The lock is there again, too: while the first coordinator runs, nobody else has its vote.
+  // The lock is restored, too, so that no other coordinator can use this vote.
   expect(next.readVoter("a" as ClusterId)).toEqual(when === "the end" ? record : undefined);
   await next.close();
 });
 
-test("a directory that was deleted as a whole stays away", async () => {
+test("a deleted directory is not recreated", async () => {
   files.saveCluster(content("a"), true);
   rmSync(folder, { recursive: true });
   await files.close();

@@ -1,4 +1,4 @@
-// Commands that wait for new items, with real connections and several ports.
+// Blocking commands, with real connections and several ports.
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -27,7 +27,7 @@ afterAll(async () => {
 
 const portOf = (index: number): number => Number(servers[index]?.address.split(":")[1]);
 
-/** A client that has sent a request, and waits. The reply to PING shows that it is connected. */
+/** A blocked client. The reply to PING shows that it is connected. */
 async function waitingClient(line: string): Promise<{ readonly socket: Socket; readonly reply: Promise<Value> }> {
   const socket = connect({ port: portOf(0), host: "127.0.0.1" }).setEncoding("latin1");
   socket.write("PING\r\n");
@@ -36,7 +36,7 @@ async function waitingClient(line: string): Promise<{ readonly socket: Socket; r
   return { socket, reply: replies(socket, 1).then(([reply = null]) => reply) };
 }
 
-test("the clients of a port get items in the order of their requests", async () => {
+test("the blocked clients of a port are served in FIFO order", async () => {
   const context = createContext({ kv: memoryStore() });
   const send = async (id: number, ...words: readonly string[]): Promise<Reply> =>
     await new RedisSession(context, { id, peer: "test" }).execute(words);
@@ -46,14 +46,14 @@ test("the clients of a port get items in the order of their requests", async () 
   expect(await Promise.all(waiting)).toEqual(["a", "b", "c"].map((item) => ["queue", item]));
 });
 
-test("a client gets what comes through another port, in one of several lists", async () => {
+test("a client receives an item pushed through another port, in one of several lists", async () => {
   const { socket, reply } = await waitingClient("BLPOP none queue 0");
   expect(await ask(portOf(1), "RPUSH queue 1")).toEqual([1]);
   expect(await reply).toEqual(["queue", "1"]);
   socket.destroy();
 });
 
-test("a client that has left takes nothing", async () => {
+test("a disconnected client pops nothing", async () => {
   const { socket, reply } = await waitingClient("BLPOP left 0");
   reply.catch(() => {});
   const before = servers[0]?.clients.connected ?? 0;
@@ -63,7 +63,7 @@ test("a client that has left takes nothing", async () => {
   expect(await ask(portOf(0), "RPUSH left a", "LLEN left")).toEqual([1, 1]);
 });
 
-test("the time ends, and the next requests of the client wait until then", async () => {
+test("the client's later requests wait until the timeout", async () => {
   const { socket, reply } = await waitingClient("BLMOVE empty to LEFT LEFT 0.01\r\nPING");
   expect(await reply).toBeNull();
   socket.destroy();

@@ -1,9 +1,9 @@
-// How collections are stored, and what earlier versions have stored in other forms.
+// The stored encoding of collections, and the legacy encodings.
 import { expect, test } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
 import { encode } from "../../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
-import { storedOf, type Value, valueIn } from "../../../../coordinator/redis/keyspace/values.ts";
+import { encodeValue, type Value, decodeValue } from "../../../../coordinator/redis/keyspace/values.ts";
 import { clientOf, memoryStore } from "../memory-store.ts";
 
 test.each([
@@ -28,7 +28,7 @@ test.each<readonly [string, Value]>([
   ["list", [...MEMBERS, ...MEMBERS]],
   ["string", EVERY_BYTE],
 ])("a %s is read as it was written, whatever its bytes are", (_type, value) => {
-  expect(valueIn(storedOf(value))).toEqual(value);
+  expect(decodeValue(encodeValue(value))).toEqual(value);
 });
 
 test("a client's own text that looks like a collection stays a string", async () => {
@@ -38,7 +38,7 @@ test("a client's own text that looks like a collection stays a string", async ()
   await kv.put("old", '\u0001set {"a":1}'); // as earlier versions have stored it
   expect(await send("TYPE new")).toBe("+string");
   expect(await send("GET old")).toBe('$12 \u0001set {"a":1}');
-  expect(storedOf('\u0001set ["a"]')).toBeInstanceOf(Uint8Array);
+  expect(encodeValue('\u0001set ["a"]')).toBeInstanceOf(Uint8Array);
 });
 
 test("Symfony's locks from earlier versions are sorted sets", async () => {
@@ -67,7 +67,7 @@ test("Laravel's throttles from earlier versions are hashes for its script only",
   expect(await send("HGET hits count")).toBe("$1 6");
 });
 
-test("changes that wait for the same key share a write", async () => {
+test("concurrent writes to the same key are batched", async () => {
   let writes = 0;
   const context = createContext({ kv: memoryStore((call) => void (call === "put" && writes++)) });
   const replies = await Promise.all(

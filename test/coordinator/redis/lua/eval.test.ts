@@ -25,7 +25,7 @@ const LIMITER = `
   if hits == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
   return {hits, redis.call('PTTL', KEYS[1]) > 0}`;
 
-test("scripts that wait for the same key share a write, and each counts once", async () => {
+test("concurrent scripts on the same key are batched, and each counts once", async () => {
   let writes = 0;
   const count: Fault = (call) => void (call === "put" && writes++);
   const port = portOf(memoryStore(count));
@@ -35,7 +35,7 @@ test("scripts that wait for the same key share a write, and each counts once", a
   expect(writes).toBe(2);
 });
 
-test("a script that fails leaves nothing behind, and the others go on", async () => {
+test("a script that fails is rolled back, and the others commit", async () => {
   const port = portOf();
   const add = "redis.call('RPUSH', KEYS[1], ARGV[1]) if ARGV[1] == '2' then error('two') end return 'added'";
   const replies = await Promise.all(["1", "2", "3"].map((word, id) => port(id)("EVAL", add, "1", "list", word)));
@@ -43,7 +43,7 @@ test("a script that fails leaves nothing behind, and the others go on", async ()
   expect(await port(4)("LRANGE", "list", "0", "-1")).toBe("*2 $1 1 $1 3");
 });
 
-test("a script can use keys that it does not name, and belongs to its transaction", async () => {
+test("a script can use undeclared keys, and belongs to its transaction", async () => {
   const send = portOf()(1);
   const move = "redis.call('SET', 'to', redis.call('GET', 'from')) return redis.call('DEL', 'from')";
   await send("SET", "from", "a");
@@ -60,10 +60,10 @@ test("all ports know a loaded script", async () => {
   expect(await portOf(kv)(1)("EVALSHA", sha, "0", "a", "b")).toBe(":2");
 });
 
-test("a script that never ends is ended, and the others run", async () => {
+test("a script that never ends is killed, and the others run", async () => {
   const thread = new LuaThread(300);
   const run = async (text: string): Promise<Reply> => {
-    const script = { sha: text, text, keys: [], args: [], isReadOnly: false, database: 0, database0For: [] };
+    const script = { sha: text, text, keys: [], argv: [], isReadOnly: false, database: 0, database0For: [] };
     return (await thread.run({ scripts: [script], items: new Map() })).replies[0] ?? null;
   };
   const endless = "while true do pcall(function() while true do end end) end";

@@ -53,7 +53,7 @@ test("etcds:// means TLS, and a user has a password in a file", () => {
   expect(() => parseEtcdLocation("etcds://db1:2379", file)).toThrow("user@host:port");
 });
 
-test("an etcd without its JSON API is told from other servers", async () => {
+test("an etcd without its JSON API is distinguished from other servers", async () => {
   const server = createServer((_request, response) => response.writeHead(404).end("404 page not found\n"));
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = server.address() as AddressInfo;
