@@ -1,4 +1,4 @@
-// Our adapters for libraries of others, with these libraries. The one for Keyv is in keyv.test.ts.
+// The adapters, tested through their third-party libraries. Keyv's own suite is in keyv.test.ts.
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import fastify, { type FastifyPluginCallback } from "fastify";
@@ -63,7 +63,7 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/session (test/clients/install brings th
     expect(await alice.open("/user")).toBeNull();
   });
 
-  test("each visit lets the session live longer", async () => {
+  test("each visit extends the session's TTL", async () => {
     const alice = new Browser(site);
     const key = `session:${String(await alice.open("/login/60000"))}`;
     const before = await kv.get(key);
@@ -83,7 +83,7 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/session (test/clients/install brings th
     expect(await promisify(store.length.bind(store))()).toBe(2);
   });
 
-  test("it ends together with its cookie", async () => {
+  test("it expires with its cookie", async () => {
     const alice = new Browser(site);
     const key = `session:${String(await alice.open("/login/100"))}`;
     await expect.poll(() => kv.get(key)).toBeNull();
@@ -128,7 +128,7 @@ describe("holdfast/rate-limit", () => {
     await Promise.all(sites.map((site) => site[Symbol.asyncDispose]()));
   });
 
-  test("a request that does not count makes room for another one, but not in the next window", async () => {
+  test("a decrement admits another request, but not in the next window", async () => {
     const store = new RateLimitStore(kv, { prefix: "limit:" });
     store.init({ windowMs: 60_000 });
     await store.increment("a");
@@ -152,7 +152,7 @@ test("they also work with a client whose level is `one`", async () => {
   await promisify(store.touch.bind(store))("a", { cookie: {} });
 });
 
-test("a write runs once more if its outcome is unknown, and not if it has failed", async () => {
+test("a write is retried once if its outcome is unknown, and not if it has failed", async () => {
   const codes: ErrorCode[] = ["TIMEOUT", "NO_LEADER"];
   const increment: KvClient["increment"] = async (key: string) => {
     const counter = await kv.increment(key);

@@ -1,4 +1,4 @@
-// No job is lost when processes die, and none runs twice unless BullMQ has called it stalled.
+// No job is lost when processes die, and none runs twice unless BullMQ has marked it as stalled.
 import { type ChildProcess, fork } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";

@@ -1,5 +1,4 @@
-// BullMQ with our backend. Its own tests, which run outside of the project, say more:
-// docs/adapters.md.
+// BullMQ on our backend. BullMQ's own test suite runs outside the project: see docs/adapters.md.
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
@@ -34,7 +33,7 @@ describe("holdfast/bullmq", () => {
     return part;
   }
 
-  test("jobs start by priority, are tried again, and return a result", async () => {
+  test("jobs start by priority, are retried, and return a result", async () => {
     const queue = await start(new bull.Queue("mail", OPTIONS));
     const events = await start(new bull.QueueEvents("mail", OPTIONS));
     await queue.add("second", {}, { priority: 5 });
@@ -51,7 +50,7 @@ describe("holdfast/bullmq", () => {
     expect(order).toEqual(["first", "second", "later", "later"]);
   });
 
-  test("a job and other changes are made together, or not at all", async () => {
+  test("a job and other changes commit atomically", async () => {
     const queue = await start(new bull.Queue("orders", { ...OPTIONS, defaultJobOptions: { attempts: 3 } }));
     const order = kv.atomic().check("order:1", null).put("order:1", "a book");
     const id = addJob(order, queue, "send", { order: 1 });
@@ -113,7 +112,7 @@ describe("holdfast/bullmq", () => {
     expect(stacktrace?.map((trace) => trace.slice(0, 16))).toEqual(["Error: attempt 4", "Error: attempt 5"]);
   });
 
-  test("the queue's rate limit goes before that of a worker", async () => {
+  test("the queue's rate limit overrides that of a worker", async () => {
     const queue = await start(new bull.Queue("limited", OPTIONS));
     await queue.setGlobalRateLimit(1, 3_600_000);
     await queue.add("job", {});

@@ -1,9 +1,10 @@
-// Lets BullMQ 6 keep its queues in Holdfast:
+// A backend for BullMQ 6 that stores its queues in Holdfast:
 //
 //   setDefaultBackendFactory(bullmqBackend(await connect()));
 //
-// `Queue`, `Worker`, `QueueEvents` and `FlowProducer` then work as they do with Redis. How the
-// queues are stored is in store/schema.ts.
+// `Queue`, `Worker`, `QueueEvents` and `FlowProducer` then work as they do with Redis.
+// bullmq/backend.ts is the entry point of every call, and bullmq/store/schema.ts has the key
+// layout.
 
 import { randomUUID } from "node:crypto";
 import { KvError } from "../../errors.ts";
@@ -15,16 +16,16 @@ import { BullmqBackend } from "./bullmq/backend.ts";
 import { newJobKeys } from "./bullmq/operations/jobs.ts";
 import type { JobOptions } from "./bullmq/store/schema.ts";
 import type { BackendNeeds } from "./bullmq/options.ts";
-import { Site } from "./bullmq/store/queue-state.ts";
+import { QueueRegistry } from "./bullmq/store/queue-state.ts";
 import { checkAdapter } from "./common.ts";
 
-const sites = new WeakMap<object, Site>();
+const registries = new WeakMap<object, QueueRegistry>();
 
 /**
- * Returns what BullMQ's `setDefaultBackendFactory` and `withBackend` take. All queues share the
- * client. Close it yourself, after the queues and workers.
- * @param client Modules that cannot wait pass a function that connects. It is called for the first
- *   queue, and again until there is a leader.
+ * Returns the factory for BullMQ's `setDefaultBackendFactory` and `withBackend`. All queues share
+ * the client. Close it yourself, after the queues and workers.
+ * @param client A client, or a function that connects, for modules without top-level await. The
+ *   function is called for the first queue, and retried until there is a leader.
  * @throws KvError BAD_REQUEST
  */
 export function bullmqBackend(
@@ -32,10 +33,11 @@ export function bullmqBackend(
 ): (name: string, options: object, needs?: BackendNeeds) => BullmqBackend {
   if (typeof client !== "function") checkAdapter(client, {}, []);
   return (name, options, needs = {}) => {
-    const site =
-      sites.get(client) ?? new Site(typeof client === "function" ? connected(client) : Promise.resolve(client));
-    sites.set(client, site);
-    return new BullmqBackend(site, name, options, needs);
+    const registry =
+      registries.get(client) ??
+      new QueueRegistry(typeof client === "function" ? connected(client) : Promise.resolve(client));
+    registries.set(client, registry);
+    return new BullmqBackend(registry, name, options, needs);
   };
 }
 
@@ -46,19 +48,18 @@ async function connected(connect: () => Promise<KvClient>): Promise<KvClient> {
   });
 }
 
-/** What `addJob` uses of BullMQ's `Queue`. */
+/** The part of BullMQ's `Queue` that `addJob` uses. */
 export interface JobQueue {
   /** Such as `bull:mail` */
   readonly qualifiedName: string;
   readonly defaultJobOptions?: object;
 }
 
-/** They need a look at what the queue has, which a list of changes cannot take. */
+/** These options need to read the queue, and `addJob` only writes. */
 const REFUSED = ["jobId", "deduplication", "parent", "repeat"] as const;
 
 /**
- * Adds a job to `kv.atomic()` or to a transaction: it is in the queue if all other changes are
- * made, too.
+ * Adds a job to `kv.atomic()` or to a transaction, so that it commits with the other changes.
  * @param options BullMQ's job options, except for `jobId`, `deduplication`, `parent` and `repeat`
  * @returns the id of the job
  * @throws KvError BAD_REQUEST

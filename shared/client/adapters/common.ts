@@ -1,19 +1,15 @@
-// What the adapters for other libraries have in common.
+// Helpers that the adapters share: argument checks, TTL rounding, one retry, and delete by prefix.
 
 import { KvError } from "../../errors.ts";
 import { TTL_MS_MAX } from "../../limits.ts";
 import type { KvClient } from "../client.ts";
 
 export interface AdapterOptions {
-  /** All keys of this adapter begin with it. Clearing the adapter deletes no others. */
+  /** The prefix of all keys of this adapter. Clearing the adapter deletes no other keys. */
   readonly prefix?: string | undefined;
 }
 
-/**
- * Checks what an application passes to an adapter.
- * @param names The options that the adapter has.
- * @throws KvError BAD_REQUEST
- */
+/** @throws KvError BAD_REQUEST if `kv` is no client, or an option is not one of `names` */
 export function checkAdapter(kv: KvClient, options: AdapterOptions, names: readonly string[] = ["prefix"]): void {
   if (typeof (kv as Partial<KvClient> | undefined)?.increment !== "function")
     throw bad("the first argument must be a client: pass the result of `await connect(…)`");
@@ -25,24 +21,24 @@ export function checkAdapter(kv: KvClient, options: AdapterOptions, names: reado
 }
 
 /**
- * For adapters whose data is not missed. While the cluster is stopped, they fail at once: otherwise
- * every request of an application would wait for it.
+ * Fails fast while the cluster is down, for adapters whose data is dispensable. Otherwise every
+ * request of the application would wait for its timeout.
  * @throws KvError NO_LEADER
  */
 export function checkReachable(kv: KvClient): void {
-  const { isReachable }: Partial<KvClient> = kv; // an application may pass an object of its own
+  const { isReachable }: Partial<KvClient> = kv; // the application may pass its own wrapper
   if (isReachable === false)
     throw new KvError("NO_LEADER", "the cluster does not answer at the moment; nothing was sent");
 }
 
-/** Libraries allow fractions and any length. Holdfast has whole ms, from 1 to ten years. */
+/** Libraries allow any TTL. Holdfast takes whole milliseconds, from 1 ms to ten years. */
 export function wholeTtl(ms: number): number {
   return Math.min(Math.max(Math.ceil(ms), 1), TTL_MS_MAX);
 }
 
 /**
- * Runs a write that does no harm if it happens twice. It runs once more if its outcome is unknown,
- * because the leader died for example. Most libraries would fail the request of a user then.
+ * Retries a write once if its outcome is unknown, as in a failover. Most libraries would fail the
+ * user's request instead. The write must be harmless if it is applied twice.
  */
 export async function atLeastOnce<Result>(write: () => Promise<Result>): Promise<Result> {
   try {
@@ -50,12 +46,11 @@ export async function atLeastOnce<Result>(write: () => Promise<Result>): Promise
   } catch (error) {
     if (!(error instanceof KvError) || error.outcome !== "unknown") throw error;
     return await write().catch(() => {
-      throw error; // the first attempt may have happened, whatever became of the second
+      throw error; // the first attempt may have been applied, even if the second one failed
     });
   }
 }
 
-/** @param isOwn Which of the keys with this prefix are deleted. Default: all. */
 export async function deleteAll(
   kv: KvClient,
   prefix: string,

@@ -2,10 +2,8 @@
 //
 //   const cache = new Keyv({ store: new KeyvStore(kv), namespace: "users" });
 //
-// Keyv turns values into text and back. Methods for many keys are left out, because Keyv then calls
-// those for one key at the same time.
-//
-// This is a cache: while the cluster is stopped, everything fails at once.
+// Keyv serializes the values. There are no multi-key methods: without them, Keyv calls the
+// single-key ones concurrently. As a cache, the store fails fast while the cluster is down.
 
 import type { KvClient } from "../client.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, checkReachable, deleteAll, wholeTtl } from "./common.ts";
@@ -29,42 +27,40 @@ export class KeyvStore {
   }
 
   async get(key: string): Promise<string | undefined> {
-    return (await this.#kv.get(this.#start() + key))?.text();
+    return (await this.#kv.get(this.#keyPrefix() + key))?.text();
   }
 
   async set(key: string, value: string, ttlMs?: number): Promise<void> {
     const options = { ttlMs: ttlMs ? wholeTtl(ttlMs) : undefined };
-    await atLeastOnce(() => this.#kv.put(this.#start() + key, value, options));
+    await atLeastOnce(() => this.#kv.put(this.#keyPrefix() + key, value, options));
   }
 
   /** Returns whether there was a value. */
   async delete(key: string): Promise<boolean> {
-    return (await atLeastOnce(() => this.#kv.delete(this.#start() + key))).found !== false;
+    return (await atLeastOnce(() => this.#kv.delete(this.#keyPrefix() + key))).found !== false;
   }
 
   async clear(): Promise<void> {
-    const start = this.#start();
-    await deleteAll(this.#kv, start, (key) => this.#isOwn(key.slice(start.length)));
+    const prefix = this.#keyPrefix();
+    await deleteAll(this.#kv, prefix, (key) => this.#isOwn(key.slice(prefix.length)));
   }
 
-  /** @param namespace Keyv 6 looks for this namespace in the keys itself. */
+  /** @param namespace If it is given, Keyv 6 filters the keys by it. */
   async *iterator(namespace?: string): AsyncGenerator<[key: string, value: string], void> {
-    const start = this.#start();
-    for await (const entry of this.#kv.scan({ prefix: start, values: true })) {
-      const key = entry.key.slice(start.length);
+    const prefix = this.#keyPrefix();
+    for await (const entry of this.#kv.scan({ prefix, values: true })) {
+      const key = entry.key.slice(prefix.length);
       if (namespace !== undefined || this.#isOwn(key)) yield [key, entry.text()];
     }
   }
 
-  /**
-   * Without a namespace, the keys of all namespaces have the same beginning. Those are left out.
-   */
+  /** Without a namespace, the prefix also matches the keys of all namespaces. Skip those. */
   #isOwn(key: string): boolean {
     return this.namespace !== undefined || !key.includes(SEPARATOR);
   }
 
-  /** The beginning of all keys in this namespace. @throws KvError NO_LEADER */
-  #start(): string {
+  /** @throws KvError NO_LEADER */
+  #keyPrefix(): string {
     checkReachable(this.#kv);
     return this.namespace === undefined ? this.#prefix : `${this.#prefix}${this.namespace}${SEPARATOR}`;
   }

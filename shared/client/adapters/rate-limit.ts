@@ -1,22 +1,21 @@
-// A store for express-rate-limit. All processes of an application count together:
+// A store for express-rate-limit, whose counters all processes of an application share:
 //
 //   app.use(rateLimit({ windowMs: 60_000, limit: 100, store: new RateLimitStore(kv) }));
 //
-// The cluster adds one request at a time, so each gets a different number. No more than `limit` of
-// them can pass, however many processes count. While the cluster is stopped, everything fails at
-// once.
+// Increments are atomic, so each request gets a different count, and at most `limit` of them pass
+// across all processes. The store fails fast while the cluster is down.
 
 import type { Counter, KvClient } from "../client.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, checkReachable, deleteAll, wholeTtl } from "./common.ts";
 
-/** What express-rate-limit wants to know about a caller. */
+/** The counter of one caller, in express-rate-limit's format. */
 export interface Hits {
   readonly totalHits: number;
   readonly resetTime: Date;
 }
 
 export class RateLimitStore {
-  /** With these, express-rate-limit notices if two limiters count in the same key. */
+  /** express-rate-limit uses these two to detect limiters that share a key. */
   readonly prefix: string;
   readonly localKeys = false;
   readonly #kv: KvClient;
@@ -44,14 +43,14 @@ export class RateLimitStore {
   }
 
   async increment(key: string): Promise<Hits> {
-    // A request that counts twice does no harm: less than `limit` can pass then, never more.
+    // Counting a request twice is safe: fewer than `limit` pass then, never more.
     const { value, ttlMs } = await atLeastOnce(() => this.#add(1, key));
     return this.#hits(value, ttlMs);
   }
 
   async decrement(key: string): Promise<void> {
     const { value } = await this.#add(-1, key);
-    // The window of that request has ended. The next one must not allow a request more.
+    // That request's window has ended. A negative count would let an extra request pass.
     if (value < 0) await this.increment(key);
   }
 

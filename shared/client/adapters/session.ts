@@ -1,11 +1,10 @@
 // A store for express-session. It also works with @fastify/session:
 //
-//   app.use(session({ store: new SessionStore(kv), secret, resave: false, saveUninitialized: false }));
+//   app.use(session({ store: new SessionStore(kv), secret, resave: false }));
 //
-// A session expires together with its cookie. The cluster deletes it then.
-//
-// express-session has a base class for stores. It is not used here, so that nobody needs to install
-// express-session who does not use it. `regenerate`, `load` and `createSession` take its place.
+// A session's TTL is that of its cookie. The class does not extend express-session's `Store`, so
+// that the package is not a dependency. `regenerate`, `load` and `createSession` replace what it
+// would inherit.
 
 import { EventEmitter } from "node:events";
 import { callbackify } from "node:util";
@@ -18,7 +17,7 @@ export interface SessionStoreOptions extends AdapterOptions {
   readonly ttlMs?: number | undefined;
 }
 
-/** What the store needs to know of a session. */
+/** The part of a session that the store uses. */
 export interface SessionData {
   readonly cookie: { expires?: Date | string | null | undefined; originalMaxAge?: number | null | undefined };
 }
@@ -31,12 +30,11 @@ interface SessionRequest {
 type Callback<Result = void> = (error: unknown, result?: Result) => void;
 
 const DAY_MS = 24 * 3_600_000;
-/** For callers that do not want to know whether it worked. */
-const NOBODY = (): void => {};
+const NOOP = (): void => {};
 
 export class SessionStore extends EventEmitter {
   /** express-session sets this. It gives a request a new id and a new session. */
-  generate: (request: object) => void = NOBODY;
+  generate: (request: object) => void = NOOP;
   readonly #kv: KvClient;
   readonly #prefix: string;
   readonly #ttlMs: number;
@@ -55,25 +53,24 @@ export class SessionStore extends EventEmitter {
     callbackify(async () => (await this.#kv.get(this.#prefix + id))?.json<Session>() ?? null)(callback);
   }
 
-  set(id: string, session: SessionData, callback: Callback = NOBODY): void {
+  set(id: string, session: SessionData, callback: Callback = NOOP): void {
     this.#write(callback, () =>
       this.#kv.put(this.#prefix + id, JSON.stringify(session), { ttlMs: this.#ttlOf(session) }),
     );
   }
 
-  /** Lets an unchanged session live longer. */
-  touch(id: string, session: SessionData, callback: Callback = NOBODY): void {
-    // Also if the client's level is `one`, with which the cluster refuses this.
+  /** Extends the TTL of an unchanged session. */
+  touch(id: string, session: SessionData, callback: Callback = NOOP): void {
+    // The cluster refuses `expire` at level `one`, which may be the client's default.
     this.#write(callback, () =>
       this.#kv.expire(this.#prefix + id, { ttlMs: this.#ttlOf(session), consistency: "quorum" }),
     );
   }
 
-  destroy(id: string, callback: Callback = NOBODY): void {
+  destroy(id: string, callback: Callback = NOOP): void {
     this.#write(callback, () => this.#kv.delete(this.#prefix + id, { found: false }));
   }
 
-  /** All sessions that have not expired. */
   all<Session extends SessionData>(callback: Callback<Session[]>): void {
     callbackify(async () => {
       const sessions: Session[] = [];
@@ -83,22 +80,19 @@ export class SessionStore extends EventEmitter {
     })(callback);
   }
 
-  /** The ids of all sessions. */
   ids(callback: Callback<string[]>): void {
     callbackify(() => this.#ids())(callback);
   }
 
-  /** How many sessions there are. */
   length(callback: Callback<number>): void {
     callbackify(async () => (await this.#ids()).length)(callback);
   }
 
-  /** Deletes all sessions. */
-  clear(callback: Callback = NOBODY): void {
+  clear(callback: Callback = NOOP): void {
     callbackify(() => deleteAll(this.#kv, this.#prefix))(callback);
   }
 
-  /** Gives a request a new session in place of the one that it has. */
+  /** Replaces the session of a request with a new one. */
   regenerate(request: object, callback: Callback): void {
     this.destroy((request as SessionRequest).sessionID, (error) => {
       this.generate(request);
@@ -114,9 +108,9 @@ export class SessionStore extends EventEmitter {
     });
   }
 
-  /** Gives a request a stored session. */
+  /** Attaches a stored session to a request. */
   createSession<Session extends SessionData>(request: object, data: SessionData): Session {
-    // A new session has the right classes. It is made for a copy, so that the request keeps its id.
+    // Generate a session to get its classes. Use a copy, so that the request keeps its id.
     const copy = Object.create(request) as SessionRequest;
     this.generate(copy);
     const { cookie, constructor } = copy.session;
@@ -144,7 +138,7 @@ export class SessionStore extends EventEmitter {
     })(callback);
   }
 
-  /** From now on. A second attempt must not let the session live longer than its cookie. */
+  /** Computed for each attempt, so that a retry cannot make the session outlive its cookie. */
   #ttlOf({ cookie: { expires } }: SessionData): number {
     return expires ? wholeTtl(new Date(expires).getTime() - Date.now()) : this.#ttlMs;
   }

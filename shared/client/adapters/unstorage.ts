@@ -2,11 +2,11 @@
 //
 //   const storage = createStorage({ driver: storageDriver(kv) });
 //
-// The configuration of Nitro and Nuxt names the driver, and says where the cluster is:
+// Nitro and Nuxt name the driver and the cluster's addresses in their configuration:
 //
 //   storage: { data: { driver: "holdfast/unstorage", addresses: "127.0.0.1:7401" } }
 //
-// unstorage turns values, bytes included, into text and back.
+// unstorage serializes all values as text, bytes included.
 
 import { connect, type ConnectOptions, KvError, type KvClient } from "../client.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, deleteAll, wholeTtl } from "./common.ts";
@@ -20,13 +20,12 @@ export interface StorageDriver {
   removeItem(key: string): Promise<void>;
   getKeys(base?: string): Promise<string[]>;
   clear(base?: string): Promise<void>;
-  /** Returns a function that ends it. */
+  /** Returns a function that unsubscribes. */
   watch?(callback: (event: "update" | "remove", key: string) => void): Promise<() => void>;
-  /** Closes the connection, if the driver has made it. */
+  /** Closes the connection, if the driver opened it. */
   dispose?(): Promise<void>;
 }
 
-/** Ours also tells of changes. */
 type WatchingDriver = StorageDriver & Required<Pick<StorageDriver, "watch">>;
 
 export interface DriverOptions extends AdapterOptions, ConnectOptions {
@@ -36,7 +35,7 @@ export interface DriverOptions extends AdapterOptions, ConnectOptions {
   readonly driver?: string;
 }
 
-/** Returns a driver that connects when it is used for the first time. */
+/** Returns a driver that connects on first use. */
 export default function driver({ addresses, prefix, driver: _name, ...options }: DriverOptions): WatchingDriver {
   let opening: Promise<KvClient> | undefined;
   const open = async (): Promise<WatchingDriver> => {
@@ -89,32 +88,29 @@ export function storageDriver(kv: KvClient, options: AdapterOptions = {}): Watch
       await deleteAll(kv, prefix + base);
     },
     async watch(callback) {
-      const ending = new AbortController();
-      await follow(kv, prefix, ending.signal, (key, isGone) =>
-        callback(isGone ? "remove" : "update", key.slice(prefix.length)),
+      const controller = new AbortController();
+      await subscribe(kv, prefix, controller.signal, (key, isDeleted) =>
+        callback(isDeleted ? "remove" : "update", key.slice(prefix.length)),
       );
-      return () => ending.abort();
+      return () => controller.abort();
     },
   };
 }
 
-/**
- * Tells every change from now on, until the signal.
- * @returns when nothing is missed any more
- */
-async function follow(
+/** Reports every change until the signal aborts. Resolves once the watch is established. */
+async function subscribe(
   kv: KvClient,
   prefix: string,
   signal: AbortSignal,
-  changed: (key: string, isGone: boolean) => void,
+  onChange: (key: string, isDeleted: boolean) => void,
 ): Promise<void> {
   const watch = kv.watch({ prefix, since: "now", signal });
-  const tell = async (): Promise<void> => {
-    for await (const { key, entry } of watch) changed(key, entry === null);
+  const consume = async (): Promise<void> => {
+    for await (const { key, entry } of watch) onChange(key, entry === null);
   };
-  tell().catch((error: unknown) => {
-    // The network was away for so long that deletes are forgotten. What comes next still counts.
-    if (error instanceof KvError && error.code === "CURSOR_EXPIRED") return follow(kv, prefix, signal, changed);
+  consume().catch((error: unknown) => {
+    // The disconnect outlasted the history of deletes. Skip the gap and resubscribe.
+    if (error instanceof KvError && error.code === "CURSOR_EXPIRED") return subscribe(kv, prefix, signal, onChange);
     return undefined; // `ready` has the error
   });
   await watch.ready;

@@ -1,14 +1,15 @@
-// The half of BullMQ's backend interface that only reads.
+// The read-only half of BullMQ's backend interface: job states, counts, ranges, dependencies,
+// schedulers and queue metadata. Queries read the cluster directly, outside any transaction.
 
 import { EventEmitter } from "node:events";
-import { type Unique } from "./operations/deduplication.ts";
+import { type Holder } from "./operations/deduplication.ts";
 import { activeCount, countJobs, countPriority, listChildren, listJobs, readJob, readLogs } from "./operations/list.ts";
 import { readMetrics } from "./operations/metrics.ts";
 import { type Child, type JobRecord, stateOf, timeText, type WholeJob } from "./store/schema.ts";
-import type { SharedQueue } from "./store/queue-state.ts";
+import type { QueueState } from "./store/queue-state.ts";
 import { parseNode } from "./operations/remove.ts";
 import { type Scheduler } from "./operations/schedulers.ts";
-import { type Limit } from "./operations/claim-and-finish.ts";
+import { type RateLimit } from "./operations/claim-and-finish.ts";
 
 type JobState = ReturnType<typeof stateOf> extends infer State ? Exclude<State, "wait"> | "waiting" | "unknown" : never;
 
@@ -33,19 +34,18 @@ interface Dependencies {
   nextFailedCursor?: number;
 }
 
-/** What Redis says if there is no such key. */
+/** Redis's `PTTL` reply for a missing key. */
 const NO_LIMIT = -2;
-/** Answers what people and workers ask about a queue. */
-export abstract class BackendQuestions extends EventEmitter {
-  protected readonly queue: SharedQueue;
+export abstract class BackendQueries extends EventEmitter {
+  protected readonly queue: QueueState;
 
-  constructor(queue: SharedQueue) {
+  constructor(queue: QueueState) {
     super();
     this.queue = queue;
   }
 
-  /** Hears from now on what happens in the queue. */
-  protected abstract follow(): Promise<void>;
+  /** Subscribes to the queue's events. */
+  protected abstract subscribe(): Promise<void>;
 
   get qualifiedName(): string {
     return this.queue.key;
@@ -55,7 +55,7 @@ export abstract class BackendQuestions extends EventEmitter {
     return `${this.qualifiedName}:${type}`;
   }
 
-  // Questions
+  // Jobs
 
   async getJobData(id: string): Promise<WholeJob | undefined> {
     const record = await this.queue.get<JobRecord>(`job/${id}`);
@@ -93,7 +93,7 @@ export abstract class BackendQuestions extends EventEmitter {
     return await Promise.all(
       types.map((type) => {
         const to = type === "delayed" && delayedBeforeMs !== undefined ? timeText(delayedBeforeMs) : undefined;
-        return countJobs(this.queue, type, { to, follow: () => this.follow() });
+        return countJobs(this.queue, type, { to, subscribe: () => this.subscribe() });
       }),
     );
   }
@@ -106,11 +106,11 @@ export abstract class BackendQuestions extends EventEmitter {
     const lists = await Promise.all(
       types.map(async (type) => {
         const ids = await listJobs(this.queue, type, start, end, asc);
-        // BullMQ turns these around itself, because Redis has them in lists.
+        // BullMQ reverses these itself, because Redis stores them as lists.
         return asc && ["wait", "waiting", "active", "paused"].includes(type) ? ids.toReversed() : ids;
       }),
     );
-    return lists as [string][]; // BullMQ's type has one id in each list, and means any number
+    return lists as [string][]; // BullMQ's type says one id per list, but means any number
   }
 
   async getJobLogs(id: string, start: number, end: number, asc: boolean): Promise<{ logs: string[]; count: number }> {
@@ -121,7 +121,7 @@ export abstract class BackendQuestions extends EventEmitter {
     return await readMetrics(this.queue, type, start, end);
   }
 
-  // Children
+  // Flows
 
   async getDependencyCounts(id: string, types: readonly string[]): Promise<number[]> {
     const children = await listChildren(this.queue, id);
@@ -174,10 +174,7 @@ export abstract class BackendQuestions extends EventEmitter {
     return result;
   }
 
-  /**
-   * @param key Such as `bull:mail:7:processed`, or `…:dependencies` for children that have not
-   *   finished
-   */
+  /** @param key Such as `bull:mail:7:processed`, or `…:dependencies` for unfinished children */
   async paginate(
     key: string,
     { start, end, fetchJobs = false }: { readonly start: number; readonly end: number; readonly fetchJobs?: boolean },
@@ -235,7 +232,7 @@ export abstract class BackendQuestions extends EventEmitter {
     return (await this.queue.keys("scheduler/")).length;
   }
 
-  // Settings of the queue
+  // Queue metadata
 
   async getQueueMeta(): Promise<Record<string, string>> {
     const meta = Object.entries(await this.queue.meta());
@@ -258,13 +255,13 @@ export abstract class BackendQuestions extends EventEmitter {
   async getRateLimitTtl(maxJobs?: number): Promise<number> {
     const { max } = await this.queue.meta();
     const most = maxJobs || (max === undefined ? 0 : Number(max));
-    const limit = await this.queue.get<Limit>("limit");
+    const limit = await this.queue.get<RateLimit>("limit");
     if (most > 0) return limit && limit.count >= most ? Math.max(0, limit.until - Date.now()) : 0;
     return limit ? Math.max(0, limit.until - Date.now()) : NO_LIMIT;
   }
 
   async getDeduplicationJobId(name: string): Promise<string | null> {
-    return (await this.queue.get<Unique>(`unique/${name}`))?.jobId ?? null;
+    return (await this.queue.get<Holder>(`unique/${name}`))?.jobId ?? null;
   }
 }
 

@@ -1,19 +1,21 @@
-// BullMQ's whole backend interface. Each of its operations is a transaction, or a question.
+// Implements BullMQ's backend interface. It converts BullMQ's arguments and results, and runs the
+// writes as mutations: their logic is in operations/, and store/batcher.ts commits them. The
+// read-only methods are in backend-queries.ts.
 
 import { utf8Bytes } from "../../../model/record.ts";
-import { addFlow, addJob as add, finishFlows, type FlowJob } from "./operations/add.ts";
+import { addFlow, addJob as add, type FlowJob, resumeFlows } from "./operations/add.ts";
 import {
   changeDelay,
   changeMeta,
   changePriority,
   promote,
   promoteAll,
-  runAgain,
-  runAllAgain,
+  reprocessAll,
+  reprocessJob,
   StalledJobs,
   updateJob,
 } from "./operations/requeue.ts";
-import { type Unique, uniqueKey } from "./operations/deduplication.ts";
+import { type Holder, holderKey } from "./operations/deduplication.ts";
 import { Listener, publish, trimEvents } from "./events.ts";
 import type { NewJob } from "./operations/jobs.ts";
 import { checkJobId, failureFields, shortReason } from "./store/limits.ts";
@@ -29,67 +31,67 @@ import {
   timePlace,
   waitPlace,
 } from "./store/schema.ts";
-import type { SharedQueue, Site } from "./store/queue-state.ts";
+import type { QueueRegistry, QueueState } from "./store/queue-state.ts";
 import {
   clean,
   drain,
-  leaveFlow,
   obliterate,
+  removeDependency,
   removeJob,
   removeOrphans,
   removeUnprocessed,
   splitNode,
 } from "./operations/remove.ts";
-import { continueScheduler, putScheduler, removeScheduler, type SchedulerOptions } from "./operations/schedulers.ts";
+import { advanceScheduler, removeScheduler, type SchedulerOptions, upsertScheduler } from "./operations/schedulers.ts";
 import { Trimmer } from "./operations/retention.ts";
 import type { Tx } from "./store/transaction.ts";
-import type { BackendNeeds, BackendOptions, Fields, Keep, MinimalJob, ParentKeyOptions } from "./options.ts";
-import { BackendQuestions } from "./backend-queries.ts";
+import type { BackendNeeds, BackendOptions, Fields, KeepJobs, MinimalJob, ParentKeyOptions } from "./options.ts";
+import { BackendQueries } from "./backend-queries.ts";
 import {
   activeJob,
   type Claimed,
-  claimJob,
   type Claimer,
+  claimJob,
+  emitDrained,
   extendLock,
   finishJob,
-  limitedFor,
-  nextStart,
-  putBack,
-  setLimit,
-  startDue,
-  tellDrained,
+  moveFromActive,
+  nextClaimAt,
+  promoteDue,
+  rateLimitTtl,
+  setRateLimit,
   waitForChildren,
 } from "./operations/claim-and-finish.ts";
 
-/** Longer data and results have a key of their own. */
+/** Job data and results of this size get a key of their own. */
 const LARGE_BYTES = 16_384;
-/** About as many as fit into a transaction. Workers of this process take their turns in between. */
-const ADDED_AT_ONCE = 60;
+/** About one transaction's worth, so that this process's workers can claim between chunks. */
+const ADD_CHUNK_JOBS = 60;
 const FAILED_PAUSE_MS = 1_000;
 
-export class BullmqBackend extends BackendQuestions {
+export class BullmqBackend extends BackendQueries {
   readonly keys: Record<string, string> = {};
   readonly minimumBlockTimeout = 0.001;
   /** In seconds */
   readonly maximumBlockTimeout = 60;
   closing: Promise<void> | undefined;
-  readonly #site: Site;
+  readonly #registry: QueueRegistry;
   readonly #name: string;
   readonly #prefix: string;
   readonly #options: BackendOptions;
   readonly #needs: BackendNeeds;
   readonly #stalled = new StalledJobs();
-  #joined: Promise<void> | undefined;
+  #subscribed: Promise<void> | undefined;
   #registered: string | undefined;
   #listener: Listener | undefined;
-  /** Ends what blocks. */
+  /** Aborts blocking calls. */
   #interruption = new AbortController();
   readonly #trimmer = new Trimmer(this.queue);
 
   /** Use `bullmqBackend`. */
-  constructor(site: Site, name: string, options: BackendOptions, needs: BackendNeeds) {
-    super(site.queue(`${options.prefix ?? "bull"}:${name}`));
-    this.#site = site;
+  constructor(registry: QueueRegistry, name: string, options: BackendOptions, needs: BackendNeeds) {
+    super(registry.queue(`${options.prefix ?? "bull"}:${name}`));
+    this.#registry = registry;
     this.#name = name;
     this.#prefix = options.prefix ?? "bull";
     this.#options = options;
@@ -100,30 +102,30 @@ export class BullmqBackend extends BackendQuestions {
 
   async waitUntilReady(): Promise<void> {
     if (!this.#needs.blocking && !this.#needs.withBlockingConnection) return;
-    this.#joined ??= this.#join();
-    await this.#joined;
+    this.#subscribed ??= this.#connect();
+    await this.#subscribed;
     this.#listener ??= new Listener(this.queue);
   }
 
-  async #join(): Promise<void> {
-    await this.queue.join();
+  async #connect(): Promise<void> {
+    await this.queue.subscribe();
     const { name } = this.#options;
     if (this.#needs.withBlockingConnection) await this.setName(this.clientName(name === undefined ? "" : `:w:${name}`));
   }
 
-  protected async follow(): Promise<void> {
+  protected async subscribe(): Promise<void> {
     await this.waitUntilReady();
-    this.#joined ??= this.queue.join();
-    await this.#joined;
+    this.#subscribed ??= this.queue.subscribe();
+    await this.#subscribed;
   }
 
   close(): Promise<void> {
     this.closing ??= (async () => {
       this.#interruption.abort();
-      if (!this.#joined) return;
-      await this.#joined.catch(() => {});
+      if (!this.#subscribed) return;
+      await this.#subscribed.catch(() => {});
       if (this.#registered !== undefined) await this.queue.register(this.#registered, false).catch(() => {});
-      this.queue.leave();
+      this.queue.unsubscribe();
     })();
     return this.closing;
   }
@@ -140,7 +142,7 @@ export class BullmqBackend extends BackendQuestions {
     this.#interruption = new AbortController();
   }
 
-  /** People can ask who works for a queue. */
+  /** Registers the name for `getClientList`. */
   async setName(name: string): Promise<void> {
     this.#registered = name;
     await this.queue.register(name, true);
@@ -150,7 +152,7 @@ export class BullmqBackend extends BackendQuestions {
     return `${this.#prefix}:${Buffer.from(this.#name).toString("base64")}${suffix}`;
   }
 
-  /** In the form of Redis */
+  /** In the format of Redis's `CLIENT LIST`. */
   async getClientList(): Promise<string[]> {
     return [(await this.queue.clients()).map((name) => `name=${name}`).join("\n")];
   }
@@ -162,7 +164,7 @@ export class BullmqBackend extends BackendQuestions {
   }
 
   forQueue(name: string, prefix = this.#prefix): BullmqBackend {
-    return new BullmqBackend(this.#site, name, { ...this.#options, prefix }, {});
+    return new BullmqBackend(this.#registry, name, { ...this.#options, prefix }, {});
   }
 
   // Adding jobs
@@ -172,15 +174,15 @@ export class BullmqBackend extends BackendQuestions {
     return await this.queue.run((tx) => add(tx, this.queue, added));
   }
 
-  /** @param added Hears of each job that is stored, also if others fail. */
+  /** @param added Called for each job that is stored, even if others fail. */
   async addJobs(
     entries: readonly { readonly job: JobJson; readonly jobId: string }[],
     added?: (index: number, id: string) => void,
   ): Promise<string[]> {
     const jobs = await Promise.all(entries.map(({ job, jobId }) => this.#newJob(this.queue, job, jobId)));
     const ids: string[] = [];
-    for (let at = 0; at < jobs.length; at += ADDED_AT_ONCE) {
-      const adding = jobs.slice(at, at + ADDED_AT_ONCE).map(async (job, index) => {
+    for (let at = 0; at < jobs.length; at += ADD_CHUNK_JOBS) {
+      const adding = jobs.slice(at, at + ADD_CHUNK_JOBS).map(async (job, index) => {
         const id = await this.queue.run((tx) => add(tx, this.queue, job));
         added?.(at + index, id);
         return id;
@@ -200,7 +202,7 @@ export class BullmqBackend extends BackendQuestions {
     }[],
   ): Promise<[Error | null, string | number][]> {
     const jobs = entries.map(async ({ jobData, jobId, parentKeyOpts, prefix, queueName }): Promise<FlowJob> => {
-      const queue = this.#site.queue(`${prefix}:${queueName}`);
+      const queue = this.#registry.queue(`${prefix}:${queueName}`);
       const job = await this.#newJob(queue, jobData, jobId);
       return { ...job, queueKey: queue.key, ...(parentKeyOpts.addToWaitingChildren && { hasChildren: true }) };
     });
@@ -208,30 +210,30 @@ export class BullmqBackend extends BackendQuestions {
     return ids.map((id) => [null, id]);
   }
 
-  async #newJob(queue: SharedQueue, job: JobJson, jobId: string | undefined): Promise<NewJob> {
+  async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined): Promise<NewJob> {
     if (jobId) checkJobId(queue.key, jobId);
     const largeData = await this.#storeLarge(queue, job.data);
     const stored = largeData === undefined ? { job } : { job: { ...job, data: "" }, largeData };
     return jobId ? { id: jobId, ...stored } : { id: await queue.newId(), isNumbered: true, ...stored };
   }
 
-  /** @returns the name of its key. Undefined: it is not large. */
-  async #storeLarge(queue: SharedQueue, text: string): Promise<string | undefined> {
+  /** @returns the name under `large/`, or undefined if the text is small enough to inline */
+  async #storeLarge(queue: QueueState, text: string): Promise<string | undefined> {
     if (text.length < LARGE_BYTES / 3 || utf8Bytes(text) < LARGE_BYTES) return undefined;
-    const name = largeName(this.#site.process);
+    const name = largeName(this.#registry.process);
     await queue.putLarge(name, text);
     return name;
   }
 
-  // Working
+  // Processing jobs
 
   async moveToActive(token: string, name?: string): Promise<unknown[]> {
     try {
       await this.waitUntilReady();
       return await this.#toNext(await this.queue.run((tx) => claimJob(tx, this.queue, this.#claimer(token, name))));
     } catch (error) {
-      // A worker asks again at once. If that fails without I/O, the whole process stands still.
-      await this.queue.change(FAILED_PAUSE_MS, this.#interruption.signal);
+      // The worker retries at once. Failing without I/O would starve the event loop.
+      await this.queue.waitForChange(FAILED_PAUSE_MS, this.#interruption.signal);
       throw error;
     }
   }
@@ -250,7 +252,7 @@ export class BullmqBackend extends BackendQuestions {
   async moveToCompleted(
     job: MinimalJob,
     returnValue: unknown,
-    keep: boolean | number | Keep | undefined,
+    keep: boolean | number | KeepJobs | undefined,
     token: string,
     fetchNext: boolean,
   ): Promise<{ result: void | unknown[]; finishedOn: number }> {
@@ -261,7 +263,7 @@ export class BullmqBackend extends BackendQuestions {
   async moveToFailed(
     job: MinimalJob,
     failedReason: string,
-    keep: boolean | number | Keep | undefined,
+    keep: boolean | number | KeepJobs | undefined,
     token: string,
     fetchNext: boolean,
     fields?: Fields,
@@ -274,7 +276,7 @@ export class BullmqBackend extends BackendQuestions {
     { id = "", opts }: MinimalJob,
     state: "completed" | "failed",
     value: string,
-    wanted: boolean | number | Keep | undefined,
+    wanted: boolean | number | KeepJobs | undefined,
     token: string,
     fetchNext: boolean,
     fields?: Fields,
@@ -295,9 +297,9 @@ export class BullmqBackend extends BackendQuestions {
     const [claimed, done] = await this.queue.run(async (tx): Promise<[Claimed | undefined, Tx]> => {
       await finishJob(tx, this.queue, finish);
       if (points) await countFinished(tx, this.queue, state, points);
-      if (tx.isContended) return [undefined, tx]; // the worker asks for its next job later
+      if (tx.isContended) return [undefined, tx]; // the worker claims its next job separately
       const next = fetchNext && !this.closing ? await claimJob(tx, this.queue, this.#claimer(token)) : undefined;
-      if (!next?.record && !next?.limitMs && !next?.nextAtMs) await tellDrained(tx, this.queue);
+      if (!next?.record && !next?.limitMs && !next?.nextAtMs) await emitDrained(tx, this.queue);
       return [next, tx];
     });
     await this.#trimmer.finished(done, state, keep);
@@ -315,7 +317,7 @@ export class BullmqBackend extends BackendQuestions {
       const record = await activeJob(tx, this.queue, id, token, "moveToDelayed");
       const attemptsMade = (record.job.attemptsMade ?? 0) + (options.skipAttempt ? 0 : 1);
       const fields = { ...failureFields(options.fieldsToUpdate), delay, attemptsMade };
-      await putBack(tx, this.queue, id, record, timePlace("delayed", id, timestamp + delay), fields);
+      await moveFromActive(tx, this.queue, id, record, timePlace("delayed", id, timestamp + delay), fields);
       return options.fetchNext && !this.closing && !tx.isContended
         ? await claimJob(tx, this.queue, this.#claimer(token))
         : undefined;
@@ -335,8 +337,8 @@ export class BullmqBackend extends BackendQuestions {
   async moveJobFromActiveToWait(id: string, token = "0"): Promise<number> {
     return await this.queue.run(async (tx) => {
       const record = await activeJob(tx, this.queue, id, token, "moveJobFromActiveToWait");
-      await putBack(tx, this.queue, id, record, waitPlace(id, record.job.priority, true), {});
-      return await limitedFor(tx, this.queue, 0);
+      await moveFromActive(tx, this.queue, id, record, waitPlace(id, record.job.priority, true), {});
+      return await rateLimitTtl(tx, this.queue, 0);
     });
   }
 
@@ -347,11 +349,11 @@ export class BullmqBackend extends BackendQuestions {
     { fieldsToUpdate }: { readonly fieldsToUpdate?: Fields } = {},
   ): Promise<void> {
     await this.queue.run(async (tx) => {
-      await startDue(tx, this.queue); // they come first
+      await promoteDue(tx, this.queue); // due jobs go ahead of the retry
       const record = await activeJob(tx, this.queue, id, token, "retryJob");
       const { priority = 0, attemptsMade = 0 } = record.job;
       const fields = { ...failureFields(fieldsToUpdate), attemptsMade: attemptsMade + 1 };
-      await putBack(tx, this.queue, id, record, waitPlace(id, priority, lifo && priority === 0), fields);
+      await moveFromActive(tx, this.queue, id, record, waitPlace(id, priority, lifo && priority === 0), fields);
     });
   }
 
@@ -366,24 +368,24 @@ export class BullmqBackend extends BackendQuestions {
 
   async moveStalledJobsToWait(): Promise<string[]> {
     const { stalledInterval = 30_000, maxStalledCount = 1 } = this.#options;
-    await finishFlows(this.queue);
+    await resumeFlows(this.queue);
     return await this.#stalled.recover(this.queue, stalledInterval, maxStalledCount);
   }
 
-  /** Waits until a job can start, or for so many seconds. */
+  /** Blocks until a job may be claimable, or until the timeout. */
   async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
     await this.waitUntilReady();
     const { signal } = this.#interruption;
     const endAtMs = Date.now() + seconds * 1_000;
     while (!signal.aborted) {
-      const nextAtMs = await nextStart(this.queue);
+      const nextAtMs = await nextClaimAt(this.queue);
       const nowMs = Date.now();
       if (nextAtMs <= nowMs) return { member: "0", score: 0 };
       if (nowMs >= endAtMs) {
-        this.queue.refresh(); // in case that something was missed
+        this.queue.refresh(); // in case an event was missed
         return null;
       }
-      await this.queue.change(Math.min(nextAtMs, endAtMs) - nowMs, signal);
+      await this.queue.waitForChange(Math.min(nextAtMs, endAtMs) - nowMs, signal);
     }
     return null;
   }
@@ -395,10 +397,10 @@ export class BullmqBackend extends BackendQuestions {
     state: "failed" | "completed",
     options: { readonly resetAttemptsMade?: boolean; readonly resetAttemptsStarted?: boolean } = {},
   ): Promise<void> {
-    const forget: (keyof JobJson)[] = [];
-    if (options.resetAttemptsMade) forget.push("attemptsMade");
-    if (options.resetAttemptsStarted) forget.push("attemptsStarted");
-    await this.queue.run((tx) => runAgain(tx, this.queue, job.id ?? "", state, forget, job.opts.lifo));
+    const reset: (keyof JobJson)[] = [];
+    if (options.resetAttemptsMade) reset.push("attemptsMade");
+    if (options.resetAttemptsStarted) reset.push("attemptsStarted");
+    await this.queue.run((tx) => reprocessJob(tx, this.queue, job.id ?? "", state, reset, job.opts.lifo));
   }
 
   async retryFinishedJobs(
@@ -406,8 +408,8 @@ export class BullmqBackend extends BackendQuestions {
     count = 1_000,
     timestamp = Date.now(),
   ): Promise<number> {
-    await runAllAgain(this.queue, state, count, timestamp);
-    return 0; // there are no more
+    await reprocessAll(this.queue, state, count, timestamp);
+    return 0; // the cursor: no jobs remain
   }
 
   async promote(id: string): Promise<void> {
@@ -416,7 +418,7 @@ export class BullmqBackend extends BackendQuestions {
 
   async promoteJobs(count = 1_000): Promise<number> {
     await promoteAll(this.queue, count);
-    return 0; // there are no more
+    return 0; // the cursor: no jobs remain
   }
 
   async changeDelay(id: string, delay: number): Promise<void> {
@@ -432,7 +434,7 @@ export class BullmqBackend extends BackendQuestions {
     const largeData = await this.#storeLarge(this.queue, text);
     await this.queue.run((tx) =>
       updateJob(tx, this.queue, job.id ?? "", "updateData", ({ largeData: before, ...record }) => {
-        if (before !== undefined) tx.delete(this.queue.name(largeKey(before)));
+        if (before !== undefined) tx.delete(this.queue.keyOf(largeKey(before)));
         if (largeData === undefined) return { ...record, job: { ...record.job, data: text } };
         return { ...record, job: { ...record.job, data: "" }, largeData };
       }),
@@ -468,7 +470,7 @@ export class BullmqBackend extends BackendQuestions {
   }
 
   async removeChildDependency(id: string, parentKey: string): Promise<boolean> {
-    return await this.queue.run((tx) => leaveFlow(tx, this.queue, id, parentKey));
+    return await this.queue.run((tx) => removeDependency(tx, this.queue, id, parentKey));
   }
 
   async drain(delayed: boolean): Promise<void> {
@@ -492,15 +494,15 @@ export class BullmqBackend extends BackendQuestions {
 
   async removeDeduplicationKey(name: string, jobId: string): Promise<number> {
     return await this.queue.run(async (tx) => {
-      const key = uniqueKey(this.queue, name);
-      if ((await tx.get<Unique>(key))?.jobId !== jobId) return 0;
+      const key = holderKey(this.queue, name);
+      if ((await tx.get<Holder>(key))?.jobId !== jobId) return 0;
       tx.delete(key);
       return 1;
     });
   }
 
   async deleteDeduplicationKey(name: string): Promise<number> {
-    const { found } = await (await this.#site.kv).delete(uniqueKey(this.queue, name));
+    const { found } = await (await this.#registry.kv).delete(holderKey(this.queue, name));
     return found ? 1 : 0;
   }
 
@@ -515,7 +517,7 @@ export class BullmqBackend extends BackendQuestions {
     jobOptions: JobOptions,
   ): Promise<[string, number]> {
     return await this.queue.run((tx) =>
-      putScheduler(tx, this.queue, id, nextMillis, options, { data, opts }, jobOptions),
+      upsertScheduler(tx, this.queue, id, nextMillis, options, { data, opts }, jobOptions),
     );
   }
 
@@ -526,14 +528,14 @@ export class BullmqBackend extends BackendQuestions {
     jobOptions: JobOptions,
     producerId?: string,
   ): Promise<string | null> {
-    return await this.queue.run((tx) => continueScheduler(tx, this.queue, id, nextMillis, jobOptions, producerId));
+    return await this.queue.run((tx) => advanceScheduler(tx, this.queue, id, nextMillis, jobOptions, producerId));
   }
 
   async removeJobScheduler(id: string): Promise<number> {
     return (await this.queue.run((tx) => removeScheduler(tx, this.queue, id))) ? 0 : 1;
   }
 
-  // Settings of the queue
+  // Queue metadata
 
   async pause(isPaused: boolean): Promise<void> {
     await changeMeta(this.queue, (meta) => {
@@ -559,12 +561,12 @@ export class BullmqBackend extends BackendQuestions {
   }
 
   async setRateLimit(expireTimeMs: number): Promise<void> {
-    await this.queue.run(async (tx) => setLimit(tx, this.queue, Number.MAX_SAFE_INTEGER, expireTimeMs));
+    await this.queue.run(async (tx) => setRateLimit(tx, this.queue, Number.MAX_SAFE_INTEGER, expireTimeMs));
   }
 
   async removeRateLimitKey(): Promise<number> {
     return await this.queue.run(async (tx) => {
-      const key = this.queue.name("limit");
+      const key = this.queue.keyOf("limit");
       if ((await tx.get(key)) === undefined) return 0;
       tx.delete(key);
       return 1;
@@ -572,7 +574,7 @@ export class BullmqBackend extends BackendQuestions {
   }
 
   async removeDeprecatedPriorityKey(): Promise<number> {
-    return 0; // only Redis has had it
+    return 0; // only Redis has that key
   }
 
   // Events

@@ -1,4 +1,4 @@
-// The errors that BullMQ knows, with its own texts and codes. Workers look at them.
+// BullMQ's job errors, with its own messages and codes, because workers match on them.
 
 const TEXTS = {
   jobMissing: [-1, (job) => `Missing key for job ${job}.`],
@@ -14,12 +14,12 @@ const TEXTS = {
   slotsTaken: [-11, () => "Cannot create job scheduler iteration - current and next time slots already have jobs."],
 } as const satisfies Record<string, readonly [code: number, text: (subject: string, state: string) => string]>;
 
-/** @param command BullMQ's name of what was tried. */
+/** @param command BullMQ's name for the operation that failed */
 export function jobError(problem: keyof typeof TEXTS, subject: string, command: string, state = "active"): Error {
   const [code, text] = TEXTS[problem] as readonly [number, (subject: string, state: string) => string];
   const where = problem === "lockTaken" ? `Cmd ${command} from ${state}` : command;
   const error = Object.assign(new Error(`${text(subject, state)} ${where}`), { code });
-  // BullMQ does not try such a job again.
+  // BullMQ does not retry a job with this error.
   if (problem === "failedChildren") error.name = "UnrecoverableError";
   return error;
 }

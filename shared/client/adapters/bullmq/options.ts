@@ -1,29 +1,29 @@
-// What BullMQ passes to a backend, as far as it matters here.
+// The parts of BullMQ's option and job types that the backend uses. They are declared here so that
+// BullMQ is not a dependency.
 
 import type { JobOptions } from "./store/schema.ts";
 
-/** What the adapter uses of BullMQ's options. */
 export interface BackendOptions {
   readonly prefix?: string;
   readonly name?: string;
   readonly lockDuration?: number;
   readonly limiter?: { readonly max: number; readonly duration: number };
-  readonly removeOnComplete?: Keep;
-  readonly removeOnFail?: Keep;
+  readonly removeOnComplete?: KeepJobs;
+  readonly removeOnFail?: KeepJobs;
   readonly maxStalledCount?: number;
   readonly stalledInterval?: number;
   readonly metrics?: { readonly maxDataPoints?: number };
 }
 
-/** Which finished jobs stay. */
-export interface Keep {
+/** The retention of finished jobs. */
+export interface KeepJobs {
   /** In seconds */
   readonly age?: number;
   readonly count?: number;
   readonly limit?: number;
 }
 
-/** What BullMQ says of the parts that need to wait. */
+/** BullMQ sets these for workers and `QueueEvents`, which block on the queue. */
 export interface BackendNeeds {
   readonly blocking?: boolean;
   readonly withBlockingConnection?: boolean;
@@ -34,7 +34,6 @@ export interface ParentKeyOptions {
   readonly parentKey?: string;
 }
 
-/** BullMQ's class `Job`, as far as it matters here. */
 export interface MinimalJob {
   readonly id?: string;
   readonly opts: JobOptions;

@@ -1,25 +1,25 @@
-// What holdfast/bullmq stores, without BullMQ. test/clients/bullmq.test.ts has BullMQ itself.
+// The BullMQ backend, called directly. test/clients/bullmq.test.ts tests it through BullMQ.
 import { setImmediate as turn } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../../../shared/client/adapters/bullmq.ts";
 import { addJob } from "../../../../shared/client/adapters/bullmq/operations/add.ts";
-import { Line } from "../../../../shared/client/adapters/bullmq/store/head-cache.ts";
+import { HeadCache } from "../../../../shared/client/adapters/bullmq/store/head-cache.ts";
 import { orderAt, waitPlace } from "../../../../shared/client/adapters/bullmq/store/schema.ts";
-import { Site, type SharedQueue } from "../../../../shared/client/adapters/bullmq/store/queue-state.ts";
+import { QueueRegistry, type QueueState } from "../../../../shared/client/adapters/bullmq/store/queue-state.ts";
 import type { Committed } from "../../../../shared/client/atomic.ts";
 import { attempt, type KvClient } from "../../../../shared/client/client.ts";
 import { KvError } from "../../../../shared/errors.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
-let queue: SharedQueue;
+let queue: QueueState;
 
 beforeAll(async () => {
   cluster = await startCluster();
   kv = await cluster.connect({ timeoutMs: 30_000 });
-  queue = new Site(Promise.resolve(kv)).queue("bull:mail");
-  await add(); // so that the fence is there
+  queue = new QueueRegistry(Promise.resolve(kv)).queue("bull:mail");
+  await add(); // creates the fence
 });
 afterAll(() => cluster.close());
 
@@ -29,8 +29,8 @@ async function add(): Promise<string> {
   return await queue.run((tx) => addJob(tx, queue, added));
 }
 
-/** The answer of the next transaction is lost. @param send Called in its place */
-function loseAnswer(send: (commit: () => Promise<Committed>) => Promise<unknown>): void {
+/** Drops the reply to the next commit. @param send Decides when the commit is sent */
+function loseReply(send: (commit: () => Promise<Committed>) => Promise<unknown>): void {
   const atomic = kv.atomic();
   const commit = atomic.commit.bind(atomic);
   atomic.commit = async () => {
@@ -40,24 +40,24 @@ function loseAnswer(send: (commit: () => Promise<Committed>) => Promise<unknown>
   vi.spyOn(kv, "atomic").mockReturnValueOnce(atomic);
 }
 
-test("a job whose answer is lost is in the queue once", async () => {
+test("a job whose reply is lost is added exactly once", async () => {
   const before = await queue.keys("wait/");
-  loseAnswer((commit) => commit());
+  loseReply((commit) => commit());
   await add();
   expect(await queue.keys("wait/")).toHaveLength(before.length + 1);
 });
 
-test("a request that arrives after its sender has given it up changes nothing", async () => {
+test("a commit that arrives after it was fenced off changes nothing", async () => {
   const before = await queue.keys("wait/");
   let late: (() => Promise<Committed>) | undefined;
-  loseAnswer(async (commit) => (late = commit));
+  loseReply(async (commit) => (late = commit));
   await add();
   expect(await queue.keys("wait/")).toHaveLength(before.length + 1);
   expect(await attempt((late as () => Promise<Committed>)())).toMatchObject({ error: { code: "CONDITION_FAILED" } });
   expect(await queue.keys("wait/")).toHaveLength(before.length + 1);
 });
 
-test("a function connects for the first queue, and again until there is a leader", async () => {
+test("a connect function is called for the first queue, and retried until there is a leader", async () => {
   const connect = vi.fn(async () => kv);
   connect.mockRejectedValueOnce(new KvError("NO_LEADER", "not yet"));
   const factory = bullmqBackend(connect);
@@ -67,7 +67,7 @@ test("a function connects for the first queue, and again until there is a leader
   expect(connect).toHaveBeenCalledTimes(2);
 });
 
-test("a long list is counted once, and then follows what all processes do", async () => {
+test("a long list is counted once, and then tracks the commits of all processes", async () => {
   const backend = bullmqBackend(kv)("long", {});
   const worker = bullmqBackend(await cluster.connect({ timeoutMs: 30_000 }))("long", {}, { blocking: true });
   const places = Array.from({ length: 1_100 }, (_, index) => waitPlace(`old${index}`, index < 100 ? 5 : 0));
@@ -87,21 +87,21 @@ test("a long list is counted once, and then follows what all processes do", asyn
   await Promise.all([backend.close(), worker.close()]);
 });
 
-test("a long line is read again before it ends, and nobody waits for that", async () => {
+test("the head cache refills in the background before it runs empty", async () => {
   const places = Array.from({ length: 1_500 }, (_, index) => `wait/${10_000 + index}`);
   const read = vi.fn(async (limit: number) => places.slice(0, limit));
-  const line = new Line(read);
-  await line.load(50);
-  for (const place of places.splice(0, 800)) line.remove(place);
-  const loaded = line.load(50);
-  const [taken = ""] = line;
-  line.remove(taken); // while it is read
+  const head = new HeadCache(read);
+  await head.load(50);
+  for (const place of places.splice(0, 800)) head.remove(place);
+  const loaded = head.load(50);
+  const [taken = ""] = head;
+  head.remove(taken); // during the refill
   await loaded;
   expect(read).toHaveBeenCalledTimes(2);
-  await expect.poll(() => [...line]).toEqual(places.slice(1));
+  await expect.poll(() => [...head]).toEqual(places.slice(1));
 });
 
-test("a worker does not wait until its process has added many jobs", async () => {
+test("a bulk add does not block the claims of its process", async () => {
   const backend = bullmqBackend(kv)("bulk", {}, { blocking: true });
   await backend.waitUntilReady();
   const job = { name: "job", data: "{}", opts: {}, timestamp: Date.now() };
@@ -119,7 +119,7 @@ test("a worker does not wait until its process has added many jobs", async () =>
   await backend.close();
 });
 
-test("large values that no job has are orphans after a day", async () => {
+test("unreferenced large values are orphans after a day", async () => {
   const backend = bullmqBackend(kv)("reports", {});
   const large = (ageMs: number): string => `bull:reports~large/${orderAt(Date.now() - ageMs)}-x`;
   const day = 24 * 3_600_000;
@@ -136,9 +136,12 @@ test("large values that no job has are orphans after a day", async () => {
 
 const JOB = { name: "job", data: "{}", opts: {}, timestamp: 0 };
 
-test.each(["a~b", "mail/", "x".repeat(600)])("a queue whose keys would not stay together is refused: %#", (name) => {
-  expect(() => bullmqBackend(kv)(name, {})).toThrow(/needs another name|at most 512 bytes/);
-});
+test.each(["a~b", "mail/", "x".repeat(600)])(
+  "a queue whose keys would not share a partition is refused: %#",
+  (name) => {
+    expect(() => bullmqBackend(kv)(name, {})).toThrow(/needs another name|at most 512 bytes/);
+  },
+);
 
 test("every id that is accepted can be finished", async () => {
   const backend = bullmqBackend(kv)("ids", {});
@@ -151,13 +154,13 @@ test("every id that is accepted can be finished", async () => {
   }
 });
 
-test("a process works on more jobs at once than one transaction has room for", async () => {
+test("a process can hold more locks than fit into one transaction", async () => {
   const backend = bullmqBackend(kv)("wide", {});
   const token = "t".repeat(1_000);
-  const heard: number[] = [];
+  const reported: number[] = [];
   const entries = Array.from({ length: 300 }, () => ({ job: JOB, jobId: "" }));
-  const ids = await backend.addJobs(entries, (index) => heard.push(index));
-  expect(heard).toEqual([...ids.keys()]);
+  const ids = await backend.addJobs(entries, (index) => reported.push(index));
+  expect(reported).toEqual([...ids.keys()]);
   await backend.setQueueMeta({ concurrency: 299 });
   const started = await Promise.all(ids.map(async () => (await backend.moveToActive(token))[1]));
   expect(started).toEqual([...ids.slice(0, 299), 0]);
@@ -211,7 +214,7 @@ test("a queue is in the list of all queues until it is obliterated, and again wh
   expect(await kv.get("bullmq~bull:listed")).not.toBeNull();
 });
 
-test("jobs that finish together look for older ones only once", async () => {
+test("jobs that finish in one batch share one retention scan", async () => {
   const backend = bullmqBackend(kv)("trimmed", {});
   const ids = await backend.addJobs(Array.from({ length: 10 }, () => ({ job: JOB, jobId: "" })));
   await Promise.all(ids.map(() => backend.moveToActive("token")));
@@ -222,10 +225,12 @@ test("jobs that finish together look for older ones only once", async () => {
   expect(await backend.getRanges(["completed"], 0, -1, true)).toEqual([ids.slice(-3)]);
 });
 
-test("a worker that has heard nothing of what others took still gets the next job", async () => {
-  const [deaf, other] = [kv, await cluster.connect({ timeoutMs: 30_000 })].map((one) => bullmqBackend(one)("race", {}));
-  const ids = await deaf?.addJobs(Array.from({ length: 150 }, () => ({ job: JOB, jobId: "" })));
-  await deaf?.moveToActive("token");
+test("a worker with a stale head cache still claims the next job", async () => {
+  const [stale, other] = [kv, await cluster.connect({ timeoutMs: 30_000 })].map((one) =>
+    bullmqBackend(one)("race", {}),
+  );
+  const ids = await stale?.addJobs(Array.from({ length: 150 }, () => ({ job: JOB, jobId: "" })));
+  await stale?.moveToActive("token");
   await Promise.all(Array.from({ length: 148 }, async () => await other?.moveToActive("token")));
-  expect((await deaf?.moveToActive("token"))?.[1]).toBe(ids?.at(-1));
+  expect((await stale?.moveToActive("token"))?.[1]).toBe(ids?.at(-1));
 });

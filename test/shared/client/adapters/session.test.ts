@@ -7,7 +7,7 @@ import { KvError } from "../../../../shared/errors.ts";
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
-test("a session that is written twice does not live longer than its cookie", async () => {
+test("a session whose write is retried does not outlive its cookie", async () => {
   const ends: number[] = [];
   const kv = {
     increment: () => {},

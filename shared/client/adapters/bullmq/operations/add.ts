@@ -1,32 +1,35 @@
-// Adds a job, unless it is there already, or a whole flow of jobs.
+// Adds jobs and flows. Adding a job is idempotent by job id.
+//
+// A flow that is too large for one transaction is first stored as a list of steps. Each step is
+// applied and deleted atomically, so a worker can resume the flow if its producer dies.
 
-import { refuseDuplicate } from "./deduplication.ts";
+import { deduplicate } from "./deduplication.ts";
 import { isJobError } from "../errors.ts";
 import { attachToParent, hold, releaseIfReady } from "./flows.ts";
 import { type NewJob, storeJob } from "./jobs.ts";
 import { type JobRecord, nextOrder } from "../store/schema.ts";
 import { jobKey } from "../store/job-state.ts";
-import type { SharedQueue } from "../store/queue-state.ts";
+import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
-/** @returns the id of the job, or of the one that takes its place */
-export async function addJob(tx: Tx, queue: SharedQueue, added: NewJob): Promise<string> {
+/** @returns the job's id, or that of the existing job if it is deduplicated */
+export async function addJob(tx: Tx, queue: QueueState, added: NewJob): Promise<string> {
   const { id, job } = added;
   const existing = added.isNumbered ? undefined : await tx.get<JobRecord>(jobKey(queue, id), "absent");
   if (existing) {
     await attachToParent(tx, queue, id, existing, job);
     if (added.hasChildren) await hold(tx, queue, id);
     tx.event(queue.key, "duplicated", { jobId: id });
-    tx.afterwards(() => queue.sweep(id, { largeData: added.largeData }));
+    tx.afterCommit(() => queue.sweep(id, { largeData: added.largeData }));
     return id;
   }
-  const other = await refuseDuplicate(tx, queue, added);
+  const other = await deduplicate(tx, queue, added);
   if (other !== undefined) return other;
   await storeJob(tx, queue, added);
   return id;
 }
 
-/** `flow/ORDER/PROCESS/NUMBER`: steps of a flow that is too large for one transaction. */
+/** `flow/ORDER/PROCESS/NUMBER` */
 type Step = { readonly add: readonly FlowJob[] } | { readonly release: readonly string[] };
 
 export interface FlowJob extends NewJob {
@@ -34,19 +37,17 @@ export interface FlowJob extends NewJob {
   readonly queueKey: string;
 }
 
-/** A step has so many jobs, or bytes. */
+/** A step ends when it reaches either limit. */
 const STEP_JOBS = 25;
 const STEP_BYTES = 100_000;
-/** A process that finds older steps goes on with the flow. */
-const LEFT_ALONE_MS = 30_000;
+/** Older steps count as abandoned by their producer. */
+const ABANDONED_MS = 30_000;
 
-/** The id of a job, or the code of the error that has kept it out of its flow. */
+/** The id of a job, or BullMQ's error code if it was rejected. */
 type Added = string | number;
 
-/**
- * Adds jobs that wait for each other, parents first. None starts before all its children are there.
- */
-export async function addFlow(queue: SharedQueue, jobs: readonly FlowJob[]): Promise<Added[]> {
+/** Adds a flow, parents first. No parent starts before all its children are added. */
+export async function addFlow(queue: QueueState, jobs: readonly FlowJob[]): Promise<Added[]> {
   const parents = jobs.filter(({ hasChildren }) => hasChildren).map(({ queueKey, id }) => `${queueKey}~${id}`);
   const { parent } = jobs[0]?.job ?? {};
   if (parent?.id !== undefined) parents.push(`${parent.queueKey}~${parent.id}`);
@@ -62,38 +63,39 @@ export async function addFlow(queue: SharedQueue, jobs: readonly FlowJob[]): Pro
   if (steps.length <= 2)
     return await queue.run(async (tx) => {
       const ids: Added[] = [];
-      for (const step of steps) ids.push(...(await carryOut(tx, queue, step)));
+      for (const step of steps) ids.push(...(await applyStep(tx, queue, step)));
       return ids;
     });
 
-  const name = `flow/${nextOrder()}/${queue.site.process}/`;
-  const keys = steps.map((_, number) => queue.name(name + String(number).padStart(6, "0")));
-  // The last steps first: a process that finds the first one finds them all.
-  for (const [index, key] of [...keys.entries()].toReversed()) await (await queue.site.kv).putJson(key, steps[index]);
-  return await goOn(queue, keys);
+  const name = `flow/${nextOrder()}/${queue.registry.process}/`;
+  const keys = steps.map((_, number) => queue.keyOf(name + String(number).padStart(6, "0")));
+  // Written in reverse: if the first step exists, all of them do.
+  for (const [index, key] of [...keys.entries()].toReversed())
+    await (await queue.registry.kv).putJson(key, steps[index]);
+  return await applySteps(queue, keys);
 }
 
-/** Carries out the steps that are still there. */
-async function goOn(queue: SharedQueue, keys: readonly string[]): Promise<Added[]> {
+/** Skips steps that another process has already applied. */
+async function applySteps(queue: QueueState, keys: readonly string[]): Promise<Added[]> {
   const ids: Added[] = [];
   for (const key of keys) {
     const added = await queue.run(async (tx) => {
       const step = await tx.get<Step>(key);
       if (!step) return [];
       tx.delete(key);
-      return await carryOut(tx, queue, step);
+      return await applyStep(tx, queue, step);
     });
     ids.push(...added);
   }
   return ids;
 }
 
-async function carryOut(tx: Tx, queue: SharedQueue, step: Step): Promise<Added[]> {
+async function applyStep(tx: Tx, queue: QueueState, step: Step): Promise<Added[]> {
   const ids: Added[] = [];
   if ("add" in step)
     for (const { queueKey, ...job } of step.add) {
       try {
-        ids.push(await addJob(tx, queue.site.queue(queueKey), job));
+        ids.push(await addJob(tx, queue.registry.queue(queueKey), job));
       } catch (error) {
         if (!isJobError(error)) throw error;
         ids.push(error.code);
@@ -102,18 +104,17 @@ async function carryOut(tx: Tx, queue: SharedQueue, step: Step): Promise<Added[]
   else
     for (const name of step.release) {
       const at = name.indexOf("~");
-      await releaseIfReady(tx, queue.site.queue(name.slice(0, at)), name.slice(at + 1));
+      await releaseIfReady(tx, queue.registry.queue(name.slice(0, at)), name.slice(at + 1));
     }
   return ids;
 }
 
-/** Goes on with flows whose process has died while it added them. */
-export async function finishFlows(queue: SharedQueue): Promise<void> {
+export async function resumeFlows(queue: QueueState): Promise<void> {
   const keys = await queue.keys("flow/");
-  const old = keys.filter((key) => Number(key.split("/")[1]) / 1_000 < Date.now() - LEFT_ALONE_MS);
+  const old = keys.filter((key) => Number(key.split("/")[1]) / 1_000 < Date.now() - ABANDONED_MS);
   if (old.length > 0)
-    await goOn(
+    await applySteps(
       queue,
-      old.map((key) => queue.name(key)),
+      old.map((key) => queue.keyOf(key)),
     );
 }

@@ -1,6 +1,11 @@
-// What workers do: they take the next job, keep its lock, and say what became of it.
+// Claims the next job for a worker (BullMQ's `moveToActive`), extends its lock, and finishes it
+// (`moveToFinished`) or moves it back out of the active state.
+//
+// A claim picks a candidate from the head cache, and moves it to active with a lock. If two workers
+// pick the same job, the version check on its record lets only one commit. Claims also promote due
+// delayed jobs, and enforce pause, the rate limit and global concurrency.
 
-import { nextAfter } from "./deduplication.ts";
+import { finishDeduplication } from "./deduplication.ts";
 import { jobError } from "../errors.ts";
 import { childEnded } from "./flows.ts";
 import { deleteJob } from "./jobs.ts";
@@ -18,15 +23,15 @@ import {
   timePlace,
   waitPlace,
 } from "../store/schema.ts";
-import { findJob, jobKey, moveJob, tell } from "../store/job-state.ts";
+import { emitState, findJob, jobKey, moveJob } from "../store/job-state.ts";
 import { activeCount } from "./list.ts";
-import type { SharedQueue } from "../store/queue-state.ts";
+import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
-/** Delayed jobs that one claim lets wait. */
+/** Delayed jobs that one claim promotes. */
 const DUE_MAX = 20;
 const LOCK_STEPS = 8;
-/** Locks in one key. It is written whenever one of its jobs starts or ends. */
+/** Locks per key. The whole key is rewritten whenever one of its jobs starts or ends. */
 const LOCKS_MAX = 64;
 
 export interface Claimer {
@@ -39,25 +44,24 @@ export interface Claimer {
 export interface Claimed {
   readonly id?: string;
   readonly record?: JobRecord;
-  /** How long the queue's rate limit lets nobody start a job */
+  /** How long the rate limit still blocks claims */
   readonly limitMs: number;
   /** When the next delayed job is due */
   readonly nextAtMs: number;
 }
 
-/** Takes the next job, if there is one that may start. */
-export async function claimJob(tx: Tx, queue: SharedQueue, claimer: Claimer): Promise<Claimed> {
-  await queue.waiting.load(queue.wantedBy(tx));
-  const due = await startDue(tx, queue);
-  const meta = (await tx.peek<Meta>(queue.name("meta"))) ?? {};
+export async function claimJob(tx: Tx, queue: QueueState, claimer: Claimer): Promise<Claimed> {
+  await queue.waiting.load(queue.candidateCount(tx));
+  const due = await promoteDue(tx, queue);
+  const meta = (await tx.peek<Meta>(queue.keyOf("meta"))) ?? {};
   const max = meta["max"] === undefined ? claimer.limiter?.max : Number(meta["max"]);
   const durationMs = Number(meta["duration"] ?? claimer.limiter?.duration ?? 0);
-  const limitMs = await limitedFor(tx, queue, max);
+  const limitMs = await rateLimitTtl(tx, queue, max);
   const none = { limitMs, nextAtMs: 0 };
   if (limitMs > 0 || meta["paused"] !== undefined) return none;
-  if (meta["concurrency"] !== undefined && (await isFull(tx, queue, Number(meta["concurrency"])))) return none;
+  if (meta["concurrency"] !== undefined && (await isMaxed(tx, queue, Number(meta["concurrency"])))) return none;
 
-  const next = await nextInLine(tx, queue, due);
+  const next = await nextWaiting(tx, queue, due);
   if (!next) {
     const first = queue.delayed.first;
     return { limitMs: 0, nextAtMs: first === undefined ? 0 : timeOf(first) };
@@ -67,9 +71,9 @@ export async function claimJob(tx: Tx, queue: SharedQueue, claimer: Claimer): Pr
   if (max !== undefined && job.deferredFailure === undefined) await countStart(tx, queue, durationMs);
   if ((await ownLocks(tx, queue)) >= LOCKS_MAX) queue.nextActivePlace();
   const place = queue.activePlace;
-  await tx.putField(queue.name(place), id, {
+  await tx.putField(queue.keyOf(place), id, {
     token: claimer.token,
-    until: lockEnd(tx.nowMs, claimer.lockMs),
+    until: lockExpiry(tx.nowMs, claimer.lockMs),
   } satisfies Lock);
   const started: JobRecord = {
     ...record,
@@ -86,25 +90,22 @@ export async function claimJob(tx: Tx, queue: SharedQueue, claimer: Claimer): Pr
   return { id, record: started, limitMs: 0, nextAtMs: 0 };
 }
 
-/**
- * Locks that begin at about the same time end together: if a worker dies, its jobs return in their
- * order.
- */
-function lockEnd(nowMs: number, lockMs: number): number {
+/** Rounds up, so that a dead worker's locks expire together and its jobs keep their order. */
+function lockExpiry(nowMs: number, lockMs: number): number {
   const step = Math.max(1, Math.floor(lockMs / LOCK_STEPS));
   return Math.ceil((nowMs + lockMs) / step) * step;
 }
 
-/** Delayed jobs whose time has come wait in line. @returns their places */
-export async function startDue(tx: Tx, queue: SharedQueue): Promise<readonly string[]> {
+/** Moves due delayed jobs to wait. @returns their new places */
+export async function promoteDue(tx: Tx, queue: QueueState): Promise<readonly string[]> {
   await queue.delayed.load();
   const due: string[] = [];
   for (const delayed of queue.delayed) {
     if (timeOf(delayed) > tx.nowMs || due.length === DUE_MAX) break;
-    if (tx.isDeleted(queue.name(delayed))) continue;
+    if (tx.isDeleted(queue.keyOf(delayed))) continue;
     due.push(delayed);
   }
-  await tx.expect(due.map((place) => jobKey(queue, idOf(place))));
+  await tx.prefetch(due.map((place) => jobKey(queue, idOf(place))));
   const places: string[] = [];
   for (const delayed of due) {
     const id = idOf(delayed);
@@ -115,92 +116,86 @@ export async function startDue(tx: Tx, queue: SharedQueue): Promise<readonly str
     }
     const place = waitPlace(id, record.job.priority);
     await moveJob(tx, queue, id, delayed, { ...record, place, job: { ...record.job, delay: 0 } });
-    tell(tx, queue, id, place, "delayed");
+    emitState(tx, queue, id, place, "delayed");
     places.push(place);
   }
   return places.toSorted();
 }
 
-async function nextInLine(
+async function nextWaiting(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   due: readonly string[],
 ): Promise<{ readonly id: string; readonly record: JobRecord } | undefined> {
-  const places = tx.placesOf(queue.key);
+  const places = tx.candidatesOf(queue.key);
   if (due.length > 0) places.splice(0, Infinity, ...[...queue.nextPlaces(tx), ...due].toSorted());
   for (;;) {
     if (places.length === 0) {
       places.push(...queue.nextPlaces(tx));
-      await queue.readNext(places.slice(0, tx.together));
+      await queue.readNext(places.slice(0, tx.batchSize));
     }
     const place = places.shift();
     if (place === undefined) return undefined;
     const id = idOf(place);
     const record = await findJob(tx, queue, id);
     if (record?.place === place) return { id, record };
-    // What is known here of the job, or of the line, is old.
+    // Either the cached record or the head cache is stale.
     const latest = await tx.reread<JobRecord>(jobKey(queue, id));
     if (latest?.place === place) return { id, record: latest };
     queue.waiting.remove(place);
   }
 }
 
-/** `limit`: the jobs that were started in this window. */
-export interface Limit {
+/** `limit`: the rate limiter's fixed window, and the jobs started in it. */
+export interface RateLimit {
   readonly count: number;
   readonly until: number;
 }
 
-/** For how long nobody may start a job. @param max Undefined: there is no limit. */
-export async function limitedFor(tx: Tx, queue: SharedQueue, max: number | undefined): Promise<number> {
+/** How long the rate limit still blocks claims, in ms. @param max Undefined: no limit */
+export async function rateLimitTtl(tx: Tx, queue: QueueState, max: number | undefined): Promise<number> {
   if (max === undefined) return 0;
-  const limit = await tx.get<Limit>(queue.name("limit"));
+  const limit = await tx.get<RateLimit>(queue.keyOf("limit"));
   return limit && limit.count >= max ? Math.max(0, limit.until - tx.nowMs) : 0;
 }
 
-async function countStart(tx: Tx, queue: SharedQueue, durationMs: number): Promise<void> {
-  const limit = await tx.get<Limit>(queue.name("limit"));
-  if (limit && limit.until > tx.nowMs) setLimit(tx, queue, limit.count + 1, limit.until - tx.nowMs);
-  else setLimit(tx, queue, 1, Math.floor(Math.abs(durationMs)));
+async function countStart(tx: Tx, queue: QueueState, durationMs: number): Promise<void> {
+  const limit = await tx.get<RateLimit>(queue.keyOf("limit"));
+  if (limit && limit.until > tx.nowMs) setRateLimit(tx, queue, limit.count + 1, limit.until - tx.nowMs);
+  else setRateLimit(tx, queue, 1, Math.floor(Math.abs(durationMs)));
 }
 
-export function setLimit(tx: Tx, queue: SharedQueue, count: number, durationMs: number): void {
-  tx.put(queue.name("limit"), { count, until: tx.nowMs + durationMs }, Math.max(1, Math.ceil(durationMs)));
+export function setRateLimit(tx: Tx, queue: QueueState, count: number, durationMs: number): void {
+  tx.put(queue.keyOf("limit"), { count, until: tx.nowMs + durationMs }, Math.max(1, Math.ceil(durationMs)));
 }
 
-/**
- * Whether as many jobs run as the queue allows. Claims that ask for this happen one after the
- * other.
- */
-async function isFull(tx: Tx, queue: SharedQueue, concurrency: number): Promise<boolean> {
-  const gate = queue.name("gate");
+/** Checks global concurrency. Each claim writes `gate`, which serializes the claims. */
+async function isMaxed(tx: Tx, queue: QueueState, concurrency: number): Promise<boolean> {
+  const gate = queue.keyOf("gate");
   const turn = (await tx.get<number>(gate)) ?? 0;
   if ((await countActive(tx, queue)) >= concurrency) return true;
   tx.put(gate, turn + 1);
   return false;
 }
 
-async function countActive(tx: Tx, queue: SharedQueue): Promise<number> {
-  const stored = (await queue.keys("active/")).map((place) => queue.name(place));
-  const written = [...tx.writes.keys()].filter((key) => key.startsWith(queue.name("active/")));
+async function countActive(tx: Tx, queue: QueueState): Promise<number> {
+  const stored = (await queue.keys("active/")).map((place) => queue.keyOf(place));
+  const written = [...tx.writes.keys()].filter((key) => key.startsWith(queue.keyOf("active/")));
   let count = 0;
   for (const key of new Set([...stored, ...written]))
-    count += Object.keys((tx.writes.get(key) ?? (await queue.site.cache.read(key))).value ?? {}).length;
+    count += Object.keys((tx.writes.get(key) ?? (await queue.registry.cache.read(key))).value ?? {}).length;
   return count;
 }
 
-/** How many jobs the latest list of this process has. */
-async function ownLocks(tx: Tx, queue: SharedQueue): Promise<number> {
-  return Object.keys((await tx.get<Locks>(queue.name(queue.activePlace), "absent")) ?? {}).length;
+/** The number of locks in this process's current lock key. */
+async function ownLocks(tx: Tx, queue: QueueState): Promise<number> {
+  return Object.keys((await tx.get<Locks>(queue.keyOf(queue.activePlace), "absent")) ?? {}).length;
 }
 
-/**
- * The job that a worker has, if it still has it.
- * @param token `0`: any worker.
- */
+/** Returns an active job, after checking the worker's lock. @param token `0` skips the check. */
 export async function activeJob(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   token: string,
   command: string,
@@ -209,7 +204,7 @@ export async function activeJob(
   if (!record) throw jobError("jobMissing", id, command);
   const isActive = stateOf(record.place) === "active";
   if (token !== "0") {
-    const lock = isActive ? (await tx.get<Locks>(queue.name(record.place)))?.[id] : undefined;
+    const lock = isActive ? (await tx.get<Locks>(queue.keyOf(record.place)))?.[id] : undefined;
     if (!lock) throw jobError("lockMissing", id, command);
     if (lock.token !== token) throw jobError("lockTaken", id, command);
   }
@@ -229,7 +224,7 @@ export interface Finish {
   readonly fields?: Partial<JobJson> | undefined;
 }
 
-export async function finishJob(tx: Tx, queue: SharedQueue, finish: Finish): Promise<void> {
+export async function finishJob(tx: Tx, queue: QueueState, finish: Finish): Promise<void> {
   const { id, token, state, value } = finish;
   const command = "moveToFinished";
   const before = await findJob(tx, queue, id);
@@ -237,7 +232,7 @@ export async function finishJob(tx: Tx, queue: SharedQueue, finish: Finish): Pro
   if (state === "completed" && (before.pending ?? 0) > 0) throw jobError("pendingChildren", id, command);
   if (state === "completed" && (before.broken ?? 0) > 0) throw jobError("failedChildren", id, command);
   const record = await activeJob(tx, queue, id, token, command);
-  await nextAfter(tx, queue, id, record);
+  await finishDeduplication(tx, queue, id, record);
   await childEnded(tx, queue, id, record.job, state, finish);
 
   const attemptsMade = (record.job.attemptsMade ?? 0) + 1;
@@ -266,43 +261,41 @@ export async function finishJob(tx: Tx, queue: SharedQueue, finish: Finish): Pro
     tx.event(queue.key, "retries-exhausted", { jobId: id, attemptsMade });
 }
 
-/** A worker gives its job back. @param place Where it goes */
-export async function putBack(
+export async function moveFromActive(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   record: JobRecord,
   place: string,
   fields: Partial<JobJson>,
 ): Promise<void> {
   await moveJob(tx, queue, id, record.place, { ...record, place, job: { ...record.job, ...fields } });
-  tell(tx, queue, id, place, "active");
+  emitState(tx, queue, id, place, "active");
 }
 
 /** @returns whether the worker still had the lock */
-export async function extendLock(tx: Tx, queue: SharedQueue, id: string, token: string, ms: number): Promise<boolean> {
+export async function extendLock(tx: Tx, queue: QueueState, id: string, token: string, ms: number): Promise<boolean> {
   const record = await findJob(tx, queue, id);
   if (!record || stateOf(record.place) !== "active") return false;
-  const active = queue.name(record.place);
+  const active = queue.keyOf(record.place);
   const locks = await tx.get<Locks>(active);
   if (locks?.[id]?.token !== token) return false;
-  await tx.putField(active, id, { token, until: lockEnd(tx.nowMs, ms) } satisfies Lock);
+  await tx.putField(active, id, { token, until: lockExpiry(tx.nowMs, ms) } satisfies Lock);
   return true;
 }
 
-/** Tells that nothing waits any more. */
-export async function tellDrained(tx: Tx, queue: SharedQueue): Promise<void> {
+export async function emitDrained(tx: Tx, queue: QueueState): Promise<void> {
   if (queue.nextPlaces(tx).length === 0 && (await ownLocks(tx, queue)) === 0) tx.event(queue.key, "drained");
 }
 
 /**
- * A job waits for its children.
- * @param child Such as `bull:mail:7`. Undefined: all that have not finished.
+ * Moves an active job to waiting-children.
+ * @param child Such as `bull:mail:7`. Default: all unfinished children.
  * @returns false if there is nothing to wait for
  */
 export async function waitForChildren(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   token: string,
   child: string | undefined,
@@ -314,23 +307,20 @@ export async function waitForChildren(
   const pending =
     child === undefined
       ? (found.pending ?? 0) > 0
-      : (await tx.get<Child>(queue.name(childrenPrefix(id) + child)))?.state === "unprocessed";
+      : (await tx.get<Child>(queue.keyOf(childrenPrefix(id) + child)))?.state === "unprocessed";
   if (!pending) return false;
   const record = await activeJob(tx, queue, id, token, command);
-  await putBack(tx, queue, id, record, timePlace("children", id, tx.nowMs), {});
+  await moveFromActive(tx, queue, id, record, timePlace("children", id, tx.nowMs), {});
   return true;
 }
 
-/**
- * When it is worth looking for a job again, as far as is known here, in ms since 1970. Infinity:
- * something has to happen first.
- */
-export async function nextStart(queue: SharedQueue): Promise<number> {
+/** When a claim may next succeed, in ms since 1970. Infinity: not before the queue changes. */
+export async function nextClaimAt(queue: QueueState): Promise<number> {
   await Promise.all([queue.waiting.load(), queue.delayed.load()]);
   const { first } = queue.delayed;
   const dueAtMs = first === undefined ? Infinity : timeOf(first);
   if (queue.waiting.first === undefined) return dueAtMs;
-  const meta = await queue.settings();
+  const meta = await queue.cachedMeta();
   if (meta["paused"] !== undefined) return dueAtMs;
   if (meta["concurrency"] === undefined) return 0;
   return (await activeCount(queue)) < Number(meta["concurrency"]) ? 0 : dueAtMs;

@@ -1,9 +1,8 @@
-// Flows: a job that waits until its children are finished. The children can be in other queues.
+// Tracks the dependencies of flows: a parent waits until its children, in any queue, are finished.
 //
-//   child/PARENT/NODE   a child, and what became of it. NODE is the child's name, such as `bull:mail:7`
+//   child/PARENT/NODE   a child's outcome. NODE is the child's key, such as `bull:mail:7`
 //
-// The parent's record counts the children that are not finished, and those whose failure lets the
-// parent fail.
+// The parent's record counts its unfinished children, and the failed ones that fail the parent.
 
 import { jobError } from "../errors.ts";
 import {
@@ -17,47 +16,46 @@ import {
   timePlace,
   waitPlace,
 } from "../store/schema.ts";
-import { findJob, jobKey, moveJob, nodeKey, tell } from "../store/job-state.ts";
-import type { SharedQueue } from "../store/queue-state.ts";
+import { emitState, findJob, jobKey, moveJob, nodeKey } from "../store/job-state.ts";
+import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
-/** What a job has ended with. A large result has a key in the job's queue. */
+/** A job's return value or failure reason. A large result has a key in the job's queue. */
 export interface Result {
   readonly value: string;
   readonly largeResult?: string | undefined;
 }
 
 /** The parent gets a copy of a large result, because the child may be removed before it. */
-async function forParent(queue: SharedQueue, parents: SharedQueue, result: Result): Promise<Omit<Child, "state">> {
+async function forParent(queue: QueueState, parents: QueueState, result: Result): Promise<Omit<Child, "state">> {
   if (result.largeResult === undefined) return { value: result.value };
   const largeResult = `${result.largeResult}-parent`;
   await parents.putLarge(largeResult, await queue.getLarge(result.largeResult));
   return { largeResult };
 }
 
-function childKey(parents: SharedQueue, parentId: string, node: string): string {
-  return parents.name(childrenPrefix(parentId) + node);
+function childKey(parents: QueueState, parentId: string, node: string): string {
+  return parents.keyOf(childrenPrefix(parentId) + node);
 }
 
 /**
- * A job is added to a flow.
- * @param record The job as it is stored
- * @param job As somebody wants to add it: its parent may be another one
+ * @param record The stored job
+ * @param job The job being added, which may name a different parent
  */
 export async function attachToParent(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   record: JobRecord,
   { parent, parentKey }: JobJson,
 ): Promise<void> {
   if (parentKey === undefined || parent?.id === undefined) return;
-  const parents = queue.site.queue(parent.queueKey);
+  const parents = queue.registry.queue(parent.queueKey);
   const found = await findJob(tx, parents, parent.id);
   if (!found) throw jobError("parentMissing", parentKey, "addJob");
   const { parent: before } = record.job;
   if (record.job.parentKey !== undefined && record.job.parentKey !== parentKey && before?.id !== undefined)
-    if (await findJob(tx, queue.site.queue(before.queueKey), before.id))
+    if (await findJob(tx, queue.registry.queue(before.queueKey), before.id))
       throw jobError("parentTaken", parentKey, "addJob");
 
   const isDone = stateOf(record.place) === "completed";
@@ -72,16 +70,14 @@ export async function attachToParent(
     tx.put(jobKey(queue, id), { ...record, job: { ...record.job, parent, parentKey } });
 }
 
-/**
- * A parent that is there already gets more children. It must not start before it has all of them.
- */
-export async function hold(tx: Tx, parents: SharedQueue, id: string): Promise<void> {
+/** Keeps an existing parent from starting while more children are added. */
+export async function hold(tx: Tx, parents: QueueState, id: string): Promise<void> {
   const record = await findJob(tx, parents, id);
   if (record && stateOf(record.place) === "waiting-children") tx.put(jobKey(parents, id), { ...record, isHeld: true });
 }
 
-/** The parent has all of its children. If they have finished already, it may start. */
-export async function releaseIfReady(tx: Tx, parents: SharedQueue, id: string): Promise<void> {
+/** Ends the hold, and releases the parent if its children have already finished. */
+export async function releaseIfReady(tx: Tx, parents: QueueState, id: string): Promise<void> {
   const found = await findJob(tx, parents, id);
   if (!found) return;
   const { isHeld: _, ...record } = found;
@@ -89,10 +85,10 @@ export async function releaseIfReady(tx: Tx, parents: SharedQueue, id: string): 
   else if (found.isHeld) tx.put(jobKey(parents, id), record);
 }
 
-/** A job has ended for good. Its parent may have waited for that. */
+/** Records a child's final outcome, and releases the parent if that outcome unblocks it. */
 export async function childEnded(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   { parent }: JobJson,
   state: "completed" | "failed",
@@ -101,13 +97,13 @@ export async function childEnded(
   if (parent?.id === undefined) return;
   const outcome = state === "completed" ? "processed" : ofFailure(parent);
   if (!outcome) return;
-  const parents = queue.site.queue(parent.queueKey);
+  const parents = queue.registry.queue(parent.queueKey);
   const node = nodeKey(queue, id);
   const key = childKey(parents, parent.id, node);
   const [child, found] = [await tx.get<Child>(key), await findJob(tx, parents, parent.id)];
   if (child?.state !== "unprocessed" || !found) return;
 
-  if (outcome === "forgotten") tx.delete(key);
+  if (outcome === "removed") tx.delete(key);
   else tx.put(key, { state: outcome, ...(await forParent(queue, parents, result)) });
   const pending = (found.pending ?? 1) - 1;
   const record = { ...found, pending };
@@ -122,31 +118,31 @@ export async function childEnded(
   else tx.put(jobKey(parents, parent.id), record);
 }
 
-function ofFailure(parent: Parent): Child["state"] | "forgotten" | undefined {
+function ofFailure(parent: Parent): Child["state"] | "removed" | undefined {
   if (parent.fpof) return "failed";
   if (parent.cpof || parent.idof) return "ignored";
-  return parent.rdof ? "forgotten" : undefined;
+  return parent.rdof ? "removed" : undefined;
 }
 
 /** A parent that has no unfinished children left. */
 export interface Ready {
-  readonly parents: SharedQueue;
+  readonly parents: QueueState;
   readonly id: string;
   readonly record: JobRecord;
 }
 
 /**
- * Somebody removes a job, or takes it out of its flow.
- * @returns whether its parent has waited for it; the parent itself, if it waits for nobody else
+ * Removes a child from its parent's dependencies.
+ * @returns whether the parent was waiting for it; or the parent, if it is now ready
  */
 export async function detachFromParent(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   { parent }: JobJson,
 ): Promise<boolean | Ready> {
   if (parent?.id === undefined) return false;
-  const parents = queue.site.queue(parent.queueKey);
+  const parents = queue.registry.queue(parent.queueKey);
   const key = childKey(parents, parent.id, nodeKey(queue, id));
   const [child, found] = [await tx.get<Child>(key), await findJob(tx, parents, parent.id)];
   if (child?.state !== "unprocessed" || !found) return false;
@@ -157,23 +153,23 @@ export async function detachFromParent(
   return isReady ? { parents, id: parent.id, record } : true;
 }
 
-/** A finished job runs again, so its parent waits for it again, if the parent still waits. */
-export async function reattachToParent(tx: Tx, queue: SharedQueue, id: string, { parent }: JobJson): Promise<void> {
+/** Makes a reprocessed child a pending dependency again. */
+export async function reattachToParent(tx: Tx, queue: QueueState, id: string, { parent }: JobJson): Promise<void> {
   if (parent?.id === undefined) return;
-  const parents = queue.site.queue(parent.queueKey);
+  const parents = queue.registry.queue(parent.queueKey);
   const key = childKey(parents, parent.id, nodeKey(queue, id));
   const [child, found] = [await tx.get<Child>(key), await findJob(tx, parents, parent.id)];
   if (!child || !found || child.state === "unprocessed") return;
   tx.put(key, { state: "unprocessed" });
-  if (child.largeResult !== undefined) tx.delete(parents.name(largeKey(child.largeResult)));
+  if (child.largeResult !== undefined) tx.delete(parents.keyOf(largeKey(child.largeResult)));
   const broken = (found.broken ?? 0) - (child.state === "failed" ? 1 : 0);
   tx.put(jobKey(parents, parent.id), { ...found, pending: (found.pending ?? 0) + 1, broken });
 }
 
-/** Writes a parent. If it has waited for its children, it may start now. */
+/** Writes a parent, and enqueues it if it was waiting for children and is not held. */
 export async function release(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   record: JobRecord,
   isDelayed = false,
@@ -185,5 +181,5 @@ export async function release(
   const { delay = 0, priority = 0 } = record.job;
   const place = delay > 0 ? timePlace("delayed", id, tx.nowMs + delay) : waitPlace(id, priority, priority === 0);
   await moveJob(tx, queue, id, record.place, { ...record, place });
-  tell(tx, queue, id, place, "waiting-children");
+  emitState(tx, queue, id, place, "waiting-children");
 }

@@ -1,46 +1,43 @@
-// Stores and deletes jobs, as a part of something larger.
+// Creates and deletes job records within a transaction, for the other operations.
 
 import { attachToParent, detachFromParent, release } from "./flows.ts";
 import {
-  beginning,
   EVENT_TTL_MS,
   type EventRecord,
   type JobJson,
   type JobRecord,
+  keyPrefix,
   nextOrder,
   stateOf,
   timeOf,
   timePlace,
   waitPlace,
 } from "../store/schema.ts";
-import { jobKey, leave, tell } from "../store/job-state.ts";
-import type { SharedQueue } from "../store/queue-state.ts";
+import { emitState, jobKey, leavePlace } from "../store/job-state.ts";
+import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
 export interface NewJob {
   readonly id: string;
   readonly job: JobJson;
-  /** The id is from `SharedQueue.newId`, so no other job has it. */
+  /** The id is from `QueueState.newId`, so it needs no duplicate check. */
   readonly isNumbered?: true | undefined;
-  /** The job has children. It waits for them. */
   readonly hasChildren?: true | undefined;
   readonly largeData?: string | undefined;
 }
 
-/** Adds a job that is certainly not there yet. */
-export async function storeJob(tx: Tx, queue: SharedQueue, added: NewJob): Promise<void> {
+/** The caller has checked that the id is free. */
+export async function storeJob(tx: Tx, queue: QueueState, added: NewJob): Promise<void> {
   const { id, job } = added;
   const record = newRecord(added);
-  if (job.parentKey !== undefined) await attachToParent(tx, queue, id, record, job); // it may refuse
+  if (job.parentKey !== undefined) await attachToParent(tx, queue, id, record, job); // may throw
   tx.event(queue.key, "added", { jobId: id, name: job.name });
   tx.put(jobKey(queue, id), record);
-  tx.put(queue.name(record.place), "");
-  tell(tx, queue, id, record.place);
+  tx.put(queue.keyOf(record.place), "");
+  emitState(tx, queue, id, record.place);
 }
 
-/**
- * The keys of a job that somebody adds together with changes of his own, and how long they live.
- */
+/** The writes that add a job within the application's own transaction. */
 export function newJobKeys(
   queueKey: string,
   id: string,
@@ -53,7 +50,7 @@ export function newJobKeys(
       ? { event: "delayed", jobId: id, delay: String(timeOf(record.place)) }
       : { event: "waiting", jobId: id },
   ];
-  const start = beginning(queueKey);
+  const start = keyPrefix(queueKey);
   return [
     [`${start}job/${id}`, record],
     [start + record.place, ""],
@@ -79,20 +76,20 @@ function newRecord({ id, job, hasChildren, largeData }: NewJob): JobRecord {
 }
 
 /**
- * Deletes a job and its place. What else it has is deleted afterwards.
- * @param withParent Its parent in the same queue is deleted, too, if it waits for nobody else.
- * Otherwise the parent starts.
+ * Deletes a job and its place. Its other keys are swept after the commit.
+ * @param withParent If this was the last pending child of a parent in the same queue, delete the
+ *   parent instead of releasing it.
  */
 export async function deleteJob(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   record: JobRecord,
   withParent = false,
 ): Promise<void> {
   tx.delete(jobKey(queue, id));
-  await leave(tx, queue, id, record.place);
-  tx.afterwards(() => queue.sweep(id, record));
+  await leavePlace(tx, queue, id, record.place);
+  tx.afterCommit(() => queue.sweep(id, record));
   const ready = await detachFromParent(tx, queue, id, record.job);
   if (typeof ready === "boolean") return;
   if (withParent && ready.parents === queue) await deleteJob(tx, queue, ready.id, ready.record, true);

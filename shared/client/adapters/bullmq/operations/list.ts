@@ -1,6 +1,7 @@
-// What people ask about a queue: how many jobs it has, which ones, their children and their logs.
+// Counts, lists and reads jobs, their children and their logs, for the queries of
+// backend-queries.ts.
 
-import { forEach } from "./remove.ts";
+import { mapInChunks } from "./remove.ts";
 import {
   type Child,
   childrenPrefix,
@@ -12,75 +13,73 @@ import {
   waitPrefix,
   type WholeJob,
 } from "../store/schema.ts";
-import type { SharedQueue } from "../store/queue-state.ts";
-import { Tally } from "../store/count-cache.ts";
+import type { QueueState } from "../store/queue-state.ts";
+import { CountCache } from "../store/count-cache.ts";
 
-/**
- * Dashboards ask every few seconds. A count that has taken longer is valid for this many times as
- * long.
- */
+/** Dashboards poll, so a slower count is cached, for a multiple of the time that it took. */
 const SLOW_COUNT_MS = 500;
-const REST = 10;
-/** Transactions tell how these lists change. */
-const FOLLOWED: ReadonlySet<string> = new Set(["wait", "prioritized", "delayed"]);
-/** A list with fewer jobs is counted each time. */
-const SHORT = 1_000;
+const SLOW_COUNT_TTL_FACTOR = 10;
+/** Event records list the changes to these states, so a `CountCache` can track them. */
+const TRACKED: ReadonlySet<string> = new Set(["wait", "prioritized", "delayed"]);
+/** A shorter list is recounted each time. */
+const SHORT_LIST = 1_000;
 
-async function activeIds(queue: SharedQueue): Promise<string[]> {
+async function activeIds(queue: QueueState): Promise<string[]> {
   const places = await queue.keys("active/");
   const locks = await Promise.all(places.map((place) => queue.get<Locks>(place)));
   const ids = locks.flatMap((some) => Object.keys(some ?? {}));
-  const records = await forEach(ids, (id) => queue.get<JobRecord>(`job/${id}`));
+  const records = await mapInChunks(ids, (id) => queue.get<JobRecord>(`job/${id}`));
   const startedAt = (id: string): number => records[ids.indexOf(id)]?.job.processedOn ?? 0;
   return ids.toSorted((one, other) => startedAt(one) - startedAt(other));
 }
 
-export async function activeCount(queue: SharedQueue): Promise<number> {
+export async function activeCount(queue: QueueState): Promise<number> {
   const places = await queue.keys("active/");
   const locks = await Promise.all(places.map((place) => queue.get<Locks>(place)));
   return locks.reduce((count, some) => count + Object.keys(some ?? {}).length, 0);
 }
 
 interface CountOptions {
-  /** Only those whose keys come earlier */
+  /** The upper bound of the sort keys to count */
   readonly to?: string | undefined;
-  /** Follows the queue, because it has many jobs. */
-  readonly follow: () => Promise<void>;
+  /** Subscribes to the queue's events. Only called for a long list. */
+  readonly subscribe: () => Promise<void>;
 }
 
-export async function countJobs(queue: SharedQueue, name: string, { to, follow }: CountOptions): Promise<number> {
+export async function countJobs(queue: QueueState, name: string, { to, subscribe }: CountOptions): Promise<number> {
   const state = name === "waiting" ? "wait" : name;
   if (state === "active") return await activeCount(queue);
   const list = PLACES[state];
   if (!list) return 0;
-  if (to === undefined && FOLLOWED.has(state)) {
-    const known = queue.tallies.get(state);
-    if (known) return await known.count();
-    const first = await queue.keys(list.prefix, { ...list, limit: SHORT });
-    if (first.length < SHORT) return first.length;
-    await follow();
-    const tally = queue.tallies.get(state) ?? new Tally(list, (prefix, range) => queue.scan(prefix, range));
-    queue.tallies.set(state, tally);
-    return await tally.count();
+  if (to === undefined && TRACKED.has(state)) {
+    const cached = queue.countCaches.get(state);
+    if (cached) return await cached.count();
+    const first = await queue.keys(list.prefix, { ...list, limit: SHORT_LIST });
+    if (first.length < SHORT_LIST) return first.length;
+    await subscribe();
+    const counts = queue.countCaches.get(state) ?? new CountCache(list, (prefix, range) => queue.scan(prefix, range));
+    queue.countCaches.set(state, counts);
+    return await counts.count();
   }
-  const asked = `${state}/${to ?? ""}`;
-  const known = queue.slowCounts.get(asked);
-  if (known && known.untilMs > performance.now()) return known.count;
+  const query = `${state}/${to ?? ""}`;
+  const cached = queue.slowCounts.get(query);
+  if (cached && cached.untilMs > performance.now()) return cached.count;
   const startedAtMs = performance.now();
   const count = (await queue.keys(list.prefix, { ...list, ...(to !== undefined && { to }) })).length;
   const tookMs = performance.now() - startedAtMs;
-  if (tookMs > SLOW_COUNT_MS) queue.slowCounts.set(asked, { count, untilMs: performance.now() + REST * tookMs });
-  else queue.slowCounts.delete(asked);
+  if (tookMs > SLOW_COUNT_MS)
+    queue.slowCounts.set(query, { count, untilMs: performance.now() + SLOW_COUNT_TTL_FACTOR * tookMs });
+  else queue.slowCounts.delete(query);
   return count;
 }
 
-export async function countPriority(queue: SharedQueue, priority: number): Promise<number> {
+export async function countPriority(queue: QueueState, priority: number): Promise<number> {
   return (await queue.keys(waitPrefix(priority))).length;
 }
 
-/** Ids from one position to another, both included. @param end -1: all */
+/** The ids from `start` to `end`, inclusive. @param end -1: to the last one */
 export async function listJobs(
-  queue: SharedQueue,
+  queue: QueueState,
   state: string,
   start: number,
   end: number,
@@ -101,8 +100,8 @@ export async function listJobs(
 /** Fields that are 0 are not stored. */
 const DEFAULTS = { progress: 0, delay: 0, priority: 0, attemptsMade: 0, attemptsStarted: 0, stalledCounter: 0 };
 
-/** The job as BullMQ wants it. */
-export async function readJob(queue: SharedQueue, id: string, record: JobRecord): Promise<WholeJob> {
+/** Converts a record to BullMQ's job, with its defaults and large values. */
+export async function readJob(queue: QueueState, id: string, record: JobRecord): Promise<WholeJob> {
   const { job, largeData, largeResult } = record;
   return {
     ...DEFAULTS,
@@ -113,10 +112,10 @@ export async function readJob(queue: SharedQueue, id: string, record: JobRecord)
   } as WholeJob;
 }
 
-export async function listChildren(queue: SharedQueue, id: string): Promise<[node: string, child: Child][]> {
+export async function listChildren(queue: QueueState, id: string): Promise<[node: string, child: Child][]> {
   const prefix = childrenPrefix(id);
   const keys = await queue.keys(prefix);
-  const children = await forEach(keys, async (key) => {
+  const children = await mapInChunks(keys, async (key) => {
     const child = await queue.get<Child>(key);
     return child?.largeResult === undefined ? child : { ...child, value: await queue.getLarge(child.largeResult) };
   });
@@ -127,7 +126,7 @@ export async function listChildren(queue: SharedQueue, id: string): Promise<[nod
 }
 
 export async function readLogs(
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   start: number,
   end: number,
@@ -136,6 +135,6 @@ export async function readLogs(
   const keys = await queue.keys(logPrefix(id));
   const ordered = isAscending ? keys : keys.toReversed();
   const chosen = ordered.slice(start, end < 0 ? undefined : end + 1);
-  const logs = await forEach(chosen, async (key) => (await queue.get<string>(key)) ?? "");
+  const logs = await mapInChunks(chosen, async (key) => (await queue.get<string>(key)) ?? "");
   return { logs, count: keys.length };
 }

@@ -1,46 +1,39 @@
-// How many jobs have finished in each minute: `metrics/completed/MINUTE`, and the same for
-// `failed`.
-// `metrics/completed/total` counts all of them, and `metrics/completed/since` has the first minute.
+// Counts finished jobs per minute, for BullMQ's `getMetrics`. STATE is `completed` or `failed`.
+//
+//   metrics/STATE/MINUTE   jobs finished in that minute
+//   metrics/STATE/total    jobs finished overall
 
-import type { SharedQueue } from "../store/queue-state.ts";
+import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
 type FinishedState = "completed" | "failed";
 const MINUTE_MS = 60_000;
 const DIGITS = 10;
 
-/** `metrics/completed/since` */
+/** `metrics/STATE/since`: the first minute that was counted. */
 interface Since {
   readonly minute: number;
   readonly pointsMax: number;
 }
 
-/** @param pointsMax Older minutes are forgotten. */
-export async function countFinished(
-  tx: Tx,
-  queue: SharedQueue,
-  state: FinishedState,
-  pointsMax: number,
-): Promise<void> {
+/** @param pointsMax How many minutes to retain */
+export async function countFinished(tx: Tx, queue: QueueState, state: FinishedState, pointsMax: number): Promise<void> {
   const minute = Math.floor(tx.nowMs / MINUTE_MS);
-  const since = queue.name(`metrics/${state}/since`);
+  const since = queue.keyOf(`metrics/${state}/since`);
   if ((await tx.peek(since)) === undefined) tx.put(since, { minute, pointsMax } satisfies Since);
-  tx.increment(queue.name(`metrics/${state}/total`));
-  tx.increment(queue.name(`metrics/${state}/${minuteText(minute)}`));
-  tx.afterwards(() => queue.onceInMinute(`${state}/${minute}`, () => forgetBefore(queue, state, minute - pointsMax)));
+  tx.increment(queue.keyOf(`metrics/${state}/total`));
+  tx.increment(queue.keyOf(`metrics/${state}/${minuteText(minute)}`));
+  tx.afterCommit(() => queue.oncePerMinute(`${state}/${minute}`, () => deleteBefore(queue, state, minute - pointsMax)));
 }
 
-async function forgetBefore(queue: SharedQueue, state: FinishedState, minute: number): Promise<void> {
+async function deleteBefore(queue: QueueState, state: FinishedState, minute: number): Promise<void> {
   const keys = await queue.keys(`metrics/${state}/`, { to: minuteText(minute) });
   await queue.deleteAll(keys);
 }
 
-/**
- * In the form of Redis: count, time and count of the last whole minute; then the minutes, latest
- * first.
- */
+/** As with Redis: `[count, prevTS, prevCount]`, the data points (latest first), their number. */
 export async function readMetrics(
-  queue: SharedQueue,
+  queue: QueueState,
   state: FinishedState,
   start: number,
   end: number,

@@ -1,7 +1,8 @@
-// Removes jobs: one of them, those of a state, or all. Each job is a transaction of its own, and
-// some hundred of them travel together.
+// Removes jobs: `remove`, `drain`, `clean`, `obliterate`, and the collection of orphaned keys.
+//
+// Bulk removal is not atomic. Each job is a mutation of its own, and the batcher groups them.
 
-import { freeUnique } from "./deduplication.ts";
+import { releaseDeduplication } from "./deduplication.ts";
 import { jobError } from "../errors.ts";
 import { detachFromParent, release } from "./flows.ts";
 import { deleteJob } from "./jobs.ts";
@@ -18,32 +19,32 @@ import {
   timeText,
 } from "../store/schema.ts";
 import { findJob, jobKey } from "../store/job-state.ts";
-import type { SharedQueue } from "../store/queue-state.ts";
+import type { QueueState } from "../store/queue-state.ts";
 import { isScheduled } from "./schedulers.ts";
 import type { Tx } from "../store/transaction.ts";
 
-const TOGETHER = 500;
+const CHUNK_ITEMS = 500;
 
-/** Runs something for each item, some hundred at a time. */
-export async function forEach<Item, Result>(
+/** An async `map` that runs one chunk of items concurrently at a time. */
+export async function mapInChunks<Item, Result>(
   items: readonly Item[],
   work: (item: Item) => Promise<Result>,
 ): Promise<Result[]> {
   const results: Result[] = [];
-  for (let at = 0; at < items.length; at += TOGETHER)
-    results.push(...(await Promise.all(items.slice(at, at + TOGETHER).map(work))));
+  for (let at = 0; at < items.length; at += CHUNK_ITEMS)
+    results.push(...(await Promise.all(items.slice(at, at + CHUNK_ITEMS).map(work))));
   return results;
 }
 
-/** A job as flows name it: `bull:mail:7`. */
+/** A job in a flow, parsed from a key such as `bull:mail:7`. */
 export interface Node {
-  readonly queue: SharedQueue;
+  readonly queue: QueueState;
   readonly id: string;
 }
 
-export function parseNode(queue: SharedQueue, node: string): Node {
+export function parseNode(queue: QueueState, node: string): Node {
   const { prefix, queueName, id } = splitNode(node);
-  return { queue: queue.site.queue(`${prefix}:${queueName}`), id };
+  return { queue: queue.registry.queue(`${prefix}:${queueName}`), id };
 }
 
 export function splitNode(node: string): { prefix: string; queueName: string; id: string } {
@@ -61,7 +62,7 @@ export function splitNode(node: string): { prefix: string; queueName: string; id
 async function childrenOf({ queue, id }: Node, states?: readonly string[]): Promise<Node[]> {
   const prefix = childrenPrefix(id);
   const keys = await queue.keys(prefix);
-  const chosen = await forEach(keys, async (key) => {
+  const chosen = await mapInChunks(keys, async (key) => {
     if (!states) return true;
     const child = await queue.get<{ readonly state: string }>(key);
     return child !== undefined && states.includes(child.state);
@@ -69,8 +70,8 @@ async function childrenOf({ queue, id }: Node, states?: readonly string[]): Prom
   return keys.filter((_, index) => chosen[index]).map((key) => parseNode(queue, key.slice(prefix.length)));
 }
 
-/** @returns false if a worker has the job, or one of its unfinished children */
-export async function removeJob(queue: SharedQueue, id: string, withChildren: boolean): Promise<boolean> {
+/** @returns false if the job is locked or, with `withChildren`, an unfinished descendant is */
+export async function removeJob(queue: QueueState, id: string, withChildren: boolean): Promise<boolean> {
   const node = { queue, id };
   if (withChildren && (await hasLocked(node))) return false;
   const record = await queue.get<JobRecord>(`job/${id}`);
@@ -80,15 +81,15 @@ export async function removeJob(queue: SharedQueue, id: string, withChildren: bo
     if (!found) return true;
     if (await isScheduled(tx, queue, id, found.job)) throw jobError("scheduled", id, "removeJob");
     if (stateOf(found.place) === "active") {
-      const lock = (await tx.get<Locks>(queue.name(found.place)))?.[id];
+      const lock = (await tx.get<Locks>(queue.keyOf(found.place)))?.[id];
       if (lock && lock.until > tx.nowMs) return false;
     }
-    await freeUnique(tx, queue, id, found);
+    await releaseDeduplication(tx, queue, id, found);
     await deleteJob(tx, queue, id, found);
     tx.event(queue.key, "removed", { jobId: id, prev: stateOf(found.place) });
     return true;
   });
-  if (removed) await forEach(children, (child) => removeTree(child));
+  if (removed) await mapInChunks(children, (child) => removeTree(child));
   await queue.swept();
   return removed;
 }
@@ -98,11 +99,11 @@ async function removeTree({ queue, id }: Node): Promise<void> {
   await queue.run(async (tx) => {
     const found = await findJob(tx, queue, id);
     if (!found) return;
-    await freeUnique(tx, queue, id, found);
+    await releaseDeduplication(tx, queue, id, found);
     await deleteJob(tx, queue, id, found);
     tx.event(queue.key, "removed", { jobId: id, prev: stateOf(found.place) });
   });
-  await forEach(children, (child) => removeTree(child));
+  await mapInChunks(children, (child) => removeTree(child));
 }
 
 async function hasLocked(node: Node): Promise<boolean> {
@@ -113,13 +114,13 @@ async function hasLocked(node: Node): Promise<boolean> {
     return lock !== undefined && lock.until > Date.now();
   }
   if (!record.hasChildren) return false;
-  const locked = await forEach(await childrenOf(node, ["unprocessed"]), hasLocked);
+  const locked = await mapInChunks(await childrenOf(node, ["unprocessed"]), hasLocked);
   return locked.includes(true);
 }
 
-/** Removes children that nobody works on, and that have not finished. */
-export async function removeUnprocessed(queue: SharedQueue, id: string): Promise<void> {
-  await forEach(await childrenOf({ queue, id }, ["unprocessed"]), async (child) => {
+/** Removes the children that are neither finished nor locked. */
+export async function removeUnprocessed(queue: QueueState, id: string): Promise<void> {
+  await mapInChunks(await childrenOf({ queue, id }, ["unprocessed"]), async (child) => {
     const record = await child.queue.get<JobRecord>(`job/${child.id}`);
     if (!record || stateOf(record.place) === "failed") return;
     if (record.hasChildren) await removeUnprocessed(child.queue, child.id);
@@ -127,15 +128,14 @@ export async function removeUnprocessed(queue: SharedQueue, id: string): Promise
   });
 }
 
-/**
- * The job stays, and its parent waits for it no more. @returns false if the parent has not waited
- */
-export async function leaveFlow(tx: Tx, queue: SharedQueue, id: string, parentKey: string): Promise<boolean> {
+/** Detaches a job from its parent. @returns false if the parent was not waiting for it */
+export async function removeDependency(tx: Tx, queue: QueueState, id: string, parentKey: string): Promise<boolean> {
   const command = "removeChildDependency";
   const record = await findJob(tx, queue, id);
   if (!record) throw jobError("jobMissing", id, command);
   const { parent, parentKey: _, ...job } = record.job;
-  const found = parent?.id === undefined ? undefined : await findJob(tx, queue.site.queue(parent.queueKey), parent.id);
+  const found =
+    parent?.id === undefined ? undefined : await findJob(tx, queue.registry.queue(parent.queueKey), parent.id);
   if (!found) throw jobError("parentMissing", parentKey, command);
   const ready = await detachFromParent(tx, queue, id, record.job);
   if (ready === false) return false;
@@ -144,17 +144,14 @@ export async function leaveFlow(tx: Tx, queue: SharedQueue, id: string, parentKe
   return true;
 }
 
-/** Removes all jobs that wait. */
-export async function drain(queue: SharedQueue, withDelayed: boolean): Promise<void> {
+export async function drain(queue: QueueState, withDelayed: boolean): Promise<void> {
   const places = [...(await queue.keys("wait/")), ...(withDelayed ? await queue.keys("delayed/") : [])];
-  await forEach(places, (place) => removeFrom(queue, place));
+  await mapInChunks(places, (place) => removeFrom(queue, place));
 }
 
-/**
- * Removes a job from its place, and parents that wait for it alone. @returns whether it was there
- */
+/** Removes a job if it is still at this place, and parents in its queue that waited only for it. */
 async function removeFrom(
-  queue: SharedQueue,
+  queue: QueueState,
   place: string,
   isOld: (record: JobRecord) => boolean = () => true,
   id = idOf(place),
@@ -162,16 +159,16 @@ async function removeFrom(
   return await queue.run(async (tx) => {
     const record = await findJob(tx, queue, id);
     if (record?.place !== place || !isOld(record) || (await isScheduled(tx, queue, id, record.job))) return false;
-    if (stateOf(place) === "active" && ((await tx.get<Locks>(queue.name(place)))?.[id]?.until ?? 0) > tx.nowMs)
+    if (stateOf(place) === "active" && ((await tx.get<Locks>(queue.keyOf(place)))?.[id]?.until ?? 0) > tx.nowMs)
       return false;
-    await freeUnique(tx, queue, id, record);
+    await releaseDeduplication(tx, queue, id, record);
     await deleteJob(tx, queue, id, record, true);
     return true;
   });
 }
 
-/** Removes jobs that are older. @param limit 0: all. @returns their ids */
-export async function clean(queue: SharedQueue, state: string, untilMs: number, limit: number): Promise<string[]> {
+/** Removes a state's jobs up to `untilMs`. @param limit 0: no limit. @returns their ids */
+export async function clean(queue: QueueState, state: string, untilMs: number, limit: number): Promise<string[]> {
   const removed: string[] = [];
   const most = limit > 0 ? limit : Infinity;
   if (state === "active") {
@@ -183,11 +180,13 @@ export async function clean(queue: SharedQueue, state: string, untilMs: number, 
     const isFinished = state === "completed" || state === "failed";
     const range = isFinished ? { to: timeText(untilMs + 1), limit: limit || undefined } : {};
     const places = list ? await queue.keys(list.prefix, { ...list, ...range }) : [];
-    for (let at = 0; at < places.length && removed.length < most; at += TOGETHER) {
-      const page = places.slice(at, at + Math.min(TOGETHER, most - removed.length));
-      const gone = await forEach(page, (place) => removeFrom(queue, place, isFinished ? undefined : isOlder(untilMs)));
+    for (let at = 0; at < places.length && removed.length < most; at += CHUNK_ITEMS) {
+      const page = places.slice(at, at + Math.min(CHUNK_ITEMS, most - removed.length));
+      const gone = await mapInChunks(page, (place) =>
+        removeFrom(queue, place, isFinished ? undefined : isOlder(untilMs)),
+      );
       removed.push(...page.filter((_, index) => gone[index]).map((place) => idOf(place)));
-      at += page.length - TOGETHER;
+      at += page.length - CHUNK_ITEMS;
     }
   }
   await queue.run(async (tx) => tx.event(queue.key, "cleaned", { count: removed.length }));
@@ -198,45 +197,45 @@ function isOlder(untilMs: number): (record: JobRecord) => boolean {
   return ({ job }) => (job.finishedOn ?? job.processedOn ?? job.timestamp) <= untilMs;
 }
 
-/** Deletes the whole queue, except for `id`: other processes may still add jobs. */
-export async function obliterate(queue: SharedQueue, isForced: boolean): Promise<void> {
+/** Deletes the queue except for its events and `id`: other processes may still add jobs. */
+export async function obliterate(queue: QueueState, isForced: boolean): Promise<void> {
   if ((await queue.meta())["paused"] === undefined) throw new Error("Cannot obliterate non-paused queue");
   const active = await queue.keys("active/");
   if (active.length > 0 && !isForced) throw new Error("Cannot obliterate queue with active jobs");
   // Parents in other queues must not wait for ever.
-  await forEach(await queue.keys("job/"), async (key) => {
+  await mapInChunks(await queue.keys("job/"), async (key) => {
     const id = key.slice("job/".length);
     const record = await queue.get<JobRecord>(key);
     if (record?.job.parent) await queue.run(async (tx) => await deleteJob(tx, queue, id, record, true));
   });
   const keys = (await queue.keys("")).filter((key) => key !== "id" && !key.startsWith("event/"));
   await queue.deleteAll(keys);
-  await (await queue.site.kv).delete(listingKey(queue.key), { found: false });
-  queue.forget(keys);
+  await (await queue.registry.kv).delete(listingKey(queue.key), { found: false });
+  queue.invalidate(keys);
 }
 
-/** Deletes what no job has any more, because a process died in between. @returns how many keys */
-export async function removeOrphans(queue: SharedQueue, limit: number): Promise<number> {
+/** Deletes keys that an interrupted add or sweep left without a job. @returns how many */
+export async function removeOrphans(queue: QueueState, limit: number): Promise<number> {
   const jobs = new Set((await queue.keys("job/")).map((key) => key.slice("job/".length)));
-  const lost = await lostValues(queue);
+  const orphans = await orphanedValues(queue);
   for (const key of [...(await queue.keys("log/")), ...(await queue.keys("child/"))])
-    if (!jobs.has(decodeURIComponent(key.split("/")[1] as string))) lost.push(key);
-  const chosen = limit > 0 ? lost.slice(0, limit) : lost;
+    if (!jobs.has(decodeURIComponent(key.split("/")[1] as string))) orphans.push(key);
+  const chosen = limit > 0 ? orphans.slice(0, limit) : orphans;
   await queue.deleteAll(chosen);
   return chosen.length;
 }
 
 /** A younger value may belong to a job that is being added. */
-const LOST_AFTER_MS = 24 * 3_600_000;
+const ORPHAN_AGE_MS = 24 * 3_600_000;
 
-/** The keys `large/…` that nobody names. */
-async function lostValues(queue: SharedQueue): Promise<string[]> {
-  const lost = new Set(await queue.keys("large/", { to: orderAt(Date.now() - LOST_AFTER_MS) }));
-  if (lost.size === 0) return [];
+/** The `large/…` keys that no record references. */
+async function orphanedValues(queue: QueueState): Promise<string[]> {
+  const orphans = new Set(await queue.keys("large/", { to: orderAt(Date.now() - ORPHAN_AGE_MS) }));
+  if (orphans.size === 0) return [];
   // In this order, because jobs move from the first two lists to the third.
   for (const prefix of ["flow/", "next/", "job/", "child/"])
-    for await (const entry of (await queue.site.kv).scan({ prefix: queue.name(prefix), values: true }))
+    for await (const entry of (await queue.registry.kv).scan({ prefix: queue.keyOf(prefix), values: true }))
       for (const [, name = ""] of entry.text().matchAll(/"large(?:Data|Result)":"([^"]+)"/g))
-        lost.delete(largeKey(name));
-  return [...lost];
+        orphans.delete(largeKey(name));
+  return [...orphans];
 }

@@ -1,4 +1,5 @@
-// Lets jobs wait again, or elsewhere: finished ones, delayed ones, and those whose worker has died.
+// Requeues finished, delayed and stalled jobs. Also updates a job's delay, priority and other
+// fields, and the queue's metadata.
 
 import { jobError } from "../errors.ts";
 import { reattachToParent } from "./flows.ts";
@@ -13,89 +14,87 @@ import {
   timeText,
   waitPlace,
 } from "../store/schema.ts";
-import { findJob, jobKey, moveJob, tell } from "../store/job-state.ts";
-import type { SharedQueue } from "../store/queue-state.ts";
-import { forEach } from "./remove.ts";
+import { emitState, findJob, jobKey, moveJob } from "../store/job-state.ts";
+import type { QueueState } from "../store/queue-state.ts";
+import { mapInChunks } from "./remove.ts";
 import { type Scheduler, schedulerKey } from "./schedulers.ts";
 import type { Tx } from "../store/transaction.ts";
 
-async function jobIn(tx: Tx, queue: SharedQueue, id: string, state: string, command: string): Promise<JobRecord> {
+async function jobIn(tx: Tx, queue: QueueState, id: string, state: string, command: string): Promise<JobRecord> {
   const record = await findJob(tx, queue, id);
   if (!record) throw jobError("jobMissing", id, command);
   if (stateOf(record.place) !== state) throw jobError("notInState", id, command, state);
   return record;
 }
 
-/** @param forget Fields that the job loses */
-export async function runAgain(
+/** @param reset Further fields to clear */
+export async function reprocessJob(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   state: "completed" | "failed",
-  forget: readonly (keyof JobJson)[] = [],
+  reset: readonly (keyof JobJson)[] = [],
   isFirst = false,
 ): Promise<void> {
   const { largeResult, ...record } = await jobIn(tx, queue, id, state, "reprocessJob");
-  tx.afterwards(() => queue.sweep(id, { largeResult }));
+  tx.afterCommit(() => queue.sweep(id, { largeResult }));
   const job = { ...record.job };
-  for (const name of ["finishedOn", "processedOn", "returnvalue", "failedReason", ...forget] as const) delete job[name];
+  for (const name of ["finishedOn", "processedOn", "returnvalue", "failedReason", ...reset] as const) delete job[name];
   const place = waitPlace(id, job.priority, isFirst);
   await moveJob(tx, queue, id, record.place, { ...record, place, job });
   await reattachToParent(tx, queue, id, job);
-  tell(tx, queue, id, place, state);
+  emitState(tx, queue, id, place, state);
 }
 
-/**
- * A job that finishes meanwhile does not run again. @param together How many jobs are moved at a time
- */
-export async function runAllAgain(
-  queue: SharedQueue,
+/** Retries the jobs that finished up to `untilMs`, so one that finishes again is not repeated. */
+export async function reprocessAll(
+  queue: QueueState,
   state: "completed" | "failed",
-  together: number,
+  batchSize: number,
   untilMs: number,
 ): Promise<void> {
-  await moveAll(queue, `${state}/`, together, timeText(untilMs + 1), (tx, id) => runAgain(tx, queue, id, state));
+  await moveAll(queue, `${state}/`, batchSize, timeText(untilMs + 1), (tx, id) => reprocessJob(tx, queue, id, state));
 }
 
-export async function promote(tx: Tx, queue: SharedQueue, id: string): Promise<void> {
+export async function promote(tx: Tx, queue: QueueState, id: string): Promise<void> {
   const record = await jobIn(tx, queue, id, "delayed", "promote");
   const place = waitPlace(id, record.job.priority);
   await moveJob(tx, queue, id, record.place, { ...record, place, job: { ...record.job, delay: 0 } });
-  tell(tx, queue, id, place, "delayed");
+  emitState(tx, queue, id, place, "delayed");
 }
 
-export async function promoteAll(queue: SharedQueue, together: number): Promise<void> {
-  await moveAll(queue, "delayed/", together, undefined, (tx, id) => promote(tx, queue, id));
+export async function promoteAll(queue: QueueState, batchSize: number): Promise<void> {
+  await moveAll(queue, "delayed/", batchSize, undefined, (tx, id) => promote(tx, queue, id));
 }
 
 async function moveAll(
-  queue: SharedQueue,
+  queue: QueueState,
   list: string,
-  together: number,
+  batchSize: number,
   to: string | undefined,
   move: (tx: Tx, id: string) => Promise<void>,
 ): Promise<void> {
   let places: string[];
   do {
-    places = await queue.keys(list, { to, limit: together });
-    await forEach(places, (place) =>
+    places = await queue.keys(list, { to, limit: batchSize });
+    await mapInChunks(places, (place) =>
       queue.run(async (tx) => {
         if ((await findJob(tx, queue, idOf(place)))?.place === place) await move(tx, idOf(place));
       }),
     );
-  } while (places.length === together);
+  } while (places.length === batchSize);
 }
 
-export async function changeDelay(tx: Tx, queue: SharedQueue, id: string, delay: number): Promise<void> {
+export async function changeDelay(tx: Tx, queue: QueueState, id: string, delay: number): Promise<void> {
   const record = await jobIn(tx, queue, id, "delayed", "changeDelay");
   const place = timePlace("delayed", id, tx.nowMs + delay);
   await moveJob(tx, queue, id, record.place, { ...record, place, job: { ...record.job, delay } });
-  tell(tx, queue, id, place);
+  emitState(tx, queue, id, place);
 }
 
 export async function changePriority(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   priority: number,
   isFirst: boolean,
@@ -107,10 +106,10 @@ export async function changePriority(
   await moveJob(tx, queue, id, record.place, { ...record, place, job: { ...record.job, priority } });
 }
 
-/** Changes what does not decide where the job is. */
+/** Updates fields that do not affect the job's place. */
 export async function updateJob(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   command: string,
   change: (record: JobRecord) => JobRecord,
@@ -121,21 +120,21 @@ export async function updateJob(
 }
 
 /**
- * Finds jobs whose worker has died, and lets them wait.
+ * Detects stalled jobs, whose lock has expired, and moves them back to wait.
  *
- * A lock ends by the clock of its worker. So that a wrong clock does no harm, it must also have
- * been the same when this process looked before.
+ * A lock's expiry is by its worker's clock. To tolerate clock skew, a job only counts as stalled if
+ * its lock has also not been extended since the previous check.
  */
 export class StalledJobs {
-  /** When the locks ended that were there the last time. */
+  /** Each lock's expiry at the previous check, by job id. */
   #seen = new Map<string, number>();
-  #looksAgainAtMs = 0;
+  #nextCheckAtMs = 0;
 
-  /** @returns the jobs that wait now */
-  async recover(queue: SharedQueue, intervalMs: number, stalledMax: number): Promise<string[]> {
+  /** @returns the ids of the requeued jobs */
+  async recover(queue: QueueState, intervalMs: number, stalledMax: number): Promise<string[]> {
     const nowMs = Date.now();
-    if (nowMs < this.#looksAgainAtMs) return [];
-    this.#looksAgainAtMs = nowMs + intervalMs;
+    if (nowMs < this.#nextCheckAtMs) return [];
+    this.#nextCheckAtMs = nowMs + intervalMs;
     const seen = new Map<string, number>();
     const suspects: string[] = [];
     for (const place of await queue.keys("active/")) {
@@ -145,15 +144,15 @@ export class StalledJobs {
       }
     }
     this.#seen = seen;
-    const moved = await forEach(suspects, (id) => queue.run((tx) => recover(tx, queue, id, stalledMax)));
+    const moved = await mapInChunks(suspects, (id) => queue.run((tx) => recover(tx, queue, id, stalledMax)));
     return suspects.filter((_, index) => moved[index]);
   }
 }
 
-async function recover(tx: Tx, queue: SharedQueue, id: string, stalledMax: number): Promise<boolean> {
+async function recover(tx: Tx, queue: QueueState, id: string, stalledMax: number): Promise<boolean> {
   const record = await findJob(tx, queue, id);
   if (!record || stateOf(record.place) !== "active") return false;
-  const lock = (await tx.get<Locks>(queue.name(record.place)))?.[id];
+  const lock = (await tx.get<Locks>(queue.keyOf(record.place)))?.[id];
   if (lock && lock.until > tx.nowMs) return false;
   const stalledCounter = (record.job.stalledCounter ?? 0) + 1;
   const { repeatJobKey } = record.job;
@@ -163,24 +162,24 @@ async function recover(tx: Tx, queue: SharedQueue, id: string, stalledMax: numbe
   const job: JobJson = {
     ...record.job,
     stalledCounter,
-    // The next worker reads this, and lets the job fail.
+    // The next worker that claims the job fails it with this reason.
     ...(isTooMany && { deferredFailure: "job stalled more than allowable limit" }),
   };
   const place = waitPlace(id, 0, true);
   await moveJob(tx, queue, id, record.place, { ...record, place, job });
-  tell(tx, queue, id, place, "active");
+  emitState(tx, queue, id, place, "active");
   tx.event(queue.key, "stalled", { jobId: id });
   return true;
 }
 
 export async function changeMeta(
-  queue: SharedQueue,
+  queue: QueueState,
   change: (meta: Record<string, string | number>) => string | undefined,
 ): Promise<void> {
   await queue.run(async (tx) => {
-    const meta = { ...(await tx.get<Meta>(queue.name("meta"))) };
+    const meta = { ...(await tx.get<Meta>(queue.keyOf("meta"))) };
     const event = change(meta);
-    tx.put(queue.name("meta"), meta);
+    tx.put(queue.keyOf("meta"), meta);
     if (event !== undefined) tx.event(queue.key, event);
   });
 }

@@ -1,20 +1,20 @@
-// Job schedulers: each adds its next job when the job before has started.
+// Job schedulers (repeatable jobs): each adds its next job when the previous one starts.
 //
-//   scheduler/ID   when the next job is due, and what all of its jobs have in common
+//   scheduler/ID   the next due time, and the job template
 
 import { jobError } from "../errors.ts";
 import { deleteJob, storeJob } from "./jobs.ts";
 import { checkJobId } from "../store/limits.ts";
 import { type JobJson, type JobOptions, stateOf } from "../store/schema.ts";
 import { findJob } from "../store/job-state.ts";
-import type { SharedQueue } from "../store/queue-state.ts";
+import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
 /** `scheduler/ID`, with BullMQ's own names */
 export interface Scheduler {
-  /** When the latest job that was added is due, in ms since 1970 */
+  /** The due time of its latest job, in ms since 1970 */
   readonly next: number;
-  /** How many jobs it has added */
+  /** The iteration count */
   readonly ic: number;
   readonly name: string;
   readonly every?: number;
@@ -30,24 +30,23 @@ export interface Scheduler {
   readonly opts?: string;
 }
 
-/** What BullMQ says of a scheduler. */
 export type SchedulerOptions = Partial<Omit<Scheduler, "next" | "ic" | "data" | "opts">> & { readonly name: string };
 
-/** Jobs from earlier may have the same ids: so many are skipped. */
+/** How many time slots may be skipped because earlier jobs still have their ids. */
 const SKIPPED_MAX = 32;
 
-export function schedulerKey(queue: SharedQueue, id: string): string {
-  return queue.name(`scheduler/${id}`);
+export function schedulerKey(queue: QueueState, id: string): string {
+  return queue.keyOf(`scheduler/${id}`);
 }
 
 function jobIdOf(id: string, atMs: number): string {
   return `repeat:${id}:${atMs}`;
 }
 
-/** Adds or changes a scheduler, and adds its next job. @returns the job's id, and its delay */
-export async function putScheduler(
+/** Upserts a scheduler, and adds its next job. @returns the job's id and delay */
+export async function upsertScheduler(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   nextMs: number,
   options: SchedulerOptions,
@@ -94,10 +93,10 @@ export async function putScheduler(
   return [jobIdOf(id, next), delay];
 }
 
-/** The latest job of a scheduler has started: adds the next one. @returns its id */
-export async function continueScheduler(
+/** Adds the next job, if `producerId` is the scheduler's latest one. @returns the new id */
+export async function advanceScheduler(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   id: string,
   nextMs: number,
   options: JobOptions,
@@ -120,7 +119,7 @@ export async function continueScheduler(
   return nextId;
 }
 
-export async function removeScheduler(tx: Tx, queue: SharedQueue, id: string): Promise<boolean> {
+export async function removeScheduler(tx: Tx, queue: QueueState, id: string): Promise<boolean> {
   const scheduler = await tx.get<Scheduler>(schedulerKey(queue, id));
   if (!scheduler) return false;
   const jobId = jobIdOf(id, scheduler.next);
@@ -133,8 +132,8 @@ export async function removeScheduler(tx: Tx, queue: SharedQueue, id: string): P
   return true;
 }
 
-/** Whether the job is the next one of a scheduler. Without it, the scheduler would stop. */
-export async function isScheduled(tx: Tx, queue: SharedQueue, id: string, { repeatJobKey }: JobJson): Promise<boolean> {
+/** Whether this is a scheduler's next job. Removing it would stop the scheduler. */
+export async function isScheduled(tx: Tx, queue: QueueState, id: string, { repeatJobKey }: JobJson): Promise<boolean> {
   if (repeatJobKey === undefined) return false;
   const scheduler = await tx.get<Scheduler>(schedulerKey(queue, repeatJobKey));
   return scheduler !== undefined && id === jobIdOf(repeatJobKey, scheduler.next);
@@ -142,7 +141,7 @@ export async function isScheduled(tx: Tx, queue: SharedQueue, id: string, { repe
 
 async function addNext(
   tx: Tx,
-  queue: SharedQueue,
+  queue: QueueState,
   schedulerId: string,
   { name, next, data = "{}" }: Scheduler,
   options: JobOptions,
@@ -162,7 +161,7 @@ async function addNext(
   await storeJob(tx, queue, { id, job });
 }
 
-/** When a scheduler with `every` is due next, and how far that is from a whole multiple. */
+/** The next due time of an `every` scheduler, and its offset from a multiple of `every`. */
 function nextTime(
   last: number | undefined,
   every: number,

@@ -1,155 +1,157 @@
-// Carries out moves: functions that read keys of a queue, and decide what to write.
+// Batches queue mutations into one optimistic transaction, and commits it.
 //
-// Moves that are asked for at the same time share one transaction: thirty workers finish their jobs
-// and get the next ones in a single step. Usually nothing is read before, because most keys were
-// last written here. The transaction checks the versions that are known, and if one of them is old,
-// that key is read and all moves are decided again. So a move may run several times.
+// A mutation is a function that reads keys of a queue and buffers writes in a `Tx`. Concurrent
+// mutations share a commit: thirty workers finish their jobs and claim the next ones in one round
+// trip. Most reads hit the cache, because this process wrote those keys last. The commit validates
+// their versions. On a conflict, the key is reread and the batch runs again, so a mutation may run
+// several times.
 //
-// Each transaction also creates a key that nobody else writes: what it tells others. If an answer
-// is lost, that key says whether the transaction has happened (fences.ts).
+// Each transaction also writes a unique event key, which notifies other processes. If the reply is
+// lost, that key shows whether the transaction committed (fences.ts).
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../../../errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../../limits.ts";
+import { monotonicMs } from "../../../../process/clock.ts";
+import { retryTransient } from "../../../requests/retry-transient.ts";
 import {
-  beginning,
   EVENT_TTL_MS,
   type EventRecord,
   type Fields,
   idOf,
   type JobRecord,
+  keyPrefix,
   listingKey,
   nextOrder,
 } from "./schema.ts";
 import type { Fences } from "./fences.ts";
-import { type Cache, QUORUM, Tx } from "./transaction.ts";
+import { QUORUM, type ReadCache, Tx } from "./transaction.ts";
 
-/** Others have to know if one of these keys changes. */
+/** Other processes cache these keys, so the event record lists changes to them. */
 const ANNOUNCED = /^(?:wait|delayed)\/|^meta$/;
-/** These keys have no value: only their names count. */
+/** Index keys, which have no value. */
 const PLACE = /~(?:wait|delayed|children|completed|failed)\//;
-/** Room for the fence, and for the keys that tell others. */
+/** Reserves capacity for the fence and the event keys. */
 const KEYS_MAX = ATOMIC_KEYS_MAX - 4;
-/** A cluster without a leader usually has one again within a second. */
-const PATIENCE_MS = 15_000;
+/** How long transient errors are retried. A failover usually takes less than a second. */
+const RETRY_MS = 15_000;
 const RUNS_MAX = 100;
-/** After so many runs, a transaction does only what cannot wait. */
+/** After this many runs, mutations skip optional work, such as claiming the next job. */
 const CONTENDED_RUNS = 3;
 const PAUSE_MS = 20;
-/** A longer job does not travel in an event. */
-const TOLD_CHARS_MAX = 2_000;
+/** A longer job is not inlined in the event record. */
+const INLINE_CHARS_MAX = 2_000;
 
-export type Move<Result> = (tx: Tx) => Promise<Result>;
+export type Mutation<Result> = (tx: Tx) => Promise<Result>;
 
-interface Waiting {
-  readonly move: Move<unknown>;
+interface Pending {
+  readonly mutation: Mutation<unknown>;
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
 
-/** What a committed transaction has done to a queue. */
-export interface Done {
+/** The effect of a committed transaction on one queue. */
+export interface Commit {
   readonly queueKey: string;
   readonly order: string;
   readonly record: EventRecord;
 }
 
-export class Transactions {
-  readonly #cache: Cache;
+export class Batcher {
+  readonly #cache: ReadCache;
   readonly #fences: Fences;
   readonly #process: string;
-  readonly #committed: (done: Done) => void;
-  readonly #conflicted: (key: string, isAgain: boolean) => void;
-  /** Queues that are known to be in the list of all queues. */
+  readonly #onCommit: (commit: Commit) => void;
+  readonly #onConflict: (key: string, isRepeated: boolean) => void;
+  /** Queues whose listing key is known to exist. */
   readonly #listed = new Set<string>();
-  #waiting: Waiting[] = [];
+  #pending: Pending[] = [];
   #isRunning = false;
 
   /**
-   * @param process Its name is one that no other process has.
-   * @param committed Called before the callers get their results
-   * @param conflicted Called when others were faster, perhaps again and again
+   * @param onCommit Called before the callers get their results
+   * @param onConflict Called with the key whose version check failed
    */
   constructor(
-    { cache, fences, process }: { readonly cache: Cache; readonly fences: Fences; readonly process: string },
-    committed: (done: Done) => void,
-    conflicted: (key: string, isAgain: boolean) => void,
+    { cache, fences, process }: { readonly cache: ReadCache; readonly fences: Fences; readonly process: string },
+    onCommit: (commit: Commit) => void,
+    onConflict: (key: string, isRepeated: boolean) => void,
   ) {
-    this.#conflicted = conflicted;
+    this.#onConflict = onConflict;
     this.#cache = cache;
     this.#fences = fences;
     this.#process = process;
-    this.#committed = committed;
+    this.#onCommit = onCommit;
   }
 
-  run<Result>(move: Move<Result>): Promise<Result> {
+  run<Result>(mutation: Mutation<Result>): Promise<Result> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ move, resolve: resolve as (result: unknown) => void, reject });
+      this.#pending.push({ mutation, resolve: resolve as (result: unknown) => void, reject });
       if (!this.#isRunning) void this.#runAll();
     });
   }
 
   async #runAll(): Promise<void> {
     this.#isRunning = true;
-    await Promise.resolve(); // moves that are asked for in the same turn travel together
-    while (this.#waiting.length > 0) {
-      const together = this.#waiting;
-      this.#waiting = [];
-      this.#waiting.unshift(...(await this.#carryOut(together)));
+    await Promise.resolve(); // batch the mutations of the same tick
+    while (this.#pending.length > 0) {
+      const batch = this.#pending;
+      this.#pending = [];
+      this.#pending.unshift(...(await this.#runBatch(batch)));
     }
     this.#isRunning = false;
   }
 
-  /** @returns the moves that had no room */
-  async #carryOut(together: readonly Waiting[]): Promise<readonly Waiting[]> {
-    const giveUpAtMs = performance.now() + PATIENCE_MS;
-    let isFresh = false;
-    let roomFor = together.length;
+  /** @returns the mutations that did not fit, for the next batch */
+  async #runBatch(batch: readonly Pending[]): Promise<readonly Pending[]> {
+    const deadlineAtMs = performance.now() + RETRY_MS;
+    let skipsCache = false;
+    let batchSize = batch.length;
     for (let run = 1; ; run++) {
-      const tx = new Tx(this.#cache, isFresh, roomFor, run > CONTENDED_RUNS);
-      const answers: (() => void)[] = [];
+      const tx = new Tx(this.#cache, skipsCache, batchSize, run > CONTENDED_RUNS);
+      const replies: (() => void)[] = [];
       try {
-        for (const { move, resolve, reject } of together.slice(0, roomFor)) {
-          tx.keep();
-          const [ended] = await Promise.allSettled([move(tx)]);
-          if (ended.status === "rejected") {
-            if (ended.reason instanceof KvError) throw ended.reason; // a read has failed
-            tx.undo(false);
-            answers.push(() => reject(ended.reason));
-          } else if (tx.hasMoreKeysThan(KEYS_MAX) && answers.length > 0) {
-            tx.undo(true);
+        for (const { mutation, resolve, reject } of batch.slice(0, batchSize)) {
+          tx.savepoint();
+          const [outcome] = await Promise.allSettled([mutation(tx)]);
+          if (outcome.status === "rejected") {
+            if (outcome.reason instanceof KvError) throw outcome.reason; // a read has failed
+            tx.rollback(false);
+            replies.push(() => reject(outcome.reason));
+          } else if (tx.hasMoreKeysThan(KEYS_MAX) && replies.length > 0) {
+            tx.rollback(true);
             break;
-          } else answers.push(() => resolve(ended.value));
+          } else replies.push(() => resolve(outcome.value));
         }
         if (tx.writes.size === 0 && tx.events.length === 0) {
-          if (tx.isGuess && !isFresh) {
-            isFresh = true;
+          if (tx.mayBeStale && !skipsCache) {
+            skipsCache = true;
             continue;
           }
         } else await this.#commit(tx);
-        tx.happened();
-        for (const answer of answers) answer();
-        return together.slice(answers.length);
+        tx.committed();
+        for (const reply of replies) reply();
+        return batch.slice(replies.length);
       } catch (error) {
-        const isKnown = error instanceof KvError;
-        if (isKnown && error.code === "CONDITION_FAILED" && run < RUNS_MAX) {
+        const isKvError = error instanceof KvError;
+        if (isKvError && error.code === "CONDITION_FAILED" && run < RUNS_MAX) {
           const key = String(error.details["key"]);
-          if (this.#fences.forget(key)) {
-            this.#listed.clear(); // somebody may have deleted the whole queue
+          if (this.#fences.invalidate(key)) {
+            this.#listed.clear(); // another process may have obliterated the queue
             continue;
           }
-          this.#conflicted(key, tx.isContended);
-          this.#cache.forget(key);
+          this.#onConflict(key, tx.isContended);
+          this.#cache.invalidate(key);
           await this.#cache.read(key).catch(() => {}); // the next run tries again
           if (run > 2) await sleep(Math.random() * PAUSE_MS);
-        } else if (isKnown && error.outcome === "failed" && error.retryable && performance.now() < giveUpAtMs)
+        } else if (isKvError && error.outcome === "failed" && error.retryable && performance.now() < deadlineAtMs)
           await sleep(PAUSE_MS + Math.random() * PAUSE_MS);
-        else if (roomFor > 1 && !(isKnown && error.retryable)) {
-          roomFor = Math.ceil(roomFor / 2); // one of them is to blame, or they are too large together
+        else if (batchSize > 1 && !(isKvError && error.retryable)) {
+          batchSize = Math.ceil(batchSize / 2); // one mutation is at fault, or the batch is too large
         } else {
-          for (const { reject } of together.slice(0, roomFor))
-            reject(isKnown && error.retryable ? unreachable(error) : error);
-          return together.slice(roomFor);
+          for (const { reject } of batch.slice(0, batchSize))
+            reject(isKvError && error.retryable ? unreachable(error) : error);
+          return batch.slice(batchSize);
         }
       }
     }
@@ -160,28 +162,28 @@ export class Transactions {
       const isEmpty = fields !== undefined && Object.keys(fields).length === 0;
       return { key, value: isEmpty ? undefined : value, ttlMs };
     });
-    const told = new Map<string, { events: Fields[]; put: string[]; gone: string[] }>();
-    const tell = (queueKey: string): { events: Fields[]; put: string[]; gone: string[] } => {
-      const known = told.get(queueKey) ?? { events: [], put: [], gone: [] };
-      told.set(queueKey, known);
+    const changes = new Map<string, { events: Fields[]; put: string[]; gone: string[] }>();
+    const changesOf = (queueKey: string): { events: Fields[]; put: string[]; gone: string[] } => {
+      const known = changes.get(queueKey) ?? { events: [], put: [], gone: [] };
+      changes.set(queueKey, known);
       return known;
     };
     const atomic = (await this.#cache.kv).atomic();
     for (const [key, { version }] of reads) atomic.check(key, version);
     for (const { key, value, ttlMs } of writes) {
-      // `putJson` would look into the value for what JSON loses. There is nothing of that kind.
+      // Not `putJson`: its check for values that JSON loses is needless here.
       if (value === undefined) atomic.delete(key);
       else atomic.put(key, JSON.stringify(value), { ttlMs });
       const end = key.indexOf("~");
       const [queueKey, name] = [key.slice(0, end), key.slice(end + 1)];
-      if (ANNOUNCED.test(name)) tell(queueKey)[value === undefined ? "gone" : "put"].push(name);
-      else if (told.size === 0) tell(queueKey);
+      if (ANNOUNCED.test(name)) changesOf(queueKey)[value === undefined ? "gone" : "put"].push(name);
+      else if (changes.size === 0) changesOf(queueKey);
     }
     for (const [key, by] of increments) atomic.increment(key, by);
-    for (const [queueKey, fields] of events) tell(queueKey).events.push(fields);
+    for (const [queueKey, fields] of events) changesOf(queueKey).events.push(fields);
 
     const order = nextOrder();
-    const done = [...told].map(([queueKey, { events: list, put, gone }]): Done => {
+    const commits = [...changes].map(([queueKey, { events: list, put, gone }]): Commit => {
       const job = put.length === 1 ? smallJob(written, queueKey, put[0] as string) : undefined;
       const record = {
         events: list,
@@ -191,11 +193,11 @@ export class Transactions {
       };
       return { queueKey, order, record };
     });
-    const proofs = done.map(({ queueKey }) => `${beginning(queueKey)}event/${order}/${this.#process}`);
-    for (const [index, { record }] of done.entries())
-      atomic.put(proofs[index] as string, JSON.stringify(record), { ttlMs: EVENT_TTL_MS });
-    for (const { queueKey } of done) if (!this.#listed.has(queueKey)) await this.#list(queueKey);
-    const fence = this.#fences.keyOf(done[0]?.queueKey as string);
+    const eventKeys = commits.map(({ queueKey }) => `${keyPrefix(queueKey)}event/${order}/${this.#process}`);
+    for (const [index, { record }] of commits.entries())
+      atomic.put(eventKeys[index] as string, JSON.stringify(record), { ttlMs: EVENT_TTL_MS });
+    for (const { queueKey } of commits) if (!this.#listed.has(queueKey)) await this.#ensureListed(queueKey);
+    const fence = this.#fences.keyOf(commits[0]?.queueKey as string);
     atomic.check(fence, await this.#fences.version(fence));
 
     let version: string | undefined;
@@ -203,19 +205,19 @@ export class Transactions {
       ({ version } = await atomic.commit());
     } catch (error) {
       if (!(error instanceof KvError) || error.outcome !== "unknown") throw error;
-      if (!(await this.#hasHappened(fence, proofs[0] as string, error)))
-        throw new KvError("NO_LEADER", "the transaction was given up; nothing was changed");
+      if (!(await this.#isCommitted(fence, eventKeys[0] as string, error)))
+        throw new KvError("NO_LEADER", "the transaction was aborted; nothing was changed");
     }
     for (const { key, value, ttlMs } of writes) {
-      if (PLACE.test(key)) continue; // nobody reads it
-      if (version === undefined || ttlMs !== undefined) this.#cache.forget(key);
+      if (PLACE.test(key)) continue; // index keys are only scanned
+      if (version === undefined || ttlMs !== undefined) this.#cache.invalidate(key);
       else this.#cache.set(key, { version: value === undefined ? null : version, value });
     }
-    for (const one of done) this.#committed(one);
+    for (const commit of commits) this.#onCommit(commit);
   }
 
   /** @throws KvError BAD_REQUEST if the cluster cannot sort: no worker would ever find a job */
-  async #list(queueKey: string): Promise<void> {
+  async #ensureListed(queueKey: string): Promise<void> {
     const kv = await this.#cache.kv;
     const key = listingKey(queueKey);
     const { keys } = await kv.scanPage({ prefix: key, from: "", pageKeys: 1 });
@@ -223,30 +225,35 @@ export class Transactions {
     this.#listed.add(queueKey);
   }
 
-  /** Finds out, and makes sure that it stays so. @throws the error if the cluster does not answer */
-  async #hasHappened(fence: string, proof: string, error: KvError): Promise<boolean> {
-    const giveUpAtMs = performance.now() + PATIENCE_MS;
-    while (performance.now() < giveUpAtMs) {
-      try {
-        await this.#fences.raise(fence);
-        return (await (await this.#cache.kv).get(proof, QUORUM)) !== null;
-      } catch (failure) {
-        if (!(failure instanceof KvError)) throw failure;
-        await sleep(PAUSE_MS);
-      }
+  /**
+   * Resolves an unknown outcome: fences the transaction off, then checks for its event key.
+   * @throws `error` if the cluster stays unreachable
+   */
+  async #isCommitted(fence: string, eventKey: string, error: KvError): Promise<boolean> {
+    const check = async (): Promise<boolean> => {
+      await this.#fences.raise(fence);
+      return (await (await this.#cache.kv).get(eventKey, QUORUM)) !== null;
+    };
+    try {
+      return await retryTransient(check, {
+        pauseMs: PAUSE_MS,
+        deadlineAtMs: monotonicMs() + RETRY_MS,
+        shouldRetry: (failure) => failure instanceof KvError,
+      });
+    } catch (failure) {
+      throw failure instanceof KvError ? error : failure;
     }
-    throw error;
   }
 }
 
-/** The job that a transaction lets wait in this place. */
+/** The job that the transaction enqueues at this place, if it is small enough to inline. */
 function smallJob(writes: Tx["writes"], queueKey: string, place: string): JobRecord | undefined {
   if (!place.startsWith("wait/")) return undefined;
-  const job = writes.get(`${beginning(queueKey)}job/${idOf(place)}`)?.value as JobRecord | undefined;
-  return job && JSON.stringify(job).length <= TOLD_CHARS_MAX ? job : undefined;
+  const job = writes.get(`${keyPrefix(queueKey)}job/${idOf(place)}`)?.value as JobRecord | undefined;
+  return job && JSON.stringify(job).length <= INLINE_CHARS_MAX ? job : undefined;
 }
 
-/** BullMQ tries again for as long as it takes if an error has this code. */
+/** BullMQ treats this code as a connection error, and retries indefinitely. */
 function unreachable(error: KvError): Error {
   return Object.assign(new Error(`the cluster does not answer (ECONNREFUSED): ${error.message}`, { cause: error }), {
     code: "ECONNREFUSED",

@@ -1,18 +1,18 @@
-// How many keys a long list has, such as that of the waiting jobs.
+// Caches the length of a long job list, such as the waiting jobs.
 //
-// It is counted once, page by page. From then on, transactions tell which keys come and go, and
-// only the pages in which that happens are counted again.
+// The list is counted once, in pages. A commit marks the pages that it touches as stale, and only
+// those are recounted.
 
 import type { ListedPlaces } from "./schema.ts";
 
-/** So that a page is counted quickly. */
+/** Small, so that a recount is fast. */
 const PAGE_KEYS = 250;
 
 interface Page {
-  /** It has the keys from here on, up to the next page. Without what all keys begin with. */
+  /** The page covers the keys from here to the next page. Relative to the list's prefix. */
   readonly from: string;
   readonly count: number;
-  isOld: boolean;
+  isStale: boolean;
 }
 
 /** Lists places in order, each with its prefix. */
@@ -21,36 +21,35 @@ type List = (
   range: { readonly from: string | undefined; readonly to: string | undefined },
 ) => AsyncIterable<string>;
 
-export class Tally {
+export class CountCache {
   readonly #list: List;
   readonly #places: ListedPlaces;
-  #pages: Page[] = [{ from: "", count: 0, isOld: true }];
+  #pages: Page[] = [{ from: "", count: 0, isStale: true }];
   #counting: Promise<number> | undefined;
-  /** Places that have changed while pages were counted. */
-  #meanwhile: string[] = [];
+  /** Places that changed during a recount. */
+  #deferred: string[] = [];
 
   constructor(places: ListedPlaces, list: List) {
     this.#places = places;
     this.#list = list;
   }
 
-  /** A job has come to this place, or left it. */
   changed(place: string): void {
-    if (this.#counting) this.#meanwhile.push(place);
-    else this.#pageOf(place.slice(this.#places.prefix.length)).isOld = true;
+    if (this.#counting) this.#deferred.push(place);
+    else this.#pageOf(place.slice(this.#places.prefix.length)).isStale = true;
   }
 
   async count(): Promise<number> {
-    this.#counting ??= this.#countOld().finally(() => this.#counted());
+    this.#counting ??= this.#recount().finally(() => this.#counted());
     return await this.#counting;
   }
 
-  async #countOld(): Promise<number> {
+  async #recount(): Promise<number> {
     const parts: Promise<readonly Page[]>[] = [];
     for (let at = 0; at < this.#pages.length; at++) {
       const page = this.#pages[at] as Page;
-      if (page.isOld) while (this.#pages[at + 1]?.isOld) at++;
-      parts.push(page.isOld ? this.#read(page.from, this.#pages[at + 1]?.from) : Promise.resolve([page]));
+      if (page.isStale) while (this.#pages[at + 1]?.isStale) at++;
+      parts.push(page.isStale ? this.#read(page.from, this.#pages[at + 1]?.from) : Promise.resolve([page]));
     }
     this.#pages = (await Promise.all(parts)).flat();
     return this.#pages.reduce((sum, { count }) => sum + count, 0);
@@ -58,8 +57,8 @@ export class Tally {
 
   #counted(): void {
     this.#counting = undefined;
-    const changes = this.#meanwhile;
-    this.#meanwhile = [];
+    const changes = this.#deferred;
+    this.#deferred = [];
     for (const place of changes) this.changed(place);
   }
 
@@ -69,12 +68,12 @@ export class Tally {
     let [first, count] = [from, 0];
     for await (const key of this.#list(prefix, { from: from || start, to })) {
       if (count === PAGE_KEYS) {
-        pages.push({ from: first, count, isOld: false });
+        pages.push({ from: first, count, isStale: false });
         [first, count] = [key.slice(prefix.length), 0];
       }
       count++;
     }
-    return [...pages, { from: first, count, isOld: false }];
+    return [...pages, { from: first, count, isStale: false }];
   }
 
   #pageOf(key: string): Page {

@@ -1,21 +1,19 @@
-// Makes sure that a transaction whose answer was lost cannot happen any more.
+// Fences off a transaction whose reply was lost, so that it cannot commit late.
 //
-// Each process has a key in each queue, its fence, which all of its transactions check. Nobody
-// changes the fence while all is well, so the check costs nothing. If the outcome of a transaction
-// is unknown, the process writes its fence again. From then on the transaction has happened, or it
-// never will.
+// Each process has one fence key per queue, and each of its transactions checks a fence's version.
+// The key rarely changes, so the check causes no conflicts. After an unknown outcome, the process
+// rewrites the fence. From then on, the transaction has either committed or never will.
 
 import type { KvClient } from "../../../client.ts";
-import { beginning } from "./schema.ts";
+import { keyPrefix } from "./schema.ts";
 import { QUORUM } from "./transaction.ts";
 
-/** A fence that has expired is written again when a transaction needs it. */
+/** An expired fence is rewritten on demand. */
 const TTL_MS = 24 * 3_600_000;
 
 export class Fences {
   readonly #kv: Promise<KvClient>;
   readonly #process: string;
-  /** By key. */
   readonly #versions = new Map<string, Promise<string>>();
 
   constructor(kv: Promise<KvClient>, process: string) {
@@ -24,18 +22,18 @@ export class Fences {
   }
 
   keyOf(queueKey: string): string {
-    return `${beginning(queueKey)}fence/${this.#process}`;
+    return `${keyPrefix(queueKey)}fence/${this.#process}`;
   }
 
   async version(fence: string): Promise<string> {
     return await (this.#versions.get(fence) ?? this.raise(fence));
   }
 
-  /** Ends all transactions that have checked the fence, and have not happened yet. */
+  /** Aborts every transaction in flight that checks the old version. */
   async raise(fence: string): Promise<string> {
     const raised = this.#write(fence);
     this.#versions.set(fence, raised);
-    raised.catch(() => this.forget(fence));
+    raised.catch(() => this.invalidate(fence));
     return await raised;
   }
 
@@ -44,7 +42,7 @@ export class Fences {
   }
 
   /** @returns whether the key is a fence of this process */
-  forget(key: string): boolean {
+  invalidate(key: string): boolean {
     return this.#versions.delete(key);
   }
 }

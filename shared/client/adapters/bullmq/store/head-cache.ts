@@ -1,50 +1,45 @@
-// The beginning of a list of keys, as this process knows it: the waiting jobs, or the delayed ones.
-// It is read once, and then follows what transactions tell. A claim that was decided with an old
-// line fails, so the line only has to be right most of the time.
+// Caches the head of a sorted job list: the waiting jobs, or the delayed ones.
+//
+// It is loaded by a scan, and then updated from commits. It may be stale: a claim validates the
+// job's record, so a stale entry only costs a retry.
 
-/** Keys that are read at a time. */
 const PAGE_KEYS = 1_000;
 const KEYS_MAX = 10 * PAGE_KEYS;
-/** With fewer keys, the next ones are read before somebody has to wait for them. */
+/** The low-water mark: below it, the cache refills in the background. */
 const KEYS_MIN = PAGE_KEYS / 4;
 
-export class Line {
+export class HeadCache {
   readonly #read: (limit: number) => Promise<readonly string[]>;
-  /** In order. */
   #keys: string[] = [];
-  /** Those before this one are gone. */
+  /** The index of the head. Keys before it have been removed. */
   #start = 0;
-  /** Whether `#keys` goes on to the end of the list. Undefined: nothing was read yet. */
-  #isWhole: boolean | undefined;
+  /** Whether `#keys` reaches the end of the list. Undefined: not loaded. */
+  #isComplete: boolean | undefined;
   #reading: Promise<void> | undefined;
-  /** What has changed while the list was being read. */
-  #meanwhile: (() => void)[] = [];
+  /** Changes that arrive during a load, to be replayed on its result. */
+  #deferred: (() => void)[] = [];
 
   /** @param read Returns the first keys, in order. */
   constructor(read: (limit: number) => Promise<readonly string[]>) {
     this.#read = read;
   }
 
-  /**
-   * Reads the list if little of it is known.
-   * @param wanted Waits until so many keys are known, or all.
-   */
+  /** Refills the cache if it is low. Waits only if it has fewer than `wanted` keys. */
   async load(wanted = 1): Promise<void> {
-    const known = this.#keys.length - this.#start;
-    if (this.#isWhole === true || (this.#isWhole === false && known >= KEYS_MIN)) return;
+    const cached = this.#keys.length - this.#start;
+    if (this.#isComplete === true || (this.#isComplete === false && cached >= KEYS_MIN)) return;
     this.#reading ??= this.#load();
-    if (this.#isWhole === undefined || known < wanted) await this.#reading;
+    if (this.#isComplete === undefined || cached < wanted) await this.#reading;
     else this.#reading.catch(() => {}); // the next load tries again
   }
 
-  /** The next load reads it again. */
-  forget(): void {
+  invalidate(): void {
     this.#keys = [];
     this.#start = 0;
-    this.#isWhole = undefined;
+    this.#isComplete = undefined;
   }
 
-  /** Call `load` before. */
+  /** Call `load` first. */
   *[Symbol.iterator](): Generator<string, void, undefined> {
     for (let at = this.#start; at < this.#keys.length; at++) yield this.#keys[at] as string;
   }
@@ -53,25 +48,24 @@ export class Line {
     return this.#keys[this.#start];
   }
 
-  /** Some of the keys, counted from the first one. */
   slice(from: number, to: number): readonly string[] {
     return this.#keys.slice(this.#start + from, this.#start + to);
   }
 
   add(key: string): void {
-    if (this.#reading) this.#meanwhile.push(() => this.add(key));
+    if (this.#reading) this.#deferred.push(() => this.add(key));
     const last = this.#keys.at(-1);
-    if (this.#isWhole !== true && (last === undefined || key > last)) return;
+    if (this.#isComplete !== true && (last === undefined || key > last)) return;
     const at = this.#find(key);
     if (this.#keys[at] !== key) this.#keys.splice(at, 0, key);
     if (this.#keys.length - this.#start <= KEYS_MAX) return;
     this.#keys = this.#keys.slice(this.#start, this.#start + KEYS_MAX / 2);
     this.#start = 0;
-    this.#isWhole = false;
+    this.#isComplete = false;
   }
 
   remove(key: string): void {
-    if (this.#reading) this.#meanwhile.push(() => this.remove(key));
+    if (this.#reading) this.#deferred.push(() => this.remove(key));
     const at = this.#find(key);
     if (this.#keys[at] !== key) return;
     if (at > this.#start) this.#keys.splice(at, 1);
@@ -90,13 +84,13 @@ export class Line {
     }
     this.#keys = [...keys];
     this.#start = 0;
-    this.#isWhole = keys.length < PAGE_KEYS;
-    const changes = this.#meanwhile;
-    this.#meanwhile = [];
+    this.#isComplete = keys.length < PAGE_KEYS;
+    const changes = this.#deferred;
+    this.#deferred = [];
     for (const change of changes) change();
   }
 
-  /** Where the key is, or would be. */
+  /** Binary search: the key's index, or its insertion point. */
   #find(key: string): number {
     let [low, high] = [this.#start, this.#keys.length];
     while (low < high) {

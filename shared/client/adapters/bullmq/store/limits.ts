@@ -1,14 +1,15 @@
-// What does not fit into keys and transactions is refused before a job is stored, or cut off.
-// Otherwise a job could be accepted that no worker can ever finish.
+// Size limits for queue names, job ids and failure details. What would not fit into a key or a
+// transaction is rejected or truncated up front. Otherwise the queue could accept a job that no
+// worker can ever finish.
 
 import { KvError } from "../../../../errors.ts";
 import { KEY_BYTES_MAX } from "../../../../limits.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
-import { beginning, type JobJson, timePlace } from "./schema.ts";
+import { type JobJson, keyPrefix, timePlace } from "./schema.ts";
 import type { Fields } from "../options.ts";
 
 const QUEUE_BYTES_MAX = 512;
-/** Of the longest place, without its id. */
+/** The longest place, without its job id. */
 const PLACE_BYTES = timePlace("completed", "", 0).length;
 /** A failure is stored in the job, in its event, and in its parent: all in one transaction. */
 const REASON_CHARS_MAX = 10_000;
@@ -24,7 +25,7 @@ export function checkQueue(queueKey: string): void {
 
 /** @throws KvError BAD_REQUEST */
 export function checkJobId(queueKey: string, id: string): void {
-  const most = KEY_BYTES_MAX - utf8Bytes(beginning(queueKey)) - PLACE_BYTES;
+  const most = KEY_BYTES_MAX - utf8Bytes(keyPrefix(queueKey)) - PLACE_BYTES;
   if (utf8Bytes(id) > most)
     throw new KvError(
       "BAD_REQUEST",
@@ -36,7 +37,7 @@ export function shortReason(text: string): string {
   return text.length > REASON_CHARS_MAX ? `${text.slice(0, REASON_CHARS_MAX - 1)}…` : text;
 }
 
-/** What a worker may change when it gives a job back. */
+/** The fields that a worker may update after a failed attempt, truncated. */
 export function failureFields({ failedReason, stacktrace }: Fields = {}): Partial<JobJson> {
   return {
     ...(typeof failedReason === "string" && { failedReason: shortReason(failedReason) }),

@@ -1,23 +1,23 @@
-// What a queue stores. All keys of the queue `mail` begin with `bull:mail~`, so they are in one
-// slot, in the order of the rest:
+// The key layout and record formats of a queue. All keys of the queue `mail` have the partition key
+// `bull:mail`, so they are in one slot, ordered by these sort keys:
 //
-//   job/ID                    the job, and its place: where it waits, or who works on it
-//   wait/PRIORITY/ORDER/ID    waits for a worker
-//   delayed/TIME/ORDER/ID     waits for its time
-//   active/PROCESS            jobs that a process works on, each with its lock. If they are many,
-//                             `active/PROCESS-1` and so on have the later ones
-//   children/TIME/ORDER/ID    waits until its children are finished
+//   job/ID                    the job, and its place
+//   wait/PRIORITY/ORDER/ID    waiting or prioritized
+//   delayed/TIME/ORDER/ID     delayed until TIME
+//   active/PROCESS            the locks of a process's active jobs; overflows into
+//                             `active/PROCESS-1` and so on
+//   children/TIME/ORDER/ID    waiting for its children
 //   completed/TIME/ORDER/ID
 //   failed/TIME/ORDER/ID
-//   event/ORDER/PROCESS       what one transaction did; expires
-//   meta                      settings of the queue
+//   event/ORDER/PROCESS       the events of one transaction; expires
+//   meta                      the queue's metadata
 //
-// A job is in exactly one place. Whatever moves it writes `job/ID` and both places in one
-// transaction.
-// `child/…`, `log/…`, `large/…`, `scheduler/…`, `unique/…`, `next/…`, `metrics/…` and `limit` are
-// described where they are used. `bullmq~bull:mail` says that the queue exists, for the console.
+// A job's place is the key that indexes it by state, and it has exactly one. A state change updates
+// `job/ID` and both places atomically. `child/…`, `log/…`, `large/…`, `scheduler/…`, `unique/…`,
+// `next/…`, `metrics/…` and `limit` are described where they are used. `bullmq~bull:mail` lists the
+// queue for the console.
 
-/** BullMQ's own form of a job. Fields that are not named here are stored as they are. */
+/** BullMQ's serialized job. Fields that are not named here are stored unchanged. */
 export interface JobJson {
   id?: string;
   name: string;
@@ -43,7 +43,7 @@ export interface JobJson {
   deduplicationId?: string;
 }
 
-/** A job as BullMQ reads it. Its types say that all of these are there. */
+/** A job as BullMQ reads it, with the fields that its types require. */
 export type WholeJob = JobJson &
   Required<
     Pick<
@@ -52,7 +52,6 @@ export type WholeJob = JobJson &
     >
   >;
 
-/** Whatever JSON can hold */
 export type Progress = string | boolean | object | number;
 
 export interface JobOptions {
@@ -87,19 +86,19 @@ export interface Parent {
 /** `job/ID` */
 export interface JobRecord {
   readonly job: JobJson;
-  /** Its other key, without the beginning that all keys of the queue share. */
+  /** The job's index key, without the queue's prefix. */
   readonly place: string;
   /** Unfinished children. The keys `child/ID/…` name all children. */
   readonly pending?: number;
-  /** Children that have failed, and let this job fail. */
+  /** Failed children with `failParentOnFailure`. */
   readonly broken?: number;
   readonly hasChildren?: true;
-  /** More children are being added. */
+  /** Children are still being added, so the job must not start yet. */
   readonly isHeld?: true;
   readonly hasLogs?: true;
   /** Lines in `log/ID/…`. Undefined: they have to be counted. */
   readonly logs?: number;
-  /** `large/…` has the data, or the result. */
+  /** Names under `large/`, if the data or the result is not inline. */
   readonly largeData?: string;
   readonly largeResult?: string;
 }
@@ -107,7 +106,7 @@ export interface JobRecord {
 /** `child/PARENT/NODE` */
 export interface Child {
   readonly state: "unprocessed" | "processed" | "ignored" | "failed";
-  /** The result as JSON, or why it has failed */
+  /** The result as JSON, or the failure reason */
   readonly value?: string;
   /** `large/…` in the parent's queue has the result. */
   readonly largeResult?: string;
@@ -117,23 +116,22 @@ export interface Child {
 export type Locks = Readonly<Record<string, Lock>>;
 export interface Lock {
   readonly token: string;
-  /** By the clock of the process. */
+  /** The expiry, by the worker's wall clock. */
   readonly until: number;
 }
 
 /** `meta`, with BullMQ's own names. */
 export type Meta = Readonly<Record<string, string | number>>;
 
-/** How long events are kept. */
 export const EVENT_TTL_MS = 3_600_000;
 
 /** `event/ORDER/PROCESS` */
 export interface EventRecord {
   readonly events: readonly Fields[];
-  /** Keys that were written or deleted, if workers have to know. */
+  /** Written and deleted keys that other processes cache. */
   readonly put?: readonly string[];
   readonly gone?: readonly string[];
-  /** The job, if it is a small one and `put` has no other. An idle worker then need not read it. */
+  /** The job, if it is small and the only entry of `put`. It saves an idle worker a read. */
   readonly job?: JobRecord;
 }
 /** An event as BullMQ reads it: `event` is its name. */
@@ -147,18 +145,18 @@ const ORDER_MAX = 9e15;
 const PRIORITY_DIGITS = 7;
 
 let lastOrder = 0;
-/** Microseconds since 1970. Each is larger than the one before. */
+/** A sequence number: microseconds since 1970, strictly increasing within this process. */
 export function nextOrder(): string {
   lastOrder = Math.max(lastOrder + 1, Date.now() * 1_000);
   return String(lastOrder).padStart(DIGITS, "0");
 }
 
-/** Where `nextOrder` was at this time, in ms since 1970. */
+/** The sequence number for a time in ms since 1970. */
 export function orderAt(timeMs: number): string {
   return String(timeMs * 1_000).padStart(DIGITS, "0");
 }
 
-/** @param isFirst It overtakes all others with this priority. */
+/** @param isFirst LIFO: the job goes ahead of all others with its priority. */
 export function waitPlace(id: string, priority = 0, isFirst = false): string {
   const order = nextOrder();
   const ordered = isFirst ? `0${String(ORDER_MAX - Number(order)).padStart(DIGITS, "0")}` : `1${order}`;
@@ -199,7 +197,7 @@ export interface ListedPlaces {
   readonly from?: string;
 }
 
-/** BullMQ's states, and the beginning of the keys of each. */
+/** The key range of each of BullMQ's states. */
 export const PLACES: Readonly<Record<string, ListedPlaces>> = {
   wait: { prefix: waitPrefix(0) },
   waiting: { prefix: waitPrefix(0) },
@@ -220,7 +218,6 @@ export function childrenPrefix(id: string): string {
   return `child/${encodeURIComponent(id)}/`;
 }
 
-/** A name that no other large value has. */
 export function largeName(process: string): string {
   return `${nextOrder()}-${process}`;
 }
@@ -230,12 +227,11 @@ export function largeKey(name: string): string {
   return `large/${name}`;
 }
 
-/** What keys of the queue `bull:mail` begin with. */
-export function beginning(queueKey: string): string {
+export function keyPrefix(queueKey: string): string {
   return `${queueKey}~`;
 }
 
-/** These keys are in one slot, too, so that one scan lists all queues. */
+/** Listing keys share a partition, so one scan lists all queues. */
 export function listingKey(queueKey: string): string {
   return `bullmq~${queueKey}`;
 }

@@ -1,13 +1,14 @@
-// What a transaction reads and writes, and what this process knows of the keys.
+// The read set and write set of an optimistic transaction (`Tx`), and the cache of versioned values
+// that serves its reads. batcher.ts validates and commits it.
 
 import type { KvClient } from "../../../client.ts";
 import type { Fields } from "./schema.ts";
 
-/** Also if the application's client has another level. */
+/** Overrides the consistency level of the application's client. */
 export const QUORUM = { consistency: "quorum" } as const;
 const CACHED_MAX = 10_000;
 
-export interface Known {
+export interface Versioned {
   /** Null: the key is absent. */
   readonly version: string | null;
   readonly value: unknown;
@@ -16,127 +17,125 @@ export interface Known {
 export interface Write {
   readonly value: unknown;
   readonly ttlMs?: number | undefined;
-  /** The value, if it is an object of this transaction, whose fields change. */
+  /** Same as `value`, if that is this transaction's own copy, which `putField` mutates. */
   readonly fields?: Record<string, unknown>;
 }
 
-const ABSENT: Known = { version: null, value: undefined };
+const ABSENT: Versioned = { version: null, value: undefined };
 
-/** What this process knows of the keys, at least for as long as it works on them. */
-export class Cache {
+/** An approximate LRU cache with two generations. Entries may be stale. */
+export class ReadCache {
   readonly kv: Promise<KvClient>;
-  /** When `#young` is full, it takes the place of `#old`. */
-  #young = new Map<string, Known>();
-  #old = new Map<string, Known>();
+  /** When `#young` is full, it replaces `#old`. */
+  #young = new Map<string, Versioned>();
+  #old = new Map<string, Versioned>();
 
   constructor(kv: Promise<KvClient>) {
     this.kv = kv;
   }
 
-  get(key: string): Known | undefined {
+  get(key: string): Versioned | undefined {
     return this.#young.get(key) ?? this.#old.get(key);
   }
 
-  set(key: string, known: Known): void {
-    this.#young.set(key, known);
+  set(key: string, entry: Versioned): void {
+    this.#young.set(key, entry);
     if (this.#young.size < CACHED_MAX / 2) return;
     this.#old = this.#young;
     this.#young = new Map();
   }
 
-  forget(key: string): void {
+  invalidate(key: string): void {
     this.#young.delete(key);
     this.#old.delete(key);
   }
 
-  async read(key: string): Promise<Known> {
+  async read(key: string): Promise<Versioned> {
     const before = this.get(key);
     const entry = await (await this.kv).get(key, QUORUM);
-    const known = entry ? { version: entry.version, value: entry.json() } : ABSENT;
-    // Another process may have written the key meanwhile, and knows more.
-    if (this.get(key) === before) this.set(key, known);
-    return known;
+    const latest = entry ? { version: entry.version, value: entry.json() } : ABSENT;
+    // A commit may have cached a newer version during the read.
+    if (this.get(key) === before) this.set(key, latest);
+    return latest;
   }
 
-  /** Reads those keys that are not known, all at once. */
   async readMissing(keys: readonly string[]): Promise<void> {
     await Promise.all(keys.filter((key) => !this.get(key)).map((key) => this.read(key)));
   }
 }
 
-/** What the moves of a transaction read and write. Values are JSON, and nobody changes them. */
+/** Shared by the mutations of a batch. Values are JSON, and must be treated as immutable. */
 export class Tx {
   readonly nowMs = Date.now();
-  /** How many moves may share the transaction. */
-  readonly together: number;
-  /** Others have changed the same keys again and again. */
+  readonly batchSize: number;
+  /** The batch has been rerun several times, usually because of conflicts. */
   readonly isContended: boolean;
-  readonly reads = new Map<string, Known>();
+  readonly reads = new Map<string, Versioned>();
   readonly writes = new Map<string, Write>();
   readonly increments = new Map<string, number>();
   readonly events: [queueKey: string, fields: Fields][] = [];
   readonly #places = new Map<string, string[]>();
-  /** Whether something was read that may be old. */
-  isGuess = false;
-  /** What is done when it has happened. */
-  readonly #afterwards: (() => void)[] = [];
-  /** Takes back what the latest move has written, the last one first. */
-  readonly #undo: (() => void)[] = [];
-  /** What only the latest move has read. */
+  /** Whether a read was served from the cache or assumed absent, and so may be stale. */
+  mayBeStale = false;
+  readonly #afterCommit: (() => void)[] = [];
+  /** The undo log since the savepoint. */
+  readonly #undoLog: (() => void)[] = [];
+  /** Keys first read since the savepoint. */
   readonly #newReads: string[] = [];
-  readonly #cache: Cache;
-  readonly #isFresh: boolean;
+  readonly #cache: ReadCache;
+  readonly #skipsCache: boolean;
 
-  /** @param isFresh What is known is not good enough: everything is read. */
-  constructor(cache: Cache, isFresh: boolean, together: number, isContended: boolean) {
+  constructor(cache: ReadCache, skipsCache: boolean, batchSize: number, isContended: boolean) {
     this.isContended = isContended;
     this.#cache = cache;
-    this.#isFresh = isFresh;
-    this.together = together;
+    this.#skipsCache = skipsCache;
+    this.batchSize = batchSize;
   }
 
-  /** Nobody else changes the key before the transaction ends, or the move runs again. */
+  /**
+   * Reads a key into the read set, so that the commit validates it.
+   * @param ifUnknown On a cache miss, assume that the key is absent instead of reading it.
+   */
   async get<Value>(key: string, ifUnknown?: "absent"): Promise<Value | undefined> {
     const write = this.writes.get(key);
     if (write) return write.value as Value | undefined;
-    let known = this.reads.get(key);
-    if (!known) {
-      const cached = this.#isFresh ? undefined : this.#cache.get(key);
-      if (cached) this.isGuess = true;
-      known = cached;
-      if (!known && ifUnknown === "absent" && !this.#isFresh) {
-        this.isGuess = true;
-        known = ABSENT;
+    let entry = this.reads.get(key);
+    if (!entry) {
+      const cached = this.#skipsCache ? undefined : this.#cache.get(key);
+      if (cached) this.mayBeStale = true;
+      entry = cached;
+      if (!entry && ifUnknown === "absent" && !this.#skipsCache) {
+        this.mayBeStale = true;
+        entry = ABSENT;
       }
-      known ??= await this.#cache.read(key);
-      this.reads.set(key, known);
+      entry ??= await this.#cache.read(key);
+      this.reads.set(key, entry);
       this.#newReads.push(key);
     }
-    return known.value as Value | undefined;
+    return entry.value as Value | undefined;
   }
 
-  /** Others may change the key meanwhile. */
+  /** Reads a key without adding it to the read set. */
   async peek<Value>(key: string): Promise<Value | undefined> {
     const write = this.writes.get(key);
     if (write) return write.value as Value | undefined;
     return (this.reads.get(key) ?? this.#cache.get(key) ?? (await this.#cache.read(key))).value as Value | undefined;
   }
 
-  /** Reads a key again that seems to be old. */
+  /** Bypasses the cache for a key that seems stale. */
   async reread<Value>(key: string): Promise<Value | undefined> {
     if (this.writes.has(key)) return await this.get<Value>(key);
-    const known = await this.#cache.read(key);
-    this.reads.set(key, known);
-    return known.value as Value | undefined;
+    const entry = await this.#cache.read(key);
+    this.reads.set(key, entry);
+    return entry.value as Value | undefined;
   }
 
-  /** Reads records that this move or the next ones will need. */
-  async expect(keys: readonly string[]): Promise<void> {
+  async prefetch(keys: readonly string[]): Promise<void> {
     await this.#cache.readMissing(keys);
   }
 
-  /** Where the jobs wait that the next moves try, in order. */
-  placesOf(queueKey: string): string[] {
+  /** The places that the remaining claims of this transaction will try, in order. */
+  candidatesOf(queueKey: string): string[] {
     const places = this.#places.get(queueKey) ?? [];
     this.#places.set(queueKey, places);
     return places;
@@ -150,10 +149,7 @@ export class Tx {
     this.#write(key, { value: undefined });
   }
 
-  /**
-   * Changes one field of an object. Without fields, the key is deleted. @param value Undefined:
-   * removes it.
-   */
+  /** Sets a field, or removes it for undefined. An object without fields is deleted on commit. */
   async putField(key: string, name: string, value: unknown): Promise<void> {
     let own = this.writes.get(key)?.fields;
     if (!own) {
@@ -163,14 +159,14 @@ export class Tx {
     }
     const fields = own;
     const before = fields[name];
-    this.#undo.push(() => setField(fields, name, before));
+    this.#undoLog.push(() => setField(fields, name, before));
     setField(fields, name, value);
   }
 
-  /** Adds one to a counter. Others may add to it meanwhile. */
+  /** A blind increment, which does not conflict with concurrent ones. */
   increment(key: string): void {
     const before = this.increments.get(key) ?? 0;
-    this.#undo.push(() => this.increments.set(key, before));
+    this.#undoLog.push(() => this.increments.set(key, before));
     this.increments.set(key, before + 1);
   }
 
@@ -183,44 +179,40 @@ export class Tx {
     const texts: Record<string, string> = { event };
     for (const name in fields) if (fields[name] !== undefined) texts[name] = String(fields[name]);
     this.events.push([queueKey, texts]);
-    this.#undo.push(() => this.events.pop());
+    this.#undoLog.push(() => this.events.pop());
   }
 
-  afterwards(work: () => void): void {
-    this.#afterwards.push(work);
-    this.#undo.push(() => this.#afterwards.pop());
+  afterCommit(work: () => void): void {
+    this.#afterCommit.push(work);
+    this.#undoLog.push(() => this.#afterCommit.pop());
   }
 
-  happened(): void {
-    for (const work of this.#afterwards) work();
+  committed(): void {
+    for (const work of this.#afterCommit) work();
   }
 
-  /** The next move begins. */
-  keep(): void {
-    this.#undo.length = 0;
+  savepoint(): void {
+    this.#undoLog.length = 0;
     this.#newReads.length = 0;
   }
 
-  /**
-   * Takes back what the latest move has done.
-   * @param withReads If not, what the move has read still has to be there at the end.
-   */
-  undo(withReads: boolean): void {
-    for (const step of this.#undo.toReversed()) step();
+  /** Rolls back to the savepoint. Without `withReads`, the commit still validates the reads. */
+  rollback(withReads: boolean): void {
+    for (const step of this.#undoLog.toReversed()) step();
     if (withReads) for (const key of this.#newReads) this.reads.delete(key);
-    this.keep();
+    this.savepoint();
   }
 
-  hasMoreKeysThan(most: number): boolean {
+  hasMoreKeysThan(max: number): boolean {
     let count = this.reads.size + this.increments.size;
-    if (count + this.writes.size <= most) return false;
+    if (count + this.writes.size <= max) return false;
     for (const key of this.writes.keys()) if (!this.reads.has(key)) count++;
-    return count > most;
+    return count > max;
   }
 
   #write(key: string, write: Write): void {
     const before = this.writes.get(key);
-    this.#undo.push(() => (before ? this.writes.set(key, before) : this.writes.delete(key)));
+    this.#undoLog.push(() => (before ? this.writes.set(key, before) : this.writes.delete(key)));
     this.writes.set(key, write);
   }
 }
