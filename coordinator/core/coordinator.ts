@@ -1,9 +1,9 @@
-// One coordinator process. It either leads the cluster, follows the leader as a standby, or looks
-// for the cluster. While it leads, it serves clients (leader.ts). Otherwise it tells them where the
-// leader is.
+// The state machine of one coordinator process: it leads the cluster, follows the leader as a
+// standby, or searches for the cluster. As the leader it serves clients (leader.ts). Otherwise it
+// redirects them to the leader.
 //
 // This is the pure core of the process. `handle` gets events and the time, and returns effects.
-// Sockets, files and the clock are in server.ts, or simulated in test/simulation.
+// Sockets, files and the clock are in ../server/, or simulated in test/simulation.
 
 import { unreachable } from "../../shared/assert.ts";
 import { type ClusterFile, type ClusterState, confirmersOf } from "../../shared/model/cluster-state.ts";
@@ -32,7 +32,7 @@ import { gauges, type Gauges } from "./requests/status.ts";
 
 export interface CoordinatorOptions extends LeaderOptions {
   readonly clusterFile: ClusterFile | undefined;
-  /** More addresses at which to look for the cluster. */
+  /** More addresses at which to discover the cluster. */
   readonly join: readonly string[];
   readonly voterFile: LocalVoterFile | undefined;
   /** The id of this coordinator's vote if there is no voter file yet: `coordinator:<uuid>`. */
@@ -41,7 +41,6 @@ export interface CoordinatorOptions extends LeaderOptions {
   readonly directory?: string | undefined;
   /** The etcd that elects the leader. Undefined if storage nodes vote. */
   readonly etcd?: EtcdConfig;
-  /** Returns a new UUID. */
   readonly uuid: () => string;
   /** From 0 to below 1. */
   readonly random: () => number;
@@ -56,7 +55,7 @@ export type CoordinatorEvent =
   | { readonly type: "retire" }
   | { readonly type: "line"; readonly client: ClientNumber; readonly line: Readonly<Record<string, unknown>> }
   | { readonly type: "clientGone"; readonly client: ClientNumber }
-  /** A client reads its answers too slowly, or has caught up. */
+  /** Backpressure: a client reads its answers too slowly, or has caught up. */
   | { readonly type: "clientBehind"; readonly client: ClientNumber; readonly behind: boolean }
   | { readonly type: "linkUp" | "linkDown"; readonly address: string; readonly channel: Channel }
   | { readonly type: "linkLine"; readonly address: string; readonly line: Answer }
@@ -97,7 +96,6 @@ export class Coordinator {
   #leader: Leader | undefined;
   #cluster: ClusterId | undefined;
   #knownAddresses: readonly string[];
-  /** Those in the cluster file. */
   #savedAddresses: readonly string[];
   /** Only a coordinator that knows no cluster is `new`. It may create one. */
   #role: CoordinatorRole;
@@ -146,7 +144,7 @@ export class Coordinator {
       send: (client, message) => void this.#effects.push({ type: "answer", client, message }),
       fault: (text) => void this.#effects.push({ type: "fault", text }),
       listClients: (client, id, watches) => void this.#effects.push({ type: "clients", client, id, watches }),
-      notLeading: () => notLeading(this.#news(), this.#otherLeader?.http),
+      notLeading: () => notLeading(this.#roleChange(), this.#otherLeader?.http),
       hello: () => this.#hello(),
       links: this.#links,
       voters: this.#voters,
@@ -203,7 +201,7 @@ export class Coordinator {
     return this.#timers.nextAt;
   }
 
-  /** Handles events and returns effects, which have to be carried out in order. */
+  /** Handles events and returns effects, which have to be executed in order. */
   handle(events: readonly CoordinatorEvent[], now: number): CoordinatorEffect[] {
     this.#timers.advance(now);
     for (const event of events) this.#handleOne(event);
@@ -268,10 +266,10 @@ export class Coordinator {
   #setRole(role: CoordinatorRole): void {
     this.#role = role;
     this.#reportedRole = role;
-    this.#effects.push({ type: "role", ...this.#news() });
+    this.#effects.push({ type: "role", ...this.#roleChange() });
   }
 
-  #news(): RoleChange {
+  #roleChange(): RoleChange {
     const isWaiting = this.#role === "waiting";
     const leader = this.#otherLeader?.address;
     return {
@@ -348,7 +346,7 @@ export class Coordinator {
         voters: this.#voters,
         agreement: this.#agreement,
         dedup: this.#dedup,
-        clientHasRoom: (client) => this.#requests.canReceive(client),
+        clientHasCapacity: (client) => this.#requests.canReceive(client),
         lostLeadership: (epoch, successor) => this.#lostLeadership(epoch, successor),
         startNewEpoch: () => this.#startNewEpoch(),
         accepted: (state) => this.#accepted(state),

@@ -1,5 +1,5 @@
-// Long processes, such as an election or a repair, written as generators. A coroutine stops at
-// `yield* wait(future)` and continues when the future has its value:
+// Deterministic coroutines for long processes, such as an election or a repair. A coroutine stops
+// at `yield* wait(future)` and continues when the future has its value:
 //
 //   const answer = yield* wait(peer.ask(request));
 //
@@ -12,7 +12,7 @@ import type { Timers } from "../../shared/timers.ts";
 export class Future<T> {
   #done = false;
   #value: T | undefined;
-  /** Nearly always one. V8 makes room for 17 when something is added to an empty list. */
+  /** Nearly always one. V8 allocates 17 elements when something is added to an empty list. */
   #listeners: ((value: T) => void)[] | undefined;
 
   get done(): boolean {
@@ -29,7 +29,7 @@ export class Future<T> {
     if (listeners) for (const listener of listeners) listener(value);
   }
 
-  /** Calls back with the value. At once if it is there already. */
+  /** Calls back with the value, synchronously if it is already there. */
   whenDone(listener: (value: T) => void): void {
     if (this.#done) listener(this.#value as T);
     else if (this.#listeners) this.#listeners.push(listener);
@@ -37,7 +37,6 @@ export class Future<T> {
   }
 }
 
-/** A value that is there already. */
 export function resolved<T>(value: T): Future<T> {
   const future = new Future<T>();
   future.resolve(value);
@@ -53,7 +52,6 @@ interface Suspension {
 /** A generator that yields futures and returns T. Call one from another with `yield*`. */
 export type Coroutine<T> = Generator<Suspension, T, unknown>;
 
-/** Waits for the value: `const answer = yield* wait(future)`. */
 export function* wait<T>(future: Future<T>): Coroutine<T> {
   return (yield future) as T;
 }
@@ -126,7 +124,7 @@ export function gather<T>(
   return result;
 }
 
-/** Done after the delay. */
+/** Resolves after the delay. */
 export function sleep(timers: Timers, delayMs: number): Future<void> {
   const result = new Future<void>();
   timers.after(delayMs, () => result.resolve());

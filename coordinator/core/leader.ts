@@ -1,10 +1,9 @@
-// Everything that exists while this coordinator leads one epoch. This file creates the parts and
-// connects them:
+// Creates and connects the components that exist while this coordinator leads one epoch:
 //
-//   - sequencer/ serves reads and writes.
+//   - sequencer/ serves reads and writes, and transactions/ commits those of several keys.
 //   - replicas/ has the connections to the nodes and knows which of them answer.
 //   - rebalance/ moves slots when nodes join or leave.
-//   - repair/ keeps replicas equal and replaces dead nodes.
+//   - repair/ runs anti-entropy and replaces dead nodes.
 //   - election/ sends heartbeats and changes the cluster state.
 //
 // If any node or voter reports a higher epoch, all of it ends, and open requests are answered (C4,
@@ -20,7 +19,7 @@ import type { CoordinatorRole, StatusAnswer } from "../../shared/protocol/client
 import type { NodeId, OwnerId } from "../../shared/model/record.ts";
 import type { Timers } from "../../shared/timers.ts";
 import { Journals } from "./transactions/journals.ts";
-import { TakeOver } from "./transactions/recovery.ts";
+import { TransactionRecovery } from "./transactions/recovery.ts";
 import { type Agreement, type Leadership, StateLog, type WonEpoch } from "./election/agreement.ts";
 import {
   ADOPT_TIMEOUT_MS,
@@ -68,7 +67,9 @@ export interface LeaderOptions {
   /** The size of the leader's cache. 0: no cache. */
   readonly readCacheBytes?: number;
   readonly maintenance?: Partial<Maintenance>;
-  /** Protocol rules that the simulator has switched off, to check that it notices. */
+  /**
+   * Protocol rules that the simulator has switched off, to prove that its checker finds the bug.
+   */
   readonly disabledRules?: ReadonlySet<string>;
 }
 
@@ -89,12 +90,12 @@ export interface LeaderHost extends LeaderOptions {
   readonly accepted: (state: ClusterState) => void;
   /** Outcomes of earlier writes, also from earlier epochs of this process (C8). */
   readonly dedup: DedupTable;
-  /** Whether the client reads its answers fast enough. */
-  readonly clientHasRoom: (client: ClientNumber) => boolean;
+  /** Backpressure: whether the client reads its answers fast enough. */
+  readonly clientHasCapacity: (client: ClientNumber) => boolean;
   readonly notice: (about: NoticeSubject, text: string) => void;
 }
 
-/** What the leader does without being asked, and when. */
+/** The timing of the leader's background maintenance. */
 export interface Maintenance extends ReplacementTimes {
   /** Tombstones are removed at this age (N9). */
   readonly collectAfterMs: number;
@@ -230,7 +231,7 @@ export class Leader {
     return this.#active;
   }
 
-  /** That of this process. */
+  /** The TLS certificate of this process. */
   get certificate(): CertificateReport | undefined {
     return this.#host.certificate?.();
   }
@@ -250,7 +251,7 @@ export class Leader {
     const { epoch, topology } = this;
     run(this.heartbeats.run());
     run(this.#host.agreement.announceLeader(epoch.leading));
-    run(new TakeOver(epoch, this.journals, epoch.slots).run());
+    run(new TransactionRecovery(epoch, this.journals, epoch.slots).run());
     run(detectFailures(epoch, (text) => this.#host.notice("node", text)));
     run(this.antiEntropy.run());
     run(sweepExpired(epoch, this.sequencer));
@@ -330,7 +331,7 @@ export class Leader {
     successor.whenDone((address) => (this.#successor = address));
     this.standbys.handOver(successor);
     yield* wait(gather(timers, [this.#ended], HAND_OVER_MS, () => false));
-    successor.resolve(undefined); // asks nobody from now on
+    successor.resolve(undefined); // no standby is asked from now on
     if (!this.#active && this.#successor !== undefined) return this.#successor;
     this.#successor = undefined;
     this.#handingOver = false;
@@ -338,7 +339,7 @@ export class Leader {
     return new KvError("NO_STANDBY", "the standby did not take over, so this coordinator still leads");
   }
 
-  /** From the first transaction on, every new leader looks for open ones (T7). */
+  /** From the first transaction on, every new leader recovers open ones (T7). */
   *#announceJournals(): Coroutine<KvError | undefined> {
     if (this.state.journals === true) return undefined;
     const outdated = this.standbys.outdated(FORMAT_PURGED);
@@ -364,7 +365,7 @@ export class Leader {
     return peer.up && peer.state(this.#host.timers.now) !== "down";
   }
 
-  /** Asks the node at an address who it is. */
+  /** Reads the identity of the node at an address. */
   identify(address: string): Coroutine<NodeIdentity | KvError> {
     return handshake(this.#host.links, address);
   }

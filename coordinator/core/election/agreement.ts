@@ -1,6 +1,6 @@
-// Where coordinators agree on who leads and what the cluster looks like (C1). There are two
-// implementations: storage nodes that vote (campaign.ts, the default) and an existing etcd
-// (etcd.ts). Both have to pass test/contract/agreement.ts:
+// The consensus interface: how coordinators elect a leader and agree on the cluster state (C1).
+// There are two implementations: storage nodes that vote (campaign.ts, the default) and an existing
+// etcd (etcd.ts). Both have to pass test/contract/agreement.ts:
 //
 //   - An epoch is won at most once, and is higher than every epoch won before.
 //   - The winner gets the newest accepted state. After that, no change of an earlier epoch is
@@ -19,7 +19,7 @@ import type { Ballot, ClusterId, OwnerId } from "../../../shared/model/record.ts
 export interface Agreement {
   /** Where the state is kept, as shown to users. Undefined if storage nodes vote. */
   readonly location: string | undefined;
-  /** Why that place stores no changes at the moment. */
+  /** Why that store accepts no changes at the moment. */
   readonly problem: string | undefined;
   /** Checks that a new cluster may be created here (C0). Returns why not. */
   checkNoCluster(): Coroutine<KvError | undefined>;
@@ -28,13 +28,13 @@ export interface Agreement {
   /** Tries once to win an epoch. */
   campaign(candidate: Candidate, terms: CampaignOptions): Coroutine<CampaignResult>;
   /**
-   * Repeats the change until it is accepted or the leadership ends. After `false` it may still be
+   * Retries the change until it is accepted or the leadership ends. After `false` it may still be
    * accepted by a later leader.
    */
   accept(proposal: Proposal, leading: Leadership): Coroutine<boolean>;
-  /** Keeps telling others that this leader is alive, until the leadership ends. */
+  /** Keeps announcing that this leader is alive, until the leadership ends. */
   announceLeader(leading: Leadership): Coroutine<void>;
-  /** Ends a leadership as planned, so that nobody has to wait for a timeout. */
+  /** Steps down, so that the successor need not wait for a timeout. */
   resign(): Coroutine<void>;
 }
 
@@ -44,7 +44,7 @@ export interface Candidate {
   readonly address: string;
   /** Undefined if this coordinator knows no cluster yet. */
   readonly cluster: ClusterId | undefined;
-  /** Where to look for nodes and other coordinators. These addresses may be outdated. */
+  /** Where to find nodes and other coordinators. These addresses may be outdated. */
   readonly knownAddresses: readonly string[];
 }
 
@@ -56,14 +56,14 @@ export interface CampaignOptions {
   /** Do nothing if a leader is alive (V4). False for a planned hand-over. */
   readonly prevote: boolean;
   /**
-   * The last leader is still connected, but silent, or without a majority (C10). Then a majority
-   * has to say twice that it does not hear that leader: nodes that have just started, or stood
-   * still, will hear it in a moment.
+   * The last leader is still connected, but silent or without a majority (C10). The pre-vote must
+   * then succeed twice: nodes that have just started or were paused may get its heartbeat in a
+   * moment.
    */
   readonly leaderIsSuspect?: boolean;
 }
 
-/** The pause between these two questions. A leader needs less to reach a node that is back. */
+/** The pause between the two pre-votes. A leader needs less to reach a node that is back. */
 export const ASK_AGAIN_MS = 3 * HEARTBEAT_MS;
 
 export type CampaignResult =
@@ -88,7 +88,6 @@ export interface WonEpoch extends AcceptedState {
   readonly epoch: number;
 }
 
-/** A change of the cluster state. */
 export interface Proposal {
   readonly ballot: Ballot;
   /** The newest accepted state, which `next` replaces. */
@@ -102,19 +101,19 @@ export interface Leadership {
   /** Where clients reach this leader. */
   readonly address: string;
   readonly epoch: number;
-  /** Whether it goes on. */
+  /** Whether the leadership still lasts. */
   readonly active: () => boolean;
-  /** Another coordinator has won a higher epoch, so this one has to give up (C10). */
+  /** Another coordinator has won a higher epoch, so this one has to step down (C10). */
   readonly sawHigherEpoch: (epoch: number) => void;
   /** Nothing more can be accepted in this epoch. The leader has to win a new one. */
   readonly startNewEpoch: () => void;
-  /** At this time nobody else had won a higher epoch (C10). */
+  /** At this time no other coordinator had won a higher epoch (C10). */
   readonly confirmed: (at: number) => void;
 }
 
 /**
- * The leader's changes of the cluster state, one at a time (V5). Every change has its own ballot:
- * the epoch and a counter. Nothing acts on a state before it is accepted.
+ * Serializes the leader's changes of the cluster state (V5). Every change has its own ballot: the
+ * epoch and a counter. Nothing acts on a state before it is accepted.
  */
 export class StateLog {
   readonly #agreement: Agreement;
@@ -122,7 +121,7 @@ export class StateLog {
   readonly #accepted: (state: ClusterState) => void;
   #ballot: Ballot;
   #state: ClusterState;
-  /** Done when the last change in the queue is done. */
+  /** Resolves when the last queued change has finished. */
   #turn: Future<void>;
 
   /** @param accepted Called with every accepted state. */
@@ -136,7 +135,6 @@ export class StateLog {
     this.#turn.resolve();
   }
 
-  /** The newest accepted state. */
   get state(): ClusterState {
     return this.#state;
   }

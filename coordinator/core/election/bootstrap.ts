@@ -1,6 +1,6 @@
-// Creates a cluster (C0). The first `addnode` does this, on a node without data. That node becomes
-// the only member, the only voter, and gets every slot. This coordinator leads epoch 1. Later nodes
-// are added by rebalance/topology.ts.
+// Bootstraps a cluster (C0). The first `addnode` does this, on a node without data. That node
+// becomes the only member, the only voter, and gets every slot. This coordinator leads epoch 1.
+// Later nodes are added by rebalance/topology.ts.
 //
 // `handshake` is used for every joining node, the first one and later ones.
 
@@ -17,7 +17,7 @@ import { FIRST_STAMP } from "../replicas/peers.ts";
 import type { Agreement, WonEpoch } from "./agreement.ts";
 
 const INIT_TIMEOUT_MS = 2_000;
-/** For how long the request is repeated if its answer is lost. */
+/** How long the request is retried if its answer is lost. */
 const INIT_MS_MAX = 20_000;
 export const ADOPT_TIMEOUT_MS = 2_000;
 const CONNECT_POLL_MS = 20;
@@ -33,7 +33,6 @@ export interface BootstrapContext {
   readonly address: string;
   /** From 0 to below 1. */
   readonly random: () => number;
-  /** Returns a new UUID. */
   readonly uuid: () => string;
 }
 
@@ -97,7 +96,7 @@ export interface NodeIdentity {
   readonly zone?: string | undefined;
 }
 
-/** Connects to a joining node and asks who it is. Changes nothing. */
+/** Connects to a joining node and reads its identity. Changes nothing. */
 export function* handshake(links: Links, address: string): Coroutine<NodeIdentity | KvError> {
   const { timers } = links;
   const link = links.to(address);

@@ -1,12 +1,12 @@
-// How a coordinator wins an epoch by a vote (C1), as in Paxos or Raft:
+// Elects a leader among the voters, and replicates the cluster state to them (C1), as in Paxos:
 //
 //   1. Discover: ask all known addresses for the newest cluster state. It names the voters.
-//   2. Pre-vote: ask them whether they still hear a leader (V4). If a majority does not, go on.
+//   2. Pre-vote: continue only if a majority of them gets no heartbeats from a leader (V4).
 //   3. Promise: ask them to accept nothing from older epochs any more (V2).
 //   4. Accept: write the newest state to a majority again, with this coordinator as leader (V3).
 //
 // Later changes of the state need step 4 only, at a majority of the old and of the new voters (V5).
-// Voters hear that a leader is alive from its heartbeats (heartbeats.ts).
+// Voters learn that a leader is alive from its heartbeats (heartbeats.ts).
 
 import { assert } from "../../../shared/assert.ts";
 import {
@@ -74,7 +74,7 @@ export class VoterAgreement implements Agreement {
   /** Needs majorities of the old and of the new voters (V5). */
   *accept({ before, next, ballot }: Proposal, leading: Leadership): Coroutine<boolean> {
     const { owner, active, sawHigherEpoch, startNewEpoch } = leading;
-    assert(next.voters.length >= 1, "somebody votes");
+    assert(next.voters.length >= 1, "there is at least one voter");
     // A voter has promised this epoch to another candidate, and will never accept our changes in
     // it.
     let promisedToOther = false;
@@ -117,7 +117,7 @@ export class VoterAgreement implements Agreement {
   }
 
   /**
-   * Gives new voters the current state before they count. A voter without a record cannot promise
+   * Sends new voters the current state before they count. A voter without a record cannot promise
    * anything (V1). Example: B becomes the second voter without one, and the leader dies. Then no
    * majority could be reached. If a new voter does not answer, nothing is changed.
    */
@@ -227,7 +227,7 @@ function* discover(candidate: VoterCandidate, known: Discovery): Coroutine<Set<s
   const named = (): string[] =>
     known.state ? [...known.state.voters, ...known.state.members].map(({ address }) => address) : [];
   const own = candidate.voters.local.inspect();
-  candidate.voters.logs.hear(own["heard"]);
+  candidate.voters.logs.record(own["heard"]);
   learnFrom(candidate, known, own, undefined, answered);
   const unasked = (addresses: readonly string[]): string[] =>
     [...new Set(addresses)].filter((address) => !asked.has(address) && address !== candidate.address);
@@ -327,7 +327,7 @@ function* prevote(
 }
 
 /**
- * Step 3. Repeats the request if a voter reports a newer state, because that may name other voters.
+ * Step 3. Retries the request if a voter reports a newer state, because that may name other voters.
  */
 function* collectPromises(candidate: VoterCandidate, known: Discovery): Coroutine<CampaignResult> {
   const epoch = known.epoch + 1;
@@ -339,7 +339,7 @@ function* collectPromises(candidate: VoterCandidate, known: Discovery): Coroutin
     const asked = open.map((voter) => candidate.voters.prepare(candidate.cluster, voter, vote));
     const missing = votesNeeded(state.voters) - state.voters.filter(({ id }) => promised.has(id)).length;
     const found = new Map<string, Answer>();
-    asked.forEach((answer, index) => answer.whenDone((said) => void found.set((open[index] as Voter).id, said)));
+    asked.forEach((answer, index) => answer.whenDone((result) => void found.set((open[index] as Voter).id, result)));
     yield* wait(
       gather(candidate.timers, asked, VOTE_TIMEOUT_MS, (arrived) => arrived.filter(succeeded).length >= missing),
     );
@@ -383,7 +383,7 @@ function* proposeState(candidate: VoterCandidate, adopted: ClusterState, epoch: 
   return { type: "waiting", missing: state.voters.filter(({ id }) => memberOf(state, id)) };
 }
 
-/** The highest epoch that a voter has promised to somebody else. 0 if there is none. */
+/** The highest epoch that a voter has promised to another candidate. 0 if there is none. */
 function highestPromise(answers: readonly Answer[]): number {
   const refusals = answers.filter((answer) => answer["code"] === "OUT_PROMISED");
   return Math.max(0, ...refusals.map((answer) => Number(answer["promised"] ?? 0)));

@@ -1,14 +1,15 @@
-// What the election needs of an etcd. coordinator/server/etcd/gateway.ts translates these requests to
-// etcd's API, and answers each of them within a limited time.
+// The etcd requests that the election makes, as effects of the pure core.
+// coordinator/server/etcd/gateway.ts translates these requests to etcd's API, and answers each of
+// them within a limited time.
 
 import { Future } from "../coroutine.ts";
 
 export type EtcdRequest =
-  /** Reads all keys at the same moment. */
+  /** Reads all keys atomically. */
   | { readonly op: "read"; readonly keys: readonly string[] }
   /**
-   * Writes all keys if every revision is as expected. Otherwise it writes none and reads
-   * `otherwise`.
+   * Compare-and-set: writes all keys if every revision is as expected. Otherwise it writes none and
+   * reads `otherwise`.
    */
   | {
       readonly op: "change";
@@ -30,12 +31,11 @@ export type EtcdAnswer =
   | { readonly type: "changed"; readonly revision: number }
   /** The answer to `grant` and `keepAlive`. */
   | { readonly type: "lease"; readonly lease: LeaseId }
-  /** The lease has ended. */
   | { readonly type: "leaseOver" }
   | { readonly type: "revoked" }
   /**
    * No answer, or an error, whose text is in the message. The request may or may not have been
-   * carried out.
+   * executed.
    */
   | { readonly type: "silent"; readonly message: string };
 
@@ -72,7 +72,7 @@ export class EtcdCalls {
   readonly #emit: (effect: EtcdEffect) => void;
   readonly #open = new Map<number, { readonly op: EtcdRequest["op"]; readonly future: Future<EtcdAnswer> }>();
   #calls = 0;
-  /** Why a request has failed. Undefined again as soon as etcd has stored something. */
+  /** Why a request has failed. Cleared as soon as etcd has stored something. */
   problem: string | undefined;
 
   constructor(emit: (effect: EtcdEffect) => void) {

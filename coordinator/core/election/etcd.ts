@@ -1,15 +1,15 @@
-// Lets an existing etcd elect the leader, instead of storage nodes (`--state etcd://…`). There are
-// two keys under a prefix. `state` has the cluster state. `leader` names the leader and disappears
-// when its lease ends, 2 s after the leader has died.
+// Elects the leader through an existing etcd, instead of voting storage nodes (`--state etcd://…`).
+// There are two keys under a prefix. `state` has the cluster state. `leader` names the leader and
+// disappears when its lease ends, 2 s after the leader has died.
 //
-// An epoch is won, and the state is changed, by a transaction that requires the revision of `state`
-// that was read before. So two coordinators can never both succeed.
+// Winning an epoch and changing the state are both a compare-and-set on the revision of `state`, so
+// two coordinators can never both succeed.
 //
-// Safety needs only these transactions. The lease just tells others when they may try. They may
-// also try if the leader has lost the storage nodes, and a majority of those does not hear it (V4).
-// If etcd is down, the leader goes on until a storage node refuses its epoch (N2). An etcd that was
-// restored from a backup has lost changes, so candidates also ask the storage nodes which epoch and
-// state they know.
+// Safety needs only that compare-and-set. The lease only signals when other coordinators may
+// campaign. They may also campaign if the leader has lost the storage nodes, and a majority of
+// those gets no heartbeats from it (V4). If etcd is down, the leader continues until a storage node
+// fences its epoch (N2). An etcd that was restored from a backup has lost changes, so candidates
+// also ask the storage nodes which epoch and state they know.
 
 import { type ClusterState, decodeState, encodeState, majority } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, gather, sleep, wait } from "../coroutine.ts";
@@ -51,7 +51,7 @@ export interface EtcdConfig {
 export interface EtcdHost extends EtcdConfig {
   readonly timers: Timers;
   readonly calls: EtcdCalls;
-  /** Asks storage nodes what they know. */
+  /** Queries storage nodes for their epoch and state. */
   readonly voters: Pick<Voters, "inspect" | "prevote" | "addressOf">;
 }
 
@@ -111,7 +111,7 @@ export class EtcdAgreement implements Agreement {
       return waiting(this.#otherCluster(kept.document, cluster));
     // This coordinator listens at its address now, so the leader that had the same address is dead.
     const isOther = leader !== undefined && leader.document.address !== address;
-    if (terms.prevote && isOther && !(terms.leaderIsSuspect === true && (yield* this.#isUnheard(leader, kept))))
+    if (terms.prevote && isOther && !(terms.leaderIsSuspect === true && (yield* this.#isCutOff(leader, kept))))
       return { type: "leaderAlive", address: leader.document.address, epoch: leader.document.epoch };
     const newest = yield* this.#findNewest(candidate, kept.document);
     const lease = yield* this.#ensureLease();
@@ -183,11 +183,8 @@ export class EtcdAgreement implements Agreement {
     return { type: "higherEpoch", epoch: changed.state?.document.ballot[0] ?? 0 };
   }
 
-  /** Whether a majority of the storage nodes answers, and does not hear this leader. */
-  *#isUnheard(
-    { document: { epoch } }: Stored<LeaderDocument>,
-    { document }: Stored<StateDocument>,
-  ): Coroutine<boolean> {
+  /** Whether a majority of the storage nodes answers, and gets no heartbeats from this leader. */
+  *#isCutOff({ document: { epoch } }: Stored<LeaderDocument>, { document }: Stored<StateDocument>): Coroutine<boolean> {
     const { timers, voters } = this.#host;
     const { cluster, members } = decodeState(document.state);
     const isMajority = (answers: readonly Answer[]): boolean =>
@@ -222,15 +219,19 @@ export class EtcdAgreement implements Agreement {
     return { epoch, state: newest.state };
   }
 
-  /** With etcd, nobody votes. */
+  /** With etcd there are no voters. */
   #stateOfNewEpoch({ owner, address }: Candidate, state: ClusterState): ClusterState {
     return { ...state, leader: { owner, address }, voters: [] };
   }
 
-  /** `state` has changed: somebody has won a higher epoch, or etcd was restored from a backup. */
+  /**
+   * `state` has changed: another coordinator has won a higher epoch, or etcd was restored from a
+   * backup.
+   */
   #changeRefused({ state }: Keys, ballot: Ballot, sawHigherEpoch: (epoch: number) => void): void {
     if (state && state.document.ballot[0] > ballot[0]) sawHigherEpoch(state.document.ballot[0]);
-    // etcd was restored. Nobody else can win first, because candidates ask the storage nodes.
+    // etcd was restored. No other coordinator can win first, because candidates ask the storage
+    // nodes.
     else this.#accepted = { ...this.#accepted, revision: state?.revision ?? 0 };
   }
 
@@ -258,9 +259,9 @@ export class EtcdAgreement implements Agreement {
   }
 
   /**
-   * The lease ended, because etcd was down or this process was suspended. If nobody else has won,
-   * this coordinator becomes the leader in etcd again. It also restores the state there if etcd has
-   * lost it.
+   * The lease ended, because etcd was down or this process was suspended. If no other coordinator
+   * has won, this coordinator becomes the leader in etcd again. It also restores the state there if
+   * etcd has lost it.
    */
   *#reclaimLeadership({ owner, address, epoch, sawHigherEpoch }: Leadership, leads: () => boolean): Coroutine<void> {
     const keys = yield* this.#read();
@@ -293,8 +294,8 @@ export class EtcdAgreement implements Agreement {
   }
 
   /**
-   * Writes this text to `state`. If an answer is lost and the request is sent again, the second one
-   * fails because the first one succeeded. So what counts is whether `state` has our text.
+   * Writes this text to `state`. After a lost answer, the retry fails if the first request
+   * succeeded. So what counts is whether `state` has our text.
    */
   *#putState(text: string, expected: readonly Expected[], ...more: readonly Put[]): Coroutine<true | Keys | string> {
     const puts = [{ key: this.#stateKey, value: text }, ...more];

@@ -1,12 +1,12 @@
-// The leader's heartbeats, to every node and voter, every 200 ms. They have three jobs:
+// Sends the leader's heartbeats to every node and voter, every 200 ms. They have three jobs:
 //
-//   - They tell voters that the leader is alive, so that nobody else is elected (V4).
-//   - They tell the leader that it still leads. Without a confirmation by a majority for 800 ms it
-//     holds new operations. After 2 s it refuses them, and sends its standbys to the voters (C10).
+//   - They show voters that the leader is alive, so that they elect no other (V4).
+//   - They renew the leader's lease. After 800 ms without a majority's confirmation, it holds new
+//     operations. After 2 s it refuses them, and sends its standbys to the voters (C10).
 //   - They bring the newest cluster state to nodes that missed it.
 //
 // If etcd elects the leader, a majority of the nodes confirms it instead of voters, or a live lease
-// does. So clients can go on while etcd is down.
+// does. So clients are served while etcd is down.
 
 import { type ClusterState, confirmersOf, type Voter, votesNeeded } from "../../../shared/model/cluster-state.ts";
 import {
@@ -38,10 +38,10 @@ export interface HeartbeatsHost {
   readonly stateLog: StateLog;
   readonly time: LeaderTime;
   readonly leading: Leadership;
-  /** A majority answers again. */
+  /** Called when a majority answers again. */
   readonly resumed: () => void;
   readonly notice: (text: string) => void;
-  /** How many values clients have read from a node itself, since it started. */
+  /** How many values clients have read directly from a node, since it started. */
   readonly clientsRead?: (id: string, values: number) => void;
 }
 
@@ -52,7 +52,7 @@ export class Heartbeats {
   readonly #sendingState = new Set<string>();
   /** A majority has confirmed heartbeats that were sent at this time or later. */
   #confirmedAt: number;
-  /** The same without what etcd says: it may answer while no storage node does. */
+  /** The same without etcd's confirmations: it may answer while no storage node does. */
   #answeredAt: number;
   #paused = false;
 
@@ -99,10 +99,10 @@ export class Heartbeats {
   sendAll(): void {
     const { stateLog, timers, notice } = this.#host;
     const sentAt = timers.now;
-    const stepMs = this.#tellTime((time, clocks) => time.adjust(sentAt, clocks));
+    const stepMs = this.#updateTime((time, clocks) => time.adjust(sentAt, clocks));
     if (stepMs !== 0) notice(`most clocks were ${aheadText(stepMs)}, and keys expire by them now`);
     for (const target of targetsOf(stateLog.state)) {
-      this.#send(target).whenDone((answer) => this.#heard(target, sentAt, answer));
+      this.#send(target).whenDone((answer) => this.#onAnswer(target, sentAt, answer));
     }
   }
 
@@ -114,7 +114,7 @@ export class Heartbeats {
     return voters.heartbeat(target, sign, ANSWER_TIMEOUT_MS);
   }
 
-  #heard(target: Voter, sentAt: number, answer: Answer): void {
+  #onAnswer(target: Voter, sentAt: number, answer: Answer): void {
     const { leading, timers } = this.#host;
     if (!leading.active()) return;
     const { code } = answer;
@@ -125,27 +125,27 @@ export class Heartbeats {
     if (answer["node"] !== undefined && answer["node"] !== target.id) return;
     if (typeof answer["clientReads"] === "number") this.#host.clientsRead?.(target.id, answer["clientReads"]);
     this.#acknowledged.set(target.id, Math.max(sentAt, this.#acknowledged.get(target.id) ?? 0));
-    // A late answer does not tell what its clock shows now.
+    // A late answer says nothing about the node's clock now.
     if (timers.now - sentAt <= LEASE_MS && sentAt >= this.#host.time.sleptAt)
-      this.#tellTime((time, clocks) => time.heard(target.id, answer as unknown as TimeReport, timers.now, clocks));
+      this.#updateTime((time, clocks) => time.heard(target.id, answer as unknown as TimeReport, timers.now, clocks));
     this.#confirm();
     if (compare(answer["ballot"] as Ballot, this.#host.stateLog.ballot) < 0) this.#sendState(target);
   }
 
   /** Operations wait until the time is known. */
-  #tellTime<Told>(tell: (time: LeaderTime, clocks: Clocks) => Told): Told {
+  #updateTime<Result>(update: (time: LeaderTime, clocks: Clocks) => Result): Result {
     const { time, stateLog, resumed, notice } = this.#host;
     const confirmers = confirmersOf(stateLog.state);
     const wasKnown = time.known;
-    const told = tell(time, {
+    const result = update(time, {
       asked: confirmers.map(({ id }) => id),
       needed: votesNeeded(confirmers),
       optional: stateLog.state.voters.length === 0,
     });
-    if (!time.known || wasKnown) return told;
+    if (!time.known || wasKnown) return result;
     if (time.isUnsure) notice(TIME_UNSURE);
     resumed();
-    return told;
+    return result;
   }
 
   #confirm(): void {
@@ -155,7 +155,7 @@ export class Heartbeats {
     this.confirmed(this.#answeredAt);
   }
 
-  /** At this time nobody else had won, according to a majority or to etcd. */
+  /** At this time no other coordinator had won, according to a majority or to etcd. */
   confirmed(at: number): void {
     this.#confirmedAt = Math.max(this.#confirmedAt, at);
     if (!this.#paused || this.#host.timers.now - this.#confirmedAt > LEASE_MS) return;

@@ -1,7 +1,7 @@
-// The third vote in a cluster of two nodes (V5). The coordinator keeps it in a file beside its
-// cluster file and follows the same rules as a voting node (V1–V4). Every answer waits until the
-// record is on disk. If it cannot be written, the vote is refused, and the next request tries to
-// write it again.
+// The coordinator's tie-breaking vote: the third in a cluster of two nodes (V5). The coordinator
+// keeps it in a file beside its cluster file and follows the same rules as a voting node (V1–V4).
+// Every answer waits until the record is on disk. If it cannot be written, the vote is refused, and
+// the next request tries to write it again.
 
 import { FollowedTime } from "../../../shared/model/cluster-time.ts";
 import { Future } from "../coroutine.ts";
@@ -29,7 +29,7 @@ export interface LocalVoterFile {
   readonly cluster: ClusterId;
   /** Missing until this voter has voted. */
   readonly record?: VoterRecord;
-  /** How far the logs of the nodes have got (N11). */
+  /** The high-water marks of the nodes' logs (N11). */
   readonly heard?: readonly LogPosition[];
 }
 
@@ -47,15 +47,15 @@ export class LocalVoter {
   readonly id: string;
   #cluster: ClusterId | undefined;
   #record: VoterRecord | undefined;
-  #heard: readonly LogPosition[];
-  /** Whether the id is on disk. Before that, nobody may count on this voter. */
+  #logPositions: readonly LogPosition[];
+  /** Whether the id is on disk. Before that, it must not join the voter set. */
   #idSaved: boolean;
   readonly #watch = new LeaderWatch();
   readonly #persist: (file: LocalVoterFile, token: number) => void;
   #tokens = 0;
-  /** Running saves by token. The value tells whether the file was written. */
+  /** Running saves by token. The value is whether the file was written. */
   readonly #saving = new Map<number, Future<boolean>>();
-  /** When it is done, all earlier saves are done, too. */
+  /** Resolves only after all earlier saves. */
   #lastSave = new Future<boolean>();
   #failed = false;
 
@@ -64,7 +64,7 @@ export class LocalVoter {
     this.id = id;
     this.#cluster = file?.cluster;
     this.#record = file?.record;
-    this.#heard = file?.heard ?? [];
+    this.#logPositions = file?.heard ?? [];
     this.#idSaved = file !== undefined;
     this.#persist = persist;
     this.#lastSave.resolve(true);
@@ -107,15 +107,15 @@ export class LocalVoter {
       if (sign.epoch < promised) throw new KvError("OUT_PROMISED", `promised to epoch ${promised}`, { promised });
       this.#watch.heard(sign, connection, now);
       this.#time.heard(sign, now);
-      this.#hear(sign.cluster, sign.heard ?? []);
+      this.#recordPositions(sign.cluster, sign.heard ?? []);
       return { status: "ok", ballot: this.#record?.ballot ?? ZERO, promised, ...this.#time.report(now) };
     });
   }
 
-  #hear(cluster: ClusterId, heard: readonly LogPosition[]): void {
-    const news = higherPositions(this.#heard, heard);
-    if (news.length === 0) return;
-    this.#heard = withPositions(this.#heard, news, LOG_POSITIONS_MAX);
+  #recordPositions(cluster: ClusterId, heard: readonly LogPosition[]): void {
+    const higher = higherPositions(this.#logPositions, heard);
+    if (higher.length === 0) return;
+    this.#logPositions = withPositions(this.#logPositions, higher, LOG_POSITIONS_MAX);
     this.#save(cluster, this.#record);
   }
 
@@ -123,7 +123,7 @@ export class LocalVoter {
     this.#watch.connectionClosed(connection, now);
   }
 
-  /** For other coordinators: waits until everything it says is on disk. */
+  /** For other coordinators: waits until everything it reports is on disk. */
   inspection(): Future<Answer> {
     return this.#afterSave(this.inspect());
   }
@@ -139,7 +139,7 @@ export class LocalVoter {
       promised: record?.promised ?? 0,
       ballot: record?.ballot ?? ZERO,
       state: record?.state ?? "",
-      heard: this.#heard,
+      heard: this.#logPositions,
     };
   }
 
@@ -180,9 +180,9 @@ export class LocalVoter {
   /** Every answer depends on the record, even a refusal. So it waits for the last save. */
   #afterSave(answer: Answer): Future<Answer> {
     if (this.#failed && this.#cluster !== undefined && this.#saving.size === 0) this.#save(this.#cluster, this.#record);
-    const told = new Future<Answer>();
-    this.#lastSave.whenDone((durable) => told.resolve(durable ? answer : NOT_SAVED));
-    return told;
+    const reply = new Future<Answer>();
+    this.#lastSave.whenDone((durable) => reply.resolve(durable ? answer : NOT_SAVED));
+    return reply;
   }
 
   #save(cluster: ClusterId, record: VoterRecord | undefined): void {
@@ -191,6 +191,6 @@ export class LocalVoter {
     const token = ++this.#tokens;
     this.#lastSave = new Future();
     this.#saving.set(token, this.#lastSave);
-    this.#persist({ format: 1, seat: this.id, cluster, ...(record && { record }), heard: this.#heard }, token);
+    this.#persist({ format: 1, seat: this.id, cluster, ...(record && { record }), heard: this.#logPositions }, token);
   }
 }

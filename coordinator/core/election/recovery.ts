@@ -1,10 +1,10 @@
 // Plans `./runtime recover --unsafe`, for a cluster that has lost a majority of its voters for
-// good. Nobody can be elected then. The remaining voters get a state in which they are the only
+// good. No leader can be elected then. The remaining voters get a state in which they are the only
 // voters, under an epoch far above every one that they have seen. If the lost voters ever return,
 // all nodes refuse their old epochs (N2).
 //
-// This deletes no data. But a topology change that only the lost voters had accepted is forgotten.
-// This file only computes the plan. cli/recover.ts asks the nodes and carries it out.
+// This deletes no data. But a topology change that only the lost voters had accepted is lost. This
+// file only computes the plan. cli/recover.ts queries the nodes and executes it.
 
 import {
   type ClusterState,
@@ -18,7 +18,7 @@ import { VOTERS_MAX } from "../../../shared/limits.ts";
 import type { InspectResult } from "../../../shared/protocol/node-messages.ts";
 import { type Ballot, compare, type OwnerId } from "../../../shared/model/record.ts";
 
-/** The lost voters may have held elections that nobody else knows of. */
+/** The lost voters may have held elections that the others never saw. */
 const EPOCH_MARGIN = 1_024;
 
 /** A node or coordinator that answered. */
@@ -40,7 +40,7 @@ export interface SlotLosses {
 }
 
 export interface Recovery {
-  /** The newest state that anybody who answered knows. */
+  /** The newest state among the answers. */
   readonly state: ClusterState;
   readonly ballot: Ballot;
   /** A majority of the voters answers. They can elect a leader, and no recovery is needed. */
@@ -48,13 +48,13 @@ export interface Recovery {
   readonly missing: readonly Voter[];
   readonly missingMembers: readonly Member[];
   readonly slots: SlotLosses;
-  /** The new voters. Empty if nobody can vote. Then recovery is impossible. */
+  /** The new voters. Empty if no node can vote. Then recovery is impossible. */
   readonly voters: readonly Voter[];
   /** The epoch of the new state. */
   readonly epoch: number;
 }
 
-/** Returns undefined if nobody knows a state of this cluster. */
+/** Returns undefined if no answer has a state of this cluster. */
 export function planRecovery(cluster: string, answers: readonly RespondingNode[]): Recovery | undefined {
   const witnesses = answers.filter((witness) => witness.cluster === cluster);
   const newest = newestState(witnesses);
@@ -88,11 +88,11 @@ export function recoveredState({ state, voters, epoch }: Recovery, owner: OwnerI
     return voter ? { ...member, address: voter.address } : member;
   };
   const members = state.members.map(located);
-  // Writes may be lost, so watchers have to begin again (W4).
+  // Writes may be lost, so watchers have to resynchronize (W4).
   return { ...state, leader: { ...state.leader, owner }, voters, members, purged: [epoch, 0] };
 }
 
-/** Whether two plans are the same, so that only the plan that the user confirmed is carried out. */
+/** Whether two plans are the same, so that only the plan that the user confirmed is executed. */
 export function isSamePlan(a: Recovery, b: Recovery): boolean {
   const facts = ({ ballot, voters, missing, missingMembers }: Recovery): string =>
     JSON.stringify([ballot, voters, missing, missingMembers.map(({ id }) => id)]);

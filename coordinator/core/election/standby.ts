@@ -1,11 +1,11 @@
-// What a coordinator does while it does not lead (`Standby`), and how a leader knows its standbys
+// Runs a coordinator as a standby, ready for failover (`Standby`), and tracks a leader's standbys
 // (`StandbyList`).
 //
-// A standby looks for the cluster and tries to win an epoch. If a leader is alive, it follows that
-// leader: it sends `follow`, and the answer comes with the next heartbeat, or at once if there is
-// news. When the leader stops answering for 1 to 2 s, closes the connection, hands over, or has lost
-// its majority (C10), the standby tries to win again. It needs no data for that, only addresses,
-// because voters or etcd keep the cluster state.
+// A standby discovers the cluster and tries to win an epoch. If a leader is alive, it follows that
+// leader: it long-polls with `follow`, and the answer comes with the next heartbeat, or at once if
+// the state has changed. When the leader stops answering for 1 to 2 s, closes the connection, hands
+// over, or has lost its majority (C10), the standby tries to win again. It needs no data for that,
+// only addresses, because voters or etcd keep the cluster state.
 
 import { type CertificateReport, parseReport } from "../../../shared/model/certificates.ts";
 import { type ClusterState, decodeState, encodeState, STATE_FORMAT } from "../../../shared/model/cluster-state.ts";
@@ -21,23 +21,23 @@ import type { Epoch } from "../sequencer/epoch.ts";
 import type { AcceptedState, Agreement, CampaignResult, WonEpoch } from "./agreement.ts";
 
 const RETRY_MS = 150;
-/** Every standby waits for a random time between this and twice as much, so that one is first. */
+/** Randomized election timeout, between this and twice as much, so that one standby is first. */
 const LEADER_SILENT_MS_MIN = 1_000;
 /**
- * That doubles for each silent leader in the last minute, up to four times. On a machine with far
- * too much to do, every leader is silent now and then.
+ * That doubles for each silent leader in the last minute, up to a factor of four. On an overloaded
+ * machine, every leader is silent now and then.
  */
 const SILENCE_COUNTS_MS = 60_000;
 const DOUBLINGS_MAX = 2;
-/** If a timeout is this late, our own process stood still, and the leader may have answered. */
+/** If a timeout is this late, our own process was paused, and the leader may have answered. */
 const LATE_MS = 100;
 /**
- * The same if the connection was closed. Voters wait about as long before they support somebody
- * (V4).
+ * The election timeout after the connection has closed. Voters wait about as long before they
+ * support a candidate (V4).
  */
 const DISCONNECTED_MS = 120;
 const POLL_MS = 20;
-/** A standby that has not asked for this long is gone. */
+/** A standby that has not polled for this long is gone. */
 const STANDBY_TIMEOUT_MS = 2_000;
 const STANDBYS_MAX = 64;
 
@@ -50,9 +50,9 @@ export interface OtherLeader {
 }
 
 /**
- * Why this coordinator wants to lead. `vacant`: perhaps nobody leads. `suspect`: the leader is
- * connected, but silent, or it says that it has no majority. `handed over`: the leader asked it to
- * take over. `own`: it leads already and needs a new epoch.
+ * Why this coordinator wants to lead. `vacant`: there may be no leader. `suspect`: the leader is
+ * connected, but silent, or it reports that it has no majority. `handed over`: the leader asked it
+ * to take over. `own`: it leads already and needs a new epoch.
  */
 export type CampaignReason = "vacant" | "suspect" | "handed over" | "own";
 
@@ -67,7 +67,7 @@ export interface StandbyHost {
   /** From 0 to below 1. */
   readonly random: () => number;
   readonly cluster: () => ClusterId | undefined;
-  /** Where to look for the cluster. */
+  /** Addresses at which to discover the cluster. */
   readonly knownAddresses: () => readonly string[];
   readonly stopped: () => boolean;
   readonly following: (leader: OtherLeader) => void;
@@ -82,7 +82,7 @@ export class Standby {
   /** Increases with every start, and only the latest run continues. */
   #generation = 0;
   #newest: AcceptedState | undefined;
-  /** When it last gave up a silent leader. */
+  /** When it recently gave up on silent leaders. */
   #gaveUpAt: readonly number[] = [];
 
   constructor(host: StandbyHost) {
@@ -95,7 +95,7 @@ export class Standby {
   }
 
   /** How long a leader may be silent. */
-  #patienceMs(): number {
+  #electionTimeoutMs(): number {
     const { timers, random } = this.#host;
     const recent = this.#gaveUpAt.filter((at) => timers.now - at < SILENCE_COUNTS_MS);
     return LEADER_SILENT_MS_MIN * 2 ** recent.length * (1 + random());
@@ -151,12 +151,12 @@ export class Standby {
   *#follow(found: OtherLeader): Coroutine<CampaignReason> {
     const { timers, links, random } = this.#host;
     const link = links.to(found.address);
-    const leaderTimeoutMs = this.#patienceMs();
-    let heardAt = timers.now;
+    const leaderTimeoutMs = this.#electionTimeoutMs();
+    let lastSeenAt = timers.now;
     let downSince: number | undefined;
     this.sawEpoch(found.epoch);
     this.#host.following(found);
-    while (!this.#host.stopped() && timers.now - heardAt < leaderTimeoutMs) {
+    while (!this.#host.stopped() && timers.now - lastSeenAt < leaderTimeoutMs) {
       if (!link.isUp("control")) {
         downSince ??= timers.now;
         if (timers.now - downSince > DISCONNECTED_MS * (1 + random())) return "vacant";
@@ -175,18 +175,18 @@ export class Standby {
         ),
       );
       if (answer["status"] === "ok") {
-        heardAt = timers.now;
-        if (this.#processNews(answer as unknown as FollowAnswer)) return "handed over";
+        lastSeenAt = timers.now;
+        if (this.#applyFollowAnswer(answer as unknown as FollowAnswer)) return "handed over";
       } else if (answer["code"] === NO_MAJORITY.code) return "suspect";
       else if (answer["code"] !== "LOST" && answer["code"] !== "NODE_UNREACHABLE") return "vacant"; // no longer the leader
-      else if (timers.now - dueAt > LATE_MS) heardAt = timers.now;
+      else if (timers.now - dueAt > LATE_MS) lastSeenAt = timers.now;
     }
     this.#gaveUpAt = [...this.#gaveUpAt, timers.now].slice(-DOUBLINGS_MAX);
     return "suspect";
   }
 
   /** Returns whether the leader asks this standby to take over. */
-  #processNews({ leader, epoch, ballot, state, http, takeover }: FollowAnswer): boolean {
+  #applyFollowAnswer({ leader, epoch, ballot, state, http, takeover }: FollowAnswer): boolean {
     if (epoch > this.#epochSeen || http !== undefined)
       this.#host.following({ address: leader, epoch, ...(http !== undefined && { http }) });
     this.sawEpoch(epoch);
@@ -198,7 +198,7 @@ export class Standby {
   }
 }
 
-/** The standbys of this leader. Each of them has one request waiting here. */
+/** The standbys of this leader. Each of them has one long poll pending here. */
 export class StandbyList {
   readonly #epoch: Epoch;
   readonly #http: () => string | undefined;
@@ -217,11 +217,11 @@ export class StandbyList {
     this.#hasMajority = hasMajority;
   }
 
-  /** The standby that asked last comes first. */
+  /** The standby that polled last comes first. */
   get addresses(): string[] {
     const { now } = this.#epoch.timers;
-    const present = [...this.#standbys.values()].filter(({ heardAt }) => now - heardAt < STANDBY_TIMEOUT_MS);
-    return present.sort((a, b) => b.heardAt - a.heardAt).map(({ address }) => address);
+    const present = [...this.#standbys.values()].filter(({ lastSeenAt }) => now - lastSeenAt < STANDBY_TIMEOUT_MS);
+    return present.sort((a, b) => b.lastSeenAt - a.lastSeenAt).map(({ address }) => address);
   }
 
   /** What the standby at an address has reported about its TLS certificate. */
@@ -235,7 +235,7 @@ export class StandbyList {
    */
   outdated(format: number): string | undefined {
     const { now } = this.#epoch.timers;
-    const isPresent = ({ heardAt }: StandbyEntry): boolean => now - heardAt < STANDBY_TIMEOUT_MS;
+    const isPresent = ({ lastSeenAt }: StandbyEntry): boolean => now - lastSeenAt < STANDBY_TIMEOUT_MS;
     return [...this.#standbys.values()].find((standby) => isPresent(standby) && standby.stateFormat < format)?.address;
   }
 
@@ -244,13 +244,13 @@ export class StandbyList {
     const { owner, address, ballot, stateFormat = 2, certificate } = request;
     const { timers } = this.#epoch;
     const standby = this.#find(owner, address, stateFormat);
-    if (!standby) return reply(this.#news(ballot, false));
+    if (!standby) return reply(this.#followAnswer(ballot, false));
     standby.certificate = parseReport(certificate);
     standby.answer?.(false);
     const answer = (takeover: boolean): void => {
       timer.cancel();
       standby.answer = undefined;
-      reply(takeover || this.#hasMajority() ? this.#news(ballot, takeover) : errorAnswer(NO_MAJORITY));
+      reply(takeover || this.#hasMajority() ? this.#followAnswer(ballot, takeover) : errorAnswer(NO_MAJORITY));
     };
     const behind = compare(ballot, this.#epoch.stateLog.ballot) < 0;
     const timer = timers.after(behind ? 0 : timers.untilBeat(HEARTBEAT_MS), () => answer(false));
@@ -259,8 +259,8 @@ export class StandbyList {
   }
 
   /**
-   * Asks one standby to take over: now, or when the next one asks for news.
-   * @param successor Gets its address. If it gets something else before, nobody is asked.
+   * Asks one standby to take over: now, or when the next one polls.
+   * @param successor Resolves to its address. If it is resolved before that, no standby is asked.
    */
   handOver(successor: Future<string | undefined>): void {
     this.#successor = successor;
@@ -275,17 +275,18 @@ export class StandbyList {
 
   #find(owner: OwnerId, address: string, stateFormat: number): StandbyEntry | undefined {
     const { now } = this.#epoch.timers;
-    for (const [id, { heardAt }] of this.#standbys) if (now - heardAt > STANDBY_TIMEOUT_MS) this.#standbys.delete(id);
+    for (const [id, { lastSeenAt }] of this.#standbys)
+      if (now - lastSeenAt > STANDBY_TIMEOUT_MS) this.#standbys.delete(id);
     const known = this.#standbys.get(owner);
     if (!known && this.#standbys.size >= STANDBYS_MAX) return undefined;
-    const standby: StandbyEntry = known ?? { owner, address, stateFormat, heardAt: now, answer: undefined };
+    const standby: StandbyEntry = known ?? { owner, address, stateFormat, lastSeenAt: now, answer: undefined };
     standby.address = address;
-    standby.heardAt = now;
+    standby.lastSeenAt = now;
     this.#standbys.set(owner, standby);
     return standby;
   }
 
-  #news(known: Ballot, takeover: boolean): Omit<FollowAnswer, "id"> {
+  #followAnswer(known: Ballot, takeover: boolean): Omit<FollowAnswer, "id"> {
     const { epoch, owner, address } = this.#epoch.leading;
     const { ballot, state } = this.#epoch.stateLog;
     const http = this.#http();
@@ -308,7 +309,7 @@ interface StandbyEntry {
   readonly owner: OwnerId;
   address: string;
   readonly stateFormat: number;
-  heardAt: number;
+  lastSeenAt: number;
   certificate?: CertificateReport | undefined;
   /** Answers its waiting request. */
   answer: ((takeover: boolean) => void) | undefined;

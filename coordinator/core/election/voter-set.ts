@@ -1,6 +1,6 @@
-// Decides who votes for leaders (V5). One node votes alone. Two nodes vote together with a record
-// that the coordinator keeps beside its cluster file, so that any one of the three may fail. With
-// three or four nodes, three of them vote. With five or more, five.
+// Chooses the voters, and plans changes of their set (V5). One node votes alone. Two nodes vote
+// together with a record that the coordinator keeps beside its cluster file, so that any one of the
+// three may fail. With three or four nodes, three of them vote. With five or more, five.
 //
 // If nodes have zones, the voters are in different ones, as far as possible (M8).
 //

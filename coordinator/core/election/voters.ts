@@ -3,7 +3,7 @@
 // wins over the one in the cluster state.
 //
 // An answer counts as a refusal if it comes from an old copy of the voter's data, because that has
-// forgotten promises (N11).
+// lost promises (N11).
 
 import { type ClusterState, encodeState, type Voter } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
@@ -22,12 +22,12 @@ const KNOWN_ADDRESSES_MAX = 64;
 
 export class Voters {
   readonly local: LocalVoter;
-  /** How far the logs of all nodes have got. */
+  /** The high-water marks of all nodes' logs. */
   readonly logs: LogPositions;
   readonly #links: Links;
   /** Where each voter was last found. */
   readonly #addresses = new Map<string, string>();
-  /** Addresses that nodes reported while nobody led. */
+  /** Addresses that nodes reported while there was no leader. */
   readonly #hints = new Set<string>();
   readonly #oldCopies = new Set<string>();
 
@@ -58,7 +58,7 @@ export class Voters {
 
   inspect(address: string): Future<Answer> {
     const answer = this.#callWhenConnected(address, { op: "inspect" });
-    answer.whenDone(({ heard }) => this.logs.hear(heard));
+    answer.whenDone(({ heard }) => this.logs.record(heard));
     return answer;
   }
 
@@ -78,12 +78,12 @@ export class Voters {
   heartbeat(target: Voter, sign: Omit<NodeRequestOf<"heartbeat">, "id" | "op">, timeoutMs: number): Future<Answer> {
     const { now } = this.#links.timers;
     const { changes } = this.logs;
-    const heard = this.logs.newsFor(target.id, now);
+    const heard = this.logs.updatesFor(target.id, now);
     const answer = this.#heartbeat(target, { ...sign, ...(heard && { heard }) }, timeoutMs);
     answer.whenDone(({ status, node, log }) => {
       if (status !== "ok" || (node !== undefined && node !== target.id)) return this.logs.lost(target.id);
-      this.logs.hear([log]);
-      if (heard) this.logs.told(target.id, changes);
+      this.logs.record([log]);
+      if (heard) this.logs.acknowledged(target.id, changes);
     });
     return answer;
   }
@@ -112,7 +112,7 @@ export class Voters {
     return checked;
   }
 
-  /** Brings a node the newest accepted state. */
+  /** Sends a node the newest accepted state. */
   sendState(target: Voter, state: ClusterState, ballot: Ballot, timeoutMs: number): Future<Answer> {
     const link = this.#links.to(this.addressOf(target));
     const message = { op: "learn", cluster: state.cluster, ballot, state: encodeState(state) };

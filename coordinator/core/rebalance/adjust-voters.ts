@@ -1,4 +1,4 @@
-// Makes the voter set fit the nodes: when a topology operation ends, and whenever a voter is
+// Adjusts the voter set to the nodes: when a topology operation ends, and whenever a voter is
 // missing.
 
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
@@ -6,7 +6,8 @@ import { nextVoters, type VoterConditions } from "../election/voter-set.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
 
 /**
- * A removed node must not keep its vote. How often to look whether the others can agree on that.
+ * A removed node must not keep its vote. This is how often to check whether the others can agree on
+ * that.
  */
 const RETRY_MS = 2_000;
 

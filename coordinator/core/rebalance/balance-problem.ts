@@ -1,6 +1,6 @@
-// Nodes get shares of the slots, whatever these hold, and a slot is never divided. So one first
-// part with much data can fill the nodes that have it, while others are nearly empty. `status` says
-// so before it hurts.
+// Detects an oversized partition, for a warning in `status`. Nodes get shares of the slots
+// regardless of their size, and a slot is never split. So one large partition can fill the nodes
+// that hold it, while others are nearly empty.
 
 import { type Coroutine, wait } from "../coroutine.ts";
 import { firstPartOf } from "../../../shared/model/hash.ts";
@@ -15,7 +15,7 @@ const BYTES_MIN = 64 * 1024 * 1024;
 /** After this time, `status` does without the name. */
 const NAME_TIMEOUT_MS = 300;
 
-/** @param answers What the nodes answer to `stats`. Older ones do not tell their largest slot. */
+/** @param answers What the nodes answer to `stats`. Older ones do not report their largest slot. */
 export function* balanceProblem(
   { peers, slots }: Pick<Epoch, "peers" | "slots">,
   answers: NodeAnswers,
@@ -31,10 +31,10 @@ export function* balanceProblem(
   const stamp = slots[slot]?.stamp ?? [0, 0];
   const op = { op: "list", slots: [slot], stamps: [stamp], limit: PAGE_KEYS_UNDER_LOAD } as const;
   const listed = yield* wait(peers.ask(node, op, NAME_TIMEOUT_MS));
-  // Nearly all keys of such a slot have the same first part.
+  // Nearly all keys of such a slot have the same partition key.
   const key = (listed as Partial<ListResult>).entries?.at(-1)?.[1];
   const part = key === undefined ? undefined : firstPartOf(key);
   const what = part === undefined ? `slot ${slot}` : `${part}~`;
-  const advice = part === undefined ? "" : ": choose longer first parts";
-  return `${what} has ${Math.round(100 * share)} % of the data of ${node}, and is never divided${advice}`;
+  const advice = part === undefined ? "" : ": choose longer partition keys";
+  return `${what} has ${Math.round(100 * share)} % of the data of ${node}, and is never split${advice}`;
 }

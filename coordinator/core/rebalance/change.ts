@@ -1,6 +1,6 @@
-// What a topology operation (addnode, removenode, setreplica, replace) does to the cluster state:
-// why it may be refused, how the state changes when it begins and ends, and which slots it moves.
-// These are pure functions. topology.ts decides when they run.
+// Defines what a topology operation (addnode, removenode, setreplica, replace) does to the cluster
+// state: why it may be refused, how the state changes when it begins and ends, and which slots it
+// moves. These are pure functions. topology.ts decides when they run.
 
 import {
   type ClusterState,
@@ -56,7 +56,7 @@ export function whyNotYet({ members }: ClusterState, { change, begun }: Topology
   return "all other nodes are being removed already. Add a node first";
 }
 
-/** Why no operation can join the queue. Undefined if there is room. */
+/** Why no operation can join the queue. Undefined if the queue has capacity. */
 export function checkQueue({ operations: { length } }: ClusterState): KvError | undefined {
   if (length < TOPOLOGY_OPERATIONS_MAX) return undefined;
   const text = `${length} operations are waiting already. Try again when some have finished`;
@@ -85,7 +85,7 @@ export function noSuchNode(state: ClusterState, id: string): KvError {
   );
 }
 
-/** What a node has told about itself. A plan does not know the incarnation. */
+/** What a node has reported about itself. A plan does not know the incarnation. */
 export type NewNode = Pick<Member, "incarnation" | "zone">;
 const UNKNOWN_NODE: NewNode = { incarnation: "" as Incarnation };
 
@@ -102,8 +102,8 @@ export function beginChange(
   if (change.op === "setreplica") return { ...state, rf: change.rf, operations };
   if (change.op === "zones") {
     const zoned = ({ id: node, zone }: Member): Pick<Member, "zone"> => {
-      const told = change.zones[node] ?? zone;
-      return told === undefined ? {} : { zone: told };
+      const reported = change.zones[node] ?? zone;
+      return reported === undefined ? {} : { zone: reported };
     };
     return { ...state, members: state.members.map((member) => ({ ...member, ...zoned(member) })), operations };
   }
@@ -129,7 +129,7 @@ function stateDuring(
   if (change.op === "replace" && change.as !== "up") return change.as;
   const isRemoval = ({ op, node }: { readonly op: string; readonly node?: string }): boolean =>
     op === "removenode" && node === change.node;
-  // A node that is back goes on leaving, if its removal has begun.
+  // A node that is back resumes draining, if its removal has begun.
   return isRemoval(change) || operations.some((other) => other.begun && isRemoval(other.change)) ? "draining" : "up";
 }
 
@@ -178,10 +178,10 @@ export function allMoves(state: ClusterState): Move[] {
 }
 
 /**
- * The moves that belong to an operation. When the leader goes on without a dead node, these are only
- * the slots that leave the node. Other moves may need that very node, and the operation would wait
- * for it. When other nodes replace it, slots that lack a copy get one, too: they may have moved while
- * it was away, and have kept its place free.
+ * The moves that belong to an operation. When the leader continues without a dead node, these are
+ * only the slots that leave the node. Other moves may need that very node, and the operation would
+ * wait for it. When other nodes replace it, slots that lack a copy get one, too: they may have
+ * moved while it was away, and have kept its place free.
  */
 export function movesForChange(state: ClusterState, change: OperationChange): Move[] {
   const moves = allMoves(state);

@@ -49,7 +49,7 @@ export function keyCountOf(held: Iterable<SlotDigest>): number {
  * Asks for all slots, group by group, and for the parts of large ones. A node that does not answer
  * is not asked again.
  * @param holders The nodes to ask for each slot.
- * @param throttle Undefined if somebody is waiting for the result: then there are no pauses.
+ * @param throttle Undefined if a client is waiting for the result: then there are no pauses.
  */
 export function* refreshDigests(
   epoch: Epoch,
@@ -126,7 +126,7 @@ function sumOf(numbers: readonly number[]): number {
   return numbers.reduce((sum, number) => sum + number, 0);
 }
 
-/** Digests that are on their way. */
+/** Digests that were requested and may not have arrived yet. */
 export class PendingDigests {
   readonly #migration: Migration;
   readonly #asked: { readonly id: NodeId; readonly slots: readonly number[]; readonly answer: Future<OpResult> }[] = [];

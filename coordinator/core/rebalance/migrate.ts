@@ -1,4 +1,4 @@
-// Moves a batch of slots to new members, while clients go on reading and writing. `addnode`,
+// Moves a batch of slots to new members, online: clients keep reading and writing. `addnode`,
 // `removenode`, `setreplica` and the replacement of a dead node all use this. Example: slot 7 moves
 // from A and B to B and C.
 //
@@ -7,10 +7,10 @@
 //   2. Hold and seal (seal.ts): new operations on the slot wait. A and B refuse older requests.
 //   3. Reconcile (reconcile.ts): C gets exactly what the sealed members have.
 //   4. Commit: B and C are written to the cluster state as the slot's members.
-//   5. Install: B and C serve the slot, A deletes it, and the waiting operations go on.
+//   5. Install: B and C serve the slot, A deletes it, and the waiting operations resume.
 //
 // Steps 2 to 5 usually take milliseconds. Until the commit everything can be undone, and then the
-// old members go on. `handOver` and `undo` release the held slots.
+// old members keep the slot. `handOver` and `undo` release the held slots.
 
 import { assertState, type ClusterState, encodeState, FORMAT_PURGED } from "../../../shared/model/cluster-state.ts";
 import { all, type Coroutine, type Future, run, wait } from "../coroutine.ts";
@@ -121,7 +121,7 @@ function* handOver(
   if (!(yield* commit(part))) return undefined;
   const installed = run(install(part));
   // The install requests are on their way. Later requests to the same node arrive after them, so
-  // operations may go on before the nodes have answered.
+  // operations may resume before the nodes have answered.
   for (const { slot } of changes) epoch.slot(slot).reopen();
   return { holdMs: epoch.timers.now - heldSince, installed };
 }
@@ -130,7 +130,7 @@ function* handOver(
  * Writes the new members to the cluster state (M4). Returns false if the leadership ended first.
  */
 function* commit({ epoch, changes, stamp, rewrites, applyPlacements }: Migration): Coroutine<boolean> {
-  // If copies are given up, keys may be gone without a delete. Watchers have to begin again (W4).
+  // If copies are given up, keys may be gone without a delete. Watchers have to resynchronize (W4).
   const losesCopies = changes.some(({ slot, old }) => old.length < epoch.slot(slot).members.length);
   const purged = losesCopies && epoch.everyCoordinatorReads(FORMAT_PURGED) ? epoch.nextVersion() : undefined;
   const change = purged ? (state: ClusterState) => ({ ...applyPlacements(state), purged }) : applyPlacements;
@@ -145,14 +145,15 @@ function* commit({ epoch, changes, stamp, rewrites, applyPlacements }: Migration
   // What reconcile.ts wrote is now on a quorum of the new members.
   for (const write of rewrites) {
     const { slot, key, version } = write;
-    if (epoch.slot(slot).inDoubt.stored(key, version)) epoch.announce(write);
+    if (epoch.slot(slot).inDoubt.stored(key, version)) epoch.publish(write);
   }
   return true;
 }
 
 /**
- * Tells the new members to serve the slots and the removed ones to delete them (M5). If a node does
- * not confirm, `syncRoles` compares its slots with the cluster state and repeats what is missing.
+ * Orders the new members to serve the slots and the removed ones to delete them (M5). If a node
+ * does not confirm, `syncRoles` compares its slots with the cluster state and repeats what is
+ * missing.
  */
 function* install(migration: Migration): Coroutine<void> {
   const { epoch, changes } = migration;
@@ -181,7 +182,8 @@ function* dropAt({ epoch, stamp }: Migration, peer: Peer, slots: readonly number
 }
 
 /**
- * Before the commit: the old members go on under a new stamp, and the new ones drop their copies.
+ * Rolls back before the commit: the old members continue under a new stamp, and the new ones drop
+ * their copies.
  */
 function undo({ epoch, changes }: Migration): void {
   const fresh = epoch.nextStamp();

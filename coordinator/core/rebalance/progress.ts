@@ -1,4 +1,4 @@
-// What operators see of a topology operation: its command, and how far it has got.
+// Tracks the progress of a topology operation, and formats it for operators.
 
 import type { TopologyOperation } from "../../../shared/model/cluster-state.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";

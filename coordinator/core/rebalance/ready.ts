@@ -1,6 +1,6 @@
-// Which slots can move now. A slot stays where it is while too many of its members are down,
-// because one of those may have the only copy of the latest write (M2). It holds up no other slot
-// (M7).
+// Decides which slots can move now. A slot stays where it is while too many of its members are
+// down, because one of those may have the only copy of the latest write (M2). It blocks no other
+// slot (M7).
 
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
@@ -12,7 +12,7 @@ export interface SortedMoves {
   readonly ready: readonly Move[];
   /** Nodes that other slots wait for. */
   readonly silent: ReadonlySet<NodeId>;
-  /** Slots that have too few copies left. They need these nodes, or somebody who gives them up. */
+  /** Slots that have too few copies left. They need these nodes, or a forced removal of them. */
   readonly lost: LostSlots;
 }
 

@@ -2,7 +2,7 @@
 // differ are compared key by key, and only where they differ (replicas/range-digests.ts):
 //
 //   - Members have different versions of a key: write the highest value again, under a new version,
-//     to the whole new set. Nobody knows whether it was acknowledged, so now a quorum has it.
+//     to the whole new set. It may have been acknowledged, so a quorum must have it.
 //   - No sealed member has the key: the new members remove it.
 //
 // A value that is written again stays "in doubt" (C5) until the migration commits.

@@ -1,6 +1,6 @@
-// Keeps one slot that cannot move, for whatever reason, from holding up others. A batch is moved as
-// a whole. If that fails, its slots are tried again after all others, in batches of half the size.
-// So after some attempts the slot is alone.
+// Bisects failed batches, so that one slot that cannot move does not block others. A batch is moved
+// as a whole. If that fails, its slots are tried again after all others, in batches of half the
+// size. So after some attempts the slot is alone.
 
 import type { Move } from "./steps.ts";
 

@@ -1,5 +1,5 @@
-// How many keys each slot holds. Storage nodes count their keys with every write, so they answer at
-// once, however many they have.
+// Collects the size of each slot from the nodes. Storage nodes count their keys with every write,
+// so they answer at once, however many they have.
 
 import { all, type Coroutine, wait } from "../coroutine.ts";
 import type { SlotSizeRow } from "../../../shared/protocol/node-messages.ts";
@@ -34,8 +34,8 @@ export interface SlotSizes {
 }
 
 /**
- * The size of each slot, from the replica in the middle if they differ. So a single one that has
- * missed puts or deletes does not count. Of two replicas, the one with more keys counts.
+ * The size of each slot, from the median replica if they differ. So a single one that has missed
+ * puts or deletes does not count. Of two replicas, the one with more keys counts.
  */
 export function slotSizes({ peers, slots }: Pick<Epoch, "peers" | "slots">, answers: NodeAnswers): SlotSizes {
   const sizesOf = new Map([...answers].map(([node, answer]) => [node, sizesIn(answer)]));

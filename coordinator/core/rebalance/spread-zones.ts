@@ -1,8 +1,8 @@
-// Writes down where nodes stand, and moves copies into different zones (M8).
+// Records the zones of nodes in the cluster state, and moves copies into different zones (M8).
 //
-// A node tells its zone whenever the leader greets it. Nothing happens until all nodes have one,
-// and until every coordinator can read zones in the cluster state. So a rolling restart moves data
-// once, after its last node. A node that comes back without a zone keeps the one that it had.
+// A node reports its zone in every handshake. Nothing happens until all nodes have one, and until
+// every coordinator can read zones in the cluster state. So a rolling restart moves data once,
+// after its last node. A node that comes back without a zone keeps the one that it had.
 
 import { type ClusterState, type Member, STATE_FORMAT } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
@@ -13,7 +13,7 @@ import { hasZones } from "../ring/zone-report.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
 import type { Topology } from "./topology.ts";
 
-/** By the first look, a new leader has heard of its standbys. */
+/** By the first check, a new leader knows its standbys. */
 const CHECK_MS = 2_000;
 
 /** Runs until the leadership ends. */
@@ -36,21 +36,22 @@ export function* followZones(epoch: Epoch, topology: Topology): Coroutine<void> 
 function newZones(epoch: Epoch): ZonesChange | undefined {
   const { members, operations } = epoch.state;
   if (operations.some(({ change }) => change.op === "zones") || nodesWithoutZone(epoch).length > 0) return undefined;
-  const changed = members.filter((member) => toldZone(epoch, member) !== member.zone);
-  const zones = Object.fromEntries(changed.map((member) => [member.id, toldZone(epoch, member) ?? ""]));
+  const changed = members.filter((member) => reportedZone(epoch, member) !== member.zone);
+  const zones = Object.fromEntries(changed.map((member) => [member.id, reportedZone(epoch, member) ?? ""]));
   return changed.length > 0 ? { op: "zones", zones } : undefined;
 }
 
-function toldZone({ peers }: Pick<Epoch, "peers">, { id, zone }: Member): string | undefined {
+function reportedZone({ peers }: Pick<Epoch, "peers">, { id, zone }: Member): string | undefined {
   return peers.get(id)?.zone ?? zone;
 }
 
 function nodesWithoutZone(epoch: Epoch): NodeId[] {
-  return epoch.state.members.filter((member) => toldZone(epoch, member) === undefined).map(({ id }) => id);
+  return epoch.state.members.filter((member) => reportedZone(epoch, member) === undefined).map(({ id }) => id);
 }
 
 /**
- * Why the zones that some nodes have told do not count yet. Undefined: they do, or there are none.
+ * Why the zones that some nodes have reported do not count yet. Undefined: they do, or there are
+ * none.
  */
 export function whyZonesWait(epoch: Epoch): string | undefined {
   const { members } = epoch.state;

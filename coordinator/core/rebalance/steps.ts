@@ -1,8 +1,8 @@
-// What the steps of a migration share. A migration moves a batch of slots to new members, under one
-// stamp. migrate.ts runs its steps in order. This file has the data that they work on, and sends
-// one request to many nodes, for many slots at once.
+// The data and helpers that the steps of a migration share. A migration moves a batch of slots to
+// new members, under one stamp. migrate.ts runs its steps in order. This file has the data that
+// they work on, and sends one request to many nodes, for many slots at once.
 //
-// A step that cannot go on throws `Abort`. migrate.ts then undoes the migration, and topology.ts
+// A step that cannot continue throws `Abort`. migrate.ts then undoes the migration, and topology.ts
 // tries again later.
 
 import { type ClusterState, type Placement, sealQuorum, withPlacements } from "../../../shared/model/cluster-state.ts";
@@ -21,7 +21,7 @@ export interface Move {
   readonly members: readonly NodeId[];
 }
 
-/** The migration cannot go on now. The message says why, and operators see it in `ops`. */
+/** The migration cannot continue now. The message says why, and operators see it in `ops`. */
 export class Abort extends Error {}
 
 export interface Migration {
@@ -37,10 +37,9 @@ export interface Migration {
   readonly applyPlacements: (state: ClusterState) => ClusterState;
 }
 
-/** What changes for one slot. */
 export interface SlotChange {
   readonly slot: number;
-  /** The present members, without those that are given up. */
+  /** The current members, without those that are given up. */
   readonly old: readonly NodeId[];
   /** How many of the old members have to be sealed. */
   readonly sealsNeeded: number;
@@ -51,9 +50,9 @@ export interface SlotChange {
 }
 
 /**
- * @param givenUp Dead nodes whose copies the operator gives up. The slots go on with the copies
- * that are left. Each of those may be the only one with the latest write, so none of them is left
- * out.
+ * @param givenUp Dead nodes whose copies the operator gives up. The slots continue with the copies
+ *   that are left. Each of those may be the only one with the latest write, so none of them is left
+ *   out.
  */
 export function newMigration(
   epoch: Epoch,
@@ -94,7 +93,6 @@ function placementChange(changes: readonly SlotChange[], stamp: Stamp): Migratio
   };
 }
 
-/** Groups slots by node. */
 export function byNode(
   changes: readonly SlotChange[],
   nodesOf: (change: SlotChange) => readonly NodeId[],
@@ -137,7 +135,6 @@ export function* checkTaken(
   });
 }
 
-/** An operation for one node. */
 export interface NodeRequest {
   readonly node: NodeId;
   readonly op: DataOp;

@@ -55,23 +55,26 @@ export interface TopologyHost {
 }
 
 /** Called whenever an operation makes progress, and once with `done` when it ends. */
-export type Watcher = (status: OperationStatus, end: { readonly done: boolean; readonly error?: KvError }) => void;
+export type ProgressListener = (
+  status: OperationStatus,
+  end: { readonly done: boolean; readonly error?: KvError },
+) => void;
 
 export class Topology {
   readonly #epoch: Epoch;
   readonly #host: TopologyHost;
   readonly #progress = new Map<string, OperationProgress>();
-  readonly #watchers = new Map<string, Set<Watcher>>();
+  readonly #listeners = new Map<string, Set<ProgressListener>>();
   readonly #finished: { readonly status: OperationStatus; readonly at: number; readonly hasLeftSlots: boolean }[] = [];
   #running = false;
   /**
-   * The operation that is running. At its end it has left the state already, while its watchers may
-   * still have to be told.
+   * The operation that is running. At its end it has left the state already, while its listeners
+   * may still have to be notified.
    */
   #current: TopologyOperation | undefined;
   /** The last of `#lostNotes` in the log. */
-  #toldLost: string | undefined;
-  /** Done when somebody wants the queue to be looked at. */
+  #loggedLost: string | undefined;
+  /** Resolves when the queue should be checked again. */
   #wake = new Future<void>();
 
   constructor(epoch: Epoch, host: TopologyHost) {
@@ -98,7 +101,7 @@ export class Topology {
   }
 
   /** Adds an operation to the queue. Returns its id. */
-  *request(change: OperationChange, watcher: Watcher): Coroutine<string | KvError> {
+  *request(change: OperationChange, listener: ProgressListener): Coroutine<string | KvError> {
     let refusal = checkQueue(this.#epoch.state) ?? checkChange(this.#epoch.state, change);
     if (refusal) return refusal;
     let id = "";
@@ -110,29 +113,30 @@ export class Topology {
       return { ...state, nextOperation: state.nextOperation + 1, operations: withQueued(state.operations, operation) };
     });
     if (refusal) return refusal;
-    // After the leadership nobody would call the watcher.
+    // Once the leadership has ended, the listener would never be called.
     if (!proposed || !this.#epoch.active())
       return new KvError(
         "LOST",
         "this coordinator is no longer the leader. The operation may have been accepted: check with ops",
       );
-    this.watch(id, watcher);
-    // Tells the watcher at once, also if the operation has to wait, so that the user learns its id.
+    this.watch(id, listener);
+    // Notifies the listener at once, also if the operation has to wait, so that the user learns its
+    // id.
     const operation = this.#epoch.state.operations.find((candidate) => candidate.id === id);
-    if (operation) this.#notifyWatchers(operation);
+    if (operation) this.#notifyListeners(operation);
     this.resume();
     return id;
   }
 
-  watch(id: string, watcher: Watcher): void {
-    const watchers = this.#watchers.get(id) ?? new Set();
-    watchers.add(watcher);
-    this.#watchers.set(id, watchers);
+  watch(id: string, listener: ProgressListener): void {
+    const listeners = this.#listeners.get(id) ?? new Set();
+    listeners.add(listener);
+    this.#listeners.set(id, listeners);
   }
 
   /**
-   * The leadership ended. The operations go on under the next leader, and their watchers have to
-   * ask there.
+   * The leadership ended. The operations continue under the next leader, and their listeners have
+   * to ask there.
    */
   end(): void {
     const { now } = this.#epoch.timers;
@@ -144,13 +148,13 @@ export class Topology {
         `another coordinator is now the leader and continues ${commandOf(operation.change)}`,
       );
       const status = this.#progressOf(operation).status(operation, now);
-      for (const watcher of this.#watchers.get(operation.id) ?? []) watcher(status, { done: true, error });
+      for (const listener of this.#listeners.get(operation.id) ?? []) listener(status, { done: true, error });
     }
-    this.#watchers.clear();
+    this.#listeners.clear();
   }
 
-  unwatch(watcher: Watcher): void {
-    for (const watchers of this.#watchers.values()) watchers.delete(watcher);
+  unwatch(listener: ProgressListener): void {
+    for (const listeners of this.#listeners.values()) listeners.delete(listener);
   }
 
   /** Stops an operation safely. Slots that have moved stay where they are. */
@@ -164,7 +168,7 @@ export class Topology {
     return undefined;
   }
 
-  /** Runs the queue, or looks again at operations that wait. */
+  /** Runs the queue, or rechecks operations that wait. */
   resume(): void {
     this.#wake.resolve();
     if (this.#running) return;
@@ -179,7 +183,7 @@ export class Topology {
     return [...this.#progress.values()].some(({ waitsFor }) => waitsFor.has(node));
   }
 
-  /** Runs one operation after the other. One that cannot go on lets the next one begin (M7). */
+  /** Runs one operation after the other. One that has to wait lets the next one begin (M7). */
   *#runAll(): Coroutine<void> {
     const tried = new Set<string>();
     let retryMs = RETRY_MS_MIN;
@@ -231,7 +235,7 @@ export class Topology {
     }
     progress.phase = "waiting";
     progress.waitingBecause = `waiting: ${because}`;
-    this.#notifyWatchers(operation);
+    this.#notifyListeners(operation);
     return "waiting";
   }
 
@@ -313,12 +317,12 @@ export class Topology {
       copied: (keys: number, bytes: number) => {
         progress.keysMoved += keys;
         progress.bytesMoved += bytes;
-        this.#notifyWatchers(operation);
+        this.#notifyListeners(operation);
       },
       moved: (slots: number, holdMs: number) => {
         progress.slotsMoved += slots;
         progress.recordHold(holdMs, slots);
-        this.#notifyWatchers(operation);
+        this.#notifyListeners(operation);
       },
     };
     const result = yield* migrate(this.#epoch, { moves: batch, givenUp: this.#givenUp() }, observer);
@@ -330,7 +334,7 @@ export class Topology {
     if (result.type === "ended") return "the leadership ended";
     progress.phase = progress.cancelled ? "cancelling" : "moving";
     progress.waitingBecause = undefined;
-    this.#notifyWatchers(operation);
+    this.#notifyListeners(operation);
     return undefined;
   }
 
@@ -396,25 +400,25 @@ export class Topology {
     // What the leader did by itself is listed only if data moved.
     if (!isAutomatic(change) || ended.slotsMoved > 0) this.#finished.unshift({ status: ended, at: now, hasLeftSlots });
     this.#finished.length = Math.min(this.#finished.length, FINISHED_MAX);
-    // Only the watchers get this warning, because `status` shows the current situation. After
+    // Only the listeners get this warning, because `status` shows the current situation. After
     // addnode there is no need for it: the user is already adding nodes.
     const warning = change.op === "addnode" ? undefined : underReplicationWarning(this.#epoch.state);
     const lost = phase === "done" && hasLeftSlots ? this.#lostNotes() : [];
     const notes = [...lost, ...(warning === undefined ? [] : [warning])];
     const status = notes.length === 0 ? ended : { ...ended, notes };
-    for (const watcher of this.#watchers.get(operation.id) ?? [])
-      watcher(status, { done: true, ...(error && { error }) });
-    this.#watchers.delete(operation.id);
+    for (const listener of this.#listeners.get(operation.id) ?? [])
+      listener(status, { done: true, ...(error && { error }) });
+    this.#listeners.delete(operation.id);
     this.#progress.delete(operation.id);
     this.#host.notice(`operation ${operation.id} (${commandOf(operation.change)}): ${phase}`);
-    for (const text of lost) if (text !== this.#toldLost) this.#host.notice((this.#toldLost = text));
+    for (const text of lost) if (text !== this.#loggedLost) this.#host.notice((this.#loggedLost = text));
   }
 
-  #notifyWatchers(operation: TopologyOperation): void {
+  #notifyListeners(operation: TopologyOperation): void {
     const ahead = this.#epoch.state.operations.findIndex(({ id }) => id === operation.id);
     const now = this.#progressOf(operation).status(operation, this.#epoch.timers.now);
     const status = now.phase === "queued" && ahead > 0 ? { ...now, ahead } : now;
-    for (const watcher of this.#watchers.get(operation.id) ?? []) watcher(status, { done: false });
+    for (const listener of this.#listeners.get(operation.id) ?? []) listener(status, { done: false });
   }
 
   #progressOf({ id }: TopologyOperation): OperationProgress {

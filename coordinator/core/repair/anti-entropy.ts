@@ -1,8 +1,8 @@
-// Keeps replicas equal in the background. In this order:
+// Anti-entropy: keeps replicas in sync in the background. It compares, in this order:
 //
 //   1. Slots in which a connected node missed a write (hints.ts).
 //   2. Slots that this leader has not compared since it was elected.
-//   3. All slots, again and again, a few at a time. This finds differences that nobody knew of.
+//   3. All slots in rotation, a few at a time. This finds differences that have no hint.
 //
 // A slot is compared by its digests (compare.ts) and repaired key by key if they differ
 // (repair.ts). The `repair` command does the same for all slots at once. If all members of a slot
@@ -28,15 +28,14 @@ import {
 import { repairSlots } from "./repair.ts";
 import { TombstoneGc } from "./tombstones.ts";
 
-/** How often to look for work. */
+/** How often to check for work. */
 const CHECK_MS = 200;
 /** Pause after a repair that failed, because its cause may last. */
 const RETRY_MS = 400;
-/** Slots compared at a time. */
 const SLOTS_AT_ONCE = 1_024;
 /**
- * The same while clients are active. Computing digests blocks a node's clients, and during a long
- * comparison more slots differ because of new writes.
+ * Slots compared at a time while clients are active. Computing digests blocks a node's clients, and
+ * during a long comparison more slots differ because of new writes.
  */
 const SLOTS_AT_ONCE_UNDER_LOAD = 32;
 /** Keys to list at a time, over several slots. A slot with more keys is repaired alone. */

@@ -1,6 +1,6 @@
-// Finds out in which slots the members differ. Every member sends a digest of the slot, and equal
-// digests mean equal contents. A difference may only be a write that is still in flight, so
-// repair.ts looks at the keys before it changes anything.
+// Finds the slots whose members differ. Every member sends a digest of the slot, and equal digests
+// mean equal contents. A difference may only be a write that is still in flight, so repair.ts
+// compares the keys before it changes anything.
 //
 // Slots that are being moved, or of which too few members answer, are skipped.
 
@@ -14,7 +14,6 @@ import type { Epoch } from "../sequencer/epoch.ts";
 
 const DIGEST_TIMEOUT_MS = 2_000;
 
-/** A slot that is or was compared. */
 export interface ComparedSlot extends Compared {
   /** The members' answers. */
   readonly digests: Map<NodeId, SlotDigest>;
@@ -81,7 +80,7 @@ function askDigests(epoch: Epoch, id: NodeId, asked: readonly ComparedSlot[]): F
   return answer;
 }
 
-/** The slot was compared and is in order. */
+/** The slot was compared and is in sync. */
 export function clearHints({ hints }: Epoch, { slot, members }: ComparedSlot): void {
   for (const id of members) hints.clear(id, slot.slot);
 }

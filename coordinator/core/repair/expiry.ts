@@ -1,8 +1,8 @@
-// Deletes expired keys that nobody reads, so that their space can be used again (E6).
+// Deletes expired keys that no client reads, so that their space can be used again (E6).
 //
 // All replicas list the keys whose values have expired. If a quorum lists the same version, and no
 // write of the slot was under way then or has begun since, the leader deletes the key without
-// looking again. If not, it reads the key like a client would, which deletes it, too (E3).
+// reading it. If not, it does a quorum read, which also deletes the key (E3).
 import { all, type Coroutine, sleep, wait } from "../coroutine.ts";
 import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
 import { pauseAfter } from "../sequencer/throttle.ts";
@@ -13,13 +13,12 @@ import { ownRead, type ReadOperation } from "../sequencer/operation.ts";
 import { type ComparedKey, Listing, newestOf } from "../replicas/listing.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
 
-/** An idle leader looks at all slots once in this time. */
+/** An idle leader sweeps all slots once in this time. */
 const ROUND_MS = 2_000;
 /** Slots that are listed together. */
 const SLOTS_AT_ONCE = 1024;
 const LIST_TIMEOUT_MS = 2_000;
 
-/** What one step has done. */
 interface Swept {
   /** The slot in which the next step begins. */
   readonly next: number;
@@ -41,7 +40,6 @@ export function* sweepExpired(epoch: Epoch, sequencer: Sequencer): Coroutine<voi
   }
 }
 
-/** Deletes expired keys of some slots. */
 function* sweep(epoch: Epoch, sequencer: Sequencer, first: number): Coroutine<Swept> {
   const { slots, moving, throttle, timers, disabledRules } = epoch;
   const end = first + SLOTS_AT_ONCE;
@@ -52,7 +50,7 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, first: number): Coroutine<Sw
   const listing = new Listing(asked, { expiredBy: Math.floor(epoch.time()) });
   yield* listing.nextPage(epoch.peers, throttle.clientsActive ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX, LIST_TIMEOUT_MS);
   if (listing.isLasting) for (const slot of swept) if (slot.issuedCount === quiet.get(slot)) slot.nothingExpires();
-  // Not all members have listed the slots behind this one. Those are left for next time.
+  // Not all members have listed the slots after this one. Those are left for next time.
   const cutIn = listing.next?.slot;
   const found = listing.keys.filter(({ compared }) => compared.slot.slot <= (cutIn ?? SLOTS));
   // Decided for all of them before the first one is deleted, because that counts as a write.
@@ -69,7 +67,7 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, first: number): Coroutine<Sw
   const written = (yield* wait(writes)).some((outcome) => outcome?.type === "written");
   const absent = (yield* wait(reads)).some((outcome) => outcome.type === "value" && outcome.value === null);
   if (cutIn === undefined) return { next: end, more: false };
-  // If nothing could be deleted, go on with the other slots.
+  // If nothing could be deleted, continue with the other slots.
   return written || absent ? { next: cutIn, more: true } : { next: cutIn + 1, more: false };
 }
 

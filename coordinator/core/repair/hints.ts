@@ -17,7 +17,6 @@ const MISSED = 2;
 
 type Hint = typeof CLEAR | typeof UNCHECKED | typeof MISSED;
 
-/** How far a node is behind. */
 interface ReplicaLag {
   /** Slots in which it missed a write. */
   readonly missed: number;
@@ -61,7 +60,7 @@ export class Hints {
     return known.bySlot[slot] === MISSED ? known.firstMissed : undefined;
   }
 
-  /** The slot is in order, apart from writes that were missed since `take`. */
+  /** The slot is in sync, apart from writes that were missed since `take`. */
   clear(node: NodeId, slot: number): void {
     this.#replace(node, slot, CLEAR);
   }
@@ -83,7 +82,7 @@ export class Hints {
 
   /**
    * Up to `limit` slots with a hint for which `ready` holds, first those with missed writes. The
-   * next call goes on behind them, because some may fail each time.
+   * next call continues after them, because some may fail each time.
    */
   hintedSlots(node: NodeId, limit: number, ready: (slot: number) => boolean): number[] {
     const known = this.#nodes.get(node);
@@ -125,11 +124,11 @@ export class Hints {
   follow(state: ClusterState): void {
     for (const [id, known] of this.#nodes) {
       if (!state.members.some((member) => member.id === id)) this.#nodes.delete(id);
-      else if (known.since !== undefined) this.#forgetElsewhere(id, known, state);
+      else if (known.since !== undefined) this.#clearMovedSlots(id, known, state);
     }
   }
 
-  #forgetElsewhere(id: NodeId, known: NodeHints, { slots }: ClusterState): void {
+  #clearMovedSlots(id: NodeId, known: NodeHints, { slots }: ClusterState): void {
     known.bySlot.forEach((hint, slot) => {
       if (hint !== CLEAR && slots[slot]?.members.includes(id) !== true) this.#set(known, slot, CLEAR);
     });
@@ -163,7 +162,7 @@ interface NodeHints {
   readonly counts: [clear: number, unchecked: number, missed: number];
   /** Slots with a hint that are being compared, and that were not missed again since. */
   readonly taken: Set<number>;
-  /** Where `hintedSlots` goes on. */
+  /** Where `hintedSlots` resumes. */
   next: number;
   since: number | undefined;
   /** The lowest version that the node missed since it last had everything. */

@@ -1,8 +1,8 @@
-// Makes the members of a slot equal, key by key. It lists the keys at every member, or only the
-// parts of a large slot that differ (C13), and for each key that differs:
+// Repairs the replicas of a slot, key by key. It lists the keys at every member, or only the parts
+// of a large slot that differ (C13), and for each key that differs:
 //
 //   - A quorum has the highest version: copy it unchanged to the others (C9).
-//   - No quorum has it: nobody knows whether it was acknowledged. The sequencer decides with a read
+//   - No quorum has it: it may or may not have been acknowledged. The sequencer decides with a read
 //     repair, which writes the value again under a new version (C6).
 //
 // Values pass through the coordinator, so the keys and bytes that are in flight are limited.
@@ -44,7 +44,6 @@ interface RepairResult {
   readonly unrepaired: ReadonlySet<ComparedSlot>;
 }
 
-/** Finds what differs in the slots, and repairs it. */
 export function* repairSlots(epoch: Epoch, slots: readonly ComparedSlot[]): Coroutine<RepairResult> {
   const { throttle } = epoch;
   const unrepaired = new Set<ComparedSlot>();
@@ -106,7 +105,7 @@ function keysAtOnce({ clientsActive }: Throttle, slots: readonly ComparedSlot[])
 /** A key that differs between the members of its slot. */
 type Difference = ComparedKey<ComparedSlot>;
 
-/** Repairs keys in parallel. Returns those that are in order now. */
+/** Repairs keys in parallel. Returns those that are in sync now. */
 function* repairKeys(epoch: Epoch, group: readonly Difference[]): Coroutine<Set<Difference>> {
   const copies = new Map<Copy, Difference>();
   const disputed: Difference[] = [];
@@ -160,7 +159,7 @@ export interface Copy {
 
 /**
  * Copies versions that a quorum has. This needs no lock, because such a version can only be
- * replaced by a newer one. Returns the copies that are in order now.
+ * replaced by a newer one. Returns the copies that are in sync now.
  */
 export function* copyVersions(epoch: Epoch, copies: readonly Copy[]): Coroutine<Set<Copy>> {
   const reads = yield* askAll(epoch, copies.map(readOf), ANSWERS_TIMEOUT_MS);

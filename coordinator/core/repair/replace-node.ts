@@ -1,9 +1,8 @@
-// Decides what to do about a node that does not answer. Example with the default times: node B
-// stops.
+// Replaces dead nodes automatically. An example with the default times, in which node B stops:
 //
-//   - After 6 seconds B is `away`: slots that cannot be written without B go on without it.
-//   - After 10 minutes (`--replace-after`) B is `replaced`: other nodes get copies of its slots. If a
-//     topology operation waits for B, that happens after 6 seconds.
+//   - After 6 seconds B is `away`: slots that cannot be written without B drop it as a member.
+//   - After 10 minutes (`--replace-after`) B is `replaced`: other nodes get copies of its slots. If
+//     a topology operation waits for B, that happens after 6 seconds.
 //   - When B is back, it gets its slots back.
 //
 // Each of these is a topology operation, so `ops` shows it, and the next leader continues it. The
@@ -25,10 +24,10 @@ const CHECK_GAP_MS_MAX = 1_000;
 /** How long a node has to answer before it gets its slots back. */
 const RETURNED_AFTER_MS = 1_000;
 
-/** After how long nodes are replaced. */
 export interface ReplacementTimes {
   /**
-   * If a node is down for this long, slots that cannot be written without it go on without it (M2).
+   * If a node is down for this long, slots that cannot be written without it drop it as a member
+   * (M2).
    */
   readonly awayAfterMs: number;
   /** `--replace-after`: if a node is down for this long, other nodes get its slots. 0: never. */

@@ -1,6 +1,6 @@
-// Settles writes in doubt (C5) without waiting for somebody to use their keys. A read of the key
-// sends the write again until a quorum has it. Watchers hear of it then, and their cursor can go on
-// (W1, W2).
+// Settles writes in doubt (C5) in the background, so that they do not wait for a client to use
+// their keys. A read of the key resends the write until a quorum has it. Watchers then receive it,
+// and their cursor can advance (W1, W2).
 import { all, type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import { ownRead } from "../sequencer/operation.ts";

@@ -1,13 +1,13 @@
-// Removes old tombstones. A deleted key is kept as a tombstone, or else a replica that missed the
-// delete would bring the old value back. So a tombstone may go only when no replica can have
-// anything older (N9):
+// Garbage-collects tombstones. A deleted key is kept as a tombstone, or else a replica that missed
+// the delete would resurrect the old value. So a tombstone may be purged only when no replica can
+// have anything older (N9):
 //
 //   1. Hold the slot and seal it at all of its members.
-//   2. Compare the members again. They must be equal, no write may be in doubt, and no transaction in
-//      the slot's journal.
-//   3. Remove tombstones that are older than the grace period. A node notes the version, and removes
-//      them when it has time.
-//   4. Go on under a new stamp, which refuses every request that was sent before.
+//   2. Compare the members again. They must be equal, no write may be in doubt, and no transaction
+//      may be in the slot's journal.
+//   3. Purge tombstones that are older than the grace period. A node records the version, and
+//      removes them in the background.
+//   4. Reopen the slot under a new stamp, which fences every request that was sent before.
 //
 // If a member misses step 3, it keeps a tombstone too many, which is harmless.
 
@@ -38,7 +38,7 @@ const SLOTS_AT_ONCE = 64;
  * A longer gap between two ticks means that this process was suspended. The rest does not count.
  */
 const TICK_GAP_MS_MAX = 1_000;
-/** How long to wait until the deletes that go are announced. Repairs wait, too. */
+/** How long to wait for a purge to be announced. Repairs wait, too. */
 const ANNOUNCE_MS_MAX = 500;
 /** Marks within one grace period. */
 const MARKS = 8;
@@ -48,7 +48,7 @@ export class TombstoneGc {
   readonly #journals: Journals;
   readonly #graceMs: number;
   readonly #ages: VersionAges;
-  /** For each slot, the running time before which there is no reason to look again. */
+  /** For each slot, the running time before which there is no reason to check again. */
   readonly #nextCheckAt = new Map<number, number>();
   #announcing: Future<boolean> | undefined;
 
@@ -80,7 +80,7 @@ export class TombstoneGc {
   }
 
   /**
-   * Writes to the cluster state that deletes up to this version are about to be forgotten (W4).
+   * Writes to the cluster state that tombstones up to this version are about to be purged (W4).
    * @returns false if that is not possible now
    */
   *#announce(upTo: Version): Coroutine<boolean> {
@@ -180,7 +180,7 @@ function* verifiedSlots(
 ): Coroutine<Set<number>> {
   const { epoch } = migration;
   if (epoch.disabledRules.has("N9-all")) return new Set(migration.changes.map(({ slot }) => slot));
-  // T9: a transaction that is still in a journal may be repeated, and bring a deleted key back.
+  // T9: a transaction that is still in a journal may be replayed, and resurrect a deleted key.
   const isSettled = (slot: number): boolean =>
     epoch.slot(slot).inDoubt.isEmpty && (journals.isEmpty(slot) || epoch.disabledRules.has("T9"));
   const complete = migration.changes.filter(
@@ -213,7 +213,7 @@ function* hasEqualKeys({ epoch, stamp }: Migration, { slot, old }: SlotChange): 
 class VersionAges {
   readonly #graceMs: number;
   #runMs = 0;
-  #lookedAt: number | undefined;
+  #tickedAt: number | undefined;
   readonly #marks: { readonly atRunMs: number; readonly version: Version }[] = [];
 
   /** @param graceMs The age at which a tombstone may be removed. */
@@ -228,8 +228,8 @@ class VersionAges {
 
   /** @param newest Returns a new version. It is called only when a mark is set. */
   tick(now: number, newest: () => Version): void {
-    if (this.#lookedAt !== undefined) this.#runMs += Math.min(TICK_GAP_MS_MAX, now - this.#lookedAt);
-    this.#lookedAt = now;
+    if (this.#tickedAt !== undefined) this.#runMs += Math.min(TICK_GAP_MS_MAX, now - this.#tickedAt);
+    this.#tickedAt = now;
     const last = this.#marks.at(-1);
     if (last && this.#runMs - last.atRunMs < this.#graceMs / MARKS) return;
     this.#marks.push({ atRunMs: this.#runMs, version: newest() });

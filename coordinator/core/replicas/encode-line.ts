@@ -1,9 +1,9 @@
-// Turns a message to a storage node into the line that is sent.
+// Serializes a message to a storage node as one line of the protocol.
 //
 // Each write goes to several nodes. The operation is the same object in each of their lines, so its
 // text is made once per turn. If whole lists of writes are equal, as with three copies on three
 // nodes, they are turned into bytes once, too: the lines then differ only in their beginning. Large
-// values are sent on in the bytes in which they came.
+// values are forwarded as the bytes in which they arrived.
 import { type CompactForm, compactForm } from "../../../shared/protocol/compact.ts";
 import type { DataOp, ReadOp, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { jsonEscaped, weightOf } from "../../../shared/model/record.ts";
@@ -41,7 +41,7 @@ export class LineEncoder {
     return { head, rest: this.#restOf(ops) };
   }
 
-  /** The turn has ended: forgets its operations. */
+  /** Drops the cached encodings at the end of a turn. */
   clear(): void {
     // New objects: a cleared Map that has reached the old generation of the heap would keep the
     // next operations alive.

@@ -1,8 +1,8 @@
-// Finds out which storage nodes are down or slow, and tells operators.
+// Detects storage nodes that are down or slow, and notifies operators.
 //
-// A node that says nothing for 1.5 s is suspect. Two other nodes are then asked whether they reach
-// it, because the fault may be on our side of the network. A node that nobody reaches for 3 s is
-// down. If this process itself was stopped for a while, that time does not count.
+// A node that is silent for 1.5 s is suspect. Two other nodes are then asked to probe it, because
+// the fault may be on our side of the network. A node that no probe reaches for 3 s is down. If
+// this process itself was paused for a while, that time does not count.
 //
 // This decides where copies are placed and which replicas are asked first. The correctness of an
 // answer never depends on it.
@@ -18,10 +18,9 @@ const PROBE_TIMEOUT_MS = 1_500;
 const WITNESSES = 2;
 /** If a check is this late, our own process was stopped or busy. */
 const LATE_MS = 300;
-/** Operators hear of that at most this often. */
+/** That is logged at most this often. */
 const REPORT_LATE_MS = 60_000;
 
-/** Tells operators something. */
 type Notice = (text: string) => void;
 
 export function* detectFailures(epoch: Epoch, notice: Notice): Coroutine<void> {
@@ -36,7 +35,7 @@ export function* detectFailures(epoch: Epoch, notice: Notice): Coroutine<void> {
     if (lateMs > LATE_MS) for (const peer of peers.all()) peer.resetSilence(timers.now);
     if (lateMs > LATE_MS && !isEarly && timers.now - reportedLateAt > REPORT_LATE_MS) {
       reportedLateAt = timers.now;
-      notice(`this coordinator stood still for ${Math.round(lateMs)} ms or longer: look at its CPU`);
+      notice(`this coordinator stalled for ${Math.round(lateMs)} ms or longer: check its CPU`);
     }
     for (const peer of peers.all()) {
       if (peer.suspect(timers.now)) askWitnesses(epoch, peer);
@@ -59,8 +58,8 @@ function askWitnesses({ timers, peers }: Epoch, suspect: Peer): void {
 }
 
 /**
- * Reports a node that went down or came back. Right after a start, nodes are down only because
- * nobody has connected yet.
+ * Reports a node that went down or came back. Right after a start, nodes are down only because they
+ * are not connected yet.
  */
 function report(peer: Peer, { now, isEarly }: { now: number; isEarly: boolean }, notice: Notice): void {
   const isDown = peer.state(now) === "down";
@@ -78,7 +77,7 @@ const PING_TIMEOUT_MS = 2_000;
 const REPORT_SLOW_MS = 60_000;
 
 /**
- * Nodes measure how long their process or disk stood still, and say so in their answer to a ping.
+ * Nodes measure how long their process or disk stalled, and report it in their answer to a ping.
  */
 export function* reportSlowNodes({ timers, peers, active }: Epoch, notice: Notice): Coroutine<void> {
   const slowAt = new Map<NodeId, number>();

@@ -1,12 +1,12 @@
-// Everything that the coordinator says to one storage node, and who waits for the answers.
+// Sends the coordinator's requests to one storage node, and matches the answers to their callers.
 //
-// Operations that are queued during one turn of the event loop leave together at its end: one line
-// with all reads, one with all writes. There are three connections, so that nothing small waits
-// behind a megabyte: `data` for operations, `bulk` for those with large values, and `control` for
+// Operations that are queued during one turn of the event loop are batched at its end: one line
+// with all reads, one with all writes. There are three connections, to avoid head-of-line blocking
+// behind large values: `data` for operations, `bulk` for those with large values, and `control` for
 // votes, handshakes and pings.
 //
 // Nothing is sent twice on an open connection, because TCP delivers it. If the node owes an answer
-// and says nothing for a second, `Links` opens new connections.
+// and is silent for a second, `Links` opens new connections.
 import type { TimeSign } from "../../../shared/model/cluster-time.ts";
 import { Future, resolved } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
@@ -28,12 +28,11 @@ export type Channel = (typeof CHANNELS)[number];
 
 export type Answer = Readonly<Record<string, unknown>>;
 
-/** Gets the result of one operation. */
 export interface OpListener {
   /** Called once, possibly much later. */
   settled(node: NodeId, result: OpResult): void;
   /**
-   * Called instead if the value is large: the node has only told its version. Without this method,
+   * Called instead if the value is large: the node has sent only its version. Without this method,
    * the node is asked for the value at once.
    */
   leftOut?(node: NodeId, found: VersionResult): void;
@@ -41,7 +40,7 @@ export interface OpListener {
 
 interface LinkHost {
   readonly timers: Timers;
-  /** The cluster's time, as a heartbeat tells it. */
+  /** The cluster's time, as a heartbeat carries it. */
   readonly timeSign?: () => Omit<TimeSign, "epoch">;
   send(link: Link, channel: Channel, message: object): void;
 }
@@ -56,8 +55,8 @@ const WAITERS_PER_GENERATION = 64;
 /** How long a node that owes an answer may be silent. */
 const SILENT_MS_MAX = 1_000;
 /**
- * The same for one connection, while the node answers on others: a firewall may have forgotten it.
- * A node whose disk does not answer stops before.
+ * The same for one connection, while the node answers on others: a firewall may have dropped it. A
+ * node whose disk does not answer stops before.
  */
 const CHANNEL_SILENT_MS_MAX = WRITE_STUCK_MS + 2_000;
 /** Values of this size and more use the `bulk` connection. */
@@ -71,8 +70,8 @@ export class Link {
   readonly sent = { reads: 0, writes: 0 };
   /** Since when no operations can be sent. At first, when the link was made. */
   downSince: number;
-  /** When the node last said anything. */
-  heardAt: number | undefined;
+  /** When the node last sent anything. */
+  lastSeenAt: number | undefined;
   readonly #host: LinkHost;
   readonly #up: Record<Channel, boolean> = { data: false, bulk: false, control: false };
   #target: Addressed | undefined;
@@ -80,12 +79,12 @@ export class Link {
   #reads = new Operations();
   #writes = new Operations();
   #bulkWrites = new Operations();
-  /** Who waits for the answer to a line, by the id of the line. */
+  /** The waiter of each unanswered line, by its id. */
   readonly #waiters = new TransientMap<number, Waiter>(WAITERS_PER_GENERATION);
   #nextId = 1;
   #unansweredBytes = 0;
   /**
-   * When the oldest unanswered line was sent, or when the node last said anything, if that was
+   * When the oldest unanswered line was sent, or when the node last sent anything, if that was
    * later.
    */
   #waitingSince = 0;
@@ -121,14 +120,14 @@ export class Link {
     return this.#unansweredBytes;
   }
 
-  /** Whether the node owes an answer and has said nothing for too long. */
+  /** Whether the node owes an answer and has been silent for too long. */
   isSilent(now: number): boolean {
     if (this.#waiters.size > 0 && now - this.#waitingSince > SILENT_MS_MAX) return true;
     const channels = Object.values(this.#channels);
     return channels.some((each) => each.unanswered > 0 && now - each.waitingSince > CHANNEL_SILENT_MS_MAX);
   }
 
-  /** Our own process was stopped or busy: answers may have arrived that nobody has read yet. */
+  /** Our own process was stopped or busy: answers may be waiting unread. */
   resetSilence(now: number): void {
     this.#waitingSince = now;
     for (const channel of CHANNELS) this.#channels[channel].waitingSince = now;
@@ -261,14 +260,14 @@ export class Link {
   // Receiving.
 
   received(message: Answer): void {
-    this.heardAt = this.#host.timers.now;
-    this.#waitingSince = this.heardAt;
+    this.lastSeenAt = this.#host.timers.now;
+    this.#waitingSince = this.lastSeenAt;
     const id = message["id"];
     const waiter = typeof id === "number" ? this.#waiters.get(id) : undefined;
-    // Only calls are given up.
-    this.#channels[waiter?.channel ?? "control"].waitingSince = this.heardAt;
-    if (!waiter || typeof id !== "number") return; // nobody waits for it any more
-    this.#forget(id, waiter);
+    // Only calls time out, so an answer without a waiter came on the control connection.
+    this.#channels[waiter?.channel ?? "control"].waitingSince = this.lastSeenAt;
+    if (!waiter || typeof id !== "number") return; // its call has timed out
+    this.#removeWaiter(id, waiter);
     const unanswered = settleWith(waiter, message);
     if (unanswered) this.#askAgain(unanswered);
   }
@@ -279,7 +278,7 @@ export class Link {
     else refuseAll(operations, this.#target?.node, this.#unreachable());
   }
 
-  #forget(id: number, waiter: Waiter): void {
+  #removeWaiter(id: number, waiter: Waiter): void {
     this.#waiters.delete(id);
     this.#channels[waiter.channel].unanswered--;
     if (waiter.type === "ops") this.#unansweredBytes -= waiter.bytes;
@@ -289,13 +288,13 @@ export class Link {
 
   connected(channel: Channel): void {
     this.#up[channel] = true;
-    // Only if nothing was heard before: a process that hangs accepts connections, too.
-    this.heardAt ??= this.#host.timers.now;
+    // Only if nothing was received before: a process that hangs accepts connections, too.
+    this.lastSeenAt ??= this.#host.timers.now;
   }
 
   /**
-   * What was queued is refused, and had no effect. What was sent is LOST: the node may have carried
-   * it out.
+   * What was queued is refused, and had no effect. What was sent is LOST: the node may have
+   * executed it.
    */
   disconnected(channel: Channel): void {
     this.#up[channel] = false;
@@ -305,7 +304,7 @@ export class Link {
         refuseAll(operations, this.#target?.node, this.#unreachable());
     }
     const lost = [...this.#waiters.entries()].filter(([, waiter]) => waiter.channel === channel);
-    for (const [id, waiter] of lost) this.#forget(id, waiter);
+    for (const [id, waiter] of lost) this.#removeWaiter(id, waiter);
     for (const [, waiter] of lost) settleWith(waiter, failure("LOST", `the connection to ${this.address} closed`));
   }
 
@@ -323,7 +322,7 @@ export function failure(code: ErrorCode, message: string): Refusal {
   return { status: "error", code, message };
 }
 
-/** Stands for the node if nobody has answered at its address yet. */
+/** Stands for the node if nothing has answered at its address yet. */
 const UNKNOWN_NODE = "?" as NodeId;
 
 /**

@@ -1,4 +1,4 @@
-// All connections of the coordinator to storage nodes: one `Link` for each address. Nothing here
+// Manages the coordinator's connections to storage nodes: one `Link` for each address. Nothing here
 // opens a socket. The server does that, by the effects that this class emits, and it reports what
 // happens on the connections.
 import type { TimeSign } from "../../../shared/model/cluster-time.ts";
@@ -118,7 +118,7 @@ export class Links {
     const link = this.#links.get(address);
     if (!link) return;
     const epoch = higherEpoch(message);
-    // The leadership ends first, before somebody gets the answer.
+    // The leadership must end before any listener gets the answer.
     if (epoch !== undefined) this.onFenced(epoch);
     link.received(message);
   }

@@ -1,7 +1,7 @@
 // Lists slots at several members, and puts what they have side by side. So it shows where copies
 // differ. Everything that compares copies key by key begins with such a listing.
 //
-// It goes page by page. All members are asked for a page at the same time, so they work and pause
+// It lists page by page. All members are asked for a page concurrently, so they work and pause
 // together.
 
 import { all, type Coroutine, wait } from "../coroutine.ts";
@@ -42,7 +42,7 @@ export interface ComparedKey<C extends Compared = Compared> {
   readonly rows: (ListedRow | undefined)[];
 }
 
-/** Behind this key, or at the start of the slot if there is no key. */
+/** After this key, or at the start of the slot if there is no key. */
 export interface Position {
   readonly slot: number;
   readonly key?: string | undefined;
@@ -92,7 +92,6 @@ export class Listing<C extends Compared> {
     });
   }
 
-  /** What was listed so far. */
   get keys(): readonly ComparedKey<C>[] {
     return [...this.#keys.values()];
   }

@@ -1,16 +1,16 @@
-// What this coordinator knows of the logs of all nodes (N11), and which voters know it, too.
+// Tracks the high-water mark of each node's log, and which voters have stored it (N11).
 //
-// Nodes say with each answer to a heartbeat how far their log has got. The leader keeps the highest
-// position of each, and its heartbeats pass on to the voters what has changed. They store it. A new
-// leader hears it from them before it is elected. So a node that starts on an old copy of its data
-// is noticed, also after all processes have restarted.
+// Nodes report their log position with each answer to a heartbeat. The leader keeps the highest
+// position of each, and its heartbeats pass the changes on to the voters, which store them. A new
+// leader reads them from the voters before it is elected. So a node that starts on an old copy of
+// its data is detected, even after all processes have restarted.
 
 import { type ClusterState, confirmersOf } from "../../../shared/model/cluster-state.ts";
 import { VOTERS_MAX } from "../../../shared/limits.ts";
 import { type LogPosition, OLD_DATA_ACCEPTED } from "../../../shared/model/log-positions.ts";
 
-/** Voters write to their disks what they hear, so they hear it at most this often. */
-const TELL_EVERY_MS = 1_000;
+/** Voters write these positions to disk, so they are sent at most this often. */
+const SEND_EVERY_MS = 1_000;
 
 interface Known {
   readonly position: number;
@@ -21,7 +21,7 @@ interface Known {
 interface Holder {
   /** It has stored everything up to this change. */
   knows: number;
-  toldAt: number;
+  sentAt: number;
 }
 
 export class LogPositions {
@@ -35,7 +35,7 @@ export class LogPositions {
     this.#isDisabled = disabledRules.has("N11");
   }
 
-  /** Look at this before you ask a node, for `check`. */
+  /** Read this before sending a request to a node, and pass it to `check`. */
   get changes(): number {
     return this.#changes;
   }
@@ -43,8 +43,8 @@ export class LogPositions {
   /**
    * Whether a node has an old copy of its data directory.
    * @param log What it has answered.
-   * @param asked `changes` when the request was sent. What was heard later says nothing, because
-   *   the answer may be older.
+   * @param asked `changes` when the request was sent. Positions recorded later prove nothing,
+   *   because the answer may be older.
    * @returns the position that the log should have at least. Undefined: no old copy
    */
   check(log: unknown, asked: number): number | undefined {
@@ -53,22 +53,22 @@ export class LogPositions {
     return known && known.change <= asked && log[1] < known.position ? known.position : undefined;
   }
 
-  /** The highest position that anybody has heard of. */
+  /** The highest known position of a log. */
   of(log: string): number {
     return this.#isDisabled ? 0 : (this.#logs.get(log)?.position ?? 0);
   }
 
-  /** A member has said how far its log is, or a voter what it has heard of others. */
-  hear(positions: unknown): void {
+  /** Records positions: a member's own, or those that a voter has stored for others. */
+  record(positions: unknown): void {
     if (!Array.isArray(positions)) return;
-    for (const heard of positions as readonly unknown[]) {
-      if (!isPosition(heard)) continue;
-      const [log, position] = heard;
+    for (const reported of positions as readonly unknown[]) {
+      if (!isPosition(reported)) continue;
+      const [log, position] = reported;
       if (position > (this.#logs.get(log)?.position ?? -1)) this.#logs.set(log, { position, change: ++this.#changes });
     }
   }
 
-  /** The cluster state has changed: forgets nodes that have left, and finds out who stores this. */
+  /** Follows the cluster state: drops nodes that have left, and picks the voters to send to. */
   follow(state: ClusterState): void {
     const logs = new Set<string>([
       ...state.members.map(({ incarnation }) => incarnation),
@@ -78,26 +78,26 @@ export class LogPositions {
     const ids = confirmersOf(state)
       .slice(0, VOTERS_MAX)
       .map(({ id }) => id);
-    this.#holders = new Map(ids.map((id) => [id, this.#holders.get(id) ?? { knows: 0, toldAt: -Infinity }]));
+    this.#holders = new Map(ids.map((id) => [id, this.#holders.get(id) ?? { knows: 0, sentAt: -Infinity }]));
   }
 
-  /** What the next heartbeat to this node or voter has to tell. Undefined: nothing. */
-  newsFor(id: string, now: number): readonly LogPosition[] | undefined {
+  /** The positions for the next heartbeat to this node or voter. Undefined: none. */
+  updatesFor(id: string, now: number): readonly LogPosition[] | undefined {
     const holder = this.#holders.get(id);
-    if (!holder || holder.knows === this.#changes || now - holder.toldAt < TELL_EVERY_MS) return undefined;
-    holder.toldAt = now;
+    if (!holder || holder.knows === this.#changes || now - holder.sentAt < SEND_EVERY_MS) return undefined;
+    holder.sentAt = now;
     return [...this.#logs].flatMap(([log, { position, change }]) => (change > holder.knows ? [[log, position]] : []));
   }
 
-  /** It has answered what it was told when `changes` had this value. */
-  told(id: string, changes: number): void {
+  /** It has acknowledged the positions that were sent when `changes` had this value. */
+  acknowledged(id: string, changes: number): void {
     const holder = this.#holders.get(id);
     if (holder) holder.knows = changes;
   }
 
   /** It does not answer. It may restart without what it has not stored yet. */
   lost(id: string): void {
-    this.told(id, 0);
+    this.acknowledged(id, 0);
   }
 }
 
@@ -106,7 +106,7 @@ export function timesOldDataAccepted(log: unknown): number {
   return isPosition(log) ? Math.floor(log[1] / OLD_DATA_ACCEPTED) : 0;
 }
 
-/** Nodes of older versions do not say it. */
+/** Nodes of older versions do not report it. */
 function isPosition(log: unknown): log is LogPosition {
   return Array.isArray(log) && typeof log[0] === "string" && typeof log[1] === "number";
 }

@@ -1,5 +1,5 @@
-// What happens to a member that has an old copy of its data, such as a backup (N11). It has
-// forgotten writes and votes that it had confirmed. So it is told to start empty, and then gets
+// Decides what happens to a member that runs on an old copy of its data, such as a backup (N11). It
+// has lost writes and votes that it had confirmed. So it is ordered to start empty, and then copies
 // everything from the other replicas. It moves the old files aside and deletes nothing. If it has
 // the only copy of something, the operator has to decide.
 
@@ -32,7 +32,7 @@ export function judgeOldCopy(
   const isCovered = held.every(
     ({ members }) => members.filter((other) => other !== id && answers(other)).length >= sealQuorum(members.length),
   );
-  const what = `node ${id} at ${address} was refused, because its data is an old copy: other nodes have heard of newer writes on it`;
+  const what = `node ${id} at ${address} was refused, because its data is an old copy: other nodes have recorded newer writes on it`;
   if (isOnlyCopy) {
     const text = `${what}. Some keys have no other copy. Start ${id} with its newest data. If that is lost, start ${id} with --accept-old-data`;
     return { next: "refuse", text };

@@ -1,4 +1,4 @@
-// The storage nodes as this leader sees them: whether each answers, and which slots it serves.
+// Tracks the storage nodes for this leader: whether each answers, and which slots it serves.
 //
 // When a connection comes up, the leader says hello and checks that the right node answers. It then
 // asks the node for its role in every slot, and repairs what differs from the cluster state: it
@@ -34,7 +34,6 @@ const RETRY_MS = 500;
 /** How long operators see that a copy of a node was refused. */
 const COPY_SHOWN_MS = 600_000;
 
-/** One storage node. */
 export class Peer {
   readonly id: NodeId;
   member: Member;
@@ -51,13 +50,13 @@ export class Peer {
   syncingRoles = false;
   /** Whether its roles may have changed since they were asked for. */
   rolesChanged = false;
-  /** Whether operators were told that it is down. Undefined: nothing was said yet. */
+  /** Whether it was last reported as down. Undefined: not reported yet. */
   reportedDown: boolean | undefined;
   /**
-   * The last time that a node with a copy of its data asked to join, and what operators were told.
+   * The last time that a node with a copy of its data asked to join, and the notice for operators.
    */
   refusedCopy: { readonly text: string; readonly at: number } | undefined;
-  /** Where it stands, as it has told this leader. */
+  /** The zone that it has reported to this leader. */
   zone: string | undefined;
   /** Values that clients have read there without this leader, since the node started. */
   clientReads = 0;
@@ -114,13 +113,13 @@ export class Peer {
     return refusedCopy && now - refusedCopy.at < COPY_SHOWN_MS ? refusedCopy.text : undefined;
   }
 
-  /** When it last said anything. Undefined: never, or another node answers at its address. */
-  get heardAt(): number | undefined {
-    return this.refusedBecause === undefined ? this.link.heardAt : undefined;
+  /** When it last sent anything. Undefined: never, or another node answers at its address. */
+  get lastSeenAt(): number | undefined {
+    return this.refusedBecause === undefined ? this.link.lastSeenAt : undefined;
   }
 
   #silentMs(now: number): number {
-    return now - Math.max(this.link.heardAt ?? -Infinity, this.#silenceResetAt);
+    return now - Math.max(this.link.lastSeenAt ?? -Infinity, this.#silenceResetAt);
   }
 
   /** Our own process was stopped or busy: the silence until now says nothing about the node. */
@@ -149,7 +148,6 @@ interface PeersHost {
   readonly slots: readonly Slot[];
   /** Whether a slot is being moved. The nodes that are to get it hold a part of it already. */
   readonly isMoving: (slot: number) => boolean;
-  /** Tells operators something. */
   readonly notice: (text: string) => void;
   /** The end of the node's log was damaged when it started: acknowledged writes may be missing. */
   readonly lostLogTail: (node: NodeId) => void;
@@ -157,7 +155,6 @@ interface PeersHost {
   readonly acceptedOldData: (member: Member, times: number) => Coroutine<boolean>;
 }
 
-/** All storage nodes of the cluster. */
 export class Peers {
   readonly #host: PeersHost;
   readonly #peers = new Map<NodeId, Peer>();
@@ -201,8 +198,8 @@ export class Peers {
   }
 
   /**
-   * A node has an old copy of a member's data (N11). Tells it to start empty, if nothing can be
-   * lost by that.
+   * Orders a node with an old copy of a member's data (N11) to start empty, if nothing can be lost
+   * by that.
    */
   replaceOldCopy(found: OldCopy): Verdict {
     const { links, state } = this.#host;
@@ -216,7 +213,7 @@ export class Peers {
     return verdict;
   }
 
-  /** A node with a copy of this member's data was refused: tells operators. */
+  /** Notifies operators that a node with a copy of this member's data was refused. */
   refusedCopy(id: NodeId, text: string): void {
     const peer = this.#peers.get(id);
     if (peer) peer.refusedCopy = { text, at: this.#host.links.timers.now };
@@ -267,7 +264,7 @@ export class Peers {
     yield* this.#correctRoles(peer, isCurrent);
   }
 
-  /** Makes a function that tells whether the node still has the connections that it has now. */
+  /** Returns a check that the node still has the connections that it has now. */
   #currentConnection(peer: Peer): () => boolean {
     const { link, handshakes } = peer;
     return () =>
@@ -387,8 +384,8 @@ export class Peers {
 }
 
 /**
- * Says which node answers at a member's address instead of it, and what to do. Undefined: the right
- * one.
+ * Describes which node answers at a member's address instead of it, and what to do. Undefined: the
+ * right one.
  */
 function wrongNodeReason({ id, address, incarnation }: Member, ours: string, hello: Answer): string | undefined {
   const { cluster, node } = hello as { readonly cluster?: unknown; readonly node?: unknown };

@@ -1,10 +1,13 @@
-// Finds out where the copies of a large slot differ, without listing the slot (C13). Each member
-// sends the digests of its parts, of some 1,000 keys each, and only the parts that differ are
-// listed.
+// Finds the key ranges in which the copies of a large slot differ, like a one-level Merkle tree
+// (C13). Each member sends the digests of its parts, of some 1,000 keys each, and only the parts
+// that differ are listed.
 //
-//   A   … fig | … pear | … plum | …     A part ends with a key whose hash says so. So copies with the
-//   B   … fig |          … plum | …     same keys have the same parts. B lacks `pear`: all between `fig`
-//                                       and `plum` is listed, and the digests of the others agree.
+//   A   … fig | … pear | … plum | …
+//   B   … fig |          … plum | …
+//
+// The boundaries are content-defined: a key's hash decides whether it ends a part. So copies with
+// the same keys have the same parts. Here B lacks `pear`: the keys between `fig` and `plum` are
+// listed, and the digests of the other parts agree.
 
 import { all, type Coroutine, type Future, wait } from "../coroutine.ts";
 import { type Digest, digestEqual, EMPTY_DIGEST, entryDigest, toggle } from "../../../shared/model/hash.ts";
@@ -17,7 +20,7 @@ import { type Compared, type ComparedKey, comparePositions, differs, Listing, ne
 
 /** A slot with fewer parts is listed as a whole. */
 const PARTS_MIN = 4;
-/** Nobody waits, so a busy node gets more time than usual. */
+/** No client waits for background work, so a busy node gets more time than usual. */
 const BACKGROUND_TIMEOUT_MS = 5_000;
 
 /** Whether a slot with so many keys is compared part by part. */
@@ -35,8 +38,8 @@ export interface Holder {
 type Parts = Map<string | undefined, Digest>;
 
 /**
- * Asks for the digests of all parts. The first time, a node looks at all keys for that.
- * @param throttle Undefined if somebody is waiting for the result: then there are no pauses.
+ * Asks for the digests of all parts. The first time, a node reads all keys for that.
+ * @param throttle Undefined if a client is waiting for the result: then there are no pauses.
  * @returns undefined in the place of a node that does not answer, or is older and knows no parts
  */
 export function* readParts(
@@ -65,7 +68,7 @@ export function* readParts(
   return found;
 }
 
-/** The keys behind one and up to another. Undefined: from the start, or to the end of the slot. */
+/** The keys after one and up to another. Undefined: from the start, or to the end of the slot. */
 interface Range {
   readonly after: string | undefined;
   readonly end: string | undefined;

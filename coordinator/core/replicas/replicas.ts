@@ -1,12 +1,12 @@
-// How operations reach the storage nodes: sends to a node by its id, and knows who can be reached.
-// Messages leave at the end of the current turn, one line for each node.
+// Sends operations to storage nodes by id, and tracks which nodes are reachable. Messages leave at
+// the end of the current turn, one line for each node.
 import type { DataOp, ReadOp } from "../../../shared/protocol/node-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { failure, type Link, type OpListener } from "./link.ts";
 import type { Peers } from "./peers.ts";
 
-/** A replica that was not heard from for this long is asked last. */
+/** A replica that has been silent for this long is asked last. */
 const SLOW_AFTER_MS = 1_200;
 
 /**
@@ -44,7 +44,7 @@ export class Replicas {
   status(node: NodeId): ReplicaStatus {
     const peer = this.#peers.get(node);
     const { now } = this.#timers;
-    if (peer?.up === true) return now - (peer.link.heardAt ?? 0) > SLOW_AFTER_MS ? "slow" : "up";
+    if (peer?.up === true) return now - (peer.link.lastSeenAt ?? 0) > SLOW_AFTER_MS ? "slow" : "up";
     return peer?.upOrRecovering(now) === true ? "recovering" : "down";
   }
 

@@ -1,5 +1,5 @@
-// Collects the answers to plain puts, deletes and gets, and sends them as one line a turn. Only
-// clients that asked for such lines in their hello get them. The format is in
+// Batches the answers to plain puts, deletes and gets, and sends them as one line per turn of the
+// event loop. Only clients that asked for such lines in their hello get them. The format is in
 // shared/protocol/compact.ts.
 import { valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";

@@ -1,8 +1,8 @@
-// Answers the operations on keys: get, put, delete, increment and so on. Each takes this path:
+// Handles the operations on keys: get, put, delete, increment and so on. Each takes this path:
 //
 //   client → router.ts (parse) → here → sequencer (order, replicate) → here → client
 //
-// This file fills in defaults, refuses what cannot work, and turns the outcome into an answer.
+// This file fills in defaults, validates the request, and turns the outcome into an answer.
 
 import { KvError } from "../../../shared/errors.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
@@ -32,7 +32,6 @@ import type { StaleConnectionCheck } from "./stale-connections.ts";
 /** Clients date their lines in whole milliseconds. */
 const DATE_RESOLUTION_MS = 1;
 
-/** Ways to answer a client. */
 export interface Replies {
   /** Sends a complete answer, with its `id` and `status`. */
   readonly send: (client: ClientNumber, message: object) => void;
@@ -52,7 +51,7 @@ export interface DataRequestsHost extends Replies {
 export class DataRequests {
   readonly #host: DataRequestsHost;
   readonly metrics: Metrics;
-  /** How long the present requests were in transit, in ms. 0 if their line is not dated. */
+  /** How long the current requests were in transit, in ms. 0 if their line is not dated. */
   ageMs = 0;
   /**
    * The part of that which counts against their deadlines and latencies: none for a short line, as
@@ -156,9 +155,7 @@ export class DataRequests {
     leader.sequencer.write(operation, this.#writeDone);
   }
 
-  /**
-   * @throws KvError OVERLOADED if the write is late (C15), or if too much is being written already
-   */
+  /** @throws KvError OVERLOADED if the write is late (C15), or if too many bytes are in flight */
   #admit(bytes: number, timeoutMs = DEADLINE_MS_DEFAULT): void {
     if (this.ageMs >= timeoutMs + DATE_RESOLUTION_MS)
       throw new KvError("OVERLOADED", "the request arrived after its deadline; nothing was done", { late: true });
@@ -200,7 +197,7 @@ function encodedIn(request: object): Encoded | undefined {
   return encoded instanceof Encoded ? encoded : undefined;
 }
 
-/** Whether a write does not depend on the present value, and its answer is only a version. */
+/** Whether a write does not depend on the current value, and its answer is only a version. */
 function isPlainWrite(request: RequestOf<UpdateName>): boolean {
   if (request.op !== "put" && request.op !== "delete") return false;
   const { ifVersion, ifValue, previous, consistency } = request;
@@ -212,7 +209,7 @@ function isPlainWrite(request: RequestOf<UpdateName>): boolean {
   return consistency === "one" || !(request.found || request.report);
 }
 
-/** Refuses fields that exclude each other. @throws KvError BAD_REQUEST */
+/** Refuses mutually exclusive fields. @throws KvError BAD_REQUEST */
 function checkUpdate(request: RequestOf<UpdateName>, level: Level): void {
   if (level === "one")
     throw new KvError("BAD_REQUEST", `consistency: ${request.op} depends on the value, which needs quorum or all`);

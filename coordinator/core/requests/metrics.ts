@@ -1,9 +1,9 @@
-// Counts data operations and their latencies, and remembers slow ones. Both see the same
-// operations, so whatever makes a latency high is in the slow log, too.
+// Records the latency histograms and the slow log of data operations. Both see the same operations,
+// so whatever makes a latency high is in the slow log, too.
 //
 // There is one history for each operation and level, such as "get at quorum". It has a histogram
 // for every ten seconds of the last 15 minutes, and one for everything before. An operation is
-// counted in the latest one. Longer periods are only added up when somebody asks for them.
+// counted in the latest one. Longer periods are only added up on request.
 
 import type { KvError } from "../../../shared/errors.ts";
 import { type Counted, LatencyHistogram } from "../../../shared/metrics/latency-histogram.ts";
@@ -37,7 +37,6 @@ export class Metrics {
   readonly #histories: (History | undefined)[] = [];
   readonly #slowLog = new SlowLog();
 
-  /** Counts an operation, and remembers it if it was slow. */
   ended({ op, key, level, error, startedAt, now, timing }: OperationEnd): void {
     const outcome = error === undefined || error.code === "NOT_FOUND" ? "ok" : error.outcome;
     this.record(op, op === "scan" ? "-" : level, outcome, { startedAt, now });
@@ -97,7 +96,6 @@ export class Metrics {
 
 type Latencies = Partial<Record<MeasuredOutcome, LatencyHistogram>>;
 
-/** Ten seconds. */
 interface Interval {
   readonly number: number;
   readonly latencies: Latencies;
@@ -108,7 +106,7 @@ class History {
   readonly operation: MeasuredOperation;
   readonly level: Level | "-";
   readonly #since: number;
-  /** Everything before the present interval. */
+  /** Everything before the current interval. */
   readonly #before: Latencies = {};
   /** The last 15 minutes, oldest first. Intervals without any operation are missing. */
   readonly #intervals: Interval[] = [];
@@ -135,14 +133,13 @@ class History {
     while ((this.#intervals[0]?.number ?? number) <= number - QUARTER_HOUR_INTERVALS) this.#intervals.shift();
   }
 
-  /** Everything so far. */
   total(outcome: MeasuredOutcome): LatencyHistogram {
     const total = new LatencyHistogram();
     for (const part of [this.#before[outcome], this.#present.latencies[outcome]]) if (part) total.add(part);
     return total;
   }
 
-  /** The latest intervals, including the present one. */
+  /** The latest intervals, including the current one. */
   window(intervals: number, now: number): OperationWindow {
     const first = intervalOf(now) - intervals + 1;
     const latencies: Latencies = {};
@@ -187,7 +184,6 @@ function rounded(ms: number): number {
   return Math.round(ms * 1_000) / 1_000;
 }
 
-/** What is known of an operation when it is answered. */
 interface OperationEnd extends Pick<SlowOperation, "op" | "key" | "level"> {
   readonly error: KvError | undefined;
   readonly startedAt: number;

@@ -1,14 +1,15 @@
 // Decides what to do with a node that asks to join (`node_server --join`):
 //
 //   - Its data belongs to a member: only the address in the cluster state is updated. But first the
-//     member is looked for at its old address. If it still answers there, the node that asks has a
-//     copy of its data, and is refused.
-//   - That data is an old copy: the node is told to start empty, and asks again.
+//     member is probed at its old address. If it still answers there, the joining node has a copy
+//     of its data, and is refused.
+//   - That data is an old copy: the node is ordered to start empty, and asks again.
 //   - It has no data, and the member with its id does not answer: that member has lost its disk. It
 //     is removed, and the node is added again.
 //   - Otherwise it is a new node.
 //
-// The coordinator asks the node itself, so that nobody can change the address of another node.
+// The coordinator verifies the node's identity itself, so that no request can change the address of
+// another node.
 
 import type { ClusterState, Member } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
@@ -68,13 +69,13 @@ export function* rejoin(
 /** @returns the refusal. The node asks again, unless an operator has to decide. */
 function refuseOldCopy(leader: Leader, copy: OldCopy): KvError {
   const { next, text } = leader.epoch.peers.replaceOldCopy(copy);
-  // At the member's own address, the next handshake tells operators.
+  // At the member's own address, the next handshake notifies operators.
   if (copy.address !== copy.member.address) leader.epoch.peers.refusedCopy(copy.member.id, text);
   return new KvError(next === "refuse" ? "NODE_EXISTS" : "NO_QUORUM", text);
 }
 
 /**
- * Whether a member still runs at its address. Takes 3 s if nobody answers there, because it may
+ * Whether a member still runs at its address. Takes 3 s if nothing answers there, because it may
  * only have lost its connection for a moment.
  */
 function* isAlive({ id, address, incarnation }: Member, leader: Leader, links: Links): Coroutine<boolean> {

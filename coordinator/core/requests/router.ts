@@ -1,4 +1,4 @@
-// Parses every line that clients send, and passes it on:
+// Parses every request that clients send, and routes it to its handler:
 //
 //   get, put, delete, increment, …    data.ts
 //   addnode, removenode, setreplica   topology.ts
@@ -241,7 +241,7 @@ export class Requests {
     if (compact === true && knowsExpiry) this.#compact.enable(client);
   }
 
-  /** Those of an earlier leadership end by themselves. */
+  /** The watches of an earlier leadership end by themselves. */
   #watchesOf(leader: Leader): Watches {
     if (this.#watches?.leader === leader) return this.#watches;
     this.#watches = new Watches(leader, {
@@ -266,7 +266,6 @@ export class Requests {
     this.#host.send(client, { id, ...errorAnswer(error) });
   }
 
-  /** Runs a coroutine and sends its result. */
   #answerWith(client: ClientNumber, id: number, coroutine: Coroutine<object>): void {
     run(coroutine).whenDone((body) => {
       if (body instanceof KvError) this.#refuse(client, id, body);
@@ -383,6 +382,6 @@ export function notLeading(
   if (role === "standby") return new KvError("NO_LEADER", "another coordinator is taking over; try again in a moment");
   if (because !== undefined) return new KvError("NO_LEADER", `waiting: ${because}`);
   const names = missing.map(({ id, address }) => `${id} (${address})`).join(", ");
-  const who = names === "" ? `nobody answers at ${asked.join(", ")}` : `no answer from ${names}`;
+  const who = names === "" ? `no answer at ${asked.join(", ")}` : `no answer from ${names}`;
   return new KvError("NO_LEADER", `waiting for a majority of the voters; ${who}: start them with ./node_server`);
 }

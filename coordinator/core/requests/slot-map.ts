@@ -1,4 +1,5 @@
-// Tells clients which nodes hold which slots, so that they can read there themselves (Q1, Q2).
+// Serves the slot map: which nodes hold which slots, so that clients can read directly from the
+// nodes (Q1, Q2).
 import { tableText } from "../../../shared/model/cluster-state.ts";
 import type { HoldersAnswer } from "../../../shared/protocol/client-messages.ts";
 import { format, parsePair } from "../../../shared/model/record.ts";
@@ -12,8 +13,8 @@ export function holders(leader: Leader, since: string | undefined): Omit<Holders
   const places = new Map(state.members.map(({ id }, place) => [id, place]));
   const placements: (readonly number[])[] = [];
   const numbers = new Map<string, number>();
-  const told = epoch.slots.filter(({ changedAt }) => !isKnown || changedAt > known);
-  const table = told.map(({ readStamp, members, memberKey }) => {
+  const changed = epoch.slots.filter(({ changedAt }) => !isKnown || changedAt > known);
+  const table = changed.map(({ readStamp, members, memberKey }) => {
     const name = readStamp ? `${format(readStamp)} ${memberKey}` : "";
     const number = numbers.get(name) ?? placements.length;
     if (number === placements.length) {
@@ -31,5 +32,5 @@ export function holders(leader: Leader, since: string | undefined): Omit<Holders
     placements,
   } as const;
   if (!isKnown) return { ...about, table: tableText(table) };
-  return { ...about, changes: told.flatMap(({ slot }, index) => [slot, table[index] as number]) };
+  return { ...about, changes: changed.flatMap(({ slot }, index) => [slot, table[index] as number]) };
 }

@@ -1,6 +1,6 @@
-// Fences connections that their clients have abandoned. The kernel retransmits the bytes of a closed
-// connection for minutes, so a write can arrive long after its retry, or after the next write of
-// its key. A connection is stale, and its writes are refused, if:
+// Fences connections that their clients have abandoned. The kernel retransmits the bytes of a
+// closed connection for minutes, so a write can arrive long after its retry, or after the next
+// write of its key. A connection is stale, and its writes are refused, if:
 //
 //   - it is older than the present leadership (C8): the retry may have gone to another leader;
 //   - its client has written on another connection since (C14).
@@ -47,7 +47,7 @@ export class StaleConnectionCheck {
 
   /**
    * Called at the end of every turn.
-   * @param leader The present leadership of this process, if any.
+   * @param leader The current leadership of this process, if any.
    */
   leaderChanged(leader: object | undefined): void {
     if (leader === this.#leader) return;

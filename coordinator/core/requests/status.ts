@@ -1,4 +1,4 @@
-// What the leader answers to `status`, `nodes`, `stats`, `ring`, `where`, `ops` and `plan`.
+// Builds the leader's answers to `status`, `nodes`, `stats`, `ring`, `where`, `ops` and `plan`.
 //
 // These functions change nothing. Some facts are only known to the nodes, such as their number of
 // keys: these are asked for first. A node that does not answer in time has `null` there.
@@ -134,7 +134,6 @@ function slotsByLiveCopies({ state, peers }: Epoch, copies: number): number[] {
   return Array.from(counts, (count) => count ?? 0);
 }
 
-/** The state of every node. */
 export function* nodeStatuses(leader: Leader): Coroutine<NodeStatus[]> {
   return statusesOf(leader, yield* askNodes(leader.epoch, false));
 }
@@ -173,7 +172,7 @@ function nodeStatus(
     keys: number("keys"),
     bytes: number("bytes"),
     ...(isCounting(stats) && { counting: true }),
-    lastHeardMs: peer.heardAt === undefined ? null : Math.max(0, Math.round(now - peer.heardAt)),
+    lastHeardMs: peer.lastSeenAt === undefined ? null : Math.max(0, Math.round(now - peer.lastSeenAt)),
     eventLoopDelayMs: number("eventLoopDelayMs"),
     diskDelayMs: number("diskDelayMs"),
     diskFull: stats["diskFull"] === true,
@@ -193,7 +192,7 @@ export function operations(leader: Leader): Body<OpsAnswer> {
 export function* stats(leader: Leader): Coroutine<Body<StatsAnswer>> {
   const answers = yield* askNodes(leader.epoch, true);
   const { sizeOf, unknownSlots } = slotSizes(leader.epoch, answers);
-  // Journals are no keys of users.
+  // Journals do not count as user keys.
   const journals = leader.journals.stored;
   const copies = journals.reduce((sum, slot) => sum + (leader.epoch.slots[slot]?.members.length ?? 0), 0);
   const allKeys = [...answers.values()].reduce((sum, { keys }) => sum + (typeof keys === "number" ? keys : 0), 0);
@@ -285,7 +284,7 @@ export interface NodeGauges {
   /** Data operations that were sent to the node. */
   readonly reads: number;
   readonly writes: number;
-  /** Values that clients have read from the node itself, since it started. */
+  /** Values that clients have read directly from the node, since it started. */
   readonly clientReads: number;
 }
 
@@ -297,7 +296,7 @@ export interface Gauges {
   readonly repaired: RepairProgress;
   /** Slots whose replicas are equal, as far as is known. */
   readonly slotsInSync: number;
-  /** Hits since this leader was elected, and the present size. */
+  /** Hits since this leader was elected, and the current size. */
   readonly readCache: { readonly hits: number; readonly bytes: number };
 }
 

@@ -1,6 +1,6 @@
-// Requests that change which nodes are in the cluster. Each starts a change (rebalance/topology.ts) and
-// is answered with its progress: one line after another, until one is `done`. If the client
-// disconnects, the change goes on.
+// Handles requests that change which nodes are in the cluster. Each starts a change
+// (rebalance/topology.ts) and is answered with its progress: one line after another, until one is
+// `done`. If the client disconnects, the change continues.
 
 import { type Coroutine, Future, run, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
@@ -10,7 +10,7 @@ import type { Replies } from "./data.ts";
 import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
 import { OperationProgress } from "../rebalance/progress.ts";
-import type { Watcher } from "../rebalance/topology.ts";
+import type { ProgressListener } from "../rebalance/topology.ts";
 import { rejoin } from "./rejoin.ts";
 import type { Links } from "../replicas/links.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
@@ -20,14 +20,12 @@ type AddNode = Extract<TopologyChange, { op: "addnode" }>;
 export interface TopologyRequestsHost {
   readonly links: Links;
   readonly voters: Voters;
-  /** The leader, while this coordinator leads. */
   readonly leader: () => Leader | undefined;
   readonly notLeading: () => KvError;
   /** Creates the cluster with its first node (C0). */
   readonly firstNode: (change: AddNode) => Coroutine<KvError | undefined>;
 }
 
-/** A client, and its number for the request. */
 interface Requester {
   readonly client: ClientNumber;
   readonly id: number;
@@ -36,8 +34,8 @@ interface Requester {
 export class TopologyRequests {
   readonly #host: TopologyRequestsHost;
   readonly #replies: Replies;
-  readonly #watchers = new Map<ClientNumber, Set<Watcher>>();
-  /** Done when the cluster has been created. Undefined: nobody is creating it. */
+  readonly #listeners = new Map<ClientNumber, Set<ProgressListener>>();
+  /** Resolves when the cluster has been created. Undefined: no creation is in progress. */
   #creation: Future<void> | undefined;
 
   constructor(host: TopologyRequestsHost, replies: Replies) {
@@ -46,8 +44,8 @@ export class TopologyRequests {
   }
 
   disconnected(client: ClientNumber): void {
-    for (const watcher of this.#watchers.get(client) ?? []) this.#host.leader()?.topology.unwatch(watcher);
-    this.#watchers.delete(client);
+    for (const listener of this.#listeners.get(client) ?? []) this.#host.leader()?.topology.unwatch(listener);
+    this.#listeners.delete(client);
   }
 
   change(client: ClientNumber, { id, ...change }: RequestOf<TopologyChange["op"]>): void {
@@ -81,23 +79,23 @@ export class TopologyRequests {
       if (!refusal) this.#doneAlready(requester, change);
       return refusal;
     }
-    const result = yield* leader.topology.request(change, this.#watcher(requester));
+    const result = yield* leader.topology.request(change, this.#listener(requester));
     return result instanceof KvError ? result : undefined;
   }
 
   *#join(requester: Requester, change: AddNode): Coroutine<KvError | undefined> {
     const leader = this.#host.leader();
     if (!leader?.active) {
-      // It may be a voter that has moved. Without its vote, perhaps nobody can lead.
+      // It may be a voter that has moved. Without its vote, there may be no majority.
       this.#host.voters.addKnownAddress(change.address);
       return yield* this.#request(requester, change);
     }
     const running = leader.state.operations.find(({ change: other }) => isSameNode(other, change));
     if (running) {
-      const watcher = this.#watcher(requester);
-      leader.topology.watch(running.id, watcher);
+      const listener = this.#listener(requester);
+      leader.topology.watch(running.id, listener);
       const status = leader.topology.operations().find(({ operation }) => operation === running.id);
-      if (status) watcher(status, { done: false });
+      if (status) listener(status, { done: false });
       return undefined;
     }
     const found = yield* rejoin(this.#host, leader, change);
@@ -111,7 +109,7 @@ export class TopologyRequests {
   /** The node has lost its disk. Removes the old member, then adds the node as a new one. */
   *#replace(requester: Requester, leader: Leader, change: AddNode): Coroutine<KvError | undefined> {
     const { node } = change;
-    const removed: Watcher = (progress, { done, error }) => {
+    const removed: ProgressListener = (progress, { done, error }) => {
       if (!done) this.#replies.answer(requester.client, requester.id, { ...progress, done: false });
       else if (error) this.#replies.refuse(requester.client, requester.id, error);
       else this.#refuseIfFailed(requester, this.#request(requester, change));
@@ -120,15 +118,15 @@ export class TopologyRequests {
     return result instanceof KvError ? result : undefined;
   }
 
-  #watcher({ client, id }: Requester): Watcher {
-    const watchers = this.#watchers.get(client) ?? new Set();
-    const watcher: Watcher = (progress, { done, error }) => {
-      if (done) watchers.delete(watcher);
+  #listener({ client, id }: Requester): ProgressListener {
+    const listeners = this.#listeners.get(client) ?? new Set();
+    const listener: ProgressListener = (progress, { done, error }) => {
+      if (done) listeners.delete(listener);
       if (error) this.#replies.refuse(client, id, error);
       else this.#replies.answer(client, id, { ...progress, done });
     };
-    this.#watchers.set(client, watchers.add(watcher));
-    return watcher;
+    this.#listeners.set(client, listeners.add(listener));
+    return listener;
   }
 
   /** The node needs no data: it is the first one, or a member already. */

@@ -1,5 +1,5 @@
-// Relates the monotonic clock of one connection's client to ours, to tell how long its requests
-// were in transit: in buffers on either side, or in the network.
+// Estimates how long the requests of one connection were in transit: in buffers on either side, or
+// in the network.
 //
 // The client dates its requests by its own clock. The smallest difference to our clock that we have
 // seen belongs to a request that did not wait. Everything above it is waiting time.

@@ -173,6 +173,6 @@ function nextOnRing(ring: Ring, start: number, slot: number, table: Assignment, 
     if (table.slotsOf(member).size < targets[member]!) return member;
     otherwise ??= member;
   }
-  assert(otherwise !== undefined, "copies never exceeds the members, so someone can take the slot");
+  assert(otherwise !== undefined, "copies never exceeds the members, so one of them can take the slot");
   return otherwise;
 }

@@ -1,8 +1,8 @@
-// Decides where every slot should be. rebalance/change.ts compares that with the present members.
+// Decides where every slot should be. rebalance/change.ts compares that with the current members.
 //
 // A node that does not answer is not always replaced at once. Example: slot 7 is on A and B, and B
 // is down. After some seconds the leader marks B as `away`, and A alone holds the slot, so that
-// writes go on. After some minutes B is `replaced`, and another node gets a copy.
+// writes continue. After some minutes B is `replaced`, and another node gets a copy.
 
 import { type ClusterState, majority, type Member, sealQuorum } from "../../../shared/model/cluster-state.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
@@ -40,7 +40,7 @@ function adjustForAbsentMembers(
   const present = list.filter((id) => !absent.has(id));
   if (present.length >= majority(list.length))
     return list.every((id) => !absent.has(id) || old.includes(id)) ? list : present;
-  // Without the absent members there is no majority. Those that answer go on alone, if they are
+  // Without the absent members there is no majority. Those that answer continue alone, if they are
   // enough to seal the slot (M2). But a node that is being removed first waits for its successor.
   const survivors = old.filter((id) => !absent.has(id));
   const losesCopy = present.length < survivors.length && survivors.some((id) => leaving.has(id));

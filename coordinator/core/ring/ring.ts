@@ -24,7 +24,7 @@ export interface RingNode<Id extends string = string> {
   readonly id: Id;
   /** Share relative to the other nodes: above 0, at most WEIGHT_MAX. Fractions are allowed. */
   readonly weight: number;
-  /** Where it stands. Undefined: not known. */
+  /** Undefined: not known. */
   readonly zone?: string;
 }
 

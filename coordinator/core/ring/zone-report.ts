@@ -1,5 +1,5 @@
-// What operators have to know about zones: what the loss of one would stop, and which nodes hold
-// more than their share because of them.
+// Reports on zones for operators: what the loss of one would stop, and which nodes hold more than
+// their share because of them.
 
 import { type ClusterState, type Member, sealQuorum, votesNeeded } from "../../../shared/model/cluster-state.ts";
 import { SLOTS } from "../../../shared/limits.ts";
@@ -29,7 +29,7 @@ export function zoneLosses(state: Nodes): ZoneLoss[] {
 interface Loss {
   readonly zone: string;
   readonly slots: readonly number[];
-  /** Whether nobody could be elected without it. */
+  /** Whether no leader could be elected without it. */
   readonly hasVoters: boolean;
 }
 
@@ -42,8 +42,8 @@ function lossesOf({ members, voters, slots }: Nodes): Loss[] {
     const isElsewhere = (id: string): boolean => zoneOf.get(id) !== zone;
     const hasVoters = voters.filter(({ id }) => isElsewhere(id)).length < (voters.length && votesNeeded(voters));
     const stopped = slots.flatMap(({ members: ids }, slot) => {
-      // The others go on alone if they are enough to seal the slot (M2). A single copy stops with
-      // its node, and no zone can change that.
+      // The others continue alone if they are enough to seal the slot (M2). A single copy stops
+      // with its node, and no zone can change that.
       const isStopped = ids.length > 1 && ids.filter(isElsewhere).length < sealQuorum(ids.length);
       return isStopped || hasVoters ? [slot] : [];
     });

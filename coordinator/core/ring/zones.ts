@@ -1,5 +1,5 @@
-// Zones: data centres, racks or rooms that can fail as a whole. The copies of a slot are in as many
-// zones as there are (M8), and spread as evenly as possible over them:
+// Zone-aware placement. A zone is a failure domain, such as a data centre or a rack. The copies of
+// a slot are in as many zones as there are (M8), and spread as evenly as possible over them:
 //
 //   copies   nodes in each zone   copies in each zone
 //   3        2, 2, 2              1, 1, 1
@@ -21,9 +21,9 @@ export interface Spread {
 export function spreadOf(sizes: readonly number[], copies: number): Spread {
   let full = copies;
   for (let most = 1; ; most++) {
-    const room = sizes.filter((size) => size >= most).length;
-    if (full <= room || room === 0) return { most, full };
-    full -= room;
+    const eligible = sizes.filter((size) => size >= most).length;
+    if (full <= eligible || eligible === 0) return { most, full };
+    full -= eligible;
   }
 }
 
@@ -60,7 +60,7 @@ export function zoneShares(weights: readonly (readonly number[])[], copies: numb
     weights.map(({ length }) => length),
     copies,
   );
-  // A node with weight 1 gets `level` copies, and nobody more than every slot once.
+  // A node with weight 1 gets `level` copies, and no node more than every slot once.
   const sharesAt = (level: number): number[] =>
     weights.map((zone) => {
       const share = zone.reduce((sum, weight) => sum + Math.min(SLOTS, weight * level), 0);
@@ -78,7 +78,7 @@ export function zoneShares(weights: readonly (readonly number[])[], copies: numb
   return sharesAt(high).map((share) => Math.round(share * SHARE_PRECISION) / SHARE_PRECISION);
 }
 
-/** Counts the copies of each slot in each zone, and tells where another one may be. */
+/** Counts the copies of each slot in each zone, and decides where another one may go. */
 export class CopiesInZones {
   readonly #spread: Spread;
   readonly #width: number;
@@ -106,7 +106,7 @@ export class CopiesInZones {
     if (Math.max(before, before + change) === this.#spread.most) this.#full[slot]! += change;
   }
 
-  /** @param given The zone that gives a copy up at the same time. */
+  /** @param given The zone that gives a copy up in the same step. */
   mayAdd(slot: number, zone: number, given?: number): boolean {
     if (given === zone) return true;
     const { most, full } = this.#spread;

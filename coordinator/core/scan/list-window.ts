@@ -1,4 +1,4 @@
-// Lists a run of slots: a majority of the members of each slot tells its keys, and the lists are
+// Lists a run of slots: a majority of the members of each slot lists its keys, and the lists are
 // merged. Scans and watches are made of such windows.
 
 import type { Coroutine } from "../coroutine.ts";
@@ -25,8 +25,8 @@ export function atEnd({ slot }: Position): boolean {
 
 const LIST_TIMEOUT_MS = 600;
 /**
- * Slots of a window with a prefix. A node has to look into all of them. Without a prefix it can
- * stop when its list is full.
+ * Slots of a window with a prefix. A node has to search all of them. Without a prefix it can stop
+ * when its list is full.
  */
 const SEARCHED_SLOTS_MAX = 512;
 
@@ -76,7 +76,7 @@ export type WindowResult =
 
 export interface WindowRequest {
   readonly from: Position;
-  /** How many slots to look at. It may be fewer. */
+  /** How many slots to list. It may be fewer. */
   readonly width: number;
   readonly prefix: string;
   /** Only keys that have changed since this version. Undefined: all. */
@@ -178,12 +178,12 @@ function readersOf(leader: Leader, { slot, members, quorum }: Slot, { avoid }: W
 }
 
 function merge({ key, rows }: ComparedKey, time: number): ListedKey {
-  const told = rows.filter((row) => row !== undefined);
-  const newest = told.reduce((best, row) => (compare(row[2], best[2]) > 0 ? row : best));
+  const reported = rows.filter((row) => row !== undefined);
+  const newest = reported.reduce((best, row) => (compare(row[2], best[2]) > 0 ? row : best));
   const [slot, , version, isTombstone, expiresAt] = newest;
   const isAgreed = rows.every((row) => row !== undefined && equal(row[2], version));
-  const [, , , , , origin, value] = told.find((row) => row.length > 5 && equal(row[2], version)) ?? newest;
-  const hasOlderValue = told.some((row) => row[3] === 0 && compare(row[2], version) < 0);
+  const [, , , , , origin, value] = reported.find((row) => row.length > 5 && equal(row[2], version)) ?? newest;
+  const hasOlderValue = reported.some((row) => row[3] === 0 && compare(row[2], version) < 0);
   return {
     slot,
     key,
@@ -197,7 +197,7 @@ function merge({ key, rows }: ComparedKey, time: number): ListedKey {
 }
 
 /**
- * If one replica has a tombstone and another an older value, nobody knows yet whether the delete
+ * If one replica has a tombstone and another an older value, it is not known yet whether the delete
  * will succeed. And an expired key counts as absent only once a quorum has its tombstone (E3).
  */
 export function isUnclear({ tombstone, hasOlderValue, hasExpired }: ListedKey): boolean {

@@ -1,12 +1,12 @@
-// Lists keys with a prefix, page by page.
+// Scans the keys with a prefix, page by page.
 //
 // A scan goes through the slots from 0 to 4095, and through each slot in the order of its keys. So
 // a key that exists during the whole scan appears exactly once. The work is done in windows: a run
 // of slots, each of which is listed by a majority of its members.
 //
-// If the prefix has a whole first part, such as `orders:ann~`, all keys are in one slot. Then the
-// scan is sorted, can go backwards, and a page takes one round: what a quorum agrees on needs no
-// read (C12).
+// If the prefix contains the whole partition key, such as `orders:ann~`, all keys are in one slot.
+// Then the scan is sorted, can go backwards, and a page takes one round: what a quorum agrees on
+// needs no read (C12).
 //
 //   Page          one answer to the client: as many windows as it takes
 //   listWindow    asks the nodes, and merges their lists (list-window.ts)
@@ -42,7 +42,7 @@ const NODE_LIMIT_MIN = 64;
 const SPREAD_FACTOR = 4;
 /** A page that has something ends after this part of its time. */
 const TIME_SHARE = 0.5;
-/** Keys that a scan reads at the same time. */
+/** Concurrent reads of one scan. */
 const READS_AT_ONCE = 16;
 /** A page with values ends here. A larger value has a page of its own. */
 const VALUES_BYTES = BATCH_LINE_BYTES;
@@ -181,7 +181,7 @@ class Page {
     }
   }
 
-  /** Done when the slot takes operations again, or at the deadline. */
+  /** Resolves when the slot takes operations again, or at the deadline. */
   #released(slot: number): Future<void> {
     const released = new Future<void>();
     const timer = this.#leader.epoch.timers.after(this.#deadline - this.#leader.epoch.timers.now, () =>
@@ -202,9 +202,9 @@ class Page {
   /**
    * Adds what was found, until the page is full.
    *
-   * Some keys have to be read like a client would. In a sorted scan, those are the keys on which
-   * the replicas do not agree. Otherwise, they are all keys if the client wants values, and those
-   * that may or may not have one.
+   * Some keys need a quorum read. In a sorted scan, those are the keys on which the replicas do not
+   * agree. Otherwise, they are all keys if the client wants values, and those that may or may not
+   * have one.
    */
   *#take(found: readonly ListedKey[], upTo: Position): Coroutine<Blocked | undefined> {
     const { taken, position } = cutAt(found, this.#missing, upTo);
@@ -270,7 +270,7 @@ class Page {
   }
 }
 
-/** The first part of a window, which has at most `limit` keys, and the position after it. */
+/** The start of a window, with at most `limit` keys, and the position after it. */
 function cutAt(
   found: readonly ListedKey[],
   limit: number,

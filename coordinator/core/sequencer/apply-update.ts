@@ -1,5 +1,6 @@
-// One pure function for each update: it gets the current value of a key, and returns the new one.
-// turn.ts calls it while it holds the key's lock, and writes the result.
+// Computes read-modify-write updates (conditional put and delete, expire, increment, append). Each
+// is a pure function from a key's current value to its new one. turn.ts calls it under the key's
+// lock, and writes the result.
 //
 //   increment({ value: "41", … }, { by: "1" })   →   write "42", answer { value: "42", … }
 import { KvError } from "../../../shared/errors.ts";
@@ -7,7 +8,6 @@ import type { RequestOf, UpdateName } from "../../../shared/protocol/operations.
 import { format, valueBytes, type Version, type WireValue } from "../../../shared/model/record.ts";
 import { joined, sameValue, textOf } from "../../../shared/model/value.ts";
 
-/** A value and its expiry. */
 export interface Content {
   /** Null: the key is absent. */
   readonly value: WireValue | null;
@@ -15,14 +15,13 @@ export interface Content {
   readonly expiresAt: number;
 }
 
-/** What a key holds now. If the value has expired, the key is absent. */
+/** A key's current state. If the value has expired, the key is absent. */
 export interface Current extends Content {
   /** The version that clients see. */
   readonly version: Version;
 }
 
-/** What else the functions get. */
-export interface Surroundings {
+export interface UpdateContext {
   /** The cluster's time in ms. */
   readonly time: number;
   readonly valueBytesMax: number;
@@ -35,7 +34,7 @@ export type Change =
   | { readonly type: "keep"; readonly answer: object }
   | { readonly type: "refuse"; readonly error: KvError };
 
-type Update<Name extends UpdateName> = (current: Current, request: RequestOf<Name>, now: Surroundings) => Change;
+type Update<Name extends UpdateName> = (current: Current, request: RequestOf<Name>, now: UpdateContext) => Change;
 
 const UPDATES: { readonly [Name in UpdateName]: Update<Name> } = {
   put,
@@ -45,8 +44,7 @@ const UPDATES: { readonly [Name in UpdateName]: Update<Name> } = {
   append,
 };
 
-/** Applies a request to what a key holds. */
-export function applyUpdate(current: Current, request: RequestOf<UpdateName>, now: Surroundings): Change {
+export function applyUpdate(current: Current, request: RequestOf<UpdateName>, now: UpdateContext): Change {
   return (UPDATES[request.op] as Update<UpdateName>)(current, request, now);
 }
 
@@ -74,7 +72,7 @@ export function answerAgain(
   }
 }
 
-function put(current: Current, request: RequestOf<"put">, { time }: Surroundings): Change {
+function put(current: Current, request: RequestOf<"put">, { time }: UpdateContext): Change {
   const error = unmet(current, request);
   if (error) return { type: "refuse", error };
   const expiresAt = request.keepTtl === true ? current.expiresAt : expiryOf(request, time);
@@ -89,7 +87,7 @@ function remove(current: Current, request: RequestOf<"delete">): Change {
   return { type: "write", content: { value: null, expiresAt: 0 }, answer: { found: true, ...answer } };
 }
 
-function expire(current: Current, request: RequestOf<"expire">, { time }: Surroundings): Change {
+function expire(current: Current, request: RequestOf<"expire">, { time }: UpdateContext): Change {
   if (current.value === null) return { type: "refuse", error: absent(request.key) };
   const { ttlMs, expiresAt: at } = request;
   const expiresAt = ttlMs === null ? 0 : expiryOf({ ttlMs: ttlMs ?? 0, expiresAt: at ?? 0 }, time);
@@ -100,7 +98,7 @@ const INTEGER = /^(?:0|-?[1-9]\d{0,18})$/;
 const INTEGER_MIN = -(2n ** 63n);
 const INTEGER_MAX = 2n ** 63n - 1n;
 
-function increment(current: Current, request: RequestOf<"increment">, { time }: Surroundings): Change {
+function increment(current: Current, request: RequestOf<"increment">, { time }: UpdateContext): Change {
   const isNew = current.value === null;
   const text = isNew ? "0" : textOf(current.value);
   if (text === undefined || !INTEGER.test(text) || !fits(BigInt(text)))
@@ -116,7 +114,7 @@ function increment(current: Current, request: RequestOf<"increment">, { time }: 
   return { type: "write", content: { value, expiresAt }, answer };
 }
 
-function append(current: Current, { value }: RequestOf<"append">, { valueBytesMax }: Surroundings): Change {
+function append(current: Current, { value }: RequestOf<"append">, { valueBytesMax }: UpdateContext): Change {
   const whole = current.value === null ? value : joined(current.value, value);
   const bytes = valueBytes(whole);
   if (bytes > valueBytesMax)
@@ -124,7 +122,6 @@ function append(current: Current, { value }: RequestOf<"append">, { valueBytesMa
   return { type: "write", content: { value: whole, expiresAt: current.expiresAt }, answer: { bytes } };
 }
 
-/** Whether an expiry has passed. */
 export function isExpired({ expiresAt }: Pick<Content, "expiresAt">, time: number): boolean {
   return expiresAt !== 0 && expiresAt <= time;
 }
@@ -138,7 +135,6 @@ export function expiryOf(
   return Math.ceil(time) + ttlMs;
 }
 
-/** An expiry, as clients see it. */
 export interface Lifetime {
   readonly expiresAt: number;
   readonly ttlMs: number;
@@ -159,7 +155,7 @@ function unmet(current: Current, request: RequestOf<"put" | "delete">): KvError 
   return new KvError("CONDITION_FAILED", `expected "${request.key}" to ${wanted}, but ${found}`, details);
 }
 
-/** If the condition of the request is not met, says which. */
+/** Describes the condition of the request that is not met, if any. */
 function brokenCondition({ value, version }: Current, request: RequestOf<"put" | "delete">): string | undefined {
   const { ifVersion, ifValue } = request;
   if (request.op === "put" && request.ifAbsent === true && value !== null) return "be absent";
@@ -169,7 +165,7 @@ function brokenCondition({ value, version }: Current, request: RequestOf<"put" |
   return undefined;
 }
 
-/** What was there before, if the request asks for it. */
+/** The previous value, if the request asks for it. */
 function previousOf(
   { value }: Current,
   { previous, report }: { readonly previous?: boolean | undefined; readonly report?: boolean | undefined },

@@ -1,9 +1,9 @@
-// Remembers the outcomes of recent writes by their operation ids, so that a retry is answered and
-// not applied again (C8). An example: the answer to `put k 1` (id "a7") is lost, and the client
-// sends it again. The table still knows that a7 became version 7.1, and returns that.
+// Makes retries idempotent: remembers the outcomes of recent writes by operation id (C8). An
+// example: the answer to `put k 1` (id "a7") is lost, and the client sends it again. The table
+// still knows that a7 became version 7.1, and returns that.
 //
 // Outcomes are kept for at least a minute, unless there are very many. Later retries are answered
-// by looking for the id in the stored value instead (first-attempt.ts).
+// by searching for the id in the stored value instead (first-attempt.ts).
 import { fnv1a } from "../../../shared/model/hash.ts";
 import { OPERATIONS_REMEMBERED_MAX, OPERATIONS_REMEMBERED_MS } from "../../../shared/limits.ts";
 import { type Version, valueWeight, type WireValue } from "../../../shared/model/record.ts";
@@ -20,7 +20,7 @@ type Written = Extract<WriteOutcome, { type: "written" }>;
 
 /**
  * What to do with an attempt. "first": apply it. "retry": find out first whether an earlier attempt
- * happened. "known": one is running or has succeeded; `join` tells its outcome.
+ * was applied. "known": one is running or has succeeded; `join` returns its outcome.
  */
 type Attempt = "first" | "retry" | "known";
 
@@ -29,7 +29,7 @@ type Attempt = "first" | "retry" | "known";
 
 const RUNNING = -1;
 /** It had no effect, and may be tried again. Or it has moved to the current generation. */
-const FORGOTTEN = -2;
+const NO_OUTCOME = -2;
 /** It succeeded, and `fullOutcomes` has more than its version. */
 const FULL_OUTCOME = -3;
 /** It may have taken effect. */
@@ -49,8 +49,8 @@ export class DedupTable {
   readonly #waiting = new Map<string, ((outcome: WriteOutcome) => void)[]>();
   readonly #salt: number;
   /**
-   * What keys had before this leader changed them (first-attempt.ts). It helps only while all writes
-   * since then are remembered.
+   * The versions that keys had before this leader changed them (first-attempt.ts). Valid only while
+   * the outcomes of all writes since then are remembered.
    */
   readonly before = new Map<string, Version>();
 
@@ -63,19 +63,19 @@ export class DedupTable {
   }
 
   /**
-   * An attempt has arrived. Unless the result is "known", `end` has to be called with its outcome.
-   * @param retried Whether the client says that it has tried before
+   * Registers an attempt. Unless the result is "known", `end` has to be called with its outcome.
+   * @param retried Whether the client marked it as a retry
    */
   begin(operation: string, now: number, retried: boolean): Attempt {
     if (this.#current.table.size >= GENERATION_MAX || now - this.#currentSince > OPERATIONS_REMEMBERED_MS)
       this.#rotate(now);
     const hash = fnv1a(operation, this.#salt);
     const previousEntry = this.#previous.table.find(operation, hash);
-    const before = previousEntry < 0 ? FORGOTTEN : this.#previous.table.outcomeOf(previousEntry);
+    const before = previousEntry < 0 ? NO_OUTCOME : this.#previous.table.outcomeOf(previousEntry);
     if (!mayBegin(before)) return "known";
     const { table } = this.#current;
     const entry = table.find(operation, hash);
-    const latest = entry < 0 ? FORGOTTEN : table.outcomeOf(entry);
+    const latest = entry < 0 ? NO_OUTCOME : table.outcomeOf(entry);
     if (!mayBegin(latest)) return "known";
     const isRetry = retried || before === UNKNOWN || latest === UNKNOWN;
     const running = isRetry ? RUNNING_RETRY : RUNNING;
@@ -92,8 +92,9 @@ export class DedupTable {
   }
 
   /**
-   * An attempt has ended. If its outcome is unknown, all further attempts count as retries until
-   * one succeeds, even if one of them fails: the unknown one may still arrive at the replicas.
+   * Records the outcome of an attempt. If its outcome is unknown, all further attempts count as
+   * retries until one succeeds, even if one of them fails: the unknown one may still arrive at the
+   * replicas.
    */
   end(operation: string, outcome: WriteOutcome): void {
     const { table } = this.#current;
@@ -102,7 +103,7 @@ export class DedupTable {
     if (outcome.type === "written") this.#keep(entry, outcome);
     else {
       const isUnknown = outcome.error.outcome === "unknown" || table.outcomeOf(entry) === RUNNING_RETRY;
-      table.put(entry, isUnknown ? UNKNOWN : FORGOTTEN);
+      table.put(entry, isUnknown ? UNKNOWN : NO_OUTCOME);
     }
     const waiting = this.#waiting.size > 0 ? this.#waiting.get(operation) : undefined;
     if (!waiting) return;
@@ -130,7 +131,7 @@ export class DedupTable {
     return { type: "written", version: [generation.table.epochOf(entry), outcome] };
   }
 
-  /** Starts a new generation, and takes along what is still running. */
+  /** Starts a new generation, and carries the running operations over. */
   #rotate(now: number): void {
     this.before.clear();
     const previous = this.#current;
@@ -142,7 +143,7 @@ export class DedupTable {
       if (!isRunning(previous.table, entry)) continue;
       const operation = previous.table.idOf(entry);
       this.#current.table.add(operation, fnv1a(operation, this.#salt), previous.table.outcomeOf(entry));
-      previous.table.put(entry, FORGOTTEN);
+      previous.table.put(entry, NO_OUTCOME);
     }
   }
 }
@@ -153,7 +154,7 @@ function isLarge(answer: { readonly previous?: WireValue | null } | undefined): 
 
 /** Whether a new attempt may begin: none is running, and none has succeeded. */
 function mayBegin(outcome: number): boolean {
-  return outcome === FORGOTTEN || outcome === UNKNOWN;
+  return outcome === NO_OUTCOME || outcome === UNKNOWN;
 }
 
 function isRunning(table: OutcomeMap, entry: number): boolean {
@@ -167,11 +168,11 @@ const ID_LENGTH = 24;
 
 /**
  * A hash table from operation ids to numbers, in flat arrays. With a `Map` of strings, the garbage
- * collector took a tenth of the coordinator's time: there are up to 50,000 ids at any time. Entries
- * are never removed one by one. The caller computes the hash, because it asks two of these tables.
+ * collector would take a tenth of the coordinator's time: there are up to 50,000 ids at any time.
+ * Entries are never removed one by one. The caller computes the hash, because it probes two of
+ * these tables.
  */
 export class OutcomeMap {
-  /** Number of entries. */
   size = 0;
   /**
    * Pairs of a hash and an entry's index plus one; zero is a free pair. Linear probing. At least

@@ -1,6 +1,5 @@
-// What all parts of one leadership share: its number, clock, slots, nodes and cluster state,
-// whether it goes on, its versions and stamps, and the queues of the keys. A new leadership starts
-// with a new one.
+// The state that all parts of one leadership share: its number, clock, slots, nodes, cluster state,
+// counters for versions and stamps, and key queues. Each leadership gets a new `Epoch`.
 import type { KvError } from "../../../shared/errors.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { ClusterState } from "../../../shared/model/cluster-state.ts";
@@ -39,8 +38,8 @@ export interface EpochOptions {
   readonly readCacheBytes: number;
   /** The cluster's time in ms, by which keys expire (E2). */
   readonly time: () => number;
-  /** Whether the client reads its answers fast enough to get another large value. */
-  readonly clientHasRoom: (client: ClientNumber) => boolean;
+  /** Backpressure: whether the client has capacity for another large value. */
+  readonly clientHasCapacity: (client: ClientNumber) => boolean;
   /** Whether all standbys can read this format of the cluster state. */
   readonly everyCoordinatorReads: (format: number) => boolean;
 }
@@ -53,7 +52,7 @@ export class Epoch {
   readonly slots: readonly Slot[];
   /** The slots that are being moved right now. */
   readonly moving = new Set<number>();
-  /** Those of them that are being copied, which takes long. They are repaired meanwhile. */
+  /** The moving slots that are in a long copy. They are repaired meanwhile. */
   readonly copiedForLong = new Set<number>();
   readonly peers: Peers;
   readonly replicas: Replicas;
@@ -63,9 +62,9 @@ export class Epoch {
   readonly disabledRules: ReadonlySet<string>;
   readonly valueBytesMax: number;
   readonly time: () => number;
-  readonly clientHasRoom: (client: ClientNumber) => boolean;
+  readonly clientHasCapacity: (client: ClientNumber) => boolean;
   readonly everyCoordinatorReads: (format: number) => boolean;
-  /** Whether this leadership goes on. */
+  /** Whether this leadership still lasts. */
   readonly active: () => boolean;
   readonly load: ClientLoad = { inFlight: 0, idleSince: Number.NEGATIVE_INFINITY };
   /** Slows background work down while clients are active. */
@@ -100,7 +99,7 @@ export class Epoch {
     this.disabledRules = disabledRules;
     this.valueBytesMax = options.valueBytesMax;
     this.time = options.time;
-    this.clientHasRoom = options.clientHasRoom;
+    this.clientHasCapacity = options.clientHasCapacity;
     this.everyCoordinatorReads = options.everyCoordinatorReads;
     this.throttle = new Throttle(timers, this.load);
     this.ticks = new Ticks(timers);
@@ -141,13 +140,13 @@ export class Epoch {
     return [this.number, ++this.#versions];
   }
 
-  /** The latest version that was given out (C8). */
+  /** The latest version that was issued (C8). */
   get latest(): Version {
     return [this.number, this.#versions];
   }
 
   /**
-   * The cursor of a watcher that has heard of every change so far: all writes up to this version
+   * The cursor of a watcher that has received every change so far: all writes up to this version
    * are settled (W2).
    */
   settledUpTo(): Version {
@@ -156,15 +155,15 @@ export class Epoch {
   }
 
   /**
-   * A quorum has this value: tells the watchers. They have heard of a transaction when it happened
-   * (W6), and hear of nothing older while its keys are being written.
+   * Publishes a write that a quorum has to the watchers. A transaction is published when it commits
+   * (W6), so older writes of its keys are suppressed until it has written them.
    */
-  announce(write: StoredWrite): void {
+  publish(write: StoredWrite): void {
     if (this.onStored && !this.queues.hasCommitted(write.key)) this.onStored(write);
   }
 
   /**
-   * Nobody gets a lock before the open transactions of the slot are known (T7). And a request waits
+   * No lock is granted before the open transactions of the slot are known (T7). And a request waits
    * while its own connection is still reading the key (C3).
    */
   #mayBegin({ operation: { slot, client } }: KeyTask, reading: readonly KeyTask[]): boolean {

@@ -1,4 +1,5 @@
-// A retry looks for its first attempt in the value that a quorum agrees on (C8).
+// Decides whether a retry's first attempt was applied, from the value that a quorum agrees on (C8).
+// This keeps retries idempotent when the deduplication table (dedup.ts) has no outcome.
 import { KvError } from "../../../shared/errors.ts";
 import type { AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
@@ -41,8 +42,9 @@ export function earliestOf(
 }
 
 /**
- * Whether the key had such an old value that the first attempt cannot have changed it. If this leader
- * has changed the key, what it had before counts: no earlier leader can have written it since then.
+ * Whether the key had such an old value that the first attempt cannot have changed it. If this
+ * leader has changed the key, what it had before counts: no earlier leader can have written it
+ * since then.
  */
 export function isOlder({ dedup }: Epoch, key: string, found: ReadResult, earliest: Version): boolean {
   return compare(dedup.before.get(key) ?? originOf(found), earliest) < 0;
@@ -63,6 +65,6 @@ export function firstAttempt(epoch: Epoch, retry: Retry, found: ReadResult): Wri
   }
   if (epoch.disabledRules.has("C8-after") && origin[0] === earliest[0]) return undefined;
   if (epoch.disabledRules.has("C8") || isOlder(epoch, retry.key, found, earliest)) return undefined;
-  const text = `the key was written since (version ${format(origin)}): whether the first attempt came before cannot be told`;
+  const text = `the key was written since (version ${format(origin)}), so it is unknown whether the first attempt was applied`;
   return failed(new KvError("TIMEOUT", text));
 }

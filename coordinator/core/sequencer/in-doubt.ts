@@ -1,9 +1,9 @@
-// The writes of a slot that are in doubt (C5): sent, but no quorum is known to have them. They may
-// still arrive at a replica at any time. Before an update or a repair of such a key, the write is
-// sent again until a quorum has it.
+// Tracks the writes of a slot that are in doubt (C5): sent, but no quorum is known to have them.
+// They may still arrive at a replica at any time. Before an update or a repair of such a key, the
+// write is sent again until a quorum has it.
 //
 // Only the newest write of each key is kept. Nothing expires. When there are too many in all slots,
-// the leader starts a new epoch: the nodes then refuse everything that is still on its way.
+// the leader starts a new epoch, which fences every write that is still in flight.
 import { IN_DOUBT_BYTES_MAX, IN_DOUBT_MAX } from "../../../shared/limits.ts";
 import type { WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { compare, equal, type Version, weightOf } from "../../../shared/model/record.ts";

@@ -1,8 +1,8 @@
-// One queue for each key (C3): first come, first served. Requests that wait next to each other take
-// one turn together (turn.ts), and have the lock of the key until it ends.
+// Per-key locks, each with a FIFO queue (C3). Adjacent requests in a queue are batched into one
+// turn (turn.ts), which holds the lock until it ends.
 //
-// A turn that only reads gives the lock back when it begins. Then only its own connections wait for
-// its end, so that their requests keep their order.
+// A read-only turn releases the lock when it begins. Only requests of its own connections wait for
+// its end, so that each connection keeps its order.
 import { TransientMap } from "../../../shared/timers.ts";
 import { type ClientNumber, type ReadOperation, RECOVERY, type WriteOperation } from "./operation.ts";
 
@@ -10,40 +10,38 @@ import { type ClientNumber, type ReadOperation, RECOVERY, type WriteOperation } 
 export interface KeyTask {
   readonly operation: Pick<ReadOperation | WriteOperation, "type" | "key" | "slot" | "client">;
   readonly answered: boolean;
-  /** Whether it can take its turn together with its neighbours in the queue. */
+  /** Whether it can be batched with its neighbours in the queue. */
   readonly joins: boolean;
   /**
-   * Its turn has come. At the end, `release` has to be called once.
+   * Called when its turn comes. At the end, `release` has to be called once.
    * @param together The tasks of this turn, in order
    */
-  start(together: readonly KeyTask[]): void;
+  start(batch: readonly KeyTask[]): void;
   /**
    * Whether it belongs to a transaction that is committed, but has not written the key yet (T4).
    */
   readonly isCommitted?: boolean;
-  /** Somebody waits for the lock that it has. */
-  readonly wanted?: (() => void) | undefined;
+  /** Called when another task waits for its lock. */
+  readonly onContention?: (() => void) | undefined;
   /**
    * Takes the lock over before its holder has written the key (T11).
    * @returns false if it has to wait
    */
-  follow?(holder: KeyTask): boolean;
+  inheritLock?(holder: KeyTask): boolean;
 }
 
-const NOBODY: readonly KeyTask[] = [];
-/** Tasks that can take one turn. */
-const TOGETHER_MAX = 256;
+const NO_TASKS: readonly KeyTask[] = [];
+/** The largest batch of tasks in one turn. */
+const BATCH_TASKS_MAX = 256;
 
 export class KeyQueues {
-  /**
-   * Who has the lock of each key. Most keys are wanted by one task at a time, and need no queue.
-   */
+  /** The lock holder of each key. An uncontended key needs no queue. */
   readonly #holders = new TransientMap<string, KeyTask | KeyQueue>();
   readonly #mayBegin: (task: KeyTask, reading: readonly KeyTask[]) => boolean;
 
   /**
-   * @param mayBegin Gets a task, and the tasks that read its key now. When it becomes true for another
-   *   reason, call `proceedAll`
+   * @param mayBegin Gets a task, and the tasks that read its key now. When it becomes true for
+   *   another reason, call `proceedAll`
    */
   constructor(mayBegin: (task: KeyTask, reading: readonly KeyTask[]) => boolean) {
     this.#mayBegin = mayBegin;
@@ -61,8 +59,8 @@ export class KeyQueues {
     );
   }
 
-  /** Whether somebody waits for the lock of a key. */
-  isWanted(key: string): boolean {
+  /** Whether a task waits for the lock of a key. */
+  isContended(key: string): boolean {
     const holder = this.#holders.get(key);
     return holder instanceof KeyQueue && holder.waiting.length > 0;
   }
@@ -75,24 +73,24 @@ export class KeyQueues {
   /** Starts the task when its turn comes: at once, or later. */
   acquire(task: KeyTask): void {
     const { key, client } = task.operation;
-    if (!this.#holders.has(key) && this.#mayBegin(task, NOBODY)) {
+    if (!this.#holders.has(key) && this.#mayBegin(task, NO_TASKS)) {
       this.#holders.set(key, task);
       return task.start([task]);
     }
     const queue = this.#queueOf(key);
-    // What ends the transactions of an earlier leader goes before everybody else (T7).
+    // Recovery of an earlier leader's transactions goes to the front of the queue (T7).
     const others = client === RECOVERY ? queue.waiting.findIndex((other) => other.operation.client !== RECOVERY) : -1;
     queue.waiting.splice(others < 0 ? queue.waiting.length : others, 0, task);
     this.#proceed(key);
-    if (queue.waiting.length > 0) queue.active[0]?.wanted?.();
+    if (queue.waiting.length > 0) queue.active[0]?.onContention?.();
   }
 
-  /** The transaction that has the lock is committed. */
+  /** Called when the transaction that holds the lock commits. */
   committed(key: string): void {
     this.#proceed(key);
   }
 
-  /** The turn that has the lock only reads. The next one may begin. */
+  /** Releases the lock of a read-only turn, so that the next one may begin. */
   share(key: string): void {
     const queue = this.#queueOf(key);
     queue.reading.push(...queue.active);
@@ -101,8 +99,8 @@ export class KeyQueues {
   }
 
   /**
-   * The turn of these tasks has ended.
-   * @param again The tasks that need another turn. They go before all that wait
+   * Ends the turn of these tasks.
+   * @param again The tasks that need another turn. They go to the front of the queue
    */
   release(key: string, tasks: readonly KeyTask[], again: readonly KeyTask[] = []): void {
     const queue = this.#holders.get(key);
@@ -113,7 +111,7 @@ export class KeyQueues {
     this.#proceed(key);
   }
 
-  /** Tasks of any key may be able to begin now. */
+  /** Rechecks every queue for a task that may begin. */
   proceedAll(): void {
     const keys = Array.from(this.#holders.entries(), ([key]) => key);
     for (const key of keys) this.#proceed(key);
@@ -144,7 +142,7 @@ export class KeyQueues {
     return queue;
   }
 
-  /** Begins the next turn, if nobody has the lock, or passes it on. */
+  /** Begins the next turn if the lock is free, or hands the lock over early (T11). */
   #proceed(key: string): void {
     const queue = this.#holders.get(key);
     if (!(queue instanceof KeyQueue)) return;
@@ -152,21 +150,21 @@ export class KeyQueues {
     const [first] = waiting;
     const [holder] = active;
     if (holder) {
-      if (!first?.follow || !this.#mayBegin(first, reading) || !first.follow(holder)) return;
+      if (!first?.inheritLock || !this.#mayBegin(first, reading) || !first.inheritLock(holder)) return;
       queue.active = waiting.splice(0, 1);
       return first.start(queue.active);
     }
     if (!first) return void (reading.length === 0 && this.#holders.delete(key));
     const mayJoin = (task: KeyTask): boolean =>
       (task === first || (task.joins && first.joins)) && this.#mayBegin(task, reading);
-    const end = waiting.slice(0, TOGETHER_MAX).findIndex((task) => !mayJoin(task));
+    const end = waiting.slice(0, BATCH_TASKS_MAX).findIndex((task) => !mayJoin(task));
     if (end === 0) return;
-    queue.active = waiting.splice(0, end < 0 ? TOGETHER_MAX : end);
+    queue.active = waiting.splice(0, end < 0 ? BATCH_TASKS_MAX : end);
     first.start(queue.active);
   }
 }
 
-/** The tasks of a key that more than one task wanted. */
+/** The tasks of a contended key. */
 class KeyQueue {
   /** The tasks that have the lock. */
   active: readonly KeyTask[];

@@ -1,4 +1,4 @@
-// What a key holds while the requests of one turn are applied to it, in memory and at one moment:
+// Applies the batched requests of one turn to a key, atomically and in memory:
 //
 //   "40"  →  increment: "41"  →  get: "41"  →  put "7"  →  only "7" is written
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
@@ -8,7 +8,7 @@ import type { Epoch } from "./epoch.ts";
 import { failed, type Outcome, type ReadOperation, type WriteOperation } from "./operation.ts";
 import type { WriteContent } from "./replicate.ts";
 
-/** What a request gets, once enough replicas have the result of its turn. */
+/** A request's outcome, which is sent, once enough replicas have the result of its turn. */
 export interface Applied {
   readonly outcome: Outcome;
   /** Whether it changes the key. */

@@ -1,4 +1,4 @@
-// Reads a large value, once enough replicas have told the same version of it.
+// Reads a large value, once enough replicas have reported the same version of it.
 //
 // Only one of them sends the value. The next one is asked if that fails, or takes half of the time
 // that is left. If all were asked at once, a busy network would be filled with copies, and
@@ -11,7 +11,7 @@ import type { Slot } from "./slot.ts";
 
 interface LargeValue {
   readonly key: string;
-  /** The replicas that have told the version. */
+  /** The replicas that have reported the version. */
   readonly holders: readonly NodeId[];
 }
 

@@ -1,4 +1,4 @@
-// A client's request on one key, and its outcome.
+// The operations that the sequencer executes, their outcomes and their errors.
 //
 // There are three kinds of outcome (C8): ok; an error that certainly had no effect; and an error
 // that leaves open whether the write happened. If a write was sent and not enough replicas have
@@ -12,9 +12,9 @@ import type { Encoded, NodeId, Version, WireValue } from "../../../shared/model/
 
 /** Number of a client's connection in this process. */
 export type ClientNumber = number;
-/** The "client" of what the leader does on its own. */
+/** The "client" of the leader's own background operations. */
 export const MAINTENANCE: ClientNumber = -1;
-/** The "client" of what ends the transactions of an earlier leader (T7). */
+/** The "client" that recovers an earlier leader's transactions (T7). */
 export const RECOVERY: ClientNumber = -2;
 
 /** A put, a delete, or any other operation that changes a key. */
@@ -52,7 +52,7 @@ export interface WriteOperation {
   readonly startedAt: number;
 }
 
-/** A change of several keys, which happens as a whole or not at all. */
+/** A transaction: an atomic update of several keys. */
 export interface AtomicOperation {
   readonly type: "atomic";
   readonly client: ClientNumber;
@@ -103,7 +103,6 @@ export function ownWrite({
   };
 }
 
-/** A get. */
 export interface ReadOperation {
   readonly type: "read";
   readonly client: ClientNumber;
@@ -183,7 +182,7 @@ export type Reply<Operation, Outcome> = (outcome: Outcome, operation: Operation,
  */
 export type EndReason = (sent: boolean) => KvError;
 
-/** Something with deadlines and retries that has to be looked at every 10 ms. */
+/** Something with deadlines and retries that has to be checked every 10 ms. */
 export interface Ticking {
   /** @returns false when there is nothing left to do */
   tick(now: number): boolean;
@@ -210,7 +209,7 @@ export function tooFewReplicas(
   return new KvError("NO_QUORUM", `only ${answering} of ${needed} required replicas answer${effect}`);
 }
 
-/** Nothing can be said of the key before that write is settled (C5). */
+/** The key's value is unknown before that write is settled (C5). */
 export function notSettled(): KvError {
   return new KvError("NO_QUORUM", "an earlier write of this key has no known outcome yet");
 }

@@ -1,6 +1,6 @@
-// The usual read, which clients do in the same way (Q1): one replica sends the value, and as many
-// others as a quorum needs tell only their version. If all have the same one, that is the answer.
-// In every other case the turn has to look closer (turn.ts).
+// The fast path of a quorum read, which clients also use for direct reads (Q1). One replica sends
+// the value, and the rest of a quorum sends only its version. If all versions match, that is the
+// answer. Otherwise the turn falls back to reading all replicas (turn.ts).
 import type { OpResult, ReadOp, ReadResult, VersionResult } from "../../../shared/protocol/node-messages.ts";
 import { equal, type NodeId, type Stamp, type Version } from "../../../shared/model/record.ts";
 import type { OpListener } from "../replicas/link.ts";
@@ -20,7 +20,7 @@ export class QuickRead implements OpListener {
   #result: ReadResult | undefined;
   #isOver = false;
 
-  /** @param ended Called once. Gets nothing if the turn has to look closer */
+  /** @param ended Called once, with undefined if the turn has to fall back */
   constructor({ timers, replicas }: Epoch, slot: Slot, ended: (found: ReadResult | undefined) => void) {
     this.sentAt = Math.floor(timers.now);
     this.#replicas = replicas;
@@ -35,7 +35,7 @@ export class QuickRead implements OpListener {
     const stamp = this.#stamp;
     let asked = 0;
     for (let place = 0; place < members.length && asked < quorum; place++) {
-      // Reads of the same moment ask the same nodes, so that they leave in fewer and longer lines.
+      // Reads in the same millisecond go to the same nodes, so that they batch well.
       const node = members[(this.sentAt + place) % members.length] as NodeId;
       if (this.#replicas.status(node) !== "up") continue;
       // Two literals, because copying an object takes longer than the rest of this method.
@@ -57,7 +57,7 @@ export class QuickRead implements OpListener {
     this.end(this.#slot.stamp === this.#stamp ? this.#result : undefined);
   }
 
-  /** The value is large, so the replica has only told its version. */
+  /** The value is large, so the replica has sent only its version. */
   leftOut(_node: NodeId, _version: VersionResult): void {
     this.end();
   }

@@ -1,13 +1,13 @@
-// Values of recently updated keys that this leader knows to be the newest. An update of such a key,
-// for example the next increment of a counter, asks no replica for the value.
+// Caches the values of recently updated keys on the leader. An update of such a key, for example
+// the next increment of a counter, needs no read from the replicas.
 //
 // The leader knows the newest value of a key when a quorum has acknowledged its write, or has
 // reported the same version. From then on the value stays the newest until the leader itself writes
-// the key: nobody else can reach a quorum in this epoch. While such a write is in flight, the cache
-// gives no answer.
+// the key: no other coordinator can reach a quorum in this epoch. While such a write is in flight,
+// the cache gives no answer.
 //
 // A slot that moves gets a new stamp. Entries with another stamp than the slot's are not used,
-// because moving a slot may write keys without telling the cache.
+// because moving a slot may write keys without invalidating the cache.
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { originOf, type Stamp, valueWeight, type Version } from "../../../shared/model/record.ts";
 import type { Slot } from "./slot.ts";
@@ -24,7 +24,7 @@ interface CacheEntry extends KnownValue {
   wasUsed: boolean;
 }
 
-/** Entries that are dropped together. */
+/** Entries that are evicted together. */
 interface Generation {
   readonly entries: Map<string, CacheEntry>;
   bytes: number;
@@ -32,12 +32,12 @@ interface Generation {
 
 /** Estimated memory of an entry, without its key and value. */
 const ENTRY_BYTES = 200;
-/** Larger values are not cached: a few of them would drop everything else. */
+/** Larger values are not cached: a few of them would evict everything else. */
 const VALUE_SHARE_MAX = 1 / 16;
 
 /**
  * Has two generations, each with half of the memory. New entries go into the young one. When that
- * is full, the old one is dropped and the young one becomes the old one. An old entry that is used
+ * is full, the old one is evicted and the young one becomes the old one. An old entry that is used
  * moves back to the young one, so that keys in use stay.
  */
 export class ReadCache {
@@ -73,7 +73,7 @@ export class ReadCache {
   }
 
   /**
-   * A write of the key is about to be sent. Drops the key if no update has used it since the write
+   * A write of the key is about to be sent. Evicts the key if no update has used it since the write
    * before.
    * @returns whether `writeStored` has to be called
    */

@@ -1,5 +1,5 @@
-// Talks to the replicas of one key on behalf of a coroutine: read them all, make them agree (C6),
-// write a new version, settle what is in doubt (C5).
+// Quorum reads and writes of one key, as coroutine steps: read all replicas, do read repair (C6),
+// write a new version, settle a write that is in doubt (C5).
 //
 // Every step ends at the deadline of the operation, or when the slot is about to move. The
 // coroutine then finds fewer answers than it needs.
@@ -49,7 +49,6 @@ export function* askReplicas<T>(
   return neverBegan(slot.held);
 }
 
-/** What the replicas of a key hold. */
 interface Found {
   /** How many of them have answered. */
   readonly answered: number;
@@ -96,7 +95,7 @@ export class ReplicaIo implements Timing {
     yield* this.#until(open, () => undefined);
   }
 
-  /** Returns when the condition holds, which is looked at every 10 ms, or at the deadline. */
+  /** Returns when the condition holds, which is polled every 10 ms, or at the deadline. */
   *when(condition: () => boolean): Coroutine<void> {
     if (condition()) return;
     const done = new Future<void>();
@@ -105,7 +104,7 @@ export class ReplicaIo implements Timing {
 
   /**
    * The newest value of the key. Settles what is in doubt (C5) and reads the replicas. If too few
-   * of them agree, writes the newest value again under a new version (C6).
+   * of them agree, read repair writes the newest value again under a new version (C6).
    */
   *agree({ type, level }: Pick<ReadOperation | WriteOperation, "type" | "level">): Coroutine<ReadResult | KvError> {
     if (!(yield* this.settleInDoubt())) return notSettled();
@@ -130,23 +129,23 @@ export class ReplicaIo implements Timing {
 
   /**
    * Reads the value that `enough` replicas hold, or else the newest that one of them holds.
-   * @param hasRoom Whether somebody can take a large value now. Waits until then.
+   * @param hasCapacity Backpressure: a large value is fetched only once this returns true.
    */
-  *read(enough: number, hasRoom: () => boolean = () => true): Coroutine<Found> {
+  *read(enough: number, hasCapacity: () => boolean = () => true): Coroutine<Found> {
     const answers = yield* this.#askAll(enough);
-    const told = [...answers.values()];
-    if (told.length === 0) return { answered: 0, isAgreed: false, result: undefined };
-    const agreed = agreedAmong(told, enough);
-    const { version } = agreed ?? highestOf(told);
+    const reported = [...answers.values()];
+    if (reported.length === 0) return { answered: 0, isAgreed: false, result: undefined };
+    const agreed = agreedAmong(reported, enough);
+    const { version } = agreed ?? highestOf(reported);
     const holders = [...answers].filter(([, answer]) => equal(answer.version, version));
     const small = holders.map(([, answer]) => answer).find((answer): answer is ReadResult => "value" in answer);
     const nodes = holders.map(([node]) => node);
-    if (!small) yield* this.when(hasRoom);
+    if (!small) yield* this.when(hasCapacity);
     const result = small ?? (yield* this.#readLarge(nodes));
     // A large value may have been replaced meanwhile. Then only its one replica is known to have
     // it.
     const isAgreed = agreed !== undefined && (enough === 1 || !result || equal(result.version, version));
-    return { answered: told.length, isAgreed, result };
+    return { answered: reported.length, isAgreed, result };
   }
 
   *#readLarge(holders: readonly NodeId[]): Coroutine<ReadResult | undefined> {
@@ -158,8 +157,8 @@ export class ReplicaIo implements Timing {
   }
 
   /**
-   * Asks all replicas. Returns when `enough` of them agree, all have answered, or the time is over.
-   * Those with a large value only tell its version.
+   * Asks all replicas. Returns when `enough` of them agree, all have answered, or the deadline has
+   * passed. Those with a large value send only its version.
    */
   *#askAll(enough: number): Coroutine<ReadonlyMap<NodeId, ReadResult | VersionResult>> {
     const { timers, replicas } = this.#epoch;

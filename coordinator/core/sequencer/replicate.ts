@@ -41,11 +41,11 @@ export function buildWrite({ slot, stamp }: Slot, version: Version, content: Wri
 /** How long a write with `report` waits for the replicas that it does not need. */
 export const REPORT_WAIT_MS = 200;
 
-/** Pause before a replica that refused for the moment gets the write again. */
+/** Pause before a replica that refused transiently gets the write again. */
 const RESEND_REFUSED_MS = 50;
 
-/** Refusals after which the same write may succeed. */
-const TEMPORARY_REFUSALS = new Set(["NOT_OWNER", "STALE_SLOT", "OVERLOADED", "SHUTTING_DOWN", "WRONG_NODE"]);
+/** Transient refusals, after which the same write may succeed. */
+const TRANSIENT_REFUSALS = new Set(["NOT_OWNER", "STALE_SLOT", "OVERLOADED", "SHUTTING_DOWN", "WRONG_NODE"]);
 
 export interface ReplicationListener {
   /** A replica acknowledged or refused the write. */
@@ -119,7 +119,6 @@ export class Replication implements OpListener {
     return this.acks >= this.quorum;
   }
 
-  /** Whether all replicas have it. */
   get isComplete(): boolean {
     return this.acks === this.#members.length;
   }
@@ -134,9 +133,9 @@ export class Replication implements OpListener {
     );
   }
 
-  /** Whether every replica refused it for a reason that will not pass. */
+  /** Whether every replica refused it permanently. */
   get refusedForGood(): boolean {
-    return this.#replicas?.every(({ state, code }) => state === "refused" && !TEMPORARY_REFUSALS.has(code)) === true;
+    return this.#replicas?.every(({ state, code }) => state === "refused" && !TRANSIENT_REFUSALS.has(code)) === true;
   }
 
   /** The error code of each replica; empty for those without one. */
@@ -187,7 +186,7 @@ export class Replication implements OpListener {
     this.#settled();
   }
 
-  /** Nobody sends it any more. Without a quorum it is in doubt (C5). Late answers still count. */
+  /** Stops resending. Without a quorum it is in doubt (C5). Late answers still count. */
   giveUp(): void {
     if (this.hadNoEffect) return this.stop();
     if (this.hasQuorum || !this.#group) return;
@@ -201,7 +200,7 @@ export class Replication implements OpListener {
   }
 
   /**
-   * Sends the write again to replicas that refused for the moment or lost their connection. Call it
+   * Sends the write again to replicas that refused transiently or lost their connection. Call it
    * every few milliseconds. TCP delivers what was sent on an open connection, so that is not
    * repeated.
    */
@@ -211,13 +210,12 @@ export class Replication implements OpListener {
     if (this.#stopped || this.#slot.held || !this.#replicas) return;
     for (const replica of this.#replicas) {
       const { state, code, refusedAt } = replica;
-      const mayAcceptNow = TEMPORARY_REFUSALS.has(code) && now - refusedAt >= RESEND_REFUSED_MS;
+      const mayAcceptNow = TRANSIENT_REFUSALS.has(code) && now - refusedAt >= RESEND_REFUSED_MS;
       const due = state === "unsent" || state === "lost" || (state === "refused" && mayAcceptNow);
       if (due && this.#epoch.replicas.reaches(replica.node)) this.#sendAgain(replica);
     }
   }
 
-  /** A replica answered. */
   settled(node: NodeId, result: OpResult): void {
     if (this.#stopped) return;
     const index = indexOfNode(node, this.#members);
@@ -225,8 +223,8 @@ export class Replication implements OpListener {
     // SUPERSEDED: the replica already holds a newer version. This leader wrote that one, and only
     // after a quorum had this version, or after this write was given up.
     const stored = result.status === "ok" || result.code === "SUPERSEDED";
-    const isNews = stored ? this.#acknowledged(index) : this.#refused(index, result);
-    if (!isNews) return;
+    const hasChanged = stored ? this.#acknowledged(index) : this.#refused(index, result);
+    if (!hasChanged) return;
     this.#answering = index;
     this.#listener.replicaAnswered(this);
     this.#answering = -1;
@@ -248,7 +246,7 @@ export class Replication implements OpListener {
     const { key, version } = this.issued;
     const wasInDoubt = this.#slot.inDoubt.stored(key, version);
     // After it was given up, a newer write may have replaced it already (W1).
-    if (this.#group || wasInDoubt) this.#epoch.announce(this.issued);
+    if (this.#group || wasInDoubt) this.#epoch.publish(this.issued);
     this.#settled();
     if (this.#isCached) this.#epoch.readCache.writeStored(this.issued);
   }

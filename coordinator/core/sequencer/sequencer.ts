@@ -1,11 +1,11 @@
-// Orders all reads and writes of keys while this process is the leader. Start here to follow a
-// `put` or a `get`:
+// The leader's entry point for reads and writes, which it puts in one order per key. Start here to
+// follow a `put` or a `get`:
 //
-//   sequencer.ts          admits the request, within limits
-//   key-queue.ts          whose turn it is on a key, and who waits
-//   turn.ts               looks at the value if necessary, applies all that has waited, sends it once
+//   sequencer.ts          admission control and deduplication
+//   key-queue.ts          the lock and the queue of each key
+//   turn.ts               reads the value if needed, applies a batch of requests, writes once
 //   replicate.ts          sends a write to the replicas and counts acknowledgements
-//   ../transactions/      changes of several keys
+//   ../transactions/      atomic updates of several keys
 //
 // Every operation gets exactly one answer: its outcome, or an error when its deadline passes, when
 // its slot moves for too long, or when the leadership ends.
@@ -68,7 +68,7 @@ export class Sequencer {
     return this.#load.inFlight;
   }
 
-  /** Done when no operation is in flight. */
+  /** Resolves when no operation is in flight. */
   get idle(): Future<void> {
     if (this.#load.inFlight === 0) return resolved<void>(undefined);
     return (this.#idle ??= new Future());
@@ -88,13 +88,13 @@ export class Sequencer {
     else this.#enqueue(operation, reply, this.#startRead);
   }
 
-  /** Changes several keys, or none of them. */
+  /** Runs a transaction. */
   atomic(operation: AtomicOperation, reply: Reply<AtomicOperation, WriteOutcome>): void {
     if (this.#canStart(operation)) this.#startAtomic(operation, reply);
     else this.#enqueue(operation, reply, this.#startAtomic);
   }
 
-  /** Deletes an expired key, if the write can be sent at once. Undefined: nothing has happened. */
+  /** Deletes an expired key, if the write can be sent at once. Undefined: it was not sent. */
   deleteNow(operation: ReadOperation): Future<WriteOutcome | undefined> {
     const done = new Future<WriteOutcome | undefined>();
     if (!this.#canStart(operation)) done.resolve(undefined);
@@ -180,7 +180,7 @@ export class Sequencer {
     if (id !== "") dedup.end(id, outcome);
     if (outcome.type === "written" || disabledRules.has("C8-before")) return;
     const { retryable, outcome: effect } = outcome.error;
-    // It may still happen, or what it should have replaced may come back.
+    // It may still take effect, or what it should have replaced may come back.
     if (retryable || effect === "unknown") for (const key of keys) dedup.before.delete(key);
   }
 
@@ -204,8 +204,8 @@ export class Sequencer {
     const { client, operation: id } = operation;
     const attempt = id === "" ? "first" : this.epoch.dedup.begin(id, this.epoch.timers.now, isRetry(operation));
     if (attempt === "known") return this.#joinAttempt(operation, reply);
-    // A first attempt that arrives after its retry must not happen any more: the client may know
-    // that a check has failed. With version zero it only looks for the retry in its keys, and never
+    // A first attempt that arrives after its retry must not commit: the client may know that a
+    // check has failed. With version zero it only searches its keys for the retry, and never
     // begins.
     const isLate = attempt === "retry" && !isRetry(operation);
     new Transaction(this.epoch, this.#journals, isLate ? { ...operation, earliest: ZERO } : operation, (outcome) => {

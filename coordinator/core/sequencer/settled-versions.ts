@@ -1,12 +1,12 @@
-// Knows up to which version every write of this epoch is settled: a quorum has it, it had no
-// effect, or a newer write of its key is settled (W2).
+// Tracks the high-water mark up to which every write of this epoch is settled: a quorum has it, it
+// had no effect, or a newer write of its key is settled (W2).
 //
 // Writes that begin between two calls of `upTo` form a group, which counts those that are still
 // open. So a write costs two additions, however many are in flight.
 
 /** Held by a write from its first sending until it is settled. */
 export interface WriteGroup {
-  /** Number of the last version that was given out before the group began. */
+  /** Number of the last version that was issued before the group began. */
   readonly after: number;
   open: number;
 }
@@ -27,8 +27,8 @@ export class SettledVersions {
   }
 
   /**
-   * The number of the last version of which is known that it and all before it are settled.
-   * @param issued The last one that was given out
+   * The number of the highest version that is settled along with all before it.
+   * @param issued The last one that was issued
    */
   upTo(issued: number): number {
     if (this.#current.open > 0) this.#older.push(this.#current);

@@ -1,4 +1,4 @@
-// One of the 4096 slots, as the leader sees it: who holds it, under which stamp, and whether
+// One of the 4096 slots, as the leader sees it: which nodes hold it, under which stamp, and whether
 // operations may run. Only this class changes that state:
 //
 //   open ── hold ──▶ held ── seal ──▶ sealed ── commit ──▶ committed ── reopen ──▶ open
@@ -28,9 +28,9 @@ type SlotState = "open" | "held" | "sealed" | "committed";
 export class Slot {
   readonly slot: number;
   readonly inDoubt: InDoubt;
-  /** False only in the simulator, to check that it notices (M2). */
+  /** False only when the simulator switches M2 off. */
   readonly #waits: boolean;
-  /** The same (Q2). */
+  /** False only when the simulator switches Q2 off. */
   readonly #hidesStamp: boolean;
   /** Number of the latest change of its state, members or stamp. */
   changedAt = 1;
@@ -130,7 +130,7 @@ export class Slot {
 
   /** These nodes get a copy of every write from now on (M1). */
   copyTo(members: readonly NodeId[], stamp: Stamp): void {
-    assert(this.#state === "open", "a slot is copied while clients go on");
+    assert(this.#state === "open", "a slot is copied while it is open");
     this.#forward = { members, stamp };
   }
 
@@ -161,14 +161,14 @@ export class Slot {
   }
 
   /**
-   * Operations may run again, and those that waited go on at once.
+   * Operations may run again, and those that waited resume at once.
    *
    * After a commit, the new members serve the slot under its stamp. Without a commit, the old
-   * members go on. If they may be sealed, that needs a fresh stamp: under the stamp of the seal, a
-   * write could still reach the nodes that were to become members.
+   * members continue. If they may be sealed, that needs a fresh stamp: under the stamp of the seal,
+   * a write could still reach the nodes that were to become members.
    */
   reopen(fresh?: Stamp): void {
-    assert(fresh !== undefined || this.#state !== "sealed", "sealed members go on under a fresh stamp");
+    assert(fresh !== undefined || this.#state !== "sealed", "sealed members reopen under a fresh stamp");
     assert(fresh === undefined || this.#state !== "committed", "a commit cannot be undone");
     if (fresh) {
       this.#stamp = fresh;
@@ -193,7 +193,7 @@ export class Slot {
     return this.#inFlight;
   }
 
-  /** Done when none is left. */
+  /** Resolves when no operation is in flight. */
   get idle(): Future<void> {
     if (this.#inFlight === 0) return resolved<void>(undefined);
     return (this.#idle ??= new Future());
@@ -210,12 +210,12 @@ export class Slot {
     idle?.resolve();
   }
 
-  /** Writes that this leader has sent. Tells a read whether one has begun since. */
+  /** Writes that this leader has sent. Shows whether one has begun since a read. */
   get issuedCount(): number {
     return this.#issuedCount;
   }
 
-  /** @param expires Whether its value does */
+  /** @param expires Whether the value has an expiry */
   writeSent(expires: boolean): void {
     this.#issuedCount++;
     if (expires) this.#mayExpire = true;
@@ -226,7 +226,7 @@ export class Slot {
     return this.#mayExpire;
   }
 
-  /** All members say that no value expires, and no write was under way or has begun since. */
+  /** All members report that no value expires, and no write was under way or has begun since. */
   nothingExpires(): void {
     this.#mayExpire = false;
   }

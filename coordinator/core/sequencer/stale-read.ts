@@ -1,5 +1,5 @@
-// A read at level `one`: what the first replica says. It may be stale, so it waits neither for its
-// turn nor for a slot that is moving.
+// Serves a read at level `one` from the first replica that answers. It may be stale, so it waits
+// neither for its turn nor for a slot that is moving.
 import { run } from "../coroutine.ts";
 import { originOf } from "../../../shared/model/record.ts";
 import { isExpired } from "./apply-update.ts";
@@ -24,7 +24,7 @@ export class StaleRead implements Ticking {
     this.#reply = reply;
     this.#io = new ReplicaIo(epoch, epoch.slot(operation.slot), operation.key, operation.deadline);
     epoch.ticks.add(this);
-    run(this.#io.read(1, () => epoch.clientHasRoom(operation.client))).whenDone(({ answered, result }) => {
+    run(this.#io.read(1, () => epoch.clientHasCapacity(operation.client))).whenDone(({ answered, result }) => {
       if (!result) return this.#answer(failed(tooFewReplicas(operation, answered, 1)));
       const isOver = isExpired(result, epoch.time());
       const { value, expiresAt } = isOver ? { value: null, expiresAt: 0 } : result;

@@ -1,7 +1,7 @@
-// Keeps background work (copying slots, repair) from slowing clients down. It runs in small steps.
-// While clients are active, there is one step at a time, and a pause after it that is four times as
-// long. So clients have four fifths of the time for themselves. When the cluster is idle there is
-// no limit.
+// Throttles background work (copying slots, repair) in favour of clients. The work runs in small
+// steps. While clients are active, there is one step at a time, and a pause after it that is four
+// times as long. So clients have four fifths of the time for themselves. When the cluster is idle
+// there is no limit.
 
 import { type Coroutine, Future, sleep, wait } from "../coroutine.ts";
 import type { Timers } from "../../../shared/timers.ts";
@@ -16,7 +16,6 @@ const IDLE_AFTER_MS = 10;
 /** One slow answer must not stop background work for long. */
 const PAUSE_MS_MAX = 400;
 
-/** What clients do at present. */
 export interface ClientLoad {
   /** Operations that were started and not answered. */
   inFlight: number;
@@ -27,7 +26,7 @@ export interface ClientLoad {
 export class Throttle {
   readonly #timers: Timers;
   readonly #clients: Readonly<ClientLoad>;
-  /** Done when the current step has finished its pause. */
+  /** Resolves when the current step has finished its pause. */
   #turn: Future<void> | undefined;
 
   constructor(timers: Timers, clients: Readonly<ClientLoad>) {

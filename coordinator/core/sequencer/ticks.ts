@@ -1,5 +1,5 @@
-// Every 10 ms, looks at everything that has a deadline or may have to try again. Each operation
-// that has no answer yet is in here, in the order in which it came.
+// Drives deadlines and retries with one 10 ms timer. Every unanswered operation is registered here,
+// in order of arrival.
 import type { Timers } from "../../../shared/timers.ts";
 import type { EndReason, Ticking } from "./operation.ts";
 

@@ -1,16 +1,16 @@
-// Everything that clients ask of one key goes through here. What waits for a key takes one turn
-// together, which has three steps:
+// Executes the reads and writes of one key, linearizably. The requests that are queued for a key
+// are batched into one turn, which has three steps:
 //
-//   look    at the value that a quorum agrees on, if the first request depends on it (C5, C6)
+//   read    the value that a quorum agrees on, if the first request depends on it (C5, C6)
 //   apply   all requests in memory, one after the other (key-state.ts)
 //   send    the result to the replicas, once. Each request is answered when enough of them have it
 //
 //   increment, increment, get   →   read "40"   →   write "42"   →   answer 41, 42 and "42"
 //   put "a", put "b"            →                   write "b"    →   answer both
 //
-// That is correct because all of them take effect at one moment, in this order. The key is free
-// again when a quorum has the result. If no quorum has it in time, the outcome is unknown and the
-// version is in doubt (C5).
+// That is correct because all of them take effect atomically, in this order. The lock is released
+// when a quorum has the result. If no quorum has it in time, the outcome is unknown and the version
+// is in doubt (C5).
 import { type Coroutine, run } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
@@ -76,7 +76,7 @@ export class KeyRequest implements KeyTask, Ticking {
   }
 
   /**
-   * Retries run alone, because they look for their first attempt. So do reads that need every
+   * Retries run alone, because they search for their first attempt. So do reads that need every
    * replica.
    */
   get joins(): boolean {
@@ -84,14 +84,14 @@ export class KeyRequest implements KeyTask, Ticking {
     return operation.type === "write" ? !isRetry(operation) : operation.level !== "all";
   }
 
-  /** Takes its place in the queue. */
+  /** Joins the key's queue. */
   enter(): void {
     this.#epoch.ticks.add(this);
     this.#epoch.queues.acquire(this);
   }
 
-  start(together: readonly KeyTask[]): void {
-    const requests = together as readonly KeyRequest[]; // nothing else joins
+  start(batch: readonly KeyTask[]): void {
+    const requests = batch as readonly KeyRequest[]; // nothing else joins
     const turn = new Turn(this.#epoch, requests);
     for (const request of requests) request.#turn = turn;
     turn.begin();
@@ -131,7 +131,6 @@ export class KeyRequest implements KeyTask, Ticking {
   }
 }
 
-/** Requests of one key that run together. */
 class Turn implements ReplicationListener, Timing {
   readonly #epoch: Epoch;
   readonly #slot: Slot;
@@ -141,7 +140,7 @@ class Turn implements ReplicationListener, Timing {
   /** Whether it only reads, without the lock of the key. */
   readonly #onlyReads: boolean;
   #quickRead: QuickRead | undefined;
-  /** Undefined if it does not have to look closer, or wait. */
+  /** Undefined on the fast paths. */
   #io: ReplicaIo | undefined;
   /** Undefined until the result is sent. */
   #replication: Replication | undefined;
@@ -191,7 +190,7 @@ class Turn implements ReplicationListener, Timing {
   }
 
   begin(): void {
-    // The usual ways have no coroutine, because that would take longer than all the rest.
+    // The fast paths use no coroutine, which would cost more than all the rest.
     const isReady = !this.#slot.held && this.#mayBegin();
     if (isReady && !this.#onlyReads && this.#sendAtOnce()) return;
     if (this.#onlyReads) this.#epoch.queues.share(this.#first.key);
@@ -201,13 +200,13 @@ class Turn implements ReplicationListener, Timing {
 
   /**
    * Sends the result if it does not depend on the value, or if this leader knows the value (C7).
-   * @returns false if the turn has to look at the value
+   * @returns false if the turn has to read the value
    */
   #sendAtOnce(): boolean {
     const { readCache } = this.#epoch;
     const next = this.#next;
-    const mustLook = !next || isRetry(next) || next.level === "all";
-    const found = isPlain(next) ? NOT_READ : mustLook ? undefined : readCache.get(next.key, this.#slot);
+    const mustRead = !next || isRetry(next) || next.level === "all";
+    const found = isPlain(next) ? NOT_READ : mustRead ? undefined : readCache.get(next.key, this.#slot);
     const state = found && this.#apply(found);
     // Without a write, nothing would confirm that this leader still leads.
     if (!state?.isChanged) return false;
@@ -241,17 +240,17 @@ class Turn implements ReplicationListener, Timing {
     return open.length === 0 || open.some((request) => reachable >= this.#needed(request.operation));
   }
 
-  // Look.
+  // Read.
 
   *#prepare(): Coroutine<void> {
-    const error = yield* askReplicas(this.#epoch, this.#first, this.#deadline, (io) => this.#look(io));
-    if (!error || this.#epoch.ticks.ended) return; // each request is told why
+    const error = yield* askReplicas(this.#epoch, this.#first, this.#deadline, (io) => this.#readCurrent(io));
+    if (!error || this.#epoch.ticks.ended) return; // `abandon` answers the requests
     for (const request of this.#requests) this.#refuse(request, error);
     this.#end();
   }
 
-  /** @returns why it cannot look */
-  *#look(io: ReplicaIo): Coroutine<KvError | undefined> {
+  /** @returns why the value could not be read */
+  *#readCurrent(io: ReplicaIo): Coroutine<KvError | undefined> {
     this.#io = io;
     yield* io.when(() => this.#mayBegin());
     const next = this.#next;
@@ -270,11 +269,12 @@ class Turn implements ReplicationListener, Timing {
 
   /** Returns what a quorum holds (C6). If the replicas disagree, the requests get another turn. */
   *#read(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
-    const { disabledRules, clientHasRoom } = this.#epoch;
+    const { disabledRules, clientHasCapacity } = this.#epoch;
     const { members, quorum } = this.#slot;
     const needed = disabledRules.has("C6") ? 1 : next.level === "all" ? members.length : quorum;
-    const hasRoom = ({ answered, operation }: KeyRequest): boolean => !answered && clientHasRoom(operation.client);
-    const { answered, isAgreed, result } = yield* io.read(needed, () => this.#requests.some(hasRoom));
+    const hasCapacity = ({ answered, operation }: KeyRequest): boolean =>
+      !answered && clientHasCapacity(operation.client);
+    const { answered, isAgreed, result } = yield* io.read(needed, () => this.#requests.some(hasCapacity));
     if (answered < needed) return tooFewReplicas(next, answered, needed);
     if (!result) return new KvError("NO_QUORUM", "no replica sent the value in time");
     if (isAgreed) return result;
@@ -290,20 +290,20 @@ class Turn implements ReplicationListener, Timing {
     this.#epoch.queues.release(this.#first.key, this.#requests, open);
   }
 
-  /** Makes a quorum agree on the value. Returns nothing if the turn has gone on already. */
+  /** Makes a quorum agree on the value. Returns nothing if the turn has already ended. */
   *#agree(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
     const { readCache, disabledRules } = this.#epoch;
     const retry = isRetry(next) ? next : undefined;
     const agreed = yield* io.agree(next);
     if (agreed instanceof KvError || io.interrupted) return agreed;
-    // U2: look for the first attempt before looking at the time. Its own value may have expired.
+    // U2: search for the first attempt before checking the expiry. Its own value may have expired.
     const earlier = retry && firstAttempt(this.#epoch, retry, agreed);
     if (earlier) {
       this.#requests[0]?.answer(earlier);
       this.#end();
       return undefined;
     }
-    // U1: the requests get the very value in which the first attempt was looked for.
+    // U1: the requests get the very value in which the first attempt was searched for.
     const { members } = this.#slot;
     const found = disabledRules.has("U1") ? ((yield* io.read(members.length)).result ?? agreed) : agreed;
     if (next.type === "write") readCache.found(next.key, found, this.#slot);
@@ -334,16 +334,16 @@ class Turn implements ReplicationListener, Timing {
     this.#end();
   }
 
-  /** W6: watchers hear of a write that was in doubt before somebody else reads it. */
+  /** W6: publishes a write that was in doubt to watchers before any client reads it. */
   #confirm({ version }: Omit<ReadResult, "status">): void {
     const { inDoubt } = this.#slot;
     const write = inDoubt.get(this.#first.key);
-    if (write && inDoubt.stored(write.key, version)) this.#epoch.announce(write);
+    if (write && inDoubt.stored(write.key, version)) this.#epoch.publish(write);
   }
 
   // Send.
 
-  /** For retries of other operations on this key. */
+  /** Records the key's previous version, for retries of other operations. */
   #noteBefore(origin: Version): void {
     const { dedup, number } = this.#epoch;
     const first = this.#first;
@@ -408,7 +408,7 @@ class Turn implements ReplicationListener, Timing {
     return !this.#isOver || this.#requests.some(isOpen);
   }
 
-  /** At the last deadline, the present step ends and says why. */
+  /** At the last deadline, the current step ends with its own error. */
   #tickUnsent(now: number): boolean {
     if (this.#quickRead && now - this.#quickRead.sentAt >= QUICK_MS) this.#quickRead.end();
     for (const request of this.#requests) {
@@ -439,7 +439,7 @@ class Turn implements ReplicationListener, Timing {
 
   #refuse(request: KeyRequest, error: KvError): void {
     // For a retry the outcome is unknown: its first attempt may have happened.
-    const text = `the first attempt's outcome could not be found out: ${error.message}`;
+    const text = `the first attempt's outcome could not be determined: ${error.message}`;
     request.answer(failed(isRetry(request.operation) ? new KvError("TIMEOUT", text) : error));
   }
 

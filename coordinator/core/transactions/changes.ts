@@ -1,9 +1,9 @@
-// What a transaction does to its keys, as one pure function: it gets the values before, and returns
-// the values after, or why nothing may change.
+// Validates a transaction's version checks and computes its write set, as one pure function. It
+// takes the current values, and returns the new ones or the reason to abort.
 import { KvError } from "../../../shared/errors.ts";
 import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import { format } from "../../../shared/model/record.ts";
-import { applyUpdate, type Content, type Current, expiryOf, type Surroundings } from "../sequencer/apply-update.ts";
+import { applyUpdate, type Content, type Current, expiryOf, type UpdateContext } from "../sequencer/apply-update.ts";
 
 /**
  * @param before The value of each key that is checked or incremented
@@ -12,7 +12,7 @@ import { applyUpdate, type Content, type Current, expiryOf, type Surroundings } 
 export function changesOf(
   { checks, changes }: { readonly checks: readonly AtomicCheck[]; readonly changes: readonly AtomicChange[] },
   before: ReadonlyMap<string, Current>,
-  now: Surroundings,
+  now: UpdateContext,
 ): ReadonlyMap<string, Content> | KvError {
   for (const check of checks) {
     const current = before.get(check.key) ?? ABSENT;

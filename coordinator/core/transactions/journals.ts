@@ -1,7 +1,8 @@
-// The journals of all slots, as the leader keeps them: which transactions are open (T1, T6).
+// Tracks the open transactions in each slot's journal, and writes the journals (T1, T6). A journal
+// is the commit log of its slot, stored under a reserved key.
 //
-// A journal is written as a whole. Writes that wait for each other are sent as one (turn.ts), so
-// many transactions in one slot share a write.
+// A journal is written as a whole. Queued writes of one key are batched (turn.ts), so concurrent
+// transactions in a slot share one write: a group commit.
 import { all, type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import { type JournalRecord, journalNames } from "../../../shared/model/journal.ts";
@@ -11,11 +12,11 @@ import type { Epoch } from "../sequencer/epoch.ts";
 import { type ClientNumber, MAINTENANCE, ownWrite, type WriteOutcome } from "../sequencer/operation.ts";
 import { KeyRequest } from "../sequencer/turn.ts";
 
-/** A journal without transactions is emptied after this time, so that tombstones can go (T9). */
+/** An idle journal is deleted after this time, so that tombstones can be purged (T9). */
 const IDLE_MS = 1_000;
-/** How long a committed transaction waits before it writes its keys: see `company`. */
-const COMPANY_MS = 5;
-/** Estimated size of the other fields of a record, and of those beside each key. */
+/** How long a committed transaction may defer its key writes: see `nextFlush`. */
+const FLUSH_DELAY_MS = 5;
+/** Estimated overhead of a record, and of each key in it. */
 const RECORD_BYTES = 128;
 const KEY_BYTES = 16;
 
@@ -30,21 +31,21 @@ interface Journal {
 export class Journals {
   readonly #epoch: Epoch;
   readonly #seed: number;
-  /** Has to come before the first record. Writes to the cluster state that there are journals. */
+  /** Records in the cluster state that journals exist. Must precede the first record. */
   readonly announce: () => Future<KvError | undefined>;
-  #isTidying = false;
-  /** Committed transactions that have not begun to write their keys. */
+  #isSweeping = false;
+  /** Committed transactions that wait for the next flush. */
   #waiting: Future<void>[] = [];
-  /** Done when the next transaction has ended. */
+  /** Resolves when the next transaction ends. */
   #removed = new Future<void>();
   #names: readonly string[] | undefined;
-  /** Those that are not known to be empty on the disks. */
+  /** Journals that are not known to be empty on disk. */
   readonly #journals = new Map<number, Journal>();
 
   /**
    * @param seed Of the hash that maps keys to slots.
-   * @param announce Returns why it is not possible. Every new leader reads the journals from then
-   *   on (T7).
+   * @param announce Resolves to an error if it fails. After it, every new leader reads the journals
+   *   (T7).
    */
   constructor(epoch: Epoch, seed: number, announce: () => Future<KvError | undefined>) {
     this.#epoch = epoch;
@@ -73,10 +74,10 @@ export class Journals {
   }
 
   /**
-   * Waits until the transactions that are open in a slot now have ended, for a list of its keys: a
-   * committed one may not have written all of its keys yet.
-   * @param isListed Whether the list has a key. Other transactions do not matter.
-   * @returns false if that takes too long
+   * Waits for the transactions that are now open in a slot, before its keys are listed: a committed
+   * one may not have written all of its keys yet.
+   * @param isListed Whether the listing covers a key. Other transactions are not waited for.
+   * @returns false on timeout
    */
   *ended(slot: number, timeoutMs: number, isListed: (key: string) => boolean): Coroutine<boolean> {
     const { timers } = this.#epoch;
@@ -86,7 +87,7 @@ export class Journals {
       );
     const open = records();
     const until = timers.now + timeoutMs;
-    if (open.length > 0) this.goOn();
+    if (open.length > 0) this.flush();
     while (records().some((id) => open.includes(id))) {
       if (timers.now >= until) return false;
       yield* wait(gather(timers, [this.#removed], until - timers.now, () => false));
@@ -95,8 +96,8 @@ export class Journals {
   }
 
   /**
-   * Waits until none of these journals is full. The caller must `add` its records before it waits
-   * for anything else.
+   * Backpressure: waits until none of these journals is full. The caller must `add` its records
+   * before it waits for anything else.
    * @returns false if the deadline comes first
    */
   *capacity(slots: readonly number[], deadline: number): Coroutine<boolean> {
@@ -109,18 +110,17 @@ export class Journals {
   }
 
   /**
-   * Done when the keys of a committed transaction should be written: together with the next
-   * journal, so that the disks need no sync of their own for them, or when somebody wants one of
-   * the keys.
+   * Resolves when a committed transaction should write its keys: with the next journal write, so
+   * that they share its fsync, or as soon as another request needs one of the keys.
    */
-  company(): Future<void> {
+  nextFlush(): Future<void> {
     const next = new Future<void>();
-    if (this.#waiting.length === 0) this.#epoch.timers.after(COMPANY_MS, () => this.goOn());
+    if (this.#waiting.length === 0) this.#epoch.timers.after(FLUSH_DELAY_MS, () => this.flush());
     this.#waiting.push(next);
     return next;
   }
 
-  goOn(): void {
+  flush(): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const next of waiting) next.resolve();
@@ -135,7 +135,7 @@ export class Journals {
       hasValue: true,
     };
     this.#journals.set(slot, journal);
-    if (!this.#isTidying) run(this.#tidy());
+    if (!this.#isSweeping) run(this.#sweepIdle());
     const id = format(record.id);
     journal.bytes += bytesOf(record) - bytesOf(journal.records.get(id));
     journal.records.set(id, record);
@@ -164,7 +164,7 @@ export class Journals {
   write(slot: number, value: WireValue | null, deadline: number, client: ClientNumber): Future<WriteOutcome> {
     const { timers } = this.#epoch;
     const outcome = new Future<WriteOutcome>();
-    this.goOn();
+    this.flush();
     const journal = this.#journals.get(slot);
     if (journal) Object.assign(journal, { writtenAt: timers.now, hasValue: value !== null });
     const operation = ownWrite({ client, key: this.nameOf(slot), slot, value, startedAt: timers.now, deadline });
@@ -172,16 +172,16 @@ export class Journals {
     return outcome;
   }
 
-  /** Empties journals that are not used any more, while there are any. */
-  *#tidy(): Coroutine<void> {
+  /** Deletes idle journals, and returns when none is left. */
+  *#sweepIdle(): Coroutine<void> {
     const { timers, ticks } = this.#epoch;
-    this.#isTidying = true;
+    this.#isSweeping = true;
     while (!ticks.ended && this.#journals.size > 0) {
       yield* wait(sleep(timers, IDLE_MS / 2));
       const idle = [...this.#journals].filter(([, journal]) => this.#isIdle(journal));
       yield* wait(all(idle.map(([slot, journal]) => this.#empty(slot, journal))));
     }
-    this.#isTidying = false;
+    this.#isSweeping = false;
   }
 
   #isIdle({ records, writtenAt }: Journal): boolean {

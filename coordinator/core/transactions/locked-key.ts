@@ -1,8 +1,8 @@
-// One key of a transaction: its place in the key's queue, and what happens to it while the
-// transaction has the lock.
+// The lock that a transaction holds on one key, and the reads and writes it makes under that lock.
 //
-// When a transaction is committed, the next one that wants the key gets the lock at once (T11). It
-// knows what the key is about to have, and writes it when the one before has written it.
+// Locks are handed over early (T11): when a transaction commits, the next one in the key's queue
+// gets the lock at once. It reads the committed value from memory, and orders its own write after
+// that of its predecessor.
 import { type Coroutine, Future, gather, wait } from "../coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
@@ -20,28 +20,27 @@ export class LockedKey implements KeyTask, Ticking {
   readonly slot: number;
   readonly operation: KeyTask["operation"] & { readonly level: "quorum" };
   readonly joins = false;
-  /** Whether the client has its answer. */
   answered = false;
   isCommitted = false;
-  wanted: (() => void) | undefined;
-  /** False: the deadline came first. */
+  onContention: (() => void) | undefined;
+  /** Resolves to false if the deadline came first. */
   readonly acquired = new Future<boolean>();
   readonly #epoch: Epoch;
   readonly #slot: Slot;
   #deadline: number;
   #isReleased = false;
   #io: ReplicaIo | undefined;
-  /** The transaction that had the lock before, until it has written the key. */
-  #before: LockedKey | undefined;
-  /** What that one has written, or is about to write. */
-  #found: Current | undefined;
-  /** What this transaction is about to write. */
-  #after: Current | undefined;
-  /** Done when it has written the key, or will not. Has the version that the key has then. */
+  /** The previous lock holder, until it has written the key. */
+  #predecessor: LockedKey | undefined;
+  /** The value that the predecessor committed. */
+  #inherited: Current | undefined;
+  /** The value that this transaction committed. */
+  #committed: Current | undefined;
+  /** Resolves to the key's version once this transaction has written the key or released it. */
   readonly #written = new Future<Version>();
-  /** The version that the transaction before has written. */
+  /** The version that the predecessor wrote. */
   #latest: Version = ZERO;
-  #hasFollower = false;
+  #hasSuccessor = false;
 
   constructor(epoch: Epoch, key: string, slot: number, client: ClientNumber, deadline: number) {
     this.key = key;
@@ -52,7 +51,6 @@ export class LockedKey implements KeyTask, Ticking {
     this.#deadline = deadline;
   }
 
-  /** Asks for the lock. */
   lock(): void {
     this.#epoch.ticks.add(this);
     this.#epoch.queues.acquire(this);
@@ -63,42 +61,42 @@ export class LockedKey implements KeyTask, Ticking {
   }
 
   /** T11: the lock of a committed transaction can be taken over. */
-  follow(holder: KeyTask): boolean {
+  inheritLock(holder: KeyTask): boolean {
     const { client } = this.operation;
-    if (client === RECOVERY || !(holder instanceof LockedKey) || !holder.#after) return false;
-    holder.#hasFollower = true;
-    this.#before = holder;
-    this.#found = holder.#after;
+    if (client === RECOVERY || !(holder instanceof LockedKey) || !holder.#committed) return false;
+    holder.#hasSuccessor = true;
+    this.#predecessor = holder;
+    this.#inherited = holder.#committed;
     this.isCommitted = true;
     holder.#written.whenDone((version) => {
-      this.#before = undefined;
+      this.#predecessor = undefined;
       this.#latest = version;
-      this.isCommitted = this.#after !== undefined;
+      this.isCommitted = this.#committed !== undefined;
     });
     return true;
   }
 
-  /** The transaction has happened. */
-  commit(after: Current, wanted: () => void): void {
-    this.#after = after;
+  /** Marks the key as committed. `onContention` is called when a request waits for it. */
+  commit(after: Current, onContention: () => void): void {
+    this.#committed = after;
     this.isCommitted = true;
-    this.wanted = wanted;
+    this.onContention = onContention;
     this.#epoch.queues.committed(this.key);
   }
 
-  /** Gives the lock back, once the transaction before has written the key. */
+  /** Releases the lock, once the predecessor has written the key. */
   release(): void {
     if (this.#isReleased) return;
     this.#isReleased = true;
-    this.#before?.wanted?.();
-    if (this.#before) this.#before.#written.whenDone(() => this.#giveBack());
-    else this.#giveBack();
+    this.#predecessor?.onContention?.();
+    if (this.#predecessor) this.#predecessor.#written.whenDone(() => this.#unlock());
+    else this.#unlock();
   }
 
-  #giveBack(): void {
+  #unlock(): void {
     this.#written.resolve(this.#latest);
     this.isCommitted = false;
-    if (this.#hasFollower) return;
+    if (this.#hasSuccessor) return;
     if (this.acquired.done || !this.#epoch.queues.withdraw(this)) this.#epoch.queues.release(this.key, [this]);
   }
 
@@ -114,20 +112,20 @@ export class LockedKey implements KeyTask, Ticking {
     if (slots.has(this.slot)) this.#io?.interrupt();
   }
 
-  /** What the key has, if this leader knows it (C7, T11). An expired value has to be deleted first. */
+  /** The current value, if this leader knows it (C7, T11). An expired one must be deleted first. */
   get known(): Current | undefined {
     const cached = this.#epoch.readCache.get(this.key, this.#slot);
-    const known = this.#found ?? (cached && { ...cached, version: originOf(cached) });
+    const known = this.#inherited ?? (cached && { ...cached, version: originOf(cached) });
     return known && !isExpired(known, this.#epoch.time()) ? known : undefined;
   }
 
   /** The value that a quorum agrees on (C5, C6). */
   *agree(): Coroutine<ReadResult | KvError> {
     const { timers, readCache } = this.#epoch;
-    const before = this.#before;
-    before?.wanted?.();
-    if (before) yield* wait(gather(timers, [before.#written], this.#deadline - timers.now, () => false));
-    if (this.#before) return notSettled();
+    const predecessor = this.#predecessor;
+    predecessor?.onContention?.();
+    if (predecessor) yield* wait(gather(timers, [predecessor.#written], this.#deadline - timers.now, () => false));
+    if (this.#predecessor) return notSettled();
     const agreed = yield* this.#ask(this.#deadline, (io) => io.agree(this.operation));
     if (!(agreed instanceof Error)) readCache.found(this.key, agreed, this.#slot);
     return agreed;
@@ -140,14 +138,14 @@ export class LockedKey implements KeyTask, Ticking {
   }
 
   /**
-   * Writes the key for a transaction that is committed. Goes on until a quorum has it, or until the
-   * leadership ends.
-   * @param own The transaction's own version. It can be used while the slot has this stamp: nobody
-   *   else can have written the key since (T5).
+   * Writes the key for a committed transaction. Retries until a quorum has it, or the leadership
+   * ends.
+   * @param own The transaction's own version. It is usable while the slot has this stamp, because
+   *   then no other write can have reached the key (T5).
    */
   *apply(content: Omit<WriteContent, "key">, expiresAt: number, own?: OwnVersion): Coroutine<WriteOp | undefined> {
     const { ticks, timers, disabledRules, readCache } = this.#epoch;
-    if (this.#before && !disabledRules.has("T11")) yield* wait(this.#before.#written);
+    if (this.#predecessor && !disabledRules.has("T11")) yield* wait(this.#predecessor.#written);
     const mayUseOwn = own !== undefined && compare(this.#latest, own.version) < 0;
     for (let first = mayUseOwn ? own : undefined; !ticks.ended; first = undefined) {
       this.#deadline = timers.now + APPLY_MS;
@@ -188,11 +186,11 @@ export class LockedKey implements KeyTask, Ticking {
   }
 }
 
-/** A version, and the stamp that the slot of a key had when it was given out. */
+/** A version, and the stamp that the slot of a key had when it was issued. */
 export interface OwnVersion {
   readonly version: Version;
   readonly stamp: Stamp;
 }
 
-/** One attempt to write a key. */
+/** Timeout of one attempt to write a key. */
 const APPLY_MS = 2_000;

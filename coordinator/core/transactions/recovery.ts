@@ -1,9 +1,9 @@
-// A new leader finds out which transactions were open when the last one ended (T7). It reads the
-// journal of every slot. Nobody else gets a lock in a slot before that (epoch.ts). Then it locks
+// Recovers the transactions that the previous leader left open (T7). The new leader reads the
+// journal of every slot, and grants no other lock in a slot before that (epoch.ts). Then it locks
 // the keys that the journal names, and decides:
 //
-//   all journals of the transaction have it  →  it has happened: write its keys, unless they are newer
-//   one of them lacks it                     →  it has not happened, and never will
+//   in all of its journals  →  committed: write its keys, unless they are newer
+//   missing from a journal  →  aborted, for good
 //
 // A slot without a quorum is taken over when it has one again. Until then, transactions that need
 // its journal stay undecided, and their other keys stay locked.
@@ -20,10 +20,10 @@ import type { Slot } from "../sequencer/slot.ts";
 import type { Journals } from "./journals.ts";
 import { LockedKey } from "./locked-key.ts";
 
-/** How often it looks at the slots although no answer has come. */
-const LOOK_MS = 20;
-/** Answers that come so soon after each other are looked at together. */
-const TOGETHER_MS = 2;
+/** How often the slots are rechecked when no answer arrives. */
+const POLL_MS = 20;
+/** Debounce: answers that arrive within this time are handled together. */
+const DEBOUNCE_MS = 2;
 /**
  * When a quorum has answered, how long the new leader waits for a member to connect, and for the
  * answer of one that is connected. After that it has to write every journal, which is far more
@@ -35,8 +35,8 @@ const RETRY_MS = 50;
 /** Why a node refuses to list a slot. */
 const SLOT_REFUSALS: ReadonlySet<ErrorCode> = new Set(["NOT_OWNER", "STALE_SLOT"]);
 
-/** What the members of a slot have said of its journal. */
-interface Reading {
+/** The read of one slot's journal from its members. */
+interface JournalRead {
   readonly members: readonly NodeId[];
   readonly stamp: Stamp;
   readonly answers: Map<NodeId, ReadResult>;
@@ -47,7 +47,7 @@ interface Reading {
 }
 
 /** A transaction that was found in at least one journal. */
-interface Found {
+interface OpenTransaction {
   readonly record: JournalRecord;
   /** The slots whose journals have it. */
   readonly slots: Set<number>;
@@ -55,14 +55,14 @@ interface Found {
   isDecided: boolean;
 }
 
-export class TakeOver {
+export class TransactionRecovery {
   readonly #epoch: Epoch;
   readonly #journals: Journals;
   #slots: readonly Slot[];
-  readonly #readings = new Map<number, Reading>();
-  readonly #found = new Map<string, Found>();
-  /** Done when an answer has come since it looked. */
-  #news = new Future<void>();
+  readonly #readings = new Map<number, JournalRead>();
+  readonly #transactions = new Map<string, OpenTransaction>();
+  /** Resolves when an answer has arrived since the last check. */
+  #answerArrived = new Future<void>();
 
   constructor(epoch: Epoch, journals: Journals, slots: readonly Slot[]) {
     this.#epoch = epoch;
@@ -73,20 +73,20 @@ export class TakeOver {
   /** Runs until every slot is taken over and every transaction is decided. */
   *run(): Coroutine<void> {
     const { timers, ticks, queues } = this.#epoch;
-    const isOpen = ({ isDecided }: Found): boolean => !isDecided;
-    while (!ticks.ended && (this.#slots.length > 0 || [...this.#found.values()].some(isOpen))) {
-      this.#news = new Future<void>();
+    const isOpen = ({ isDecided }: OpenTransaction): boolean => !isDecided;
+    while (!ticks.ended && (this.#slots.length > 0 || [...this.#transactions.values()].some(isOpen))) {
+      this.#answerArrived = new Future<void>();
       this.#ask();
-      for (const slot of this.#slots) this.#judge(slot, this.#readingOf(slot));
+      for (const slot of this.#slots) this.#settleJournal(slot, this.#readingOf(slot));
       this.#slots = this.#slots.filter(({ takenOver }) => !takenOver);
-      for (const found of this.#found.values()) if (!found.isDecided) this.#decide(found);
+      for (const found of this.#transactions.values()) if (!found.isDecided) this.#decide(found);
       queues.proceedAll();
-      yield* wait(gather(timers, [this.#news], LOOK_MS, () => false));
-      yield* wait(sleep(timers, TOGETHER_MS));
+      yield* wait(gather(timers, [this.#answerArrived], POLL_MS, () => false));
+      yield* wait(sleep(timers, DEBOUNCE_MS));
     }
   }
 
-  /** Asks each node for all the journals that it has, in one message. */
+  /** Asks each node for all the journals that it stores, in one message. */
   #ask(): void {
     const wanted = new Map<NodeId, Slot[]>();
     for (const slot of this.#slots) {
@@ -106,7 +106,7 @@ export class TakeOver {
   #askFor(node: NodeId, slots: readonly Slot[]): void {
     const readings = slots.map((slot) => this.#readingOf(slot));
     const settled = (_node: NodeId, result: OpResult): void => {
-      this.#news.resolve();
+      this.#answerArrived.resolve();
       if (result.status !== "ok") {
         // The node refuses all slots because of one.
         if (SLOT_REFUSALS.has(result.code) && slots.length > 1)
@@ -118,7 +118,7 @@ export class TakeOver {
       const rows = new Map(entries.map((row) => [row[0], row]));
       let isListed = true;
       for (const [index, { slot }] of slots.entries()) {
-        const { answers, asked } = readings[index] as Reading;
+        const { answers, asked } = readings[index] as JournalRead;
         if (isListed) answers.set(node, journalOf(rows.get(slot)));
         else asked.delete(node);
         if (slot === next?.slot) isListed = false;
@@ -136,8 +136,8 @@ export class TakeOver {
     this.#epoch.replicas.send(node, op, { settled });
   }
 
-  /** Begins again if the slot has moved. */
-  #readingOf({ slot, members, stamp }: Slot): Reading {
+  /** Starts a new read if the slot has moved. */
+  #readingOf({ slot, members, stamp }: Slot): JournalRead {
     const known = this.#readings.get(slot);
     if (known && known.members === members && known.stamp === stamp) return known;
     const answers = new Map<NodeId, ReadResult>();
@@ -147,7 +147,7 @@ export class TakeOver {
     return reading;
   }
 
-  #judge(slot: Slot, reading: Reading): void {
+  #settleJournal(slot: Slot, reading: JournalRead): void {
     const { timers, disabledRules, replicas } = this.#epoch;
     if (slot.held || reading.isWriting || reading.answers.size < slot.quorum) return;
     const answers = [...reading.answers.values()];
@@ -161,12 +161,12 @@ export class TakeOver {
     const owesAnswer = (node: NodeId): boolean => !reading.answers.has(node) && replicas.reaches(node);
     const patienceMs = reading.members.some(owesAnswer) ? ANSWER_MS_MAX : CONNECT_MS_MAX;
     if (!isComplete && timers.now - reading.quorumAt < patienceMs) return;
-    // A member that did not answer may have another journal. Nobody believes it any more when a
-    // quorum has this one with a new version.
+    // A member that did not answer may have a different journal. Writing this one to a quorum under
+    // a new version supersedes it.
     reading.isWriting = true;
     const written = this.#journals.write(slot.slot, newest.value, timers.now + DEADLINE_MS_DEFAULT, RECOVERY);
     written.whenDone(({ type }) => {
-      this.#news.resolve();
+      this.#answerArrived.resolve();
       if (type === "written") this.#adopt(slot, newest);
       else this.#readings.delete(slot.slot);
     });
@@ -175,14 +175,14 @@ export class TakeOver {
   #adopt(slot: Slot, { value }: ReadResult): void {
     const records = typeof value === "string" ? (JSON.parse(value) as readonly JournalRecord[]) : [];
     this.#readings.delete(slot.slot);
-    for (const record of records) this.#note(slot.slot, record);
+    for (const record of records) this.#lockKeys(slot.slot, record);
     slot.takeOver();
   }
 
-  #note(slot: number, record: JournalRecord): void {
+  #lockKeys(slot: number, record: JournalRecord): void {
     const id = format(record.id);
-    const found = this.#found.get(id) ?? { record, slots: new Set(), keys: [], isDecided: false };
-    this.#found.set(id, found);
+    const found = this.#transactions.get(id) ?? { record, slots: new Set(), keys: [], isDecided: false };
+    this.#transactions.set(id, found);
     this.#journals.add(slot, record);
     if (found.isDecided) return this.#journals.remove([slot], record.id); // another journal lacks it
     found.slots.add(slot);
@@ -197,7 +197,7 @@ export class TakeOver {
     }
   }
 
-  #decide(found: Found): void {
+  #decide(found: OpenTransaction): void {
     const { record, slots, keys } = found;
     const isTaken = (slot: number): boolean => this.#epoch.slot(slot).takenOver;
     const isMissing = record.slots.some((slot) => isTaken(slot) && !slots.has(slot));
@@ -210,7 +210,7 @@ export class TakeOver {
     run(this.#finish(found));
   }
 
-  *#finish({ record, keys }: Found): Coroutine<void> {
+  *#finish({ record, keys }: OpenTransaction): Coroutine<void> {
     if (this.#epoch.disabledRules.has("T7-lock")) for (const { locked } of keys) locked.lock();
     const written = yield* wait(all(keys.map(({ locked, write }) => run(this.#apply(record, locked, write)))));
     this.#journals.remove(record.slots, record.id);
@@ -242,10 +242,10 @@ interface WrittenKey {
   readonly stored: StoredWrite | undefined;
 }
 
-/** All keys of a transaction are written: watchers hear of them together, and the locks end. */
+/** Publishes a transaction's writes to watchers together, and releases its locks. */
 function finish(epoch: Epoch, keys: readonly WrittenKey[]): void {
   for (const { locked } of keys) locked.isCommitted = false;
-  for (const { stored } of keys) if (stored) epoch.announce(stored);
+  for (const { stored } of keys) if (stored) epoch.publish(stored);
   for (const { locked } of keys) locked.release();
 }
 

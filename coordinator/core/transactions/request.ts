@@ -1,4 +1,4 @@
-// From a client's request to a transaction: fills in defaults, and refuses what cannot work.
+// Validates a client's `atomic` request, and turns it into an operation with defaults filled in.
 import { KvError } from "../../../shared/errors.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
 import { isJournal } from "../../../shared/model/journal.ts";

@@ -1,12 +1,17 @@
-// Changes several keys at one moment, or none of them (T1 to T10). An example, with the keys in two
-// slots:
+// Commits a transaction: updates several keys atomically (T1 to T10). The commit point is in
+// `#commit`, when a quorum has stored the record in the journal of every slot involved.
 //
-//   lock     a and b, in all queues at one moment
-//   look     at what is checked or incremented
-//   record   "3.7: a = 1, b = 2" in the journals of both slots. Both stored: it has happened
-//   apply    a = 1 and b = 2, like any other write, and unlock them
+// Transactions are serializable and optimistic. A client reads without locks, and then sends its
+// changes with the versions that it read. The leader locks the keys only to validate those versions
+// and to commit. A mismatch is a conflict: nothing is written, and the client may retry. Only the
+// keys that a transaction names are validated, not ranges. An example with keys in two slots:
 //
-// If the leader dies in between, the next one finds the journals and goes on (recovery.ts).
+//   lock      a and b, entering both queues in one step, so that there is no deadlock
+//   validate  read the keys that are checked or incremented (changes.ts)
+//   commit    store "3.7: a = 1, b = 2" in the journals of both slots (journals.ts)
+//   apply     write a = 1 and b = 2 like any other write, and unlock them
+//
+// If the leader dies in between, the next one recovers from the journals (recovery.ts).
 import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { JournalRecord } from "../../../shared/model/journal.ts";
@@ -31,10 +36,10 @@ import { LockedKey, type OwnVersion } from "./locked-key.ts";
 /** Pause before a journal that was refused is written again. */
 const RETRY_MS = 50;
 /**
- * A transaction that waits for company is written once more, in the next journal. For a larger one
- * that costs more than a sync of its own.
+ * A transaction that defers its writes to the next group commit is journaled twice. Above this
+ * size, that costs more than an fsync of its own.
  */
-const COMPANY_BYTES_MAX = 8 * 1024;
+const DEFERRED_BYTES_MAX = 8 * 1024;
 const NOTHING: ReadonlyMap<string, Current> = new Map();
 
 export class Transaction implements Ticking {
@@ -46,8 +51,8 @@ export class Transaction implements Ticking {
   #isAnswered = false;
   /** Whether it may be in a journal. */
   #isSent = false;
-  /** Done when too few replicas of a journal answer any more. */
-  readonly #hopeless = new Future<(KvError | undefined)[]>();
+  /** Resolves when a slot has lost its quorum, so that waiting for its journal is pointless. */
+  readonly #quorumLost = new Future<(KvError | undefined)[]>();
 
   /** @param reply Called once. */
   constructor(epoch: Epoch, journals: Journals, operation: AtomicOperation, reply: (outcome: WriteOutcome) => void) {
@@ -61,14 +66,14 @@ export class Transaction implements Ticking {
 
   start(): void {
     this.#epoch.ticks.add(this);
-    run(this.#carryOut());
+    run(this.#execute());
   }
 
   tick(now: number): boolean {
     if (now >= this.operation.deadline && this.#isSent)
       this.#answer(failed(new KvError("TIMEOUT", "too few replicas confirmed the changes in time")));
     const refusal = this.#isSent && !this.#isAnswered ? this.#missingQuorum() : undefined;
-    if (refusal) this.#hopeless.resolve([refusal]);
+    if (refusal) this.#quorumLost.resolve([refusal]);
     return !this.#isAnswered;
   }
 
@@ -95,9 +100,9 @@ export class Transaction implements Ticking {
     for (const key of this.#keys.values()) key.release();
   }
 
-  *#carryOut(): Coroutine<void> {
+  *#execute(): Coroutine<void> {
     const early = this.#isOff("T2-version") ? this.#epoch.nextVersion() : undefined;
-    const refusal = (yield* this.#lock()) ?? (yield* this.#decide(early));
+    const refusal = (yield* this.#lock()) ?? (yield* this.#validateAndCommit(early));
     if (!refusal) return;
     this.#release();
     this.#answer(refusal);
@@ -107,7 +112,7 @@ export class Transaction implements Ticking {
     return this.#epoch.disabledRules.has(rule);
   }
 
-  /** T2: asks for all locks at one moment, so that two transactions never wait for each other. */
+  /** T2: requests all locks in one step, so that transactions cannot deadlock. */
   *#lock(): Coroutine<WriteOutcome | undefined> {
     const keys = [...this.#keys.values()];
     for (const key of keys) {
@@ -116,15 +121,15 @@ export class Transaction implements Ticking {
     }
     const acquired = yield* wait(all(keys.map((key) => key.acquired)));
     const late = keys.find((_key, index) => acquired[index] === false);
-    return late && this.#couldNotLook(neverBegan(this.#epoch.slot(late.slot).held));
+    return late && this.#failure(neverBegan(this.#epoch.slot(late.slot).held));
   }
 
-  /** Has all locks. @returns undefined if it has happened, and was answered */
-  *#decide(early: Version | undefined): Coroutine<WriteOutcome | undefined> {
-    let after = this.#changesOfKnown();
+  /** Validates and commits, under all locks. @returns undefined if it committed and has answered */
+  *#validateAndCommit(early: Version | undefined): Coroutine<WriteOutcome | undefined> {
+    let after = this.#changesFromCache();
     if (!after) {
-      const before = yield* this.#look();
-      if (before instanceof KvError) return this.#couldNotLook(before);
+      const before = yield* this.#readCurrent();
+      if (before instanceof KvError) return this.#failure(before);
       if ("type" in before) return before;
       const found = this.#changes(before);
       if (found instanceof KvError) return failed(found);
@@ -132,16 +137,16 @@ export class Transaction implements Ticking {
       after = found;
     }
     const refusal = this.#missingQuorum() ?? (yield* wait(this.#journals.announce()));
-    if (refusal) return this.#couldNotLook(refusal);
+    if (refusal) return this.#failure(refusal);
     const { slots, deadline } = this.operation;
-    if (!(yield* this.#journals.capacity([...slots.values()], deadline))) return this.#couldNotLook(journalFull());
+    if (!(yield* this.#journals.capacity([...slots.values()], deadline))) return this.#failure(journalFull());
     return yield* this.#commit(early ?? this.#epoch.nextVersion(), after);
   }
 
-  /** For a retry the outcome is unknown: its first attempt may have happened. */
-  #couldNotLook(error: KvError): WriteOutcome {
+  /** For a retry the outcome is unknown: its first attempt may have committed. */
+  #failure(error: KvError): WriteOutcome {
     if (!isRetry(this.operation)) return failed(error);
-    return failed(new KvError("TIMEOUT", `the first attempt's outcome could not be found out: ${error.message}`));
+    return failed(new KvError("TIMEOUT", `the first attempt's outcome could not be determined: ${error.message}`));
   }
 
   #changes(before: ReadonlyMap<string, Current>): ReadonlyMap<string, Content> | KvError {
@@ -149,9 +154,7 @@ export class Transaction implements Ticking {
     return changesOf(this.operation, before, { time: time(), valueBytesMax });
   }
 
-  // What is there before.
-
-  /** The keys whose values matter. */
+  /** The keys whose current values are needed. */
   get #readKeys(): LockedKey[] {
     const { checks, changes } = this.operation;
     const read = isRetry(this.operation) ? changes : changes.filter(({ op }) => op === "increment");
@@ -159,10 +162,10 @@ export class Transaction implements Ticking {
   }
 
   /**
-   * Asks nobody if this leader knows all values that matter (C7). Undefined: it has to look. A
-   * refusal is such a case, too, because no write would confirm that this leader still leads.
+   * The fast path: validates against cached values (C7). Undefined if the replicas must be read.
+   * That includes a failed check, because no write would confirm that this leader still leads.
    */
-  #changesOfKnown(): ReadonlyMap<string, Content> | undefined {
+  #changesFromCache(): ReadonlyMap<string, Content> | undefined {
     if (isRetry(this.operation)) return undefined; // T10
     const before = new Map<string, Current>();
     for (const { key, known } of this.#readKeys) {
@@ -173,8 +176,8 @@ export class Transaction implements Ticking {
     return after instanceof KvError || after.size === 0 ? undefined : after;
   }
 
-  /** @returns the values of the keys that matter, or the outcome of the first attempt */
-  *#look(): Coroutine<ReadonlyMap<string, Current> | WriteOutcome | KvError> {
+  /** @returns the values of `#readKeys`, or the outcome of the first attempt */
+  *#readCurrent(): Coroutine<ReadonlyMap<string, Current> | WriteOutcome | KvError> {
     const { earliest } = this.operation;
     const keys = this.#readKeys;
     if (keys.length === 0) return NOTHING;
@@ -197,7 +200,7 @@ export class Transaction implements Ticking {
     return new Map([...found].map(([key, result]) => [key, { ...result, version: originOf(result) }]));
   }
 
-  /** T10: looks for the first attempt in the keys that it would have written. */
+  /** T10: makes a retry idempotent, by searching the keys that its first attempt would write. */
   #firstAttempt(found: ReadonlyMap<string, ReadResult>, earliest: Version): WriteOutcome | undefined {
     const { changes, operation } = this.operation;
     if (this.#isOff("T10")) return undefined;
@@ -205,11 +208,9 @@ export class Transaction implements Ticking {
     const own = written.find(([, result]) => operation !== "" && result.operation === operation);
     if (own) return { type: "written", version: originOf(own[1]) };
     if (written.some(([key, result]) => isOlder(this.#epoch, key, result, earliest))) return undefined;
-    const text = "all keys were written since: whether the first attempt came before cannot be told";
+    const text = "all keys were written since, so it is unknown whether the first attempt committed";
     return failed(new KvError("TIMEOUT", text));
   }
-
-  // The change.
 
   *#commit(version: Version, after: ReadonlyMap<string, Content>): Coroutine<WriteOutcome | undefined> {
     const epoch = this.#epoch;
@@ -221,32 +222,32 @@ export class Transaction implements Ticking {
     for (const slot of slots) this.#journals.add(slot, this.#recordOf(version, slots, slot, after));
     this.#isSent = true;
     const stored = slots.map((slot) => run(this.#store(slot)));
-    const errors = yield* wait(firstOf([all(this.#isOff("T1") ? stored.slice(0, 1) : stored), this.#hopeless]));
+    const errors = yield* wait(firstOf([all(this.#isOff("T1") ? stored.slice(0, 1) : stored), this.#quorumLost]));
     const error = errors.find((one) => one !== undefined);
     if (error) {
-      yield* this.#withdraw(slots, version);
+      yield* this.#abort(slots, version);
       versions.settled(group);
-      return this.#couldNotLook(error.outcome === "unknown" ? notStored() : error);
+      return this.#failure(error.outcome === "unknown" ? notStored() : error);
     }
     if (epoch.ticks.ended) return undefined;
     this.#answer({ type: "written", version });
-    if (!this.#isOff("W6")) this.#announce(after, version);
+    if (!this.#isOff("W6")) this.#publish(after, version);
     for (const [key, content] of after)
-      this.#keys.get(key)?.commit({ ...content, version }, () => this.#journals.goOn());
+      this.#keys.get(key)?.commit({ ...content, version }, () => this.#journals.flush());
     // T4: keeps the lock of the keys that change, so that reads wait until they are written.
     for (const key of this.#keys.values()) if (!after.has(key.key) || this.#isOff("T4")) key.release();
-    const isWanted = [...after.keys()].some((key) => epoch.queues.isWanted(key));
-    if (!isWanted && this.operation.bytes < COMPANY_BYTES_MAX) yield* wait(this.#journals.company());
+    const isContended = [...after.keys()].some((key) => epoch.queues.isContended(key));
+    if (!isContended && this.operation.bytes < DEFERRED_BYTES_MAX) yield* wait(this.#journals.nextFlush());
     yield* wait(all([...after].map(([key, content]) => run(this.#apply(key, content, version, owned)))));
     this.#journals.remove(slots, version);
     this.#release();
-    if (this.#isOff("W6")) this.#announce(after, version);
+    if (this.#isOff("W6")) this.#publish(after, version);
     versions.settled(group);
     return undefined;
   }
 
-  /** W6: watchers hear of all changes together, before anything that begins now. */
-  #announce(after: ReadonlyMap<string, Content>, version: Version): void {
+  /** W6: publishes all changes to watchers together, ahead of any later write. */
+  #publish(after: ReadonlyMap<string, Content>, version: Version): void {
     for (const [key, { value, expiresAt }] of after) this.#epoch.onStored?.({ key, value, expiresAt, version });
   }
 
@@ -272,13 +273,13 @@ export class Transaction implements Ticking {
     for (;;) {
       const outcome = yield* wait(this.#journals.store(slot, deadline));
       if (outcome.type === "written") return undefined;
-      // Unknown, and there is time left: the slot began to move.
+      // An unknown outcome before the deadline: the slot began to move.
       if (outcome.error.outcome !== "unknown" || timers.now >= deadline || ticks.ended) return outcome.error;
     }
   }
 
-  /** T8: "failed" needs proof. One journal without the record is enough. */
-  *#withdraw(slots: readonly number[], version: Version): Coroutine<void> {
+  /** T8: aborts. Reporting "failed" needs proof, and one journal without the record is enough. */
+  *#abort(slots: readonly number[], version: Version): Coroutine<void> {
     this.#journals.remove(slots, version);
     if (this.#isOff("T8")) return;
     const removed = new Future<void>();

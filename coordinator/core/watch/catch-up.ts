@@ -1,8 +1,8 @@
-// A pass tells watchers the latest state of all keys with a prefix, or of those that have changed
-// since a version (W3). A majority of each slot's members lists its keys, and each key is then read
-// like a client would, which also settles what the members disagree on (C6).
+// Catches watchers up: sends the latest state of all keys with a prefix, or of those that changed
+// since a version (W3). A majority of each slot's members lists its keys. Each key then gets a
+// quorum read, which also does read repair (C6).
 //
-// A slot that cannot be listed now holds up no other: it is tried again at the end.
+// A slot that cannot be listed does not block the others: it is retried at the end.
 import { all, type Coroutine, Future, sleep, wait } from "../coroutine.ts";
 import { firstPartOf, SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
 import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
@@ -13,7 +13,7 @@ import { type ListedKey, listWindow } from "../scan/list-window.ts";
 import type { Position } from "../replicas/listing.ts";
 import { ownRead, type ReadOutcome } from "../sequencer/operation.ts";
 
-/** Keys that a pass reads at the same time. */
+/** Concurrent reads of one catch-up. */
 const READS_AT_ONCE = 64;
 /** Pause before slots that could not be listed are tried again. */
 const RETRY_MS = 200;
@@ -23,22 +23,22 @@ export interface KeyState extends Omit<Extract<ReadOutcome, { readonly type: "va
   readonly key: string;
 }
 
-export interface PassProgress {
-  /** When it has begun to read the keys that it tells next. Infinity: it reads none. */
+export interface CatchUpProgress {
+  /** When the reads for the next batch began. Infinity: none is in flight. */
   readAt: number;
 }
 
-interface PassRequest {
+interface CatchUpRequest {
   readonly prefix: string;
   /** Undefined: all keys that have a value. */
   readonly since: Version | undefined;
-  /** Whether it makes room for clients, because nobody waits for it. */
+  /** Whether it is throttled in favour of client traffic. */
   readonly inBackground: boolean;
-  /** Whether somebody still wants to hear. */
+  /** Whether a watcher is still subscribed. */
   readonly wanted: () => boolean;
-  readonly progress: PassProgress;
-  /** Gets the keys in groups. The pass goes on when it returns. */
-  readonly tell: (states: readonly KeyState[]) => Coroutine<void>;
+  readonly progress: CatchUpProgress;
+  /** Receives the keys in batches. The catch-up waits for it, which gives backpressure. */
+  readonly send: (states: readonly KeyState[]) => Coroutine<void>;
 }
 
 /** From a position up to the slot `end`, which is not included. */
@@ -53,18 +53,18 @@ interface Round {
   readonly timeoutMs: number;
 }
 
-/** All keys with the same first part are in one slot. */
+/** A prefix that contains the whole partition key lies in one slot. */
 function slotsOf(prefix: string, seed: number): Range {
   if (seed < SORTED_SEEDS || firstPartOf(prefix) === undefined) return { from: { slot: 0 }, end: SLOTS };
   const slot = slotOf(prefix, seed);
   return { from: { slot }, end: slot + 1 };
 }
 
-/** Returns when every slot was listed, or when nobody wants to hear any more. */
-export function* pass(leader: Leader, timers: Timers, request: PassRequest): Coroutine<void> {
+/** Returns when every slot was listed, or when no watcher is left. */
+export function* catchUp(leader: Leader, timers: Timers, request: CatchUpRequest): Coroutine<void> {
   let ranges: Range[] = [slotsOf(request.prefix, leader.state.seed)];
-  // A large value can take longer on a slow network. If it were given up each time, nobody would
-  // ever get it, and asking again would use up the network.
+  // The timeout doubles, because a large value can take longer on a slow network. With a fixed one
+  // it might never arrive, and the retries would saturate the network.
   for (let timeoutMs = DEADLINE_MS_DEFAULT; ranges.length > 0; timeoutMs = Math.min(2 * timeoutMs, DEADLINE_MS_MAX)) {
     const later: Range[] = [];
     for (let range = ranges.shift(); range; range = ranges.shift()) {
@@ -82,7 +82,7 @@ export function* pass(leader: Leader, timers: Timers, request: PassRequest): Cor
 function* listRange(
   leader: Leader,
   timers: Timers,
-  { range: { from, end }, timeoutMs, prefix, since, inBackground, progress, tell }: PassRequest & Round,
+  { range: { from, end }, timeoutMs, prefix, since, inBackground, progress, send }: CatchUpRequest & Round,
 ): Coroutine<{ readonly left: Range | undefined; readonly failed: readonly Range[] }> {
   const window = yield* listWindow(leader, {
     from,
@@ -109,11 +109,10 @@ function* listRange(
       if (outcome.type === "error") failed.add(slot);
       else if (since !== undefined || outcome.value !== null) states.push({ ...outcome, key });
     });
-    if (states.length > 0) yield* tell(states);
+    if (states.length > 0) yield* send(states);
     progress.readAt = Infinity;
   }
-  // A slot in which a key could not be read is listed once more: hearing a state twice does no
-  // harm.
+  // A slot with a failed read is listed again. Sending a state twice is harmless.
   return {
     left: rangeFrom(window.upTo, end),
     failed: [...failed].map((slot) => ({ from: slot === from.slot ? from : { slot }, end: slot + 1 })),

@@ -24,7 +24,7 @@ interface Feed {
 }
 
 export class Followers {
-  /** By name, when each last had everything. One that has left is kept, as a warning. */
+  /** By name, when each was last up to date. A disconnected one is kept, as a warning. */
   readonly #currentAt = new Map<string, number>();
   readonly #feeds = new Map<ClientNumber, Feed>();
 

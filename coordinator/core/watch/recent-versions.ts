@@ -1,5 +1,5 @@
-// The versions that were sent to watchers lately, so that no watcher sees a key go back: a read that
-// is older than a write can end after it (W3).
+// Remembers the versions recently sent to watchers, so that no watcher sees a key go backwards: a
+// catch-up read can finish after a newer write was published (W3).
 import { compare, type Version } from "../../../shared/model/record.ts";
 
 const GENERATION_MS = 5_000;
@@ -7,22 +7,20 @@ const GENERATION_MS = 5_000;
 export class RecentVersions {
   #young = new Map<string, Version>();
   #old = new Map<string, Version>();
-  #turnedAt = 0;
+  #rotatedAt = 0;
 
-  /** Whether nothing newer was told of the key. Remembers the version then. */
-  isNews(key: string, version: Version): boolean {
+  /** False if a newer version of the key was sent. Otherwise records this one. */
+  admit(key: string, version: Version): boolean {
     const known = this.#young.get(key) ?? this.#old.get(key);
     if (known && compare(known, version) > 0) return false;
     this.#young.set(key, version);
     return true;
   }
 
-  /**
-   * @param readAt When the oldest read that still runs has begun. It may not know later versions.
-   */
-  turn(now: number, readAt: number): void {
-    if (now - this.#turnedAt < GENERATION_MS || readAt < this.#turnedAt) return;
-    this.#turnedAt = now;
+  /** @param readAt When the oldest read in flight began. It may have missed later versions. */
+  rotate(now: number, readAt: number): void {
+    if (now - this.#rotatedAt < GENERATION_MS || readAt < this.#rotatedAt) return;
+    this.#rotatedAt = now;
     this.#old = this.#young;
     this.#young = new Map();
   }

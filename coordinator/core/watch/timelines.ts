@@ -1,7 +1,7 @@
 // Detects cursors from a history that the cluster has lost (W7).
 //
-// When old data directories are put back, epochs are won a second time, and versions repeat. So each
-// election also records a random name for its epoch, the timeline, and cursors carry it.
+// When old data directories are put back, epochs are won a second time, and versions repeat. So
+// each election also records a random name for its epoch, the timeline, and cursors carry it.
 import { type ClusterState, FORMAT_PURGED, type Member } from "../../../shared/model/cluster-state.ts";
 import type { Coroutine } from "../coroutine.ts";
 import type { Cursor } from "../../../shared/protocol/cursor.ts";
@@ -23,26 +23,29 @@ export function timelineOf({ timelines = [] }: ClusterState, epoch: number): str
   return timelines.find(([number]) => number === epoch)?.[1];
 }
 
-/** False if there is no evidence: the cursor has no timeline, or is older than all that are kept. */
+/**
+ * False if there is no evidence: the cursor has no timeline, or is older than all that are kept.
+ */
 export function isOnLostTimeline(state: ClusterState, { version: [epoch], timeline }: Cursor): boolean {
   const [oldest = 0] = state.timelines?.at(-TIMELINES_MAX) ?? [];
   return timeline !== undefined && epoch >= oldest && timeline !== timelineOf(state, epoch);
 }
 
 /**
- * A node was started with `--accept-old-data`, so keys may have gone back without a new version.
- * Expires all cursors (W4), and begins a new epoch, because this leader may have cached lost values.
+ * A node was started with `--accept-old-data`, so keys may have been rolled back without a new
+ * version. Expires all cursors (W4), and begins a new epoch, because this leader may have cached
+ * lost values.
  * @param times How often that has happened to its data directory.
  * @returns false if this was done before
  */
 export function* expireCursors(epoch: Epoch, { incarnation }: Member, times: number): Coroutine<boolean> {
-  const isNews = (member: Member): boolean =>
+  const isUnrecorded = (member: Member): boolean =>
     member.incarnation === incarnation && (member.oldDataAccepted ?? 0) < times;
-  if (!epoch.state.members.some(isNews) || !epoch.everyCoordinatorReads(FORMAT_PURGED)) return false;
+  if (!epoch.state.members.some(isUnrecorded) || !epoch.everyCoordinatorReads(FORMAT_PURGED)) return false;
   yield* epoch.propose((state) => ({
     ...state,
     purged: [epoch.number + 1, 0],
-    members: state.members.map((member) => (isNews(member) ? { ...member, oldDataAccepted: times } : member)),
+    members: state.members.map((member) => (isUnrecorded(member) ? { ...member, oldDataAccepted: times } : member)),
   }));
   if (epoch.active()) epoch.leading.startNewEpoch();
   return true;

@@ -1,10 +1,11 @@
-// Tells clients how keys change (W1 to W8). Changes of one key arrive in order, and its latest
-// state is never missed. States in between may be skipped, and the latest may be repeated.
+// Serves the change stream: publishes changes of keys to watchers (W1 to W8). Changes of one key
+// arrive in order, and its latest state is never missed. Intermediate states may be skipped, and
+// the latest may be repeated.
 //
-// A watcher first hears what it has missed, in a pass (catch-up.ts), and live changes at the same time.
-// When the pass has ended, it also gets cursors: a watcher that comes back with one goes on from
-// there. If a client reads too slowly, its watcher gets nothing more until there is room, and then
-// another pass from its last cursor. So it needs no memory here, and costs others nothing.
+// A watcher first gets what it missed in a catch-up (catch-up.ts), interleaved with live changes.
+// After that it also gets cursors, from which it can resume after a disconnect. Nothing is buffered
+// for a slow client: its changes are dropped until it has capacity again, and another catch-up
+// starts from its last cursor. So it costs no memory here, and does not delay other watchers.
 import { FORMAT_PURGED } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
@@ -20,27 +21,24 @@ import { lifetimeOf } from "../sequencer/apply-update.ts";
 import type { StoredWrite } from "../sequencer/epoch.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 import { Followers } from "./followers.ts";
-import { type KeyState, pass, type PassProgress } from "./catch-up.ts";
+import { type KeyState, catchUp, type CatchUpProgress } from "./catch-up.ts";
 import { RecentVersions } from "./recent-versions.ts";
 import { isOnLostTimeline, timelineOf } from "./timelines.ts";
 
 /**
- * After a round, changes are collected for so long that watchers hear of ten in a millisecond. So
- * a single change arrives at once, and many changes and watchers cost few messages.
+ * After a round, changes are batched for 1 ms longer per ten changes sent. So a single change
+ * arrives at once, and many changes and watchers cost few messages.
  */
 const COLLECT_MS_MIN = 5;
 const COLLECT_MS_MAX = 100;
-const TOLD_PER_MS = 10;
-/**
- * A watcher hears this often from the leader, also without changes, so that its cursor is never
- * old.
- */
+const CHANGES_PER_MS = 10;
+/** A watcher gets a message this often even without changes, which keeps its cursor fresh. */
 const CURSOR_MS = 1_000;
-/** A leader that has heard no majority for this long may have been replaced. */
+/** A leader that no majority has confirmed for this long may have been replaced. */
 const UNCONFIRMED_MS_MAX = 2_000;
-/** Passes at the same time. One pass serves all watchers of a prefix that wait for it. */
-const PASSES_MAX = 4;
-/** A shared pass waits for a client without room for this long. Then the client gets its own. */
+/** Concurrent catch-ups. One serves all waiting watchers of a prefix. */
+const CATCH_UPS_MAX = 4;
+/** A shared catch-up waits this long for a slow client, which then gets its own. */
 const SLOW_MS = 2_000;
 const POLL_MS = 10;
 
@@ -61,17 +59,17 @@ interface Watcher {
   readonly id: number;
   readonly prefix: string;
   /**
-   * `ahead`: its cursor has a higher epoch, see `#judgeAhead`. Then `waiting` for a pass, hearing a
-   * `pass`, or `live`: it has heard everything.
+   * `ahead`: its cursor has a higher epoch, see `#judgeAhead`. Then `waiting` for a catch-up,
+   * `catchingUp`, or `live`: it is up to date.
    */
-  state: "ahead" | "waiting" | "pass" | "live";
-  /** Where its next pass begins. Undefined: it has to hear of all keys. */
+  state: "ahead" | "waiting" | "catchingUp" | "live";
+  /** Where its next catch-up begins. Undefined: it needs all keys. */
   since: Version | undefined;
-  /** Changes were left out because the client had no room. */
+  /** Changes were dropped because of backpressure. */
   missed: boolean;
-  /** It was too slow for others, and gets a pass of its own. */
+  /** It held up other watchers, and gets a catch-up of its own. */
   isSlow: boolean;
-  toldAt: number;
+  sentAt: number;
   readonly isFollower: boolean;
   /** Its cursor was on a lost timeline, so the versions that it knows mean nothing (W7). */
   isRewound: boolean;
@@ -81,19 +79,18 @@ export class Watches {
   readonly leader: Leader;
   readonly #clients: WatchClients;
   readonly #watchers = new Set<Watcher>();
-  /** Changes that were not told yet, for each watched prefix. */
+  /** Unsent changes, by watched prefix. */
   readonly #pending = new Map<string, Map<string, KeyState>>();
   /** How long those prefixes are. A key needs one lookup for each length. */
   #lengths: readonly number[] = [];
-  readonly #told = new RecentVersions();
-  /** Those that run. */
-  readonly #passes = new Set<PassProgress>();
+  readonly #sentVersions = new RecentVersions();
+  readonly #catchUps = new Set<CatchUpProgress>();
   #isWorking = false;
   readonly #followers = new Followers();
-  /** Done when there is something for the next round. */
-  #news = new Future<void>();
-  /** How many changes the last round has told, counted for each watcher. */
-  #toldCount = 0;
+  /** Resolves when there is work for the next round. */
+  #wake = new Future<void>();
+  /** How many changes the last round sent, counted for each watcher. */
+  #sentCount = 0;
 
   constructor(leader: Leader, clients: WatchClients) {
     this.leader = leader;
@@ -104,17 +101,16 @@ export class Watches {
     return this.#watchers.size;
   }
 
-  /** Number of watchers of each client. */
   counts(): ReadonlyMap<ClientNumber, number> {
     const counts = new Map<ClientNumber, number>();
     for (const { client } of this.#watchers) counts.set(client, (counts.get(client) ?? 0) + 1);
     return counts;
   }
 
-  /** The copies that others keep of all keys, and how far they are behind. */
+  /** The followers, such as backups, and their replication lag. */
   followers(): FollowerStatus[] {
     const { epoch } = this.leader;
-    // A write at level `one` is confirmed before a quorum has it, and so before it is announced.
+    // A write at level `one` is confirmed before a quorum has it, and so before it is published.
     const isSettled = compare(epoch.settledUpTo(), epoch.latest) === 0;
     const isServed = ({ client, state, prefix }: Watcher): boolean =>
       state === "live" && this.#clients.canReceive(client) && this.#pending.get(prefix)?.size === 0;
@@ -139,10 +135,10 @@ export class Watches {
     const { now } = leader.epoch.timers;
     const isFollower = follower !== undefined;
     if (isFollower) this.#followers.connected(client, { name: follower, acknowledges }, now);
-    this.#watchers.add({ client, id, prefix, ...start, isFollower, missed: false, isSlow: false, toldAt: now });
+    this.#watchers.add({ client, id, prefix, ...start, isFollower, missed: false, isSlow: false, sentAt: now });
     if (!this.#pending.has(prefix)) this.#pending.set(prefix, new Map());
     this.#prefixesChanged();
-    this.#news.resolve();
+    this.#wake.resolve();
     if (!this.#isWorking) run(this.#work());
   }
 
@@ -168,11 +164,11 @@ export class Watches {
    * majority confirms this leader after the cursor has arrived, there was no newer one.
    */
   #judgeAhead(watcher: Watcher): void {
-    const waitedMs = this.leader.epoch.timers.now - watcher.toldAt;
+    const waitedMs = this.leader.epoch.timers.now - watcher.sentAt;
     if (this.leader.heartbeats.unconfirmedMs < waitedMs) watcher.state = "waiting";
     else if (waitedMs > LEASE_MS) {
       this.#remove(watcher);
-      const error = new KvError("NOT_LEADER", "this cursor is from a newer leader; look for it and ask there");
+      const error = new KvError("NOT_LEADER", "this cursor is from a newer leader; find that leader and watch there");
       this.#clients.refuse(watcher.client, watcher.id, error);
     }
   }
@@ -200,13 +196,13 @@ export class Watches {
     this.#isWorking = true;
     epoch.onStored = (write) => this.#stored(write);
     while (this.#watchers.size > 0) {
-      yield* wait(gather(timers, [this.#news], COLLECT_MS_MAX, () => false));
-      yield* wait(sleep(timers, 0)); // what arrives together is told together
+      yield* wait(gather(timers, [this.#wake], COLLECT_MS_MAX, () => false));
+      yield* wait(sleep(timers, 0)); // what arrives together is sent together
       if (!leader.active) this.#end(new KvError("NOT_LEADER", "another coordinator leads now: watch there"));
       else if (leader.heartbeats.unconfirmedMs > UNCONFIRMED_MS_MAX)
         this.#end(new KvError("NO_LEADER", "this leader cannot reach a majority of the voters"));
       else this.#round();
-      yield* wait(sleep(timers, Math.min(COLLECT_MS_MAX, COLLECT_MS_MIN + this.#toldCount / TOLD_PER_MS)));
+      yield* wait(sleep(timers, Math.min(COLLECT_MS_MAX, COLLECT_MS_MIN + this.#sentCount / CHANGES_PER_MS)));
     }
     this.#isWorking = false;
     epoch.onStored = undefined;
@@ -230,7 +226,7 @@ export class Watches {
       const pending = length <= key.length ? this.#pending.get(key.slice(0, length)) : undefined;
       if (!pending) continue;
       pending.set(key, { key, value, expiresAt, origin: originOf(write) });
-      this.#news.resolve();
+      this.#wake.resolve();
     }
   }
 
@@ -238,9 +234,9 @@ export class Watches {
     const { leader } = this;
     const { timers } = leader.epoch;
     const { now } = timers;
-    this.#news = new Future();
-    this.#toldCount = 0;
-    // Everything up to this version is in `pending`, or was told before.
+    this.#wake = new Future();
+    this.#sentCount = 0;
+    // Everything up to this version is in `pending`, or was already sent.
     const settled = leader.epoch.settledUpTo();
     for (const watcher of this.#watchers) {
       if (watcher.state === "ahead") this.#judgeAhead(watcher);
@@ -255,18 +251,18 @@ export class Watches {
     for (const watcher of this.#watchers) {
       if (watcher.state === "ahead") continue;
       const { client, id } = watcher;
-      const news = lines.get(watcher.prefix) ?? [];
-      if (watcher.state !== "waiting") this.#tell(watcher, news);
-      if (news.length === 0 && now - watcher.toldAt < CURSOR_MS) continue;
+      const changes = lines.get(watcher.prefix) ?? [];
+      if (watcher.state !== "waiting") this.#publish(watcher, changes);
+      if (changes.length === 0 && now - watcher.sentAt < CURSOR_MS) continue;
       const isLive = watcher.state === "live";
-      watcher.toldAt = now;
+      watcher.sentAt = now;
       if (isLive) watcher.since = settled;
       if (!this.#clients.canReceive(client)) continue;
-      // Without a cursor it says that this leader is alive.
+      // Without a cursor, this is a keep-alive.
       this.#clients.answer(client, id, { ...(isLive && this.#cursorFields(client, cursor)), done: false });
     }
-    this.#told.turn(now, Math.min(...[...this.#passes].map(({ readAt }) => readAt)));
-    this.#startPasses();
+    this.#sentVersions.rotate(now, Math.min(...[...this.#catchUps].map(({ readAt }) => readAt)));
+    this.#startCatchUps();
   }
 
   #cursorFields(client: ClientNumber, cursor: string): Partial<WatchAnswer> {
@@ -284,28 +280,28 @@ export class Watches {
     };
   }
 
-  /** Leaves the changes out if the client has no room. Another pass then makes up for them. */
-  #tell(watcher: Watcher, lines: readonly ChangesLine[]): void {
+  /** Drops the changes if the client has no capacity. Another catch-up makes up for them. */
+  #publish(watcher: Watcher, lines: readonly ChangesLine[]): void {
     if (lines.length === 0) return;
     const { client, id } = watcher;
     if (this.#clients.canReceive(client) && !watcher.missed) {
       this.#followers.changesSent(client, this.leader.epoch.timers.now);
       for (const line of lines) {
         this.#clients.answer(client, id, line);
-        this.#toldCount += line.changes.length;
+        this.#sentCount += line.changes.length;
       }
     } else if (watcher.state === "live") watcher.state = "waiting";
     else watcher.missed = true;
   }
 
-  /** Leaves out states that are older than what was told already. */
+  /** Skips states that are older than one already sent. */
   #lines(states: readonly KeyState[]): ChangesLine[] {
     const { time: clock, disabledRules } = this.leader.epoch;
     const time = clock();
     const lines: ChangesLine[] = [];
     let bytes = Infinity;
     for (const { key, value, origin, expiresAt } of states) {
-      if (!this.#told.isNews(key, origin) && !disabledRules.has("W3")) continue;
+      if (!this.#sentVersions.admit(key, origin) && !disabledRules.has("W3")) continue;
       const weight = key.length + valueWeight(value);
       if (bytes + weight > BATCH_LINE_BYTES) {
         lines.push({ changes: [], done: false });
@@ -318,11 +314,11 @@ export class Watches {
     return lines;
   }
 
-  // Passes.
+  // Catch-ups.
 
-  #startPasses(): void {
+  #startCatchUps(): void {
     for (const first of this.#watchers) {
-      if (this.#passes.size >= PASSES_MAX) return;
+      if (this.#catchUps.size >= CATCH_UPS_MAX) return;
       const { client, prefix, isSlow } = first;
       if (first.state !== "waiting" || !this.#clients.canReceive(client)) continue;
       const isFresh = !this.#canResume(first);
@@ -334,16 +330,16 @@ export class Watches {
           other.prefix === prefix &&
           this.#canResume(other) === !isFresh &&
           this.#clients.canReceive(other.client));
-      run(this.#pass([...this.#watchers].filter(joins), isFresh));
+      run(this.#catchUp([...this.#watchers].filter(joins), isFresh));
     }
   }
 
-  /** Whether no delete since its cursor can have been forgotten (W4). */
+  /** Whether no tombstone newer than its cursor can have been purged (W4). */
   #canResume({ since }: Watcher): boolean {
     return since !== undefined && compare(since, this.leader.state.purged ?? ZERO) >= 0;
   }
 
-  *#pass(watchers: readonly Watcher[], isFresh: boolean): Coroutine<void> {
+  *#catchUp(watchers: readonly Watcher[], isFresh: boolean): Coroutine<void> {
     const { leader } = this;
     const { timers } = leader.epoch;
     const { answer } = this.#clients;
@@ -351,54 +347,58 @@ export class Watches {
     const since = isFresh ? undefined : watchers.map((watcher) => watcher.since as Version).reduce(lowest);
     const begunAt = leader.epoch.settledUpTo();
     for (const watcher of watchers) {
-      watcher.state = "pass";
+      watcher.state = "catchingUp";
       watcher.missed = false;
       const reset = { reset: true, ...(watcher.isRewound && { rewound: true }), done: false };
       if (isFresh) answer(watcher.client, watcher.id, reset);
       watcher.isRewound = false;
     }
-    const hearing = (): Watcher[] =>
-      watchers.filter((watcher) => this.#watchers.has(watcher) && watcher.state === "pass");
+    const subscribed = (): Watcher[] =>
+      watchers.filter((watcher) => this.#watchers.has(watcher) && watcher.state === "catchingUp");
     const progress = { readAt: Infinity };
-    this.#passes.add(progress);
-    yield* pass(leader, timers, {
+    this.#catchUps.add(progress);
+    yield* catchUp(leader, timers, {
       prefix,
       since,
       inBackground: isFresh && watchers.every(({ isFollower }) => isFollower),
       progress,
-      wanted: () => hearing().length > 0,
-      tell: (states) => this.#tellOfPass(hearing, states, progress),
+      wanted: () => subscribed().length > 0,
+      send: (states) => this.#sendCatchUpBatch(subscribed, states, progress),
     });
-    this.#passes.delete(progress);
+    this.#catchUps.delete(progress);
     if (!leader.active) return;
-    for (const watcher of hearing()) {
+    for (const watcher of subscribed()) {
       if (!isFresh && !this.#canResume(watcher)) {
-        watcher.state = "waiting"; // deletes were forgotten meanwhile: it has to hear of all keys
+        watcher.state = "waiting"; // tombstones were purged meanwhile: it needs all keys
         continue;
       }
       watcher.state = watcher.missed ? "waiting" : "live";
-      watcher.toldAt = -Infinity; // it gets a cursor at once
+      watcher.sentAt = -Infinity; // it gets a cursor at once
       watcher.since = begunAt;
       this.#followers.changesSent(watcher.client, timers.now);
     }
-    this.#news.resolve();
+    this.#wake.resolve();
   }
 
-  /** Tells the watchers of a pass, and waits for those that have no room. */
-  *#tellOfPass(hearing: () => Watcher[], states: readonly KeyState[], progress: PassProgress): Coroutine<void> {
+  /** Sends one batch of a catch-up, after waiting for its watchers to have capacity. */
+  *#sendCatchUpBatch(
+    subscribed: () => Watcher[],
+    states: readonly KeyState[],
+    progress: CatchUpProgress,
+  ): Coroutine<void> {
     const { timers } = this.leader.epoch;
     const startedAt = timers.now;
-    const full = (): Watcher[] => hearing().filter(({ client }) => !this.#clients.canReceive(client));
+    const full = (): Watcher[] => subscribed().filter(({ client }) => !this.#clients.canReceive(client));
     while (full().length > 0) {
       const isLate = timers.now - startedAt > SLOW_MS;
-      if (isLate && hearing().length > 1)
+      if (isLate && subscribed().length > 1)
         for (const watcher of full()) Object.assign(watcher, { state: "waiting", isSlow: true });
-      // Alone, it hears of no change meanwhile, and gets another pass for those.
+      // The only watcher gets no live changes meanwhile. Another catch-up covers those.
       else if (isLate) progress.readAt = Infinity;
       yield* wait(sleep(timers, POLL_MS));
     }
-    const lines = this.#lines(states); // not before: the others have heard newer states meanwhile
-    for (const { client, id } of hearing()) for (const line of lines) this.#clients.answer(client, id, line);
+    const lines = this.#lines(states); // not before: the others have received newer states meanwhile
+    for (const { client, id } of subscribed()) for (const line of lines) this.#clients.answer(client, id, line);
   }
 }
 

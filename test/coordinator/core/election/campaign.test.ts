@@ -50,7 +50,7 @@ test("a node that was removed does not take the place of another one with its na
   };
   const voters = {
     local: { inspect: () => ({ status: "error" }) },
-    logs: { hear: () => {} },
+    logs: { record: () => {} },
     knownAddresses: [],
     inspect: (address: string) => inspected(address, address === "new:1" ? "new" : "old"),
     recordAddress: (id: string, address: string) => void recorded.push(`${id} ${address}`),

@@ -1,4 +1,4 @@
-// V5: whatever happens while a voter joins, somebody can be elected afterwards.
+// V5: whatever happens while a voter joins, a leader can be elected afterwards.
 
 import { expect, test } from "vitest";
 import { simulateSlots } from "../../../../shared/limits.ts";
@@ -18,7 +18,7 @@ function hasTwoVoters({ from, message }: Passing): boolean {
 }
 
 test.each(["the second voter", "the first voter"])(
-  "V5: the leader dies when only %s has not heard of the new voter set",
+  "V5: the leader dies when only %s has not received the new voter set",
   (uninformed) => {
     const world = new World(1);
     for (const address of [A, B]) world.addNode(address);

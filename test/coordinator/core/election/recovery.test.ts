@@ -86,7 +86,7 @@ test("V2: with a majority of the voters no recovery is needed; without one, the 
   ]);
 });
 
-test("V3: the new epoch is far above every epoch that anybody has seen", () => {
+test("V3: the new epoch is far above every epoch that any node has seen", () => {
   const plan = planRecovery(CLUSTER, [witness("A", { promised: 9 }), witness("B", { fence: 12, ballot: [11, 1] })]);
   expect(plan?.epoch).toBe(12 + 1_024);
 });

@@ -57,7 +57,7 @@ test("V4: when the leader dies, the standby leads within a second and has every 
   world.runUntil(() => roleOf(world, FIRST) === "standby", 5_000);
 });
 
-test("V4: a standby that cannot reach the leader does not replace it while voters still hear the leader", () => {
+test("V4: a standby that cannot reach the leader does not replace it while voters still get its heartbeats", () => {
   const world = cluster(3);
   const epochs = world.epochs.size;
   world.network.block(FIRST, SECOND);
@@ -68,7 +68,7 @@ test("V4: a standby that cannot reach the leader does not replace it while voter
 });
 
 test.each([
-  ["hears nothing from its storage nodes", false, false],
+  ["receives nothing from its storage nodes", false, false],
   ["is cut off from its storage nodes", true, false],
   ["is cut off from its storage nodes, while etcd answers it", true, true],
 ])("C10: a standby takes over from a leader that %s", (_name, bothWays, etcd) => {
@@ -98,7 +98,7 @@ test("V4: the leader stays when the only storage node restarts, however long tha
   }
 });
 
-/** From now on, every process stands still half of the time, for up to two seconds. */
+/** From now on, every process is paused half of the time, for up to two seconds. */
 function overload(world: World): void {
   const disturb = (process: Process): void => {
     const pauseMs = world.random() * 2_000;
@@ -136,7 +136,7 @@ test("C10: a leader that was suspended finds its successor and steps down within
   expect(world.timers.now - wokenAt).toBeLessThan(1_000);
 });
 
-test("C10: without a majority of the voters operations wait and are then refused; with one they go on", () => {
+test("C10: without a majority of the voters operations wait and are then refused; with one they resume", () => {
   const world = cluster(5);
   for (const port of [5001, 5002]) world.nodes.get(`127.0.0.1:${port}`)?.process.pause();
   world.runFor(1_000);

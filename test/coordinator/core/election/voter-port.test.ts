@@ -90,9 +90,9 @@ test("V2: no answer leaves before the record is on disk, not even a refusal", ()
   ];
   expect(answers.map(({ done }) => done)).toEqual([false, false, false, false]);
   for (const { token } of saved) voter.persisted(token, true);
-  const told: unknown[] = [];
-  for (const answer of answers) answer.whenDone(({ status, promised }) => told.push([status, promised]));
-  expect(told).toEqual([
+  const received: unknown[] = [];
+  for (const answer of answers) answer.whenDone(({ status, promised }) => received.push([status, promised]));
+  expect(received).toEqual([
     ["ok", 3],
     ["ok", 3],
     ["error", 3],

@@ -80,7 +80,7 @@ test("V5: no change begins without a majority of the old and of the new voters",
   expect(steps({ members: "ABC", voters: "ABC" }, { silent: "AB" })).toEqual([]);
 });
 
-test("M8: voters are in different zones, and present voters stay if that is enough", () => {
+test("M8: voters are in different zones, and current voters stay if that is enough", () => {
   expect(steps({ members: "ABCD", voters: "ABC" }, { zones: "xxyz" })).toEqual(["ABCD", "ACD"]);
   expect(steps({ members: "ABCDEF", voters: "ABCDE" }, { zones: "xyzxyz" })).toEqual([]);
   expect(steps({ members: "ABCDEF", voters: "ABCDE" }, { zones: "xxxxyz" })).toEqual(["ABCDEF", "ABCEF"]);

@@ -1,4 +1,4 @@
-// What `status` says of a first part that has too much data for an even balance.
+// The warning in `status` about a partition that has too much data for an even balance.
 import { expect, test } from "vitest";
 import { balanceProblem } from "../../../../coordinator/core/rebalance/balance-problem.ts";
 import type { NodeAnswers } from "../../../../coordinator/core/rebalance/slot-sizes.ts";
@@ -26,10 +26,10 @@ function problemOf(totalMib: number, largestMib: number, key: string): string | 
   return found;
 }
 
-test("a first part with a quarter of a node's data is named, and small ones are no problem", () => {
-  const text = "orders:ann~ has 70 % of the data of A, and is never divided: choose longer first parts";
+test("a partition with a quarter of a node's data is named, and small ones are no problem", () => {
+  const text = "orders:ann~ has 70 % of the data of A, and is never split: choose longer partition keys";
   expect(problemOf(1_000, 700, "orders:ann~2026")).toBe(text);
-  expect(problemOf(1_000, 700, "apple")).toBe("slot 0 has 70 % of the data of A, and is never divided");
+  expect(problemOf(1_000, 700, "apple")).toBe("slot 0 has 70 % of the data of A, and is never split");
   expect(problemOf(1_000, 200, "orders:ann~2026")).toBeUndefined();
   expect(problemOf(60, 50, "orders:ann~2026")).toBeUndefined();
 });

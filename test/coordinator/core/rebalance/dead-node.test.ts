@@ -1,5 +1,5 @@
 // A new node takes the place of a dead one, although the leader has changed since: the new leader
-// never heard from the dead node. Whole clusters run on a virtual clock.
+// never reached the dead node. Whole clusters run on a virtual clock.
 import { expect, test } from "vitest";
 import { simulateSlots } from "../../../../shared/limits.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
@@ -8,7 +8,7 @@ simulateSlots(64);
 
 const at = (id: string): string => `127.0.0.1:${5001 + "ABCD".indexOf(id)}`;
 
-/** Each of these nodes has a copy. B is dead, and the present leader has never seen it. */
+/** Each of these nodes has a copy. B is dead, and the current leader has never seen it. */
 function clusterWithoutB(nodes: string): World {
   const world = new World(1);
   for (const id of "ABCD") world.addNode(at(id));

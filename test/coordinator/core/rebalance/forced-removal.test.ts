@@ -36,7 +36,7 @@ function remove(world: World, node: string): () => boolean {
 const readable = (world: World): string[] =>
   KEYS.filter((key) => world.ask({ op: "get", key })["value"] === `of ${key}`);
 
-test("when two of three copies are lost, the slots go on with the one that is left", () => {
+test("when two of three copies are lost, the slots continue with the one that is left", () => {
   const world = cluster(1, 3);
   crash(world, "DE");
   expect(readable(world).length).toBeLessThan(KEYS.length);

@@ -1,4 +1,4 @@
-// M7: two of six nodes are lost, and with them most copies of some slots. Those slots hold up no
+// M7: two of six nodes are lost, and with them most copies of some slots. Those slots block no
 // other. Whole clusters run on a virtual clock.
 
 import { beforeEach, expect, test } from "vitest";
@@ -76,7 +76,7 @@ test("an operation that has to wait lets the next one begin", () => {
   expect(readable()).toEqual(KEYS);
 });
 
-test("a new node that dies before it has its slots holds up no other operation, and gets them when it is back", () => {
+test("a new node that dies before it has its slots blocks no other operation, and gets them when it is back", () => {
   for (const id of "AB") world.startNode(at(id));
   let added: Message | undefined;
   world.request({ op: "addnode", node: "G", address: at("G") }, (answer) => (added = answer));

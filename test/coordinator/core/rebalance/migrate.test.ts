@@ -1,5 +1,5 @@
 // One slot moves from its members to others (M1–M6). Each test disturbs the move at one step, and
-// looks at what clients, disks and the network see. Whole clusters run on a virtual clock.
+// checks what clients, disks and the network see. Whole clusters run on a virtual clock.
 import { expect, test } from "vitest";
 import { simulateSlots } from "../../../../shared/limits.ts";
 import { compare, type Stamp, ZERO } from "../../../../shared/model/record.ts";
@@ -125,7 +125,8 @@ test.each([
 });
 
 /**
- * Writes "orphan" so that only one member has it. Nobody else gets it before the slot is sealed.
+ * Writes "orphan" so that only one member has it. No other member gets it before the slot is
+ * sealed.
  */
 function writeOrphan(world: World, sealed: (passing: Passing) => "lost" | number | undefined): void {
   const [, only = ""] = membersOf(world);
@@ -152,7 +153,7 @@ test("M3: what only one sealed member has is written again before the commit", (
   expect(get(world)).toBe("orphan");
 });
 
-test("M2: an attempt without a commit after two seconds is undone, and the old members go on", () => {
+test("M2: an attempt without a commit after two seconds is undone, and the old members continue", () => {
   const world = cluster("ABCD");
   const before = membersOf(world);
   // The sealed members differ, so there is much to do, and each step takes 0.7 seconds.
@@ -216,7 +217,7 @@ test("M2: a slot that is sealed when its move is cancelled moves to the end", ()
   expect([get(world), put(world, "new")]).toMatchObject(["old", OK]);
 });
 
-test("M1: if the new node dies while it copies, clients go on, and the move ends when it is back", () => {
+test("M1: if the new node dies while it copies, clients are served, and the move ends when it is back", () => {
   const world = cluster("ABCD");
   const target = targetOf(world);
   when(world, "pull", () => world.crashNode(at(target)));
@@ -230,7 +231,7 @@ test("M1: if the new node dies while it copies, clients go on, and the move ends
   world.runUntil(() => storedAt(world, target) === "new");
 });
 
-test("M1: if the new node does not answer, the operation says so, and goes on when it does", () => {
+test("M1: if the new node does not answer, the operation says so, and resumes when it does", () => {
   const world = cluster("ABCD");
   const target = targetOf(world);
   world.network.intercept = (passing) => (stepsIn(passing).includes("incoming") ? "lost" : undefined);

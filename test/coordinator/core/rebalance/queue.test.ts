@@ -1,11 +1,11 @@
-// The queue of topology operations has a limit, also if many clients ask in the same moment.
+// The queue of topology operations has a limit, also if many clients ask concurrently.
 import { expect, test } from "vitest";
 import { simulateSlots, TOPOLOGY_OPERATIONS_MAX } from "../../../../shared/limits.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
 
 simulateSlots(64);
 
-test("operations that do not fit into the queue are refused, and the others are carried out", () => {
+test("operations that do not fit into the queue are refused, and the others are executed", () => {
   const world = new World(1);
   world.addNode("127.0.0.1:5001");
   world.startCoordinator();

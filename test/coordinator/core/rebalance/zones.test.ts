@@ -3,7 +3,7 @@ import { beforeEach, expect, test } from "vitest";
 import { simulateSlots } from "../../../../shared/limits.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
 
-/** Longer than a leader needs to look for new zones, and to move all slots. */
+/** Longer than a leader needs to detect new zones, and to move all slots. */
 const SETTLED_MS = 10_000;
 
 beforeEach(() => simulateSlots(64));

@@ -94,7 +94,7 @@ test("a node that missed a delete gets the tombstone, and the old value never co
   expect(world.ask({ op: "get", key: "key 0" })).toMatchObject({ code: "NOT_FOUND" });
 });
 
-test("a new leader compares everything once, and finds differences that nobody knew of", () => {
+test("a new leader compares everything once, and finds differences that have no hint", () => {
   const world = cluster(4);
   world.network.block(LEADER, C);
   put(world, 20, "unseen");

@@ -1,4 +1,4 @@
-// Expired keys are deleted at all replicas, even if nobody reads them. Whole clusters run on a
+// Expired keys are deleted at all replicas, even if no client reads them. Whole clusters run on a
 // virtual clock.
 import { expect, test } from "vitest";
 import { allSlots } from "../../../../shared/model/hash.ts";
@@ -33,7 +33,7 @@ function everywhere(world: World, key: string): unknown[] {
   return ADDRESSES.map((address) => stored(world, address, key));
 }
 
-test("an expired key is deleted at all replicas although nobody reads it, and no other key is", () => {
+test("an expired key is deleted at all replicas although no client reads it, and no other key is", () => {
   const world = cluster(1);
   for (let index = 0; index < 300; index++)
     expect(world.ask({ op: "put", key: `session:${index}`, value: "x", ttlMs: 2_000 })).toMatchObject({ status: "ok" });
@@ -45,7 +45,7 @@ test("an expired key is deleted at all replicas although nobody reads it, and no
   expect(everywhere(world, "never")).toEqual(["x", "x", "x"]);
 });
 
-test("an expired key is deleted in a slot that the leader did not look at any more", () => {
+test("an expired key is deleted in a slot that the leader had stopped sweeping", () => {
   const world = cluster(3);
   expect(world.ask({ op: "put", key: "never", value: "x" })).toMatchObject({ status: "ok" });
   world.runFor(10_000); // the leader learns that nothing expires

@@ -43,7 +43,7 @@ test("a write that is missed while its slot is compared counts afterwards", () =
   expect(behind.lag(C)).toMatchObject({ missed: 1 });
 });
 
-test("slots whose repair fails each time do not hold up the others", () => {
+test("slots whose repair fails each time do not block the others", () => {
   const behind = new Hints(() => 0);
   for (let slot = 0; slot < 5; slot++) behind.recordMissed(C, slot, [3, slot]);
   const next = (): number[] => behind.hintedSlots(C, 2, () => true);

@@ -48,7 +48,7 @@ function slotsOf(world: World, id: string): number {
   return world.coordinator?.state?.slots.filter(({ members }) => members.some((member) => member === id)).length ?? -1;
 }
 
-test("M2: with two copies on two nodes, either may die: the other one goes on after ten seconds, until it returns", () => {
+test("M2: with two copies on two nodes, either may die: the other one continues after ten seconds, until it returns", () => {
   const world = cluster(1, { nodes: 2, copies: 2 });
   put(world, "first");
   world.crashNode(at(1));
@@ -148,7 +148,7 @@ test("a slot with more copies than necessary drops the one that is away, and mov
   expect(world.ask({ op: "setreplica", rf: 4 })).toMatchObject({ phase: "done" });
   expect(copiesOf(world)).toEqual([4]);
   const state = world.coordinator?.state;
-  if (!state) throw new Error("somebody leads");
+  if (!state) throw new Error("there is no leader");
   const members = state.members.map((member) => (member.id === "D" ? { ...member, state: "away" as const } : member));
   for (const list of targetPlacement({ ...state, rf: 3, members }))
     expect([...list].toSorted()).toEqual(["A", "B", "C"]);
@@ -157,7 +157,7 @@ test("a slot with more copies than necessary drops the one that is away, and mov
 test("replacing a node moves only the slots that it has, because other moves might need it (seed 61383)", () => {
   const state = cluster(8, { nodes: 3, copies: 3 }).coordinator?.state;
   const [a, ...others] = state?.members ?? [];
-  if (!state || !a) throw new Error("somebody leads");
+  if (!state || !a) throw new Error("there is no leader");
   // The state after an addnode that was cancelled before anything moved.
   const d = { ...a, id: "D" as NodeId, address: at(3) };
   const change = { op: "replace", node: a.id, as: "away" } as const;
@@ -170,7 +170,7 @@ test("replacing a node moves only the slots that it has, because other moves mig
 test("slots that moved while a node was away get their last copy when it is replaced (seed 7302276)", () => {
   const state = cluster(8, { nodes: 4, copies: 3 }).coordinator?.state;
   const [a, ...others] = state?.members ?? [];
-  if (!state || !a) throw new Error("somebody leads");
+  if (!state || !a) throw new Error("there is no leader");
   const slots = state.slots.map((slot) => ({ ...slot, members: slot.members.filter((id) => id !== a.id) }));
   const short = slots.flatMap(({ members }, slot) => (members.length < 3 ? [slot] : []));
   const without = { ...state, slots, members: [{ ...a, state: "replaced" as const }, ...others] };
@@ -182,7 +182,7 @@ test("slots that moved while a node was away get their last copy when it is repl
 
 test("another order of a slot's members is no move", () => {
   const state = cluster(9, { nodes: 4, copies: 3 }).coordinator?.state;
-  if (!state) throw new Error("somebody leads");
+  if (!state) throw new Error("there is no leader");
   const slots = state.slots.map((placement) => ({ ...placement, members: placement.members.toReversed() }));
   expect(allMoves({ ...state, slots })).toEqual([]);
 });

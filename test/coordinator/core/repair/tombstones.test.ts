@@ -23,7 +23,7 @@ function cluster(seed: number, options: WorldOptions = {}): World {
 
 /** What a node has for a key: a value, `tombstone` or `nothing`. */
 function at(world: World, address: string, key: string): string {
-  // Search all slots: without a coordinator nobody knows the hash seed.
+  // Search all slots: without a coordinator the hash seed is unknown.
   const { disk } = world.nodes.get(address) ?? {};
   const record = allSlots()
     .map((slot) => disk?.register(slot, key))
@@ -99,7 +99,7 @@ test("N9: if only one member removed a tombstone, the next leader removes it fro
   world.runUntil(() => everywhere(world, "gone").every((held) => held === "nothing"), ROUND_MS * 3);
 });
 
-test("W4: while etcd is down, tombstones stay, and repairs go on", () => {
+test("W4: while etcd is down, tombstones stay, and repairs continue", () => {
   const world = cluster(12, { etcd: true });
   putThenDelete(world, "gone");
   if (world.etcd) world.etcd.gone = true;

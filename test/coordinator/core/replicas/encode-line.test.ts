@@ -51,7 +51,7 @@ test("every other message is the JSON of the message", () => {
     expect(lineOf(newTexts(), message)).toEqual(message);
 });
 
-test("a large value is sent on in the pieces that came, and is only made if somebody reads it", () => {
+test("a large value is forwarded in the pieces that arrived, and is only decoded when it is read", () => {
   const pieces = ["a base64", " text"].map((text) => Buffer.from(text));
   let made = 0;
   const large = [true, false].map((isText) => {

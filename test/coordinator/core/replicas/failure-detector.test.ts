@@ -21,7 +21,7 @@ function stateOf(world: World, id: string): unknown {
   return nodes.find((node) => node.id === id)?.state;
 }
 
-test("a node that hangs is suspect, then down, and up again when it goes on", () => {
+test("a node that hangs is suspect, then down, and up again when it resumes", () => {
   const notices: string[] = [];
   const world = threeNodes(1, notices);
   world.nodes.get(B)?.process.pause();
@@ -60,6 +60,6 @@ test("a leader that was stopped for a while does not report nodes as down", () =
   leader?.process.resume();
   world.runFor(3_000);
   expect(notices.filter((text) => text.includes("is down"))).toEqual([]);
-  expect(notices.filter((text) => text.includes("this coordinator stood still"))).toHaveLength(1);
+  expect(notices.filter((text) => text.includes("this coordinator stalled"))).toHaveLength(1);
   expect(stateOf(world, "B")).toBe("up");
 });

@@ -40,7 +40,7 @@ const value = (text: string): Answer => ({ status: "ok", version: [1, 1], value:
 
 const keysOf = ({ ops }: Line): string[] => ops.map(({ key }) => key);
 
-test("a line with a write that expires tells the cluster's time", () => {
+test("a line with a write that expires carries the cluster's time", () => {
   const sent: object[] = [];
   const link = new Link("127.0.0.1:5001", {
     timers: new Timers(0),
@@ -103,7 +103,7 @@ test("one ok, or one refusal, counts for every operation of the line", () => {
 
 test("large values use a connection of their own in both directions", () => {
   const sent: { readonly channel: string; readonly line: Line & { readonly valueBytesMax?: number } }[] = [];
-  const told: string[] = [];
+  const received: string[] = [];
   const link = new Link("127.0.0.1:5001", {
     timers: new Timers(0),
     send: (_link, channel, message) => void sent.push({ channel, line: message as Line }),
@@ -114,7 +114,7 @@ test("large values use a connection of their own in both directions", () => {
     return { op: "write", slot: 0, stamp: [1, 1], key, version: [1, 1], value: "v".repeat(bytes), expiresAt: 0 };
   };
   const enqueue = (op: DataOp & { readonly key: string }): void =>
-    link.enqueue(op, { settled: (_node, { status }) => void told.push(`${op.key} ${status}`) });
+    link.enqueue(op, { settled: (_node, { status }) => void received.push(`${op.key} ${status}`) });
   enqueue(write("large", 100_000) as DataOp & { readonly key: string });
   enqueue(write("small", 1) as DataOp & { readonly key: string });
   for (const key of ["large", "small"]) enqueue({ op: "read", slot: 0, stamp: [1, 1], key });
@@ -125,11 +125,11 @@ test("large values use a connection of their own in both directions", () => {
   expect(sent[1]?.line.valueBytesMax).toBeLessThan(100_000);
   const tooLarge = { status: "error", code: "TOO_LARGE", message: "" };
   link.received({ id: sent[1]?.line.id, status: "ok", results: [tooLarge, value("1")] });
-  expect(told).toEqual(["small ok"]);
+  expect(received).toEqual(["small ok"]);
   expect(lines()[3]).toBe("bulk large");
   expect(sent[3]?.line.valueBytesMax).toBeUndefined();
   link.received({ id: sent[3]?.line.id, status: "ok", results: [value("v")] });
-  expect(told).toEqual(["small ok", "large ok"]);
+  expect(received).toEqual(["small ok", "large ok"]);
 });
 
 test("a node that owes an answer is silent after a second, but time in which our process was stopped does not count", () => {

@@ -1,4 +1,3 @@
-// The connections to all nodes.
 import { expect, test } from "vitest";
 import { Links } from "../../../../coordinator/core/replicas/links.ts";
 import { Timers } from "../../../../shared/timers.ts";

@@ -109,7 +109,7 @@ test("M3: what a member has missed is found while the slot is held, and few keys
   expect(listed()).toBeLessThan(LISTED_MAX);
 });
 
-test("M1: if a page of a large copy is lost, the copy goes on behind the last one", () => {
+test("M1: if a page of a large copy is lost, the copy resumes after the last one", () => {
   const world = cluster(1);
   expect(world.ask({ op: "addnode", node: "D", address: at("D") })).toMatchObject({ status: "ok" });
   const begins: unknown[] = [];

@@ -1,4 +1,4 @@
-// Compact answers: the answers of one turn to one client travel in one line.
+// Compact answers: the answers of one turn to one client are batched into one line.
 import { expect, test } from "vitest";
 import { CompactAnswers } from "../../../../coordinator/core/requests/compact-answers.ts";
 import type { ClientNumber } from "../../../../coordinator/core/sequencer/operation.ts";

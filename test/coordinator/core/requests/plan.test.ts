@@ -21,9 +21,7 @@ function cluster(seed: number): World {
 const keysOf = (world: World): Map<unknown, number> =>
   new Map((world.ask({ op: "nodes" })["nodes"] as Message[]).map((node) => [node["id"], Number(node["keys"])]));
 
-/**
- * Plans a change, carries it out, and checks that every node gained and lost what the plan said.
- */
+/** Plans a change, executes it, and checks that every node gained and lost what the plan said. */
 function compared(world: World, change: Message): Message {
   const ring = world.ask({ op: "ring" });
   const planned = world.ask({ op: "plan", change });

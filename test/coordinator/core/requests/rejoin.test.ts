@@ -53,7 +53,7 @@ function nodeAt(world: World, port: number): SimulatedNode {
   return node;
 }
 
-/** Starts a second node on a copy of the data. The first one goes on. */
+/** Starts a second node on a copy of the data. The first one keeps running. */
 function copyNode(world: World, from: number, to: number): void {
   new Backup(world, from).restoreTo(world, to);
 }
@@ -188,7 +188,7 @@ test("N11: an old copy with the only copy of some keys is refused until the oper
   world.runUntil(() => world.ask({ op: "get", key: "key 2" })["value"] === "v");
 });
 
-test("N11: if most voters have old copies, nobody is elected, and the coordinator says why", () => {
+test("N11: if most voters have old copies, no leader is elected, and the coordinator says why", () => {
   const world = cluster(71, { A: 5001, B: 5002, C: 5003 });
   const backups = [5001, 5002].map((port) => [port, new Backup(world, port)] as const);
   for (let index = 0; index < 20; index++) world.ask({ op: "put", key: `key ${index}`, value: "new" });
@@ -237,7 +237,7 @@ test("V5: the only voter can move, and votes at its new address", () => {
   expect(world.ask({ op: "get", key: "key 1" })).toMatchObject({ value: "again" });
 });
 
-test("V5: voters that moved while nobody led are found when they ask to join", () => {
+test("V5: voters that moved while there was no leader are found when they ask to join", () => {
   const world = cluster(66, { A: 5001 });
   world.crashCoordinator();
   move(world, 5001, 5009);
@@ -311,7 +311,7 @@ test("a node that lost the only copy of something may not join with the same id"
   expect(world.ask({ op: "join", node: "B", address: address(5002) })).toMatchObject({ code: "NODE_EXISTS" });
 });
 
-test("nodes can be added at the same time", () => {
+test("nodes can be added concurrently", () => {
   for (let seed = 70; seed < 80; seed++) {
     const world = cluster(seed, { A: 5001 });
     const phases: unknown[] = [];
@@ -326,7 +326,7 @@ test("nodes can be added at the same time", () => {
   }
 });
 
-test("C0: a coordinator that is looking for its cluster does not create a new one for an empty node (seed 481672)", () => {
+test("C0: a coordinator that is searching for its cluster does not create a new one for an empty node (seed 481672)", () => {
   const nodes = { A: 5001, B: 5002, C: 5003 };
   const world = cluster(70, nodes);
   const before = world.ask({ op: "hello", versions: [2, 2] })["cluster"];

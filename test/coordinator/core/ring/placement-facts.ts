@@ -9,7 +9,8 @@ export function membersNamed(count: number, weight: (index: number) => number = 
 
 /** Slots per member. */
 export function heldBy(table: SlotTable): Map<string, number> {
-  // Counter objects save a second look-up of the id, which took a quarter of these tests' time.
+  // Counter objects save a second look-up of the id, which would take a quarter of these tests'
+  // time.
   const counters = new Map<string, { held: number }>();
   for (const list of table) {
     for (const id of list) {

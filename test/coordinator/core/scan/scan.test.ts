@@ -282,7 +282,7 @@ test("without C12, it comes back", () => {
   expect(scanDuringDelete(["C12"], false)).toEqual([[], "v"]);
 });
 
-describe("a scan of keys with the same first part", () => {
+describe("a scan of keys with the same partition key", () => {
   const keys = Array.from({ length: 60 }, (_, index) => `list~${String(index).padStart(3, "0")}`);
   const everywhere = (key: string, index: number): string => `other ${index}${key}`;
 

@@ -13,9 +13,9 @@ const UNKNOWN = new KvError("TIMEOUT", "may or may not have happened");
 
 function begin(remembered: DedupTable, id: string, now: number): WriteOutcome | "begun" | "waits" {
   if (remembered.begin(id, now, false) !== "known") return "begun";
-  let told: WriteOutcome | undefined;
-  remembered.join(id, (outcome) => (told = outcome));
-  return told ?? "waits";
+  let received: WriteOutcome | undefined;
+  remembered.join(id, (outcome) => (received = outcome));
+  return received ?? "waits";
 }
 
 function carriedOut(remembered: DedupTable, id: string, now: number): void {
@@ -26,11 +26,11 @@ function carriedOut(remembered: DedupTable, id: string, now: number): void {
 test("C8: a retry waits for the attempt that is running, and gets its outcome", () => {
   const remembered = new DedupTable(7);
   expect(begin(remembered, "a", 0)).toBe("begun");
-  let told: WriteOutcome | undefined;
+  let received: WriteOutcome | undefined;
   expect(remembered.begin("a", 1, false)).toBe("known");
-  remembered.join("a", (outcome) => (told = outcome));
+  remembered.join("a", (outcome) => (received = outcome));
   remembered.end("a", written(7));
-  expect(told).toEqual(written(7));
+  expect(received).toEqual(written(7));
   expect(begin(remembered, "a", 2)).toEqual(written(7));
 });
 
@@ -64,7 +64,7 @@ test("C8: a full table always remembers the latest half of its maximum", () => {
   expect(begin(remembered, `op ${turns - OPERATIONS_REMEMBERED_MAX - 1}`, turns / 1000)).toBe("begun");
 });
 
-test("C8: an operation that is running is never forgotten", () => {
+test("C8: an operation that is running is never evicted", () => {
   const remembered = new DedupTable(7);
   expect(begin(remembered, "slow", 0)).toBe("begun");
   for (let n = 0; n < OPERATIONS_REMEMBERED_MAX * 2; n++) carriedOut(remembered, `op ${n}`, 1);

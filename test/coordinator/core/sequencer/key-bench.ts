@@ -110,7 +110,7 @@ export class KeyBench {
     return { client: 1, id, key: "k", slot: SLOT, level: "quorum", deadline, startedAt };
   }
 
-  /** These nodes carry out and answer what they were sent so far. */
+  /** These nodes execute and answer what they were sent so far. */
   answer(nodes: string): void {
     for (const { node, op, listener, wantsLarge } of this.#take(nodes)) {
       if (op.op === "read" && this.isLarge && !wantsLarge) listener.leftOut?.(node, { ...this.#read(node, op) });

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { DEADLINE_MS, KeyBench } from "./key-bench.ts";
 
-test("an update reads a large value from one replica, once a quorum has told the same version", () => {
+test("an update reads a large value from one replica, once a quorum has reported the same version", () => {
   const bench = new KeyBench();
   bench.isLarge = true;
   const id = bench.update({ op: "append", value: "!" });

@@ -55,7 +55,7 @@ export function oneSlot(
     valueBytesMax: 1_000,
     readCacheBytes: 0,
     time: () => timers.now,
-    clientHasRoom: () => true,
+    clientHasCapacity: () => true,
     everyCoordinatorReads: () => true,
     ...others,
   });
@@ -66,7 +66,7 @@ function peersOf(nodes: FakeNodes, timers: Timers): Peers {
   const get = (id: NodeId): object => ({
     up: true,
     link: {
-      heardAt: nodes.isSlow?.(id) === true ? -Infinity : timers.now,
+      lastSeenAt: nodes.isSlow?.(id) === true ? -Infinity : timers.now,
       enqueue: (op: DataOp, listener: OpListener) => nodes.send(id, op, listener),
       enqueueLarge: (op: ReadOp, listener: OpListener) => nodes.sendLarge?.(id, op, listener),
     },

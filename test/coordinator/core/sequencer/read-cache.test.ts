@@ -72,7 +72,7 @@ test("values that were found at another stamp of the slot are not used", () => {
   expect(cache.get("k", { stamp: [3, 2] })).toBeUndefined();
 });
 
-test("a key that nobody updates is dropped by the second write", () => {
+test("a key that no client updates is evicted by the second write", () => {
   const cache = cacheInUse();
   for (const seq of [6, 7]) written(cache, issued(seq));
   expect([cache.get("k", SLOT), cache.bytes]).toEqual([undefined, 0]);

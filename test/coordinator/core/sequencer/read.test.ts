@@ -5,7 +5,7 @@ import type { NodeId } from "../../../../shared/model/record.ts";
 import { at, DEADLINE_MS, KeyBench } from "./key-bench.ts";
 import { moveTo } from "./one-slot.ts";
 
-/** Long enough to ask others than a silent replica, and to go on without the last one. */
+/** Long enough to ask others than a silent replica, and to continue without the last one. */
 const PATIENCE_MS = 110;
 
 test.each([
@@ -40,20 +40,20 @@ test.each([
   expect(holders.length).toBeGreaterThanOrEqual(2);
 });
 
-test("W6: watchers hear of a write that was in doubt before a read returns it", () => {
+test("W6: watchers receive a write that was in doubt before a read returns it", () => {
   const bench = new KeyBench();
-  const told: unknown[] = [];
-  bench.sequencer.epoch.onStored = ({ value }) => void told.push([value, Object.keys(bench.outcomes).length]);
+  const received: unknown[] = [];
+  bench.sequencer.epoch.onStored = ({ value }) => void received.push([value, Object.keys(bench.outcomes).length]);
   bench.put("new");
   bench.answer("A");
   bench.after(DEADLINE_MS);
   bench.refuse("BC", "LOST");
   for (const node of ["B", "C"]) bench.held[node] = bench.held["A"] as ReadResult; // only their answers were lost
-  expect([bench.outcomes, told]).toEqual([{ 1: "TIMEOUT" }, []]);
+  expect([bench.outcomes, received]).toEqual([{ 1: "TIMEOUT" }, []]);
   bench.get();
   bench.settle();
   expect(bench.outcomes).toEqual({ 1: "TIMEOUT", 2: "new 3.1" });
-  expect(told).toEqual([["new", 1]]); // there was one answer then
+  expect(received).toEqual([["new", 1]]); // there was one answer then
 });
 
 test("E3: an expired key is reported absent only when a quorum has its tombstone", () => {
@@ -100,7 +100,7 @@ test("C6: if the slot gets other members meanwhile, a read asks them", () => {
   expect(bench.outcomes).toEqual({ 1: "v5 1.5" });
 });
 
-/** A read of a large value. All replicas have told the version. */
+/** A read of a large value. All replicas have reported the version. */
 function largeRead(): KeyBench {
   const bench = new KeyBench([at(5, "v5"), at(5, "v5"), at(5, "v5")]);
   bench.isLarge = true;
@@ -132,14 +132,14 @@ test("C6: a large value that was replaced meanwhile needs a quorum, too", () => 
 });
 
 test("a large value waits until its client reads its answers, and delays no other client", () => {
-  let hasRoom = false;
-  const bench = new KeyBench([], { clientHasRoom: (client) => client !== 1 || hasRoom });
+  let hasCapacity = false;
+  const bench = new KeyBench([], { clientHasCapacity: (client) => client !== 1 || hasCapacity });
   bench.isLarge = true;
   const slow = bench.get();
   const other = bench.put("new", { client: 2 });
   bench.settle();
   expect([bench.outcomes, bench.sendingLarge]).toEqual([{ [other]: "3.1" }, ""]);
-  hasRoom = true;
+  hasCapacity = true;
   bench.after(10);
   bench.settle();
   expect(bench.outcomes).toMatchObject({ [slow]: "new 3.1" });

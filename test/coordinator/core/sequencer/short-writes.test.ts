@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import type { WriteOperation } from "../../../../coordinator/core/sequencer/operation.ts";
 import { DEADLINE_MS, KeyBench } from "./key-bench.ts";
 
-/** A write that was sent, after a look at the value if it has a condition. */
+/** A write that was sent, after a read of the value if it has a condition. */
 function sent(
   isConditional: boolean,
   change: Partial<WriteOperation>,

@@ -27,7 +27,7 @@ test("M2: operations wait from the hold until the slot is reopened after its com
   expect(slot).toMatchObject({ members: [B, C], stamp: [3, 1], committedStamp: [3, 1], forward: undefined });
 });
 
-test("M2: if there was no commit, the old members go on under a fresh stamp, and the new ones get no more copies", () => {
+test("M2: if there was no commit, the old members continue under a fresh stamp, and the new ones get no more copies", () => {
   const slot = slotOf();
   slot.copyTo([C], [3, 1]);
   slot.hold();
@@ -37,7 +37,7 @@ test("M2: if there was no commit, the old members go on under a fresh stamp, and
   expect(slot).toMatchObject({ members: [A, B], stamp: [3, 2], committedStamp: [2, 5], forward: undefined });
 });
 
-test("a slot that was held and never sealed goes on as it was", () => {
+test("a slot that was held and never sealed reopens as it was", () => {
   const slot = slotOf();
   slot.hold();
   slot.reopen();

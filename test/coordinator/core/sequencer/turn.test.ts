@@ -1,4 +1,4 @@
-// Everything that waits for a key takes one turn, and requests keep their order.
+// The requests that wait for a key are batched into one turn, and requests keep their order.
 import { expect, test } from "vitest";
 import { KvError } from "../../../../shared/errors.ts";
 import type { NodeId } from "../../../../shared/model/record.ts";
@@ -16,13 +16,13 @@ test("what waits for a key is sent once, and each request gets its own answer", 
   expect(bench.writing).toEqual(["A 3.1=1", "B 3.1=1", "C 3.1=1"]); // the others came later
   bench.answer("ABC");
   expect(bench.outcomes).toEqual({ 1: "3.1" });
-  bench.answer("ABC"); // they look at the value
+  bench.answer("ABC"); // they read the value
   expect(bench.writing).toEqual(["A 3.4=70", "B 3.4=70", "C 3.4=70"]);
   bench.answer("ABC");
   expect(bench.outcomes).toEqual({ 1: "3.1", 2: "3.2", 3: "2 3.2", 4: "3.3", 5: "3.4", 6: "70 3.4" });
 });
 
-test("a plain write looks at nothing, and neither does what waits with it", () => {
+test("a plain write reads nothing, and neither does what waits with it", () => {
   const bench = new KeyBench();
   bench.put("a");
   for (const value of ["b", "c"]) bench.put(value);
@@ -102,7 +102,7 @@ test("what began before a slot is sealed begins again at the new members", () =>
   expect(bench.held["B"]).toMatchObject({ value: "before!" });
 });
 
-test("a request that waits until its deadline fails, and the next ones go on", () => {
+test("a request that waits until its deadline fails, and the next ones run", () => {
   const bench = new KeyBench();
   bench.put("a", { deadline: 10 * DEADLINE_MS });
   const late = bench.put("b");

@@ -26,12 +26,12 @@ class Replicas extends KeyBench {
     return versions.filter((version) => versions.every((other) => compare(other, version) <= 0)).length;
   }
 
-  /** Carries out one request. @param earliest Set if it is a retry */
+  /** Executes one request. @param earliest Set if it is a retry */
   carryOut(request: Update, earliest?: Version): Outcome | undefined {
     return this.carryOutAll([request], earliest)[0];
   }
 
-  /** Carries out requests that have waited together. */
+  /** Executes a batch of requests. */
   carryOutAll(requests: readonly Update[], earliest?: Version): readonly (Outcome | undefined)[] {
     const ids = this.waitTogether(requests, earliest);
     this.settle(this.#answering);
@@ -72,7 +72,7 @@ test("C7: a delete of a value that only one replica holds takes effect", () => {
   expect(replicas.held["A"]).toMatchObject({ value: null });
 });
 
-test("U1: a retry changes the same value in which it looked for its first attempt", () => {
+test("U1: a retry changes the same value in which it searched for its first attempt", () => {
   const mine = at(1, "1", { version: [2, 1], operation: "op" });
   const replicas = new Replicas([mine, at(1, null), at(1, null)], "BC");
   expect(replicas.carryOut({ op: "increment" }, [2, 0])).toMatchObject({ type: "written", answer: { value: "1" } });
@@ -114,7 +114,7 @@ test.each([
   expect(retry("a:1")).toMatchObject({ answer: { value: "8" } });
   expect(retry("b:1")).toMatchObject({ answer: { value: "9" } });
   replicas.update({ op: "increment" }, { operation: "c:1" });
-  replicas.after(DEADLINE_MS); // nobody answers
+  replicas.after(DEADLINE_MS); // no replica answers
   replicas.settle();
   expect(retry("d:1")).toMatchObject(last);
 });
@@ -138,7 +138,7 @@ test("C7: a condition fails only if a quorum agrees on the value", () => {
   expect(replicas.holders).toBe(2);
 });
 
-test("C7: the leader asks nobody for a value that it remembers, unless the condition fails", () => {
+test("C7: the leader asks no replica for a cached value, unless the condition fails", () => {
   const replicas = new Replicas([at(5, "7"), at(5, "7"), at(5, "7")], "ABC");
   expect(replicas.carryOut({ op: "increment" })).toMatchObject({ answer: { value: "8" } });
   replicas.update({ op: "put", value: "new", ifVersion: "3.1" });
@@ -150,7 +150,7 @@ test("C7: the leader asks nobody for a value that it remembers, unless the condi
   });
 });
 
-test("U3: updates that have waited together are sent once, and each gets its own answer", () => {
+test("U3: batched updates are sent once, and each gets its own answer", () => {
   const replicas = new Replicas([at(1, "7"), at(1, "7"), at(1, "7")]);
   const increment = { op: "increment", max: "9" } as const;
   expect(replicas.carryOutAll([increment, increment, increment])).toMatchObject([
