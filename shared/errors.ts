@@ -1,8 +1,7 @@
-// All error codes, in one table: whether the request may have had an effect, whether trying again
-// can help, and the HTTP status. Programs look at `code`, people read the message.
+// The table of error codes: each code's outcome, whether it is retryable, and its HTTP status.
+// Programs match on `code`; the message is for people.
 //
-// A request ends in one of three ways: ok, failed, or unknown. Unknown is never reported as failed
-// (C8).
+// A request ends as ok, failed or unknown. An unknown outcome is never reported as failed (C8).
 
 import { AssertionError } from "./assert.ts";
 
@@ -24,36 +23,36 @@ const definite = (retryable: boolean, http: number, meaning: string): ErrorInfo 
   meaning,
 });
 
-/** It was sent, and nobody knows whether it has happened. */
+/** The request was sent, and may or may not have been applied. */
 const unknown = (meaning: string): ErrorInfo => ({ outcome: "unknown", retryable: true, http: 504, meaning });
 
-/** All codes in answers of nodes, coordinators and the client library. */
+/** Every code that a node, a coordinator or the client library can return. */
 export const ERRORS = {
-  // Something is wrong with the request.
+  // The request is invalid, or its condition failed.
   BAD_REQUEST: definite(false, 400, "the request is malformed; the message names the field and what was expected"),
   TOO_LARGE: definite(false, 413, "the key, the value or the request is too large"),
   NOT_FOUND: definite(false, 404, "the key has no value"),
   CONDITION_FAILED: definite(false, 412, "a condition or check does not hold; the answer has the current version"),
   NOT_A_NUMBER: definite(false, 409, "the value is not a 64-bit integer, or the result would not be one"),
-  LOCKED: definite(true, 409, "somebody else holds the lock"),
-  LOCK_LOST: definite(false, 409, "the lock had expired, or somebody else has it"),
-  CURSOR_EXPIRED: definite(false, 410, "deletes since this cursor are forgotten: watch again without it"),
+  LOCKED: definite(true, 409, "another client holds the lock"),
+  LOCK_LOST: definite(false, 409, "the lock had expired, or another client holds it"),
+  CURSOR_EXPIRED: definite(false, 410, "tombstones since this cursor were purged: watch again without it"),
   UNSUPPORTED_PROTOCOL: definite(
     false,
     400,
     "the two sides have no protocol version in common; the message says which one to upgrade",
   ),
-  // Something is wrong with the caller's token.
+  // Authentication and authorization.
   UNAUTHORIZED: definite(false, 401, "the token is missing or wrong"),
   FORBIDDEN: definite(false, 403, "the token may only read, or the request comes from a web page of another site"),
-  // This process, or the cluster, cannot do it now.
-  NOT_LEADER: definite(true, 503, "this process does not lead; `leader` says who does, if that is known"),
-  NO_LEADER: definite(true, 503, "no coordinator leads at the moment"),
-  LEADER_ALIVE: definite(false, 503, "the voters still hear another leader; `leader` says where it is"),
+  // This process, or the cluster, is unavailable.
+  NOT_LEADER: definite(true, 503, "this process is not the leader; `leader` has its address, if known"),
+  NO_LEADER: definite(true, 503, "the cluster has no leader right now"),
+  LEADER_ALIVE: definite(false, 503, "another leader still sends heartbeats; `leader` has its address"),
   NO_STANDBY: definite(true, 409, "there is no standby coordinator that could take over: start one"),
   NO_CLUSTER: definite(false, 503, "the cluster has no node yet: add one"),
   NO_QUORUM: definite(true, 503, "too few replicas or voters answer"),
-  OVERLOADED: definite(true, 429, "too many operations at once"),
+  OVERLOADED: definite(true, 429, "too many concurrent operations"),
   MOVING: definite(true, 503, "the slot of the key was moving to another node for longer than the deadline"),
   DISK_FULL: definite(true, 507, "a node's disk is full; reads and deletes still work"),
   SHUTTING_DOWN: definite(true, 503, "the process is stopping"),
@@ -73,7 +72,7 @@ export const ERRORS = {
   // Topology operations.
   NO_SUCH_NODE: definite(false, 404, "there is no node with that id"),
   NODE_EXISTS: definite(false, 409, "there is already a node with that id or address"),
-  NODE_UNREACHABLE: definite(true, 503, "nobody answers at that address"),
+  NODE_UNREACHABLE: definite(true, 503, "no node answers at that address"),
   NODE_TAKEN: definite(false, 409, "the node has data of another cluster"),
   LAST_COPY: definite(false, 409, "the node has the last copy of some keys; --force gives them up"),
   CANCELLED: definite(false, 409, "the operation was cancelled; what has moved stays moved"),
@@ -82,23 +81,21 @@ export const ERRORS = {
   // Only for REST.
   NO_SUCH_PATH: definite(false, 404, "no such path; /docs lists all"),
   METHOD_NOT_ALLOWED: definite(false, 405, "the path has other methods: see Allow"),
-  NOT_ACCEPTABLE: definite(false, 406, "the answer has no form that Accept takes"),
+  NOT_ACCEPTABLE: definite(false, 406, "no available media type matches Accept"),
   SLOW_REQUEST: definite(true, 408, "the request did not arrive in time"),
   UNSUPPORTED_MEDIA_TYPE: definite(false, 415, "the body is of a type or encoding that this path does not take"),
   HEADERS_TOO_LARGE: definite(false, 431, "the header fields are longer than 16 KiB together"),
-  // A bug. The log has more.
+  // A bug. Details are in the log.
   INTERNAL: { outcome: "unknown", retryable: false, http: 500, meaning: "a bug: please report it with the log" },
 } as const satisfies Record<string, ErrorInfo>;
 
 export type ErrorCode = keyof typeof ERRORS;
 
-/**
- * An error with one of these codes. `details` has further fields, such as `version` or `leader`.
- */
+/** An error with a stable `code`. See ERRORS for the codes. */
 export class KvError extends Error {
   /** What went wrong, such as `CONDITION_FAILED`. The message is for people, and may change. */
   readonly code: ErrorCode;
-  /** What else is known, such as the current `version` after CONDITION_FAILED. */
+  /** Extra fields, such as the current `version` after CONDITION_FAILED. */
   readonly details: Readonly<Record<string, unknown>>;
 
   constructor(code: ErrorCode, message: string, details: Readonly<Record<string, unknown>> = {}) {
@@ -109,8 +106,8 @@ export class KvError extends Error {
   }
 
   /**
-   * For `instanceof`. An application may have loaded the client library twice: as an ES module and
-   * with `require`.
+   * Makes `instanceof` work when an application has loaded the client library twice: as an ES
+   * module and with `require`.
    */
   static override [Symbol.hasInstance](value: unknown): boolean {
     return value instanceof Error && value.name === "KvError";
@@ -132,10 +129,10 @@ export function isErrorCode(text: unknown): text is ErrorCode {
 }
 
 /**
- * The error for a request whose parser threw an exception. Parsing changes nothing, so even an
- * unexpected exception only costs this request. After parsing, an exception ends the process,
- * because a change may be half done.
- * @throws AssertionError as it is
+ * Converts an exception from a request parser. Parsing has no side effects, so even an unexpected
+ * exception fails only this request. After parsing, an exception crashes the process, because a
+ * change may be half applied.
+ * @throws AssertionError unchanged
  */
 export function parserRefusal(error: unknown): KvError {
   if (error instanceof KvError) return error;
@@ -143,12 +140,12 @@ export function parserRefusal(error: unknown): KvError {
   return new KvError("BAD_REQUEST", `the request cannot be read (${String(error)}); nothing was done`);
 }
 
-/** For the log: where the parser failed. */
+/** The log message for a parser exception, with its stack. */
 export function faultText(error: unknown): string {
   return `a request was refused: ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`;
 }
 
-/** The error as an answer, without its `id`. */
+/** The error in wire format, without the request's `id`. */
 export function errorAnswer(error: KvError): object {
   const { outcome, retryable } = ERRORS[error.code];
   return { status: "error", code: error.code, message: error.message, retryable, outcome, ...error.details };

@@ -1,20 +1,20 @@
-// All limits, in one place. The checks at the end make sure that they fit together.
+// All limits and timeouts. The assertions at the end check that they are consistent.
 
 import { assert } from "./assert.ts";
 
-/** Parts of the key space. Stored data depends on it. */
+/** Hash slots of the key space. Stored data depends on this number. */
 export let SLOTS = 4096;
 
-/** Only for tests: with fewer slots, the simulator runs faster. Call it first. */
+/** For tests: the simulator runs faster with fewer slots. Call it before anything else. */
 export function simulateSlots(count: number): void {
   SLOTS = count;
 }
 
 const PART_KEYS_DEFAULT = 1_024;
-/** Keys in a part of a slot, on average (C13). */
+/** Average number of keys in one digest range of a slot, called a part (C13). */
 export let PART_KEYS = PART_KEYS_DEFAULT;
 
-/** Only for tests: small slots have several parts, too. */
+/** For tests: splits even small slots into several parts. */
 export function simulateParts(keys = PART_KEYS_DEFAULT): void {
   PART_KEYS = keys;
 }
@@ -23,10 +23,7 @@ export const KEY_BYTES_MAX = 1024;
 export const VALUE_BYTES_MAX_DEFAULT = 1024 * 1024;
 export const VALUE_BYTES_MAX_CEILING = 4 * 1024 * 1024;
 
-/**
- * The longest line for a value limit: base64 makes a value a third longer, and the rest needs some
- * space.
- */
+/** The longest line for a value limit: base64 adds a third, and other fields need space too. */
 export function lineBytesMax(valueBytesMax: number): number {
   return Math.ceil((valueBytesMax * 4) / 3) + 64 * 1024;
 }
@@ -34,23 +31,23 @@ export function lineBytesMax(valueBytesMax: number): number {
 /** JSON writes a control character as `\u0000`. */
 export const JSON_GROWTH_MAX = 6;
 
-/** Lines with several operations end here, because splitting long lines is slow. */
+/** Batches are cut at this size, because splitting long lines is slow. */
 export const BATCH_LINE_BYTES = 256 * 1024;
 /**
- * The longest line between a leader and a node, or to a client. Stored text travels as JSON there,
- * and the largest value may follow a full line of others.
+ * The longest line between a leader and a node, or to a client. Stored text is JSON-escaped there,
+ * and the largest value may follow a full batch of others.
  */
 export const STORED_LINE_BYTES_MAX = JSON_GROWTH_MAX * (VALUE_BYTES_MAX_CEILING + 2 * BATCH_LINE_BYTES);
 /** Operations in one line. */
 export const BATCH_OPS_MAX = 4096;
 
-/** A transaction: how many keys it may name, and the size of its keys and values. */
+/** Per transaction: distinct keys, changes, and the total size of keys and values. */
 export const ATOMIC_KEYS_MAX = 128;
 export const ATOMIC_CHANGES_MAX = 1_024;
 export const ATOMIC_BYTES_MAX = 256 * 1024;
 /**
- * Transactions wait while a journal of theirs is larger. It is one value with JSON inside JSON, so
- * a line can be seven times as long.
+ * Transactions wait while the journal of one of their slots is larger. A journal is one value with
+ * JSON inside JSON, so its line can be seven times as long.
  */
 export const JOURNAL_BYTES_MAX = 256 * 1024;
 
@@ -62,28 +59,28 @@ export const TTL_MS_MAX = 10 * 366 * 24 * 3_600_000;
 /** The latest time at which a key can expire, in ms since 1970: 48 bits on disk. */
 export const TIME_MS_MAX = 2 ** 48 - 1;
 
-/** Operations that a coordinator runs at the same time. Further ones wait. */
+/** Concurrent operations on a coordinator. Further ones are queued. */
 export const IN_FLIGHT_MAX = 16_384;
-/** Operations that may wait. Further ones are refused as OVERLOADED. */
+/** Queued operations. Further ones are refused as OVERLOADED. */
 export const QUEUED_MAX = 16_384;
-/** Size of all values that are being written. Beyond that, writes are refused as OVERLOADED. */
+/** Total size of values in flight. Beyond it, writes are refused as OVERLOADED. */
 export const IN_FLIGHT_BYTES_MAX = 128 * 1024 * 1024;
-/** Size of the writes that a node has not answered. Beyond that, it counts as unreachable. */
+/** Unacknowledged writes to one node. Beyond this size, the node counts as unreachable. */
 export const LINK_UNANSWERED_BYTES_MAX = 64 * 1024 * 1024;
-/** Writes that are not on disk yet. Beyond that, a node answers OVERLOADED. */
+/** Writes that are not durable yet. Beyond either limit, a node answers OVERLOADED. */
 export const NODE_PENDING_WRITES_MAX = 10_000;
 export const NODE_PENDING_BYTES_MAX = 64 * 1024 * 1024;
-/** Lines that wait at a node until a new fence or stamp is on disk. */
+/** Requests that a node parks until a new fence or stamp is durable. */
 export const NODE_PARKED_LINES_MAX = 10_000;
 
 /** Writes in doubt (C5). Beyond either limit, the leader starts a new epoch, which settles them. */
 export const IN_DOUBT_MAX = 10_000;
 export const IN_DOUBT_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Memory for the leader's cache of values (C7), as estimated. */
+/** Estimated memory of the leader's read cache (C7). */
 export const READ_CACHE_BYTES = 64 * 1024 * 1024;
 
-/** Writes whose outcome is remembered for retries (C8). */
+/** Outcomes that the leader keeps to make retries idempotent (C8). */
 export const OPERATIONS_REMEMBERED_MAX = 100_000;
 export const OPERATIONS_REMEMBERED_MS = 60_000;
 export const OPERATION_ID_CHARS_MAX = 64;
@@ -93,20 +90,17 @@ export const EPOCH_JUMP_MAX = 2 ** 20;
 export const EPOCH_MAX = 2 ** 32 - 1;
 export const SEQ_MAX = 2 ** 48 - 1;
 
-/** How much is moved in one batch. */
+/** Size of one migration batch. */
 export const MOVE_KEYS_MAX = 20_000;
 export const MOVE_BYTES_MAX = 16 * 1024 * 1024;
-/**
- * The first batch of an operation is small, because code that runs for the first time is slow and
- * holds its slots longer.
- */
+/** The first batch of an operation is small: cold code is slow, and holds its slots longer. */
 export const FIRST_MOVE_KEYS_MAX = 1_000;
-/** A batch is undone if its slots are held for longer (M2). */
+/** A migration batch is rolled back if its slots are held for longer (M2). */
 export const HOLD_MS_MAX = 2_000;
-/** How long writes in doubt may take before slots are sealed (M2). */
+/** How long writes in doubt may take to settle before slots are sealed (M2). */
 export const SETTLE_MS_MAX = 200;
 
-/** The longest line that `import` reads, and the largest JSON that is not one entry a line. */
+/** The longest line that `import` reads, and the largest JSON input that is not NDJSON. */
 export const IMPORT_LINE_BYTES_MAX = 64 * 1024 * 1024;
 
 /** Slower operations appear in the slow log. */
@@ -114,23 +108,23 @@ export const SLOW_MS = 100;
 /** Length of the slow log. */
 export const SLOW_LOG_MAX = 128;
 
-/** A node that stands still for this long is reported in the logs. */
+/** A node that stalls for this long is logged. */
 export const STALL_MS = 250;
 
-/** The leader's heartbeats. */
+/** Interval of the leader's heartbeats. */
 export const HEARTBEAT_MS = 200;
 /** A voter supports a new leader after this time without a heartbeat (V4). */
 export const LEADER_TIMEOUT_MS = 1_000;
 /** The same, if the leader's connection was closed. */
 export const LEADER_DISCONNECTED_MS = 100;
-/** Without a majority of the voters for this long, the leader makes new operations wait (C10). */
+/** The leader's lease: after this long without a majority of voters, new operations wait (C10). */
 export const LEASE_MS = 800;
-/** A voter does not confirm heartbeats if its disk has been busy for this long. */
+/** A voter stops acknowledging heartbeats when a disk write has been pending for this long. */
 export const DISK_STALLED_MS = 1_000;
 
 export const VOTERS_MAX = 5;
 export const NODES_MAX = 600;
-/** Logs whose positions a voter remembers (N11). Nodes that have left may still be among them. */
+/** Log positions that a voter keeps (N11). They may include nodes that have left. */
 export const LOG_POSITIONS_MAX = 2 * NODES_MAX;
 export const REPLICAS_MAX = 16;
 export const WEIGHT_MAX = 100;
@@ -138,39 +132,36 @@ export const TOPOLOGY_OPERATIONS_MAX = 16;
 
 export const SCAN_LIMIT_DEFAULT = 100;
 export const SCAN_LIMIT_MAX = 1_000;
-/** Pages that a leader makes at the same time. Others wait for their turn. */
+/** Scan pages that a leader builds concurrently. Further ones are queued. */
 export const SCANS_MAX = 64;
 export const SCANS_WAITING_MAX = 1_000;
 /** Watchers of a leader. Further ones are refused as OVERLOADED. */
 export const WATCHERS_MAX = 1_000;
 /** Keys and values that a client keeps for each `live`. */
 export const LIVE_BYTES_MAX = 64 * 1024 * 1024;
-/** Keys and bytes that a node lists at a time. */
+/** Size of one page that a node lists. */
 export const PAGE_KEYS_MAX = 1_000;
 export const PAGE_BYTES = 192 * 1024;
-/** Keys that it lists at a time while clients are active, because they wait meanwhile. */
+/** Pages are smaller under load, because listing blocks client requests. */
 export const PAGE_KEYS_UNDER_LOAD = 250;
 
 /** Younger tombstones are kept (N9). Clients never retry for so long (C8). */
 export const TOMBSTONE_GC_AFTER_MS = 600_000;
 
 /**
- * A node that is down for this long is left out where writes need it. Detecting it takes a few
- * seconds more.
+ * A node that is down for this long is left out of slots whose write quorum needs it. Detecting the
+ * failure takes a few seconds more.
  */
 export const AWAY_AFTER_MS = 6_000;
 /** The default of `--replace-after`: the slots of a node that is down for so long go to others. */
 export const REPLACE_AFTER_MS = 600_000;
 
-/** A node stops if a write to its log takes this long (N10). */
+/** A node exits if a write to its write-ahead log takes this long (N10). */
 export const WRITE_STUCK_MS = 10_000;
 
-assert(LEASE_MS < LEADER_TIMEOUT_MS, "a leader holds before its voters encourage a rival");
-assert(
-  OPERATIONS_REMEMBERED_MS + DEADLINE_MS_MAX < TOMBSTONE_GC_AFTER_MS,
-  "a retry comes before what it asks for is forgotten",
-);
-assert(IN_FLIGHT_MAX < OPERATIONS_REMEMBERED_MAX / 2, "what runs fits into a generation of what is remembered");
+assert(LEASE_MS < LEADER_TIMEOUT_MS, "a lease expires before voters support a rival");
+assert(OPERATIONS_REMEMBERED_MS + DEADLINE_MS_MAX < TOMBSTONE_GC_AFTER_MS, "tombstones outlive retries");
+assert(IN_FLIGHT_MAX < OPERATIONS_REMEMBERED_MAX / 2, "operations in flight fit into one generation of outcomes");
 assert(PAGE_BYTES < BATCH_LINE_BYTES, "a page fits in a line");
 assert(SETTLE_MS_MAX < HOLD_MS_MAX, "settling ends before the hold does");
 assert(BATCH_LINE_BYTES <= lineBytesMax(VALUE_BYTES_MAX_DEFAULT), "a batch line is a legal line");

@@ -1,7 +1,6 @@
-// Timers for the pure core. It has no clock: whoever owns the timers passes the time to `advance`,
-// and asks `nextAt` when to call it again.
+// Timers for the pure core, kept in a binary heap. The core has no clock: the owner passes the time
+// to `advance`, and reads `nextAt` to know when to call it again.
 
-/** A timer that can be cancelled. */
 export interface Timer {
   cancel(): void;
 }
@@ -34,16 +33,14 @@ export class Timers {
   }
 
   /**
-   * How long until the next multiple of a period. Work that is repeated for ever waits for it, so
-   * that all such work wakes the process together.
+   * Time until the next multiple of a period. Periodic tasks align to it, so that they share one
+   * wake-up of the process.
    */
   untilBeat(periodMs: number): number {
     return periodMs - (this.#now % periodMs);
   }
 
-  /**
-   * Calls back after the delay. Timers for the same moment run in the order in which they were set.
-   */
+  /** Timers with the same due time fire in the order in which they were set. */
   after(delayMs: number, callback: () => void): Timer {
     const entry: Entry = { at: this.#now + Math.max(0, delayMs), order: this.#order++, callback };
     this.#push(entry);
@@ -101,14 +98,12 @@ function before(a: Entry, b: Entry): boolean {
   return a.at === b.at ? a.order < b.order : a.at < b.at;
 }
 
-// A Map for entries that come and go all the time, such as running operations.
+// A Map for short-lived entries, such as operations in flight.
 //
-// In an ordinary Map they would slow down garbage collection. V8 keeps the old tables of a Map
-// linked to the new one, so short-lived entries survive and move to the old generation of the heap.
-// Each collection would take several times as long. So this class starts a new Map from time to
-// time, and drops the old one.
+// An ordinary Map slows down garbage collection: V8 keeps a Map's old tables linked to the new one,
+// so short-lived entries survive and are promoted to the old generation. Each collection then takes
+// several times as long. This class periodically starts a new Map and drops the old one.
 
-/** Insertions until a new Map is started. */
 const TURN_OVER = 256;
 
 export class TransientMap<Key, Value> {
@@ -117,10 +112,7 @@ export class TransientMap<Key, Value> {
   #inserted = 0;
   readonly #turnOver: number;
 
-  /**
-   * @param turnOver Insertions until a new Map is started. Should be fewer than between two garbage
-   *   collections.
-   */
+  /** @param turnOver Insertions per Map. Should be fewer than between two garbage collections. */
   constructor(turnOver: number = TURN_OVER) {
     this.#turnOver = turnOver;
   }

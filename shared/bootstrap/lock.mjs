@@ -1,7 +1,7 @@
 // Lets one process install or build at a time. If several commands are started on a fresh clone,
 // one does the work and the others wait.
 //
-// The lock is a folder of numbered files. The file with the highest number says who holds the lock:
+// The lock is a folder of numbered files. The one with the highest number names the holders:
 // a process, and possibly its npm or tsc, which may outlive it. If all of them are dead, the lock
 // is free.
 //

@@ -36,9 +36,9 @@ export async function launch(entry) {
 }
 
 /**
- * When Node.js exits, it gives the terminal the mode that it had at the start. For a process in the
- * background that is wrong: the Unix shell was editing a line then, and nobody would see any more
- * what they type. Node.js skips files that are closed.
+ * On exit, Node.js restores the terminal mode that it found at the start. For a background process
+ * that is wrong: the Unix shell was editing a line then, so echo would be turned off. Node.js skips
+ * descriptors that are closed.
  */
 function leaveTerminalAlone() {
   process.on("exit", () => [0, 1, 2].filter(isatty).forEach((file) => closeSync(file)));
@@ -85,12 +85,12 @@ export async function runMain(entry, argv = process.argv.slice(2)) {
   // Node.js 22 and later can cache compiled code. The cache is not in the temporary folder, because
   // other users could write to that. If this folder is read-only, Node.js works without the cache.
   module.enableCompileCache?.(path.join(ROOT, "node_modules", ".cache", "holdfast-compile"));
-  const { main } = await import(pathToFileURL(file).href).catch(explainNativePart);
+  const { main } = await import(pathToFileURL(file).href).catch(explainMissingAddon);
   await main(argv);
 }
 
-/** LMDB has a part in C, which npm installs as an optional package, or compiles. */
-function explainNativePart(error) {
+/** LMDB has a native addon, which npm installs as an optional package, or compiles. */
+function explainMissingAddon(error) {
   if (!/No native build was found|GLIBC/.test(error?.message)) throw error;
   process.stderr.write(
     `holdfast: the native part of LMDB does not load: ${error.message.split("\n")[0]}. ` +

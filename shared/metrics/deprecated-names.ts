@@ -1,5 +1,5 @@
-// Names that earlier releases used. Programs that rely on them go on working, so answers and
-// metrics have the same value under both names.
+// Deprecated aliases of fields and metrics. Answers and metrics have the same value under both
+// names, so programs written against earlier releases keep working.
 //
 // If you rename a field or a metric, add its old name here. Never remove one.
 
@@ -35,7 +35,7 @@ export function withOldNames<Fields extends object>(
 }
 
 /** A family of metrics, and the same one under its old name. */
-export function withOldMetric<Family extends { readonly name: string }>(family: Family): Family[] {
+export function withDeprecatedAlias<Family extends { readonly name: string }>(family: Family): Family[] {
   const name = METRICS[family.name];
   return name === undefined ? [family] : [family, { ...family, name, help: `Old name of ${family.name}` }];
 }

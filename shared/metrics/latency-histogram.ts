@@ -1,5 +1,5 @@
-// Counts durations in buckets, so that percentiles cost little memory. Each doubling has 16
-// buckets, so a percentile is at most 6 % off.
+// A log-linear latency histogram, which computes percentiles in constant memory. Each power of two
+// has 16 buckets, so a percentile is at most 6 % off.
 
 /** Buckets for each doubling, as a power of two. */
 const SUB_BITS = 4;
@@ -14,11 +14,11 @@ const BUCKETS = (31 - SUB_BITS + 1) * SUB_BUCKETS;
  */
 const BOUNDS_MS: readonly number[] = Array.from({ length: 20 }, (_, index) => (128 * 2 ** index) / 1_000);
 
-/** What Prometheus gets of a histogram. */
+/** A histogram in the form that Prometheus needs. */
 export interface Counted {
   readonly count: number;
   readonly sumSeconds: number;
-  /** How many were at most as long as each bound, ascending. */
+  /** Cumulative counts, in ascending order of bounds. */
   readonly buckets: readonly { readonly upToSeconds: number; readonly count: number }[];
 }
 
@@ -49,7 +49,6 @@ export class LatencyHistogram {
     if (durationMs > this.#maxMs) this.#maxMs = durationMs;
   }
 
-  /** Adds the counts of another histogram. */
   add(other: LatencyHistogram): void {
     other.#counts.forEach((count, index) => {
       this.#counts[index] = (this.#counts[index] ?? 0) + count;
@@ -92,7 +91,6 @@ function bucketOf(microseconds: number): number {
   return (doubling + 1) * SUB_BUCKETS + ((whole >> doubling) - SUB_BUCKETS);
 }
 
-/** Where a bucket ends. */
 function upperMs(index: number): number {
   const doubling = Math.max(0, Math.floor(index / SUB_BUCKETS) - 1);
   const sub = index - doubling * SUB_BUCKETS;

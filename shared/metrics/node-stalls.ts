@@ -1,5 +1,5 @@
-// How long a storage node was blocked lately, when that counts as slow, and what the log and the
-// shell say then.
+// Detects slow storage nodes from their event loop and disk delays, and describes the stall for the
+// log and the shell.
 
 import { STALL_MS } from "../limits.ts";
 
@@ -16,7 +16,7 @@ export const STALLED: NodeDelays = { eventLoopDelayMs: STALL_MS, diskDelayMs: ST
 const SLOW_MS_MIN = 50;
 const SLOW_TIMES = 3;
 
-/** From which delays on a node is called slow. Compares it with the median of all nodes. */
+/** The delays from which a node counts as slow, relative to the median of all nodes. */
 export function slowLimits(nodes: readonly { readonly [Name in keyof NodeDelays]: number | null }[]): NodeDelays {
   const limitOf = (name: keyof NodeDelays): number => {
     const sorted = nodes.map((node) => node[name] ?? 0).sort((a, b) => a - b);

@@ -1,9 +1,9 @@
-// Writes metrics as text for Prometheus (format 0.0.4). Names are `kv_<noun>_<unit>[_total]`, in
-// seconds and bytes. A key is never a label.
+// Writes the Prometheus text format (0.0.4). Names are `kv_<noun>_<unit>[_total]`, in seconds and
+// bytes. A key is never a label.
 
 import { assert } from "../assert.ts";
 import type { Counted } from "./latency-histogram.ts";
-import { withOldMetric } from "./deprecated-names.ts";
+import { withDeprecatedAlias } from "./deprecated-names.ts";
 
 export type Labels = Readonly<Record<string, string>>;
 
@@ -38,7 +38,6 @@ export function histogram(name: string, help: string, ...samples: readonly Sampl
   return { name, type: "histogram", help, samples };
 }
 
-/** The lines of one histogram. */
 export function histogramSamples({ count, sumSeconds, buckets }: Counted, labels: Labels = {}): Sample[] {
   const bucket = (le: string, value: number): Sample => ({ suffix: "_bucket", labels: { ...labels, le }, value });
   return [
@@ -53,7 +52,7 @@ export function histogramSamples({ count, sumSeconds, buckets }: Counted, labels
 export function prometheusText(families: readonly Family[]): string {
   return families
     .filter(({ samples }) => samples.length > 0)
-    .flatMap(withOldMetric)
+    .flatMap(withDeprecatedAlias)
     .map(familyText)
     .join("");
 }

@@ -1,5 +1,5 @@
-// What a process reports about its TLS certificate, and how operators are warned about it: in
-// `status`, in the log and in a metric. The files themselves are read in net/tls-files.ts.
+// TLS certificate reports, and the expiry warnings made from them for `status`, the log and the
+// metrics. net/tls-files.ts reads the files.
 
 import { type Family, gauge } from "../metrics/prometheus-text.ts";
 
@@ -13,9 +13,9 @@ export const CERTIFICATE_PARTS = ["leaf", "intermediate", "ca"] as const;
 export type CertificatePart = (typeof CERTIFICATE_PARTS)[number];
 
 export interface CertificateReport {
-  /** When the first certificate of the chain expires, in ms since 1970. */
+  /** The earliest expiry in the chain, in ms since 1970. */
   readonly expiresAt: number;
-  /** Which one that is. */
+  /** The certificate that expires first. */
   readonly part: CertificatePart;
   /** Why the files on disk are not the ones in use. Absent if they are. */
   readonly reloadError?: string;
@@ -35,8 +35,8 @@ const PART_NAMES: Readonly<Record<CertificatePart, string>> = {
 };
 
 /**
- * The report of another process. Undefined if it has sent none, or one that this version cannot
- * read: a report is never a reason to refuse a message.
+ * Parses another process's report. Undefined if it is missing or unreadable: a bad report never
+ * causes a message to be refused.
  */
 export function parseReport(sent: unknown): CertificateReport | undefined {
   const { expiresAt, part: named, reloadError } = (sent ?? {}) as Readonly<Record<string, unknown>>;
@@ -57,7 +57,7 @@ function spanText(ms: number): string {
   return ms >= 2 * HOUR_MS ? `${Math.floor(ms / HOUR_MS)} hours` : "less than 2 hours";
 }
 
-/** What operators have to do, in words. Undefined: nothing. */
+/** The warning for operators, or undefined if there is none. */
 export function certificateProblem(certificates: readonly CertificateStatus[]): string | undefined {
   const expiring = certificates.filter(({ expiresInMs }) => expiresInMs < EXPIRY_WARNING_MS);
   const stale = certificates.filter(({ reloadError }) => reloadError !== undefined);
@@ -84,7 +84,6 @@ function sentences(
   return [...groups.values()].map(({ first, holders }) => sentenceOf(first, holders.join(", ")));
 }
 
-/** The metric for a list of certificates. */
 export function expiryFamily(
   certificates: readonly Pick<CertificateStatus, "holder" | "part" | "expiresAt">[],
 ): Family {
@@ -95,7 +94,7 @@ export function expiryFamily(
   );
 }
 
-/** The same for one process. It has no samples if the process does not use TLS. */
+/** The expiry metric of one process. It has no samples if the process does not use TLS. */
 export function ownExpiryFamily(holder: string, report: CertificateReport | undefined): Family {
   return expiryFamily(report ? [{ holder, ...report }] : []);
 }

@@ -1,8 +1,8 @@
-// The cluster state: what all voters agree on. It has the members, the voters, who holds which
-// slot, and the topology operations that are running, so that a new leader can continue them.
+// The cluster state that voters agree on, and its encoding: members, voters, slot placement, and
+// the running topology operations, so that a new leader can resume them.
 //
-// A state never changes. Every change makes a new state with a new ballot. As text it usually has
-// about 15 KB. Voters store that text without looking into it.
+// A state is immutable: every change makes a new one with a new ballot. Encoded, it usually takes
+// about 15 KB. Voters store it as opaque text.
 
 import { assert } from "../assert.ts";
 import { KvError } from "../errors.ts";
@@ -17,14 +17,14 @@ export interface Member {
   readonly incarnation: Incarnation;
   readonly address: string;
   readonly weight: number;
-  /** Where the node stands: a data centre, a rack. */
+  /** The node's failure domain, such as a data centre or a rack. */
   readonly zone?: string;
   /** How many starts with `--accept-old-data` have expired all cursors (W7). */
   readonly oldDataAccepted?: number;
   /**
-   * `joining`: its slots are still being copied. `draining`: its slots are leaving. `away`: it does
-   * not answer, so slots that need it for writing do without it. `replaced`: it has not answered
-   * for a long time, and its slots go to other nodes.
+   * `joining`: its slots are still being copied. `draining`: its slots are moving off. `away`: it
+   * is down, and is left out of slots whose write quorum needs it. `replaced`: it has been down for
+   * a long time, and its slots move to other nodes.
    */
   readonly state: "joining" | "up" | "draining" | "away" | "replaced";
 }
@@ -38,7 +38,7 @@ export interface Voter {
   readonly address: string;
 }
 
-/** Who holds a slot, and since when. */
+/** A slot's replica set, and the stamp under which it was assigned. */
 export interface Placement {
   readonly members: readonly NodeId[];
   readonly stamp: Stamp;
@@ -47,11 +47,11 @@ export interface Placement {
 export interface TopologyOperation {
   readonly id: string;
   readonly change: OperationChange;
-  /** Whether the cluster state already shows that it runs. */
+  /** Whether the cluster state already reflects its start. */
   readonly begun: boolean;
-  /** Slots that it has to move, as planned at its start. */
+  /** Slots to move, as planned at the start. */
   readonly slotsTotal: number;
-  /** For setreplica: the number to return to if it is cancelled. */
+  /** For setreplica: the replication factor to restore on cancellation. */
   readonly previousRf?: number;
 }
 
@@ -67,29 +67,28 @@ export interface ClusterFile {
 
 export interface ClusterState {
   readonly cluster: ClusterId;
-  /** For the hash that maps keys to slots. From `SORTED_SEEDS` on, keys can have two parts. */
+  /** Seed of the hash that maps keys to slots. From `SORTED_SEEDS` on, it hashes partition keys. */
   readonly seed: number;
-  /** How many copies there should be. If there are fewer nodes, every node has one. */
+  /** Replication factor. With fewer nodes, every node holds a copy. */
   readonly rf: number;
   /** The leader that made this state, and its address for clients. */
   readonly leader: { readonly owner: OwnerId; readonly address: string };
   readonly members: readonly Member[];
   /** Empty if the state is kept in an etcd. */
   readonly voters: readonly Voter[];
-  /** The first one runs, the others wait. */
+  /** The first one is running, the others are queued. */
   readonly operations: readonly TopologyOperation[];
   readonly nextOperation: number;
   /** One for each of the 4096 slots. */
   readonly slots: readonly Placement[];
-  /** Deletes up to this version may have been forgotten (W4). Undefined: none. */
+  /** Tombstones up to this version may have been purged (W4). Undefined: none. */
   readonly purged?: Version;
-  /** Whether there may be open transactions, which a new leader has to look for (T7). */
+  /** Whether there may be open transactions that a new leader has to recover (T7). */
   readonly journals?: true;
   /** The random names of the latest epochs (W7). Older coordinators pass them on unread. */
   readonly timelines?: readonly (readonly [epoch: number, timeline: string])[];
 }
 
-/** How many copies there are with so many nodes. */
 export function effectiveCopies(rf: number, nodes: number): number {
   return Math.min(rf, nodes);
 }
@@ -98,19 +97,15 @@ export function memberOf(state: ClusterState, id: string): Member | undefined {
   return state.members.find((member) => member.id === id);
 }
 
-/** Whether the cluster does without this member for now. */
 export function isAbsent(member: Member | undefined): boolean {
   return member?.state === "away" || member?.state === "replaced";
 }
 
-/** The size of a majority. */
 export function votesNeeded(voters: readonly unknown[]): number {
   return majority(voters.length);
 }
 
-/**
- * Whose answers a leader needs to keep leading (C10): the voters. If there are none, the members.
- */
+/** The processes that renew the leader's lease (C10): the voters, or else the members. */
 export function confirmersOf({
   voters,
   members,
@@ -118,23 +113,19 @@ export function confirmersOf({
   return voters.length > 0 ? voters : members;
 }
 
-/** The same state, with other members for some slots. */
 export function withPlacements(state: ClusterState, changed: ReadonlyMap<number, Placement>): ClusterState {
   return { ...state, slots: state.slots.map((placement, slot) => changed.get(slot) ?? placement) };
 }
 
-/**
- * Texts of the current states. Making one takes milliseconds, and slots may be held meanwhile (M4).
- */
+/** Caches encoded states. Encoding takes milliseconds, and slots may be held meanwhile (M4). */
 const TEXTS = new WeakMap<ClusterState, string>();
 
 /**
- * Programs of the first releases read format 2 only. `purged` and `journals` need format 4, keys in
- * two parts and zones format 5. A running cluster writes a format once every coordinator can read
- * it.
+ * The first releases read only format 2. `purged` and `journals` need format 4; partition keys and
+ * zones need format 5. A running cluster writes a format once every coordinator can read it.
  */
 const FORMAT_FIRST = 2;
-/** For deletes that are forgotten, transactions and watches. */
+/** Needed for tombstone purges, transactions and watches. */
 export const FORMAT_PURGED = 4;
 export const STATE_FORMAT = 5;
 
@@ -145,7 +136,7 @@ function formatOf({ seed, members, operations, journals, purged }: Omit<ClusterS
   return journals || purged ? FORMAT_PURGED : FORMAT_FIRST;
 }
 
-/** A placement as text: the stamp, and the members as indices. */
+/** An encoded placement: the stamp, and the members as indices. */
 type PlacementRow = readonly [epoch: number, n: number, ...members: number[]];
 
 /** The text has these fields instead of `slots`. */
@@ -156,7 +147,6 @@ interface Encoded extends Omit<ClusterState, "slots"> {
   readonly placements: readonly PlacementRow[];
 }
 
-/** The state as text, for voters. */
 export function encodeState(state: ClusterState): string {
   const known = TEXTS.get(state);
   if (known !== undefined) return known;
@@ -167,11 +157,7 @@ export function encodeState(state: ClusterState): string {
   return text;
 }
 
-/**
- * The inverse of `encodeState`.
- * @throws KvError UNSUPPORTED_PROTOCOL for a newer format; BAD_REQUEST for anything that is no
- *   state
- */
+/** @throws KvError UNSUPPORTED_PROTOCOL for a newer format, BAD_REQUEST for malformed text */
 export function decodeState(text: string): ClusterState {
   let parsed: Encoded;
   try {
@@ -255,12 +241,12 @@ function bytesOf(table: string): Uint8Array {
   }
 }
 
-/** States that were checked before: checking one takes a millisecond. */
-const SOUND = new WeakSet<ClusterState>();
+/** States that have passed the check, which takes a millisecond. */
+const CHECKED = new WeakSet<ClusterState>();
 
-/** Checks everything that must be true of a state. If it is not, that is our own bug. */
+/** Asserts the invariants of a cluster state. */
 export function assertState(state: ClusterState): void {
-  if (SOUND.has(state)) return;
+  if (CHECKED.has(state)) return;
   const ids = new Set(state.members.map(({ id }) => id));
   assert(ids.size === state.members.length && ids.size <= NODES_MAX, "members are distinct and within the limit");
   assert(state.slots.length === SLOTS, "every slot has a placement");
@@ -271,10 +257,10 @@ export function assertState(state: ClusterState): void {
     assert(members.length >= 1 && distinct, "a slot has distinct members");
     for (const id of members) assert(ids.has(id), "a slot's member is a member of the cluster");
   }
-  SOUND.add(state);
+  CHECKED.add(state);
 }
 
-// Sizes of quorums. Reads and writes use the same majority, so any two of them share a replica.
+// Quorum sizes. Reads and writes both use a majority, so any two quorums intersect.
 
 /**
  * How many replicas a write or a quorum read needs: more than half.
@@ -285,7 +271,7 @@ export function majority(replicas: number): number {
   return Math.floor(replicas / 2) + 1;
 }
 
-/** How many members have to be sealed, so that the others cannot make a quorum (M2). */
+/** Members to seal so that the remaining ones cannot form a quorum (M2). */
 export function sealQuorum(replicas: number): number {
   return replicas - majority(replicas) + 1;
 }

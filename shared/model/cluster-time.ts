@@ -1,59 +1,58 @@
-// The cluster's time, by which keys expire (E2). One wrong wall clock must not change it.
+// Cluster time, the clock by which keys expire (E2). One wrong wall clock must not affect it.
 //
-// The leader counts with its own monotonic clock, and corrects that by the wall clocks while a
-// majority of them agrees. A small difference goes away slowly. A large one ends with a step: after
-// the machines slept, when monotonic clocks may stand still, or after NTP has set the clocks.
+// The leader advances it with its monotonic clock, and corrects it towards the wall clocks while a
+// majority of them agrees. A small offset is slewed. A large one is stepped: after a suspend, which
+// may pause monotonic clocks, or after NTP has set the clocks.
 //
-//   wall clocks 12:00, 12:00 and 13:00 (wrong)  →  a majority says 12:00
+// For example, with wall clocks at 12:00, 12:00 and 13:00, the majority's time is 12:00.
 //
 // Steps are numbered. Heartbeats carry the time and the number of its last step, and every node
-// counts on from there. Only a higher number turns a node's time back, so a late heartbeat cannot.
-// A new leader takes time and number over from the nodes. If none of them has heard a leader since
-// it started, the new leader begins with a step, to the latest time that a majority of the wall
-// clocks has reached.
+// extrapolates from there. Only a higher number sets a node's time back, so a late heartbeat
+// cannot. A new leader takes over time and number from the nodes. If none of them has received a
+// heartbeat since it started, the leader begins with a step to the latest time that a majority of
+// the wall clocks has reached.
 
 import { HEARTBEAT_MS } from "../limits.ts";
 import { compare, equal, highest, type Pair, ZERO } from "./record.ts";
 
-/** What a process tells the leader in the answer to a heartbeat. */
+/** The clock readings in the answer to a heartbeat. */
 export interface TimeReport {
   /** The cluster's time, as this process counts it. Undefined if it does not know it. */
   readonly time?: number;
   /** The last step that this process knows of. Old versions do not send it. */
   readonly timeStep?: Pair;
-  /** What its wall clock says. */
   readonly wallTime: number;
 }
 
-/** What a heartbeat says about the time. */
+/** The time fields of a heartbeat. */
 export interface TimeSign {
   readonly epoch: number;
   /** Undefined: the leader does not know the time yet. */
   readonly time?: number;
-  /** The number of the last step: who made it, and which one. Old versions do not send it. */
+  /** The last step: the epoch of its leader, and a counter. Old versions do not send it. */
   readonly timeStep?: Pair;
 }
 
-/** How much faster or slower than a real clock the leader may count. */
+/** The largest slew rate: how much faster or slower than real time the leader may count. */
 const ADJUSTMENT_MAX = 0.01;
 /** A follower counts a little slower than the slowest leader. So its time never has to go back. */
 const FOLLOWER_RATE = 1 - 2 * ADJUSTMENT_MAX;
 /**
- * Clocks agree if they differ by at most this. NTP keeps them much closer, but after a night of
- * sleep they may be some seconds apart. And a slow answer makes its clock look up to 0.8 s slow.
+ * Clocks agree if they differ by at most this. NTP keeps them much closer, but after a night's
+ * suspend they may be seconds apart. A slow answer also makes a clock seem up to 0.8 s behind.
  */
 const CLOCKS_AGREE_MS = 5_000;
 /**
- * A majority of the clocks must differ from the cluster's time for this long before it makes a
- * step. Clocks that are set wrong and right again at once change nothing.
+ * Debounces steps: a majority of the clocks must differ from cluster time for this long. Clocks
+ * that are set wrong and corrected immediately change nothing.
  */
 const STEP_AFTER_MS = 500;
-/** What a clock showed longer ago does not count. */
+/** Older clock readings are ignored. */
 const CLOCK_FRESH_MS = 2_000;
 
 /**
- * After a sleep, the first heartbeats may have been on their way since before it, and their leader
- * may be gone. So the time is only known again when one comes in later than that.
+ * After a suspend, the first heartbeats may predate it, and their leader may be gone. So only a
+ * heartbeat that arrives this much later makes the time known again.
  */
 const LATE_HEARTBEATS_MS = 2 * HEARTBEAT_MS;
 
@@ -61,9 +60,9 @@ const LATE_HEARTBEATS_MS = 2 * HEARTBEAT_MS;
 export class FollowedTime {
   readonly #wallClock: () => number;
   readonly #disabledRules: ReadonlySet<string>;
-  /** What a heartbeat said, and what our clocks showed when it came in. */
-  #heard: { readonly time: number; readonly step: Pair; readonly at: number; readonly wallTime: number } | undefined;
-  /** Heartbeats that came in before do not tell the time: this machine may have slept. */
+  /** The last accepted heartbeat, and our clocks when it arrived. */
+  #last: { readonly time: number; readonly step: Pair; readonly at: number; readonly wallTime: number } | undefined;
+  /** Heartbeats received before this are not trusted: the machine may have been suspended. */
   #unknownUntil = -Infinity;
 
   /** @param disabledRules Rules switched off, by the mutation check of the simulator only. */
@@ -72,45 +71,45 @@ export class FollowedTime {
     this.#disabledRules = disabledRules;
   }
 
-  /** A heartbeat came in, perhaps late. */
+  /** Records a heartbeat, which may have been delayed. */
   heard({ epoch, time, timeStep }: TimeSign, now: number): void {
     if (time === undefined) return;
     if (this.#jumped(now)) this.#unknownUntil = now + LATE_HEARTBEATS_MS;
-    // The time of an old version's leader makes no steps while it leads.
+    // A leader of an old version never steps the time within its epoch.
     const step = timeStep ?? [epoch, 0];
-    const order = this.#heard ? compare(step, this.#heard.step) : 1;
+    const order = this.#last ? compare(step, this.#last.step) : 1;
     const known = order > 0 || this.#disabledRules.has("E2-late") ? -Infinity : this.#count(now);
-    if (order >= 0 && time > known) this.#heard = { time, step, at: now, wallTime: this.#wallClock() };
+    if (order >= 0 && time > known) this.#last = { time, step, at: now, wallTime: this.#wallClock() };
   }
 
   /**
-   * Undefined until the first heartbeat, and after a jump of the wall clock until a later one: this
-   * machine may have slept, and then we have counted too little.
+   * Undefined until the first heartbeat, and after a jump of the wall clock until a later one: the
+   * machine may have been suspended, which leaves our count behind.
    */
   at(now: number): number | undefined {
-    const isKnown = this.#heard !== undefined && this.#heard.at >= this.#unknownUntil && !this.#jumped(now);
+    const isKnown = this.#last !== undefined && this.#last.at >= this.#unknownUntil && !this.#jumped(now);
     return isKnown ? this.#count(now) : undefined;
   }
 
   report(now: number): TimeReport {
     const time = this.at(now);
     const wallTime = this.#wallClock();
-    return this.#heard && time !== undefined ? { time, timeStep: this.#heard.step, wallTime } : { wallTime };
+    return this.#last && time !== undefined ? { time, timeStep: this.#last.step, wallTime } : { wallTime };
   }
 
-  /** Whether the wall clock has jumped since the last heartbeat that counted. */
+  /** Whether the wall clock has jumped since the last accepted heartbeat. */
   #jumped(now: number): boolean {
-    if (!this.#heard) return false;
-    const jumpedMs = this.#wallClock() - this.#heard.wallTime - (now - this.#heard.at);
+    if (!this.#last) return false;
+    const jumpedMs = this.#wallClock() - this.#last.wallTime - (now - this.#last.at);
     return Math.abs(jumpedMs) > CLOCKS_AGREE_MS;
   }
 
   #count(now: number): number {
-    return this.#heard ? this.#heard.time + (now - this.#heard.at) * FOLLOWER_RATE : -Infinity;
+    return this.#last ? this.#last.time + (now - this.#last.at) * FOLLOWER_RATE : -Infinity;
   }
 }
 
-/** Which processes answer, and how many of them make a majority. */
+/** The processes whose clocks count, and the size of their majority. */
 export interface Clocks {
   readonly asked: readonly string[];
   readonly needed: number;
@@ -118,8 +117,8 @@ export interface Clocks {
   readonly optional: boolean;
 }
 
-/** What a process has answered. Its clocks are given minus our monotonic clock. */
-interface HeardClocks {
+/** A process's clock readings, as offsets from our monotonic clock. */
+interface ClockReading {
   readonly time: number | undefined;
   readonly step: Pair;
   readonly wallTime: number;
@@ -133,7 +132,7 @@ export interface WrongClock {
   readonly aheadMs: number;
 }
 
-/** How long a new leader waits for somebody who has heard the last one. */
+/** How long a new leader waits for a process that has the previous leader's time. */
 const START_ANYWAY_MS = 500;
 /** For the log (`isUnsure`). */
 export const TIME_UNSURE =
@@ -142,7 +141,7 @@ export const TIME_UNSURE =
 /** The cluster's time in the process that leads. */
 export class LeaderTime {
   readonly #epoch: number;
-  readonly #clocks = new Map<string, HeardClocks>();
+  readonly #clocks = new Map<string, ClockReading>();
   readonly #createdAt: number;
   #time = 0;
   #step: Pair = ZERO;
@@ -151,13 +150,11 @@ export class LeaderTime {
   /** For how long a majority of the clocks has differed from the cluster's time. */
   #apartMs = 0;
   readonly #wallClock: () => number;
-  /** How far our own wall clock was ahead of our monotonic clock when we last looked. */
+  /** Offset of our wall clock from our monotonic clock at the last check. */
   #wallAhead: number;
-  /** Our wall clock has jumped, so this machine may have slept. No majority has answered since. */
+  /** Our wall clock has jumped, perhaps by a suspend, and no majority has answered since. */
   #mayHaveSlept = false;
-  /**
-   * When we noticed that this machine may have slept. Answers to earlier heartbeats are too old.
-   */
+  /** When we detected a possible suspend. Answers to earlier heartbeats are stale. */
   sleptAt = -Infinity;
   /** Whether it started without the last leader's time, and without some of the wall clocks. */
   isUnsure = false;
@@ -173,9 +170,8 @@ export class LeaderTime {
   }
 
   /**
-   * Whether the time is known. If not, nothing may expire or be given an expiry. It is unknown at
-   * first, after a sleep of this machine, and while a majority of the clocks differs from it, just
-   * before a step.
+   * While false, nothing may expire or be given an expiry. The time is unknown at the start, after
+   * a suspend, and just before a step, while a majority of the clocks differs from it.
    */
   get known(): boolean {
     return this.#started && this.#apartMs === 0 && !this.#mayHaveSlept;
@@ -185,26 +181,26 @@ export class LeaderTime {
     return this.#time + (now - this.#countedAt);
   }
 
-  /** For a heartbeat. */
+  /** The time fields for a heartbeat. */
   sign(now: number): Omit<TimeSign, "epoch"> {
     this.#noticeSleep(now);
     return this.known ? { time: this.at(now), timeStep: this.#step } : {};
   }
 
-  /** A process answered a heartbeat. */
+  /** Records the answer to a heartbeat. */
   heard(from: string, { time, timeStep = ZERO, wallTime }: TimeReport, now: number, clocks: Clocks): void {
     if (!clocks.asked.includes(from)) return;
     const counted = time === undefined ? undefined : time - now;
     this.#clocks.set(from, { time: counted, step: timeStep, wallTime: wallTime - now, heardAt: now });
     this.#startIfKnown(now, clocks);
-    // It knows a step of an earlier leader that those we began with had not heard of. It follows us
-    // only if our number is higher.
+    // The process has a step of an earlier leader that those we started from had missed. It only
+    // follows us if our step number is higher.
     if (this.#started && compare(timeStep, this.#step) > 0) this.#stepTo(this.at(now), now);
   }
 
   /**
-   * Moves towards the wall clocks. To be called with every round of heartbeats.
-   * @returns the step that the time has made, in ms; usually 0
+   * Slews or steps towards the wall clocks. Call it with every round of heartbeats.
+   * @returns the size of the step in ms, usually 0
    */
   adjust(now: number, clocks: Clocks): number {
     for (const from of this.#clocks.keys()) if (!clocks.asked.includes(from)) this.#clocks.delete(from);
@@ -229,7 +225,7 @@ export class LeaderTime {
     return aheadMs;
   }
 
-  /** What others have said before a sleep does not tell how long it was. */
+  /** Detects a suspend and discards earlier readings, which cannot show how long it lasted. */
   #noticeSleep(now: number): void {
     const wallAhead = this.#wallClock() - now;
     if (Math.abs(wallAhead - this.#wallAhead) > CLOCKS_AGREE_MS) {
@@ -240,7 +236,6 @@ export class LeaderTime {
     this.#wallAhead = wallAhead;
   }
 
-  /** The clocks that differ from the cluster's time. */
   wrongClocks(now: number): WrongClock[] {
     return this.#freshClocks(now)
       .map(([id, { wallTime }]) => ({ id, aheadMs: Math.round(now + wallTime - this.at(now)) }))
@@ -256,7 +251,7 @@ export class LeaderTime {
     return agree >= needed || this.#disabledRules.has("E2-step") ? now + reached - this.at(now) : 0;
   }
 
-  #freshClocks(now: number): [string, HeardClocks][] {
+  #freshClocks(now: number): [string, ClockReading][] {
     return [...this.#clocks].filter(([, { heardAt }]) => now - heardAt <= CLOCK_FRESH_MS);
   }
 

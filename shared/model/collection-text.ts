@@ -1,4 +1,4 @@
-// Recognizes the text in which the Redis port stores a collection: U+0001, its type, and JSON.
+// Parses the encoding in which the Redis port stores a collection: U+0001, the type, and JSON.
 // coordinator/redis/keyspace/values.ts writes it, and converts it to members.
 
 export const COLLECTION_MARK = "\u0001";
@@ -13,8 +13,8 @@ const COLLECTION = /^(hash|set|zset|list) ([[{][^]*)$/;
 const INFINITE: Readonly<Record<string, number | undefined>> = { inf: Infinity, "-inf": -Infinity };
 
 /**
- * Undefined if the text is no collection. It may still begin with the mark: version 0.3.0 has
- * stored any text of a client as it is.
+ * Undefined if the text is not a collection. It may still begin with the mark, because version
+ * 0.3.0 stored a client's text unescaped.
  */
 export function parseCollection(text: string): CollectionText | undefined {
   if (!text.startsWith(COLLECTION_MARK)) return undefined;

@@ -1,12 +1,12 @@
-// The hash for slots, for the ring and for digests: xxHash with 32 bits. If it ever changed, nobody
-// would find the stored keys. So test/shared/model/hash.test.ts compares it with results of the reference
-// implementation.
+// Hashing: xxHash32, slot digests for anti-entropy, and the mapping of keys to slots. Stored keys
+// would be unreachable if the hash changed, so test/shared/model/hash.test.ts compares it with the
+// reference implementation.
 //
 // This is our own code because packages use WebAssembly, which loads asynchronously. Applications
 // could then not load the client library with `require`. For keys, this is as fast.
 //
-// It has 32 bits, because 64 would need a BigInt for each operation. It does not protect against
-// somebody who chooses keys with the same hash.
+// It has 32 bits because 64 would need a BigInt per operation. It does not resist chosen
+// collisions.
 
 import { PART_KEYS, SLOTS } from "../limits.ts";
 import type { Version } from "./record.ts";
@@ -22,7 +22,7 @@ const STRIPE_BYTES = 16;
 const BYTES_PER_UNIT_MAX = 3;
 
 const encoder = new TextEncoder();
-/** Reused for every short text. Has room for a version and the longest key. */
+/** Reused for every short text. Fits a version and the longest key. */
 const scratch = new Uint8Array(4_096);
 
 /**
@@ -86,8 +86,8 @@ function byteAt(bytes: Uint8Array, at: number): number {
   return bytes[at] as number;
 }
 
-// FNV-1a: a fast and weak hash for tables in memory. Where strangers choose the texts, pass a salt
-// that they cannot know. Never store or send these hashes.
+// FNV-1a: a fast, weak hash for in-memory tables. For untrusted input, pass a secret salt. Never
+// store or send these hashes.
 
 const BASIS = 0x811c9dc5;
 const PRIME = 0x01000193;
@@ -99,9 +99,9 @@ export function fnv1a(text: string, salt: number): number {
   return (hash ^ (hash >>> 15)) >>> 0;
 }
 
-// The digest of a slot: a checksum of all its keys and their versions. It is combined with XOR, so
-// every write updates it, and the order of writes does not matter. Two replicas with equal digests
-// have the same contents. It does not protect against somebody who wants to fool it.
+// A slot's digest is the XOR of the hashes of its keys and their versions. Every write updates it
+// incrementally, in any order. Replicas with equal digests have the same contents. It is not
+// cryptographic.
 
 export type Digest = readonly [lane0: number, lane1: number];
 
@@ -111,7 +111,7 @@ const SEEDS = [0x48_4f_4c_44, 0x46_41_53_54] as const;
 
 /** What one key adds to its slot's digest: two hashes of the text `<epoch>.<n> <key>`. */
 export function entryDigest(key: string, version: Version): Digest {
-  // This writes the bytes directly, because to make a text for each write takes three times as long.
+  // Writes the bytes directly: building a string for each write takes three times as long.
   let at = putNumber(version[0], 0);
   scratch[at++] = DOT;
   at = putNumber(version[1], at);
@@ -128,7 +128,7 @@ const DOT = 0x2e;
 const SPACE = 0x20;
 const ZERO_DIGIT = 0x30;
 
-/** Of the first bytes of `scratch`. */
+/** Hashes the first `length` bytes of `scratch`. */
 function digestOf(length: number): Digest {
   return [hashBytes(scratch, length, SEEDS[0]), hashBytes(scratch, length, SEEDS[1])];
 }
@@ -155,26 +155,25 @@ export function digestEqual(a: Digest, b: Digest): boolean {
   return a[0] === b[0] && a[1] === b[1];
 }
 
-// A large slot has many parts, each with a digest of its own. So a difference is found without a
-// look at the whole slot. Which keys are the last of their parts depends on the keys alone, so
-// replicas with the same keys have the same parts (C13).
+// A large slot is split into key ranges, called parts, each with its own digest. Anti-entropy then
+// finds a difference without listing the whole slot. Boundaries are content-defined, so replicas
+// with the same keys have the same parts (C13).
 
 const PART_SEED = 0x50_41_52_54;
 
-/** Whether a part ends with this key. */
 export function endsPart(key: string): boolean {
   return hash32(key, PART_SEED) % PART_KEYS === 0;
 }
 
 // Keys are divided into 4096 slots. The slot of a key never changes.
 //
-// A key can have two parts, such as `orders:ann~2026-12-22`. All keys with the same first part are
-// in one slot, and there they are in the order of their bytes. So one look at one slot finds the
-// latest orders of Ann.
+// In `orders:ann~2026-12-22`, the text before `~` is the partition key and the rest is the sort
+// key. A partition is stored in one slot, in byte order, so one range read finds Ann's latest
+// orders.
 
 /**
- * A cluster with a seed from here on keeps keys with the same first part in one slot. Older
- * clusters take the slot from the whole key for ever. For the hash itself, both seeds are the same.
+ * A cluster with a seed from here on hashes the partition key. Older clusters always hash the whole
+ * key. The hash function itself uses only the low 32 bits of the seed.
  */
 export const SORTED_SEEDS = 2 ** 32;
 export const SEED_MAX = 2 * SORTED_SEEDS - 1;
@@ -188,8 +187,8 @@ export function slotOf(key: string, seed: number): number {
 const SLASH = 0x2f;
 
 /**
- * The text before the first `~`. One at the beginning or behind a slash does not count, or all
- * pages of `https://host/~ann/` would be in one slot. Undefined if the text has no first part.
+ * The partition key: the text before the first `~`, or undefined if there is none. A `~` at the
+ * start or after a slash does not count, or all pages of `https://host/~ann/` would share a slot.
  */
 export function firstPartOf(text: string): string | undefined {
   let at = text.indexOf("~", 1);
@@ -197,7 +196,6 @@ export function firstPartOf(text: string): string | undefined {
   return at > 0 ? text.slice(0, at) : undefined;
 }
 
-/** All slots, in order. */
 export function allSlots(): number[] {
   return Array.from({ length: SLOTS }, (_, slot) => slot);
 }

@@ -1,5 +1,5 @@
-// Every slot has one hidden key, its journal. It lists the open transactions of the slot, and is
-// stored like any other key: so repair and moves need not know about it.
+// The transaction journal: one hidden key per slot, which lists the slot's open transactions. It is
+// stored like any other key, so repair and migration need no special case for it.
 import { slotOf } from "./hash.ts";
 import { SLOTS } from "../limits.ts";
 import type { Version, WireValue } from "./record.ts";
@@ -7,7 +7,7 @@ import type { Version, WireValue } from "./record.ts";
 /** What the transaction writes in this slot. Expiries are in ms of the cluster's time. 0: never. */
 export type JournalWrite = readonly [key: string, value: WireValue | null, expiresAt: number];
 
-/** A transaction, as the journal of one of its slots has it. */
+/** A transaction's entry in the journal of one of its slots. */
 export interface JournalRecord {
   /** The version of the transaction. */
   readonly id: Version;
@@ -20,7 +20,7 @@ export interface JournalRecord {
   readonly checked: readonly string[];
 }
 
-/** DEL, which nobody types. JSON takes it as it is. */
+/** Starts with DEL, which is unlikely in a user's key and needs no escaping in JSON. */
 export const JOURNAL_PREFIX = "\u007fjournal:";
 
 /** Whether a key is the journal of a slot, which clients cannot use. */
@@ -28,7 +28,7 @@ export function isJournal(key: string): boolean {
   return key.charCodeAt(0) === 0x7f && key.startsWith(JOURNAL_PREFIX);
 }
 
-/** The journal of each slot: a number is added to the prefix that brings the key into the slot. */
+/** The journal key of each slot: the prefix, plus the first number that hashes into the slot. */
 export function journalNames(seed: number): readonly string[] {
   const names: string[] = [];
   let found = 0;

@@ -1,12 +1,14 @@
-// What a storage node keeps for a key: a value or a tombstone, its version, and which operation
-// wrote it.
+// The basic data types: stored records and their values, versions, ids, and the order of keys.
+//
+// A record is what a storage node keeps for a key: a value or a tombstone, its version, and the id
+// of the operation that wrote it.
 
 /** A value in a message: text as a string, other bytes as base64. */
 export type WireValue = string | { readonly base64: string };
 
 /**
- * A large value as its bytes, on its way to or from the disk of a storage node. Code that does not
- * know it can use it as any other value.
+ * A large value as raw bytes, on its way to or from a storage node's disk. It also works as an
+ * ordinary WireValue.
  */
 export class RawValue {
   readonly bytes: Uint8Array;
@@ -28,10 +30,10 @@ export class RawValue {
 }
 
 /**
- * A large value in the form in which a client sent it: base64, in the pieces that arrived. The
- * leader sends the pieces on to the nodes. The value itself is only made if somebody reads it.
+ * A large value as the base64 chunks in which a client sent it. The leader forwards the chunks to
+ * the nodes, and decodes the value lazily.
  *
- * It stands beside the value, in a field `encoded` that JSON leaves out.
+ * It is attached beside the value as `encoded`, a field that JSON omits.
  */
 export class Encoded {
   readonly pieces: readonly Uint8Array[];
@@ -61,10 +63,7 @@ export class Encoded {
   }
 }
 
-/**
- * What is stored for a key. Without a value, it is a tombstone: a delete that is stored like a
- * value.
- */
+/** What is stored for a key. A null value is a tombstone. */
 export interface StoredRecord {
   readonly version: Version;
   /** The version of the client's write. Repairs change the version, but not the origin. */
@@ -81,7 +80,7 @@ export function originOf({ version, origin }: { readonly version: Version; reado
   return origin ?? version;
 }
 
-/** About how much a value adds to a line or to the log. Never too low by much, and cheap. */
+/** A cheap estimate of a value's size in a line or in the log. Never much too low. */
 export function valueWeight(value: WireValue | null): number {
   if (value === null) return 0;
   if (typeof value === "string") return value.length;
@@ -95,7 +94,6 @@ export function weightOf(op: { readonly value: WireValue | null; readonly encode
 
 const encoder = new TextEncoder();
 
-/** The length of the value in bytes. */
 export function valueBytes(value: WireValue): number {
   if (typeof value !== "string") {
     const { base64 } = value;
@@ -105,21 +103,17 @@ export function valueBytes(value: WireValue): number {
   return utf8Bytes(value);
 }
 
-/** The length of a text in UTF-8. */
 export function utf8Bytes(text: string): number {
   return encoder.encode(text).length;
 }
 
-/**
- * Finds the padding, or the first wrong character. It has no loop, so no value overflows the stack.
- */
+/** Finds the padding, or the first invalid character. Without repetition, it cannot overflow. */
 const NOT_BASE64 = /[^A-Za-z0-9+/]/;
 const DECODED_CHARS_MIN = 4_096;
 
 /**
- * Whether an untrusted value is a travelling value: a string, or `{base64}` in the standard
- * alphabet with padding. Other fields beside `base64` are refused, because the value is sent on as
- * it is.
+ * Validates an untrusted value: a string, or `{base64}` in the standard alphabet with padding.
+ * Extra fields beside `base64` are refused, because the value is forwarded unchanged.
  */
 export function isWireValue(value: unknown): value is WireValue {
   if (typeof value === "string") return true;
@@ -142,16 +136,14 @@ function isDecodable(text: string): boolean {
   try {
     return atob(text).length === (text.length / 4) * 3 - padding; // `atob` skips white space
   } catch {
-    return false; // it holds something else than base64, which is the answer
+    return false; // not base64
   }
 }
 
 // Versions, ballots and stamps are pairs: an epoch and a number. Each is made by the leader of its
 // epoch, so no two leaders make the same one. Clients see `3.1042`.
 
-/**
- * Versions order the values of a key, ballots the cluster states, and stamps the members of a slot.
- */
+/** Versions order a key's values, ballots the cluster states, and stamps a slot's placements. */
 export type Pair = readonly [epoch: number, n: number];
 export type Version = Pair;
 export type Ballot = Pair;
@@ -188,7 +180,7 @@ export function parsePair(text: string): Pair | undefined {
   return match ? [Number(match[1]), Number(match[2])] : undefined;
 }
 
-// Ids have types of their own, so that a node id cannot be passed as a cluster id.
+// Ids are branded types, so that a node id cannot be passed as a cluster id.
 
 declare const brand: unique symbol;
 type Branded<Name extends string> = string & { readonly [brand]: Name };
@@ -225,12 +217,12 @@ export function compareKeys(a: string, b: string): number {
   return a.length - b.length;
 }
 
-/** The first possible key behind a key. */
+/** The smallest key greater than this one. */
 export function nextKey(key: string): string {
   return `${key}\0`;
 }
 
-/** The first possible key behind all keys that begin with a prefix. Undefined: there is none. */
+/** The exclusive upper bound of all keys with a prefix. Undefined if there is none. */
 export function endOfPrefix(prefix: string): string | undefined {
   const points = Array.from(prefix, (character) => character.codePointAt(0) as number);
   while (points.at(-1) === LAST_CODE_POINT) points.pop();
@@ -249,8 +241,8 @@ function rank(codeUnit: number): number {
   return codeUnit < 0xe0_00 ? codeUnit + 0x20_00 : codeUnit - 0x8_00;
 }
 
-// JSON for texts, for code that builds lines field by field. Nearly all keys and values need no
-// escaping.
+// Fast JSON escaping, for code that builds lines field by field. Nearly all keys and values need
+// none.
 
 /**
  * All but the characters that JSON never escapes. For surrogates, JSON.stringify checks whether

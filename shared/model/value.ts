@@ -1,5 +1,5 @@
-// Values as bytes and as text. "abc" and { base64: "YWJj" } are the same value, so code that
-// compares or joins values has to use these functions.
+// Converts values between bytes, text and base64. "abc" and { base64: "YWJj" } are the same value,
+// so code that compares or concatenates values has to use these functions.
 
 import { JSON_GROWTH_MAX, VALUE_BYTES_MAX_CEILING } from "../limits.ts";
 import { utf8Bytes, type WireValue } from "./record.ts";
@@ -19,9 +19,7 @@ const ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789
 /** The two characters for twelve bits. */
 const PAIRS = Array.from({ length: 0x1000 }, (_, bits) => ALPHABET.charAt(bits >> 6) + ALPHABET.charAt(bits & 0x3f));
 
-/**
- * Three times as fast as `btoa`, which would take half of the time for encoding a cluster state.
- */
+/** Three times as fast as `btoa`, which would take half the time of encoding a cluster state. */
 export function toBase64(bytes: Uint8Array): string {
   let text = "";
   for (let at = 0; at < bytes.length; at += 3) {
@@ -37,7 +35,7 @@ export function decodeText(bytes: Uint8Array): string | undefined {
   try {
     return decoder.decode(bytes);
   } catch {
-    return undefined; // other bytes
+    return undefined;
   }
 }
 
@@ -73,7 +71,7 @@ export function sameValue(a: WireValue, b: WireValue): boolean {
   return left.length === right.length && left.every((byte, index) => byte === right[index]);
 }
 
-/** The bytes of both values together. */
+/** Concatenates two values. */
 export function joined(first: WireValue, second: WireValue): WireValue {
   if (typeof first === "string" && typeof second === "string") return first + second;
   const [before, after] = [bytesOf(first), bytesOf(second)];

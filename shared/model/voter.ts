@@ -1,8 +1,9 @@
-// A voter keeps one record: the epoch that it promised, and the newest cluster state that it
-// accepted. With the other voters, it decides who leads (V1 to V4). Storage nodes keep the record
-// in their log. In a cluster of two nodes, a coordinator keeps a third one in a file (V5).
+// The voter's side of leader election and of agreement on the cluster state: a Paxos acceptor with
+// pre-vote (V1 to V4). A voter keeps one record: the epoch that it promised, and the newest state
+// that it accepted. Storage nodes keep it in their write-ahead log. In a cluster of two nodes, a
+// coordinator keeps a third one in a file (V5).
 //
-// These functions only decide. The caller stores `changes` on disk before it sends `answer`.
+// These functions only decide. The caller persists `changes` before it sends `answer`.
 
 import { KvError } from "../errors.ts";
 import { LEADER_DISCONNECTED_MS, LEADER_TIMEOUT_MS } from "../limits.ts";
@@ -21,13 +22,13 @@ export type VoterChange =
   | { readonly type: "accept"; readonly ballot: Ballot; readonly state: string };
 
 export interface VoterDecision {
-  /** Must be on disk before the answer is sent. */
+  /** Must be durable before the answer is sent. */
   readonly changes: readonly VoterChange[];
   readonly answer: { readonly promised: number; readonly ballot: Ballot; readonly state: string };
 }
 
 /**
- * V2: says yes if the epoch is higher than the promised one, or if it is the same promise again.
+ * V2: promises an epoch higher than the promised one. Repeating a promise is idempotent.
  * @throws KvError NO_VOTER, OUT_PROMISED
  */
 export function prepare(record: VoterRecord | undefined, epoch: number, owner: OwnerId): VoterDecision {
@@ -49,15 +50,15 @@ export function prevote(record: VoterRecord | undefined, epoch: number, alive: H
   if (record && epoch <= record.promised) throw outPromised(record);
   // Also without a record: if etcd elects the leader, no node has one.
   if (alive)
-    throw new KvError("LEADER_ALIVE", `the leader of epoch ${alive.epoch}, at ${alive.leader}, was heard just now`, {
+    throw new KvError("LEADER_ALIVE", `the leader of epoch ${alive.epoch}, at ${alive.leader}, is still alive`, {
       leader: alive.leader,
     });
   requireRecord(record);
 }
 
 /**
- * V3: says yes if no higher epoch was promised, and no newer state was accepted.
- * @param proposal `initialize`: makes this process a voter if it is none (V5).
+ * V3: accepts a state unless a higher epoch was promised or a newer state was accepted.
+ * @param proposal `initialize` makes this process a voter if it is not one yet (V5).
  * @throws KvError NO_VOTER, OUT_PROMISED
  */
 export function accept(
@@ -77,14 +78,13 @@ export function accept(
   return { changes, answer: { promised: ballot[0], ballot, state: "" } };
 }
 
-/** Returns the record after a change. */
 export function applyVoterChange(record: VoterRecord | undefined, change: VoterChange): VoterRecord {
   const known = record ?? { promised: 0, owner: "", ballot: ZERO, state: "" };
   if (change.type === "promise") return { ...known, promised: change.epoch, owner: change.owner };
   return { ...known, ballot: change.ballot, state: change.state };
 }
 
-/** V1: without a record, the answer is never yes. */
+/** V1: a process without a record never votes. */
 function requireRecord(record: VoterRecord | undefined): VoterRecord {
   if (!record) throw new KvError("NO_VOTER", "this process holds no voter record of the cluster");
   return record;
@@ -97,8 +97,8 @@ function outPromised(record: VoterRecord): KvError {
   });
 }
 
-// What a voter knows of the leader from its heartbeats, and so whether it would support a new one
-// (V4). A wrong answer only costs an election, so nothing of this is stored.
+// The voter's failure detector: heartbeats decide whether it would support a new leader (V4). A
+// wrong answer only costs an election, so none of this is persisted.
 
 /** The sender of a heartbeat. */
 export interface Heartbeat {
@@ -109,33 +109,33 @@ export interface Heartbeat {
 }
 
 export class LeaderWatch {
-  #sign: Heartbeat | undefined;
-  #heardAt = 0;
+  #heartbeat: Heartbeat | undefined;
+  #receivedAt = 0;
   /** The connection of the latest heartbeat. */
   #connection: number | undefined;
-  #goneAt: number | undefined;
+  #disconnectedAt: number | undefined;
 
-  /** A heartbeat arrived. Those of an older epoch are ignored. */
-  heard(sign: Heartbeat, connection: number, now: number): void {
-    if (this.#sign && sign.epoch < this.#sign.epoch) return;
-    this.#sign = sign;
-    this.#heardAt = now;
+  /** Records a heartbeat, unless it is from an older epoch. */
+  heard(heartbeat: Heartbeat, connection: number, now: number): void {
+    if (this.#heartbeat && heartbeat.epoch < this.#heartbeat.epoch) return;
+    this.#heartbeat = heartbeat;
+    this.#receivedAt = now;
     this.#connection = connection;
-    this.#goneAt = undefined;
+    this.#disconnectedAt = undefined;
   }
 
   connectionClosed(connection: number, now: number): void {
-    if (connection === this.#connection) this.#goneAt ??= now;
+    if (connection === this.#connection) this.#disconnectedAt ??= now;
   }
 
   /** V4: whether the leader seems to be alive. */
   isAlive(now: number): boolean {
-    if (!this.#sign || now - this.#heardAt >= LEADER_TIMEOUT_MS) return false;
-    return this.#goneAt === undefined || now - this.#goneAt < LEADER_DISCONNECTED_MS;
+    if (!this.#heartbeat || now - this.#receivedAt >= LEADER_TIMEOUT_MS) return false;
+    return this.#disconnectedAt === undefined || now - this.#disconnectedAt < LEADER_DISCONNECTED_MS;
   }
 
   /** The latest leader, alive or not. */
   get leader(): Heartbeat | undefined {
-    return this.#sign;
+    return this.#heartbeat;
   }
 }

@@ -1,7 +1,7 @@
-// Authentication with tokens, for the TCP ports and for HTTP.
+// Token authentication, for the TCP ports and for HTTP.
 //
-// A cluster can require a token. There are two kinds: an admin's token may do everything, a
-// reader's may only look (see shared/protocol/roles.ts). A TCP client sends its token in its first message:
+// A cluster can require a token. There are two kinds: admin and read-only (see
+// shared/protocol/roles.ts). A TCP client sends its token in its first message:
 //
 //   {"id":1,"op":"hello","versions":[1,1],"token":"…"}
 //
@@ -19,7 +19,7 @@ import type { ConnectionHandlers, NdjsonConnection } from "./connection.ts";
 import type { LineProblem } from "./line-reader.ts";
 import { peerOf, type TlsMaterial } from "./sockets.ts";
 
-/** What a process shows to the ports that it connects to. */
+/** What a process presents on outgoing connections. */
 export interface Credentials {
   /** Undefined if the cluster requires none. */
   readonly token?: string | undefined;
@@ -35,16 +35,16 @@ export function tokenHello(token: string): object {
   return { id: TOKEN_HELLO_ID, op: "hello", versions: PROTOCOL_VERSIONS, token };
 }
 
-/** A shorter token could be guessed. */
+/** Shorter tokens could be guessed. */
 const TOKEN_CHARS_MIN = 16;
 const TOKEN_CHARS_MAX = 256;
 const TOKENS_MAX = 16;
 
 /**
- * Reads tokens from a text, one a line. Blank lines and comments (`#`) are skipped.
+ * Parses one token per line. Blank lines and comments (`#`) are skipped.
  *
- * The first token is the one that a process shows. All of them are accepted. So a token can be
- * replaced while the cluster runs.
+ * A process presents the first token and accepts all of them, so a token can be rotated while the
+ * cluster runs.
  * @param where The name of the file or variable, for error messages.
  * @throws Error
  */
@@ -74,9 +74,8 @@ export class TokenSet {
   }
 
   /**
-   * The role that belongs to a token, or undefined. A line break at its end does not matter,
-   * because token files have one. Always compares with all tokens and in constant time, so that the
-   * time it takes tells an attacker nothing.
+   * The role of a token, or undefined. A trailing line break is ignored, because token files have
+   * one. Compares with every token in constant time, to prevent timing attacks.
    */
   roleOf(presented: unknown): Role | undefined {
     if (typeof presented !== "string") return undefined;
@@ -91,18 +90,16 @@ function digestOf(token: string): Buffer {
   return createHash("sha256").update(token).digest();
 }
 
-/** Time to send a token. */
+/** Deadline for a new connection to authenticate. */
 const HELLO_MS_MAX = 10_000;
-/**
- * Longest line before the token. A hello is shorter, but the same socket chunk may hold more lines.
- */
+/** Line limit before authentication. A hello is shorter, but its chunk may hold more lines. */
 const LINE_BYTES_BEFORE_TOKEN = 128 * 1024;
-/** Refused clients are logged at most this often, so that nobody can fill the log. */
+/** Rate limit for logging refused clients, so that they cannot flood the log. */
 const REPORT_INTERVAL_MS = 1_000;
 
 export type RefusalLog = (peer: string, why: string) => void;
 
-/** Logs clients without a valid token, but not all of them if there are many. */
+/** Logs failed authentication, rate-limited. */
 export function refusalLog(log: (text: string) => void): RefusalLog {
   let loggedAtMs = Number.NEGATIVE_INFINITY;
   return (peer, why) => {
@@ -117,7 +114,7 @@ const WRONG_TOKEN = "the token does not belong to this cluster";
 
 type Message = Record<string, unknown>;
 
-/** Checks what comes in on a connection, before the port's owner sees it. */
+/** Middleware that filters a connection's messages before the port's owner receives them. */
 export type Guard = (connection: NdjsonConnection, owner: ConnectionHandlers) => ConnectionHandlers;
 
 interface GuardOptions {
@@ -131,8 +128,8 @@ export function tokenGuard(options: GuardOptions): Guard {
 }
 
 /**
- * Waits for a `hello` with a valid token, and then passes messages on. Before that, only `ping` is
- * answered. Any other message closes the connection, and nothing is carried out.
+ * Waits for a `hello` with a valid token, and then forwards messages. Before that, only `ping` is
+ * answered. Any other message closes the connection without being executed.
  */
 class AuthenticatedHandlers implements ConnectionHandlers {
   readonly #options: GuardOptions;
@@ -170,7 +167,7 @@ class AuthenticatedHandlers implements ConnectionHandlers {
     this.#owner.closed(reason);
   }
 
-  /** Returns the hello without its token, if that is valid. */
+  /** Returns the hello without its token, if the token is valid. */
   #authenticate(message: Message): Message | undefined {
     const { token, ...rest } = message;
     if (message["op"] === "ping") {
@@ -207,24 +204,23 @@ class AuthenticatedHandlers implements ConnectionHandlers {
 }
 
 /**
- * The id for an answer to a message that nobody has checked. Lists and objects are left out: they
- * may be nested so deeply that JSON.stringify throws.
+ * The id for an answer to an unvalidated message. Lists and objects are dropped: they may be nested
+ * so deeply that JSON.stringify throws.
  */
 function idOf({ id = null }: Message): unknown {
   return typeof id === "object" ? null : id;
 }
 
 /**
- * Header fields of every answer. Browsers must not guess content types, nor let pages of other
- * sites embed an answer. Over plain HTTP, they only say where a request comes from if it is for
- * localhost.
+ * Headers of every response: browsers must not sniff content types, nor let other sites embed a
+ * response. Over plain HTTP, browsers only send fetch metadata to localhost.
  */
 export const BROWSER_LIMITS = {
   "x-content-type-options": "nosniff",
   "cross-origin-resource-policy": "same-site",
 } as const;
 
-/** The WWW-Authenticate header of a 401. With `Basic`, browsers ask for the token by themselves. */
+/** The WWW-Authenticate header of a 401. With `Basic`, browsers prompt for the token. */
 export const CHALLENGE = 'Basic realm="holdfast", charset="UTF-8", Bearer realm="holdfast"';
 
 const PROBES: ReadonlySet<string> = new Set(["/livez", "/readyz"]);
@@ -240,7 +236,7 @@ export interface HttpAuthenticatorOptions {
   readonly tokens: TokenSet | undefined;
   /** Names of this server, in addition to `localhost`, the machine's name and all IP addresses. */
   readonly names: readonly string[];
-  /** Told of clients without a valid token, but not of each. */
+  /** Logs failed authentication, rate-limited. */
   readonly log?: ((text: string) => void) | undefined;
 }
 
@@ -268,7 +264,7 @@ export class HttpAuthenticator {
   readonly #tokens: TokenSet | undefined;
   readonly #names: ReadonlySet<string>;
   readonly #refused: RefusalLog;
-  /** A Host header that names this server. Most requests have the same one. */
+  /** Caches the last valid Host header, because most requests have the same one. */
   #ourHost: string | undefined;
 
   constructor({ tokens, names, log = () => {} }: HttpAuthenticatorOptions) {
@@ -311,8 +307,8 @@ function isFromOtherSite(headers: IncomingHttpHeaders, isSafe: boolean): boolean
   if (origin !== undefined) return hostOf(origin) !== host?.toLowerCase();
   const site = headers["sec-fetch-site"];
   if (site !== "cross-site") return site === "same-site" && !isSafe;
-  // A link on another site that leads here is harmless. But if a page embeds `/keys/…` as an
-  // object, or loads it in advance, it sees whether that fails.
+  // Following a link from another site is harmless. But a page that embeds `/keys/…` as an object,
+  // or prefetches it, can observe whether that fails.
   return !isSafe || (headers["sec-fetch-dest"] ?? "document") !== "document";
 }
 

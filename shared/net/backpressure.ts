@@ -1,12 +1,11 @@
-// Limits the memory that clients make a server use, and shares it fairly.
+// Backpressure: bounds the memory that clients make a server use, and shares it fairly.
 //
-// A large request (more than 64 KiB) needs room before the rest of it is read. If there is none,
-// its connection is paused, and TCP slows the client down. Paused connections continue in their
-// order. Small requests never wait.
+// A large request (more than 64 KiB) must be admitted before the rest of it is read. Without
+// capacity, its connection is paused, and TCP flow control slows the client down. Paused
+// connections resume in FIFO order. Small requests never wait.
 //
-// Clients can also send half a request and stop, or not read their answers. Each of these has a
-// limit for all clients together. Beyond it, the connection that has been stuck for the longest
-// time is closed.
+// Clients can also stall halfway through a request, or not read their answers. Each case has a
+// budget for all clients together. Beyond it, the connection that has stalled longest is closed.
 
 import { monotonicMs } from "../process/clock.ts";
 
@@ -30,9 +29,8 @@ export interface BackpressureOptions {
   readonly report: (connection: PausableConnection, what: string) => void;
 }
 
-/** A request of this size is large. */
 export const LARGE_REQUEST_BYTES = 64 * 1024;
-/** Shorter parts of requests are not counted. */
+/** Smaller partial requests are not counted. */
 const COUNTED_BYTES_MIN = 4 * 1024;
 const UNFINISHED_BYTES_MAX = 96 * 1024 * 1024;
 const UNREAD_BYTES_MAX = 96 * 1024 * 1024;
@@ -46,7 +44,7 @@ export class Backpressure {
   readonly #options: BackpressureOptions;
   /** Connections that are sending a large request, and since when. */
   readonly #reading = new Map<PausableConnection, number>();
-  /** Paused connections, in the order in which they will continue. */
+  /** Paused connections, in FIFO order. */
   readonly #waiting = new Set<PausableConnection>();
   readonly #unfinished = new MemoryByConnection(UNFINISHED_BYTES_MAX);
   readonly #unread = new MemoryByConnection(UNREAD_BYTES_MAX);
@@ -69,7 +67,7 @@ export class Backpressure {
     if (isSame && this.#reading.has(connection)) return;
     if (this.#reading.delete(connection)) this.resumeWaiting();
     if (bytes < COUNTED_BYTES_MIN) return this.#unfinished.delete(connection);
-    if (bytes >= LARGE_REQUEST_BYTES && this.#waiting.size === 0 && this.#hasRoom()) return this.#read(connection);
+    if (bytes >= LARGE_REQUEST_BYTES && this.#waiting.size === 0 && this.#hasCapacity()) return this.#admit(connection);
     this.#unfinished.progressed(connection, bytes);
     if (bytes >= LARGE_REQUEST_BYTES) this.#wait(connection);
     if (!this.#unfinished.isOver) return;
@@ -89,7 +87,6 @@ export class Backpressure {
     if (this.#unread.isOver) this.#close(this.#unread.first() ?? connection, "it does not read its answers");
   }
 
-  /** The connection has ended. */
   closed(connection: PausableConnection): void {
     this.#unfinished.delete(connection);
     this.#unread.delete(connection);
@@ -97,32 +94,31 @@ export class Backpressure {
     if (this.#reading.delete(connection)) this.resumeWaiting();
   }
 
-  /** Lets paused connections continue, if there is room. Called after every turn. */
+  /** Resumes paused connections while there is capacity. Called after every turn. */
   resumeWaiting(): void {
     for (const connection of this.#waiting) {
-      if (!this.#hasRoom()) return;
+      if (!this.#hasCapacity()) return;
       this.#waiting.delete(connection);
-      this.#read(connection);
+      this.#admit(connection);
       connection.resume();
     }
   }
 
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     const { bytesMax, requestBytesMax, inUse } = this.#options;
     const used = inUse();
     if (this.#reading.size === 0 && used === 0) return true;
     return used + (this.#reading.size + 1) * requestBytesMax <= bytesMax;
   }
 
-  #read(connection: PausableConnection): void {
+  #admit(connection: PausableConnection): void {
     this.#unfinished.delete(connection);
     this.#reading.set(connection, monotonicMs());
   }
 
   #wait(connection: PausableConnection): void {
     if (this.#waiting.has(connection)) return;
-    // Once for a time in which some wait. Otherwise a busy leader would write a line each
-    // millisecond.
+    // Logs once per period of backpressure, or a busy leader would log every millisecond.
     if (this.#timer === undefined) this.#options.report(connection, "must wait before it can send a large request");
     this.#waiting.add(connection);
     connection.pause();
@@ -151,7 +147,7 @@ export class Backpressure {
   }
 }
 
-/** Memory by connection. The one that has been stuck for the longest time comes first. */
+/** Memory per connection, ordered by last progress: the longest stalled comes first. */
 class MemoryByConnection {
   readonly #bytes = new Map<PausableConnection, number>();
   readonly #bytesMax: number;
@@ -165,7 +161,7 @@ class MemoryByConnection {
     return this.#total > this.#bytesMax;
   }
 
-  /** Changes the size. The connection keeps its place. */
+  /** Changes the size. The connection keeps its position. */
   set(connection: PausableConnection, bytes: number): void {
     this.#total += bytes - (this.#bytes.get(connection) ?? 0);
     this.#bytes.set(connection, bytes);
@@ -182,7 +178,6 @@ class MemoryByConnection {
     this.#bytes.delete(connection);
   }
 
-  /** The first connection that `mayClose` accepts. */
   first(mayClose: (connection: PausableConnection) => boolean = () => true): PausableConnection | undefined {
     return [...this.#bytes.keys()].find(mayClose);
   }

@@ -1,4 +1,4 @@
-// Checks a CA, a certificate and a key, and finds out for how long they work together.
+// Validates a CA, a certificate and a key, and computes the validity period of their chain.
 //
 // Only the certificates on the path from the leaf to its root count. A CA file may have others,
 // such as the old CA during a rotation, and their expiry does not affect this process.
@@ -18,7 +18,7 @@ export interface Chain {
   /** When the first one expires, and which one that is. */
   readonly expiresAt: number;
   readonly part: CertificatePart;
-  /** Whether the path reaches the CA file. It need not, if the peers have another CA than we. */
+  /** Whether the path reaches the CA file. It need not, if the peers use a different CA. */
   readonly isTrusted: boolean;
   /** Whether a file has a certificate that is cut short or damaged, which OpenSSL skips. */
   readonly isDamaged: boolean;
@@ -37,7 +37,7 @@ export function inspectChain({ ca, cert, key }: TlsMaterial): Chain {
 
   const path = pathFrom(leaf, authorities, intermediates);
   const isTrusted = path.some(({ raw }) => authorities.some((authority) => authority.raw.equals(raw)));
-  // Without a path we cannot tell which CA the peers use, but none outlives the last one.
+  // Without a path the peers' CA is unknown, but none outlives the last to expire.
   const needed = isTrusted ? path : [...path, lastToExpire(authorities) as X509Certificate];
   const first = needed.reduce((found, other) => (expiryOf(other) < expiryOf(found) ? other : found));
   const begun = [ca, cert].flatMap((text) => text.match(PEM_BEGINNING) ?? []);

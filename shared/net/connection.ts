@@ -1,19 +1,19 @@
-// A TCP connection that carries JSON objects, one a line ("NDJSON").
+// A TCP connection that carries NDJSON: one JSON object per line.
 //
-// Input: the owner gets all good lines of a socket chunk in one call. Bad lines are reported, and
-// reading goes on.
+// Input: the owner gets all valid lines of a socket chunk in one call. Invalid lines are reported,
+// and reading continues.
 //
-// Output: everything that is sent in one turn of the event loop leaves in one write. A write costs
-// 11 µs, but a message that shares a write with 256 others only 0.3 µs. `setImmediate` decides when
-// the turn is over: a microtask would be earlier and join fewer messages.
+// Output is coalesced: everything sent in one turn of the event loop leaves in one write. A write
+// costs 11 µs, but a message that shares it with 256 others only 0.3 µs. `setImmediate` ends the
+// turn, because a microtask would run earlier and batch fewer messages.
 //
-// A server can slow its clients down (see backpressure.ts). Connections between nodes and
-// coordinators are never slowed down: if both sides stopped reading, they would wait forever.
+// A server can apply backpressure to its clients (backpressure.ts). Connections between nodes and
+// coordinators are exempt: if both sides stopped reading, they would deadlock.
 
 import type { Socket } from "node:net";
 import { assert } from "../assert.ts";
 import type { Backpressure, PausableConnection } from "./backpressure.ts";
-import { giveBack, hasBytesBehind, lend } from "../protocol/trailing-payload.ts";
+import { releaseBuffer, hasPayload, borrowBuffer } from "../protocol/trailing-payload.ts";
 import type { KeepValue } from "./large-values.ts";
 import { type LineProblem, NdjsonReader, type OpenParser } from "./line-reader.ts";
 import { peerOf } from "./sockets.ts";
@@ -23,7 +23,7 @@ export interface ConnectionOptions {
   readonly lineBytesMax: number;
   /** Default: `parseJson`. */
   readonly parser?: OpenParser;
-  /** Takes large values (see large-values.ts). Default: they are parsed as all else. */
+  /** Receives large values (see large-values.ts). Default: they are parsed like the rest. */
   readonly keepValue?: KeepValue;
   /**
    * For servers: close the connection if the first line is not a JSON object. This stops web pages
@@ -31,13 +31,13 @@ export interface ConnectionOptions {
    */
   readonly requireObjectFirst: boolean;
   /**
-   * Unsent output. If there is more, the peer is too slow and the connection is cut. This includes
-   * what is sent in one turn, so look at `bufferedBytes` before you send a lot.
+   * Limit of unsent output. Beyond it, the peer counts as too slow and is disconnected. This
+   * includes the current turn's output, so check `bufferedBytes` before sending a lot.
    */
   readonly outputBytesMax: number;
   /**
-   * For servers: time to answer a peer that has closed its side, as `printf … | nc -N` does, in ms.
-   * The connection ends when as many lines were sent as received. Default: 0.
+   * For servers: time to answer a peer that has half-closed, as `printf … | nc -N` does, in ms. The
+   * connection ends when as many lines were sent as received. Default: 0.
    */
   readonly answerGraceMs?: number;
   /** For servers: shared by all clients. Default: none. */
@@ -47,9 +47,7 @@ export interface ConnectionOptions {
 export interface ConnectionHandlers {
   /** The good lines of one socket chunk, or of its part before a bad line. Never empty. */
   lines(messages: Record<string, unknown>[]): void;
-  /**
-   * A bad line. The owner should answer it. If the connection has to close, it does so by itself.
-   */
+  /** An invalid line. The owner should answer it. The connection closes itself if it has to. */
   badLine(problem: LineProblem): void;
   /** Called once, after everything else. */
   closed(reason: string): void;
@@ -57,7 +55,7 @@ export interface ConnectionHandlers {
 
 /** After `close`, the peer has this much time to read the rest. */
 const LINGER_MS_MAX = 1_000;
-/** The kernel begins to probe a silent peer after this time. */
+/** Idle time before TCP keep-alive probes begin. */
 const KEEP_ALIVE_MS = 30_000;
 /**
  * With backpressure: once a client has this much to read, further answers wait as objects. These
@@ -73,7 +71,7 @@ const ANSWER_BYTES = 256;
 const LONG_LINE_CHARS = 16 * 1024;
 
 function encoded(line: string): Uint8Array {
-  const bytes = lend(Buffer.byteLength(line));
+  const bytes = borrowBuffer(Buffer.byteLength(line));
   encoder.encodeInto(line, bytes);
   return bytes;
 }
@@ -83,9 +81,7 @@ const encoder = new TextEncoder();
 export class NdjsonConnection implements PausableConnection {
   /** The other end, as `host:port`. */
   readonly peer: string;
-  /**
-   * With backpressure: called when the client stops reading its answers, and when it has caught up.
-   */
+  /** With backpressure: called when the client stops reading answers, and when it catches up. */
   onBacklog: (isBacklogged: boolean) => void = () => {};
   readonly #socket: Socket;
   readonly #options: ConnectionOptions;
@@ -121,8 +117,8 @@ export class NdjsonConnection implements PausableConnection {
   }
 
   /**
-   * Begins to read. Must be called once, in the same turn as the constructor: nobody listens for
-   * errors before.
+   * Starts reading. Call it once, in the same turn as the constructor: until then, the socket has
+   * no error listener.
    */
   start(handlers: ConnectionHandlers): void {
     assert(this.#handlers === null, "a connection is started once");
@@ -157,12 +153,12 @@ export class NdjsonConnection implements PausableConnection {
     return this.#state === "open";
   }
 
-  /** Sets a lower limit for lines. Without an argument, the old limit is back. */
+  /** Lowers the line limit. Without an argument, restores the configured one. */
   limitLines(bytesMax = Number.POSITIVE_INFINITY): void {
     this.#reader.lineBytesMax = Math.min(bytesMax, this.#options.lineBytesMax);
   }
 
-  /** The other side may send bytes behind its lines from now on. */
+  /** Allows trailing payloads from now on (see protocol/trailing-payload.ts). */
   expectBytesBehind(): void {
     this.#reader.expectBytesBehind();
   }
@@ -202,7 +198,7 @@ export class NdjsonConnection implements PausableConnection {
   }
 
   #sendNow(message: object): void {
-    if (!hasBytesBehind(message)) return this.sendRaw(JSON.stringify(message));
+    if (!hasPayload(message)) return this.sendRaw(JSON.stringify(message));
     const { bytesBehind } = message;
     this.sendShared(`${JSON.stringify({ ...message, bytesBehind: bytesBehind.length })}\n`, bytesBehind);
   }
@@ -215,7 +211,7 @@ export class NdjsonConnection implements PausableConnection {
     return this.bufferedBytes + this.#delayed.length * ANSWER_BYTES;
   }
 
-  /** The client is reading again: sends what has waited. */
+  /** The client is reading again: sends the delayed answers. */
   #sendDelayed(): void {
     if (this.#delayed.length === 0) return;
     let sent = 0;
@@ -240,7 +236,7 @@ export class NdjsonConnection implements PausableConnection {
   }
 
   /**
-   * Sends a line in parts, or a line and bytes behind it. Only the first part is copied, so
+   * Sends a line in parts, or a line and its trailing payload. Only the first part is copied, so
    * connections to several peers can share the rest.
    * @param rest Must not be changed afterwards.
    */
@@ -255,14 +251,11 @@ export class NdjsonConnection implements PausableConnection {
 
   #queued(): void {
     this.#unansweredLines--;
-    if (this.#chunkBytes + this.#output.length > this.#options.outputBytesMax) this.#flush(); // cuts the connection if the peer is too slow
+    if (this.#chunkBytes + this.#output.length > this.#options.outputBytesMax) this.#flush(); // disconnects a slow peer
     this.#flushing ??= setImmediate(() => this.#flush());
   }
 
-  /**
-   * Sends the remaining output, then closes. Cuts the connection if the peer does not close within
-   * a second.
-   */
+  /** Flushes, then closes gracefully. Destroys the socket if the peer takes over a second. */
   close(reason: string): void {
     if (this.#state !== "open") return;
     this.#flush();
@@ -270,13 +263,13 @@ export class NdjsonConnection implements PausableConnection {
     this.#state = "closing";
     this.#reason ??= reason;
     this.#socket.end();
-    // Go on reading, and drop the input. Closing a socket with unread input resets it, and the peer
-    // would lose the last answers.
-    this.#limit(LINGER_MS_MAX);
+    // Keep reading, and discard the input. Closing a socket with unread input resets it, and the
+    // peer would lose the last answers.
+    this.#setDeadline(LINGER_MS_MAX);
     if (this.#peerEnded) this.#socket.destroySoon();
   }
 
-  /** Cuts the connection. Unsent output is lost. */
+  /** Closes immediately. Unsent output is lost. */
   destroy(reason = "cut"): void {
     if (this.#state === "closed") return;
     this.#state = "closing";
@@ -300,7 +293,7 @@ export class NdjsonConnection implements PausableConnection {
     } else if (this.#peerEnded && this.#unansweredLines <= 0) {
       this.close("the peer closed the connection");
     } else if (this.#delayed.length > 0 && this.bufferedBytes <= CLIENT_OUTPUT_BYTES) {
-      setImmediate(() => this.#sendDelayed()); // the system took everything at once, so there will be no "drain" event
+      setImmediate(() => this.#sendDelayed()); // all was written, so no "drain" event will come
     }
   }
 
@@ -310,7 +303,7 @@ export class NdjsonConnection implements PausableConnection {
     this.#socket.cork(); // combines the chunks in one system call
     for (const chunk of chunks) {
       if (typeof chunk === "string") this.#socket.write(chunk);
-      else this.#socket.write(chunk, () => giveBack(chunk));
+      else this.#socket.write(chunk, () => releaseBuffer(chunk));
     }
     if (output !== "") this.#socket.write(output);
     this.#socket.uncork();
@@ -356,12 +349,12 @@ export class NdjsonConnection implements PausableConnection {
     if (this.#state === "closing") return this.#socket.destroySoon();
     const graceMs = this.#options.answerGraceMs ?? 0;
     if (graceMs > 0 && this.#unansweredLines > 0)
-      this.#limit(graceMs, () => this.close("the peer closed the connection"));
+      this.#setDeadline(graceMs, () => this.close("the peer closed the connection"));
     else this.close("the peer closed the connection");
   }
 
-  /** Only the latest limit counts. */
-  #limit(ms: number, end: () => void = () => this.#socket.destroy()): void {
+  /** Sets the closing deadline, and replaces an earlier one. */
+  #setDeadline(ms: number, end: () => void = () => this.#socket.destroy()): void {
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#timer = setTimeout(end, ms);
   }

@@ -1,11 +1,10 @@
-// Keeps one outgoing connection alive: dials again whenever it is lost.
+// Keeps one outgoing connection alive, and reconnects whenever it is lost.
 //
-// The first retry comes at once, because a restarted process is back soon. Later ones wait for a
-// random part of 50 ms, 100 ms or 200 ms, so that many dialers do not come at the same time. Only a
-// received line resets the waiting time: a process that accepts and hangs up is not dialled in a
-// tight loop.
+// The first retry is immediate, because a restarted process is back soon. Later ones use
+// exponential backoff with full jitter: up to 50, 100 and then 200 ms. Only a received line resets
+// the backoff, so a process that accepts and hangs up is not dialled in a tight loop.
 //
-// What was sent on a lost connection may have arrived. Whether to send it again is up to the owner.
+// Messages sent on a lost connection may have arrived. The owner decides whether to resend them.
 
 import { type Credentials, tokenHello } from "./auth.ts";
 import { type ConnectionOptions, NdjsonConnection } from "./connection.ts";
@@ -18,29 +17,29 @@ export interface DialerOptions {
   readonly credentials: Credentials;
 }
 
-/** Nothing of this is called after `stop`. */
+/** No handler is called after `stop`. */
 export interface DialerHandlers {
   connected(): void;
   /** As in ConnectionHandlers. */
   lines(messages: Record<string, unknown>[]): void;
-  /** Called once for every `connected`. The next attempt follows by itself. */
+  /** Called once for every `connected`. The dialer then reconnects. */
   disconnected(): void;
 }
 
-/** Time to connect. The operating system accepts connections, so a busy process needs no longer. */
+/** The kernel accepts connections, so even a busy process needs no longer than this. */
 const CONNECT_MS_MAX = 700;
 /** Time for the TLS handshake, and then to accept the token. A busy process may need seconds. */
 const ANSWER_MS_MAX = 5_000;
-const WAIT_MS_MIN = 50;
+const BACKOFF_MS_MIN = 50;
 /** Short, so that nodes are back within a second after a network partition. */
-const WAIT_MS_MAX = 200;
+const BACKOFF_MS_MAX = 200;
 
 export class Dialer {
   readonly #address: Address;
   readonly #options: DialerOptions;
   readonly #handlers: DialerHandlers;
   #latest: NdjsonConnection;
-  /** Whether the owner knows of it. */
+  /** Whether `connected` was called for the latest connection. */
   #isConnected = false;
   #failures = 0;
   #retry: NodeJS.Timeout | undefined;
@@ -54,7 +53,6 @@ export class Dialer {
     this.#latest = this.#dial();
   }
 
-  /** The present connection, if there is one. */
   get connection(): NdjsonConnection | undefined {
     return this.#isConnected ? this.#latest : undefined;
   }
@@ -107,7 +105,7 @@ export class Dialer {
   }
 
   #lost(): void {
-    const waitMs = this.#failures === 0 ? 0 : Math.min(WAIT_MS_MAX, WAIT_MS_MIN * 2 ** (this.#failures - 1));
+    const waitMs = this.#failures === 0 ? 0 : Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** (this.#failures - 1));
     this.#failures++;
     this.#retry = setTimeout(() => (this.#latest = this.#dial()), Math.random() * waitMs);
     if (!this.#isConnected) return;

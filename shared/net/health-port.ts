@@ -1,6 +1,5 @@
-// A port of its own for health checks. Kubernetes and load balancers have no certificate, so they
-// cannot use an HTTP port that speaks TLS. This one speaks plain HTTP, and has only /livez and
-// /readyz.
+// A separate plain-HTTP port with only /livez and /readyz. Kubernetes and load balancers have no
+// client certificate, so they cannot use an HTTP port that requires mutual TLS.
 
 import { createServer, type RequestListener } from "node:http";
 import { isProbe } from "./auth.ts";

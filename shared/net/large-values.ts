@@ -1,4 +1,4 @@
-// Large values skip JSON.parse. They travel as base64, in a field such as
+// A fast path on which large values skip JSON.parse. They are sent as base64, in a field such as
 //
 //   "value":{"base64":"…"}                 bytes
 //   "value":{"base64":"…","text":true}     text
@@ -44,8 +44,8 @@ export interface Arrived {
 }
 
 /**
- * Cuts large values out of complete lines, and adds them to `values`. Each leaves its number, in a
- * form that is not base64. What is not correct stays in its line, and is refused later.
+ * Extracts large values from complete lines into `values`. Each leaves its index as a placeholder
+ * that is not base64. A malformed value stays in its line, and is refused later.
  */
 export function cutLargeValues({ lines, chunks }: Arrived, keep: KeepValue, values: unknown[]): Buffer {
   const pieces: Buffer[] = [];
@@ -87,12 +87,12 @@ function decoded(encoded: Buffer): Buffer | undefined {
   if (length % 4 !== 0 || encoded.includes("-") || encoded.includes("_")) return undefined;
   const padding = encoded[length - 1] !== PADDING ? 0 : encoded[length - 2] === PADDING ? 2 : 1;
   const bytes = decoding.take((length / 4) * 3 - padding);
-  return bytes.write(encoded.toString("latin1"), "base64") === bytes.length ? bytes : undefined; // it skips wrong characters
+  return bytes.write(encoded.toString("latin1"), "base64") === bytes.length ? bytes : undefined; // skips non-base64
 }
 
 const PADDING = 0x3d;
 
-/** Puts the values back into the objects and lists that they were in. */
+/** Replaces the placeholders in a parsed message with their values. */
 export function putBackLargeValues(message: object, values: readonly unknown[], depth = 0): void {
   const holder = message as Record<string, unknown>;
   for (const name of Object.keys(holder)) {

@@ -1,4 +1,4 @@
-// Splits the bytes of a connection into lines, and parses each line as a JSON object.
+// NDJSON framing: splits a connection's bytes into lines, and parses each line as a JSON object.
 //
 // The programs parse with the `ndjson` package (ndjson-parser.ts), the client library with
 // `parseJson`. The package hides some errors that we have to report, so a parser only gets complete
@@ -7,13 +7,13 @@
 //   - Invalid UTF-8 would silently become U+FFFD.
 //   - Its `maxLength` counts characters, and misses long lines within one chunk.
 //   - A long line in many chunks would take quadratic time. So incomplete lines are kept here.
-// After a line that is not JSON, a parser reports an error and goes on.
+// After a line that is not JSON, a parser reports an error and continues.
 //
 // Nested objects are only limited by the length of a line, which JSON.parse can handle. So code
 // that gets a message must not recurse into unknown fields.
 
 import { isAscii, isUtf8 } from "node:buffer";
-import { giveBack, lend } from "../protocol/trailing-payload.ts";
+import { releaseBuffer, borrowBuffer } from "../protocol/trailing-payload.ts";
 import { type Arrived, cutLargeValues, type KeepValue, putBackLargeValues } from "./large-values.ts";
 import { Scratch } from "./scratch.ts";
 
@@ -61,10 +61,10 @@ const EMPTY = Buffer.alloc(0);
 /** `includes` would stop at every backslash, and values that are JSON have many. */
 const SURROGATE_ESCAPE = /\\u[dD]/;
 const BYTES_BEHIND = '"bytesBehind":';
-/** For all readers: a line is parsed as soon as it is complete. */
+/** Shared by all readers, which is safe because a line is parsed as soon as it is complete. */
 const assembling = new Scratch();
 
-interface IncompleteBytes {
+interface PartialPayload {
   readonly message: Record<string, unknown>;
   readonly isText: boolean;
   readonly bytes: Uint8Array;
@@ -81,7 +81,7 @@ export class NdjsonReader {
   #lineBytesMax: number;
   readonly #parse: (lines: string) => void;
   readonly #keepValue: KeepValue | undefined;
-  /** Those of the lines that are being parsed. */
+  /** The large values of the lines that are being parsed. */
   #largeValues: unknown[] = [];
   #runs: LineRun[] = [];
   #messages: Record<string, unknown>[] = [];
@@ -91,9 +91,9 @@ export class NdjsonReader {
   #tail = EMPTY;
   #tailBytes = 0;
   #stopped = false;
-  #mayHaveBytesBehind = false;
-  /** A message whose bytes are still arriving. */
-  #incomplete: IncompleteBytes | undefined;
+  #mayHavePayloads = false;
+  /** A message whose trailing payload is still arriving. */
+  #incomplete: PartialPayload | undefined;
 
   /**
    * @param options.lineBytesMax Longest line, without its newline.
@@ -111,14 +111,14 @@ export class NdjsonReader {
     });
   }
 
-  /** Sets another limit. It must not be higher than the first one. */
+  /** Must not exceed the initial limit. */
   set lineBytesMax(bytes: number) {
     this.#lineBytesMax = bytes;
   }
 
-  /** From now on, bytes may follow a line (see protocol/trailing-payload.ts). */
+  /** Allows trailing payloads from now on (see protocol/trailing-payload.ts). */
   expectBytesBehind(): void {
-    this.#mayHaveBytesBehind = true;
+    this.#mayHavePayloads = true;
   }
 
   /** Size of the incomplete last line. */
@@ -131,7 +131,7 @@ export class NdjsonReader {
    * After LINE_TOO_LONG, all further bytes are ignored. Never throws.
    */
   push(chunk: Buffer): LineRun[] {
-    if (this.#mayHaveBytesBehind && (this.#incomplete || this.unfinishedBytes > 0 || chunk.includes(BYTES_BEHIND)))
+    if (this.#mayHavePayloads && (this.#incomplete || this.unfinishedBytes > 0 || chunk.includes(BYTES_BEHIND)))
       return this.#pushMixed(chunk);
     if (this.#stopped) return [];
     const end = chunk.lastIndexOf(NEWLINE) + 1;
@@ -140,7 +140,7 @@ export class NdjsonReader {
     return this.#takeRuns();
   }
 
-  /** Takes one line at a time, because only the line says whether bytes follow. */
+  /** Reads one line at a time, because only the line says whether a payload follows. */
   #pushMixed(chunk: Buffer): LineRun[] {
     for (let at = 0; at < chunk.length && !this.#stopped;) {
       if (this.#incomplete !== undefined) {
@@ -164,18 +164,18 @@ export class NdjsonReader {
     if (!(length > 0 && length <= this.#lineBytesMax)) return this.#tooLong();
     const message = this.#messages.pop() as Record<string, unknown>;
     const isText = message["text"] === true; // bytes belong to the caller
-    const bytes = isText ? lend(length) : new Uint8Array(length);
+    const bytes = isText ? borrowBuffer(length) : new Uint8Array(length);
     this.#incomplete = { message, isText, bytes, filled: 0 };
   }
 
-  /** Returns how many bytes it has taken. */
-  #fill(incomplete: IncompleteBytes, rest: Buffer): number {
+  /** Returns the number of bytes consumed. */
+  #fill(incomplete: PartialPayload, rest: Buffer): number {
     const { message, isText, bytes, filled } = incomplete;
     const taken = rest.copy(bytes, filled);
     incomplete.filled += taken;
     if (incomplete.filled === bytes.length) {
       this.#messages.push({ ...message, bytesBehind: isText ? textOf(bytes) : bytes });
-      giveBack(bytes);
+      releaseBuffer(bytes);
       this.#incomplete = undefined;
     }
     return taken;
@@ -295,9 +295,7 @@ export class NdjsonReader {
     this.#tailBytes = 0;
   }
 
-  /**
-   * The buffer doubles when it is full, so even a line that arrives byte by byte takes linear time.
-   */
+  /** The buffer doubles when full, so even a line that arrives byte by byte takes linear time. */
   #gather(bytes: Buffer): void {
     const needed = this.#tailBytes + bytes.length;
     if (needed > this.#tail.length) {
@@ -311,8 +309,8 @@ export class NdjsonReader {
 }
 
 /**
- * Whether a line has a surrogate escape (`\ud800` to `\udfff`) without its other half. Removes all
- * other escapes and all pairs, and looks at the rest.
+ * Whether a line has an unpaired surrogate escape (`\ud800` to `\udfff`). Removes all other escapes
+ * and all pairs, and searches the rest.
  */
 function hasUnpairedSurrogate(line: string): boolean {
   const rest = line.replaceAll(/\\[^u]|\\u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}/g, "");

@@ -1,4 +1,4 @@
-// Accepts NDJSON connections on a TCP port, up to a limit. Further ones are told OVERLOADED and
+// The TCP server: accepts NDJSON connections up to a limit. Further ones get OVERLOADED and are
 // closed.
 
 import { once } from "node:events";
@@ -16,18 +16,15 @@ export interface ListenOptions {
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
-  /** Fewer if this process may open only a few files: half of them are for connections. */
+  /** Capped at half of the process's limit of open files. */
   readonly connectionsMax: number;
-  /** Told of refused connections, but not of each. */
+  /** Logs the first connection over the limit, and failed authentication, rate-limited. */
   readonly log?: (message: string) => void;
-  /**
-   * For every connection. `answerGraceMs` defaults to 2500, a little more than the default
-   * deadline.
-   */
+  /** For every connection. `answerGraceMs` defaults to 2500, just above the default deadline. */
   readonly connection: ConnectionOptions;
   /** With TLS, clients need a certificate, too. */
   readonly security: Security;
-  /** Decides what a token is good for that may only read. */
+  /** Decides which operations a read-only token may use. */
   readonly kind: Port;
 }
 
@@ -36,17 +33,14 @@ export interface Listener {
   readonly port: number;
   /** The open connections. Always up to date. */
   readonly connections: ReadonlySet<NdjsonConnection>;
-  /**
-   * Stops accepting, sends the remaining output, and closes all connections. Takes about a second
-   * at most.
-   */
+  /** Stops accepting, flushes and closes all connections. Takes at most about a second. */
   close(): Promise<void>;
 }
 
 const ANSWER_GRACE_MS = 2_500;
 /** Connections that wait in the kernel until we accept them. */
 const BACKLOG = 4_096;
-/** Refused connections that get an explanation. Further ones are cut at once. */
+/** Refused connections that get an error message. Further ones are dropped immediately. */
 const REFUSALS_MAX = 64;
 /** TLS connections whose handshake is not complete. */
 const HANDSHAKES_MAX = 1_024;
@@ -77,7 +71,7 @@ export async function listen(
 interface Limit {
   readonly connectionsMax: number;
   readonly handshakesMax: number;
-  /** For those that are refused. */
+  /** The error message for refused connections. */
   readonly message: string;
 }
 
@@ -93,7 +87,7 @@ function limitOf(wanted: number): Limit {
   return { connectionsMax, handshakesMax: Math.min(HANDSHAKES_MAX, Math.floor(filesMax / 8)), message };
 }
 
-/** The connections of one listener, including refused ones that still have to read why. */
+/** The connections of one listener, including refused ones that have yet to read their error. */
 class Acceptor {
   readonly served = new Set<NdjsonConnection>();
   readonly #refused = new Set<NdjsonConnection>();
@@ -128,7 +122,7 @@ class Acceptor {
     return new Promise((resolve) => {
       this.#whenEmpty = resolve;
       for (const connection of this.served) connection.close("the server is closing");
-      this.#left();
+      this.#resolveIfEmpty();
     });
   }
 
@@ -142,7 +136,7 @@ class Acceptor {
       closed: (reason) => {
         this.served.delete(connection);
         handlers.closed(reason);
-        this.#left();
+        this.#resolveIfEmpty();
       },
     });
   }
@@ -154,7 +148,7 @@ class Acceptor {
     this.#refused.add(connection);
     const closed = (): void => {
       this.#refused.delete(connection);
-      this.#left();
+      this.#resolveIfEmpty();
     };
     connection.start({ lines: () => {}, badLine: () => {}, closed });
     if (this.#refused.size > REFUSALS_MAX) return connection.destroy();
@@ -162,7 +156,7 @@ class Acceptor {
     connection.close("too many connections");
   }
 
-  #left(): void {
+  #resolveIfEmpty(): void {
     if (this.served.size + this.#refused.size === 0) this.#whenEmpty();
   }
 }
@@ -181,7 +175,7 @@ export async function opened(server: Server, { host, port }: Address): Promise<A
   return { host: bound.address, port: bound.port };
 }
 
-/** Explains an error of the system, and keeps its `code`. */
+/** Adds advice to a system error, and keeps its `code`. */
 export function listenError(error: NodeJS.ErrnoException, address: Address): Error {
   const where = formatAddress(address);
   const advice: Record<string, string> = {

@@ -1,14 +1,14 @@
-// Finds the IP addresses of host names, for all connections of this process.
+// Resolves host names for all connections of this process, and tolerates a slow DNS server.
 //
-// The system's lookup blocks a thread until the DNS server answers. If a packet is lost, or a
-// machine has just stopped, that takes 5 to 40 s. Node.js lends it only two threads, so two such
-// names hold up all others. That is why
+// The system resolver blocks a thread until the DNS server answers. If a packet is lost, or a
+// machine has just stopped, that takes 5 to 40 s. Node.js gives it only two threads, so two such
+// names block all others. Therefore:
 //
-//   - each name has one lookup at a time,
-//   - a name that takes longer than usual is asked for once more, without a thread (name-server.ts),
-//   - and if there is no new answer at all, the last one counts.
+// - concurrent lookups of a name share one request
+// - a slow lookup is hedged with a direct DNS query, which needs no thread (name-server.ts)
+// - if neither answers, the last known addresses are used
 //
-// A new answer is better than an old one, because a container that is replaced gets a new address.
+// A fresh answer is preferred, because a replaced container gets a new address.
 
 import dns, { type LookupAddress, type LookupOptions } from "node:dns";
 import type { LookupFunction } from "node:net";
@@ -20,9 +20,9 @@ const USUAL_MS_MAX = 100;
 const NAMES_MAX = 1_000;
 
 export interface Resolvers {
-  /** Knows everything that the system knows, such as /etc/hosts. */
+  /** The system resolver, which also covers /etc/hosts. */
   readonly system: (name: string, options: LookupOptions) => Promise<LookupAddress[]>;
-  /** Only knows the DNS, but always ends soon. */
+  /** DNS only, but with a short timeout. */
   readonly nameServer: (name: string) => Promise<LookupAddress[]>;
 }
 
@@ -33,14 +33,14 @@ interface Lookup {
 }
 
 /** For the option `lookup` of sockets and of HTTP agents. */
-export const lookupHost = rememberingLookup({
+export const lookupHost = cachingLookup({
   system: (name, options) => dns.promises.lookup(name, { ...options, all: true }),
   nameServer: askNameServer,
 });
 
-export function rememberingLookup({ system, nameServer }: Resolvers): LookupFunction {
+export function cachingLookup({ system, nameServer }: Resolvers): LookupFunction {
   const running = new Map<string, Lookup>();
-  /** The latest answers. The name that was answered last is at the end. */
+  /** The latest answers, in LRU order. */
   const known = new Map<string, LookupAddress[]>();
 
   const remember = (name: string, found: LookupAddress[]): LookupAddress[] => {

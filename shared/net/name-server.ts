@@ -1,7 +1,7 @@
-// Asks the DNS server for a host name, without blocking a thread as the system's lookup does. If a
-// packet is lost, the question is soon repeated.
+// Queries the DNS server directly, without blocking a thread as the system resolver does. A lost
+// packet is retried quickly.
 //
-// This reads /etc/resolv.conf as the system does, because names inside Docker and Kubernetes are
+// It applies the search domains of /etc/resolv.conf, because names inside Docker and Kubernetes are
 // short: `db1` means `db1.default.svc.cluster.local`.
 
 import dns, { type LookupAddress } from "node:dns";

@@ -1,6 +1,5 @@
-// Parses lines with the `ndjson` package, for both programs. The client library does without it:
-// see
-// `parseJson` in line-reader.ts.
+// Parses lines with the `ndjson` package, for the coordinator and the storage node. The client
+// library uses `parseJson` in line-reader.ts instead.
 
 import type { Transform } from "node:stream";
 import { parse } from "ndjson";
@@ -11,7 +10,7 @@ export const ndjsonParser: OpenParser = (lineBytesMax, on) => {
   // It gets strings, so there is nothing to decode. `maxLength` is never reached, since it only
   // gets complete lines. It is there in case of a bug.
   const options = { strict: true, maxLength: lineBytesMax, decodeStrings: false };
-  // Split at "\n" only. By default it also looks for "\r", which takes 3 % of a node's CPU.
+  // Split at "\n" only. By default it also searches for "\r", which takes 3 % of a node's CPU.
   const parser: Transform = Object.assign(parse(options), { matcher: "\n" });
   parser.on("data", on.message);
   parser.on("error", on.bad);

@@ -1,7 +1,7 @@
-// Memory that is used again and again. Getting fresh memory from the system takes several times as
-// long as copying a large value into it.
+// A reusable scratch buffer. Allocating fresh memory takes several times as long as copying a large
+// value into it.
 
-/** Longer contents get memory of their own. */
+/** Larger requests are allocated separately. */
 const BYTES_MAX = 2 * 1024 * 1024;
 
 export class Scratch {

@@ -68,7 +68,7 @@ export function loadSecurity(flags: SecurityFlags, environment: NodeJS.ProcessEn
   const admin = adminTokens(flags, environment["HOLDFAST_TOKEN"]);
   const read = flags.readTokenFile === undefined ? [] : readTokens(flags.readTokenFile);
   if (admin.length === 0 && read.length > 0)
-    throw new Error("--read-token-file needs --token-file: without it, everybody may do everything");
+    throw new Error("--read-token-file needs --token-file: without it, every client has full access");
   const tlsFiles = loadTlsFiles(flags);
   tlsFiles?.watch();
   return {
@@ -81,15 +81,15 @@ export function loadSecurity(flags: SecurityFlags, environment: NodeJS.ProcessEn
 }
 
 function warningAbout(secrets: readonly (string | undefined)[]): string | undefined {
-  const files = secrets.filter((file) => file !== undefined && isOpenToAll(file)).join(" ");
+  const files = secrets.filter((file) => file !== undefined && isWorldReadable(file)).join(" ");
   return files === "" ? undefined : `Every user of this machine can read ${files}. Run: chmod o-r ${files}`;
 }
 
 /**
- * Only for files that this process may change. The secrets of Docker and Kubernetes are often open
- * to all, but nobody else is in the container, and `chmod` fails there.
+ * Only for files that this process may change. Docker and Kubernetes secrets are often
+ * world-readable, but the container has no other users, and `chmod` fails there.
  */
-function isOpenToAll(file: string): boolean {
+function isWorldReadable(file: string): boolean {
   try {
     accessSync(file, constants.W_OK);
     return (statSync(file).mode & constants.S_IROTH) !== 0;

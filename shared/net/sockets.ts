@@ -1,7 +1,7 @@
-// Sockets for plain TCP and for TLS, and the addresses that people type.
+// Creates TCP and TLS sockets, and parses addresses.
 //
-// With TLS, both sides need a certificate of the cluster's own authority. The side that connects
-// also checks that the certificate has the name of the host.
+// TLS is mutual: both sides need a certificate from the cluster's own CA. The connecting side also
+// verifies the host name.
 
 import { connect, createServer, isIP, type Server, type Socket } from "node:net";
 import {
@@ -33,7 +33,6 @@ export function parseAddress(text: string): Address {
   return { host, port };
 }
 
-/** The inverse of `parseAddress`. */
 export function formatAddress(address: Address): string {
   return address.host.includes(":") ? `[${address.host}]:${address.port}` : `${address.host}:${address.port}`;
 }
@@ -64,7 +63,7 @@ function badAddress(text: string, problem: string): Error {
 
 /** PEM texts. They are read for each new connection, so their owner may replace them. */
 export interface TlsMaterial {
-  /** The authority that signed the certificates of the cluster. */
+  /** The CA that signed the cluster's certificates. */
   readonly ca: string;
   /** The certificate of this process, and its key. */
   readonly cert: string;
@@ -80,8 +79,8 @@ export function tlsServerOptions({ ca, cert, key }: TlsMaterial): TlsOptions {
 }
 
 /**
- * Makes a server that was created from `tls` use its current texts for each new connection. That
- * also ends the TLS sessions that clients could resume.
+ * Makes a server use the current certificates of `tls` for each new connection. A change also
+ * invalidates resumable TLS sessions.
  */
 export function withCurrentTls<Secure extends TlsServer>(server: Secure, tls: TlsMaterial): Secure {
   let used = tlsServerOptions(tls);
@@ -106,18 +105,18 @@ export interface Dialled {
 }
 
 /**
- * Everything that arrives on a dialled socket is put here, and is gone when the next data arrives.
- * Memory of their own for all chunks would keep the garbage collector busy.
+ * The read buffer of all dialled sockets, overwritten by the next data that arrives. Allocating
+ * each chunk would keep the garbage collector busy.
  */
-const arrived = Buffer.allocUnsafeSlow(64 * 1024);
+const readBuffer = Buffer.allocUnsafeSlow(64 * 1024);
 
 /** Begins to connect. @param tls Undefined for plain TCP. */
 export function dial(address: Address, tls: TlsMaterial | undefined): Dialled {
   const callback = (length: number): boolean => {
-    socket.emit("data", arrived.subarray(0, length));
-    return true; // go on reading
+    socket.emit("data", readBuffer.subarray(0, length));
+    return true; // keep reading
   };
-  const plain = { ...address, allowHalfOpen: true, lookup: lookupHost, onread: { buffer: arrived, callback } };
+  const plain = { ...address, allowHalfOpen: true, lookup: lookupHost, onread: { buffer: readBuffer, callback } };
   const socket = tls ? connectTls({ ...plain, ...tlsClientOptions(tls, address.host) }) : connect(plain);
   return { socket, ready: tls ? "secureConnect" : "connect" };
 }
@@ -137,7 +136,7 @@ export function serve(tls: TlsMaterial | undefined, accept: (socket: Socket) => 
   return closeHandshakes(withCurrentTls(server, tls));
 }
 
-/** Makes `close` also cut the sockets that are still in their TLS handshake. */
+/** Makes `close` also destroy the sockets that are still in their TLS handshake. */
 function closeHandshakes<Secure extends Server>(server: Secure): Secure {
   const handshaking = new Map<string, Socket>();
   server.on("connection", (socket: Socket) => {

@@ -1,4 +1,4 @@
-// The CA, certificate and key of a process, which follow their files without a restart.
+// Hot-reloads the CA, certificate and key of a process from their files.
 //
 // Listeners and dialers read `ca`, `cert` and `key` for each new connection, so they need not know
 // about a reload, and open connections are not touched.
@@ -56,7 +56,7 @@ export class TlsFiles implements TlsMaterial {
   #chain: Chain;
   /** What the previous poll has read. */
   #seen: TlsMaterial | Error;
-  /** The chain of that. Parsing a large CA file in every poll would block the process. */
+  /** Its parsed chain. Parsing a large CA file in every poll would block the process. */
   #seenChain: Chain | Error | undefined;
   #reloadError: string | undefined;
   #reminded: { readonly at: number; readonly hadExpired: boolean } | undefined;
@@ -88,7 +88,7 @@ export class TlsFiles implements TlsMaterial {
     return { name: "certificate", ok: problem === undefined, detail };
   }
 
-  /** Polls for the rest of the life of the process, which it does not prolong. */
+  /** Polls until the process exits, without keeping it alive. */
   watch(): void {
     setTimeout(() => void this.poll(Date.now(), processLog).then(() => this.watch()), POLL_MS).unref();
   }
@@ -160,7 +160,7 @@ function chainOrError(material: TlsMaterial): Chain | Error {
 function checkReplacement(current: Chain, next: Chain, now: number): void {
   if (next.isDamaged && !current.isDamaged) throw new Error("a certificate in the files is cut short or damaged");
   if (current.isTrusted && !next.isTrusted) throw new Error("the certificate is not signed by a CA in the CA file");
-  // Most likely the pair of another machine. A wildcard may cover the same hosts under another name.
+  // Most likely another machine's pair. A wildcard may cover the same hosts under another name.
   const hasWildcard = [...current.names, ...next.names].some((name) => name.includes("*"));
   if (current.names.length > 0 && !hasWildcard && !current.names.some((name) => next.names.includes(name)))
     throw new Error(`the certificate names none of ${current.names.join(", ")}; another host needs a restart`);

@@ -1,7 +1,5 @@
-// The clock of a real process. The simulator has another one.
-//
-// It is monotonic: it never jumps when the machine's time is set. It only means something within
-// this process.
+// The monotonic clock of a real process; the simulator has its own. It never jumps when the wall
+// clock is set, and is only meaningful within this process.
 
 import { performance } from "node:perf_hooks";
 

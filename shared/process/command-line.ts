@@ -1,5 +1,5 @@
-// What the command lines of both programs have in common: `--version`, exit status 2 for mistakes,
-// and how people start the programs.
+// Command-line code shared by both programs: `--version`, exit status 2 for usage errors, option
+// parsers, and the programs' names in messages.
 
 import { createRequire } from "node:module";
 import { type Command, InvalidArgumentError } from "commander";

@@ -1,12 +1,11 @@
-// Makes sure that only one process uses a directory.
+// An exclusive lock on a directory, so that only one process uses it.
 //
-// The lock is a socket in the directory on which the process listens. When the process ends, so
-// does the lock. There is no file with a process id that could be reused, and it works between
-// containers that share the directory. For error messages, the socket tells the id of its process.
+// The lock is a listening Unix socket in the directory, so it ends with the process. Unlike a pid
+// file, it is safe from pid reuse, and it works between containers that share the directory. The
+// socket answers with its pid, for error messages.
 //
-// A killed process leaves its socket file behind. Two new processes might replace it at the same
-// time. On Linux, a second socket prevents this: its name has no file, and only one process can
-// bind it.
+// A killed process leaves its socket file behind, and two new processes might race to replace it.
+// On Linux, a second socket in the abstract namespace prevents this: only one process can bind it.
 
 import { constants } from "node:fs";
 import { open, rm, stat } from "node:fs/promises";
@@ -21,7 +20,7 @@ const CONNECT_TIMEOUT_MS = 1000;
 const SOCKET_PATH_BYTES_MAX = 100;
 
 export class DirectoryInUseError extends Error {
-  /** Of the process that has locked it. Empty if it does not say. */
+  /** The holder's pid. Empty if it did not answer. */
   readonly pid: string;
 
   constructor(directory: string, pid: string) {

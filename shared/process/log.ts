@@ -41,14 +41,14 @@ export function openLog(options: LogOptions): Logger {
     },
     destination(options),
   );
-  // Node.js prints the reason of a crash to standard error, which nobody may be reading.
+  // Node.js prints a crash to standard error, which may be discarded.
   if (options.file !== undefined)
     process.on("uncaughtExceptionMonitor", (error) => log.fatal({ err: error }, "the process crashed"));
   logTlsFilesTo(log);
   return log;
 }
 
-/** Prints to standard output. If that fails, for example on a full disk, the process goes on. */
+/** Prints to standard output, and ignores failures such as a full disk. */
 export function announce(text: string): void {
   process.stdout.on("error", () => {}).write(`${text}\n`);
 }
@@ -64,7 +64,7 @@ function destination({ name, file }: LogOptions): DestinationStream {
   return { write: (line) => void process.stderr.write(`${readableLine(line)}\n`) };
 }
 
-/** Says on standard error that there is no log, because the log cannot say it. */
+/** Reports on standard error that the log cannot be written. */
 function complain(name: string, file: string, { message }: Error): void {
   try {
     writeSync(
@@ -72,7 +72,7 @@ function complain(name: string, file: string, { message }: Error): void {
       `${name}: cannot write the log ${file}: ${message}. Make it writable; until then, its lines are lost\n`,
     );
   } catch {
-    // Nobody reads standard error, and the process has to go on.
+    // Standard error is closed too, and the process has to keep running.
   }
 }
 

@@ -1,14 +1,12 @@
-// The standard metrics of a Node.js process for Prometheus: CPU, memory, garbage collection, event
+// The standard Prometheus metrics of a Node.js process: CPU, memory, garbage collection, event
 // loop.
 //
-// The `prom-client` package is loaded when somebody first asks for metrics. The quantiles of the
-// event loop's delay begin at that moment.
+// `prom-client` is loaded lazily on the first scrape. The quantiles of the event loop's delay begin
+// then.
 
 import type { Registry } from "prom-client";
 
-/**
- * Gauges with the name of a counter, which Prometheus tools complain about. We do not need them.
- */
+/** Gauges that are named like counters, which Prometheus tools complain about. We drop them. */
 const MISNAMED = ["nodejs_active_resources_total", "nodejs_active_handles_total", "nodejs_active_requests_total"];
 
 let registry: Promise<Registry> | undefined;

@@ -1,5 +1,5 @@
-// What the operating system allows this process (`ulimit`). Linux only: elsewhere the limits are
-// Infinity. The soft limit of open files needs no care, because Node.js raises it to the hard one.
+// Reads the resource limits of this process (`ulimit`). Linux only: elsewhere they are Infinity.
+// The soft limit of open files needs no care, because Node.js raises it to the hard one.
 
 import { readFileSync } from "node:fs";
 
@@ -8,7 +8,7 @@ export function openFilesMax(): number {
   return limitIn(read("limits"), "Max open files");
 }
 
-/** The address space that is left for maps of files. Memory is another matter. */
+/** The virtual address space that is left for memory-mapped files. */
 export function addressBytesLeft(): number {
   return addressBytesIn({ limits: read("limits"), maps: read("maps"), status: read("status") });
 }
@@ -20,8 +20,8 @@ export function addressBytesIn(files: Readonly<Record<"limits" | "maps" | "statu
 }
 
 /**
- * The processor and the kernel decide how long an address can be: on a PC 47 bits, on some small
- * machines only 38 or 39. The stack is always near the end.
+ * The size of the address space depends on processor and kernel: 47 bits on a PC, only 38 or 39 on
+ * some small machines. The stack is always near its end.
  */
 function processorLimit(maps: string): number {
   const end = /^[\da-f]+-([\da-f]+) .*\[stack\]$/m.exec(maps)?.[1];

@@ -1,4 +1,4 @@
-// What a transaction says: conditions on some keys, and changes of some keys.
+// The wire format of a transaction: version checks and changes, and their size limit.
 import { KvError } from "../errors.ts";
 import { ATOMIC_BYTES_MAX } from "../limits.ts";
 import { utf8Bytes, valueBytes, type WireValue } from "../model/record.ts";
@@ -21,12 +21,12 @@ export type AtomicChange =
   /** `by` is a 64-bit integer as text. Default: 1. */
   | { readonly op: "increment"; readonly key: string; readonly by?: string };
 
-/** What each change may say besides `op` and `key`. */
+/** The fields that each change may have besides `op` and `key`. */
 export const ATOMIC_FIELDS = { put: ["value", "ttlMs", "expiresAt"], delete: [], increment: ["by"] } as const;
 
 /**
- * The size of a transaction's keys and values. Clients ask before they send it: the leader does not
- * read lines that are far too long, and closes the connection.
+ * The size of a transaction's keys and values. Clients check it before sending, because the leader
+ * closes the connection on a line that is far too long.
  * @throws KvError TOO_LARGE
  */
 export function atomicBytes(checks: readonly AtomicCheck[], changes: readonly AtomicChange[]): number {

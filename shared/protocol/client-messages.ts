@@ -1,5 +1,5 @@
-// All messages between clients and coordinators. Each line has one JSON object, and the answer has
-// the `id` of its request. Topology operations have several answers: the last one has `done: true`.
+// The wire protocol between clients and coordinators. Each line is one JSON object, and an answer
+// has the `id` of its request. Topology operations stream answers: the last one has `done: true`.
 
 import type { CertificateStatus } from "../model/certificates.ts";
 import type { ErrorCode } from "../errors.ts";
@@ -15,8 +15,8 @@ export type DataRequest = GetRequest | RequestOf<UpdateName>;
 export type SharedRequest = DataRequest | RequestOf<"atomic">;
 
 /**
- * Many operations in one line. Each gets its own answer, in any order. If both sides know compact
- * lines (compact.ts), the requests may be `rows`, with one `timeoutMs` for all.
+ * Many operations in one line. Each gets its own answer, in any order. If both sides support
+ * compact lines (compact.ts), the requests may be `rows`, with one `timeoutMs` for all.
  */
 export interface ClientBatchRequest {
   readonly id: number;
@@ -38,7 +38,7 @@ export interface ClientHelloRequest {
   readonly token?: string;
 }
 
-/** A request as its sender writes it. The connection adds the id. */
+/** A request before the connection assigns its id. */
 export type WithoutId<Request> = Request extends unknown ? Omit<Request, "id"> : never;
 export type TopologyChange = WithoutId<RequestOf<"addnode" | "removenode" | "setreplica">>;
 
@@ -49,7 +49,7 @@ export interface ReplaceChange {
   readonly as: "away" | "replaced" | "up";
 }
 
-/** How the leader writes down where nodes stand. */
+/** How the leader records the zones of nodes. */
 export interface ZonesChange {
   readonly op: "zones";
   readonly zones: Readonly<Record<NodeId, string>>;
@@ -88,7 +88,7 @@ export interface ClientHelloAnswer extends Ok {
   readonly cluster: ClusterId | null;
   /** Of the leader that this coordinator knows. 0 if it knows none. */
   readonly epoch: number;
-  /** From a leader: the latest version that it has given out. */
+  /** From a leader: the latest version that it has assigned. */
   readonly latest?: string;
   readonly leader?: string;
   /** From a leader: voters and standbys, which also know the leader. */
@@ -98,17 +98,17 @@ export interface ClientHelloAnswer extends Ok {
   /** `./runtime up` has started this coordinator for the project in this directory. */
   readonly directory?: string;
   readonly valueBytesMax: number;
-  /** The coordinator knows compact requests. */
+  /** The coordinator accepts compact requests. */
   readonly compact?: boolean;
-  /** It takes large text as base64 (see shared/net/large-values.ts). */
+  /** It accepts large text as base64 (see shared/net/large-values.ts). */
   readonly encodedText?: boolean;
-  /** It takes short text in that form, too, and stores text however long its JSON is. */
+  /** It accepts short text in that form, too, and stores text however long its JSON is. */
   readonly anyText?: boolean;
-  /** It knows transactions. */
+  /** It supports transactions. */
   readonly atomic?: boolean;
 }
 
-/** How a key is now. */
+/** The state of a key after a change. */
 export interface WatchedChange {
   readonly key: string;
   /** Null: the key was deleted, or has expired. */
@@ -118,11 +118,11 @@ export interface WatchedChange {
   readonly ttlMs?: number;
 }
 
-/** The lines that a watcher gets. Each has `changes`, `cursor` or `reset`, or nothing. */
+/** One message of a change stream. It has `changes`, `cursor` or `reset`, or none of them. */
 export interface WatchAnswer extends Ok {
   readonly done: false;
   readonly changes?: readonly WatchedChange[];
-  /** The watcher has heard of everything up to here. Pass it as `since` to go on. */
+  /** The watcher has received every change up to here. Pass it as `since` to resume. */
   readonly cursor?: string;
   /** With a cursor: its timeline (cursor.ts). */
   readonly timeline?: string;
@@ -130,9 +130,9 @@ export interface WatchAnswer extends Ok {
   readonly asOf?: number;
   /** With a cursor, for a follower: what it returns as `stored` in a ping. */
   readonly token?: number;
-  /** Forget all keys: the present ones follow. */
+  /** Discard all keys: a snapshot of the current ones follows. */
   readonly reset?: true;
-  /** With a reset: the cluster is back at older data, and gives out versions again (W7). */
+  /** With a reset: the cluster was rewound to older data, and reuses versions (W7). */
   readonly rewound?: true;
 }
 
@@ -155,7 +155,7 @@ export interface WriteAnswer extends Ok {
   readonly previous?: WireValue | null;
   /** For `increment`: the value of the counter. */
   readonly value?: string;
-  /** `increment`: false if the counter would have passed `max`. */
+  /** For `increment`: false if the counter would have exceeded `max`. */
   readonly applied?: boolean;
   /** For `increment`: when the counter expires. */
   readonly ttlMs?: number;
@@ -182,7 +182,7 @@ export interface ScanAnswer extends Ok {
   readonly keys: readonly string[];
   /** With `values`: the same keys, each with its value. */
   readonly entries?: readonly ScannedEntry[];
-  /** The keys are in order, and in the range that was asked for. Older leaders ignore both. */
+  /** The keys are sorted, and within the requested range. Older leaders ignore order and range. */
   readonly sorted?: true;
   /** Where the next page begins. Absent at the end. */
   readonly cursor?: string;
@@ -215,7 +215,7 @@ export interface NodeStatus {
   readonly state: NodeState;
   readonly voter: boolean;
   readonly slots: number;
-  /** Its part of all copies, 0 to 1. */
+  /** Its share of all copies, 0 to 1. */
   readonly share: number;
   /** Null if the node does not answer. */
   readonly keys: number | null;
@@ -223,7 +223,7 @@ export interface NodeStatus {
   /** `keys` and `bytes` may be too high for a moment, or for longer after a start of the node. */
   readonly counting?: true;
   readonly lastHeardMs: number | null;
-  /** Longest time that its event loop stood still, over the last ten seconds. */
+  /** The longest stall of its event loop in the last ten seconds. */
   readonly eventLoopDelayMs: number | null;
   /** Slowest writes to its disk, over the last ten seconds. */
   readonly diskDelayMs: number | null;
@@ -236,7 +236,6 @@ export interface NodeStatus {
   readonly behindMs: number | null;
   /** Why it cannot be reached, if that is known. */
   readonly problem?: string;
-  /** Where it stands, if that is known. */
   readonly zone?: string;
 }
 
@@ -270,7 +269,7 @@ export interface ProgressAnswer extends Ok, OperationStatus {
 
 export interface FollowerStatus {
   readonly name: string;
-  /** Age of the latest state that it has stored. 0: it has stored every confirmed write. */
+  /** Replication lag: the age of its latest durable state. 0: it has every acknowledged write. */
   readonly behindMs: number;
 }
 
@@ -285,8 +284,8 @@ export interface StatusAnswer extends Ok {
   /** If the state is kept in an etcd: where, and whether it stores changes. If not, why. */
   readonly stateAt?: { readonly place: string; readonly answers: boolean; readonly problem?: string };
   /**
-   * Whether keys with the same first part are stored together, in order. A cluster that an older
-   * version has created does not do that. Undefined: neither does an older leader.
+   * Whether each partition is stored together, in order. False for a cluster that an older version
+   * created. Undefined from an older leader, which does not sort either.
    */
   readonly sortsKeys?: boolean;
   readonly rf: number;
@@ -297,19 +296,19 @@ export interface StatusAnswer extends Ok {
   readonly slotsByLiveCopies: readonly number[];
   readonly nodes: readonly NodeStatus[];
   readonly operations: readonly OperationStatus[];
-  /** Which clocks differ from the time by which keys expire, in words. */
+  /** A warning about clocks that differ from cluster time. */
   readonly clocks?: string;
   /** If nodes have zones: how many slots could not be written without each of them. */
   readonly zones?: readonly { readonly zone: string; readonly slotsStopped: number }[];
-  /** What operators should know about the zones, in words. */
+  /** A warning about the zones. */
   readonly zoneProblem?: string;
-  /** Which first part has so much data that the nodes cannot share it evenly, in words. */
+  /** A warning about a partition that is too large for the nodes to be balanced. */
   readonly balance?: string;
-  /** Copies that `./runtime follow` keeps. Absent if this leader has heard of none. */
+  /** Backups and replicas that `./runtime follow` keeps. Absent if this leader has seen none. */
   readonly followers?: readonly FollowerStatus[];
   /** Of the processes that use TLS and report it. The first to expire comes first. */
   readonly certificates?: readonly CertificateStatus[];
-  /** Which of them expire within 14 days, or cannot be reloaded, in words. */
+  /** A warning about certificates that expire within 14 days, or cannot be reloaded. */
   readonly certificateProblem?: string;
   /** With role `waiting`: the missing voters. */
   readonly waitingFor?: readonly { readonly id: string; readonly address: string }[];
@@ -340,18 +339,18 @@ export interface RingAnswer extends Ok {
   readonly slots: readonly (readonly number[])[];
 }
 
-/** Who holds which slots, for clients that read from the storage nodes (Q1). */
+/** The slot map, for clients that read directly from the storage nodes (Q1). */
 export interface HoldersAnswer extends Ok {
-  /** Pass it as `since` to hear what has changed. */
+  /** Pass it as `since` to get only the changes. */
   readonly at: string;
   readonly seed: number;
   readonly members: readonly { readonly id: NodeId; readonly address: string; readonly incarnation: Incarnation }[];
   /**
-   * A stamp, and who holds slots under it, as indices into `members`. An empty list: only the
-   * leader may be asked now.
+   * A stamp, and the replicas under it as indices into `members`. An empty list means that reads
+   * must go through the leader for now.
    */
   readonly placements: readonly (readonly number[])[];
-  /** The placement of each slot, in 16 bits as base64. Absent if only `changes` are told. */
+  /** The placement of each slot, in 16 bits as base64. Absent if the answer has only `changes`. */
   readonly table?: string;
   /** Pairs of a slot and its placement. */
   readonly changes?: readonly number[];
@@ -365,7 +364,7 @@ export interface OperationMetrics extends OperationWindow {
   readonly last15Minutes: OperationWindow;
 }
 
-/** What was answered in some time, and how fast. */
+/** Counts and latencies over a time window. */
 export interface OperationWindow {
   readonly ok: number;
   readonly failed: number;
@@ -382,16 +381,13 @@ export interface ClientStatus {
   readonly address: string;
   /** Lines that it sent. A line can have several operations. */
   readonly requests: number;
-  /** How many watches it has. Older leaders do not say it. */
+  /** Older leaders omit it. */
   readonly watches?: number;
   readonly receivedBytes: number;
   readonly sentBytes: number;
-  /** Answers that it has not read. */
+  /** Answers that the client has not read yet. */
   readonly unreadBytes: number;
-  /**
-   * Whether nothing is read from it at the moment, because it sends too much or does not read its
-   * answers.
-   */
+  /** Whether backpressure has paused it: it sends too much, or does not read its answers. */
   readonly paused: boolean;
 }
 
@@ -421,11 +417,11 @@ export interface SlowOperation {
   /** `queuedMs` and `replicasMs` together. */
   readonly totalMs: number;
   /**
-   * Until it was sent to replicas. It waited for earlier writes of the key, or for its slot. Absent
-   * if unknown.
+   * Time before it was sent to replicas, spent waiting for earlier writes of the key or for its
+   * slot. Absent if unknown.
    */
   readonly queuedMs?: number;
-  /** While it waited for replicas. Absent if unknown. */
+  /** Time spent waiting for replicas. Absent if unknown. */
   readonly replicasMs?: number;
   /** The replicas that it waited for at the end. Absent if unknown. */
   readonly slowest?: readonly NodeId[];
@@ -463,15 +459,12 @@ export interface OpsAnswer extends Ok {
   readonly operations: readonly OperationStatus[];
 }
 
-/** What a repair has done so far. */
 export interface RepairProgress {
   readonly slotsTotal: number;
   readonly slotsCompared: number;
   readonly slotsDifferent: number;
   readonly keysRepaired: number;
-  /**
-   * Slots that could not be compared or repaired: too few members answer, or the slot is moving.
-   */
+  /** Slots that were skipped, because too few members answer or the slot is moving. */
   readonly slotsLeft: number;
 }
 
@@ -493,7 +486,7 @@ export interface FollowAnswer extends Ok {
   /** The cluster state as text, if it has changed. */
   readonly state?: string;
   readonly http?: string;
-  /** Planned hand-over: take the leadership now. */
+  /** Planned switchover: the standby should take over now. */
   readonly takeover?: boolean;
 }
 

@@ -1,5 +1,5 @@
-// Compact lines. Most lines have only plain reads and writes. As one flat list of fields, they take
-// a quarter of the time to parse. Between coordinators and nodes:
+// The compact wire encoding. Most lines have only plain reads and writes. As one flat list of
+// fields, they take a quarter of the time to parse. Between coordinators and nodes:
 //
 //   writes   slot, stamp epoch, stamp n, version n, key, value, operation, expiresAt
 //   reads    slot, stamp epoch, stamp n, key, versionOnly (0 or 1)
@@ -11,9 +11,9 @@
 //
 //   rows     id, key, value, operation, ttlMs (0: none)      for a get, the value is `false`
 //   written  id, version epoch, version n                     answers to puts and deletes
-//   values   id, version epoch, version n, value, expiry      answers to gets; 0, or [expiresAt, ttlMs]
+//   values   id, version epoch, version n, value, expiry       answers to gets
 //
-// Everything else, including errors, is sent as objects.
+// `expiry` is 0, or [expiresAt, ttlMs]. Everything else, including errors, is sent as objects.
 
 import { KvError } from "../errors.ts";
 import { BATCH_OPS_MAX, OPERATION_ID_CHARS_MAX, SEQ_MAX, TIME_MS_MAX, TTL_MS_MAX } from "../limits.ts";
@@ -34,7 +34,7 @@ type Field = number | string | WireValue | null;
 /** The compact lists of a request. */
 export type CompactForm = Exclude<BatchRequest["form"], "ops">;
 
-/** How operations can be written. Undefined: only as objects. @param epoch Of the line. */
+/** The compact form that fits all operations, if any. @param epoch Of the line. */
 export function compactForm(ops: readonly DataOp[], epoch: number): CompactForm | undefined {
   const [first] = ops;
   if (first === undefined) return "reads";
@@ -44,7 +44,7 @@ export function compactForm(ops: readonly DataOp[], epoch: number): CompactForm 
   return "writes";
 }
 
-/** The results of reads as a flat list. Undefined if one of them has more to say. */
+/** Read results as a flat list. Undefined if one of them does not fit the compact form. */
 export function foundFields(results: readonly OpResult[]): readonly Field[] | undefined {
   const fields: Field[] = [];
   for (const result of results) {

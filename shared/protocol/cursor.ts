@@ -1,8 +1,8 @@
-// The position of a watcher, as applications save it:
+// A watch cursor, as applications save it:
 //
 //   3.1042-5f0c2a91.9be2c1f0      version, cluster, and the timeline of that version's epoch (W7)
 //
-// Older coordinators refuse a cursor with a timeline, and give out none. So the protocol carries the
+// Older coordinators refuse a cursor with a timeline, and issue none. So the protocol carries the
 // timeline in a field of its own, which they ignore.
 import { type ClusterId, format, parsePair, type Version } from "../model/record.ts";
 
@@ -30,14 +30,14 @@ export function withTimeline(cursor: string, timeline: string | undefined): stri
   return timeline === undefined ? cursor : `${cursor}.${timeline}`;
 }
 
-/** Undefined if the text is no cursor. */
+/** Undefined if the text is not a cursor. */
 export function parseCursor(text: string): Cursor | undefined {
   const [, pair = "", cluster = "", timeline] = CURSOR.exec(text) ?? [];
   const version = parsePair(pair);
   return version && { version, cluster, timeline };
 }
 
-/** The fields of a `watch` request that resumes here. The leader judges any other text. */
+/** The fields of a `watch` request that resumes here. Other text is left to the leader. */
 export function resumeFields(since: string): { readonly since: string; readonly timeline?: string } {
   const cursor = parseCursor(since);
   if (cursor?.timeline === undefined) return { since };

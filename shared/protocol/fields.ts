@@ -1,5 +1,5 @@
-// Functions that check the fields of a message. Errors name the field and what was expected, for
-// people who type requests by hand.
+// Validators for the fields of a message. Errors name the field and what was expected, for people
+// who type requests by hand.
 
 import { KvError } from "../errors.ts";
 import { EPOCH_MAX, KEY_BYTES_MAX, SEQ_MAX, SLOTS } from "../limits.ts";
@@ -54,7 +54,7 @@ export function object(value: unknown, name: string): Fields {
   return value as Fields;
 }
 
-/** A list. If an item is wrong, the error has its position. */
+/** Validates a list. The error for an invalid item has its index. */
 export function list<T>(fields: Fields, name: string, lengthMax: number, read: (item: unknown) => T): T[] {
   const value = fields[name];
   if (!Array.isArray(value) || value.length > lengthMax) malformed(name, `a list of at most ${lengthMax}`);
@@ -68,7 +68,7 @@ export function list<T>(fields: Fields, name: string, lengthMax: number, read: (
   return found;
 }
 
-/** Adds a position to an error. */
+/** Prefixes an error's message with the path of the field. */
 export function positioned({ code, message, details }: KvError, where: string): KvError {
   return new KvError(code, message.startsWith(":") ? `${where}${message}` : `${where}.${message}`, details);
 }
@@ -86,7 +86,7 @@ export function slot(value: unknown, name = ""): number {
   return value;
 }
 
-/** Slots, none of them twice. */
+/** Distinct slots. */
 export function slots(fields: Fields, name = "slots"): number[] {
   const found = list(fields, name, SLOTS, (item) => slot(item));
   if (new Set(found).size !== found.length) malformed(name, "slots without repetition");

@@ -1,6 +1,6 @@
-// All messages that storage nodes understand. Each line has one JSON object, and the answer has the
-// `id` of its request. Operations on keys come in `batch` lines. They name the node (N1), the
-// leader's epoch (N2), and for each operation the slot and its stamp (N6).
+// The wire protocol of storage nodes. Each line is one JSON object, and an answer has the `id` of
+// its request. Operations on keys come in `batch` lines. They name the node (N1), the leader's
+// epoch (N2), and for each operation the slot and its stamp (N6).
 
 import type { TimeSign } from "../model/cluster-time.ts";
 import type { ErrorCode } from "../errors.ts";
@@ -18,7 +18,7 @@ import type {
   WireValue,
 } from "../model/record.ts";
 
-/** What the fields of requests hold. A name means the same in all of them. */
+/** The types of request fields. A name means the same in every request. */
 export interface NodeFields {
   readonly cluster: ClusterId;
   readonly node: NodeId;
@@ -33,7 +33,7 @@ export interface NodeFields {
   /** The node becomes a voter (V1, V5). */
   readonly initialize?: boolean;
   readonly seed: number;
-  /** How far the log of a data directory was. */
+  /** The log position last recorded for a data directory. */
   readonly position: number;
   readonly address: string;
   /** The leader's address for clients. */
@@ -42,12 +42,12 @@ export interface NodeFields {
   readonly time?: number;
   /** The number of the last step that this time has made. */
   readonly timeStep?: Pair;
-  /** For voters: how far the logs of other nodes have got (N11), if that has changed. */
+  /** For voters: the log positions of other nodes (N11), if they have changed. */
   readonly heard?: readonly LogPosition[];
   readonly key: string;
   /**
-   * The client can read a large value as bytes. The answer then has no `value`, but `text`, which
-   * tells whether the value is text, and `bytesBehind`: so many bytes follow the line.
+   * The client accepts a large value as raw bytes. Instead of `value`, the answer then has `text`,
+   * whether the value is text, and `bytesBehind`, the number of bytes that follow the line.
    */
   readonly raw?: boolean;
   readonly reads: readonly ReadOp[];
@@ -80,22 +80,22 @@ export interface NodeFields {
   /** Only newer versions. The others still count towards `limit`. */
   readonly since?: Version;
   /**
-   * Whether the answer should have the digests of the first slot's parts (C13), and how many keys
-   * the node may look at for them. It ends with a whole part, so it can be some more.
+   * Requests the digests of the first slot's parts (C13), and limits the keys that the node reads
+   * for them. The page ends at a part boundary, so it may exceed the limit.
    */
   readonly parts?: number;
-  /** Only a part of one slot: keys from `from` on, and before `to`. */
+  /** A key range within one slot: `from` inclusive, `to` exclusive. */
   readonly range?: ListRange;
   readonly source: { readonly id: NodeId; readonly incarnation: Incarnation; readonly address: string };
   /** The stamps of the slots at the source, in the same order. */
   readonly sourceStamps: readonly Stamp[];
 }
 
-/** A sorted part of one slot. */
+/** A key range within one slot. */
 export interface ListRange {
   readonly from: string;
   readonly to: string;
-  /** The last key first. `after` is then the end of the page before. */
+  /** Descending order. `after` is then the end of the previous page. */
   readonly reverse?: boolean;
   /** Leaves out tombstones up to this version (C12). */
   readonly leavesOut?: Version;
@@ -112,7 +112,6 @@ export interface Cursor {
   readonly key?: string;
 }
 
-/** Reads one key. */
 export interface ReadOp {
   readonly op: "read";
   readonly slot: number;
@@ -133,7 +132,7 @@ export interface WriteOp {
   readonly origin?: Version;
   /** Null: a tombstone. */
   readonly value: WireValue | null;
-  /** The same value as base64. Nodes that know this form get it in place of `value`. */
+  /** The same value as base64. Nodes that support this form get it in place of `value`. */
   readonly encoded?: Encoded;
   readonly operation?: string;
   /** In ms of the cluster's time. 0: never. */
@@ -172,12 +171,12 @@ export type DataOp = ReadOp | WriteOp | DataOpOf;
 export type Addressed = Pick<NodeFields, "cluster" | "node" | "incarnation" | "epoch">;
 
 /**
- * Operations on keys, for one node and from one leader. They are sent as objects in `ops`, or as
+ * A batch of operations from one leader to one node. They are sent as objects in `ops`, or as
  * `writes` or `reads` (compact.ts).
  *
- * The answer has one of `results` for each operation. If all of them are just ok, `results` is left
- * out. If reads find more than fits into a line, there are fewer results, and the rest has to be
- * asked again. An error for the line is an error for each operation.
+ * `results` in the answer has one entry per operation, and is omitted if all are a plain ok. If
+ * reads return more than fits into a line, there are fewer results, and the caller requests the
+ * rest again. An error for the line applies to each operation.
  */
 export interface BatchRequest extends Addressed, Omit<TimeSign, "epoch"> {
   readonly id: number;
@@ -194,12 +193,12 @@ export interface HelloRequest {
   readonly op: "hello";
   /** Protocol versions that the caller understands: from, to. */
   readonly versions: readonly [from: number, to: number];
-  /** Only clients say this. */
+  /** Only clients send this. */
   readonly compact?: boolean;
   readonly cluster?: ClusterId;
   /** From the leader: its address for clients. */
   readonly leader?: string;
-  /** From the leader: how far the node's log was (N11). */
+  /** From the leader: the node's last recorded log position (N11). */
   readonly position?: number;
   /** If the port needs one (net/auth.ts). */
   readonly token?: string;
@@ -212,15 +211,15 @@ export const NODE_REQUESTS = {
   /** An empty node joins a cluster with this id. Also one that was removed and holds no slot. */
   adopt: ["cluster", "node", "incarnation", "seed", "epoch"],
   /**
-   * N11: the node has an old copy of its data. It moves that aside, starts empty, and asks the
-   * leader to join again. It refuses if its log is not behind `position`.
+   * N11: the node runs on a stale copy of its data. It moves that aside, starts empty, and asks the
+   * leader to rejoin. It refuses if its log is not behind `position`.
    */
   startempty: ["cluster", "node", "incarnation", "epoch", "position", "leader"],
   /** From the leader, to all members and voters. */
   heartbeat: ["cluster", "epoch", "owner", "leader", "time", "timeStep", "heard"],
   /** From the leader to a node whose cluster state is old. Not stored on disk. */
   learn: ["cluster", "ballot", "state"],
-  /** What the node knows: promise, accepted state, fence. */
+  /** Returns the node's promise, accepted state and fence. */
   inspect: [],
   /** V4: asks whether the node would promise this epoch. Changes nothing. */
   prevote: ["cluster", "voter", "epoch"],
@@ -228,20 +227,20 @@ export const NODE_REQUESTS = {
   prepare: ["cluster", "voter", "owner", "epoch"],
   /** V3: stores a cluster state. */
   accept: ["cluster", "voter", "owner", "ballot", "state", "initialize"],
-  /** Asks whether this node can reach another one, which the leader does not hear. */
+  /** An indirect probe: whether this node can reach one that the leader cannot. */
   probe: ["address"],
   ping: [],
   /** Asks for the state of the node, and how much it holds. */
   stats: ["sizes"],
   /**
-   * Reads one key for a client, from any member: a large value whose version a quorum has told, or
-   * at level `one` if `reads` brought no answer.
+   * Reads one key for a client, from any member: a large value whose version a quorum has returned,
+   * or a read at level `one` if `reads` brought no answer.
    */
   read: ["key", "raw"],
   /**
-   * Reads of a client that asks the replicas itself (Q1). They never raise a stamp. The answer is
-   * that of a compact line of reads, with the cluster's time if a value expires. Large values are
-   * left out, and read on their own.
+   * A client's direct reads from a replica (Q1). They never raise a stamp. The answer is that of a
+   * compact line of reads, plus cluster time if a value has an expiry. Large values are omitted,
+   * and read separately.
    */
   reads: ["reads"],
 } as const satisfies FieldLists;
@@ -252,10 +251,7 @@ export type NodeRequestOf<Op extends keyof typeof NODE_REQUESTS = keyof typeof N
 
 export type VoterRequest = NodeRequestOf<"inspect" | "prepare" | "accept" | "prevote" | "heartbeat">;
 
-/**
- * Operations that belong to a coordinator. The answer is NOT_LEADER, with the leader's address if
- * known.
- */
+/** A request meant for a coordinator. The answer is NOT_LEADER, with the leader if known. */
 export interface MisdirectedRequest {
   readonly id: number;
   readonly op: "misdirected";
@@ -286,13 +282,13 @@ export interface ReadResult {
   readonly expiresAt: number;
 }
 
-/** The answer to a read with `versionOnly`, and what is told of a value that was left out. */
+/** The result of a `versionOnly` read, or of a read whose value was omitted. */
 export interface VersionResult {
   readonly status: "ok";
   readonly version: Version;
 }
 
-/** One row of a page. Only with `values` does it go on behind the expiry. */
+/** One row of a page. The fields after `expiresAt` are only present with `values`. */
 export type ListedRow = readonly [
   slot: number,
   key: string,
@@ -307,13 +303,13 @@ export type ListedRow = readonly [
 export interface ListResult {
   readonly status: "ok";
   readonly entries: readonly ListedRow[];
-  /** If there is more: the next page begins behind this key. */
+  /** If there is more: the next page begins after this key. */
   readonly next?: Cursor;
   /** Only with `expiredBy`: none of the values in these slots ever expires. */
   readonly lasting?: true;
 }
 
-/** The slots that refused a step, and why. All others have done it. */
+/** The slots that refused a step, and why. All others have applied it. */
 export interface SlotsResult {
   readonly status: "ok";
   readonly refused?: readonly (readonly [slot: number, code: ErrorCode])[];
@@ -323,12 +319,9 @@ export interface DigestResult {
   readonly status: "ok";
   /** In the order of the request. `lane0` and `lane1` are the digest. */
   readonly slots: readonly (readonly [lane0: number, lane1: number, keys: number, tombstones: number, bytes: number])[];
-  /**
-   * Each with its last key. The one without goes to the end of the slot. Older nodes leave them
-   * out.
-   */
+  /** Each with its last key, except the one that ends the slot. Older nodes omit the field. */
   readonly parts?: readonly (readonly [lane0: number, lane1: number, end?: string])[];
-  /** If there are more parts: the next page begins behind this key. */
+  /** If there are more parts: the next page begins after this key. */
   readonly next?: Cursor;
 }
 
@@ -374,7 +367,7 @@ export interface InspectResult {
   readonly ballot: Ballot;
   /** The accepted cluster state as text. Empty if there is none. */
   readonly state: string;
-  /** N11: the node's own log, and what it has heard of others. */
+  /** N11: the node's own log position, and those that it has recorded for others. */
   readonly log?: LogPosition;
   readonly heard?: readonly LogPosition[];
 }

@@ -3,10 +3,10 @@
 // schemas follow from it.
 //
 // To add an operation on a key, write a row here and a function in
-// coordinator/core/sequencer/apply-update.ts, which also says how a retry is answered (`answerAgain`).
+// coordinator/core/sequencer/apply-update.ts, where `answerAgain` answers its retries.
 // The compiler then asks for its answer in client-messages.ts. Offer it:
 //
-//   client library   shared/client/client.ts, with its options in options.ts and its result in results.ts
+//   client library   shared/client/client.ts, with options in options.ts and results in results.ts
 //   shell            coordinator/shell/commands/updates.ts, and the list in catalogue.ts
 //   REST             coordinator/http/keys.ts, with the schema of its body in schemas.ts
 import {
@@ -26,7 +26,6 @@ export const LEVELS = ["one", "quorum", "all"] as const;
 /** How many replicas must have a write on disk, or be asked by a read. */
 export type Level = (typeof LEVELS)[number];
 
-/** What a field can hold. */
 interface FieldTypes {
   readonly key: string;
   readonly value: WireValue;
@@ -63,16 +62,15 @@ export interface FieldSpec {
 }
 
 /**
- * What an operation does with a key, which decides how it is carried out. `read`: asks replicas.
- * `update`: changes one key, perhaps depending on what is there. `atomic`: changes several keys.
- * `topology`: changes the cluster. `view`: shows something. `peer`: between processes of the
- * cluster.
+ * Decides how an operation is executed. `read`: reads from replicas. `update`: writes one key,
+ * perhaps conditionally. `atomic`: a multi-key transaction. `topology`: changes the cluster.
+ * `view`: reports something. `peer`: between the cluster's own processes.
  */
 export type OperationKind = "read" | "update" | "atomic" | "topology" | "view" | "peer";
 
 export interface OperationSpec {
   readonly kind: OperationKind;
-  /** Who may use it: with a token that may only read, or with one that may do everything. */
+  /** The role that a token needs for it. */
   readonly access: "read" | "admin";
   readonly fields: Readonly<Record<string, FieldSpec>>;
 }
@@ -115,11 +113,11 @@ const LIFETIME = {
 } as const;
 
 const ATTEMPT = {
-  /** Id of the operation, `<client>:<counter>`: the same on every retry (C8). */
+  /** The idempotency key, `<client>:<counter>`: the same on every retry (C8). */
   operation: { type: "text", optional: true, charsMax: OPERATION_ID_CHARS_MAX },
   /** On a retry: the epoch in which the first attempt was sent. */
   firstEpoch: { type: "integer", optional: true, min: 0, max: EPOCH_MAX },
-  /** On a retry: a version that the leader had given out before the first attempt was sent. */
+  /** On a retry: a version that the leader had assigned before the first attempt was sent. */
   firstAfter: { type: "version", optional: true },
 } as const;
 
@@ -130,7 +128,7 @@ function update<const More extends Readonly<Record<string, FieldSpec>>>(more: Mo
     consistency: CONSISTENCY,
     timeoutMs: TIMEOUT,
     ...ATTEMPT,
-    /** Wait up to 200 ms after the acknowledgement and say what each replica answered. */
+    /** Wait up to 200 ms after the acknowledgement, and report each replica's answer. */
     report: FLAG,
     ...more,
   } as const;
@@ -173,13 +171,13 @@ export const OPERATIONS = {
     ttlMs: { ...LIFETIME.ttlMs, about: "a new counter expires after this many ms" },
   }),
   append: update({ value: VALUE }),
-  /** Changes several keys at one moment, if all checks hold. */
+  /** Updates several keys atomically, if all checks hold. */
   atomic: {
     kind: "atomic",
     access: "admin",
     fields: {
       checks: { type: "checks", optional: true, about: "keys with the versions that they must have; null: absent" },
-      changes: { type: "changes", optional: true, about: "puts, deletes and increments, carried out in order" },
+      changes: { type: "changes", optional: true, about: "puts, deletes and increments, applied in order" },
       timeoutMs: TIMEOUT,
       ...ATTEMPT,
     },
@@ -192,25 +190,29 @@ export const OPERATIONS = {
       limit: { type: "integer", optional: true, min: 1, max: SCAN_LIMIT_MAX },
       cursor: { type: "text", optional: true, charsMax: 4096, about: "the cursor of the previous page" },
       values: { type: "flag", optional: true, about: "also return values and versions" },
-      reverse: { type: "flag", optional: true, about: "the last key first; needs a prefix such as `orders:ann~`" },
+      reverse: {
+        type: "flag",
+        optional: true,
+        about: "descending order; needs a prefix with a partition key, such as `orders:ann~`",
+      },
       from: {
         type: "text",
         optional: true,
         charsMax: 1024,
-        about: "only keys that go on with this text, or a later one",
+        about: "inclusive lower bound for the rest of the key after the prefix",
       },
-      to: { type: "text", optional: true, charsMax: 1024, about: "only keys that go on with an earlier text" },
+      to: { type: "text", optional: true, charsMax: 1024, about: "exclusive upper bound, like from" },
       timeoutMs: TIMEOUT,
     },
   },
-  /** Answered line by line, until the client closes its connection. */
+  /** Streams answers until the client closes its connection. */
   watch: {
     ...VIEW,
     fields: {
       prefix: { type: "text", optional: true, charsMax: 1024 },
       since: { type: "text", optional: true, charsMax: 64, about: "the cursor of an earlier change, or `now`" },
-      follower: { type: "text", optional: true, charsMax: 256, about: "what copies all keys: `status` names it" },
-      /** That of `since` (cursor.ts). */
+      follower: { type: "text", optional: true, charsMax: 256, about: "the name of a follower, as `status` shows it" },
+      /** The timeline of `since` (cursor.ts). */
       timeline: { type: "text", optional: true, charsMax: 8 },
       /** The follower returns the `token` of each cursor that it has stored. */
       acknowledges: FLAG,
@@ -221,9 +223,7 @@ export const OPERATIONS = {
   nodes: VIEW,
   ring: {
     ...VIEW,
-    /**
-     * The ring that the caller has: if it is the newest, the answer has no more than its ballot.
-     */
+    /** The ballot of the caller's ring. If it is current, the answer has only the ballot. */
     fields: { ballot: { type: "text", optional: true, charsMax: 64 } },
   },
   /** For clients that read from the storage nodes. */
@@ -249,7 +249,7 @@ export const OPERATIONS = {
     access: "admin",
     fields: {
       node: NODE,
-      force: { type: "flag", optional: true, about: "the node is gone for good: go on with the copies that are left" },
+      force: { type: "flag", optional: true, about: "the node is gone for good: continue with the remaining copies" },
     },
   },
   setreplica: { kind: "topology", access: "admin", fields: { rf: { type: "integer", min: 1, max: REPLICAS_MAX } } },
@@ -258,7 +258,7 @@ export const OPERATIONS = {
   stepdown: { kind: "topology", access: "admin", fields: {} },
   /** `node_server --join`: a node asks to be added. Answered like `addnode`. */
   join: { kind: "peer", access: "admin", fields: { node: NODE, address: ADDRESS, weight: WEIGHT } },
-  /** From a standby to the leader, again and again. */
+  /** A standby polls the leader with this. */
   follow: {
     kind: "peer",
     access: "admin",
@@ -279,7 +279,7 @@ type NamesOf<Kind extends OperationKind> = {
   [Name in OperationName]: (typeof OPERATIONS)[Name]["kind"] extends Kind ? Name : never;
 }[OperationName];
 export type UpdateName = NamesOf<"update">;
-/** Operations on one key. They may travel together in one line. */
+/** Operations on one key. They may be batched in one line. */
 export type DataName = NamesOf<"update" | "read">;
 
 type FieldsOf<Name extends OperationName> = (typeof OPERATIONS)[Name]["fields"];
@@ -294,7 +294,7 @@ type FieldValues<Fields> = {
   >;
 };
 
-/** A request as it travels. */
+/** A request in wire format. */
 export type RequestOf<Name extends OperationName> = {
   [Op in Name]: { readonly id: number; readonly op: Op } & FieldValues<FieldsOf<Op>>;
 }[Name];
@@ -308,7 +308,7 @@ export const DATA_NAMES = OPERATION_NAMES.filter((op): op is DataName =>
   ["read", "update"].includes(OPERATIONS[op].kind),
 );
 
-/** Whether requests of this kind may share a line. */
+/** Whether requests of this kind may be batched in one line. */
 export function isShared(op: unknown): op is DataName | "atomic" {
   return op === "atomic" || (DATA_NAMES as readonly unknown[]).includes(op);
 }

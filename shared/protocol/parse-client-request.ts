@@ -1,4 +1,4 @@
-// Checks the requests that a coordinator gets. A line becomes a request, or a KvError that says
+// Parses and validates requests to a coordinator. A line becomes a request, or a KvError that says
 // what is wrong with it. operations.ts lists the fields of each operation.
 import { KvError } from "../errors.ts";
 import { ATOMIC_CHANGES_MAX, BATCH_OPS_MAX, DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX } from "../limits.ts";
@@ -14,7 +14,7 @@ import { parseFields, uuid, versions } from "./parse-node-request.ts";
 
 const INTEGER_TEXT = /^-?\d{1,19}$/;
 
-/** Checks a field that is there. Each throws KvError BAD_REQUEST or TOO_LARGE. */
+/** Validators for fields that are present. Each throws KvError BAD_REQUEST or TOO_LARGE. */
 const CHECKS: {
   readonly [Type in FieldSpec["type"]]: (fields: Fields, name: string, spec: FieldSpec, bytesMax: number) => unknown;
 } = {
@@ -24,7 +24,7 @@ const CHECKS: {
     (LEVELS as readonly unknown[]).includes(fields[name]) || field.malformed(name, `one of ${LEVELS.join(", ")}`),
   version: (fields, name) => {
     const text = field.text(fields, name, 64);
-    if (!parsePair(text)) throw new KvError("BAD_REQUEST", `${name}: "${text}" is no version; one looks like 3.1042`);
+    if (!parsePair(text)) throw new KvError("BAD_REQUEST", `${name}: "${text}" is not a version, such as 3.1042`);
   },
   text: (fields, name, { charsMax }) => field.text(fields, name, charsMax),
   flag: field.flag,
@@ -62,7 +62,7 @@ function changeOfKey(item: unknown, bytesMax: number): void {
     throw new KvError("BAD_REQUEST", "use only one of ttlMs, expiresAt");
 }
 
-/** Checking a request walks over this list. */
+/** The fields of each operation, precomputed as a list. */
 const FIELDS = Object.fromEntries(
   Object.entries(OPERATIONS).map(([op, { fields }]) => [op, Object.entries<FieldSpec>(fields)]),
 ) as unknown as Readonly<Record<OperationName, readonly (readonly [name: string, spec: FieldSpec])[]>>;
@@ -115,8 +115,8 @@ function batchOps(message: Fields, bytesMax: number): SharedRequest[] {
 }
 
 /**
- * An operation on keys. It is checked and not copied, because there are so many: it may hold
- * fields that nobody knows, and nobody looks at them.
+ * Validates an operation on keys in place, because this is the hot path. Unknown fields stay in the
+ * object and are ignored.
  */
 function parseData(message: Fields, bytesMax: number): SharedRequest {
   const { op } = message;
@@ -133,7 +133,7 @@ function parseChange(message: Fields, bytesMax: number): TopologyChange {
   return known(op, message, bytesMax) as unknown as TopologyChange;
 }
 
-/** A copy that holds the fields of the table and no others. */
+/** A validated copy with only the fields of the table. */
 function known(op: OperationName, message: Fields, bytesMax: number): Fields {
   check(op, message, bytesMax);
   const given = FIELDS[op].filter(([name]) => message[name] !== undefined && message[name] !== false);

@@ -1,4 +1,4 @@
-// Checks the requests that a storage node gets. A line becomes a NodeRequest, or a KvError that
+// Parses and validates requests to a storage node. A line becomes a NodeRequest, or a KvError that
 // says what is wrong with it.
 import { KvError } from "../errors.ts";
 import { type ClusterId, type Incarnation, isWireValue, type OwnerId, type Pair, type Stamp } from "../model/record.ts";
@@ -32,7 +32,7 @@ import {
   type WriteOp,
 } from "./node-messages.ts";
 
-/** Each throws KvError BAD_REQUEST or TOO_LARGE. Undefined: the field is absent, and may be. */
+/** Each throws KvError BAD_REQUEST or TOO_LARGE, and returns undefined for an absent option. */
 const READERS: {
   readonly [Name in keyof NodeFields]-?: (fields: Fields, name: string) => NodeFields[Name];
 } = {
@@ -122,7 +122,7 @@ export function parseNodeRequest(message: Fields): NodeRequest {
     };
   }
   if (isListed(op)) return { id, op, ...parseFields(NODE_REQUESTS[op], message) } as NodeRequest;
-  // A node refuses these with the leader's address, so that any node will do to begin with.
+  // A node redirects these to the leader, so that a client can start from any node.
   if (isOperation(op) || op === "plan") return { id, op: "misdirected", wanted: op };
   throw new KvError(
     "BAD_REQUEST",
@@ -201,8 +201,8 @@ function parseDataOp(item: unknown): DataOp {
   return { op, ...parseFields(SLOT_OPS[op as DataOpOf["op"]], fields) } as DataOpOf;
 }
 
-// Reads and writes are what a node does all day: their fields are checked in place, and the object
-// that came from JSON is the operation. It may hold fields that nobody knows; nobody looks at them.
+// Reads and writes are the hot path: they are validated in place, and the parsed JSON object is the
+// operation. Unknown fields stay in it and are ignored.
 
 function checkRead(fields: Fields): ReadOp {
   field.slot(fields["slot"], "slot");

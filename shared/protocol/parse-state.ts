@@ -1,5 +1,5 @@
-// Checks a cluster state that arrives as text. Nodes and voters keep that text, and later
-// coordinators rely on it. So a text that no leader can have made is refused.
+// Validates an encoded cluster state. Nodes and voters persist that text, and later coordinators
+// rely on it, so a state that no leader could have produced is refused.
 import { assertState, decodeState, type ClusterState } from "../model/cluster-state.ts";
 import { KvError } from "../errors.ts";
 import { SEED_MAX } from "../model/hash.ts";
@@ -10,7 +10,7 @@ import type { Fields } from "./fields.ts";
 /** Longest accepted state, as JSON text: 600 nodes and sixteen copies of 4096 slots. */
 const STATE_CHARS_MAX = 400 * 1024 + NODES_MAX * 400;
 
-/** The field `state`, as it came. @throws KvError BAD_REQUEST */
+/** Returns the field `state` unchanged. @throws KvError BAD_REQUEST */
 export function stateText(message: Fields): string {
   const text = field.text(message, "state", STATE_CHARS_MAX);
   try {

@@ -1,7 +1,7 @@
-// What the holder of a token may do. There are two roles: `admin` may do everything, `read` may
-// only look. The processes of a cluster are admins. net/auth.ts knows which token has which role.
+// Authorization. There are two roles: `admin` may do everything, and `read` is read-only. The
+// cluster's own processes are admins. net/auth.ts maps tokens to roles.
 //
-// Reading has to be allowed explicitly, so a new message is for admins only.
+// Reads are on an allowlist, so a new message is for admins only by default.
 
 import { ROW_FIELDS } from "./compact.ts";
 import { OPERATION_NAMES, OPERATIONS } from "./operations.ts";

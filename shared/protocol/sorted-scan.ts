@@ -1,5 +1,5 @@
-// What a scan can ask for if its keys are in order. Clients and leaders both check it: a client
-// before it sends anything, and a leader because not every client is ours.
+// Validates the range and order options of a scan. A client checks them before sending, and the
+// leader checks again because not every client is ours.
 import { KvError } from "../errors.ts";
 import { firstPartOf } from "../model/hash.ts";
 import { KEY_BYTES_MAX } from "../limits.ts";
@@ -24,7 +24,7 @@ export function checkIsSorted(asked: Asked, answer: { readonly sorted?: true | u
     throw new KvError("UNSUPPORTED_PROTOCOL", "the leader runs an older version, which does not sort keys: upgrade it");
 }
 
-/** @param prefix The whole one, as the cluster knows it. @throws KvError BAD_REQUEST */
+/** @param prefix The full prefix, as the cluster sees it. @throws KvError BAD_REQUEST */
 export function checkSortedScan(asked: Asked, prefix: string): void {
   if (!needsOrder(asked)) return;
   const { from, to } = asked;

@@ -1,11 +1,11 @@
-// The version of the protocol. Each side says in its `hello` which versions it speaks, from and to.
-// They use the highest one that both have.
+// Protocol version negotiation. Each side's `hello` has the range of versions that it speaks, and
+// they use the highest common one.
 //
-//   1   without expiry
-//   2   values can expire. Compact lines (compact.ts) have a field for it
+// - 1: no expiry
+// - 2: values can expire, and compact lines (compact.ts) have a field for it
 //
-// A coordinator or node of version 1 would lose the expiry of values, so it is refused. A client of
-// version 1 may connect. It gets no compact lines, and ignores the expiry in other answers.
+// A coordinator or node of version 1 would lose expiries, so it is refused. A client of version 1
+// may connect. It gets no compact lines, and ignores the expiry in other answers.
 
 import { KvError } from "../errors.ts";
 

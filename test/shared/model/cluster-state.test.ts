@@ -52,7 +52,7 @@ test("malformed text and states of newer programs are refused", () => {
   );
 });
 
-test("programs that do not know zones or keys in two parts refuse a state with them", () => {
+test("programs without zones or partition keys refuse a state with them", () => {
   const formatOf = (state: ClusterState) => JSON.parse(encodeState(state)).format;
   const state = stateOf(1);
   expect(formatOf(state)).toBe(2);

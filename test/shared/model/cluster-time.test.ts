@@ -15,7 +15,7 @@ type WallClocks = Readonly<Record<string, number>>;
 /** What the leader's own wall clock shows. */
 let wallTime = 0;
 
-/** A new leader that has heard these wall clocks at time 0. */
+/** A new leader that has received these wall clocks at time 0. */
 function leaderWith(clocks: WallClocks): LeaderTime {
   wallTime = 0;
   const leader = new LeaderTime(EPOCH, 0, () => wallTime);
@@ -39,7 +39,7 @@ const moved = (leader: LeaderTime, now: number): number => Math.round(leader.at(
 const ALL = { A: 12 * HOUR, B: 12 * HOUR, C: 12 * HOUR };
 
 describe("a leader's time", () => {
-  test("comes from a node that has heard the last leader, whatever the wall clocks show", () => {
+  test("comes from a node that followed the last leader, whatever the wall clocks show", () => {
     const leader = leaderWith({ A: 4 * HOUR });
     leader.heard("B", { time: 5 * HOUR, wallTime: 9 * HOUR }, 0, CLOCKS);
     expect(leader.at(0)).toBe(5 * HOUR);
@@ -113,7 +113,7 @@ describe("a leader's time", () => {
   test("is unknown after a sleep, until a majority has said how long it was", () => {
     const leader = leaderWith(ALL);
     run(leader, 200, 1_000, ALL);
-    // The monotonic clock stood still.
+    // The monotonic clock was paused.
     wallTime += HOUR;
     expect(leader.sign(1_050)).toEqual({});
     leader.heard("A", { wallTime: 13 * HOUR + 1_050 }, 1_050, CLOCKS);
@@ -144,7 +144,7 @@ describe("a new leader", () => {
     expect(leader.sign(0)).toEqual({ time: 20 * HOUR, timeStep: [5, 2] });
   });
 
-  test("raises its number if it hears too late of a step", () => {
+  test("raises its number if it learns of a step too late", () => {
     const leader = new LeaderTime(EPOCH, 0, () => wallTime);
     for (const node of ["A", "B"]) leader.heard(node, { time: 12 * HOUR, wallTime: 0 }, 0, CLOCKS);
     leader.heard("C", { time: 20 * HOUR, timeStep: [5, 1], wallTime: 0 }, 0, CLOCKS);

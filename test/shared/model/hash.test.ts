@@ -52,7 +52,7 @@ test.each([
   expect(entryDigest(key, [epoch, n])).toEqual([hash32(text, 0x48_4f_4c_44), hash32(text, 0x46_41_53_54)]);
 });
 
-describe("keys in two parts", () => {
+describe("partition keys", () => {
   const SEED = SORTED_SEEDS + 7;
 
   test.each([
@@ -65,11 +65,11 @@ describe("keys in two parts", () => {
     ["orders:ann", undefined],
     ["~", undefined],
     ["", undefined],
-  ])("the first part of %j is %j", (text, expected) => {
+  ])("the partition key of %j is %j", (text, expected) => {
     expect(firstPartOf(text)).toBe(expected);
   });
 
-  test("are in the slot of their first part, unless the cluster is older", () => {
+  test("a key is in the slot of its partition key, unless the cluster is older", () => {
     const keys = Array.from({ length: 100 }, (_, number) => `orders:ann~${number}`);
     expect(new Set(keys.map((key) => slotOf(key, SEED)))).toEqual(new Set([slotOf("orders:ann", SEED)]));
     expect(new Set(keys.map((key) => slotOf(key, 7))).size).toBeGreaterThan(90);
@@ -81,7 +81,7 @@ describe("keys in two parts", () => {
     expect(slotOf("~db1:list~1", SEED)).toBe(slotOf("~db1:list~2", SEED));
   });
 
-  test("all others are where an older client looks for them", () => {
+  test("keys without one stay in the slot that an older client computes", () => {
     for (const key of ["apple", "~db1:apple", "https://host/~ann/"]) expect(slotOf(key, SEED)).toBe(slotOf(key, 7));
   });
 });

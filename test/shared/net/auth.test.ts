@@ -1,4 +1,4 @@
-// Who can use a port that requires a token, and for what.
+// Authentication and authorization on a port that requires a token.
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { afterEach, describe, expect, test } from "vitest";
@@ -72,7 +72,7 @@ describe("without a valid token", () => {
     ["an object", hello({ toString: ADMIN })],
     ["a number", hello(17)],
     ["the token in another request than hello", { id: 1, op: "status", token: ADMIN }],
-  ])("%s gets UNAUTHORIZED, nothing is carried out, and the connection closes", async (_name, first) => {
+  ])("%s gets UNAUTHORIZED, nothing is executed, and the connection closes", async (_name, first) => {
     const port = await guarded();
     const answers = await say(port, first, { id: 2, op: "put", key: "a", value: "b" });
     expect(answers).toEqual([

@@ -1,5 +1,5 @@
-// Which connections have to wait when memory is short, and which are closed. Most tests have fake
-// connections, and the last one has a real one.
+// Backpressure: which connections are paused when memory is short, and which are closed. Most tests
+// have fake connections, and the last one has a real one.
 import { expect, test } from "vitest";
 import { Backpressure, type PausableConnection } from "../../../shared/net/backpressure.ts";
 import { rawClient, recorderOf, testServer, until } from "./loopback.ts";
@@ -41,7 +41,7 @@ const connections = (count: number): FakeConnection[] =>
   Array.from({ length: count }, (_, index) => new FakeConnection(`client ${index}`));
 const states = (all: readonly FakeConnection[]): string => all.map(({ state }) => state).join(" ");
 
-test("if too many large requests arrive, the later ones wait, and go on in order", () => {
+test("if too many large requests arrive, the later ones wait, and resume in order", () => {
   const { rules, reports } = fixture();
   const all = connections(4);
   for (const connection of all) rules.received(connection, 100 * KB, false);

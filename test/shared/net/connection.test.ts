@@ -72,7 +72,7 @@ describe("receiving", () => {
     expect(client.text()).toContain("longer than the limit of 1024 bytes");
   });
 
-  test("if the first line is not a JSON object, the server closes the connection and carries out nothing", async () => {
+  test("if the first line is not a JSON object, the server closes the connection and executes nothing", async () => {
     await using server = await testServer({ requireObjectFirst: true });
     const post = `POST / HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: text/plain\r\n\r\n{"id":1,"op":"put"}\n`;
     for (const [index, first] of [post, "[]\n", "null\n", '{"cut\n', "\r\n7\n", "\xff\n"].entries()) {

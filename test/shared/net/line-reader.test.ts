@@ -236,7 +236,7 @@ describe.each([
   });
 });
 
-describe("bytes behind lines", () => {
+describe("trailing payloads", () => {
   const bytes = Buffer.from('\n{"id":9}\n\xff{"bytesBehind":5}\n', "latin1");
   const chunk = Buffer.concat([
     Buffer.from(`{"id":1}\n{"id":2,"bytesBehind":${bytes.length}}\n`),

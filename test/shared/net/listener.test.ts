@@ -35,7 +35,7 @@ describe("listening", () => {
     expect(server.recorders).toHaveLength(2);
 
     first.socket.destroy();
-    await until(() => server.listener.connections.size === 1, "room for another");
+    await until(() => server.listener.connections.size === 1, "capacity for another");
     const fourth = await rawClient(server);
     fourth.socket.write('{"id":4}\n');
     await until(() => fourth.text() === '{"id":4,"status":"ok"}\n', "the fourth connection to be served");

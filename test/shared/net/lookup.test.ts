@@ -1,9 +1,9 @@
-// No DNS server is asked here: the tests answer every lookup themselves.
+// The tests answer every lookup themselves, without a DNS server.
 import dns, { type LookupAddress } from "node:dns";
 import { promisify } from "node:util";
 import { afterEach, expect, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
-import { rememberingLookup } from "../../../shared/net/lookup.ts";
+import { cachingLookup } from "../../../shared/net/lookup.ts";
 import { fullNames } from "../../../shared/net/name-server.ts";
 import { FakeServer } from "../client/fake-server.ts";
 
@@ -20,7 +20,7 @@ function lookupWith(answers: (() => Promise<LookupAddress[]>)[], nameServer = ()
     asked.push(name);
     return answers.shift()?.() ?? never;
   };
-  const lookup = rememberingLookup({ system, nameServer });
+  const lookup = cachingLookup({ system, nameServer });
   const find = (name: string) => promisify(lookup)(name, { all: true });
   return { asked, find };
 }

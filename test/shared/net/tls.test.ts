@@ -33,7 +33,7 @@ interface Port {
   readonly address: string;
   readonly port: number;
   readonly listener: Listener;
-  /** Requests that were carried out. */
+  /** Requests that were executed. */
   readonly passed: unknown[];
 }
 
@@ -100,7 +100,7 @@ describe("a port with TLS", () => {
     expect(passed).toEqual(["hello", "status", "hello", "probe"]);
   });
 
-  test("closes a connection without TLS, carries out nothing, and serves the next client", async () => {
+  test("closes a connection without TLS, executes nothing, and serves the next client", async () => {
     const { address, port, passed } = await portWith({ tls: material });
     const socket = connectPlain(port, "127.0.0.1");
     let text = "";

@@ -25,7 +25,7 @@ function allocatedOld(prepare: string): number {
   // V8 starts to allocate in the old generation once the young one has its full size: here 1 MB.
   const flags = ["--allow-natives-syntax", "--max-semi-space-size=1", "--input-type=module"];
   const { stdout, stderr } = spawnSync(process.execPath, [...flags, "-e", script], { encoding: "utf8" });
-  expect(stderr).toBe(""); // V8 reports a flag that it does not know here, and goes on
+  expect(stderr).toBe(""); // V8 reports a flag that it does not know here, and continues
   return Number(stdout);
 }
 

@@ -78,7 +78,7 @@ describe("a log line", () => {
   });
 });
 
-test("a crash is in the log file with its reason, although nobody may see standard error", () => {
+test("a crash is in the log file with its reason, in case standard error is discarded", () => {
   openLog({ name: "runtime", file });
   const crashed = process.listeners("uncaughtExceptionMonitor").at(-1);
   crashed?.(new Error("a rule was broken"), "uncaughtException");
