@@ -20,7 +20,7 @@ export interface NodeConfig extends Flags {
   readonly dataDirectory: string;
 }
 
-/** Tokens and certificates, and what is left out if it was not given. */
+/** An optional field is absent if its flag was not given. */
 interface Flags extends SecurityFlags {
   /** Interface to listen on. */
   readonly host: string;
@@ -34,7 +34,7 @@ interface Flags extends SecurityFlags {
   readonly id?: NodeId | undefined;
   /** Share of the data compared with other nodes, 1 to 100. The default is 1. */
   readonly weight?: number;
-  /** Where this node stands, if that was given. */
+  /** The node's failure domain, such as a data centre or a rack. */
   readonly zone?: string | undefined;
   /** Nodes or coordinators that can add this node to their cluster, as `host:port`. */
   readonly join?: readonly string[];
@@ -42,7 +42,7 @@ interface Flags extends SecurityFlags {
   readonly restored?: boolean;
   /** The data is a copy, and now belongs to this cluster. Absent: it is no copy. */
   readonly newClusterId?: ClusterId;
-  /** The data is an old copy, and there is no better one: go on with it. */
+  /** The data is stale, and no newer copy exists: use it anyway. */
   readonly acceptOldData?: boolean;
   /** Absent: log to standard error. */
   readonly logFile?: string;
@@ -93,7 +93,7 @@ function buildCommand(): Command {
     )
     .option(
       "--zone <name>",
-      "data centre, rack or room of this node: copies of a key are in different zones (default: none)",
+      "failure domain of this node, such as a rack: copies of a key are in different zones (default: none)",
       parseZone,
     )
     .option(
@@ -103,7 +103,7 @@ function buildCommand(): Command {
     )
     .option("--restored", "the data comes from a backup: move it aside and copy everything from the other replicas")
     .addOption(
-      new Option("--accept-old-data", "the data is an old copy, but newer data is lost: go on with it").conflicts(
+      new Option("--accept-old-data", "the data is an old copy, but newer data is lost: use it anyway").conflicts(
         "restored",
       ),
     )

@@ -36,7 +36,7 @@ export interface HttpOptions {
   readonly advertise?: Address;
   readonly dataDirectory: string;
   readonly security: Security;
-  /** Told of clients without a valid token, but not of each. */
+  /** Logs failed authentication, rate-limited. */
   readonly log: (text: string) => void;
 }
 
@@ -149,8 +149,8 @@ const PAGES: Readonly<Record<string, (sources: Sources, url: string) => Promise<
 };
 
 /**
- * During an update, the next node may stop once this one is ready. Until the leader has reached
- * this one, perhaps at a new address, that would leave keys without a quorum.
+ * During a rolling update, the next node may stop once this one is ready. If the leader has not
+ * reached this one yet, perhaps at a new address, that would leave keys without a quorum.
  * @throws KvError if the node is not ready
  */
 function readiness({ node, tlsFiles }: Sources, url: string): Page {

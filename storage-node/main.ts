@@ -6,7 +6,7 @@
 // exits with status 1. SIGTERM and SIGINT stop it after it has answered the requests that it has
 // accepted. A second signal stops it at once, which loses nothing that was acknowledged.
 //
-// If the leader finds that the data is an old copy, the node goes on as if it had been started with
+// If the leader finds that the data is a stale copy, the node restarts as if it had been given
 // `--restored`.
 //
 // `./runtime up` starts nodes with `--with-parent`. They stop when their standard input ends. That
@@ -30,7 +30,7 @@ import { NodeServer } from "./server.ts";
 
 /**
  * @param argv Arguments without the program's name.
- * @returns when the node is ready. The process goes on.
+ * @returns when the node is ready. The process keeps running.
  */
 export async function main(argv: string[]): Promise<void> {
   tuneGarbageCollection();
@@ -72,7 +72,7 @@ async function run(config: NodeConfig, running: Running): Promise<void> {
   const startEmpty = async (leader: string): Promise<void> => {
     if (ending.signal.aborted || restarting.signal.aborted) return;
     restarting.abort();
-    log.error("the data of this node is an old copy: other nodes have heard of newer writes on it");
+    log.error("the data of this node is an old copy: other nodes have recorded newer writes on it");
     const { address, id: stored } = server;
     await (await http)?.close();
     await server.stop();
@@ -106,13 +106,15 @@ async function run(config: NodeConfig, running: Running): Promise<void> {
   });
 }
 
-/** N11: from now on, the log counts as longer than any that others have heard of. */
+/** N11: moves the log position beyond any that other nodes have recorded. */
 async function acceptOldData(directory: string, log: Logger): Promise<void> {
   const events = { durable: (): void => {}, failed: (error: Error): void => log.fatal(error) };
   const engine = await openDiskEngine({ directory, events });
   engine.append([{ type: "accept old data" }]);
   await engine.close();
-  log.warn("going on with old data: writes that were confirmed later are lost. Leave --accept-old-data out next time");
+  log.warn(
+    "continuing with old data: writes that were confirmed later are lost. Leave --accept-old-data out next time",
+  );
 }
 
 /**

@@ -1,6 +1,5 @@
-// The metrics of a storage node, as Prometheus text. They are put together for each request.
-//
-// `DelayMonitor` measures how long the process and its disk have kept requests waiting.
+// The Prometheus metrics of a storage node, collected on each scrape, and `DelayMonitor`, which
+// measures stalls of the event loop and the disk.
 
 import { stat } from "node:fs/promises";
 import path from "node:path";
@@ -83,14 +82,13 @@ async function diskFamilies(directory: string): Promise<Family[]> {
   return measured.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
 }
 
-// Remembers the longest delays of the last ten seconds: how long the event loop stood still, and
-// how long writes to the disk took. Answers to `ping` and `stats` contain both, so that a slow node
-// can be told from a slow network. Long delays are also logged, at most once a minute.
+// Tracks the longest event loop stall and the slowest disk write of the last ten seconds. Answers
+// to `ping` and `stats` have both, to distinguish a slow node from a slow network. Long delays are
+// also logged, at most once a minute.
 
 const RESOLUTION_MS = 50;
-const LOOK_MS = 1_000;
-/** Seconds that are remembered. */
-const LOOKS_KEPT = 10;
+const SAMPLE_MS = 1_000;
+const SAMPLES_KEPT = 10;
 const LOG_PAUSE_MS = 60_000;
 
 export class DelayMonitor {
@@ -107,7 +105,7 @@ export class DelayMonitor {
     this.#disk = disk;
     this.#log = log;
     this.#loop.enable();
-    this.#timer = setInterval(() => this.#look(performance.now()), LOOK_MS).unref();
+    this.#timer = setInterval(() => this.#sample(performance.now()), SAMPLE_MS).unref();
   }
 
   /** In milliseconds, rounded to one decimal. */
@@ -122,20 +120,19 @@ export class DelayMonitor {
     this.#loop.disable();
   }
 
-  #look(now: number): void {
+  #sample(now: number): void {
     const eventLoopDelayMs = Math.max(0, this.#loop.max / 1e6 - RESOLUTION_MS);
     this.#loop.reset();
     const { longestMs, averageMs } = this.#disk.takeRecent(now);
     // The first second does not count: the process is still loading code.
     if (this.#isStarting) return void (this.#isStarting = false);
-    // If the whole process stood still, a write that was running looks slow, too. Then use the
-    // average of the writes. The write may end a second later, so look at the previous second as
-    // well.
-    const stoodStillMs = Math.max(eventLoopDelayMs, this.#seconds.at(-1)?.eventLoopDelayMs ?? 0);
-    const diskDelayMs = longestMs > 2 * stoodStillMs ? longestMs : averageMs;
+    // If the whole process was paused, a running write seems slow too, so use the average of the
+    // writes instead. That write may end a second later, so check the previous sample as well.
+    const stalledMs = Math.max(eventLoopDelayMs, this.#seconds.at(-1)?.eventLoopDelayMs ?? 0);
+    const diskDelayMs = longestMs > 2 * stalledMs ? longestMs : averageMs;
     const second = { eventLoopDelayMs, diskDelayMs };
     this.#seconds.push(second);
-    if (this.#seconds.length > LOOKS_KEPT) this.#seconds.shift();
+    if (this.#seconds.length > SAMPLES_KEPT) this.#seconds.shift();
     const slowness = slownessText(second, STALLED);
     if (slowness === undefined || now - this.#loggedAt < LOG_PAUSE_MS) return;
     this.#loggedAt = now;

@@ -1,9 +1,9 @@
-// Connects the core of a storage node (core/node.ts) with the world. Requests from sockets and
-// durable positions from the engine go in as events. The effects that come out are carried out in
+// The storage node's TCP server, which connects the pure core (core/node.ts) to sockets and the
+// engine. Requests and durable positions go in as events, and the resulting effects are executed in
 // order.
 //
-// To stop, the server refuses new requests, answers those that it has accepted (within 5 s), and
-// then closes the sockets and the engine.
+// A graceful shutdown refuses new requests, drains accepted ones for up to 5 s, and then closes the
+// sockets and the engine.
 
 import { unreachable } from "../shared/assert.ts";
 import { errorAnswer, KvError } from "../shared/errors.ts";
@@ -29,15 +29,13 @@ interface NodeServerOptions {
   /** 0 for any free port. */
   readonly port: number;
   readonly dataDirectory: string;
-  /** Where this node stands. */
+  /** The node's failure domain. */
   readonly zone?: string | undefined;
-  /** Who may connect, and how this node identifies itself to others. By default, everybody may. */
+  /** Tokens and TLS, for incoming and outgoing connections. Default: none. */
   readonly security?: Security;
   /** Messages for the operator. */
   readonly log: (message: string) => void;
-  /**
-   * N11: the data is an old copy. Start again with an empty directory, and join at this address.
-   */
+  /** N11: the data is stale. Restart with an empty directory, and join at this address. */
   readonly startEmpty?: (leader: string) => void;
   /** N10: must end the process. */
   readonly failed: (error: Error) => void;
@@ -46,7 +44,7 @@ interface NodeServerOptions {
 /** Several times more than all coordinators, nodes and clients of a large cluster need. */
 const CONNECTIONS_MAX = 4_096;
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
-/** Calls to other nodes at the same time. Further ones fail at once. */
+/** Concurrent calls to other nodes. Further ones fail immediately. */
 const CALLS_MAX = 64;
 const CALL_TIMEOUT_MS = 5_000;
 const DRAIN_MS_MAX = 5_000;
@@ -121,12 +119,11 @@ export class NodeServer {
     return this.#node.identity.incarnation;
   }
 
-  /** Where clients reach the leader, if this node has heard of one. */
+  /** The leader's client address, if known. */
   get leader(): string | undefined {
     return this.#node.leader;
   }
 
-  /** What the engine has done to its disk. */
   get counters(): EngineCounters {
     return this.#engine.counters;
   }
@@ -141,21 +138,17 @@ export class NodeServer {
     return this.status();
   }
 
-  /** For operators. */
   status(): Readonly<Record<string, unknown>> {
     return this.#node.status();
   }
 
-  /**
-   * Sends the answers that were waiting for the disk now, not only when the event loop next polls
-   * the sockets.
-   */
+  /** Flushes the answers that were waiting for the disk, without waiting for the next turn. */
   #durable(position: number): void {
     this.handle({ type: "durable", position });
     for (const connection of this.#connections.values()) connection.flush();
   }
 
-  /** Passes an event to the core and carries out what it returns. */
+  /** Passes an event to the core and executes its effects. */
   handle(event: NodeEvent): void {
     this.#perform(this.#node.handle(event, monotonicMs()));
   }
@@ -213,7 +206,7 @@ export class NodeServer {
   #perform(effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.type === "answer") this.#connections.get(effect.peer)?.send(effect.message);
-      else if (effect.type === "call") void this.#call(effect); // never rejects, except for a bug, which ends the process
+      else if (effect.type === "call") void this.#call(effect); // only a bug rejects, and crashes
       else if (effect.type === "fault") this.#log(effect.text);
       else if (effect.type === "startEmpty") this.#startEmpty?.(effect.leader);
       else unreachable(effect);
@@ -223,7 +216,7 @@ export class NodeServer {
 
   async #call({ call, address, request }: Extract<NodeEffect, { type: "call" }>): Promise<void> {
     if (this.#calls >= CALLS_MAX) {
-      queueMicrotask(() => this.handle({ type: "answer", call, answer: null })); // not before the other effects were carried out
+      queueMicrotask(() => this.handle({ type: "answer", call, answer: null })); // after the other effects
       return;
     }
     this.#calls++;
@@ -250,23 +243,23 @@ export class NodeServer {
 }
 
 /**
- * Clients read single keys from a node directly, and values may be large. So their requests are
- * answered one by one, and only as fast as they read the answers. Coordinators have no such limit.
- * They are recognised by their first request that a client would not send.
+ * Backpressure for clients' direct reads, whose values may be large: requests are handled one by
+ * one, and only as fast as the client reads the answers. Coordinators are exempt. They are
+ * recognised by their first request that a client would not send.
  */
 class ClientReads {
   readonly #connection: NdjsonConnection;
   readonly #handle: (lines: readonly Record<string, unknown>[]) => void;
   #isClient = true;
-  #isBehind = false;
+  #isBacklogged = false;
   #waiting: Record<string, unknown>[] = [];
 
   constructor(connection: NdjsonConnection, handle: (lines: readonly Record<string, unknown>[]) => void) {
     this.#connection = connection;
     this.#handle = handle;
-    connection.onBacklog = (isBehind) => {
-      this.#isBehind = isBehind;
-      if (!isBehind) this.take([]);
+    connection.onBacklog = (isBacklogged) => {
+      this.#isBacklogged = isBacklogged;
+      if (!isBacklogged) this.take([]);
     };
   }
 
@@ -278,7 +271,7 @@ class ClientReads {
     if (!this.#isClient && this.#waiting.length === 0) return this.#handle(lines);
     const waiting = [...this.#waiting, ...lines];
     let taken = 0;
-    while (taken < waiting.length && !this.#isBehind) this.#handle([waiting[taken++] as Record<string, unknown>]);
+    while (taken < waiting.length && !this.#isBacklogged) this.#handle([waiting[taken++] as Record<string, unknown>]);
     this.#waiting = waiting.slice(taken);
   }
 }

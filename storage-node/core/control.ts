@@ -1,7 +1,7 @@
-// The control state as the node uses it: fence, votes, and roles of slots. It changes at once,
-// while the same change is still on its way to the disk. So each change remembers its position in
-// the log, and an answer that depends on it waits until that position is durable. Otherwise a power
-// cut could take back what the node has already said (N2, N3).
+// The node's view of its control state: fence, votes, and slot roles. A change applies in memory
+// immediately, before it is durable. So each change records its position in the write-ahead log,
+// and an answer that depends on it waits until that position is durable. Otherwise a power cut
+// could undo what the node has already answered (N2, N3).
 
 import { assert, unreachable } from "../../shared/assert.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -18,12 +18,12 @@ export class Control {
   #appended = 0;
   #fenceDurableAt = 0;
   #voteDurableAt = 0;
-  /** How far the log is at least, without notes about other logs. */
+  /** High-water mark of the log position, not counting records about other logs. */
   #position: number;
   #identityDurableAt = 0;
   readonly #slotDurableAt = new Float64Array(SLOTS);
   #slotsDurableAt = 0;
-  // What every operation needs is in flat arrays. Reading it from the slot objects is slower.
+  // The hot path uses flat arrays, which are faster to read than the slot objects.
   /** For each slot: epoch and number of the lowest stamp that it accepts. */
   readonly #minStamps = new Float64Array(2 * SLOTS);
   /** 1 if this node is a member of the slot. */
@@ -45,7 +45,7 @@ export class Control {
     return this.#durable;
   }
 
-  /** The position behind the last appended record. */
+  /** The position after the last appended record. */
   get appended(): number {
     return this.#appended;
   }
@@ -107,18 +107,19 @@ export class Control {
     }
   }
 
-  /** N11: how far the log of this directory has got on disk. */
+  /** N11: the durable log position of this directory. */
   get log(): LogPosition {
-    // The offset already counts notes that are not durable yet, but the position must not go back.
+    // The offset already counts records that are not durable yet, but the position must not go
+    // back.
     this.#position = Math.max(this.#position, this.#engine.position + this.state.positionOffset);
     return [this.state.identity.incarnation, this.#position];
   }
 
-  /** N11: remembers how far other logs have got. */
-  hear(positions: readonly LogPosition[]): void {
+  /** N11: persists the log positions of other directories. */
+  recordPositions(positions: readonly LogPosition[]): void {
     const others = positions.filter(([log]) => log !== this.state.identity.incarnation);
-    const news = higherPositions(this.state.heard, others);
-    if (news.length > 0) this.append([{ type: "heard", positions: news }]);
+    const higher = higherPositions(this.state.heard, others);
+    if (higher.length > 0) this.append([{ type: "heard", positions: higher }]);
   }
 
   /** N2. Returns the log position at which the fence is durable. */
@@ -162,10 +163,7 @@ export class Control {
     return this.#members[slot] === 1;
   }
 
-  /**
-   * N6: the lowest stamp that the slot accepts. That is its own stamp, or (fence, 0) if that is
-   * higher.
-   */
+  /** N6: the lowest stamp that the slot accepts: its own, or (fence, 0) if that is higher. */
   minStamp(slot: number): Stamp {
     return [this.#minStamps[2 * slot] ?? 0, this.#minStamps[2 * slot + 1] ?? 0];
   }

@@ -1,4 +1,4 @@
-// How a node and a cluster get to know each other. `hello` asks a node who it is. `init` makes it
+// The handshake between a node and a cluster. `hello` returns the node's identity. `init` makes it
 // the first node of a new cluster (C0). `adopt` adds it to an existing one.
 
 import { KvError } from "../../shared/errors.ts";
@@ -8,8 +8,8 @@ import type { Control } from "./control.ts";
 import type { PendingAnswer, Voter } from "./voter.ts";
 
 /**
- * A leader also says where clients reach it, and how far this log was. A node with an old copy of
- * its data does not count as greeted, so it serves no reads (N7, N11).
+ * A leader's hello also has its client address, and the last recorded position of this log. A node
+ * with stale data does not count as greeted, so it serves no reads (N7, N11).
  */
 export function hello(
   line: HelloRequest,
@@ -53,10 +53,7 @@ export function init(line: NodeRequestOf<"init">, control: Control): PendingAnsw
   return { body: { status: "ok", incarnation: identity.incarnation }, durableAt: control.appended };
 }
 
-/**
- * Accepted by a new node, and by one that was removed from the cluster and holds no data any
- * more.
- */
+/** Accepted by a new node, and by one that was removed from the cluster and holds no data. */
 export function adopt(line: NodeRequestOf<"adopt">, control: Control): PendingAnswer {
   const { identity, slots } = control.state;
   const { cluster, node: id, seed } = line;
@@ -75,7 +72,7 @@ export function adopt(line: NodeRequestOf<"adopt">, control: Control): PendingAn
 }
 
 /**
- * N11: agrees that the data of this node is an old copy.
+ * N11: confirms that this node's data is a stale copy.
  * @throws KvError WRONG_NODE if it is not, FENCED
  */
 export function startEmpty(line: NodeRequestOf<"startempty">, control: Control): void {

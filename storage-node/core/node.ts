@@ -1,4 +1,4 @@
-// Everything that a storage node decides. Requests go in, answers come out:
+// The storage node's state machine, which handles every request. Events go in, effects come out:
 //
 //   const effects = node.handle({ type: "lines", peer, lines }, now);
 //
@@ -37,15 +37,15 @@ import { Control } from "./control.ts";
 import { adopt, hello, init, startEmpty } from "./handshake.ts";
 import { readResult, WaitPosition, notOwner, OK, refuse, Registers } from "./registers.ts";
 import { BatchOperations } from "./slots.ts";
-import { type BytesBehind, lend } from "../../shared/protocol/trailing-payload.ts";
+import { type BytesBehind, borrowBuffer } from "../../shared/protocol/trailing-payload.ts";
 import { RawValue } from "../../shared/model/record.ts";
 import { copyOf, pullable, pullRequest } from "./transfer.ts";
 import { Voter, type PendingAnswer } from "./voter.ts";
 
-/** Clients that ask for it get values of this size and more as bytes behind the line. */
+/** With `raw`, values of at least this size are sent as a trailing payload. */
 const RAW_BYTES_MIN = 16 * 1024;
 
-/** Number of a connection. */
+/** Identifies a connection. */
 export type PeerNumber = number;
 
 export type NodeEvent =
@@ -59,11 +59,9 @@ export type NodeEvent =
 
 export type NodeEffect =
   | { readonly type: "answer"; readonly peer: PeerNumber; readonly message: object }
-  /** Ask another node. Its answer comes back as an event. */
+  /** Send a request to another node. Its answer comes back as an event. */
   | { readonly type: "call"; readonly call: number; readonly address: string; readonly request: object }
-  /**
-   * N11: move the data aside, start with an empty directory, and join the cluster of this leader.
-   */
+  /** N11: move the data aside, start with an empty directory, and join this leader's cluster. */
   | { readonly type: "startEmpty"; readonly leader: string }
   /** For the log: the parser failed on a request, which was refused. */
   | { readonly type: "fault"; readonly text: string };
@@ -87,7 +85,7 @@ interface Pull {
 }
 
 export class StorageNode {
-  /** Where it stands, if that is known. The leader hears it when it greets the node. */
+  /** Its failure domain, if configured. Reported to the leader in the answer to `hello`. */
   zone: string | undefined;
   /** Its TLS certificate, for `stats`. */
   certificate: () => CertificateReport | undefined = () => undefined;
@@ -100,11 +98,11 @@ export class StorageNode {
   readonly #delays: (() => NodeDelays) | undefined;
   #now = 0;
   #effects: NodeEffect[] = [];
-  /** Both queues are in the order of `durableAt`. */
+  /** Both queues are sorted by `durableAt`. */
   #parked: ParkedRequest[] = [];
   #waiting: WaitingAnswer[] = [];
   readonly #pulls = new Map<number, Pull>();
-  /** The leader asked us whether we can reach another node, and we wait for that node. */
+  /** Indirect probes for the leader that are waiting for the other node's answer. */
   readonly #probes = new Map<number, { readonly peer: PeerNumber; readonly id: number }>();
   #calls = 0;
   /** Values that were sent to clients. */
@@ -113,9 +111,8 @@ export class StorageNode {
 
   /**
    * @param wallClock Milliseconds since 1970.
-   * @param disabledRules For the simulator only: rules to break on purpose, to see whether it
-   *   notices.
-   * @param delays What kept requests waiting lately, for `ping` and `stats`.
+   * @param disabledRules For the simulator's mutation check: rules to break on purpose.
+   * @param delays Recent stalls, for `ping` and `stats`.
    */
   constructor(
     engine: Engine,
@@ -134,7 +131,7 @@ export class StorageNode {
 
   /**
    * @param now Milliseconds of a monotonic clock.
-   * @returns what to do, in this order
+   * @returns the effects to execute, in order
    */
   handle(event: NodeEvent, now = this.#now): NodeEffect[] {
     this.#now = now;
@@ -159,7 +156,7 @@ export class StorageNode {
     return effects;
   }
 
-  /** From now on, new requests are refused. Requests that were accepted are answered. */
+  /** Refuses new requests from now on. Accepted ones are still answered. */
   drain(): void {
     this.#draining = true;
   }
@@ -173,15 +170,12 @@ export class StorageNode {
     return this.#control.state.identity;
   }
 
-  /** Where clients reach the leader, if this node has heard of one. */
+  /** The leader's client address, if known. */
   get leader(): string | undefined {
     return this.#voter.leaderHint().leader;
   }
 
-  /**
-   * For `stats`, metrics and the HTTP status page. The totals are too high by up to `uncounted`
-   * keys.
-   */
+  /** For `stats`, metrics and the status page. The totals may be too high by `uncounted` keys. */
   status(): Readonly<Record<string, unknown>> {
     const { identity, fence, slots } = this.#control.state;
     const totals = { keys: 0, tombstones: 0, bytes: 0, slots: 0 };
@@ -347,7 +341,7 @@ export class StorageNode {
       if (fenceUntil > this.#control.durable && !disabledRules.has("N3")) return this.#park(peer, line);
       this.#control.checkFence(line.epoch);
     }
-    // So this node never tells a client that a key lives longer than its writer asked for.
+    // Batches carry the time too, so this node never reports a longer TTL than the writer set.
     this.#time.heard(line, this.#now);
     const stampsUntil = this.#operations.raiseStamps(line.ops);
     if (stampsUntil > this.#control.durable && !disabledRules.has("N3")) return this.#park(peer, line);
@@ -409,7 +403,7 @@ export class StorageNode {
     this.#storePage(pull, page as ListResult);
   }
 
-  /** Ownership may have changed while the page was on its way. */
+  /** Ownership may have changed while the page was in flight. */
   #pullRefusal({ line, op }: Pull): OpResult | undefined {
     const { fence } = this.#control.state;
     if (line.epoch < fence) return refuse("FENCED", `epoch ${line.epoch} is over, this node is at ${fence}`, { fence });
@@ -435,8 +429,8 @@ export class StorageNode {
   }
 
   /**
-   * A read straight from a client. Any member answers that a leader has greeted since the start
-   * (N7), even if it is cut off from the leader now.
+   * A direct read by a client. Any member that a leader has greeted since its start answers (N7),
+   * even if it is partitioned from the leader now.
    */
   #directRead(peer: PeerNumber, line: Extract<NodeRequest, { op: "read" }>): void {
     if (!this.#voter.wasGreeted) throw notGreeted();
@@ -462,8 +456,8 @@ export class StorageNode {
   }
 
   /**
-   * Reads of a client that compares the versions of a quorum (Q1). The stamps show that it knows
-   * who holds the slots (N6).
+   * A client's quorum reads (Q1): it compares the replicas' versions itself. The stamps prove that
+   * its slot map is current (N6).
    */
   #clientReads(peer: PeerNumber, line: NodeRequestOf<"reads">): void {
     if (!this.#voter.wasGreeted) throw notGreeted();
@@ -476,7 +470,7 @@ export class StorageNode {
     const { openJournals } = this.#registers;
     const results = found.map((result, index) => {
       const { slot, key } = reads[index] as ReadOp;
-      return openJournals.names(slot, key) && !disabledRules.has("Q3") ? ASK_LEADER : result;
+      return openJournals.mayChange(slot, key) && !disabledRules.has("Q3") ? ASK_LEADER : result;
     });
     const expires = results.some((result) => expiryIn(result) !== 0);
     const known = expires ? this.#time.at(this.#now) : undefined;
@@ -491,22 +485,22 @@ export class StorageNode {
   }
 }
 
-/** Also for a value that was left out. */
+/** Also for a result whose value was omitted. */
 function expiryIn(result: OpResult): number {
   const found = result.status === "error" ? result["found"] : result;
   return (found as Partial<ReadResult> | undefined)?.expiresAt ?? 0;
 }
 
-/** The engine may use its memory again before everything is sent, so this is a copy. */
+/** Copies the bytes, because the engine may reuse its memory before they are sent. */
 function bytesBehind({ bytes, isText }: RawValue): BytesBehind {
-  const copy = lend(bytes.length);
+  const copy = borrowBuffer(bytes.length);
   copy.set(bytes);
   return { text: isText, bytesBehind: copy };
 }
 
 /**
- * A node's time is usually up to this much behind the leader's. Clients ask the leader for a key
- * that may have expired already.
+ * A node's time usually lags the leader's by up to this much. Clients ask the leader about a key
+ * that may already have expired.
  */
 const BEHIND_MS = 10;
 
@@ -518,7 +512,7 @@ const ASK_LEADER = refuse("NOT_OWNER", "a transaction may have changed this key:
 function notGreeted(): KvError {
   return new KvError(
     "NOT_OWNER",
-    "this node has started, or slept, and has not heard from a leader since. Ask the coordinator",
+    "this node was restarted or suspended, and no leader has contacted it since. Ask the coordinator",
   );
 }
 

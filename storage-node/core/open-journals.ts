@@ -1,6 +1,5 @@
-// Which keys belong to transactions that the slots' journals list. A client that reads such a key
-// has to ask the leader: the transaction may have happened although the key is not written yet
-// (Q3).
+// Tracks the keys of open transactions, from the slots' journals. A client that reads such a key
+// has to ask the leader: the transaction may be committed although the key is not written yet (Q3).
 import { type JournalRecord, journalNames } from "../../shared/model/journal.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
@@ -11,9 +10,9 @@ export class OpenJournals {
   readonly #engine: Engine;
   readonly #control: Control;
   #names: readonly string[] | undefined;
-  /** The keys in each journal that was looked at since it was written. */
+  /** Caches the keys in each journal until it is written again. */
   readonly #keys = new Map<number, ReadonlySet<string>>();
-  /** Journals that are on their way to the disk, and the position at which they are there. */
+  /** Journal writes that are not durable yet, with their log positions. */
   readonly #writtenAt = new Map<number, number>();
 
   constructor(engine: Engine, control: Control) {
@@ -26,7 +25,7 @@ export class OpenJournals {
   }
 
   /** Whether an open transaction may change the key. */
-  names(slot: number, key: string): boolean {
+  mayChange(slot: number, key: string): boolean {
     const writtenAt = this.#writtenAt.get(slot);
     if (writtenAt !== undefined) {
       if (writtenAt > this.#control.durable) return true;

@@ -1,6 +1,6 @@
-// Reads and writes of single keys. A register keeps the record with the highest version that it was
-// ever given (N4). A new write is compared with the durable record, or with a newer one that is
-// still on its way to the disk. Reads return durable records only (N5).
+// Reads and writes of single keys. A register is last-writer-wins: it keeps the record with the
+// highest version (N4). A write is compared with the durable record, or with a newer pending one.
+// Reads return only durable records (N5).
 
 import type { ErrorCode } from "../../shared/errors.ts";
 import { slotOf } from "../../shared/model/hash.ts";
@@ -42,7 +42,6 @@ export class Registers {
     this.openJournals = new OpenJournals(engine, control);
   }
 
-  /** Number of writes that are not durable yet. */
   get pendingWrites(): number {
     return this.#pending.count;
   }
@@ -89,8 +88,8 @@ export class Registers {
   }
 
   /**
-   * N12: refuses a key that does not belong to its slot. Keys that exist were checked when they
-   * came, so only new ones are checked.
+   * N12: refuses a key that does not hash to its slot. Existing keys were checked when they were
+   * written, so only new ones are checked.
    */
   #misplaced({ slot, key }: { readonly slot: number; readonly key: string }): Refusal | undefined {
     if (this.#control.disabledRules.has("N12")) return undefined;
@@ -105,7 +104,7 @@ export class Registers {
     if (count >= NODE_PENDING_WRITES_MAX || bytes + weight > NODE_PENDING_BYTES_MAX)
       return refuse("OVERLOADED", "too many writes wait for the disk. Send fewer at a time");
     const { room } = this.#engine;
-    if (room !== "puts" && (room === "nothing" || value !== null)) return refuse("DISK_FULL", NO_ROOM[room]);
+    if (room !== "puts" && (room === "nothing" || value !== null)) return refuse("DISK_FULL", DISK_FULL_MESSAGES[room]);
     if (!this.#engine.accepts(weight))
       return refuse("OVERLOADED", "the disk cannot keep up with the writes. Send fewer at a time");
     const { origin = version, operation = "", expiresAt } = op;
@@ -118,13 +117,12 @@ export class Registers {
     return OK;
   }
 
-  /** Everything up to `position` is durable. */
   becameDurable(position: number): void {
     this.#pending.becameDurable(position);
   }
 }
 
-const NO_ROOM = {
+const DISK_FULL_MESSAGES = {
   deletes: "the node's disk is full: delete data, or free space there. The node recovers by itself",
   nothing: "the node's disk is full, even for deletes: free space there. The node recovers by itself",
 };
@@ -133,7 +131,6 @@ const NO_ROOM = {
 export const OK = { status: "ok" } as const;
 const ABSENT: ReadResult = { status: "ok", version: ZERO, value: null, expiresAt: 0 };
 
-/** The result of a read. `undefined` becomes ABSENT. */
 export function readResult(record: StoredRecord | undefined): ReadResult {
   if (!record) return ABSENT;
   const { version, origin, value, operation, expiresAt } = record;
@@ -154,7 +151,7 @@ export function recordBytes(key: string, record: StoredRecord): number {
   return RECORD_OVERHEAD_BYTES + utf8Bytes(key) + valueWeight(record.value);
 }
 
-/** Collects the log position that an answer has to wait for: the highest one that it depends on. */
+/** High-water mark of the log positions that an answer depends on, and has to wait for. */
 export class WaitPosition {
   #position = 0;
 
@@ -179,12 +176,12 @@ function superseded(current: Version): Refusal {
   return refuse("SUPERSEDED", `the key already has version ${format(current)}`, { current });
 }
 
-// Writes that are in the log and not durable yet. New writes of the same key are compared with
-// them.
+// Writes that are appended to the log but not durable yet. New writes of the same key are compared
+// with them.
 //
-// Entries are not deleted one by one. In a long-lived `Map` with many insertions and deletions, V8
-// keeps the old tables of the map reachable, and garbage collection gets slow.
-// So there are two maps. When everything in the older one is durable, it is dropped as a whole.
+// Entries are not deleted one by one: in a long-lived `Map` with heavy churn, V8 keeps old tables
+// reachable, and garbage collection gets slow. There are two generations instead, and the older one
+// is dropped as a whole once all of it is durable.
 
 /** The same object is the log record and the entry here. */
 export interface PendingWrite extends WriteRecord {
@@ -193,9 +190,9 @@ export interface PendingWrite extends WriteRecord {
   position: number;
 }
 
-/** What a record takes beside its key and value. */
+/** Estimated size of a record without its key and value. */
 const RECORD_OVERHEAD_BYTES = 64;
-/** The queue is copied when it begins with this many entries that are done. */
+/** The queue is compacted once this many entries at its head are durable. */
 const CONSUMED_MAX = 1024;
 
 export class PendingWrites {
@@ -210,12 +207,11 @@ export class PendingWrites {
   #appended = 0;
   #durable = 0;
 
-  /** Number of waiting writes. */
   get count(): number {
     return this.#queue.length - this.#head;
   }
 
-  /** Their approximate size. */
+  /** Approximate. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -234,7 +230,6 @@ export class PendingWrites {
     this.#appended = write.position;
   }
 
-  /** Everything up to `position` is durable. */
   becameDurable(position: number): void {
     this.#durable = position;
     let head = this.#queue[this.#head];

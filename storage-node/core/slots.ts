@@ -1,11 +1,11 @@
-// What this node is for each slot: nothing, a member, or `incoming` while it receives a copy. The
-// leader changes it in steps while it moves a slot (M1 to M5 in docs/protocol.md):
+// The node's side of slot migration, and the execution of batches. The role for a slot is none, a
+// member, or `incoming` while it receives a copy. The leader changes it in steps (M1 to M5):
 //
 //   new node:  incoming → (copies the data) → copied → install → member
-//   old node:  member → seal → drop → nothing
+//   old node:  member → seal → drop → none
 //
 // Each step is one durable record. One message covers many slots. Each slot accepts the step or
-// says why not. This file also runs the operations of a batch (`BatchOperations`).
+// refuses it with an error code.
 
 import { unreachable } from "../../shared/assert.ts";
 import type { ErrorCode } from "../../shared/errors.ts";
@@ -31,7 +31,6 @@ import { digest, list } from "./transfer.ts";
 type Verdict = "done" | "nothing" | ErrorCode;
 type StepOp = SlotsOp | DataOpOf<"install">;
 
-/** What the node is for a slot after each step. */
 const ROLE_AFTER: Readonly<Record<StepOp["op"], SlotRole>> = {
   incoming: "incoming",
   copied: "incoming",
@@ -40,7 +39,7 @@ const ROLE_AFTER: Readonly<Record<StepOp["op"], SlotRole>> = {
   drop: "none",
 };
 
-/** Carries out a step of a migration (M1 to M5), for many slots. */
+/** Applies one step of a migration (M1 to M5) to many slots. */
 function changeSlots(control: Control, op: StepOp, wait: WaitPosition): SlotsResult {
   const { op: step, stamp } = op;
   const wipe = step !== "install" && !control.disabledRules.has("N7");
@@ -62,11 +61,10 @@ function judgeStep(control: Control, op: StepOp, slot: number): Verdict {
   const isNew = order > 0;
   switch (op.op) {
     case "seal":
-      // To seal a slot is to raise its stamp, which was done before.
+      // Sealing only raises the stamp, which `raiseStamps` has already done.
       return role === "member" ? "nothing" : "NOT_OWNER";
     case "incoming":
-      // Allowed from any role at a higher stamp. At the same stamp, only a repetition is allowed
-      // (N7).
+      // Allowed from any role at a higher stamp. At the same stamp, only a retry is allowed (N7).
       if (isNew) return "done";
       return role === "incoming" && equal(since, op.stamp) ? "nothing" : "NOT_OWNER";
     case "drop":
@@ -141,10 +139,10 @@ type RegisterOp = ReadOp | WriteOp;
 
 /** From this number on, it is faster to look up all registers together. */
 const LOCATED_MIN = 4;
-/** To find and check a large value takes this part of the time that sending it would take. */
+/** Finding and checking a large value costs this fraction of sending it. */
 const LEFT_OUT_SHARE = 1 / 16;
 
-/** Says everything about a value except the value. */
+/** A refusal that carries a record's metadata without its value. */
 function leftOut(result: OpResult): OpResult {
   const { status: _status, value: _value, operation: _operation, ...found } = result as ReadResult;
   return refuse("TOO_LARGE", "the value is larger than valueBytesMax", { found });
@@ -198,8 +196,8 @@ export class BatchOperations {
   /**
    * Runs the operations in order.
    * @param wait Is raised to the log position that the answer has to wait for.
-   * @returns one result for each operation. If the values are larger than an answer may be, it
-   *   stops early, but after the first result at the earliest. The sender asks for the rest again.
+   * @returns one result per operation, but at least one. It stops early if the values exceed the
+   * size of an answer, and the sender then requests the rest again.
    */
   run(
     { form, ops, valueBytesMax }: Pick<BatchRequest, "form" | "ops" | "valueBytesMax">,

@@ -1,8 +1,8 @@
-// Operations on whole slots, for copying and comparing replicas. `digest` returns summaries, and
-// `list` returns entries page by page. With `pull`, this node fetches a page from another node and
-// stores it. So data moves directly between nodes, and not through the coordinator.
+// Bulk operations on slots, for migration and anti-entropy. `digest` returns summaries, and `list`
+// returns entries page by page. With `pull`, this node fetches a page from another node and stores
+// it, so data moves directly between nodes and not through the coordinator.
 //
-// A page is limited in entries and in bytes, because other requests wait while it is made.
+// A page is limited in entries and in bytes, because building it blocks other requests.
 
 import { PAGE_BYTES, TIME_MS_MAX } from "../../shared/limits.ts";
 import type {
@@ -21,9 +21,7 @@ import type { Engine, ListedEntry, ScanRange } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 import { notOwner, recordBytes } from "./registers.ts";
 
-/**
- * Entries that are read at once. With a prefix that few keys have, most of them are read in vain.
- */
+/** Entries per engine call. With a selective prefix, most of them are read in vain. */
 const CHUNK = 256;
 /** With a prefix, read only a few entries first. If none of them matches, that is enough. */
 const CHUNK_FIRST = 16;
@@ -48,10 +46,7 @@ export function digest(engine: Engine, control: Control, op: DataOpOf<"digest">)
   return { status: "ok", slots, parts: rows, ...(next !== undefined && { next: { slot, key: next } }) };
 }
 
-/**
- * One page of entries, tombstones included. Ordered by the slots' place in the request, then by
- * key.
- */
+/** One page of entries, tombstones included, in the request's order of slots and then by key. */
 export function list(engine: Engine, control: Control, op: DataOpOf<"list">): ListResult | Refusal {
   const refusal = ownsAll(control, op.slots);
   if (refusal) return refusal;
@@ -83,7 +78,7 @@ function listSlot(
   range: { readonly after: string | undefined; readonly prefix: string },
   page: Page,
 ): boolean {
-  // Most slots of a small cluster are empty. Skipping them here saves a look at the disk.
+  // Most slots of a small cluster are empty. Skipping them here saves a disk read.
   if (!engine.mayHold(slot)) return true;
   const { prefix } = range;
   let after = range.after;
@@ -110,24 +105,24 @@ function listSlot(
 }
 
 /**
- * Adds a sorted part of the first slot, in either direction. Tombstones do not count towards the
- * limit: to find the first job of a queue, nobody should ask once for each deleted one.
+ * Adds a key range of the first slot, in either direction. Tombstones do not count towards the
+ * limit, or finding the first job of a queue would take one request per deleted job.
  */
 function listRange(engine: Engine, { slots, after, limit }: DataOpOf<"list">, asked: ListRange, page: Page): void {
   const [slot] = slots as [number];
   if (!engine.mayHold(slot)) return;
   const { reverse, leavesOut = ZERO } = asked;
-  const behind = (key: string): Partial<ScanRange> => (reverse === true ? { to: key } : { from: nextKey(key) });
-  let range: ScanRange = { ...asked, leavesOut, ...(after?.key !== undefined && behind(after.key)) };
+  const past = (key: string): Partial<ScanRange> => (reverse === true ? { to: key } : { from: nextKey(key) });
+  let range: ScanRange = { ...asked, leavesOut, ...(after?.key !== undefined && past(after.key)) };
   for (let left = limit; ;) {
     const chunk = Math.min(left, CHUNK_SORTED);
     const { entries, next } = engine.scan(slot, range, chunk);
     for (const entry of entries) if (!page.add(slot, entry)) return;
     left -= entries.filter(({ tombstone }) => !tombstone).length;
     if (next === undefined) return;
-    // A short chunk means that the engine has looked at many deletes.
-    if (left === 0 || entries.length < chunk) return page.endBehind({ slot, key: next });
-    range = { ...range, ...behind(next) };
+    // A short chunk means that the engine has skipped many tombstones.
+    if (left === 0 || entries.length < chunk) return page.endAfter({ slot, key: next });
+    range = { ...range, ...past(next) };
   }
 }
 
@@ -135,8 +130,8 @@ class Page {
   readonly #op: DataOpOf<"list">;
   readonly #entries: ListedRow[] = [];
   #bytes = 0;
-  #looked = 0;
-  /** The last entry that was looked at. */
+  #visited = 0;
+  /** The last entry visited. */
   #last: Cursor | undefined;
   #next: Cursor | undefined;
 
@@ -151,12 +146,12 @@ class Page {
     const wanted = since === undefined || compare(version, since) >= 0;
     const record = wanted && values === true ? entry.record : undefined;
     const bytes = record ? recordBytes(key, record) : wanted ? key.length + 32 : 0;
-    const full = this.#looked >= limit || (this.#entries.length > 0 && this.#bytes + bytes > PAGE_BYTES);
+    const full = this.#visited >= limit || (this.#entries.length > 0 && this.#bytes + bytes > PAGE_BYTES);
     if (full) {
       this.#next = this.#last;
       return false;
     }
-    if (!tombstone || this.#op.range === undefined) this.#looked++;
+    if (!tombstone || this.#op.range === undefined) this.#visited++;
     this.#last = { slot, key };
     if (!wanted) return true;
     this.#bytes += bytes;
@@ -165,7 +160,7 @@ class Page {
     return true;
   }
 
-  endBehind(last: Cursor): void {
+  endAfter(last: Cursor): void {
     this.#next = last;
   }
 
@@ -191,7 +186,7 @@ export function pullable(control: Control, op: DataOpOf<"pull">): Refusal | unde
   return missing === undefined ? undefined : notOwner(missing);
 }
 
-/** The request to the node that has the data. */
+/** The request to the source node. */
 export function pullRequest(line: BatchRequest, op: DataOpOf<"pull">): Omit<BatchRequest, "id" | "form"> {
   return {
     op: "batch",

@@ -1,9 +1,8 @@
 // This node as a voter (V1 to V5). Votes are durable before they are sent. The rules themselves are
 // in shared/model/voter.ts, because a coordinator can vote, too.
 //
-// Every node also hears the leader's heartbeats, and learns the newest cluster state from it,
-// whether it votes or not. It keeps that in memory and tells it to coordinators that look for the
-// cluster.
+// Every node, voter or not, also receives the leader's heartbeats and learns the newest cluster
+// state. It keeps that in memory, for coordinators that are discovering the cluster.
 
 import type { FollowedTime } from "../../shared/model/cluster-time.ts";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
@@ -36,9 +35,7 @@ export class Voter {
     this.#time = time;
   }
 
-  /**
-   * What this node knows about the cluster: its own vote, or a newer state that a leader told it.
-   */
+  /** The newest cluster state that this node has: its own vote, or one learned from a leader. */
   inspection(): PendingAnswer {
     const { identity, fence, voter } = this.#control.state;
     const votes = voter !== undefined && compare(voter.ballot, this.#learned.ballot) >= 0;
@@ -105,7 +102,7 @@ export class Voter {
     if (line.epoch < promised) throw new KvError("OUT_PROMISED", `promised to epoch ${promised}`, { promised });
     this.#watch.heard(line, connection, now);
     this.#time.heard(line, now);
-    if (line.heard) this.#control.hear(line.heard);
+    if (line.heard) this.#control.recordPositions(line.heard);
     if (this.#isDiskStalled(now)) throw new KvError("OVERLOADED", "the disk of this voter hangs");
     const ballot = highest(voter?.ballot ?? ZERO, this.#learned.ballot);
     const { log } = this.#control;
@@ -139,7 +136,7 @@ export class Voter {
     return this.#greetedBy !== undefined;
   }
 
-  /** Where the leader was last heard. */
+  /** The client address of the last known leader. */
   leaderHint(): { leader?: string } {
     const leader = this.#watch.leader?.leader ?? this.#greetedBy;
     return leader === undefined ? {} : { leader };
@@ -182,9 +179,7 @@ export class Voter {
     }
   }
 
-  /**
-   * True if the disk has had work for a while and finished nothing. Checked with each heartbeat.
-   */
+  /** Whether the disk has had pending writes and made no progress. Checked on each heartbeat. */
   #isDiskStalled(now: number): boolean {
     const { appended, durable } = this.#control;
     if (appended <= durable || durable !== this.#durableSeen) this.#busySince = undefined;

@@ -1,17 +1,17 @@
-// Keeps the counts of the slots right while writes arrive, and removes purged tombstones (see
-// registers.ts). It works right after each batch of the log, when the batch's writes are already
-// confirmed. Usually that takes less than a millisecond.
+// Background maintenance: keeps the slots' counts exact, and removes purged tombstones (see
+// register-store.ts). It runs right after each group commit, when the writes are already
+// acknowledged, and usually takes less than a millisecond.
 //
-// After a start, all registers of the replayed log are still to be counted, and clients come first.
-// So this works in short slices with rests between them. It only hurries while somebody waits for
-// the counts.
+// After a start, every register of the replayed log has yet to be counted, and clients have
+// priority. So it works in short time slices with pauses, and only skips the pauses while a caller
+// waits for the counts.
 
 import type { RegisterStore } from "./register-store.ts";
 
 const SLICE_MS = 2;
-/** If the event loop is busy, rests get longer. Then slices do, too, up to this. */
+/** A busy event loop lengthens the pauses. Slices then grow too, up to this. */
 const SLICE_MS_MAX = 10;
-/** A rest, compared with the slice after it. */
+/** Ratio of a pause to the slice after it. */
 const REST_FACTOR = 4;
 
 export class BackgroundCount {
@@ -37,7 +37,7 @@ export class BackgroundCount {
     this.#failed = failed;
   }
 
-  /** There are new writes: counts for a moment, and goes on later if that is not enough. */
+  /** Call it after new writes: counts for one slice, and schedules more if needed. */
   start(): void {
     if (this.#next === undefined && !this.#stopped && this.#registers.uncounted > 0) this.#work();
   }

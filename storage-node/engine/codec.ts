@@ -1,13 +1,13 @@
-// How records look as bytes. A register has the same body in the log and in the table, so a
+// The binary record format. A register has the same body in the log and in the table, so a
 // checkpoint only copies it:
 //
 //   body  [version 4+6][origin 4+6][flags 1][operation length 1][operation][expiry 6][value …]
 //   log   [1][slot 2][key length 2][key][body length 4][body]   for a register
-//         [2][length 4][JSON]                                   for all other records, which are rare
+//         [2][length 4][JSON]                                   for all other records (rare)
 //
 // Numbers are big-endian. Text is stored as UTF-8 and other values as raw bytes. A flag says which,
 // so that a value is returned in the form in which it came. The expiry is there only if a flag says
-// so. Checksums are added in wal/format.ts and table.ts.
+// so. Checksums are added in wal/format.ts and table/format.ts.
 
 import { assert } from "../../shared/assert.ts";
 import { RawValue, type StoredRecord, valueWeight, type Version, type WireValue } from "../../shared/model/record.ts";
@@ -41,7 +41,7 @@ export class RecordWriter {
     this.buffer = Buffer.allocUnsafeSlow(bytes);
   }
 
-  /** Makes room for `bytes` more. */
+  /** Ensures capacity for `bytes` more. */
   reserve(bytes: number): void {
     const needed = this.length + bytes;
     if (needed <= this.buffer.length) return;
@@ -81,9 +81,7 @@ export class RecordWriter {
     this.length += bytes.length;
   }
 
-  /**
-   * Appends a text as UTF-8 and returns its size. Reserve three bytes for each UTF-16 unit before.
-   */
+  /** Appends UTF-8 and returns its size. Reserve three bytes per UTF-16 unit first. */
   text(text: string): number {
     const { buffer } = this;
     const start = this.length;
@@ -151,7 +149,7 @@ function u48At(bytes: Buffer, at: number): number {
   return u16At(bytes, at) * 2 ** 32 + u32At(bytes, at + 2);
 }
 
-/** Appends a record in the form of the log. */
+/** Appends a record in the format of the write-ahead log. */
 export function writeRecord(writer: RecordWriter, record: WalRecord): void {
   if (record.type !== "write") return writeControl(writer, record);
   writer.reserve(9 + 3 * record.key.length + bodyBytesMax(record.record));
@@ -238,7 +236,7 @@ export function valueSize(bytes: Buffer, start: number, end: number): number {
   return end - start - BODY_FIXED_BYTES - (bytes[start + OPERATION_AT] as number) - expiryBytes(flags);
 }
 
-/** Where an encoded register is. To keep it, copy the bytes. */
+/** A view of an encoded register. To keep it, copy the bytes. */
 export interface Body {
   readonly bytes: Buffer;
   readonly start: number;
@@ -261,7 +259,7 @@ export class RecordCursor implements Body {
     this.bytes = payload;
   }
 
-  /** Goes to the next record. Returns false behind the last one. */
+  /** Advances to the next record. Returns false after the last one. */
   next(): boolean {
     const { bytes, end: at } = this;
     if (at === bytes.length) return false;

@@ -1,6 +1,6 @@
-// The control state of a node: who it is, its fence, its votes, and its role for each slot. It is
-// the result of applying all control records in order. Recovery, checkpoints and the running node
-// all use these functions, so they always agree.
+// A node's control state: its identity, fence, votes, and role for each slot. It is the result of
+// applying all control records in order. Recovery, checkpoints and the running node all use these
+// functions, so they always agree.
 
 import { unreachable } from "../../shared/assert.ts";
 import { LOG_POSITIONS_MAX, SLOTS } from "../../shared/limits.ts";
@@ -29,9 +29,7 @@ export function cloneControlState(state: ControlState): ControlState {
   };
 }
 
-/**
- * @throws RangeError for a slot that does not exist. That is a bug: requests are checked before.
- */
+/** @throws RangeError for a slot that does not exist: a bug, because requests are validated */
 export function slotState(state: ControlState, slot: number): SlotState {
   const found = state.slots[slot];
   if (!found) throw new RangeError(`slot ${slot} of ${SLOTS}`);

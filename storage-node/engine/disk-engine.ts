@@ -1,4 +1,4 @@
-// The engine that real nodes use: a write-ahead log in front of an LMDB table.
+// The storage engine of real nodes: a write-ahead log in front of an LMDB table.
 //
 // LMDB copies a page for each key that it changes. Committing every write to it would cost a
 // hundred times the size of the write. So a write is acknowledged when it is in the log, and kept
@@ -6,8 +6,8 @@
 //
 //   append → log (durable) → active memtable → immutable memtable → table
 //
-// When enough has gathered, the log starts a new segment and the active memtable becomes immutable
-// at exactly that point. Once the checkpoint has written it, the older segments are deleted.
+// At a size limit, the log starts a new segment and the active memtable becomes immutable at
+// exactly that point. Once the checkpoint has written it, the older segments are deleted.
 //
 // A full disk is waited out. Any other failure ends the engine: it reports `failed` once (N10). So
 // does the loss of its files.
@@ -38,7 +38,7 @@ import type { PartsPage, SlotCounts, SlotSummary } from "./slot-summary.ts";
 import { type DurableBatch, Wal } from "./wal/wal.ts";
 
 /**
- * Opens a data directory, or creates one, and replays its log.
+ * Opens or creates a data directory, and replays its write-ahead log.
  * @throws what `openParts` throws
  */
 export async function openDiskEngine(options: DiskEngineOptions): Promise<DiskEngine> {
@@ -66,7 +66,7 @@ export class DiskEngine implements Engine {
   readonly #count: BackgroundCount;
   #position: number;
   #lastSegment: number;
-  /** What the log has taken since the last checkpoint began. */
+  /** The log's growth since the last checkpoint began. */
   #walBytes: number;
   #walRecords: number;
   /** The log was asked for a new segment. Its first batch begins the checkpoint. */
@@ -153,7 +153,7 @@ export class DiskEngine implements Engine {
     return this.#space.room;
   }
 
-  // Every read and write calls one of these two, so they make no function for `#reading`.
+  // Every read and write calls one of these two, so they avoid the closure of `#reading`.
 
   read(slot: number, key: string, handle?: number, rawFrom?: number): StoredRecord | undefined {
     try {
@@ -219,8 +219,8 @@ export class DiskEngine implements Engine {
   accepts(bytes: number): boolean {
     const { registers, limits } = this.#parts;
     if (this.#failed) return false;
-    // While a checkpoint runs, the next memtable may fill up only as fast as the checkpoint
-    // advances. So clients get slower early, and never have to wait for a whole checkpoint. The
+    // Write throttling: during a checkpoint, the next memtable may fill only as fast as the
+    // checkpoint advances. Clients slow down early, and never stall for a whole checkpoint. The
     // quarter is a head start, and covers the time until the log has started a new segment.
     const share = (this.#checkpointing ? this.#checkpoint.progress : 1) + 1 / 4;
     // On a small volume, a record can be larger than a batch. It fits into the reserve.
@@ -299,7 +299,7 @@ export class DiskEngine implements Engine {
     return !this.#failed && !this.#closing;
   }
 
-  /** How close the next checkpoint is: from 1 on it is due. */
+  /** Progress towards the next checkpoint, which is due at 1. */
   get #backlog(): number {
     const { registers, limits } = this.#parts;
     const logged = Math.max(this.#walBytes / limits.walBytesMax, this.#walRecords / limits.walRecordsMax);
@@ -350,9 +350,9 @@ export class DiskEngine implements Engine {
     this.#checkpointIfDue();
   }
 
-  #reading<Found>(look: () => Found): Found {
+  #reading<Found>(operation: () => Found): Found {
     try {
-      return look();
+      return operation();
     } catch (error) {
       return this.#failRead(error as Error);
     }
@@ -367,7 +367,7 @@ export class DiskEngine implements Engine {
     if (this.#failed || this.#closing) return;
     this.#failed = true;
     this.#wal.abandon();
-    // Nobody else deletes files of the engine. So if one is missing, the directory was deleted.
+    // Only the engine deletes its own files. So if one is missing, the directory was deleted.
     const isMissing = systemCode(error) === "ENOENT";
     this.#events.failed(isMissing ? new LostFilesError(this.#directory) : error);
   }

@@ -1,4 +1,4 @@
-// The interface of the storage engine: where a node keeps its registers and its control state.
+// The interface of the storage engine, which persists a node's registers and its control state.
 // There are two engines. The disk engine is a write-ahead log and an LMDB table. The memory engine
 // is for the simulator and for tests. Both pass the same tests (test/contract/engine.ts).
 //
@@ -28,13 +28,11 @@ import type { VoterRecord } from "../../shared/model/voter.ts";
 import type { PartsPage, SlotCounts, SlotSummary } from "./slot-summary.ts";
 
 export interface Engine {
-  /**
-   * The control state found when the engine was opened. The caller owns it and keeps it up to date.
-   */
+  /** The control state at opening. The caller owns it and keeps it up to date. */
   readonly recovered: ControlState;
   /**
-   * True if the end of the log was damaged and was cut off at opening. Writes that this node had
-   * acknowledged may be gone, so the leader compares its slots with the other replicas.
+   * Whether recovery truncated a damaged tail of the log. Acknowledged writes may be gone, so the
+   * leader compares this node's slots with the other replicas.
    */
   readonly tailCut: boolean;
   /**
@@ -53,9 +51,8 @@ export interface Engine {
   read(slot: number, key: string, handle?: number, rawFrom?: number): StoredRecord | undefined;
   /**
    * The version of the record that `read` would return. Cheaper, because nothing else is decoded.
-   * @param below Returns undefined without looking at the disk if the stored version is certainly
-   *   lower than this. Most writes are newer than everything in their slot, so they need no disk
-   *   lookup.
+   * @param below Returns undefined without a disk read if the stored version is certainly lower
+   * than this. Most writes are newer than everything in their slot, so they need no lookup.
    */
   version(slot: number, key: string, handle?: number, below?: Version): Version | undefined;
   /**
@@ -74,8 +71,8 @@ export interface Engine {
    */
   list(slot: number, after: string | undefined, limit: number): readonly ListedEntry[];
   /**
-   * Up to `limit` durable entries of a part of a slot, in either direction. A page may have fewer:
-   * only a missing `next` marks the end. The next page begins behind the key `next`.
+   * Up to `limit` durable entries of a key range, in either direction. A page may have fewer: only
+   * a missing `next` marks the end. The next page begins after the key `next`.
    */
   scan(slot: number, range: ScanRange, limit: number): ScannedPage;
   /**
@@ -86,24 +83,23 @@ export interface Engine {
   /** Takes some microseconds for each register that changed since the last call. */
   summary(slot: number): SlotSummary;
   /**
-   * The digests of the slot's parts behind a key (C13), a page at a time. The first call for a part
-   * takes some microseconds for each of its keys.
-   * @param keysMax The page ends after the part in which so many keys had to be looked at.
+   * One page of the digests of the slot's parts after a key (C13). The first call for a part takes
+   * some microseconds per key.
+   * @param keysMax The page ends after the part in which this many keys have been read.
    */
   parts(slot: number, after: string | undefined, keysMax: number): PartsPage;
   /** A summary without the digest. Costs nothing. Too high by up to `uncounted` keys. */
   counts(slot: number): SlotCounts;
   /**
-   * Writes whose older value may still be counted, too, and tombstones that a purge may still have
-   * to remove. After a start, these are all writes of the replayed log. Later it is 0 except for
-   * moments.
+   * Writes whose previous value may still be counted too, plus tombstones that a purge may still
+   * have to remove. After a start, this covers the whole replayed log. Later it is almost always 0.
    */
   readonly uncounted: number;
   /** False only if the slot is certainly empty. Costs nothing. */
   mayHold(slot: number): boolean;
   /**
-   * False if the engine has fallen behind and cannot take `bytes` more of user data now. Control
-   * records are always taken.
+   * Backpressure: false if the engine has fallen behind and cannot take `bytes` more of user data.
+   * Control records are always accepted.
    */
   accepts(bytes: number): boolean;
   /**
@@ -118,7 +114,7 @@ export interface Engine {
 export interface EngineEvents {
   /** Everything up to `position` is durable and visible to reads. Positions only grow. */
   durable(position: number): void;
-  /** N10: the engine cannot keep its promises any more. The process must stop. */
+  /** N10: the engine can no longer guarantee durability. The process must stop. */
   failed(error: Error): void;
 }
 
@@ -146,8 +142,8 @@ export type ControlRecord =
   /** M3: removes keys from an incoming slot that the current members do not have. */
   | { readonly type: "remove"; readonly slot: number; readonly keys: readonly string[] }
   /**
-   * N9: forgets tombstones whose version is at most `upTo`. Reads may find them until `uncounted`
-   * is 0, or until somebody asks for the slot's summary.
+   * N9: garbage-collects tombstones whose version is at most `upTo`. Reads may find them until
+   * `uncounted` is 0, or until the slot's summary is requested.
    */
   | { readonly type: "purge"; readonly slot: number; readonly upTo: Version }
   /** Gives slots a new role. `wipe` also deletes their registers. */
@@ -164,11 +160,11 @@ export type ControlRecord =
   | { readonly type: "fence"; readonly group: 0; readonly epoch: number }
   | { readonly type: "identity"; readonly identity: Identity }
   | { readonly type: "promise"; readonly epoch: number; readonly owner: OwnerId }
-  /** `state` is the JSON text of the cluster state. A voter does not look inside. */
+  /** `state` is the encoded cluster state, which is opaque to a voter. */
   | { readonly type: "accept"; readonly ballot: Ballot; readonly state: string }
-  /** N11: how far the logs of other nodes have got. */
+  /** N11: the log positions of other nodes. */
   | { readonly type: "heard"; readonly positions: readonly LogPosition[] }
-  /** N11: the operator goes on with this directory, although it is an old copy. */
+  /** N11: the operator has accepted this directory, although it is a stale copy. */
   | { readonly type: "accept old data" };
 
 /** Names one register. */
@@ -177,9 +173,7 @@ export interface RegisterKey {
   readonly key: string;
 }
 
-/**
- * One row of a listing. Valid until the event loop turns: it may point into memory that is reused.
- */
+/** One row of a listing. Valid until the event loop turns: its memory may be reused. */
 export interface ListedEntry {
   readonly key: string;
   readonly version: Version;
@@ -189,12 +183,12 @@ export interface ListedEntry {
   readonly record: StoredRecord;
 }
 
-/** Keys from `from` on, and before `to`. */
+/** `from` is inclusive, `to` exclusive. */
 export interface KeyRange {
   readonly from: string;
   /** Undefined: up to the end of the slot. */
   readonly to?: string | undefined;
-  /** From the last key to the first. */
+  /** Descending order. */
   readonly reverse?: boolean | undefined;
 }
 
@@ -214,11 +208,11 @@ export interface ControlState {
   identity: Identity;
   fence: number;
   voter: VoterRecord | undefined;
-  /** How far the logs of other nodes have got (N11). */
+  /** The log positions of other nodes (N11). */
   heard: readonly LogPosition[];
   /**
-   * The position that others hear is the number of records plus this. Notes about others do not
-   * count. If they did, idle nodes would go on noting each other's notes.
+   * The reported log position is the number of records plus this. It excludes `heard` records, or
+   * idle nodes would record each other's positions for ever.
    */
   positionOffset: number;
   /** One entry for each slot. */
@@ -249,9 +243,7 @@ export interface SlotState {
   purged: Version;
 }
 
-/**
- * What this node is for a slot. `incoming`: it is receiving a copy and does not serve the slot yet.
- */
+/** `incoming`: the node is receiving a copy, and does not serve the slot yet. */
 export type SlotRole = "none" | "member" | "incoming";
 
 const MIB = 1024 * 1024;
@@ -281,7 +273,7 @@ export const ENGINE_LIMITS = {
    * record may be larger.
    */
   batchBytesMax: 4 * MIB,
-  /** Batches up to this size may be written while the process waits (see `SyncPolicy`). 0: none. */
+  /** Batches up to this size may be written synchronously (see `SyncPolicy`). 0: none. */
   blockingBytesMax: 256 * 1024,
   /** LMDB operations in one transaction of a checkpoint. */
   transactionOperationsMax: 2000,
@@ -295,7 +287,7 @@ export const ENGINE_LIMITS = {
   mapBytes: 2 ** 40,
   /** N10: a disk write that takes longer than this stops the node. */
   stuckMs: WRITE_STUCK_MS,
-  /** Time between two looks at whether the files are still there. */
+  /** Interval of the check that the files still exist. */
   filesCheckMs: 1_000,
 };
 
@@ -305,12 +297,11 @@ assert(ENGINE_LIMITS.segmentBytesMax <= ENGINE_LIMITS.walBytesMax, "a checkpoint
 
 assert(ENGINE_LIMITS.batchBytesMax < ENGINE_LIMITS.segmentBytesMax, "an ordinary batch fits in a segment");
 
-// Counts what the engine does to its disk, for the metrics.
+// Disk activity of the engine, for the metrics.
 
 export class EngineCounters {
-  /** Durations of the log's writes. */
+  /** Durations of the group commits. */
   readonly syncs = new LatencyHistogram();
-  /** Durations of the checkpoints. */
   readonly checkpoints = new LatencyHistogram();
   /** The longest write since the last `takeRecent`, and the totals at that time. */
   #slowestMs = 0;

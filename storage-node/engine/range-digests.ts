@@ -1,5 +1,5 @@
-// The digests of a slot's parts (C13). They are made when somebody asks for them, a few at a time.
-// From then on, each change of the slot's digest also changes that of one part.
+// Digests of a slot's key ranges, called parts, for anti-entropy (C13). They are computed lazily, a
+// few at a time, and from then on updated incrementally with the slot's digest.
 
 import { type Digest, EMPTY_DIGEST, endsPart, entryDigest, toggle } from "../../shared/model/hash.ts";
 import { PAGE_BYTES } from "../../shared/limits.ts";
@@ -9,7 +9,7 @@ import type { Part, PartsPage } from "./slot-summary.ts";
 import { firstAfter } from "./sorted.ts";
 
 interface PartState {
-  /** Undefined until somebody asks for it. */
+  /** Undefined until it is first requested. */
   digest: Digest | undefined;
   readonly end: string | undefined;
 }
@@ -30,7 +30,7 @@ export class SlotParts {
   /** In order. The last one has no end. */
   readonly #parts: PartState[] = [{ digest: undefined, end: undefined }];
 
-  /** A register now adds something else to the slot's digest. Undefined: nothing. */
+  /** Updates a register's contribution to the digest. Undefined: it contributes nothing. */
   changed(key: string, before: Digest | undefined, after: Digest | undefined): void {
     const place = firstAfter(this.#parts, ({ end }) => (end === undefined || compareKeys(end, key) >= 0 ? 1 : -1));
     const part = this.#partAt(place);
@@ -48,20 +48,20 @@ export class SlotParts {
   }
 
   /**
-   * The parts behind a key.
-   * @param keysMax The page ends after the part in which so many keys had to be looked at.
+   * The parts after a key.
+   * @param keysMax The page ends after the part in which this many keys have been read.
    */
   page(after: string | undefined, keysMax: number, registers: Listed): PartsPage {
     const parts: Part[] = [];
-    let looked = 0;
+    let visited = 0;
     let bytes = 0;
-    const isBehind = (end: string | undefined): boolean =>
+    const isPastCursor = (end: string | undefined): boolean =>
       end === undefined || after === undefined || compareKeys(end, after) > 0;
-    const first = firstAfter(this.#parts, ({ end }) => (isBehind(end) ? 1 : -1));
-    for (let place = first; parts.length === 0 || (looked < keysMax && bytes < PAGE_BYTES); place++) {
-      if (!this.#partAt(place).digest) looked += this.#digest(place, registers);
+    const first = firstAfter(this.#parts, ({ end }) => (isPastCursor(end) ? 1 : -1));
+    for (let place = first; parts.length === 0 || (visited < keysMax && bytes < PAGE_BYTES); place++) {
+      if (!this.#partAt(place).digest) visited += this.#digest(place, registers);
       const { digest = EMPTY_DIGEST, end } = this.#partAt(place);
-      if (!isBehind(end)) continue;
+      if (!isPastCursor(end)) continue;
       parts.push({ digest, end });
       if (end === undefined) return { parts, next: undefined };
       bytes += end.length + ROW_BYTES;
@@ -70,32 +70,32 @@ export class SlotParts {
   }
 
   /**
-   * Makes the digest of a part. If more parts begin in there, the first one is made, and the rest
-   * stays unknown.
-   * @returns how many keys it has looked at
+   * Computes the digest of a part. If it finds a boundary inside, it splits the part there and
+   * leaves the rest unknown.
+   * @returns the number of keys read
    */
   #digest(place: number, { list, purged }: Listed): number {
     const part = this.#partAt(place);
     const { end } = part;
     let digest = EMPTY_DIGEST;
-    let looked = 0;
+    let visited = 0;
     for (let after = place === 0 ? undefined : this.#partAt(place - 1).end; ;) {
       const entries = list(after, LISTED_AT_ONCE);
       for (const { key, version, tombstone } of entries) {
         if (end !== undefined && compareKeys(key, end) > 0) {
           part.digest = digest;
-          return looked;
+          return visited;
         }
-        looked++;
+        visited++;
         if (tombstone && compare(version, purged) <= 0) continue;
         digest = toggle(digest, entryDigest(key, version));
         if (key === end || !endsPart(key)) continue;
         this.#parts.splice(place, 0, { digest, end: key });
-        return looked;
+        return visited;
       }
       if (entries.length < LISTED_AT_ONCE) {
         part.digest = digest;
-        return looked;
+        return visited;
       }
       after = entries.at(-1)?.key;
     }

@@ -1,13 +1,12 @@
-// All registers of a node, wherever they are: in one of the two memtables or in the table on disk.
-// The newest place wins: active memtable, then immutable memtable, then table. If a memtable has
-// wiped a slot, everything older in that slot is hidden.
+// The engine's read path: one merged view of the two memtables and the table. The newest layer
+// wins: active memtable, then immutable memtable, then table. A wipe in a memtable masks everything
+// older in that slot.
 //
-// This file also keeps the summary of each slot. Every write changes the counts in it. The first
-// write of a register in a memtable has to take its older state out of them, and that may be on
-// disk. So `count` does this right after the write is confirmed, and the checkpoint reuses what it
-// has found. The digest changes only when somebody asks for it or when a checkpoint writes the
-// register. Many overwrites of one key are then digested once. Only if a slot gets many registers,
-// `count` updates the digest, too.
+// This file also maintains each slot's summary. Every write updates the counts. The first write of
+// a register in a memtable must also subtract its previous state, which may be on disk. So `count`
+// does that after the write is acknowledged, and the checkpoint reuses the lookup. The digest is
+// updated lazily, on request or when a checkpoint writes the register, so many overwrites of one
+// key are digested once. `count` only updates it for slots with many new registers.
 
 import { assert } from "../../shared/assert.ts";
 import { type Digest, toggle } from "../../shared/model/hash.ts";
@@ -23,7 +22,7 @@ import {
 } from "../../shared/model/record.ts";
 import { type Body, expiryAt, versionAt } from "./codec.ts";
 import type { KeyRange, ListedEntry, RegisterKey, ScannedPage, ScanRange } from "./engine.ts";
-import { Gaps } from "./tombstone-runs.ts";
+import { TombstoneRuns } from "./tombstone-runs.ts";
 import { Memtable, type Handle } from "./memtable/memtable.ts";
 import { type Entry, NONE } from "./memtable/register-row.ts";
 import { SlotParts } from "./range-digests.ts";
@@ -39,40 +38,40 @@ import {
 import { digestOfBody, replaceSize, sizeOf, type TableRegister } from "./table/format.ts";
 import { type Table, TABLE_PAGE_MAX } from "./table/table.ts";
 
-/** Registers that are counted, or looked at for a purge, between two looks at the clock. */
+/** Registers to process between deadline checks. */
 const COUNTED_AT_ONCE = 16;
 /**
- * If a slot gets many new registers, `count` adds the others to its digest. If not, a
- * question for it after an import would stop the node for half a second.
+ * Beyond this many undigested registers in a slot, `count` digests the rest. Otherwise a request
+ * for the digest after an import would stall the node for half a second.
  */
 const UNDIGESTED_MAX = 1_024;
-/** Tombstones that a purge removes between two looks for the gap that they leave. */
+/** Tombstones that a purge removes between updates of the gap that they leave. */
 const PURGED_AT_ONCE = 256;
-/** Registers that one page of a scan looks at, about. Clients wait meanwhile. */
-const LOOKS_MAX = 2_048;
+/** About how many registers one page of a scan may visit. It blocks other requests meanwhile. */
+const VISITED_MAX = 2_048;
 
 export class RegisterStore {
   readonly #table: Table;
   /** A slot's purged version. */
   readonly #purged: (slot: number) => Version;
-  /** What is durable. See the beginning of this file for what is still missing in it. */
+  /** Of the durable data. The file's header says what they may still lack. */
   readonly #summaries: MutableSummary[];
   /** No register of the table has a higher version. */
   #newestInTable: Version;
-  /** For each slot, a time before which no value expires. Undefined: nobody has looked yet. */
+  /** For each slot, a time before which no value expires. Undefined: not computed yet. */
   readonly #nextExpiry: (number | undefined)[] = [];
   /**
-   * Where to begin in the table's list of expiring keys: all before this place have changed since,
-   * and most of them were deleted.
+   * Where to resume in the table's expiry index: all entries before it have changed since, and most
+   * were deleted.
    */
   readonly #expiredFrom = new Map<number, Buffer>();
-  /** Without any register that counts. */
-  readonly #gaps = new Gaps();
-  /** The same for scans, which also leave out old tombstones. */
-  readonly #deletedGaps = new Gaps();
-  /** The slots whose tombstones are being purged. Each step looks at one register. */
+  /** Runs of removed registers. */
+  readonly #gaps = new TombstoneRuns();
+  /** Runs that also include old tombstones, for scans that skip those. */
+  readonly #deletedGaps = new TombstoneRuns();
+  /** Purges in progress, by slot. Each step visits one register. */
   readonly #purges = new Map<number, { readonly upTo: Version; readonly steps: Iterator<unknown> }>();
-  /** Of the slots that somebody has asked for. */
+  /** Range digests of the slots for which they were requested. */
   readonly #parts = new Map<number, SlotParts>();
   #active = new Memtable();
   #immutable: Memtable | undefined;
@@ -115,7 +114,7 @@ export class RegisterStore {
     this.#gaps.written(slot, key);
     this.#deletedGaps.written(slot, key);
     const purge = this.#purges.size > 0 ? this.#purges.get(slot) : undefined;
-    // A purge must not forget a tombstone that arrives after it.
+    // A purge must not remove a tombstone that arrives after it.
     if (purge && compare(versionAt(body.bytes, body.start), purge.upTo) <= 0) this.#finishPurge(slot);
     this.#set(slot, key, body, handle);
   }
@@ -143,8 +142,8 @@ export class RegisterStore {
   }
 
   /**
-   * N9: forgets tombstones up to a version. There may be many, so `count` removes them in slices.
-   * Until then they are still found, as at a replica that purges later.
+   * N9: garbage-collects tombstones up to a version. There may be many, so `count` removes them in
+   * time slices. Until then they are still visible, as at a replica that purges later.
    */
   purge(slot: number, upTo: Version): void {
     this.#finishPurge(slot);
@@ -161,7 +160,7 @@ export class RegisterStore {
       if (entry?.tombstone !== true || compare(entry.version, upTo) > 0) continue;
       this.#digest(slot, this.#active, this.#set(slot, key, undefined));
       if (++removed % PURGED_AT_ONCE !== 0) continue;
-      // Listings note the gap, and this one does while it is short.
+      // A listing records the gap. Run one now, while the gap is still short.
       const [next] = this.list(slot, start, 1);
       if (next && compareKeys(next.key, key) < 0) start = key;
     }
@@ -253,8 +252,7 @@ export class RegisterStore {
 
   /**
    * See `Engine.version`. Versions grow with every write, so nearly every write is newer than the
-   * whole table. To look up the old version on disk would be the larger part of the cost of a write
-   * to a key that was not written lately.
+   * whole table. Reading the old version from disk would dominate the cost of writing a cold key.
    */
   version(slot: number, key: string, handle?: Handle, below?: Version): Version | undefined {
     const holder = this.#holder(slot, key, handle);
@@ -304,31 +302,31 @@ export class RegisterStore {
 
   list(slot: number, after: string | undefined, limit: number): readonly ListedEntry[] {
     const range = { from: after === undefined ? "" : nextKey(after), leavesOut: ZERO };
-    return this.#scan(slot, range, { limit, looksMax: Infinity }).entries;
+    return this.#scan(slot, range, { limit, visitedMax: Infinity }).entries;
   }
 
   scan(slot: number, range: ScanRange, limit: number): ScannedPage {
-    return this.#scan(slot, range, { limit, looksMax: LOOKS_MAX });
+    return this.#scan(slot, range, { limit, visitedMax: VISITED_MAX });
   }
 
   #scan(
     slot: number,
     { from, to, reverse = false, leavesOut }: KeyRange & Pick<ScanRange, "leavesOut">,
-    { limit, looksMax }: { readonly limit: number; readonly looksMax: number },
+    { limit, visitedMax }: { readonly limit: number; readonly visitedMax: number },
   ): ScannedPage {
     const gaps = isZero(leavesOut) ? this.#gaps : this.#deletedGaps;
     const entries: ListedEntry[] = [];
     let size = Math.min(TABLE_PAGE_MAX, Math.max(limit, 16));
-    // Where the scan is. Between `start` and that, it has left out `looks` registers.
+    // The scan's position. Between `start` and there, it has passed over `skipped` registers.
     let at = reverse ? (to as string) : from;
-    let [start, looks, newest] = [at, 0, ZERO];
+    let [start, skipped, newest] = [at, 0, ZERO];
     const note = (end: string): void =>
-      gaps.found(slot, { start: reverse ? end : start, end: reverse ? start : end, looks, newest });
-    for (let looked = 0; entries.length < limit;) {
+      gaps.found(slot, { start: reverse ? end : start, end: reverse ? start : end, skipped, newest });
+    for (let visited = 0; entries.length < limit;) {
       const gap = gaps.at(slot, at, leavesOut);
       if (gap) {
-        if (looks === 0) start = reverse ? gap.end : gap.start;
-        looks += gap.looks;
+        if (skipped === 0) start = reverse ? gap.end : gap.start;
+        skipped += gap.skipped;
         newest = highest(newest, gap.newest);
         at = reverse ? gap.start : gap.end;
       }
@@ -339,27 +337,27 @@ export class RegisterStore {
         const entry = holder === "table" ? inTable.get(key) : holder?.listed(this.#entry);
         at = reverse ? key : nextKey(key);
         if (!entry || (entry.tombstone && compare(entry.version, leavesOut) <= 0)) {
-          looks++;
+          skipped++;
           if (entry) newest = highest(newest, entry.version);
           continue;
         }
-        if (looks > 0) note(reverse ? nextKey(key) : key);
-        [start, looks, newest] = [at, 0, ZERO];
+        if (skipped > 0) note(reverse ? nextKey(key) : key);
+        [start, skipped, newest] = [at, 0, ZERO];
         entries.push(entry);
         if (entries.length === limit) return { entries, next: key };
       }
       if (keys.length < size) break;
-      looked += keys.length;
-      if (looks >= size) size = Math.min(TABLE_PAGE_MAX, 4 * size);
-      if (looked < looksMax) continue;
-      if (looks > 0) note(at);
+      visited += keys.length;
+      if (skipped >= size) size = Math.min(TABLE_PAGE_MAX, 4 * size);
+      if (visited < visitedMax) continue;
+      if (skipped > 0) note(at);
       return { entries, next: keys.at(-1) };
     }
-    if (looks > 0) note(at);
+    if (skipped > 0) note(at);
     return { entries };
   }
 
-  /** The first keys of a part of a slot, also removed ones, and the entries that the table has. */
+  /** The first keys of a range, including removed ones, and the table's entries among them. */
   #keys(
     slot: number,
     range: KeyRange,
@@ -412,10 +410,7 @@ export class RegisterStore {
     return keys + tombstones > 0;
   }
 
-  /**
-   * How many registers, at most, are still counted in addition to their older state, or will be
-   * purged.
-   */
+  /** An upper bound on the registers that are still counted twice, or await a purge. */
   get uncounted(): number {
     let purged = 0;
     for (const slot of this.#purges.keys()) purged += this.#summary(slot).tombstones;
@@ -423,14 +418,14 @@ export class RegisterStore {
   }
 
   /**
-   * Corrects the counts for registers that were written lately, and goes on with purges.
-   * @param isOver Whether to stop and go on later.
-   * @returns true if all counts are right
+   * Corrects the counts for recently written registers, and continues purges.
+   * @param isOver Whether the time slice has ended.
+   * @returns true if all counts are exact
    */
   count(isOver: () => boolean): boolean {
-    let looked = 0;
+    let visited = 0;
     for (const [slot, { steps }] of this.#purges) {
-      while (steps.next().done !== true) if (++looked % COUNTED_AT_ONCE === 0 && isOver()) return false;
+      while (steps.next().done !== true) if (++visited % COUNTED_AT_ONCE === 0 && isOver()) return false;
       this.#purges.delete(slot);
     }
     for (const memtable of [this.#immutable, this.#active]) {
@@ -440,13 +435,13 @@ export class RegisterStore {
         const isLarge = memtable === this.#active && memtable.undigestedCount(slot) >= UNDIGESTED_MAX;
         if (isLarge) this.#digest(slot, memtable, entry);
         else this.#count(slot, memtable, entry);
-        if (++looked % COUNTED_AT_ONCE === 0 && isOver()) return false;
+        if (++visited % COUNTED_AT_ONCE === 0 && isOver()) return false;
       }
     }
     return true;
   }
 
-  /** Takes the older state of a register out of the counts, once. */
+  /** Subtracts the previous state of a register from the counts, once. */
   #count(slot: number, memtable: Memtable, entry: Entry): void {
     if (memtable.isCounted(entry)) return;
     memtable.markCounted(entry);
@@ -493,7 +488,7 @@ export class RegisterStore {
     const known = memtable.inTable(entry);
     if (known !== undefined) return known;
     const found = memtable.wiped(slot) ? null : this.#table.contribution(slot, memtable.key(entry));
-    memtable.keepInTable(entry, found);
+    memtable.cacheTableState(entry, found);
     return found;
   }
 

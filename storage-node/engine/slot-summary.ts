@@ -1,9 +1,8 @@
-// Every slot has a summary: how many keys it holds, and a digest of them. Two replicas compare
-// their digests to find out whether they have the same data. The counts follow each write, and the
-// digest follows when somebody asks for it. So nothing is ever counted from the start.
+// A slot's summary: its key counts, and a digest that replicas compare for anti-entropy. Both are
+// maintained incrementally: the counts with each write, and the digest on request.
 //
-// A tombstone that the slot has purged counts as a tombstone, but not in the digest, because
-// replicas purge it at different moments (N9).
+// A tombstone at or below the slot's purged version counts as a tombstone, but not in the digest,
+// because replicas purge it at different times (N9).
 
 import { type Digest, EMPTY_DIGEST, entryDigest, toggle } from "../../shared/model/hash.ts";
 import { compare, type StoredRecord, utf8Bytes, valueBytes, type Version } from "../../shared/model/record.ts";
@@ -35,16 +34,16 @@ export interface Contribution extends Size {
   readonly digest: Digest | undefined;
 }
 
-/** Some keys of a slot that follow each other. */
+/** A key range of a slot (C13). */
 export interface Part {
   readonly digest: Digest;
-  /** The last of them. Undefined: the part goes to the end of the slot. */
+  /** Its last key. Undefined: the part extends to the end of the slot. */
   readonly end: string | undefined;
 }
 
 export interface PartsPage {
   readonly parts: readonly Part[];
-  /** If there are more: the next page begins behind this key. */
+  /** If there are more: the next page begins after this key. */
   readonly next: string | undefined;
 }
 

@@ -1,16 +1,15 @@
-// Sorted arrays that grow. To insert a few items into many, it is enough to find their places and
-// to move what is behind them.
+// Sorted arrays: binary search, range reads, and merging a few new items into many.
 
 import { compareKeys } from "../../shared/model/record.ts";
 import type { KeyRange } from "./engine.ts";
 
-/** To sort more new items at once would stop the node for too long. */
+/** Sorting more new items at once would stall the node for too long. */
 export const UNSORTED_MAX = 1024;
 
-/** Negative, 0 or positive if the item is before, at or after a place. */
+/** Negative, 0 or positive if the item is before, at or after the target. */
 export type Order<Item> = (item: Item) => number;
 
-/** Binary search: index of the first of `count` items that is after a place. */
+/** Binary search: the index of the first of `count` items that is after the target. */
 export function firstAfter<Item>(sorted: readonly Item[], order: Order<Item>, count = sorted.length): number {
   let low = 0;
   let high = count;
@@ -36,11 +35,11 @@ export function pageOf<Item>(
   return sorted.slice(start, Math.min(end, start + limit));
 }
 
-/** Inserts items, which are sorted here, too. */
+/** Merges `added` into `sorted`. Sorts `added` in place. */
 export function insertSorted<Item>(sorted: Item[], added: Item[], compare: (a: Item, b: Item) => number): void {
   added.sort(compare);
   let end = sorted.length;
-  for (const item of added) sorted.push(item); // makes room
+  for (const item of added) sorted.push(item); // grows the array
   // The last one first, so that every item moves only once.
   for (let left = added.length; left > 0; left--) {
     const item = added[left - 1] as Item;

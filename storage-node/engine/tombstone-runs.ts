@@ -1,25 +1,25 @@
-// Where a slot has many registers in a row that a listing leaves out. A queue deletes its keys at
-// the front. Everybody who wants its first key would look at all of them again: for ten minutes at
-// tombstones, and then at the notes that memory has of purged ones until the next checkpoint.
+// Caches runs of deleted keys, so that range scans can skip them. A queue deletes its keys at the
+// front, and every read of its head would otherwise step over all of them again: over tombstones
+// for ten minutes, and then over the memtable's removal markers until the next checkpoint.
 //
-// Each slot has one gap: the longest that listings have found. It is only in memory.
+// Each slot keeps one such gap, in memory only: the longest that a scan has found.
 
 import { compare, compareKeys, type Version } from "../../shared/model/record.ts";
 
 interface Gap {
-  /** From this key on, and before `end`, a listing finds nothing. */
+  /** A listing finds nothing from `start` (inclusive) to `end` (exclusive). */
   readonly start: string;
   readonly end: string;
-  /** How many registers a listing had to look at. */
-  readonly looks: number;
+  /** Number of registers in the run. */
+  readonly skipped: number;
   /** The newest tombstone among them. Zero if there is none. */
   readonly newest: Version;
 }
 
-/** Fewer are not worth it. */
-const LOOKS_MIN = 64;
+/** Shorter runs are not worth caching. */
+const SKIPPED_MIN = 64;
 
-export class Gaps {
+export class TombstoneRuns {
   readonly #gaps = new Map<number, Gap>();
 
   /**
@@ -34,7 +34,7 @@ export class Gaps {
   }
 
   found(slot: number, gap: Gap): void {
-    if (gap.looks >= Math.max(LOOKS_MIN, this.#gaps.get(slot)?.looks ?? 0)) this.#gaps.set(slot, gap);
+    if (gap.skipped >= Math.max(SKIPPED_MIN, this.#gaps.get(slot)?.skipped ?? 0)) this.#gaps.set(slot, gap);
   }
 
   written(slot: number, key: string): void {

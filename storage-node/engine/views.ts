@@ -1,10 +1,10 @@
-// Views of one buffer that all begin at the same place. To make a view costs as much as to encode a
-// key, or as the checksum of a small value. So the short ones are kept.
+// Caches views of one buffer that share their start. Creating a view costs as much as encoding a
+// key, or as the checksum of a small value.
 
-/** Longer views are not kept. */
+/** Longer views are not cached. */
 const KEPT_BYTES_MAX = 1024;
 
-export class Views {
+export class ViewCache {
   readonly buffer: Buffer;
   readonly #start: number;
   readonly #views: (Buffer | undefined)[] = [];
@@ -14,7 +14,7 @@ export class Views {
     this.#start = start;
   }
 
-  /** Ends at a place of the buffer. */
+  /** @param end An offset in the buffer. */
   upTo(end: number): Buffer {
     return end > KEPT_BYTES_MAX ? this.#view(end) : (this.#views[end] ??= this.#view(end));
   }

@@ -88,7 +88,7 @@ test("a member is ready, shows its status and metrics, and redirects clients to 
 
 test("a member that has restarted is ready once the leader reaches it", async () => {
   const { port } = await node.ready;
-  await restart(0); // the leader still looks for it at the old port
+  await restart(0); // the leader still dials it at the old port
   const unreached = await ask("/readyz");
   expect([unreached.status, await problem(unreached)]).toMatchObject([503, { code: "NO_LEADER" }]);
   await restart(port);

@@ -1,10 +1,9 @@
-// What `node_server --new-cluster-id` does. The data directory is a copy of one that belongs to
-// another node, which may be running. The copy keeps its keys and values, and becomes a part of a
-// new cluster, so that the two can never take each other's requests (N1).
+// Implements `node_server --new-cluster-id`, which clones a cluster. The data directory is a copy
+// of another node's, which may be running. The copy keeps its keys and values but joins a new
+// cluster, so that the two never accept each other's requests (N1).
 //
-// Every node of the copied cluster does this alone. So the new ids are computed from the old ones:
-// all nodes then agree on who the members of the new cluster are. It can be interrupted and
-// repeated.
+// Every node of the clone does this independently. The new ids are derived from the old ones, so
+// all nodes agree on the new members. The operation is idempotent, and safe to interrupt.
 
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
@@ -22,9 +21,9 @@ import { addContribution, contributionOf, emptySummary } from "../slot-summary.t
 const PAGE = 256;
 
 /**
- * Makes the data in a directory a part of this cluster, unless it is that already. Does nothing if
- * there is no data yet.
- * @throws DataDirectoryError if the copy is damaged. Or what `openDiskEngine` throws
+ * Assigns a data directory to this cluster. Does nothing if it already belongs to it, or has no
+ * data yet.
+ * @throws DataDirectoryError if the copy is damaged, or what `openDiskEngine` throws
  */
 export async function moveToCluster(directory: string, cluster: ClusterId): Promise<void> {
   if (!existsSync(join(directory, FORMAT_FILE))) return;
@@ -67,8 +66,8 @@ function newIncarnation(old: Incarnation, cluster: ClusterId): Incarnation {
 }
 
 /**
- * Files that changed while they were copied do not fit together. Opening notices that for the log,
- * but not always for the table. So all registers are counted again.
+ * Files that changed while they were copied are inconsistent. Opening detects that for the log, but
+ * not always for the table, so all registers are counted again.
  */
 function checkContents(engine: DiskEngine, directory: string): void {
   for (let slot = 0; slot < SLOTS; slot++) {

@@ -1,11 +1,10 @@
-// Opens a data directory: checks its format, opens the table, and replays the part of the log that
-// the table lacks. A first start that was interrupted is completed. A directory that is damaged or
-// not ours is refused before anything is written to it.
+// Opens a data directory and recovers it: checks its format, opens the table, and replays the
+// write-ahead log from the last checkpoint. An interrupted first start is completed. A damaged or
+// foreign directory is refused before anything is written to it.
 //
-// The file `format.json` says which format the rest has. It is written last when a directory is
-// created. So if it exists, the table and the log must exist as well. When a directory of an
-// earlier format is opened, its new number is written before anything else changes. So the program
-// that wrote it refuses it from then on, and never misreads what this one has stored.
+// `format.json` has the format version. It is written last when a directory is created, so if it
+// exists, the table and the log must exist too. An upgrade writes the new version before anything
+// else changes, so an older program refuses the directory instead of misreading it.
 
 import { randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
@@ -73,8 +72,8 @@ export async function openParts(options: DiskEngineOptions): Promise<EngineParts
       throw new DataDirectoryError(`the table in ${directory} is damaged. ${START_EMPTY}`);
     await checkFiles(tableDirectory);
     await makePrivate(files, directory);
-    if (format !== undefined && format < FORMAT_BEFORE_PARTS)
-      await raiseFormat(files, directory, [format, FORMAT_BEFORE_PARTS]);
+    if (format !== undefined && format < FORMAT_UNPARTITIONED)
+      await raiseFormat(files, directory, [format, FORMAT_UNPARTITIONED]);
     await rewriteHeader(files, tableDirectory);
     table = openTable(directory, limits);
     const meta = table.meta() ?? (await firstMeta(table, options, format));
@@ -82,9 +81,9 @@ export async function openParts(options: DiskEngineOptions): Promise<EngineParts
     // An earlier start may have been interrupted just before this.
     if (format === undefined) await writeFormat(files, directory, meta.control.identity);
     const replayed = await replayLog(table, meta, { ...options, files });
-    // A node without a cluster may join one whose keys have two parts.
+    // A node without a cluster may join one that uses partition keys.
     const needed = formatOf(replayed.control.identity);
-    if (format !== undefined && format < needed) await raiseFormat(files, directory, [FORMAT_BEFORE_PARTS, needed]);
+    if (format !== undefined && format < needed) await raiseFormat(files, directory, [FORMAT_UNPARTITIONED, needed]);
     return { lock, table, indexed, limits, files, ...replayed };
   } catch (error) {
     await table?.close();
@@ -94,8 +93,8 @@ export async function openParts(options: DiskEngineOptions): Promise<EngineParts
 }
 
 /**
- * Lets only the owner read the data: files of earlier releases and of a backup may be open to
- * everybody. The directory may also have files of the user, which stay as they are.
+ * Restricts the data to its owner: files of earlier releases and of a backup may be world-readable.
+ * Other files in the directory stay as they are.
  */
 async function makePrivate(files: FileLayer, directory: string): Promise<void> {
   const isOurs = (name: string): boolean =>
@@ -120,9 +119,7 @@ function openTable(directory: string, limits: EngineLimits): Table {
   }
 }
 
-/**
- * Writes the first transaction of a new table. If the format file exists, the table cannot be new.
- */
+/** Commits the first transaction of a new table. Refuses if the format file already exists. */
 async function firstMeta(
   table: Table,
   { directory, tableCommitted }: DiskEngineOptions,
@@ -191,17 +188,15 @@ async function replayLog(
 /**
  * The format that this program writes. Increase it when an older program could not read the data.
  *
- * 1: written by releases that do not know expiry, and by some that do
- * 2: values can expire, and the table has an index of them and of tombstones
- * 3: keys can have two parts. An older program would refuse such keys. Clusters that do not have
- * them
- *    keep format 2
+ * - 1: written by releases without expiry, and by some with it
+ * - 2: values can expire, and the table indexes expiries and tombstones
+ * - 3: partition keys, which an older program would refuse. Clusters without them keep format 2
  */
 const DATA_FORMAT = 3;
-const FORMAT_BEFORE_PARTS = 2;
+const FORMAT_UNPARTITIONED = 2;
 
 function formatOf({ cluster, seed = 0 }: ControlState["identity"]): number {
-  return cluster === undefined || seed >= SORTED_SEEDS ? DATA_FORMAT : FORMAT_BEFORE_PARTS;
+  return cluster === undefined || seed >= SORTED_SEEDS ? DATA_FORMAT : FORMAT_UNPARTITIONED;
 }
 
 export const FORMAT_FILE = "format.json";
@@ -240,8 +235,8 @@ function parse(text: string): Readonly<Record<string, unknown>> {
 }
 
 /**
- * Writes the new number over the old one. That needs no space, so a node with a full disk can
- * start. A power cut leaves one or the other.
+ * Overwrites the version in place. That needs no space, so a node with a full disk can start. A
+ * power cut leaves either the old or the new version.
  */
 async function raiseFormat(
   files: FileLayer,
@@ -276,11 +271,11 @@ export async function writeFormat(
   await files.syncDirectory(directory);
 }
 
-// What `node_server --restored` does. The directory was restored from a backup, so the node has
-// forgotten writes and votes that it had confirmed. It must not serve that data (N7) nor vote again
-// (V2). It therefore starts empty, with a new incarnation, and gets its data from the other
+// Implements `node_server --restored`. The directory was restored from a backup, so the node has
+// lost writes and votes that it had acknowledged. It must neither serve that data (N7) nor vote
+// again (V2). It therefore starts empty, with a new incarnation, and catches up from the other
 // replicas. The old files are moved into a subdirectory, not deleted: they may be the last copy of
-// something.
+// some keys.
 
 interface Restored {
   /** The id in the old data. Undefined if there was none, or if it could not be read. */

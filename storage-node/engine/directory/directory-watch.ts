@@ -1,10 +1,9 @@
-// Notices that the files of a running node were deleted, moved or replaced. The node could go on
-// writing to them, because they are open. But the next start would not find them, and everything
-// that was confirmed would be lost.
+// Detects that the files of a running node were deleted, moved or replaced. The node could keep
+// writing to the open files, but the next start would not find them, and every acknowledged write
+// would be lost.
 //
-// One file is looked at after the other. So a disk that hangs keeps only one thread waiting, and is
-// never taken for an empty one: only the answer "there is no such file" counts, or another file
-// under the same name.
+// Files are checked one at a time, so a hung disk blocks only one thread. A hung disk is never
+// mistaken for an empty one: only ENOENT counts, or a different file under the same name.
 
 import { join } from "node:path";
 import { type FileLayer, failIfStuck } from "../wal/files.ts";
@@ -24,7 +23,7 @@ interface DirectoryWatchOptions {
   readonly files: FileLayer;
   readonly directory: string;
   readonly checkMs: number;
-  /** Names of the log's files that the next start will need. */
+  /** The log segments that recovery would need. */
   readonly logFiles: () => readonly string[];
   readonly lost: (error: LostFilesError) => void;
 }
@@ -53,7 +52,7 @@ export class DirectoryWatch {
     const seen = new Map<string, string>();
     for (const name of ["", TABLE_FILE, ...logFiles()]) {
       const known = this.#known.get(name);
-      // An error of the disk does not say that the file is gone.
+      // An I/O error does not mean that the file is gone.
       const found = await files.identity(join(directory, name)).catch(() => "?");
       const isGone = found === undefined || (found !== "?" && known !== undefined && found !== known);
       const isNeeded = name === "" || name === TABLE_FILE || logFiles().includes(name);
@@ -65,10 +64,10 @@ export class DirectoryWatch {
     return undefined;
   }
 
-  /** Looks once more and ends. Returns what is lost, if the disk answers in time. */
+  /** Checks one last time and stops. Returns what is lost, if the disk answers in time. */
   async close(): Promise<LostFilesError | undefined> {
     this.#closed = true;
     clearTimeout(this.#timer);
-    return failIfStuck("a look at the data directory", this.#check(), this.#options.checkMs).catch(() => undefined);
+    return failIfStuck("a check of the data directory", this.#check(), this.#options.checkMs).catch(() => undefined);
   }
 }

@@ -1,12 +1,12 @@
-// Decides what a node still accepts while its disk fills up:
+// Admission control for a disk that is filling up:
 //
 // - Space is tight: checkpoints and log segments get smaller, so that they fit in what is left.
-// - The disk is full except for a reserve: puts are refused. Deletes go on and use the reserve.
+// - The disk is full except for a reserve: puts are refused. Deletes continue and use the reserve.
 // - Most of the reserve is gone: deletes are refused, too. The rest is for fences, votes and
 //   checkpoints.
 //
-// The node recovers by itself when there is space again. The file of the table never shrinks, but
-// LMDB reuses its free pages, so they count as free space.
+// The node recovers by itself when there is space again. The table's file never shrinks, but LMDB
+// reuses its free pages, so they count as free space.
 
 import type { EngineLimits, Room } from "../engine.ts";
 import { type FileLayer, isIoError, isNoSpace } from "../wal/files.ts";
@@ -18,9 +18,9 @@ type SpaceReason = "log" | "table";
 export interface TableSpace {
   /** Pages that are not in use. */
   readonly free: number;
-  /** Pages of large values, which need several pages next to each other. */
+  /** Overflow pages of large values, which must be contiguous. */
   readonly large: number;
-  /** How much the file may still grow before this process runs out of addresses for it. */
+  /** How much the file may grow before this process runs out of address space. */
   readonly growth: number;
 }
 
@@ -28,7 +28,7 @@ export interface TableSpace {
 const SMALL_VOLUME_BYTES = 1024 ** 3;
 /** Some file systems do not know their size, and report 0. */
 const VOLUME_BYTES_MIN = 1024 ** 2;
-/** Each transaction is a write to the disk, so they must not get too small. */
+/** Each transaction costs an fsync, so they must not get too small. */
 const TRANSACTION_OPERATIONS_MIN = 250;
 
 /** The limits for a volume of this size. */
@@ -49,25 +49,22 @@ export function fitTo(volumeBytes: number, limits: EngineLimits): EngineLimits {
   };
 }
 
-/**
- * Space is tight below this many reserves. Below that, the largest checkpoint and its log might not
- * fit.
- */
+/** Space is tight below this many reserves: the largest checkpoint and its log might not fit. */
 const TIGHT_RESERVES = 12;
 /** The smallest checkpoint, compared with a normal one. */
 const SCALE_MIN = 1 / 32;
 /** Deletes leave this part of the reserve for fences, votes and checkpoints. */
-const LAST_PART = 1 / 4;
+const CONTROL_SHARE = 1 / 4;
 /**
- * Large values need neighbouring pages, and few free pages have free neighbours. So free space of
- * this share of their size cannot be used.
+ * Fragmentation: large values need contiguous pages, and few free pages are. Free space up to this
+ * share of their size counts as unusable.
  */
-const SCATTERED_SHARE = 1 / 8;
+const FRAGMENTED_SHARE = 1 / 8;
 /**
- * After the disk was full, puts are accepted again when this part of the reserve is free on top of
- * it. Otherwise the node would switch back and forth.
+ * Hysteresis: after the disk was full, puts resume when this share of the reserve is free on top of
+ * it. Otherwise the node would flap.
  */
-const AGAIN_PART = 1 / 4;
+const HYSTERESIS_SHARE = 1 / 4;
 
 const REFUSED = {
   deletes: "puts are refused, reads and deletes still work",
@@ -85,8 +82,7 @@ export interface SpaceOptions {
   /** Disk space that the next checkpoints will need. Negative if they free more than that. */
   readonly bytesNeeded: () => number;
   /**
-   * Called from time to time while puts are refused. Deleted data frees space only after a
-   * checkpoint.
+   * Called periodically while puts are refused. Deleted data frees space only after a checkpoint.
    */
   readonly whileFull: () => void;
 }
@@ -96,10 +92,10 @@ export class DiskSpace {
   readonly #reasons = new Set<SpaceReason>();
   readonly #sleepers = new Set<() => void>();
   #checkpointScale = 1;
-  #room: Room = "puts";
-  /** Result of the latest check. A failed write can make `#room` worse than that. */
+  #admission: Room = "puts";
+  /** Result of the latest check. A failed write can make `#admission` worse than that. */
   #checked: Room = "puts";
-  /** The table will run out of addresses before the disk is full. */
+  /** The table will run out of address space before the disk is full. */
   #growthEnds = false;
   #watch: NodeJS.Timeout | undefined;
   #closed = false;
@@ -109,7 +105,7 @@ export class DiskSpace {
   }
 
   get room(): Room {
-    return this.#room;
+    return this.#admission;
   }
 
   /** Size of checkpoints compared with normal ones. Below 1 while space is tight. */
@@ -137,7 +133,7 @@ export class DiskSpace {
     const free = await files.freeBytes(directory);
     if (this.#closed) return;
     this.#decide(free);
-    if (this.#room !== "puts") full();
+    if (this.#admission !== "puts") full();
     if (this.#checkpointScale < 1) this.#checkLater();
   }
 
@@ -154,30 +150,33 @@ export class DiskSpace {
     const { free, large, growth } = table();
     this.#growthEnds = growth < freeBytes;
     const later = Math.min(freeBytes, growth) - owed();
-    const room = later + free;
-    const certain = later + Math.max(0, free - large * SCATTERED_SHARE);
-    const beyond = Math.min(room - reserve, certain - reserve / 2);
+    const available = later + free;
+    const certain = later + Math.max(0, free - large * FRAGMENTED_SHARE);
+    const beyond = Math.min(available - reserve, certain - reserve / 2);
     const ample = reserve * TIGHT_RESERVES;
-    this.#checkpointScale = room >= ample ? 1 : Math.max(SCALE_MIN, (room - reserve / 2) / ample);
-    const full = beyond < (this.#checked === "puts" ? 0 : reserve * AGAIN_PART);
-    this.#checked = Math.min(freeBytes, growth + free) < reserve * LAST_PART ? "nothing" : full ? "deletes" : "puts";
+    this.#checkpointScale = available >= ample ? 1 : Math.max(SCALE_MIN, (available - reserve / 2) / ample);
+    const full = beyond < (this.#checked === "puts" ? 0 : reserve * HYSTERESIS_SHARE);
+    this.#checked =
+      Math.min(freeBytes, growth + free) < reserve * CONTROL_SHARE ? "nothing" : full ? "deletes" : "puts";
     this.#update();
   }
 
   #update(): void {
-    const room = this.#reasons.size > 0 ? "nothing" : this.#checked;
-    if (room === this.#room) return;
-    this.#room = room;
+    const admission = this.#reasons.size > 0 ? "nothing" : this.#checked;
+    if (admission === this.#admission) return;
+    this.#admission = admission;
     const { directory, log } = this.#options;
-    log(`${directory}: ${room === "puts" ? "the disk has space again: puts are accepted" : this.#refusal(room)}`);
+    log(
+      `${directory}: ${admission === "puts" ? "the disk has space again: puts are accepted" : this.#refusal(admission)}`,
+    );
   }
 
-  #refusal(room: Exclude<Room, "puts">): string {
+  #refusal(admission: Exclude<Room, "puts">): string {
     if (this.#reasons.size === 0 && this.#growthEnds)
-      return `the table cannot grow, because this process may not use more addresses: ${REFUSED[room]}. Raise its limit (\`ulimit -v\`), or delete data`;
-    if (room === "nothing") return `the disk is full: ${REFUSED[room]}. Free space on this disk`;
+      return `the table cannot grow, because this process may not use more addresses: ${REFUSED[admission]}. Raise its limit (\`ulimit -v\`), or delete data`;
+    if (admission === "nothing") return `the disk is full: ${REFUSED[admission]}. Free space on this disk`;
     const reserve = Math.ceil(this.#options.freeBytesMin / 1e6);
-    return `the disk is full, except for a reserve of ${reserve} MB: ${REFUSED[room]}. Delete data, or free space on this disk`;
+    return `the disk is full, except for a reserve of ${reserve} MB: ${REFUSED[admission]}. Delete data, or free space on this disk`;
   }
 
   /**

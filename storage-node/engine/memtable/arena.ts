@@ -1,4 +1,4 @@
-// Memory outside the JavaScript heap, for encoded values. Freed as a whole.
+// An arena allocator for encoded values, outside the JavaScript heap. It is freed as a whole.
 
 const CHUNK_BYTES = 256 * 1024;
 /** Larger values get a chunk of their own. */
@@ -16,7 +16,7 @@ export class Arena {
     return this.#chunks[number] as Buffer;
   }
 
-  /** Reserves room for a value, beginning at `at`. Returns the number of its chunk. */
+  /** Allocates space for a value and sets `at`. Returns the number of its chunk. */
   reserve(bytes: number): number {
     if (bytes > SHARED_BYTES_MAX) {
       this.at = 0;

@@ -1,19 +1,19 @@
-// The registers of a slot that expire. So finding the expired ones needs no look at the others.
+// A slot's expiring registers, ordered by expiry, so that finding expired ones needs no full scan.
 //
-// Sessions get a later expiry with each request. That changes nothing here: a register may stand
-// earlier than it expires, and moves when its time has come. It never stands later.
+// Updates are lazy, because sessions extend their expiry with each request: an entry may be queued
+// earlier than it expires, and is requeued when that time comes. It is never queued later.
 
 import type { Entry } from "./register-row.ts";
 import { insertSorted, UNSORTED_MAX } from "../sorted.ts";
 
-interface Place {
+interface Item {
   readonly at: number;
   readonly entry: Entry;
 }
 
 export class ExpiryQueue {
-  readonly #sorted: Place[] = [];
-  #added: Place[] = [];
+  readonly #sorted: Item[] = [];
+  #added: Item[] = [];
 
   add(entry: Entry, at: number): void {
     this.#added.push({ at, entry });
@@ -33,17 +33,17 @@ export class ExpiryQueue {
   expired(time: number, limit: number, expiryOf: (entry: Entry) => number): Entry[] {
     this.#sort();
     const found = new Set<Entry>();
-    const staying: Place[] = [];
-    let looked = 0;
+    const staying: Item[] = [];
+    let visited = 0;
     for (const { at, entry } of this.#sorted) {
       if (at > time || found.size >= limit) break;
-      looked++;
+      visited++;
       const expiresAt = found.has(entry) ? 0 : expiryOf(entry);
       if (expiresAt !== 0) staying.push({ at: expiresAt, entry });
       if (expiresAt !== 0 && expiresAt <= time) found.add(entry);
     }
-    this.#sorted.splice(0, looked);
-    for (const place of staying) this.add(place.entry, place.at);
+    this.#sorted.splice(0, visited);
+    for (const item of staying) this.add(item.entry, item.at);
     return [...found];
   }
 

@@ -1,10 +1,9 @@
-// Registers that are durable in the log but not in the table yet. There are at most two memtables:
-// the active one takes changes, the immutable one is being written to the table.
+// The memtable: registers that are durable in the write-ahead log but not yet in the table. There
+// are at most two: the active one takes changes, and the immutable one is being checkpointed.
 //
-// With 100,000 registers in memory, a lookup mostly waits for memory. A `Map` of objects needed ten
-// cache misses for each, which was a quarter of the work for a write. This table needs four: an
-// index (hash and entry number side by side), a row of numbers, the key's pointer and its
-// characters. And `locate` loads the memory of many registers in parallel.
+// With 100,000 registers, a lookup is dominated by cache misses. A `Map` of objects needs ten, a
+// quarter of the work for a write. This layout needs four: the index, a row of numbers, the key's
+// pointer and its characters. `locate` also prefetches many registers in parallel.
 //
 // Values stay encoded, outside the JavaScript heap. So the garbage collector has little to visit,
 // and overwriting a value with one of the same size allocates nothing.
@@ -18,7 +17,7 @@ import { type Body, expiryAt, LazyEntry, readBody, valueSize, versionAt } from "
 import type { ListedEntry, RegisterKey } from "../engine.ts";
 import { ExpiryQueue } from "./expiry-queue.ts";
 import { hashOf, KeyIndex } from "./key-index.ts";
-import { KeyOrder } from "./sorted-index.ts";
+import { SortedIndex } from "./sorted-index.ts";
 import {
   CHUNK,
   COUNTED,
@@ -41,9 +40,7 @@ import {
 } from "./register-row.ts";
 import { NOTHING, type TableRegister } from "../table/format.ts";
 
-/**
- * Number of a register across all memtables. In any other memtable than its own it finds nothing.
- */
+/** Identifies a register across all memtables. It finds nothing in any memtable but its own. */
 export type Handle = number;
 
 const WIPED_SLOT = SLOTS;
@@ -67,7 +64,7 @@ function rowOf(entry: Entry): number {
 const ENTRY_BYTES = 128;
 const WIPE_BYTES = 64;
 
-/** For fewer registers, loading their memory in advance does not pay. */
+/** Prefetching does not pay for fewer registers. */
 const PREFETCHED_MIN = 4;
 
 export class Memtable {
@@ -82,13 +79,13 @@ export class Memtable {
   readonly #latestOfSlot = new Uint32Array(SLOTS);
   readonly #undigestedPerSlot = new Uint32Array(SLOTS);
   readonly #wiped = new Uint8Array(SLOTS);
-  readonly order = new KeyOrder(this);
+  readonly order = new SortedIndex(this);
   readonly #expiring = new Map<number, ExpiryQueue>();
   readonly #arena = new Arena();
   /** The handle of entry 0. */
   readonly #firstHandle: Handle;
   #bytes = 0;
-  /** Result of the prefetches. Nobody reads it. It keeps the compiler from removing the loads. */
+  /** Never read. It keeps the compiler from removing the prefetching loads. */
   prefetched = 0;
 
   /** @param firstHandle The previous memtable's `nextHandle`. */
@@ -96,7 +93,6 @@ export class Memtable {
     this.#firstHandle = firstHandle;
   }
 
-  /** Number of registers. */
   get size(): number {
     return this.#entries - this.#wipedEntries;
   }
@@ -136,9 +132,8 @@ export class Memtable {
     return entry >= 0 && entry < this.#entries ? entry : NONE;
   }
 
-  // The next functions load memory before it is needed. A processor can load many pieces at once,
-  // but only if it does not need one of them to find the next. So they load the first piece of
-  // every register, then the second piece of every register.
+  // Software prefetching. A processor overlaps loads only if none depends on another, so the next
+  // functions load the first piece of every register, then the second piece of every register.
 
   /** `find` for many registers. Returns handles, or `NONE`. */
   locate(registers: readonly RegisterKey[]): number[] {
@@ -232,9 +227,7 @@ export class Memtable {
     return rows[row + END] === 0 ? undefined : readVersion(rows, row);
   }
 
-  /**
-   * The encoded value. Valid until the register changes. `end` is 0 if the register was removed.
-   */
+  /** The encoded value, valid until the register changes. `end` is 0 if it was removed. */
   body(entry: Entry): Body {
     const bytes = this.#arena.chunk(this.#field(entry, CHUNK));
     return { bytes, start: this.#field(entry, START), end: this.#field(entry, END) };
@@ -294,7 +287,7 @@ export class Memtable {
     this.#markChanged(entry);
   }
 
-  /** Forgets the slot's registers and hides older ones. */
+  /** Drops the slot's registers, and masks those in older layers. */
   wipe(slot: number): void {
     assert(slot >= 0 && slot < SLOTS, "a slot is within range");
     for (let entry = this.#first(slot); entry !== NONE; entry = this.#next(entry)) {
@@ -317,7 +310,7 @@ export class Memtable {
     return entries;
   }
 
-  // What the slot's summary already includes. See registers.ts.
+  // What the slot's summary already includes. See register-store.ts.
 
   /** Size of the register's value, TOMBSTONE, or NOTHING if it was removed. */
   valueSize(entry: Entry): number {
@@ -357,12 +350,12 @@ export class Memtable {
     this.#setField(entry, STATE, this.#field(entry, STATE) | COUNTED);
   }
 
-  /** What the table has of the register. Undefined if nobody has looked yet, null if nothing. */
+  /** The register's state in the table. Undefined if not looked up yet, null if absent. */
   inTable(entry: Entry): TableRegister | null | undefined {
     return readTableRegister(this.#blockOf(entry).rows, rowOf(entry));
   }
 
-  keepInTable(entry: Entry, found: TableRegister | null): void {
+  cacheTableState(entry: Entry, found: TableRegister | null): void {
     writeTableRegister(this.#blockOf(entry).rows, rowOf(entry), found);
   }
 

@@ -1,4 +1,4 @@
-// What a memtable knows about a register, beside its key: 16 fields of 32 bits, exactly one cache
+// The layout of a register's metadata in the memtable: 16 fields of 32 bits, exactly one cache
 // line. The value itself is in the arena.
 
 import type { Digest } from "../../../shared/model/hash.ts";
@@ -34,7 +34,7 @@ export const STATE = 9;
 /** What the digest of the slot includes. */
 const LANE_0 = 10;
 const LANE_1 = 11;
-/** What the table has of the register. */
+/** The register's state in the table. */
 const IN_TABLE_BYTES = 12;
 const IN_TABLE_LANE_0 = 13;
 const IN_TABLE_LANE_1 = 14;
@@ -47,7 +47,7 @@ export const DIGESTED = 2;
 /** LANE_0 and LANE_1 are valid if IN_DIGEST is set, too. */
 const DIGESTED_BEFORE = 4;
 const IN_DIGEST = 8;
-/** Somebody has looked into the table. Only then can the following flags be set. */
+/** The register was looked up in the table. Only then can the following flags be set. */
 const TABLE_KNOWN = 16;
 const IN_TABLE = 32;
 const IN_TABLE_LIVE = 64;

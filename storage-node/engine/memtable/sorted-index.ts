@@ -1,6 +1,6 @@
-// The registers of a memtable in the byte order of their keys, slot by slot. New ones are sorted
-// when somebody asks for the order, or when they have become many. So a write costs next to nothing
-// here, and no listing has to sort a large slot.
+// The memtable's sorted index: each slot's registers in the byte order of their keys. New entries
+// are merged in lazily, on the next ordered read or when many have accumulated. So a write costs
+// next to nothing here, and no listing has to sort a large slot.
 
 import { SLOTS } from "../../../shared/limits.ts";
 import { compareKeys } from "../../../shared/model/record.ts";
@@ -15,7 +15,7 @@ interface Registers {
   newest(slot: number, count: number): Entry[];
 }
 
-export class KeyOrder {
+export class SortedIndex {
   readonly #registers: Registers;
   /** Without the newest entries of the slot: `#unsorted` says how many. */
   readonly #sorted = new Map<number, Entry[]>();
@@ -49,7 +49,7 @@ export class KeyOrder {
     return sorted;
   }
 
-  /** Up to `limit` entries of a part of a slot. */
+  /** Up to `limit` entries of a key range. */
   page(slot: number, range: KeyRange, limit: number): readonly Entry[] {
     return pageOf(this.of(slot), (entry) => this.#registers.key(entry), range, limit);
   }

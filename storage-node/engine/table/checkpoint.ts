@@ -1,4 +1,4 @@
-// Writes an immutable memtable to the table. It goes slot by slot, in transactions of limited size.
+// Checkpointing: writes an immutable memtable to the table, slot by slot, in bounded transactions.
 // Each transaction also stores the summaries of its slots. The last one stores the control state
 // and how much of the log the table now has. After a crash in between, the log is simply replayed
 // over what was already written.
@@ -23,17 +23,13 @@ import { addContribution, emptySummary, type MutableSummary } from "../slot-summ
 import { NEVER, type TableMeta, writeTableKey, writeTableValue } from "./format.ts";
 import type { Table, TableChange, TableCommit } from "./table.ts";
 
-/**
- * LMDB copies whole pages, so a transaction needs at least this much more space than its records.
- */
+/** LMDB copies whole pages, so a transaction needs at least this multiple of its records' size. */
 const PAGES_FACTOR = 4;
-/** Registers that are written between two looks at the clock. */
+/** Registers to write between deadline checks. */
 const REGISTERS_AT_ONCE = 16;
-/** Longest time to work before other requests get their turn. */
+/** Longest time slice before yielding to other requests. */
 const SLICE_MS = 2;
-/**
- * The same when the active memtable is more than half full. If it fills up, all writes are refused.
- */
+/** The same once the active memtable is half full. If it fills up, all writes are refused. */
 const HURRIED_SLICE_MS = 8;
 const HURRIED_BACKLOG = 0.5;
 /**
@@ -121,7 +117,7 @@ export class Checkpoint {
   #transaction = new Transaction();
   #committing: Promise<void> = Promise.resolve();
   #sliceStart = 0;
-  /** What is written, and what there is: registers and slots. One slot may have most registers. */
+  /** Progress, in registers plus slots: one slot may have most of the registers. */
   #done = 0;
   #total = 1;
   #startedAt = Number.NEGATIVE_INFINITY;
@@ -210,7 +206,7 @@ export class Checkpoint {
     this.#sliceStart = performance.now();
   }
 
-  /** Lets other requests run if this has worked for long enough. */
+  /** Yields to the event loop when the time slice is over. */
   async #yield(): Promise<void> {
     const slice = this.#options.backlog() > HURRIED_BACKLOG ? HURRIED_SLICE_MS : SLICE_MS;
     if (performance.now() - this.#sliceStart < slice) return;
@@ -254,8 +250,8 @@ export class Checkpoint {
   }
 
   /**
-   * Starts to commit the collected changes, after the previous commit has ended. Collecting goes on
-   * meanwhile.
+   * Starts to commit the collected changes once the previous commit has ended. The caller collects
+   * the next transaction concurrently.
    */
   async #flush(meta?: TableMeta): Promise<void> {
     const chunk = this.#transaction;

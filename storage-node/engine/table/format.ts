@@ -1,10 +1,10 @@
-// The bytes of the table:
+// The on-disk format of the table:
 //
 //   registers   [slot 2][user key]           → [CRC-32 4][body]
 //   index       [slot 2][when 6][user key]   → nothing
 //
 // The keys of a slot are next to each other. The checksum covers key and body, so it also detects a
-// value that belongs to another key. The index lists the registers that can be removed one day:
+// value that belongs to another key. The index lists the registers that can be removed eventually:
 // values that expire, under the time of their expiry, and tombstones, under 0.
 
 import { crc32 } from "node:zlib";
@@ -46,8 +46,8 @@ export function writeTableKey(writer: RecordWriter, slot: number, key: string): 
 }
 
 /**
- * Appends the table value of a register. Its key must stand directly before it, beginning at
- * `keyStart`. So one call computes the checksum of both, which takes half the time of two.
+ * Appends the table value of a register. Its key must directly precede it, beginning at `keyStart`,
+ * so that one call computes the checksum of both. Two would take twice as long.
  */
 export function writeTableValue(
   writer: RecordWriter,
@@ -100,7 +100,7 @@ export function indexKey(tableKey: Buffer, at: number): Buffer {
   return key;
 }
 
-/** What the table has of a register. */
+/** A register's state in the table. */
 export interface TableRegister extends Contribution {
   /** See `removableFrom`. */
   readonly removableFrom: number;

@@ -1,11 +1,11 @@
-// The table on disk, an LMDB database. No other file uses LMDB. It has three parts: the registers;
-// an index of the registers that can be removed one day; and the control state with the summaries
-// of the slots. One transaction changes all of them, so they always match.
+// The table: the on-disk B+ tree, an LMDB database. No other file uses LMDB. It holds the
+// registers, an index of tombstones and expiries, and the control state with the slots' summaries.
+// One transaction changes all three, so they are always consistent.
 //
 // Rules for using lmdb-js 3.5.6 safely:
 //
 // - `overlappingSync` must be off. Otherwise reads see data that is not durable yet, and still see
-//   it after a failed sync.
+//   it after a failed fsync.
 // - `eventTurnBatching` must be off. Otherwise a failed commit rejects a promise that we cannot
 //   reach.
 // - Do not use its cache, its synchronous writes, `clear` or `backup`.
@@ -42,7 +42,7 @@ import {
   tableRegister,
   writeTableKey,
 } from "./format.ts";
-import { Views } from "../views.ts";
+import { ViewCache } from "../views.ts";
 
 const PAGE_KINDS = ["treeBranchPageCount", "treeLeafPageCount", "overflowPages"] as const;
 
@@ -67,7 +67,7 @@ export interface TableChange {
   readonly oldRemovableFrom: number;
 }
 
-/** A key with a tombstone or an expiry, and its place in the list of them. */
+/** A key with a tombstone or an expiry, and its entry in the index. */
 export interface RemovableKey {
   readonly key: string;
   readonly place: Buffer;
@@ -98,7 +98,7 @@ function summaryKey(slot: number): Buffer {
 
 const TABLE_FILE = "data.mdb";
 const LOCK_FILE = "lock.mdb";
-/** Stands in the first page of every LMDB file, in the machine's byte order. */
+/** In the first page of every LMDB file, in the machine's byte order. */
 const LMDB_MAGIC = 0xbe_ef_c0_de;
 const MAGIC_WITHIN_BYTES = 64;
 
@@ -106,9 +106,9 @@ const MAGIC_WITHIN_BYTES = 64;
 const HEADER_BYTES_MAX = HEADER_PAGES * 64 * 1024;
 
 /**
- * Writes the header of the table again. If the process before this one has stopped while the header
- * was being written, the new one may be in the memory of the operating system, but not on the disk.
- * After a power cut the table would then lack records that were already deleted from the log.
+ * Rewrites the table's header. If the previous process stopped while writing it, the new header may
+ * be in the page cache but not on disk. After a power cut, the table would then lack records that
+ * were already deleted from the log.
  */
 export async function rewriteHeader(files: FileLayer, directory: string): Promise<void> {
   const path = join(directory, TABLE_FILE);
@@ -136,15 +136,15 @@ export async function isTable(directory: string): Promise<boolean> {
 }
 
 /**
- * The largest map: half of the addresses that this process may still use. If a map does not fit
- * into them, LMDB crashes the process.
+ * The largest map: half of the remaining address space. LMDB crashes the process if a map does not
+ * fit.
  */
 const mapBytesMax = (): number => Math.floor(addressBytesLeft() / 2);
 
 /**
- * Whether the system reads what is next to a page, too. That warms up a table that fits in memory.
- * A larger one would fill the memory with pages that nobody needs: with a table of three times the
- * memory, a get then takes four times as long. (The option is missing in the types of lmdb-js.)
+ * Read-ahead warms up a table that fits in memory. For a larger one it pollutes the page cache:
+ * with a table of three times the memory, a get takes four times as long. (The option is missing in
+ * the types of lmdb-js.)
  */
 function readAheadFor(directory: string): { readonly noReadAhead: boolean } {
   const size = statSync(join(directory, TABLE_FILE), { throwIfNoEntry: false })?.size ?? 0;
@@ -196,15 +196,13 @@ export class Table {
   readonly #root: RootDatabase<Buffer, Buffer>;
   readonly #registers: Database<Buffer, Buffer>;
   readonly #meta: Database<Buffer, Buffer>;
-  /**
-   * Tombstones and values that expire. Without it, finding them would mean reading the whole slot.
-   */
+  /** The index of tombstones and expiries. Without it, finding them would scan the whole slot. */
   readonly #removable: Database<Buffer, Buffer>;
   readonly #stuckMs: number;
   readonly #bytesMax: number;
   readonly #key = new RecordWriter(KEY_BYTES_MAX);
-  readonly #keyViews = new Views(this.#key.buffer);
-  #valueViews = new Views(NOTHING);
+  readonly #keyViews = new ViewCache(this.#key.buffer);
+  #valueViews = new ViewCache(NOTHING);
 
   private constructor(
     root: RootDatabase<Buffer, Buffer>,
@@ -279,11 +277,11 @@ export class Table {
     const bytes = this.#keyBytes(slot, key);
     const shared = this.#registers.getBinaryFast(bytes);
     if (!shared) return undefined;
-    if (shared !== this.#valueViews.buffer) this.#valueViews = new Views(shared, CRC_BYTES);
+    if (shared !== this.#valueViews.buffer) this.#valueViews = new ViewCache(shared, CRC_BYTES);
     return tableBody(bytes, shared, this.#valueViews.upTo(shared.length));
   }
 
-  /** Registers of a part of a slot. At most TABLE_PAGE_MAX. */
+  /** The registers of a key range. At most TABLE_PAGE_MAX. */
   page(slot: number, { from, to, reverse }: KeyRange, limit: number): ListedEntry[] {
     const low = Buffer.from(this.#keyBytes(slot, from));
     const high = to === undefined ? slotKey(slot + 1) : Buffer.from(this.#keyBytes(slot, to));

@@ -1,5 +1,5 @@
-// The file operations that the log needs. Tests replace them with versions that run out of space,
-// fail or lose power. LMDB does its own input and output.
+// The file system interface of the write-ahead log. Tests inject versions that run out of space,
+// fail or lose power. LMDB does its own I/O.
 
 import { execFile } from "node:child_process";
 import { close, constants, fdatasync, fdatasyncSync, open, write, writeSync } from "node:fs";
@@ -9,10 +9,7 @@ import { promisify } from "node:util";
 
 /** A file of fixed size that is written in place. */
 export interface DurableFile {
-  /**
-   * Writes all bytes at an offset. Once it resolves, they survive a power cut. Only one write at a
-   * time.
-   */
+  /** Writes all bytes at an offset, durably once it resolves. Only one write at a time. */
   write(bytes: Uint8Array, offset: number): Promise<void>;
   /** The same, but blocks the process. */
   writeBlocking(bytes: Uint8Array, offset: number): void;
@@ -34,7 +31,7 @@ export interface FileLayer {
   remove(path: string): Promise<void>;
   /** Makes renames and new files in a directory durable. */
   syncDirectory(directory: string): Promise<void>;
-  /** Tells a file from every other one on this machine. Undefined if there is no such file. */
+  /** Identifies a file by device and inode. Undefined if there is no such file. */
   identity(path: string): Promise<string | undefined>;
   /** Space that this process can use on the directory's file system. */
   freeBytes(directory: string): Promise<number>;
@@ -164,8 +161,8 @@ export function isIoError(error: unknown): boolean {
   return code === "EIO" || code === osConstants.errno.EIO;
 }
 
-// N10: a write that never ends counts as a failure. Time is counted in steps of this process's own
-// running time. So a process that was paused is not blamed for the pause.
+// N10: a write that never ends counts as a failure. The deadline counts timer ticks rather than
+// elapsed time, so a pause of the whole process does not trigger it.
 
 const STEPS = 40;
 

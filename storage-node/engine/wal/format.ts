@@ -1,11 +1,11 @@
-// The bytes of the log. A segment is a sequence of batches and an end mark:
+// The on-disk format of the write-ahead log. A segment is a sequence of batches and an end mark:
 //
 //   [magic 4][segment 4][batch number 6][records before it 6]
 //   [records 4][payload length 4][CRC-32 4][payload …]
 //
-// The end mark is a header without payload. A batch and the mark behind it are one write, so the
+// The end mark is a header without payload. A batch and the mark after it are one write, so the
 // mark always shows where the log ends. Anything else in its place is damage. The bytes after it
-// are zeros or left over from an older segment, and nobody reads them.
+// are zeros or left over from an older segment, and are ignored.
 //
 // The checksum covers the header and the payload. The header has the numbers of the segment and of
 // the batch, so an old batch in a reused file never passes for a new one.
@@ -37,8 +37,8 @@ type BatchOrEnd =
 
 /**
  * Adds the header and the end mark to a batch. The payload must begin at `HEADER_BYTES` and end at
- * `end`, with room for the end mark behind it. Then the first `end + HEADER_BYTES` bytes can be
- * written.
+ * `end`, with space for the end mark after it. The first `end + HEADER_BYTES` bytes are then ready
+ * to be written.
  */
 export function sealBatch(bytes: Buffer, end: number, header: BatchHeader): void {
   putHeader(bytes, 0, BATCH_MAGIC, header, end - HEADER_BYTES);
@@ -94,8 +94,8 @@ export function readBatch(bytes: Buffer, offset: number, segment: number): Batch
 }
 
 /**
- * True if a whole batch with a higher number follows somewhere behind `offset`. Then the damage
- * before it did not come from a power cut.
+ * Whether an intact batch with a higher number follows `offset`. If so, the damage before it is
+ * corruption and not a torn write.
  */
 export function hasLaterBatch(
   bytes: Buffer,

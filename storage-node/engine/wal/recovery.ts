@@ -1,18 +1,17 @@
-// Replays the part of the log that the table does not have yet. Batches are numbered without gaps,
-// so damage can be told from a normal end:
+// Crash recovery: replays the write-ahead log from the last checkpoint. Batches are numbered
+// without gaps, which distinguishes corruption from a torn write:
 //
-// - Whole batches follow the damage, in the same segment or in a later one: the log is corrupt, and
+// - Intact batches follow the damage, in the same segment or a later one: the log is corrupt, and
 //   the node does not start.
-// - Nothing follows: a power cut interrupted the last write, or the last batch was damaged later.
-//   The log is cut there. Because acknowledged writes may be gone, the node reports `tailCut`, and
-//   the leader compares its slots.
-// - The next segment continues with the number that is missing: an earlier recovery has cut the log
-//   there. That is no gap.
+// - Nothing follows: a power cut tore the last write, or the last batch was damaged later. The log
+//   is truncated there. Acknowledged writes may be gone, so the node reports `tailCut`, and the
+//   leader compares its slots.
+// - The next segment continues with the missing number: an earlier recovery truncated the log
+//   there. That is not a gap.
 //
-// If the process before this one has stopped because a write failed, the operating system may still
-// return the new bytes, although they are not on the disk: Linux keeps them in memory and does not
-// write them again. The next power cut would remove them. So the end of the log, which is all that
-// one write can have changed, is written once more before anybody relies on it.
+// After a failed fsync, Linux keeps the new bytes in the page cache and never writes them again.
+// The next process would read them, and the next power cut would remove them. So the tail of the
+// log, which is all that one write can have changed, is rewritten before the node relies on it.
 
 import { join } from "node:path";
 import type { FileLayer } from "./files.ts";
@@ -50,7 +49,7 @@ interface RecoveryOptions {
 }
 
 /** A long replay logs its progress this often. */
-const SAY_EVERY_MS = 1_000;
+const PROGRESS_INTERVAL_MS = 1_000;
 
 /** @throws DamagedLogError */
 export async function recover(options: RecoveryOptions): Promise<Recovered> {
@@ -58,20 +57,20 @@ export async function recover(options: RecoveryOptions): Promise<Recovered> {
   const replay = new Replay(options);
   const used: SegmentFile[] = [];
   const numbers = await segmentNumbers(options);
-  const behind = numbers.filter((number) => number > from.applied);
+  const unapplied = numbers.filter((number) => number > from.applied);
   for (const number of numbers) if (number <= from.applied) await files.remove(join(directory, segmentName(number)));
-  let saidAt = now();
-  for (const number of behind) {
+  let loggedAt = now();
+  for (const number of unapplied) {
     const path = join(directory, segmentName(number));
     const bytes = await files.read(path);
     // The segment was prepared but never used. Delete it: the disk may be full.
     if (replay.segment(number, bytes)) used.push({ number, bytes: bytes.length });
     else await files.remove(path);
-    if (now() - saidAt < SAY_EVERY_MS) continue;
-    saidAt = now();
-    options.log(`replaying the log: ${used.length} of ${behind.length} segments, ${replay.records} records`);
+    if (now() - loggedAt < PROGRESS_INTERVAL_MS) continue;
+    loggedAt = now();
+    options.log(`replaying the log: ${used.length} of ${unapplied.length} segments, ${replay.records} records`);
   }
-  if (replay.end) await writeAgain(options, replay.end);
+  if (replay.end) await rewriteTail(options, replay.end);
   return {
     batch: replay.batch,
     position: replay.position,
@@ -88,11 +87,11 @@ interface LogEnd {
   readonly segment: number;
   /** Where the last batch begins. */
   readonly offset: number;
-  /** The last batch, and the end mark behind it. */
+  /** The last batch and its end mark. */
   readonly bytes: Buffer;
 }
 
-async function writeAgain({ files, directory }: RecoveryOptions, { segment, offset, bytes }: LogEnd): Promise<void> {
+async function rewriteTail({ files, directory }: RecoveryOptions, { segment, offset, bytes }: LogEnd): Promise<void> {
   const file = await files.open(join(directory, segmentName(segment)), { create: false });
   try {
     await file.write(bytes, offset);
@@ -116,7 +115,7 @@ class Replay {
   batch: number;
   position: number;
   bytes = 0;
-  /** The end of a segment was damaged, with nothing behind it. */
+  /** The tail of a segment was damaged, with no intact batch after it. */
   damaged = false;
   end: LogEnd | undefined;
 

@@ -1,6 +1,6 @@
-// The files of the log. The next one is always prepared in advance: it is filled with zeros, so
-// that later writes change no metadata of the file. A full disk is noticed here, before a write
-// needs the space. Once the table has all records of a segment, its file is reused or deleted.
+// The segment files of the write-ahead log. The next one is always preallocated with zeros, so that
+// later writes change no file metadata, and a full disk is detected before a write needs the space.
+// Once a segment is checkpointed, its file is recycled or deleted.
 //
 // File names: `log-0000000007`, and `preparing-log-0000000008` while it is being filled.
 
@@ -11,14 +11,11 @@ import type { EngineLimits } from "../engine.ts";
 import { type DurableFile, type FileLayer, failIfStuck, isNoSpace } from "./files.ts";
 import { emptySegment, HEADER_BYTES } from "./format.ts";
 
-/**
- * Written at once while a segment is prepared. Short, because the log's own writes queue behind it.
- */
+/** One write of preallocation. It is small, because the log's own writes queue behind it. */
 const ZEROS = Buffer.alloc(512 * 1024);
 
 class ClosedError extends Error {}
 
-/** A segment of the log. */
 export interface SegmentFile {
   readonly number: number;
   readonly bytes: number;
@@ -88,9 +85,7 @@ export class Segments {
     return this.#used.filter(({ number }) => number > this.#applied).map(({ number }) => segmentName(number));
   }
 
-  /**
-   * Returns the next segment, with room for at least `bytes`. Undefined if the engine was closed.
-   */
+  /** Returns the next segment, of at least `bytes`. Undefined if the engine was closed. */
   async take(bytes: number): Promise<Segment | undefined> {
     this.#wanted = bytes;
     let segment = await this.#prepared;
@@ -161,7 +156,7 @@ export class Segments {
         }
       }
       space.diskWasFull("log");
-      await this.#makeRoom();
+      await this.#freeSpace();
       if (!this.#waitsForSpace) return undefined;
       await space.retryLater();
     }
@@ -169,7 +164,7 @@ export class Segments {
   }
 
   /** Deletes files that were kept for reuse. */
-  async #makeRoom(): Promise<void> {
+  async #freeSpace(): Promise<void> {
     const { files, directory } = this.#options;
     await files.remove(join(directory, `preparing-${segmentName(this.#next)}`));
     await this.#removeSpare();
@@ -179,7 +174,6 @@ export class Segments {
     for (let file = this.#spare.pop(); file; file = this.#spare.pop()) await this.#remove(file);
   }
 
-  /** Size of the next segment. */
   get #size(): number {
     const { limits, space } = this.#options;
     // While space is tight, a large segment would use up the reserve. Most batches fit in this one.

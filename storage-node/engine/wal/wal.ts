@@ -1,10 +1,9 @@
 // The write-ahead log, with group commit: everything that is appended while the disk is busy goes
 // into one batch, and one write makes the whole batch durable.
 //
-// Only one write runs at a time. So a damaged batch with whole batches behind it cannot come from a
-// power cut: the disk is damaged, and recovery says so. If a write fails, the log stops for good,
-// because nobody knows what a disk holds after a failed sync. A full disk is the exception: the log
-// waits.
+// Only one write runs at a time. So a damaged batch followed by intact ones cannot be a torn write,
+// and recovery reports it as corruption. If a write fails, the log stops for good, because the
+// disk's contents are unknown after a failed fsync. A full disk is the exception: the log waits.
 
 import { setImmediate as turn } from "node:timers/promises";
 import { RecordWriter, writeRecord } from "../codec.ts";
@@ -19,7 +18,7 @@ export interface DurableBatch {
   readonly records: readonly WalRecord[];
   /** The same records, encoded. The memory is reused after the `durable` callback. */
   readonly payload: Buffer;
-  /** The position behind the last record. */
+  /** The position after the last record. */
   readonly position: number;
   readonly number: number;
   readonly segment: number;
@@ -83,7 +82,7 @@ export class Wal {
     return this.#unsyncedBytes + this.#openBatch.writer.length - HEADER_BYTES;
   }
 
-  /** The position behind the last appended record. */
+  /** The position after the last appended record. */
   get appended(): number {
     return this.#appended;
   }
@@ -100,9 +99,7 @@ export class Wal {
     return this.#appended;
   }
 
-  /**
-   * Makes the next batch start a new segment. Writes an empty batch if there is nothing to write.
-   */
+  /** Rolls over to a new segment with the next batch, which is empty if nothing is pending. */
   roll(): void {
     this.#rollWanted = true;
     this.#schedule();
@@ -143,10 +140,7 @@ export class Wal {
     this.#openBatch = this.#newBatch();
   }
 
-  /**
-   * Writes at the end of this turn of the event loop, so that everything appended in it shares a
-   * batch.
-   */
+  /** Writes at the end of this turn of the event loop, so that its appends share a batch. */
   #schedule(): void {
     if (this.#scheduled || this.#running || this.#stopped) return;
     this.#scheduled = true;
@@ -204,15 +198,15 @@ export class Wal {
       if (!durable || this.#stopped) break;
       const done: Batch = batch;
       const next = this.#next();
-      // The disk writes the next batch while this one takes effect. That is impossible if the next
-      // one blocks the process.
+      // Pipelining: the disk writes the next batch while this one is applied, unless the next one
+      // is written synchronously.
       batch = next && !this.#segmentForBlocking(next) ? this.#take() : undefined;
       if (batch) writing = this.#write(batch);
       try {
         this.#options.durable(durable);
         this.#recycle(done.writer);
       } catch (error) {
-        // The next write is already running and needs somebody to handle its failure.
+        // The next write is already running, and its rejection must be handled.
         writing.catch(() => undefined);
         throw error;
       }
@@ -227,9 +221,9 @@ export class Wal {
   }
 
   /**
-   * Writes a small batch while the process waits, if the disk is fast (see `SyncPolicy`) and not
-   * busy with the table. No time limit is needed: a node that hangs here answers nobody, and the
-   * leader treats it as down.
+   * Writes a small batch synchronously, if the disk is fast (see `SyncPolicy`) and not busy with
+   * the table. No deadline is needed: a node that hangs here stops answering, and the leader treats
+   * it as down.
    * @returns false if the batch has to be written in the background
    * @throws the error of the disk, or of the `durable` callback
    */
@@ -250,9 +244,7 @@ export class Wal {
     return true;
   }
 
-  /**
-   * The segment for a blocking write. Undefined if the batch has to be written in the background.
-   */
+  /** The segment for a blocking write, or undefined if the write has to be in the background. */
   #segmentForBlocking(batch: Batch): Segment | undefined {
     const segment = this.#segment;
     const { limits, isDiskBusy } = this.#options;
@@ -263,8 +255,8 @@ export class Wal {
   /** Undefined if the engine was closed while it waited for a segment. */
   async #write(batch: Batch): Promise<DurableBatch | undefined> {
     const current = this.#segment;
-    // If the current segment has room, the write starts before this function returns. The previous
-    // batch then takes effect while the disk works.
+    // If the batch fits the current segment, the write starts before this function returns. The
+    // previous batch is then applied while the disk works.
     const segment = current && this.#fits(current, batch) ? current : await this.#nextSegment(batch);
     if (!segment) return undefined;
     const startedAt = performance.now();
@@ -318,8 +310,8 @@ export class Wal {
   }
 
   /**
-   * Segments have their space already. But a file system that copies on write can still run out of
-   * it. Then this waits.
+   * Segments are preallocated, but a copy-on-write file system can still run out of space. Then
+   * this waits.
    */
   async #writeDurably(segment: Segment, bytes: Buffer): Promise<void> {
     const { space, limits } = this.#options;
@@ -336,22 +328,19 @@ export class Wal {
   }
 }
 
-// Decides whether the process should wait for its next write to the log, or leave it to a thread.
+// Decides whether the next write of the log blocks the event loop or runs in a thread.
 //
-// On a fast disk, a write takes 0.1 ms. Waking up a thread and being woken up by it costs more.
-// With three nodes on two cores, puts are 10 to 20 % faster if the nodes simply wait. Redis does
-// the same. On a slow disk, waiting would stop everything else, reads included. So the process
-// waits while the disk is fast. When it gets slow, a thread writes for a while, and for longer each
-// time it happens again.
+// On a fast disk a write takes 0.1 ms, less than the round trip to a thread. With three nodes on
+// two cores, puts are 10 to 20 % faster if the nodes simply block, as Redis does. On a slow disk,
+// blocking would stall everything else, reads included. So when the disk gets slow, writes move to
+// a thread for a while, with exponential backoff before blocking is tried again.
 
 /**
- * Above this average the process no longer waits. On busy cores a fast disk needs up to 2 ms, a
- * hard disk 8 ms.
+ * Writes stop blocking above this average. On busy cores a fast disk needs up to 2 ms, a hard disk
+ * 8 ms.
  */
 const BLOCKING_MS_MAX = 3;
-/**
- * Weight of the latest write in the average. One stall of 50 ms among fast writes changes nothing.
- */
+/** Weight of a write in the moving average. One stall of 50 ms among fast writes is harmless. */
 const LATEST_WEIGHT = 1 / 32;
 const BACKGROUND_MS_MIN = 1_000;
 const BACKGROUND_MS_MAX = 60_000;
@@ -366,11 +355,11 @@ export class SyncPolicy {
     return now >= this.#fastSince;
   }
 
-  /** Reports a write that the process waited for. */
+  /** Records the duration of a blocking write. */
   record(ms: number, now: number): void {
     this.#meanMs += (ms - this.#meanMs) * LATEST_WEIGHT;
     if (this.#meanMs <= BLOCKING_MS_MAX) return;
-    // The disk was fast for longer than the last break: forget that it was slow.
+    // The disk was fast for longer than the last backoff, so the backoff is reset.
     const steady = now - this.#fastSince > this.#backgroundMs;
     this.#backgroundMs = steady ? BACKGROUND_MS_MIN : Math.min(2 * this.#backgroundMs, BACKGROUND_MS_MAX);
     this.#fastSince = now + this.#backgroundMs;

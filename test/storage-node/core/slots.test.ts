@@ -120,7 +120,7 @@ describe("N6", () => {
     expect(node.settle({ op: "read", key: KEY })).toMatchObject({ value: "seen" });
   });
 
-  test("E5: after a restart, a member hides no value before it hears the cluster's time (expiring, seed 8)", () => {
+  test("E5: after a restart, a member hides no value before it receives the cluster's time (expiring, seed 8)", () => {
     const node = NodeBench.member();
     node.ask([{ ...write([1, 2], "session"), expiresAt: 1_000 }]);
     node.crash();
@@ -133,7 +133,7 @@ describe("N6", () => {
     expect(node.settle({ op: "read", key: KEY })).toMatchObject({ value: null });
   });
 
-  test("E2: a write tells the time, so that no reader hears a longer TTL than the writer asked for", () => {
+  test("E2: a write carries the time, so that no reader gets a longer TTL than the writer set", () => {
     const node = NodeBench.member();
     const heartbeat = { op: "heartbeat", cluster: CLUSTER, epoch: 1, owner: CLUSTER, leader: "127.0.0.1:7401" };
     node.settle({ ...heartbeat, time: 1_000 }); // it was on its way for 60 ms

@@ -1,5 +1,5 @@
-// V4: when a storage node tells a candidate that a new leader is wanted. And how it answers
-// heartbeats, and passes on the newest cluster state.
+// V4: a storage node's pre-vote, how it answers heartbeats, and how it passes on the newest cluster
+// state.
 import { beforeEach, expect, test } from "vitest";
 import { LeaderWatch } from "../../../shared/model/voter.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
@@ -26,13 +26,13 @@ beforeEach(() => {
   });
 });
 
-test("V4: a voter that hears no leader says yes to a candidate with a higher epoch, and promises nothing", () => {
+test("V4: a voter without heartbeats says yes to a candidate with a higher epoch, and promises nothing", () => {
   expect(bench.settle(prevote(2))).toMatchObject({ status: "ok" });
   expect(bench.settle({ op: "inspect" })).toMatchObject({ promised: 1 });
   expect(bench.settle(prevote(1))).toMatchObject({ code: "OUT_PROMISED", promised: 1 });
 });
 
-test("V4: a voter that hears the leader says no, and names the leader", () => {
+test("V4: a voter with recent heartbeats says no, and names the leader", () => {
   expect(bench.settle(heartbeat)).toMatchObject({ status: "ok", ballot: [1, 1], promised: 1 });
   expect(bench.settle(prevote(2))).toMatchObject({ code: "LEADER_ALIVE", leader: LEADER });
 });

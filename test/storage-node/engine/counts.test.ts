@@ -1,5 +1,5 @@
-// The counts of the slots, while the background has only counted some of the writes. Writes, wipes
-// and purges go on during checkpoints.
+// Slot counts while the background count lags behind the writes. Writes, wipes and purges continue
+// during checkpoints.
 import { expect, test, vi } from "vitest";
 import { type Incarnation, ZERO } from "../../../shared/model/record.ts";
 import { BackgroundCount } from "../../../storage-node/engine/background-count.ts";
@@ -117,7 +117,7 @@ function expectSameOnDisk(table: Table, where: string): void {
   }
 }
 
-test("a start looks up no key, and the counts follow when somebody asks", async () => {
+test("a start looks up no key, and the counts follow on request", async () => {
   const harness = await DiskHarness.open();
   const records = Array.from({ length: 100 }, (_, n) => write(`key ${n}`, value(n + 1)));
   await harness.settled(harness.engine.append(records));
@@ -130,7 +130,7 @@ test("a start looks up no key, and the counts follow when somebody asks", async 
   await harness.dispose();
 });
 
-test("a large backlog is counted in a fifth of the time, and at once if somebody waits", async () => {
+test("a large backlog is counted in a fifth of the time, and at once if a caller waits", async () => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "setImmediate", "clearImmediate", "Date"] });
   try {
     let left = 10_000;
@@ -166,7 +166,7 @@ test("a large backlog is counted in a fifth of the time, and at once if somebody
   }
 });
 
-test("nobody waits for the counts of an engine that closes, or whose table is damaged", async () => {
+test("no caller waits for the counts of an engine that closes, or whose table is damaged", async () => {
   const failures: Error[] = [];
   const damage = new Error("damaged");
   let isDamaged = false;

@@ -23,7 +23,7 @@ async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise((resolve) => setTimeout(resolve, 5));
 }
 
-test("on a full disk, puts are refused while reads and fences go on, and the engine recovers by itself", async () => {
+test("on a full disk, puts are refused while reads and fences continue, and the engine recovers by itself", async () => {
   const files = new SimulatedFiles(1);
   const harness = await harnessOf(files);
   const { engine } = harness;

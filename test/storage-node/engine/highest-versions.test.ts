@@ -7,9 +7,9 @@ import { emptySummary } from "../../../storage-node/engine/slot-summary.ts";
 import type { Table } from "../../../storage-node/engine/table/table.ts";
 
 test("N4: the table is only read if it may have a newer version", () => {
-  const looked: string[] = [];
+  const lookups: string[] = [];
   const version = (_slot: number, key: string): Version => {
-    looked.push(key);
+    lookups.push(key);
     return [2, 5];
   };
   const summaries = Array.from({ length: SLOTS }, emptySummary);
@@ -19,5 +19,5 @@ test("N4: the table is only read if it may have a newer version", () => {
   expect(registers.version(1, "the same", undefined, [2, 7])).toEqual([2, 5]);
   expect(registers.version(1, "older", undefined, [2, 6])).toEqual([2, 5]);
   expect(registers.version(1, "any")).toEqual([2, 5]);
-  expect(looked).toEqual(["the same", "older", "any"]);
+  expect(lookups).toEqual(["the same", "older", "any"]);
 });

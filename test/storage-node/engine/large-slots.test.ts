@@ -1,5 +1,5 @@
-// How much the engine looks at when a slot has many keys. The contract (test/contract) says what it
-// finds.
+// How many registers the engine visits when a slot has many keys. The contract (test/contract)
+// covers the results.
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { nextKey, type StoredRecord, type Version, ZERO } from "../../../shared/model/record.ts";
 import { RecordWriter, writeBody } from "../../../storage-node/engine/codec.ts";
@@ -45,7 +45,7 @@ function purge(): void {
   registers.purge(SLOT, purged);
 }
 
-test("a purge goes on in steps of a few keys, and the summary never waits for them", () => {
+test("a purge runs in steps of a few keys, and the summary never waits for them", () => {
   for (let n = 0; n < KEYS; n++) put(n, value(n + 1, null));
   registers.count(() => false);
   purge();
@@ -75,16 +75,16 @@ test("an old tombstone that arrives during a purge is kept, as if the purge were
   expect(registers.list(SLOT, undefined, 10)).toMatchObject([{ key: keyOf(KEYS), tombstone: true }]);
 });
 
-test("after a purge, the first page looks at few keys, and so does the next one", () => {
+test("after a purge, the first page visits few keys, and so does the next one", () => {
   for (let n = 0; n < KEYS; n++) put(n, value(n + 1, n < KEYS - 10 ? null : "job"));
   purge();
   registers.count(() => false);
-  const looks = vi.spyOn(table, "page");
+  const reads = vi.spyOn(table, "page");
   expect(registers.list(SLOT, undefined, 1)).toMatchObject([{ key: keyOf(KEYS - 10) }]);
-  expect(looks.mock.calls.length).toBeLessThan(20);
-  looks.mockClear();
+  expect(reads.mock.calls.length).toBeLessThan(20);
+  reads.mockClear();
   expect(registers.list(SLOT, undefined, 1)).toMatchObject([{ key: keyOf(KEYS - 10) }]);
-  expect(looks).toHaveBeenCalledOnce();
+  expect(reads).toHaveBeenCalledOnce();
 });
 
 test("after an import, most of the work for the digest is done", () => {
@@ -100,14 +100,14 @@ test("expired keys that were deleted since the last checkpoint are passed only o
   for (let n = 0; n < KEYS; n++) put(n, { ...value(n + 1), expiresAt: 1_000 + n });
   await table.commit({ changes: tableChanges(registers.rotate()) });
   registers.dropImmutable();
-  const looks = vi.spyOn(Memtable.prototype, "find");
+  const reads = vi.spyOn(Memtable.prototype, "find");
   for (let n = 0; n < KEYS; n += 500) {
     const keys = registers.expired(SLOT, 10_000, 500).map(({ key }) => key);
     expect(keys).toEqual(Array.from({ length: 500 }, (_, index) => keyOf(n + index)));
     for (let index = 0; index < 500; index++) put(n + index, value(KEYS + n + index + 1, null));
   }
   expect(registers.expired(SLOT, 10_000, 500)).toEqual([]);
-  expect(looks.mock.calls.length).toBeLessThan(4 * KEYS);
+  expect(reads.mock.calls.length).toBeLessThan(4 * KEYS);
 });
 
 /** What a checkpoint writes. */
@@ -122,9 +122,9 @@ function tableChanges(memtable: Memtable): TableChange[] {
   });
 }
 
-test("a scan looks at few deleted keys at a time, and the next one at none, in both directions", () => {
+test("a scan visits few deleted keys at a time, and the next one at none, in both directions", () => {
   for (let n = 0; n < KEYS; n++) put(n, value(n + 1, n > 0 && n < KEYS - 10 ? null : "job"));
-  const looks = vi.spyOn(table, "page");
+  const reads = vi.spyOn(table, "page");
   for (const reverse of [false, true]) {
     const range = reverse ? { from: "", to: keyOf(KEYS - 10), reverse } : { from: keyOf(1), to: "x" };
     let [found, pages] = [registers.scan(SLOT, { ...range, leavesOut: [1, KEYS] }, 1), 1];
@@ -134,10 +134,10 @@ test("a scan looks at few deleted keys at a time, and the next one at none, in b
       found = registers.scan(SLOT, { ...range, ...rest, leavesOut: [1, KEYS] }, 1);
     }
     expect(pages).toBe(reverse ? 1 : 3);
-    looks.mockClear();
+    reads.mockClear();
     const [first] = registers.scan(SLOT, { ...range, leavesOut: [1, KEYS] }, 1).entries;
     expect(first?.key).toBe(keyOf(reverse ? 0 : KEYS - 10));
-    expect(looks).toHaveBeenCalledOnce();
+    expect(reads).toHaveBeenCalledOnce();
   }
 });
 
@@ -155,18 +155,18 @@ test("a few new keys are compared with few of the others", () => {
   expect(comparisons).toBeLessThan(100);
 });
 
-test("finding expired keys looks only at those whose first expiry has passed", () => {
+test("finding expired keys visits only those whose first expiry has passed", () => {
   const expiries = Array.from({ length: KEYS }, (_, entry) => 1_000 + entry);
   const queue = new ExpiryQueue();
   for (const [entry, at] of expiries.entries()) queue.add(entry, at);
-  const looked = vi.fn((entry: number): number => expiries[entry] as number);
-  expect(queue.expired(999, 10, looked)).toEqual([]);
-  expect(looked).not.toHaveBeenCalled();
+  const expiryOf = vi.fn((entry: number): number => expiries[entry] as number);
+  expect(queue.expired(999, 10, expiryOf)).toEqual([]);
+  expect(expiryOf).not.toHaveBeenCalled();
   expiries[0] = 5_000; // got a later expiry
   expiries[1] = 0; // was deleted
-  expect(queue.expired(1_003, 10, looked)).toEqual([2, 3]);
-  expect(queue.expired(1_003, 1, looked)).toEqual([2]);
-  expect(queue.expired(1_004, 10, looked)).toEqual([2, 3, 4]);
-  expect(looked.mock.calls.length).toBeLessThan(15);
-  expect(queue.expired(10_000, KEYS, looked)).toHaveLength(KEYS - 1);
+  expect(queue.expired(1_003, 10, expiryOf)).toEqual([2, 3]);
+  expect(queue.expired(1_003, 1, expiryOf)).toEqual([2]);
+  expect(queue.expired(1_004, 10, expiryOf)).toEqual([2, 3, 4]);
+  expect(expiryOf.mock.calls.length).toBeLessThan(15);
+  expect(queue.expired(10_000, KEYS, expiryOf)).toHaveLength(KEYS - 1);
 });

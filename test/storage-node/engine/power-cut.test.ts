@@ -150,7 +150,7 @@ async function run(seed: number): Promise<{ cuts: number; tailsCut: number; comm
 
 test(`after each of at least ${CUTS} power cuts the engine opens, and has every acknowledged write`, async () => {
   const totals = { cuts: 0, tailsCut: 0, commits: 0 };
-  // Few cuts tear a write, and which ones depends on the timing. So go on until one has.
+  // Few cuts tear a write, and which ones depends on the timing. So continue until one has.
   const isDone = (): boolean => totals.cuts >= CUTS && (totals.tailsCut > 0 || totals.cuts >= 10 * CUTS);
   for (let seed = FIRST_SEED; !isDone(); seed++) {
     const { cuts, tailsCut, commits } = await run(seed);

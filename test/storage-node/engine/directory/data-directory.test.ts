@@ -49,7 +49,7 @@ test("a new directory gets an incarnation, and keeps it", async () => {
   await harness.close();
 });
 
-test("older programs refuse a directory that may get keys in two parts, because it is in no cluster yet", async () => {
+test("older programs refuse a directory that may get partition keys, because it is in no cluster yet", async () => {
   await used();
   const path = join(directory, FORMAT_FILE);
   await writeFile(path, (await readFile(path, "utf8")).replace('"format":3', '"format":2'));

@@ -1,4 +1,4 @@
-// A node whose files are deleted or replaced while it runs must not go on confirming writes.
+// A node whose files are deleted or replaced while it runs must stop acknowledging writes.
 import { copyFile, cp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
@@ -14,12 +14,12 @@ const DELETE = { recursive: true, maxRetries: 10 } as const;
 let harness: DiskHarness;
 const lookUp: FileLayer["identity"] = (path) => realFiles.identity(path);
 let identity = lookUp;
-/** Resolves when the engine has looked at the current file of its log again. */
-let looked: () => Promise<void>;
+/** Resolves when the engine has checked its current log segment again. */
+let nextCheck: () => Promise<void>;
 
 beforeEach(async () => {
   const waiting: (() => void)[] = [];
-  looked = () => new Promise((resolve) => waiting.push(resolve));
+  nextCheck = () => new Promise((resolve) => waiting.push(resolve));
   identity = lookUp;
   const files: FileLayer = {
     ...realFiles,
@@ -32,7 +32,7 @@ beforeEach(async () => {
   };
   harness = await DiskHarness.open({ files });
   await harness.settled(harness.engine.append([write("apple", value(1))]));
-  await looked();
+  await nextCheck();
 });
 
 afterEach(() => harness.dispose());
@@ -71,11 +71,11 @@ test("an engine whose directory was deleted does not close as if all was well", 
 
 test("a disk that reports errors or hangs does not count as deleted", async () => {
   identity = () => Promise.reject(Object.assign(new Error("stale"), { code: "ESTALE" }));
-  await looked();
-  await looked();
+  await nextCheck();
+  await nextCheck();
   identity = lookUp;
-  await looked();
-  await looked();
+  await nextCheck();
+  await nextCheck();
   identity = () => new Promise(() => undefined);
   await harness.settled(harness.engine.append([write("pear", value(2))]));
   await harness.close();

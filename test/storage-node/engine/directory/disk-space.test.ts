@@ -1,5 +1,4 @@
-// How the engine tells a full disk from a failing one, and how it notices that there is space
-// again.
+// How the engine distinguishes a full disk from a failing one, and detects freed space.
 import { constants } from "node:os";
 import { afterEach, describe, expect, test } from "vitest";
 import { DiskSpace, type SpaceOptions, type TableSpace } from "../../../../storage-node/engine/directory/disk-space.ts";
@@ -107,7 +106,7 @@ describe("disk space", () => {
     },
     { free: 110, owed: 20, room: "deletes", why: "the memtable will need space in the table" },
     { free: 90, owed: -20, room: "puts", why: "a checkpoint will delete a part of the log" },
-  ])("with $free free bytes the room is for $room: $why", async ({ free, table = EMPTY, owed = 0, room }) => {
+  ])("with $free free bytes the node accepts $room: $why", async ({ free, table = EMPTY, owed = 0, room }) => {
     const files = new SimulatedFiles(1);
     files.free = free;
     const space = spaceOn(files, [], { table: () => table, bytesNeeded: () => owed });

@@ -105,7 +105,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
       const registers = model.of(memtable.slotOf(entry));
       const known = registers.get(memtable.key(entry)) as Known;
       expect(known.inTable, "each register is counted once").toBeUndefined();
-      memtable.keepInTable(entry, inTable);
+      memtable.cacheTableState(entry, inTable);
       memtable.markCounted(entry);
       registers.set(memtable.key(entry), { ...known, inTable });
     }),
