@@ -1,5 +1,5 @@
 # Alert rules for Prometheus, which has to scrape every coordinator and storage node as the job
-# `holdfast`. README.md says how. The labels `cluster` and `namespace` tell several clusters apart.
+# `holdfast`. README.md says how. The labels `cluster` and `namespace` distinguish several clusters.
 groups:
   - name: holdfast
     rules:
@@ -113,7 +113,7 @@ groups:
           summary: Less than 10 % of the disk of {{ $labels.instance }} is free.
           action: Delete data, free or add space, or add nodes. A full node refuses puts.
       - alert: HoldfastFollowerBehind
-        # Also if a new leader has not heard of the follower: then the series of the last day is gone.
+        # Also if the follower has not connected to a new leader: its series of the last day is gone.
         expr: >-
           max by (cluster, namespace, follower) (kv_follower_behind_seconds) > 600
           or max by (cluster, namespace, follower) (last_over_time(kv_follower_behind_seconds[1d]))

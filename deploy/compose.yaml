@@ -71,7 +71,7 @@ services:
     healthcheck: { disable: true }
     ports: ["127.0.0.1:6379:6379"]
 
-  # Prometheus reads the token only from a file. /dev/shm is in memory, and everybody may write there.
+  # Prometheus reads the token only from a file. /dev/shm is in memory, and world-writable.
   prometheus:
     image: prom/prometheus:v3.5.0
     environment: *environment

@@ -5,7 +5,7 @@ global:
   evaluation_interval: 15s
 rule_files: [alerts.yaml]
 scrape_configs:
-  # The alerts look for this name.
+  # The alerts select this job name.
   - job_name: holdfast
     authorization: { credentials_file: /dev/shm/token }
     static_configs:

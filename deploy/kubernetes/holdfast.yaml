@@ -221,7 +221,7 @@ spec:
             httpGet: { path: /livez, port: health }
             periodSeconds: 5
             timeoutSeconds: 5
-            # After a crash, a node may need minutes to read its log.
+            # After a crash, a node may need minutes to replay its log.
             failureThreshold: 60
           livenessProbe:
             <<: *node-answers

@@ -5,7 +5,7 @@ kind: PodMonitor
 metadata:
   name: holdfast
 spec:
-  # The alerts look for the job `holdfast`.
+  # The alerts select the job `holdfast`.
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels: { app.kubernetes.io/name: holdfast }

@@ -1,9 +1,9 @@
-// Runs the examples of the documentation in order. The first page starts the cluster for all of
-// them.
+// Runs the examples of the documentation in order. The README starts the cluster for all of them.
 //
-// The `sh` blocks of a page are one script, which must not fail. `curl` fails if the answer is an
-// error. The `ts` blocks of a page are one program. If an example says what it prints, with `#
-// prints …` or `console.log(…); // …`, it must print exactly that.
+// Pages are grouped into chapters, so that the compiler starts only once for each. The `sh` blocks
+// of a chapter are one script, which must not fail. `curl` fails if the answer is an error. The
+// `ts` blocks of a chapter are one program. If an example says what it prints, with `# prints …` or
+// `console.log(…); // …`, it must print exactly that.
 import { execFile } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
@@ -17,9 +17,34 @@ import { buildProgram } from "../support/processes/node-process.ts";
 import { type CodeBlock, codeBlocks } from "./markdown.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
-/** Its examples need packages that test/clients/install brings. */
-const ADAPTERS = "docs/adapters.md";
-const PAGES = ["README.md", "docs/client.md", ADAPTERS, "docs/http.md", "docs/operations.md"];
+const inDocs = (...names: string[]): string[] => names.map((name) => `docs/${name}.md`);
+const CHAPTERS = {
+  readme: ["README.md"],
+  client: inDocs(
+    "install",
+    "client",
+    "sorted-keys",
+    "transactions",
+    "locks",
+    "watches",
+    "errors",
+    "tracing",
+    "testing",
+  ),
+  adapters: inDocs("adapters"),
+  http: inDocs("http"),
+  // The last page stops the cluster.
+  operations: inDocs(
+    "operations",
+    "import-export",
+    "zones",
+    "failures",
+    "monitoring",
+    "upgrades",
+    "etcd",
+    "local-cluster",
+  ),
+};
 /** `console` and `text` show what cannot run here, such as Docker; `json` shows answers. */
 const LANGUAGES = ["sh", "ts", "console", "text", "json"];
 /** Of a leader and of a standby on the same machine: for clients, and for REST. */
@@ -38,13 +63,13 @@ done
 exit $status`;
 
 let folder = "";
-/** Other tests run at the same time, so the examples get ports that nobody else uses. */
+/** Other tests run concurrently, so the examples get free ports. */
 const ports = new Map<string, string>();
 
 beforeAll(async () => {
   buildProgram();
   folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-docs-"));
-  const named = pages().flatMap(({ blocks }) => blocks.flatMap(({ text }) => text.match(PORTS) ?? []));
+  const named = chapters().flatMap(({ blocks }) => blocks.flatMap(({ text }) => text.match(PORTS) ?? []));
   for (const port of new Set([...DEFAULT_PORTS.flat(), ...named])) ports.set(port, String(await freePort()));
   writeCommand("node_server", 'exec "$NODE" "$ROOT/node_server" "$@"');
   const [up, serve] = DEFAULT_PORTS.map(([port, http]) => `--port ${ports.get(port)} --http ${ports.get(http)}`);
@@ -62,16 +87,18 @@ afterAll(async () => {
   fs.rmSync(folder, { recursive: true, force: true });
 });
 
-interface ExamplePage {
-  readonly page: string;
-  readonly blocks: readonly CodeBlock[];
+interface Example extends CodeBlock {
+  /** `page:line` */
+  readonly at: string;
 }
 
-function pages(): ExamplePage[] {
-  return PAGES.map((page) => ({
-    page,
-    blocks: codeBlocks({ path: page, text: fs.readFileSync(path.join(ROOT, page), "utf8") }),
-  }));
+function chapters(): { readonly chapter: string; readonly blocks: readonly Example[] }[] {
+  return Object.entries(CHAPTERS).map(([chapter, pages]) => ({ chapter, blocks: pages.flatMap(examplesOf) }));
+}
+
+function examplesOf(page: string): Example[] {
+  const text = fs.readFileSync(path.join(ROOT, page), "utf8");
+  return codeBlocks({ path: page, text }).map((block) => ({ ...block, at: `${page}:${block.line}` }));
 }
 
 function writeCommand(name: string, script: string): void {
@@ -87,22 +114,20 @@ async function run(command: string, args: readonly string[]): Promise<string> {
   return stdout;
 }
 
-test.for(pages())("the examples in $page work, and print what it says", async ({ page, blocks }, { skip }) => {
-  if (page === ADAPTERS && !HAS_PACKAGES) skip("test/clients/install brings the packages");
-  await runShell(page, blocks);
-  await runTypeScript(path.join(folder, path.basename(page, ".md")), blocks);
+test.for(chapters())("the $chapter examples work, and print what they say", async ({ chapter, blocks }, { skip }) => {
+  if (chapter === "adapters" && !HAS_PACKAGES) skip("test/clients/install brings the packages");
+  await runShell(blocks);
+  await runTypeScript(path.join(folder, chapter), blocks);
 });
 
 test("every code block says whether it can run", () => {
-  const languages = pages().flatMap(({ page, blocks }) =>
-    blocks.map(({ language, line }) => ({ at: `${page}:${line}`, language })),
-  );
-  expect(languages.filter(({ language }) => !LANGUAGES.includes(language))).toEqual([]);
+  const examples = chapters().flatMap(({ blocks }) => blocks);
+  expect(examples.filter(({ language }) => !LANGUAGES.includes(language))).toEqual([]);
 });
 
-async function runShell(page: string, blocks: readonly CodeBlock[]): Promise<void> {
+async function runShell(blocks: readonly Example[]): Promise<void> {
   const commands = blocks.filter(({ language }) => language === "sh");
-  const script = withOwnPorts(commands.map(({ text, line }) => `at=${page}:${line}\n${text}`).join("\n"));
+  const script = withOwnPorts(commands.map(({ text, at }) => `at=${at}\n${text}`).join("\n"));
   const prelude = `set -eEuo pipefail
 trap 'echo "failed in the block at $at: $BASH_COMMAND" >&2' ERR
 trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT`;
@@ -122,11 +147,11 @@ async function runTypeScript(at: string, blocks: readonly CodeBlock[]): Promise<
     lines.unshift('import { expectSpan } from "./spans.mjs";');
     lines.push('expectSpan("put");');
   }
-  if (examples.some((example) => example.includes(".listen("))) lines.push("process.exit();"); // a server goes on
+  if (examples.some((example) => example.includes(".listen("))) lines.push("process.exit();"); // a server never exits
   fs.writeFileSync(path.join(at, "all.mts"), lines.join("\n"));
   const compilerOptions = {
     strict: true,
-    skipLibCheck: true, // the types of unstorage need packages that nobody has
+    skipLibCheck: true, // the types of unstorage need packages that are not installed
     module: "nodenext",
     target: "es2022",
     lib: ["es2023", "esnext.disposable"],
@@ -140,7 +165,7 @@ async function runTypeScript(at: string, blocks: readonly CodeBlock[]): Promise<
   expect(printed.trimEnd().split("\n")).toEqual(claimed);
 }
 
-/** An example that does not connect for itself uses `kv`, as the first one of its page does. */
+/** An example that does not connect for itself uses `kv`, as docs/client.md says. */
 function program(example: string): string {
   if (/\bkv = /.test(example)) return example;
   const connected = `import { connect } from "holdfast";\nconst kv = await connect("127.0.0.1:${ports.get("7401")}");`;

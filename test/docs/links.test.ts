@@ -1,4 +1,4 @@
-// Every relative link of the documentation leads somewhere.
+// Every relative link of the documentation resolves, and the README lists every page.
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
@@ -39,6 +39,13 @@ test("every link to a file or heading in the repository works", () => {
   expect(pages.map((page) => page.path)).toEqual(expect.arrayContaining(["README.md", "docs/client.md"]));
   expect(pages.flatMap(linksOf).length).toBeGreaterThan(20);
   expect(brokenLinks(pages)).toEqual([]);
+});
+
+test("the README links to every page of the manual", () => {
+  const pages = readPages();
+  const linked = pages.filter((page) => page.path === "README.md").flatMap(linksOf);
+  const manual = pages.map((page) => page.path).filter((name) => name.startsWith("docs/"));
+  expect(linked).toEqual(expect.arrayContaining(manual));
 });
 
 test("a missing file, heading or picture is found", () => {

@@ -1,4 +1,4 @@
-// Takes the place of an OpenTelemetry SDK in the examples, and remembers the spans that have ended.
+// Stands in for an OpenTelemetry SDK in the examples, and records the spans that have ended.
 import { INVALID_SPAN_CONTEXT, type Span, type SpanOptions, trace } from "@opentelemetry/api";
 
 const ended: string[] = [];

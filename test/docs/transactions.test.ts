@@ -1,5 +1,5 @@
-// Runs the examples of docs/client.md for changes of several keys while the leader is killed. They
-// print the same as without that.
+// Runs the examples of docs/transactions.md while the leader is killed. They must print the same as
+// without a failover.
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -8,8 +8,7 @@ import { connect, type KvClient } from "../../shared/client/client.ts";
 import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { codeBlocks } from "./markdown.ts";
 
-const PAGE = fileURLToPath(new URL("../../docs/client.md", import.meta.url));
-const HEADING = "\n## Change several keys together\n";
+const PAGE = fileURLToPath(new URL("../../docs/transactions.md", import.meta.url));
 
 afterAll(() => closeClusters());
 
@@ -17,9 +16,8 @@ interface Example {
   readonly run: (kv: KvClient, console: { readonly log: (text: string) => void }) => Promise<void>;
 }
 
-test("a unique index, a transfer and a list of jobs survive the death of the leader", async () => {
-  const [, section = ""] = fs.readFileSync(PAGE, "utf8").split(HEADING);
-  const blocks = codeBlocks({ path: PAGE, text: section.split("\n## ")[0] ?? "" }).map(({ text }) => text);
+test("a unique index, a transfer and a list of jobs survive a failover", async () => {
+  const blocks = codeBlocks({ path: PAGE, text: fs.readFileSync(PAGE, "utf8") }).map(({ text }) => text);
   expect(blocks).toHaveLength(3);
   const cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2 });
   const kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
