@@ -14,6 +14,7 @@ import { retryTransient } from "../requests/retry-transient.ts";
 import type { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";
 import { newJobKeys } from "./bullmq/operations/jobs.ts";
+import { processNowMs } from "./bullmq/store/clock.ts";
 import type { JobOptions } from "./bullmq/store/schema.ts";
 import type { BackendNeeds } from "./bullmq/options.ts";
 import { QueueRegistry } from "./bullmq/store/queue-state.ts";
@@ -79,7 +80,7 @@ export function addJob(
       `addJob does not take ${refused}: add such a job with queue.add; nothing was sent`,
     );
   const id = randomUUID();
-  const job = { name, data: JSON.stringify(data ?? {}), opts, timestamp: Date.now() };
+  const job = { name, data: JSON.stringify(data ?? {}), opts, timestamp: processNowMs() };
   for (const [key, value, ttlMs] of newJobKeys(queue.qualifiedName, id, job)) changes.putJson(key, value, { ttlMs });
   return id;
 }

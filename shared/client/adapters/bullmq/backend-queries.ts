@@ -1,12 +1,11 @@
 // The read-only half of BullMQ's backend interface: job states, counts, ranges, dependencies,
 // schedulers and queue metadata. Queries read the cluster directly, outside any transaction.
 
-import { EventEmitter } from "node:events";
+import { BackendLifecycle } from "./backend-lifecycle.ts";
 import { type Holder } from "./operations/deduplication.ts";
 import { activeCount, countJobs, countPriority, listChildren, listJobs, readJob, readLogs } from "./operations/list.ts";
 import { readMetrics } from "./operations/metrics.ts";
 import { type Child, type JobRecord, stateOf, timeText, type WholeJob } from "./store/schema.ts";
-import type { QueueState } from "./store/queue-state.ts";
 import { parseNode } from "./operations/remove.ts";
 import { type Scheduler } from "./operations/schedulers.ts";
 import { type RateLimit } from "./operations/claim-and-finish.ts";
@@ -36,17 +35,7 @@ interface Dependencies {
 
 /** Redis's `PTTL` reply for a missing key. */
 const NO_LIMIT = -2;
-export abstract class BackendQueries extends EventEmitter {
-  protected readonly queue: QueueState;
-
-  constructor(queue: QueueState) {
-    super();
-    this.queue = queue;
-  }
-
-  /** Subscribes to the queue's events. */
-  protected abstract subscribe(): Promise<void>;
-
+export abstract class BackendQueries extends BackendLifecycle {
   get qualifiedName(): string {
     return this.queue.key;
   }
@@ -256,8 +245,8 @@ export abstract class BackendQueries extends EventEmitter {
     const { max } = await this.queue.meta();
     const most = maxJobs || (max === undefined ? 0 : Number(max));
     const limit = await this.queue.get<RateLimit>("limit");
-    if (most > 0) return limit && limit.count >= most ? Math.max(0, limit.until - Date.now()) : 0;
-    return limit ? Math.max(0, limit.until - Date.now()) : NO_LIMIT;
+    if (most > 0) return limit && limit.count >= most ? Math.max(0, limit.until - this.queue.clock.nowMs()) : 0;
+    return limit ? Math.max(0, limit.until - this.queue.clock.nowMs()) : NO_LIMIT;
   }
 
   async getDeduplicationJobId(name: string): Promise<string | null> {

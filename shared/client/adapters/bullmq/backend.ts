@@ -1,9 +1,9 @@
 // Implements BullMQ's backend interface. It converts BullMQ's arguments and results, and runs the
 // writes as mutations: their logic is in operations/, and store/batcher.ts commits them. The
-// read-only methods are in backend-queries.ts.
+// read-only methods are in backend-queries.ts, and the life cycle is in backend-lifecycle.ts.
 
 import { utf8Bytes } from "../../../model/record.ts";
-import { addFlow, addJob as add, type FlowJob, resumeFlows } from "./operations/add.ts";
+import { addFlow, addJob as add, type FlowJob } from "./operations/add.ts";
 import {
   changeDelay,
   changeMeta,
@@ -12,11 +12,11 @@ import {
   promoteAll,
   reprocessAll,
   reprocessJob,
-  StalledJobs,
   updateJob,
 } from "./operations/requeue.ts";
 import { type Holder, holderKey } from "./operations/deduplication.ts";
-import { Listener, publish, trimEvents } from "./events.ts";
+import { publish, trimEvents } from "./events.ts";
+import { emitDrained } from "./operations/drained.ts";
 import type { NewJob } from "./operations/jobs.ts";
 import { checkJobId, failureFields, shortReason } from "./store/limits.ts";
 import { readJob } from "./operations/list.ts";
@@ -52,11 +52,9 @@ import {
   type Claimed,
   type Claimer,
   claimJob,
-  emitDrained,
   extendLock,
   finishJob,
   moveFromActive,
-  nextClaimAt,
   promoteDue,
   rateLimitTtl,
   setRateLimit,
@@ -67,94 +65,20 @@ import {
 const LARGE_BYTES = 16_384;
 /** About one transaction's worth, so that this process's workers can claim between chunks. */
 const ADD_CHUNK_JOBS = 60;
-const FAILED_PAUSE_MS = 1_000;
 
 export class BullmqBackend extends BackendQueries {
   readonly keys: Record<string, string> = {};
-  readonly minimumBlockTimeout = 0.001;
-  /** In seconds */
-  readonly maximumBlockTimeout = 60;
-  closing: Promise<void> | undefined;
   readonly #registry: QueueRegistry;
-  readonly #name: string;
   readonly #prefix: string;
   readonly #options: BackendOptions;
-  readonly #needs: BackendNeeds;
-  readonly #stalled = new StalledJobs();
-  #subscribed: Promise<void> | undefined;
-  #registered: string | undefined;
-  #listener: Listener | undefined;
-  /** Aborts blocking calls. */
-  #interruption = new AbortController();
   readonly #trimmer = new Trimmer(this.queue);
 
   /** Use `bullmqBackend`. */
   constructor(registry: QueueRegistry, name: string, options: BackendOptions, needs: BackendNeeds) {
-    super(registry.queue(`${options.prefix ?? "bull"}:${name}`));
+    super(registry.queue(`${options.prefix ?? "bull"}:${name}`), name, options, needs);
     this.#registry = registry;
-    this.#name = name;
     this.#prefix = options.prefix ?? "bull";
     this.#options = options;
-    this.#needs = needs;
-  }
-
-  // The connection
-
-  async waitUntilReady(): Promise<void> {
-    if (!this.#needs.blocking && !this.#needs.withBlockingConnection) return;
-    this.#subscribed ??= this.#connect();
-    await this.#subscribed;
-    this.#listener ??= new Listener(this.queue);
-  }
-
-  async #connect(): Promise<void> {
-    await this.queue.subscribe();
-    const { name } = this.#options;
-    if (this.#needs.withBlockingConnection) await this.setName(this.clientName(name === undefined ? "" : `:w:${name}`));
-  }
-
-  protected async subscribe(): Promise<void> {
-    await this.waitUntilReady();
-    this.#subscribed ??= this.queue.subscribe();
-    await this.#subscribed;
-  }
-
-  close(): Promise<void> {
-    this.closing ??= (async () => {
-      this.#interruption.abort();
-      if (!this.#subscribed) return;
-      await this.#subscribed.catch(() => {});
-      if (this.#registered !== undefined) await this.queue.register(this.#registered, false).catch(() => {});
-      this.queue.unsubscribe();
-    })();
-    return this.closing;
-  }
-
-  async disconnect(): Promise<void> {
-    this.#interruption.abort();
-  }
-
-  async disconnectBlocking(): Promise<void> {
-    this.#interruption.abort();
-  }
-
-  async reconnectBlocking(): Promise<void> {
-    this.#interruption = new AbortController();
-  }
-
-  /** Registers the name for `getClientList`. */
-  async setName(name: string): Promise<void> {
-    this.#registered = name;
-    await this.queue.register(name, true);
-  }
-
-  clientName(suffix = ""): string {
-    return `${this.#prefix}:${Buffer.from(this.#name).toString("base64")}${suffix}`;
-  }
-
-  /** In the format of Redis's `CLIENT LIST`. */
-  async getClientList(): Promise<string[]> {
-    return [(await this.queue.clients()).map((name) => `name=${name}`).join("\n")];
   }
 
   // Names
@@ -232,8 +156,7 @@ export class BullmqBackend extends BackendQueries {
       await this.waitUntilReady();
       return await this.#toNext(await this.queue.run((tx) => claimJob(tx, this.queue, this.#claimer(token, name))));
     } catch (error) {
-      // The worker retries at once. Failing without I/O would starve the event loop.
-      await this.queue.waitForChange(FAILED_PAUSE_MS, this.#interruption.signal);
+      await this.pauseAfterFailure();
       throw error;
     }
   }
@@ -366,30 +289,6 @@ export class BullmqBackend extends BackendQueries {
     return ids.filter((_, index) => extended[index] === 0);
   }
 
-  async moveStalledJobsToWait(): Promise<string[]> {
-    const { stalledInterval = 30_000, maxStalledCount = 1 } = this.#options;
-    await resumeFlows(this.queue);
-    return await this.#stalled.recover(this.queue, stalledInterval, maxStalledCount);
-  }
-
-  /** Blocks until a job may be claimable, or until the timeout. */
-  async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
-    await this.waitUntilReady();
-    const { signal } = this.#interruption;
-    const endAtMs = Date.now() + seconds * 1_000;
-    while (!signal.aborted) {
-      const nextAtMs = await nextClaimAt(this.queue);
-      const nowMs = Date.now();
-      if (nextAtMs <= nowMs) return { member: "0", score: 0 };
-      if (nowMs >= endAtMs) {
-        this.queue.refresh(); // in case an event was missed
-        return null;
-      }
-      await this.queue.waitForChange(Math.min(nextAtMs, endAtMs) - nowMs, signal);
-    }
-    return null;
-  }
-
   // Changing jobs
 
   async retryFinishedJob(
@@ -406,7 +305,7 @@ export class BullmqBackend extends BackendQueries {
   async retryFinishedJobs(
     state: "failed" | "completed" = "failed",
     count = 1_000,
-    timestamp = Date.now(),
+    timestamp = this.queue.clock.nowMs(),
   ): Promise<number> {
     await reprocessAll(this.queue, state, count, timestamp);
     return 0; // the cursor: no jobs remain
@@ -578,13 +477,6 @@ export class BullmqBackend extends BackendQueries {
   }
 
   // Events
-
-  async readEvents(after: string, timeoutMs: number): Promise<[string, [string, string[]][]][] | null> {
-    await this.waitUntilReady();
-    const events = (await this.#listener?.read(after, timeoutMs, this.#interruption.signal)) ?? [];
-    if (events.length === 0) return null;
-    return [[this.toKey("events"), events.map(({ id, fields }) => [id, Object.entries(fields).flat()])]];
-  }
 
   async publishEvent(fields: Record<string, string | number>): Promise<string> {
     return await publish(this.queue, fields);

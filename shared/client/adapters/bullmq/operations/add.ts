@@ -111,7 +111,7 @@ async function applyStep(tx: Tx, queue: QueueState, step: Step): Promise<Added[]
 
 export async function resumeFlows(queue: QueueState): Promise<void> {
   const keys = await queue.keys("flow/");
-  const old = keys.filter((key) => Number(key.split("/")[1]) / 1_000 < Date.now() - ABANDONED_MS);
+  const old = keys.filter((key) => Number(key.split("/")[1]) / 1_000 < queue.clock.nowMs() - ABANDONED_MS);
   if (old.length > 0)
     await applySteps(
       queue,

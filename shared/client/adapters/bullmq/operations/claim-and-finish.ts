@@ -188,7 +188,7 @@ async function countActive(tx: Tx, queue: QueueState): Promise<number> {
 }
 
 /** The number of locks in this process's current lock key. */
-async function ownLocks(tx: Tx, queue: QueueState): Promise<number> {
+export async function ownLocks(tx: Tx, queue: QueueState): Promise<number> {
   return Object.keys((await tx.get<Locks>(queue.keyOf(queue.activePlace), "absent")) ?? {}).length;
 }
 
@@ -282,10 +282,6 @@ export async function extendLock(tx: Tx, queue: QueueState, id: string, token: s
   if (locks?.[id]?.token !== token) return false;
   await tx.putField(active, id, { token, until: lockExpiry(tx.nowMs, ms) } satisfies Lock);
   return true;
-}
-
-export async function emitDrained(tx: Tx, queue: QueueState): Promise<void> {
-  if (queue.nextPlaces(tx).length === 0 && (await ownLocks(tx, queue)) === 0) tx.event(queue.key, "drained");
 }
 
 /**

@@ -111,7 +111,7 @@ async function hasLocked(node: Node): Promise<boolean> {
   if (!record) return false;
   if (stateOf(record.place) === "active") {
     const lock = (await node.queue.get<Locks>(record.place))?.[node.id];
-    return lock !== undefined && lock.until > Date.now();
+    return lock !== undefined && lock.until > node.queue.clock.nowMs();
   }
   if (!record.hasChildren) return false;
   const locked = await mapInChunks(await childrenOf(node, ["unprocessed"]), hasLocked);
@@ -230,7 +230,7 @@ const ORPHAN_AGE_MS = 24 * 3_600_000;
 
 /** The `large/…` keys that no record references. */
 async function orphanedValues(queue: QueueState): Promise<string[]> {
-  const orphans = new Set(await queue.keys("large/", { to: orderAt(Date.now() - ORPHAN_AGE_MS) }));
+  const orphans = new Set(await queue.keys("large/", { to: orderAt(queue.clock.nowMs() - ORPHAN_AGE_MS) }));
   if (orphans.size === 0) return [];
   // In this order, because jobs move from the first two lists to the third.
   for (const prefix of ["flow/", "next/", "job/", "child/"])

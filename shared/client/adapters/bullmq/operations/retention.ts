@@ -42,7 +42,7 @@ async function trim(queue: QueueState, state: "completed" | "failed", keep: Keep
   if (count !== undefined && count > 0)
     places.push(...(await queue.keys(`${state}/`, { reverse: true, limit: count + limit })).slice(count));
   if (age !== undefined)
-    places.push(...(await queue.keys(`${state}/`, { to: timeText(Date.now() - age * 1_000 + 1), limit })));
+    places.push(...(await queue.keys(`${state}/`, { to: timeText(queue.clock.nowMs() - age * 1_000 + 1), limit })));
   await mapInChunks([...new Set(places)], async (place) => {
     const id = idOf(place);
     await queue.run(async (tx) => {

@@ -24,6 +24,7 @@ import {
   listingKey,
   nextOrder,
 } from "./schema.ts";
+import type { Clock } from "./clock.ts";
 import type { Fences } from "./fences.ts";
 import { QUORUM, type ReadCache, Tx } from "./transaction.ts";
 
@@ -57,8 +58,17 @@ export interface Commit {
   readonly record: EventRecord;
 }
 
+/** What the batchers of one client share. */
+interface Shared {
+  readonly cache: ReadCache;
+  readonly clock: Clock;
+  readonly fences: Fences;
+  readonly process: string;
+}
+
 export class Batcher {
   readonly #cache: ReadCache;
+  readonly #clock: Clock;
   readonly #fences: Fences;
   readonly #process: string;
   readonly #onCommit: (commit: Commit) => void;
@@ -73,12 +83,13 @@ export class Batcher {
    * @param onConflict Called with the key whose version check failed
    */
   constructor(
-    { cache, fences, process }: { readonly cache: ReadCache; readonly fences: Fences; readonly process: string },
+    { cache, clock, fences, process }: Shared,
     onCommit: (commit: Commit) => void,
     onConflict: (key: string, isRepeated: boolean) => void,
   ) {
     this.#onConflict = onConflict;
     this.#cache = cache;
+    this.#clock = clock;
     this.#fences = fences;
     this.#process = process;
     this.#onCommit = onCommit;
@@ -108,7 +119,7 @@ export class Batcher {
     let skipsCache = false;
     let batchSize = batch.length;
     for (let run = 1; ; run++) {
-      const tx = new Tx(this.#cache, skipsCache, batchSize, run > CONTENDED_RUNS);
+      const tx = new Tx(this.#cache, skipsCache, batchSize, run > CONTENDED_RUNS, this.#clock.nowMs());
       const replies: (() => void)[] = [];
       try {
         for (const { mutation, resolve, reject } of batch.slice(0, batchSize)) {

@@ -7,6 +7,7 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { KvClient } from "../../../client.ts";
 import type { Watch } from "../../../watch.ts";
+import { Clock } from "./clock.ts";
 import { Fences } from "./fences.ts";
 import { checkQueue } from "./limits.ts";
 import { HeadCache } from "./head-cache.ts";
@@ -54,6 +55,7 @@ export class QueueRegistry {
   readonly process = randomUUID().slice(0, 8);
   readonly kv: Promise<KvClient>;
   readonly cache: ReadCache;
+  readonly clock = new Clock();
   readonly fences: Fences;
   readonly #queues = new Map<string, QueueState>();
 
@@ -78,6 +80,7 @@ export class QueueRegistry {
 export class QueueState {
   readonly key: string;
   readonly registry: QueueRegistry;
+  readonly clock: Clock;
   readonly waiting: HeadCache;
   readonly delayed: HeadCache;
   /** By state. Only valid while this process is subscribed to the queue. */
@@ -109,6 +112,7 @@ export class QueueState {
   constructor(registry: QueueRegistry, key: string) {
     checkQueue(key);
     this.registry = registry;
+    this.clock = registry.clock;
     this.key = key;
     this.activePlace = `active/${registry.process}`;
     this.waiting = new HeadCache((limit) => this.keys("wait/", { limit }));

@@ -17,6 +17,8 @@
 // `next/…`, `metrics/…` and `limit` are described where they are used. `bullmq~bull:mail` lists the
 // queue for the console.
 
+import { processNowMs } from "./clock.ts";
+
 /** BullMQ's serialized job. Fields that are not named here are stored unchanged. */
 export interface JobJson {
   id?: string;
@@ -147,7 +149,7 @@ const PRIORITY_DIGITS = 7;
 let lastOrder = 0;
 /** A sequence number: microseconds since 1970, strictly increasing within this process. */
 export function nextOrder(): string {
-  lastOrder = Math.max(lastOrder + 1, Date.now() * 1_000);
+  lastOrder = Math.max(lastOrder + 1, processNowMs() * 1_000);
   return String(lastOrder).padStart(DIGITS, "0");
 }
 

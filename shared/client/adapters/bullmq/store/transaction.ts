@@ -66,7 +66,7 @@ export class ReadCache {
 
 /** Shared by the mutations of a batch. Values are JSON, and must be treated as immutable. */
 export class Tx {
-  readonly nowMs = Date.now();
+  readonly nowMs: number;
   readonly batchSize: number;
   /** The batch has been rerun several times, usually because of conflicts. */
   readonly isContended: boolean;
@@ -85,7 +85,8 @@ export class Tx {
   readonly #cache: ReadCache;
   readonly #skipsCache: boolean;
 
-  constructor(cache: ReadCache, skipsCache: boolean, batchSize: number, isContended: boolean) {
+  constructor(cache: ReadCache, skipsCache: boolean, batchSize: number, isContended: boolean, nowMs: number) {
+    this.nowMs = nowMs;
     this.isContended = isContended;
     this.#cache = cache;
     this.#skipsCache = skipsCache;
