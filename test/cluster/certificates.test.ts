@@ -120,7 +120,8 @@ test("every port gets the certificate of a new CA without a restart, after warni
   // application use the new files.
   await killProcess(storing, "SIGTERM");
   await restartNode();
-  await kv.put("apple", "red");
+  // Writes fail at once until the leader has reconnected.
+  await expect.poll(() => kv.put("apple", "red")).toBeDefined();
   await killProcess(leading, "SIGTERM");
   await kv.put("apple", "green");
   const askRedis = async () => {

@@ -271,6 +271,7 @@ test("a token can be switched on while clients work: first in clients, then in c
   await works("the coordinator does");
   await killProcess(node, "SIGTERM");
   await startNode([String(nodePort), "--data-dir", "later", "--join", address, ...token], folder).ready;
+  await nodesUp(address, 1, { token: ADMIN }); // until the leader has reconnected, writes fail at once
   await works("all do");
   await kv.close();
   for (const closed of [address, `127.0.0.1:${nodePort}`])
@@ -290,7 +291,7 @@ test("without a token and TLS, a process refuses to listen for other machines an
   });
 });
 
-test("--insecure allows it, and clients are told the address from --advertise", async () => {
+test("--insecure allows it, and clients receive the address from --advertise", async () => {
   const insecure = ["--host", "0.0.0.0", "--insecure"];
   const port = await freePort();
   const where = [
