@@ -1,5 +1,5 @@
 // Replicates all keys into another cluster. It needs no files: its checkpoint is a key there, which
-// also says that the other data came from here.
+// also identifies that cluster as a copy of this one.
 //
 // Each mark reads that key. So the follower notices a cluster that is down, emptied or rolled back,
 // and a switchover (switchover.ts).
@@ -10,7 +10,7 @@ import { KvError } from "../../shared/errors.ts";
 import { KeyTable } from "../../shared/model/key-hash-table.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import type { WireValue } from "../../shared/model/record.ts";
-import type { Copy } from "./follower.ts";
+import type { Sink } from "./follower.ts";
 
 /** Has the cursor of the last mark, a space, and the follower's name. */
 export const FOLLOW_KEY = "holdfast:follow";
@@ -21,7 +21,7 @@ const RETRY_MS = 1_000;
 const WRITE = { timeoutMs: 60_000 } as const;
 
 export interface Checkpoint {
-  /** Undefined while a full copy is being made. */
+  /** Undefined during a full sync. */
   readonly cursor: string | undefined;
   /** Older followers did not store it. */
   readonly name: string | undefined;
@@ -33,14 +33,14 @@ export function parseCheckpoint(text: string): Checkpoint {
   return { cursor: cursor === "" ? undefined : cursor, name: name.length === 0 ? undefined : name.join(" ") };
 }
 
-export class ClusterCopy implements Copy {
+export class ClusterSink implements Sink {
   readonly #kv: KvClient;
   readonly #report: (text: string) => void;
   readonly #released = new AbortController();
   readonly #closing = new AbortController();
-  /** The keys of a full copy while it is being made, if others may be there. */
+  /** The keys received during a full sync. All others are deleted at its end. */
   #seen: KeyTable | undefined;
-  /** What `FOLLOW_KEY` has, unless another process has changed it. */
+  /** The value of `FOLLOW_KEY`, unless another process has changed it. */
   #checkpoint = "";
   #name = "";
 

@@ -1,9 +1,9 @@
 // Writes a backup into a folder: a full backup, then one file of incremental changes per hour.
 //
 // A mark only succeeds if the folder can be restored up to it. After any error, the caller opens
-// the copy again. That verifies the latest chain (chain.ts), and resumes from its last mark. A
+// the sink again. That verifies the latest chain (chain.ts), and resumes from its last mark. A
 // damaged chain is left as it is, and a new full backup begins another one.
-import { mkdir, readFile } from "node:fs/promises";
+import { appendFile, constants, mkdir, readFile } from "node:fs/promises";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../shared/errors.ts";
@@ -13,10 +13,10 @@ import { durationText } from "../shell/text.ts";
 import { type Chain, timeOf, verifyChain } from "./folder/chain.ts";
 import { ChainGuard } from "./folder/chain-guard.ts";
 import { FileWriter, replaceFile, syncDirectory } from "./folder/file-writer.ts";
-import { fileName, type HistoryFile } from "./folder/format.ts";
+import { fileName, type HistoryFile, TRAILER } from "./folder/format.ts";
 import { FolderLock } from "./folder/lock.ts";
 import { FolderReader, isMissing, isSystemError } from "./folder/reader.ts";
-import type { Copy } from "./follower.ts";
+import type { Sink } from "./follower.ts";
 import { mergeOldFiles } from "./folder/retention.ts";
 import { DamageError, type VerifiedFile } from "./folder/verify-file.ts";
 
@@ -31,7 +31,7 @@ const CLOSE_MS_MAX = 1_500;
 /** Waiting does not help with these, so a follower that starts with one of them ends. */
 const UNUSABLE = ["EACCES", "EPERM", "EROFS", "EEXIST", "ENOTDIR", "EISDIR", "ENAMETOOLONG", "ELOOP", "ENOTSUP"];
 
-export class FolderCopy implements Copy {
+export class FolderSink implements Sink {
   readonly #folder: string;
   readonly #keepMs: number;
   readonly #report: (text: string) => void;
@@ -121,8 +121,11 @@ export class FolderCopy implements Copy {
       if (isFull) this.#startChain();
       if (isFull || Math.floor(at / HOUR_MS) !== Math.floor(this.#fileBeganAt / HOUR_MS)) {
         await writer.close();
-        await this.#guard.add(writer.name);
         await this.#beginFile(mark);
+        await appendFile(path.join(this.#folder, writer.name), TRAILER, {
+          flag: constants.O_WRONLY | constants.O_APPEND,
+        });
+        await this.#guard.add(writer.name);
       }
       this.#startMerge(lock, at - this.#keepMs);
     });

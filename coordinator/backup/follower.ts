@@ -1,9 +1,9 @@
-// Replicates all changes of a cluster to a copy: a folder (folder-sink.ts), or another cluster
-// (cluster-sink.ts).
+// Continuous backup (`./runtime follow`): streams all changes of a cluster to a sink, which is a
+// folder (folder-sink.ts) or another cluster (cluster-sink.ts).
 //
-// About once a second, the copy makes everything up to a cursor durable. Only then is that cursor
+// About once a second, the sink makes everything up to a cursor durable. Only then is that cursor
 // acknowledged to the leader, so `status` shows what is stored and not what was sent. After an
-// error, the copy is opened again, and the feed resumes from its last mark.
+// error, the sink is opened again, and the feed resumes from its last mark.
 import { ChangeFeed, type ReachedCursor } from "../../shared/client/change-feed.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { isTransient, retryTransient } from "../../shared/client/requests/retry-transient.ts";
@@ -12,9 +12,9 @@ import { monotonicMs } from "../../shared/process/clock.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { valueWeight } from "../../shared/model/record.ts";
 
-/** Size of the changes that wait for the copy. With more, the connection is not read. */
+/** Backpressure: with more bytes queued for the sink, the connection is not read. */
 const WAITING_BYTES_MAX = 16 * 1024 * 1024;
-/** Of a change without its key and value. */
+/** Overhead of a change beside its key and value. */
 const CHANGE_BYTES = 100;
 const RETRY_MS = 5_000;
 /** A little less than the time between the cursors of an idle cluster. */
@@ -25,51 +25,50 @@ const MARK_MS = 900;
  */
 const LATENCY_MS_MAX = 250;
 
-export interface Copy {
-  /** @returns the cursor to resume from. Undefined: it needs a full copy */
+export interface Sink {
+  /** @returns the cursor to resume from. Undefined: it needs a full sync */
   open(): Promise<string | undefined>;
-  /** After `open`: the name under which it was first made. A new copy takes the suggestion. */
+  /** After `open`: the name under which it was first made. A new sink takes the suggestion. */
   followerName(suggestion: string): Promise<string>;
-  /** What it has is out of date: all present entries follow. */
+  /** Starts a full sync: its content is out of date, and all current entries follow. */
   begin(): Promise<void>;
   write(changes: readonly WatchedChange[]): Promise<void>;
   /**
    * What was written so far is a consistent snapshot (W6). Resolves when that is durable, and the
-   * copy is intact.
+   * sink is intact.
    * @param ageMs How long ago the cluster had this state.
    */
   mark(cursor: string, ageMs: number): Promise<void>;
   close(): Promise<void>;
 }
 
-/** What the operator wants to know. */
 export interface FollowProgress {
   readonly changes: number;
-  /** Whether it has all entries. */
+  /** Whether the full sync has finished. */
   readonly isWhole: boolean;
 }
 
 export class Follower {
   readonly #finder: LeaderFinder;
-  readonly #copy: Copy;
+  readonly #sink: Sink;
   readonly #name: string;
   readonly #report: (text: string) => void;
   #changes = 0;
-  #isWhole = false;
+  #isSynced = false;
   #markedAtMs = Number.NEGATIVE_INFINITY;
   /** The latest cursor, if it has no mark and nothing was written after it. */
   #unmarked: ReachedCursor | undefined;
 
-  /** @param name For `status`, unless the copy has one. @param report Gets transient problems. */
-  constructor(finder: LeaderFinder, copy: Copy, name: string, report: (text: string) => void) {
+  /** @param name For `status`, unless the sink has one. @param report Gets transient problems. */
+  constructor(finder: LeaderFinder, sink: Sink, name: string, report: (text: string) => void) {
     this.#finder = finder;
-    this.#copy = copy;
+    this.#sink = sink;
     this.#name = name;
     this.#report = report;
   }
 
   get progress(): FollowProgress {
-    return { changes: this.#changes, isWhole: this.#isWhole };
+    return { changes: this.#changes, isWhole: this.#isSynced };
   }
 
   /** Runs until the signal aborts. @throws KvError if trying again does not help */
@@ -87,9 +86,9 @@ export class Follower {
 
   async #follow(signal: AbortSignal): Promise<void> {
     this.#unmarked = undefined;
-    const since = await this.#copy.open();
-    const follower = await this.#copy.followerName(this.#name);
-    this.#isWhole = since !== undefined;
+    const since = await this.#sink.open();
+    const follower = await this.#sink.followerName(this.#name);
+    this.#isSynced = since !== undefined;
     if (signal.aborted) return;
     await new Promise<void>((resolve, reject) => {
       let waiting = 0;
@@ -97,7 +96,7 @@ export class Follower {
       const end = (error?: Error): void => {
         feed.close();
         signal.removeEventListener("abort", stop);
-        // What has begun must end before the copy is opened again.
+        // What has begun must end before the sink is opened again.
         void last.catch(() => {}).then(() => (error ? reject(error) : resolve()));
       };
       const stop = (): void => {
@@ -135,20 +134,20 @@ export class Follower {
 
   async #begin(isRewound: boolean): Promise<void> {
     if (isRewound) this.#report("the cluster went back to older data; copying all keys again");
-    this.#isWhole = false;
+    this.#isSynced = false;
     this.#unmarked = undefined;
-    await this.#copy.begin();
+    await this.#sink.begin();
   }
 
   async #write(changes: readonly WatchedChange[]): Promise<void> {
     this.#unmarked = undefined;
-    await this.#copy.write(changes);
+    await this.#sink.write(changes);
     this.#changes += changes.length;
   }
 
   async #reached(reached: ReachedCursor): Promise<void> {
     this.#unmarked = reached;
-    if (!this.#isWhole || monotonicMs() - this.#markedAtMs >= MARK_MS) await this.#mark();
+    if (!this.#isSynced || monotonicMs() - this.#markedAtMs >= MARK_MS) await this.#mark();
   }
 
   async #mark(): Promise<void> {
@@ -156,8 +155,8 @@ export class Follower {
     if (!reached) return;
     this.#unmarked = undefined;
     this.#markedAtMs = monotonicMs();
-    await this.#copy.mark(reached.cursor, Math.floor(this.#markedAtMs - reached.asOfMs));
-    this.#isWhole = true;
+    await this.#sink.mark(reached.cursor, Math.floor(this.#markedAtMs - reached.asOfMs));
+    this.#isSynced = true;
     reached.acknowledge();
   }
 }

@@ -99,8 +99,8 @@ async function endFollower(target: KvClient): Promise<boolean> {
 }
 
 /**
- * Watches the source for its latest write. Later deletes do not count: they cannot be told from
- * expiries, and a cluster with expiring keys would never be quiet.
+ * Watches the source for its latest write. Later deletes do not count: they are indistinguishable
+ * from expiries, and a cluster with expiring keys would never be quiet.
  */
 class SourceWrites implements Disposable {
   /** The target is complete at this version. */

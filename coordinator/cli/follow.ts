@@ -9,9 +9,9 @@ import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
-import { ClusterCopy, FOLLOW_KEY } from "../backup/cluster-sink.ts";
-import { FolderCopy } from "../backup/folder-sink.ts";
-import { type Copy, Follower } from "../backup/follower.ts";
+import { ClusterSink, FOLLOW_KEY } from "../backup/cluster-sink.ts";
+import { FolderSink } from "../backup/folder-sink.ts";
+import { Follower, type Sink } from "../backup/follower.ts";
 import { switchOver } from "../backup/switchover.ts";
 import { describeFailure, UsageError } from "../shell/failure.ts";
 import { progressBar } from "../shell/io/progress-bar.ts";
@@ -38,11 +38,11 @@ export async function follow(flags: Flags, words: readonly string[]): Promise<nu
   const finder = await sourceOf(flags);
   const stopping = new AbortController();
   // All followers of a cluster share one client id, so each fences the late writes of the last (C14).
-  const cluster = to && new ClusterCopy(await targetOf(flags, to, FOLLOW_KEY), warn);
+  const cluster = to && new ClusterSink(await targetOf(flags, to, FOLLOW_KEY), warn);
   cluster?.released.addEventListener("abort", () => stopping.abort("switchover"));
-  const copy: Copy = cluster ?? new FolderCopy(folder, keep, warn);
+  const sink: Sink = cluster ?? new FolderSink(folder, keep, warn);
   const name = to ? `${hostname()} to ${to.join()}` : `${hostname()}:${folder}`;
-  const follower = new Follower(finder, copy, name.slice(0, NAME_CHARS_MAX), warn);
+  const follower = new Follower(finder, sink, name.slice(0, NAME_CHARS_MAX), warn);
   for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.once(signal, () => stopping.abort(signal));
   let isWhole = false;
   const progress = setInterval(() => {
@@ -55,7 +55,7 @@ export async function follow(flags: Flags, words: readonly string[]): Promise<nu
     await Promise.race([follower.run(stopping.signal), overdue]);
   } finally {
     clearInterval(progress);
-    await Promise.race([Promise.all([copy.close(), finder.close()]), sleep(STOP_MS / 2)]);
+    await Promise.race([Promise.all([sink.close(), finder.close()]), sleep(STOP_MS / 2)]);
   }
   log.info({ ...follower.progress, because: stopping.signal.reason as string }, "stopped");
   return 0;

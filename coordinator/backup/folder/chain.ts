@@ -1,12 +1,13 @@
-// Finds and verifies the files that make up the state of a moment. Restore, retention and a
+// Finds and verifies the files that a point-in-time restore needs. Restore, retention and a
 // resuming follower all use this one check.
 //
 // A chain begins with a full backup. Each further file is named after the last mark of the file
-// before it, and repeats that mark as its first line. So if a chain ends before the moment, the
-// folder's next file tells why: a full backup follows a gap in which no follower ran, and an
-// incremental file means that something is lost. A lost end of the last file leaves no trace.
+// before it, and repeats that mark as its first line. So if a chain ends before the target time,
+// the folder's next file shows why: a full backup follows a gap in which no follower ran, and an
+// incremental file means that changes are lost. A missing last file is detected by the trailer of
+// its predecessor (format.ts). A truncated last file is not.
 import { UsageError } from "../../shell/failure.ts";
-import type { HistoryFile } from "./format.ts";
+import { fileName, type HistoryFile, TRAILER } from "./format.ts";
 import type { FolderReader } from "./reader.ts";
 import { DamageError, damaged, type VerifiedFile, verifyFile } from "./verify-file.ts";
 
@@ -15,7 +16,7 @@ export interface Chain {
   readonly links: readonly VerifiedFile[];
   /** The last link. Its mark is that of the state. */
   readonly end: VerifiedFile;
-  /** Whether the chain ends before the moment that was asked for. */
+  /** Whether the chain ends before the target time. */
   readonly endsEarly: boolean;
 }
 
@@ -48,6 +49,7 @@ export async function verifyChain(
     const link: VerifiedFile | undefined = next && next.name !== end.file.name ? await verify(next, end) : undefined;
     if (!link) {
       checkNothingIsLost(files, end);
+      await checkHasNoTrailer(reader, end);
       return { links, end, endsEarly: true };
     }
     links.push(link);
@@ -69,6 +71,13 @@ function checkNothingIsLost(files: readonly HistoryFile[], end: VerifiedFile): v
     `the changes from ${end.mark.at} to ${until} are missing: a file before ${next.name} is deleted or truncated`,
     { intact: end.mark },
   );
+}
+
+async function checkHasNoTrailer(reader: FolderReader, { file, bytes, mark }: VerifiedFile): Promise<void> {
+  const rest = await reader.read(file.name, bytes, TRAILER.length + 1);
+  if (rest.toString() !== TRAILER) return;
+  const next = fileName(mark.at, "changes");
+  throw new DamageError(`the changes after ${mark.at} are missing: ${next} is deleted or truncated`, { intact: mark });
 }
 
 function noFullBackup(folder: string, files: readonly HistoryFile[], at: number): UsageError {

@@ -22,6 +22,12 @@ export interface HistoryFile {
   readonly isCompressed: boolean;
 }
 
+/**
+ * An empty line, which all readers skip. It is appended to a finished file once the next file is
+ * durable, so a chain that ends with it has lost its last file.
+ */
+export const TRAILER = "\n";
+
 /** A null value is a delete. */
 export interface Change {
   readonly key: string;

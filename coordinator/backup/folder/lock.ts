@@ -1,11 +1,11 @@
 // Keeps a second follower out of a backup folder, also one on another machine.
 //
 // The socket lock of directory-lock.ts only works within one kernel, and not on every mount. So the
-// holder also rewrites a lease file every second. A newcomer watches that file: if it changes, the
-// holder is alive, and if it stays the same for five seconds, the newcomer replaces it. No clocks
+// holder also rewrites a lease file every second. A new follower polls that file: if it changes,
+// the holder is alive, and if it stays the same for five seconds, the lease has expired. No clocks
 // are compared. A holder that was paused finds another token in the file, and stops writing.
 //
-// A lease cannot stop a write that is already on its way. The checksums expose such a write.
+// A lease cannot stop a write that is already in flight. The checksums expose such a write.
 import { randomUUID } from "node:crypto";
 import { open, readFile, rm, stat } from "node:fs/promises";
 import { hostname } from "node:os";

@@ -1,7 +1,7 @@
-// Reads the state of a moment from a backup folder: a verified chain (chain.ts), up to a mark.
+// Reads a point-in-time snapshot from a backup folder: a verified chain (chain.ts), up to a mark.
 //
 // The last change of each key wins, also within a full backup, which is written while keys change.
-// One pass notes the number of that change for each key, and another one yields the entries. So
+// One pass records the number of that change for each key, and a second yields the entries. So
 // memory holds hashes of the keys, and neither keys nor values.
 import { KeyTable } from "../../../shared/model/key-hash-table.ts";
 import type { PastState, SavedEntry } from "../../shell/command.ts";

@@ -1,4 +1,4 @@
-// Retention: merges the files before a moment into one full backup, and deletes them.
+// Retention: merges the files older than `--keep` into one full backup, and deletes them.
 //
 // Nothing is deleted until the old chain and the new full backup have both passed the check of a
 // restore. The process may die at any step: until the old files are gone, both can be restored.
@@ -13,7 +13,7 @@ import type { FolderLock } from "./lock.ts";
 import { FolderReader } from "./reader.ts";
 import { contentOf } from "./point-in-time.ts";
 
-/** So many files are merged at once, because each merge rewrites all entries. */
+/** Merging waits for this many files, because each merge rewrites all entries. */
 const MERGED_FILES_MIN = 24;
 const BATCH_KEYS = 10_000;
 const BATCH_BYTES = 1024 * 1024;
@@ -26,7 +26,7 @@ export interface Retention {
   readonly signal: AbortSignal;
 }
 
-/** @param before In ms since 1970. Every later moment stays restorable. */
+/** @param before In ms since 1970. Every later point in time stays restorable. */
 export async function mergeOldFiles({ folder, lock, guard, signal }: Retention, before: number): Promise<void> {
   const reader = new FolderReader(folder, { onRead: () => signal.throwIfAborted() });
   const files = await reader.files();

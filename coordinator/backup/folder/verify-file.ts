@@ -22,7 +22,7 @@ import type { FolderReader } from "./reader.ts";
 
 export const BLOCK_BYTES = 256 * 1024;
 
-/** The folder cannot give the state of a moment. */
+/** The folder cannot be restored to the target time. */
 export class DamageError extends UsageError {
   /** The last mark before the damage, if it is known. */
   readonly intact: Mark | undefined;
@@ -42,7 +42,7 @@ export interface VerifiedFile {
   /** The SHA-256 of those bytes. Copy it before use. */
   readonly hash: Hash;
   readonly blocks: readonly Block[];
-  /** Whether the file has an intact mark after the moment that was asked for. */
+  /** Whether the file has an intact mark after the target time. */
   readonly hasLaterMark: boolean;
 }
 

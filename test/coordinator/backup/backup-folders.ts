@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import fc from "fast-check";
 import { vi } from "vitest";
-import { FolderCopy } from "../../../coordinator/backup/folder-sink.ts";
+import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { UsageError } from "../../../coordinator/shell/failure.ts";
@@ -57,7 +57,7 @@ function apply(state: State, changes: readonly WatchedChange[]) {
 }
 
 /** Writes what the `follow` of a1b35d9 writes. */
-class OldCopy {
+class OldSink {
   #folder;
   #text = "";
   #isFull = false;
@@ -113,32 +113,32 @@ export async function writeHistory(
 ) {
   const state: State = new Map();
   const marks: TrueMark[] = [];
-  let copy: OldCopy | FolderCopy = new OldCopy(folder);
+  let sink: OldSink | FolderSink = new OldSink(folder);
   let clock = begin;
   for (const [index, { changes, afterMs, before }] of steps.entries()) {
     if (index === 0 || index === oldSteps || before === "restart") {
-      if (index > 0) await copy.write([put("a", "half of a transaction")]);
+      if (index > 0) await sink.write([put("a", "half of a transaction")]);
       if (index >= oldSteps) {
-        await copy.close();
-        copy = new FolderCopy(folder, Infinity, () => {});
+        await sink.close();
+        sink = new FolderSink(folder, Infinity, () => {});
       }
-      await copy.open();
+      await sink.open();
     }
     if (index === 0 || before === "full backup") {
-      await copy.begin();
-      await copy.write([put("b", "of an abandoned full backup")]);
-      await copy.begin();
-      await copy.write([...state].map(([key, entry]) => ({ key, version: "", ...entry }) as WatchedChange));
+      await sink.begin();
+      await sink.write([put("b", "of an abandoned full backup")]);
+      await sink.begin();
+      await sink.write([...state].map(([key, entry]) => ({ key, version: "", ...entry }) as WatchedChange));
     }
-    await copy.write(changes);
+    await sink.write(changes);
     apply(state, changes);
     clock += afterMs;
     vi.setSystemTime(clock);
     const cursor = `1.${index}-${cluster}`;
-    await copy.mark(cursor);
+    await sink.mark(cursor);
     marks.push({ at: Math.max(clock, (marks.at(-1)?.at ?? 0) + 1), cursor, state: new Map(state) });
   }
-  await copy.close();
+  await sink.close();
   return marks;
 }
 

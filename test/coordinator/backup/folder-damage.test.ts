@@ -6,7 +6,7 @@ import path from "node:path";
 import { gzipSync } from "node:zlib";
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { FolderCopy } from "../../../coordinator/backup/folder-sink.ts";
+import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { LONG } from "../../support/long.ts";
 import {
   backupNames,
@@ -160,16 +160,16 @@ async function checkRestores(folder: string, truth: Truth, harmed: readonly stri
 /** A follower continues the folder, or starts a full backup. It loses no mark that was intact. */
 async function checkResuming(folder: string, marks: readonly TrueMark[], intact: readonly TrueMark[]) {
   vi.setSystemTime(BEGIN + 100 * HOUR_MS);
-  const copy = new FolderCopy(folder, Infinity, () => {});
+  const sink = new FolderSink(folder, Infinity, () => {});
   try {
-    const since = await copy.open();
-    if (since === undefined) await copy.begin();
-    await copy.write([put("new", "1")]);
-    await copy.mark("2.0-5f0c2a91");
+    const since = await sink.open();
+    if (since === undefined) await sink.begin();
+    await sink.write([put("new", "1")]);
+    await sink.mark("2.0-5f0c2a91");
     const state = new Map(since === undefined ? [] : marks.find(({ cursor }) => cursor === since)!.state);
     expect((await restored(folder, Infinity)).state).toEqual(state.set("new", { value: "1" }));
   } finally {
-    await copy.close();
+    await sink.close();
   }
   for (const mark of new Map(intact.map((each) => [each.at, each])).values())
     expect(await restored(folder, mark.at)).toMatchObject(mark);

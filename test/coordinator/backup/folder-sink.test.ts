@@ -3,7 +3,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { FolderCopy } from "../../../coordinator/backup/folder-sink.ts";
+import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { LEASE_FILE } from "../../../coordinator/backup/folder/lock.ts";
 import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
@@ -29,23 +29,23 @@ const inFolder = (name = "") => path.join(folder, name);
 const cursorOf = (step: number) => `1.${step}-5f0c2a91`;
 const keysAt = async (at: number) => [...((await restored(folder, at)).state?.keys() ?? ["refused"])];
 
-function newCopy(keepMs = Infinity, place = folder) {
-  const copy = new FolderCopy(place, keepMs, (text) => void reports.push(text));
-  onTestFinished(() => copy.close());
-  return copy;
+function newSink(keepMs = Infinity, place = folder) {
+  const sink = new FolderSink(place, keepMs, (text) => void reports.push(text));
+  onTestFinished(() => sink.close());
+  return sink;
 }
 
 /** A full backup, and one file for each further hour. The only key at each hour is its number. */
-async function copyOfHours(hours: number) {
-  const copy = newCopy();
-  await copy.open();
-  await copy.begin();
+async function sinkOfHours(hours: number) {
+  const sink = newSink();
+  await sink.open();
+  await sink.begin();
   for (let hour = 0; hour <= hours; hour++) {
     vi.setSystemTime(BEGIN + hour * HOUR_MS);
-    await copy.write([put(`${hour - 1}`, null), put(`${hour}`, "x")]);
-    await copy.mark(cursorOf(hour));
+    await sink.write([put(`${hour - 1}`, null), put(`${hour}`, "x")]);
+    await sink.mark(cursorOf(hour));
   }
-  return copy;
+  return sink;
 }
 
 describe("a mark", () => {
@@ -61,114 +61,130 @@ describe("a mark", () => {
     ["another process appends", () => fs.appendFileSync(fileAt(-1), '{"key":"3","deleted":true}\n')],
     ["a later file is added", () => fs.writeFileSync(inFolder("2026-12-24T00-00-00.000Z-whole.ndjson"), "")],
   ])("fails when %s, also while idle, and reopening repairs the backup", async (_what, damage) => {
-    const copy = await copyOfHours(3);
-    await copy.followerName("first");
+    const sink = await sinkOfHours(3);
+    await sink.followerName("first");
     damage();
-    await expect(copy.mark(cursorOf(3))).rejects.toThrow(/deleted|changed|added/);
-    await expect(copy.mark(cursorOf(3))).rejects.toThrow("not open");
-    if ((await copy.open()) === undefined) {
-      await copy.begin();
-      await copy.write([put("3", "x")]);
+    await expect(sink.mark(cursorOf(3))).rejects.toThrow(/deleted|changed|added/);
+    await expect(sink.mark(cursorOf(3))).rejects.toThrow("not open");
+    if ((await sink.open()) === undefined) {
+      await sink.begin();
+      await sink.write([put("3", "x")]);
     }
-    await copy.write([put("new", "x")]);
-    await copy.mark(cursorOf(4));
+    await sink.write([put("new", "x")]);
+    await sink.mark(cursorOf(4));
     expect(await keysAt(Infinity)).toEqual(["3", "new"]);
-    await copy.close();
-    const next = newCopy();
+    await sink.close();
+    const next = newSink();
     expect(await next.open()).toBe(cursorOf(4));
     expect(await next.followerName("second")).toBe("first");
   });
 
   test("checks a long chain in turn, but notices a deleted file at once", async () => {
-    const copy = await copyOfHours(70);
+    const sink = await sinkOfHours(70);
     const file = fileAt(68);
     const bytes = fs.readFileSync(file);
     fs.rmSync(file);
-    await expect(copy.mark(cursorOf(70))).rejects.toThrow("deleted");
+    await expect(sink.mark(cursorOf(70))).rejects.toThrow("deleted");
     fs.writeFileSync(file, bytes);
-    expect(await copy.open()).toBe(cursorOf(70));
+    expect(await sink.open()).toBe(cursorOf(70));
     fs.truncateSync(file, 10);
-    await copy.mark(cursorOf(70));
-    await expect(copy.mark(cursorOf(70))).rejects.toThrow("changed");
-    expect(await copy.open()).toBeUndefined();
+    await sink.mark(cursorOf(70));
+    await expect(sink.mark(cursorOf(70))).rejects.toThrow("changed");
+    expect(await sink.open()).toBeUndefined();
   });
 
   test("is written once a minute while idle, and has the time at which the cluster had its state", async () => {
-    const copy = await copyOfHours(0);
+    const sink = await sinkOfHours(0);
     for (const seconds of [1, 59, 61, 62]) {
       vi.setSystemTime(BEGIN + seconds * 1_000);
-      await copy.mark(cursorOf(0));
+      await sink.mark(cursorOf(0));
     }
     expect((await restored(folder, BEGIN + 60_000)).at).toBe(BEGIN);
     expect((await restored(folder, Infinity)).at).toBe(BEGIN + 61_000);
-    await copy.write([put("late", "x")]);
-    await copy.mark(cursorOf(0), 250.5);
+    await sink.write([put("late", "x")]);
+    await sink.mark(cursorOf(0), 250.5);
     expect((await restored(folder, Infinity)).at).toBe(BEGIN + 61_749);
   });
 
   test("is written at once after the clock was set back, which is reported once", async () => {
-    const copy = await copyOfHours(1);
+    const sink = await sinkOfHours(1);
     vi.setSystemTime(BEGIN - 24 * HOUR_MS);
     for (const step of [2, 3]) {
-      await copy.write([put(`${step - 1}`, null), put(`${step}`, "x")]);
-      await copy.mark(cursorOf(step));
+      await sink.write([put(`${step - 1}`, null), put(`${step}`, "x")]);
+      await sink.mark(cursorOf(step));
       expect(await keysAt(Infinity)).toEqual([`${step}`]);
     }
     expect(reports).toEqual([expect.stringContaining("the clock was set back")]);
   });
 
   test("is found wherever it lies at the edge of a block, next to characters of several bytes", async () => {
-    const copy = await copyOfHours(0);
+    const sink = await sinkOfHours(0);
     const name = backupNames(folder)[0];
     for (const [step, beforeEdge] of [0, 1, 6, 7, 60, 95, 200, -1, -500, -520].entries()) {
       const start = fs.statSync(inFolder(name)).size + '{"key":"0","value":""}\n'.length;
       const bytes = (Math.floor(start / BLOCK_BYTES) + 2) * BLOCK_BYTES - beforeEdge - start;
       const value = "x".repeat(bytes % 3) + "鍵".repeat(bytes / 3);
-      await copy.write([put("0", value)]);
-      await copy.mark(cursorOf(step + 1));
+      await sink.write([put("0", value)]);
+      await sink.mark(cursorOf(step + 1));
       expect((await restored(folder, Infinity)).state?.get("0")?.value === value).toBe(true);
     }
   });
 });
 
+test.each([0, 2])(
+  "after %d hours, a restore without the last file is refused, and names the mark before it",
+  async (hours) => {
+    await (await sinkOfHours(hours)).close();
+    const last = backupNames(folder).findLast((name) => name.includes("changes"));
+    const mark = BEGIN + hours * HOUR_MS;
+    for (const lose of [fs.truncateSync, fs.rmSync]) {
+      lose(inFolder(last));
+      const { refusal } = await restored(folder, Infinity);
+      expect(refusal).toContain(`${last} is deleted or truncated`);
+      expect(refusal).toContain(`--at ${new Date(mark).toISOString()}`);
+      expect(await keysAt(mark)).toEqual([`${hours}`]);
+    }
+  },
+);
+
 describe("retention", () => {
   /** Starts a merge of everything before hour 28. */
   async function merging() {
-    const copy = newCopy(2 * HOUR_MS);
-    await copy.open();
-    await copy.mark(cursorOf(31));
-    return copy;
+    const sink = newSink(2 * HOUR_MS);
+    await sink.open();
+    await sink.mark(cursorOf(31));
+    return sink;
   }
 
   test("merges while a restore reads the old files, and marks keep succeeding", async () => {
-    await (await copyOfHours(30)).close();
+    await (await sinkOfHours(30)).close();
     const reader = new FolderReader(folder, { keepsOpen: true });
     onTestFinished(() => reader.close());
     const state = await stateAt(reader, BEGIN + 5 * HOUR_MS, BEGIN);
-    const copy = await merging();
-    while (backupNames(folder).length > 4) await copy.mark(cursorOf(31));
+    const sink = await merging();
+    while (backupNames(folder).length > 4) await sink.mark(cursorOf(31));
     const keys = [];
     for await (const { key } of state.entries()) keys.push(key);
     expect(keys).toEqual(["5"]);
     expect(await keysAt(BEGIN + 28 * HOUR_MS)).toEqual(["28"]);
-    await copy.mark(cursorOf(32));
+    await sink.mark(cursorOf(32));
     expect(reports).toEqual([]);
   });
 
   test("deletes nothing if the old files are damaged", async () => {
-    await (await copyOfHours(30)).close();
+    await (await sinkOfHours(30)).close();
     fs.truncateSync(inFolder(backupNames(folder)[9]), 120);
     const names = backupNames(folder);
-    const copy = newCopy(2 * HOUR_MS);
-    expect(await copy.open()).toBeUndefined();
-    await copy.begin();
-    await copy.mark(cursorOf(0));
+    const sink = newSink(2 * HOUR_MS);
+    expect(await sink.open()).toBeUndefined();
+    await sink.begin();
+    await sink.mark(cursorOf(0));
     await soon(() => expect(reports.at(-1)).toMatch(/cannot merge old files.*are missing/));
     expect(backupNames(folder)).toEqual(expect.arrayContaining(names));
   });
 
-  test("stops when the copy is closed, and leaves a folder that restores", async () => {
-    await (await copyOfHours(30)).close();
+  test("stops when the sink is closed, and leaves a folder that restores", async () => {
+    await (await sinkOfHours(30)).close();
     await (await merging()).close();
     await soon(() => expect(fs.readdirSync(folder)).toEqual(backupNames(folder)));
     expect(await keysAt(Infinity)).toEqual(["30"]);
@@ -177,7 +193,7 @@ describe("retention", () => {
 });
 
 test("a file that changes after it was verified yields no wrong entry", async () => {
-  await copyOfHours(0);
+  await sinkOfHours(0);
   const state = await stateAt(folder, Infinity, BEGIN);
   const full = inFolder(backupNames(folder)[1]);
   fs.writeFileSync(full, fs.readFileSync(full, "utf8").replace('"x"', '"y"'));
@@ -193,47 +209,47 @@ describe("the lock", () => {
   }
 
   test("keeps out a second follower on this machine", async () => {
-    await copyOfHours(0);
-    await expect(newCopy().open()).rejects.toMatchObject({ code: "BAD_REQUEST", retryable: false });
+    await sinkOfHours(0);
+    await expect(newSink().open()).rejects.toMatchObject({ code: "BAD_REQUEST", retryable: false });
   });
 
   test("keeps out a second follower without sockets, as between two machines", async () => {
     preventSockets();
-    const first = await copyOfHours(0);
-    await expect(newCopy().open()).rejects.toThrow(`(pid ${process.pid} on ${os.hostname()})`);
+    const first = await sinkOfHours(0);
+    await expect(newSink().open()).rejects.toThrow(`(pid ${process.pid} on ${os.hostname()})`);
     await first.close();
-    expect(await newCopy().open()).toBe(cursorOf(0));
+    expect(await newSink().open()).toBe(cursorOf(0));
   });
 
   test("is taken over from a dead follower of another machine", async () => {
-    await (await copyOfHours(0)).close();
+    await (await sinkOfHours(0)).close();
     fs.writeFileSync(inFolder(LEASE_FILE), foreignLease(1));
-    expect(await newCopy().open()).toBe(cursorOf(0));
+    expect(await newSink().open()).toBe(cursorOf(0));
   });
 
   test("stops a follower that has lost it", async () => {
-    const copy = await copyOfHours(0);
+    const sink = await sinkOfHours(0);
     fs.writeFileSync(inFolder("next"), foreignLease(1));
     fs.renameSync(inFolder("next"), inFolder(LEASE_FILE));
-    await expect(copy.mark(cursorOf(1))).rejects.toThrow("taken over");
-    await copy.close();
+    await expect(sink.mark(cursorOf(1))).rejects.toThrow("taken over");
+    await sink.close();
     expect(fs.readFileSync(inFolder(LEASE_FILE), "utf8")).toBe(foreignLease(1));
     expect((await restored(folder, Infinity)).cursor).toBe(cursorOf(0));
   });
 
-  test("is not waited for once the copy is closed", async () => {
+  test("is not waited for once the sink is closed", async () => {
     fs.mkdirSync(folder);
     fs.writeFileSync(inFolder(LEASE_FILE), foreignLease(1));
-    const copy = newCopy();
-    const opening = copy.open().catch((error: Error) => error.name);
+    const sink = newSink();
+    const opening = sink.open().catch((error: Error) => error.name);
     await soon(() => expect(fs.existsSync(inFolder(LOCK_FILE))).toBe(true));
-    await copy.close();
+    await sink.close();
     expect(await opening).toBe("AbortError");
   });
 
   test("that cannot be created ends the follower", async () => {
     fs.writeFileSync(folder, "a file");
-    await expect(newCopy().open()).rejects.toMatchObject({
+    await expect(newSink().open()).rejects.toMatchObject({
       code: "BAD_REQUEST",
       message: expect.stringMatching(/^cannot lock/),
     });
@@ -241,7 +257,7 @@ describe("the lock", () => {
 
   test("works where the path is too long for a socket", async () => {
     const deep = path.join(folder, "long-directory-name/".repeat(8));
-    await newCopy(Infinity, deep).open();
-    await expect(newCopy(Infinity, deep).open()).rejects.toThrow("another process writes");
+    await newSink(Infinity, deep).open();
+    await expect(newSink(Infinity, deep).open()).rejects.toThrow("another process writes");
   });
 });

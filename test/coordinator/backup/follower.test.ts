@@ -3,9 +3,9 @@ import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "
 import os from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { ClusterCopy, FOLLOW_KEY } from "../../../coordinator/backup/cluster-sink.ts";
-import { FolderCopy } from "../../../coordinator/backup/folder-sink.ts";
-import { type Copy, Follower } from "../../../coordinator/backup/follower.ts";
+import { ClusterSink, FOLLOW_KEY } from "../../../coordinator/backup/cluster-sink.ts";
+import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
+import { type Sink, Follower } from "../../../coordinator/backup/follower.ts";
 import { historyFiles, stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
@@ -27,10 +27,10 @@ afterAll(async () => {
 });
 
 /** Follows until `done` is true. */
-async function followUntil(copy: Copy, done: () => Promise<void> | void): Promise<void> {
+async function followUntil(sink: Sink, done: () => Promise<void> | void): Promise<void> {
   const finder = finderAt(cluster.addresses, {});
   const stopping = new AbortController();
-  const follower = new Follower(finder, copy, "test", () => undefined);
+  const follower = new Follower(finder, sink, "test", () => undefined);
   let isOver = false;
   const ended = follower.run(stopping.signal).finally(() => (isOver = true));
   try {
@@ -39,12 +39,12 @@ async function followUntil(copy: Copy, done: () => Promise<void> | void): Promis
   } finally {
     stopping.abort();
     await ended.catch(() => undefined);
-    await copy.close();
+    await sink.close();
     await finder.close();
   }
 }
 
-/** All lines, from the whole copy on. */
+/** All lines, from the full backup on. */
 const saved = (): string =>
   readdirSync(folder)
     .filter((name) => name.endsWith(".ndjson"))
@@ -54,11 +54,11 @@ const saved = (): string =>
     .join("");
 const now = (): number => Date.now();
 
-test("a folder goes on from its last mark, and half a line of a killed process does no harm", async () => {
+test("a folder resumes from its last mark, and half a line of a killed process does no harm", async () => {
   await kv.put("apple", "1");
   await kv.put("short", "1", { ttlMs: 3_600_000 });
-  const copy = (): FolderCopy => new FolderCopy(folder, Infinity, () => undefined);
-  await followUntil(copy(), () => expect(saved()).toMatch(/"apple".*\n(?:.*\n)*\{"at"/));
+  const sink = (): FolderSink => new FolderSink(folder, Infinity, () => undefined);
+  await followUntil(sink(), () => expect(saved()).toMatch(/"apple".*\n(?:.*\n)*\{"at"/));
   const first = now();
   const files = await historyFiles(folder);
   expect(files.map(({ kind }) => kind)).toEqual(["changes", "whole"]);
@@ -66,7 +66,7 @@ test("a folder goes on from its last mark, and half a line of a killed process d
   await new Promise((resolve) => setTimeout(resolve, 5));
   await kv.delete("apple");
   await kv.put("pear", "2");
-  await followUntil(copy(), () => expect(saved()).toMatch(/"pear".*\n(?:.*\n)*\{"at"/));
+  await followUntil(sink(), () => expect(saved()).toMatch(/"pear".*\n(?:.*\n)*\{"at"/));
   expect(await historyFiles(folder)).toEqual(files);
   const keysAt = async (at: number): Promise<string[]> => {
     const keys: string[] = [];
@@ -82,35 +82,35 @@ test("a folder goes on from its last mark, and half a line of a killed process d
 test("another cluster gets every change, and one with other data is refused", async () => {
   await using second = await startCluster();
   const other = await second.connect({ timeoutMs: 10_000 });
-  const copy = async (): Promise<ClusterCopy> =>
-    new ClusterCopy(await second.connect({ timeoutMs: 10_000 }), () => undefined);
+  const sink = async (): Promise<ClusterSink> =>
+    new ClusterSink(await second.connect({ timeoutMs: 10_000 }), () => undefined);
   await kv.put("bytes", new Uint8Array([1, 255]));
-  await followUntil(await copy(), async () => expect((await other.get(FOLLOW_KEY))?.text()).toMatch(/^\d/));
+  await followUntil(await sink(), async () => expect((await other.get(FOLLOW_KEY))?.text()).toMatch(/^\d/));
   expect((await other.get("bytes"))?.bytes).toEqual(new Uint8Array([1, 255]));
   expect((await other.get("short"))?.expiresAt).toEqual((await kv.get("short"))?.expiresAt);
   await kv.delete("bytes");
   await kv.put("later", "1");
-  await followUntil(await copy(), async () => expect((await other.get("later"))?.text()).toBe("1"));
+  await followUntil(await sink(), async () => expect((await other.get("later"))?.text()).toBe("1"));
   expect(await other.get("bytes")).toBeNull();
   await other.delete(FOLLOW_KEY);
-  await expect(followUntil(await copy(), () => expect(true).toBe(false))).rejects.toThrow("has data of its own");
+  await expect(followUntil(await sink(), () => expect(true).toBe(false))).rejects.toThrow("has data of its own");
 });
 
-test("files that are older than --keep become one whole copy, and later moments stay", async () => {
+test("files that are older than --keep become one full backup, and later points in time stay restorable", async () => {
   const HOUR_MS = 3_600_000;
   const begin = Date.parse("2026-12-01T00:30:00Z");
   const old = mkdtempSync(path.join(os.tmpdir(), "holdfast-follow-"));
   const problems: string[] = [];
-  const copy = new FolderCopy(old, 10 * HOUR_MS, (text) => void problems.push(text));
+  const sink = new FolderSink(old, 10 * HOUR_MS, (text) => void problems.push(text));
   vi.useFakeTimers({ toFake: ["Date"], now: begin });
   try {
-    await copy.open();
-    await copy.begin();
+    await sink.open();
+    await sink.begin();
     for (let hour = 0; hour <= 40; hour++) {
       vi.setSystemTime(begin + hour * HOUR_MS);
       const deleted = hour === 0 ? [] : [{ key: `hour ${hour - 1}`, value: null, version: "" }];
-      await copy.write([{ key: `hour ${hour}`, value: "x", version: "" }, ...deleted]);
-      await copy.mark(`1.${hour}-x`);
+      await sink.write([{ key: `hour ${hour}`, value: "x", version: "" }, ...deleted]);
+      await sink.mark(`1.${hour}-x`);
     }
     await soon(async () => expect((await historyFiles(old)).length).toBeLessThan(41));
     const keysAt = async (hour: number): Promise<string[]> => {
@@ -124,7 +124,7 @@ test("files that are older than --keep become one whole copy, and later moments 
     expect(problems).toEqual([]);
   } finally {
     vi.useRealTimers();
-    await copy.close();
+    await sink.close();
     rmSync(old, { recursive: true, force: true });
   }
 });
