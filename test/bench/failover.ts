@@ -9,11 +9,11 @@ import { withLimit, mustBeZero, OURS, quantileOf, type Single } from "./report/f
 const NODES = 3;
 const COORDINATORS = 2;
 const P99_MS_MAX = 3_000;
-/** Time between two kills, in which writes go on and the standby catches up. */
+/** Time between two kills, in which writes continue and the standby catches up. */
 const CALM_MS = 1_000;
 /** Of each caller between two operations. The figures are not more exact than this. */
 const THINK_MS = 10;
-/** Acknowledgements after which the clients go on as before. */
+/** Acknowledgements after which the clients have recovered. */
 const STRETCH = 200;
 
 /** @param note Prints a line about each kill. */

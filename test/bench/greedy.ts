@@ -24,7 +24,7 @@ const SMALL_TIMEOUT_MS = 2_000;
 const SMALL = workload("small put", "put", 1, { timeoutMs: SMALL_TIMEOUT_MS });
 const SMALL_PER_SECOND = 100;
 const WARM_MS = 1_000;
-const LOOK_MS = 100;
+const SAMPLE_MS = 100;
 /** The large values that greedy clients read. */
 const KEYS = Array.from({ length: 16 }, (_, number) => keyOf(number));
 /** Just below the connection limits, which are 10,000 and 4,096, so that others can connect. */
@@ -155,13 +155,13 @@ function rateOf(runs: readonly RunFigures[]): number {
 async function withPeaks(store: HoldfastStore, measured: () => Promise<Figure[]>): Promise<Figure[]> {
   const { roles } = store;
   const peaks: Record<string, number> = {};
-  const look = (): void => {
+  const sample = (): void => {
     for (const { role, pid } of roles) peaks[role] = Math.max(peaks[role] ?? 0, peakMiB(pid));
   };
-  const timer = setInterval(look, LOOK_MS); // the kernel forgets the peak when a process ends
+  const timer = setInterval(sample, SAMPLE_MS); // the kernel discards the peak when a process ends
   try {
     const figures = await measured();
-    look();
+    sample();
     return [
       ...figures,
       { name: "coordinator, peak MiB", value: peaks["coordinator"] ?? 0, atMost: 512 },

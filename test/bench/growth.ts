@@ -13,10 +13,10 @@ import { type Work, type Workload, workload } from "./load/workload.ts";
 
 const PUTS_IN_FLIGHT = 256;
 const GETS_IN_FLIGHT = 64;
-const LOOK_MS = 1_000;
+const SAMPLE_MS = 1_000;
 /** The nodes are idle when together they use less than this share of a core. */
 const IDLE_CORES = 0.1;
-const IDLE_LOOKS = 2;
+const IDLE_SAMPLES = 2;
 const IDLE_MS_MAX = 60_000;
 
 export async function growth(systems: Systems, axes: GrowthAxes, plan: Plan): Promise<GrowthRow[]> {
@@ -30,14 +30,14 @@ export async function growth(systems: Systems, axes: GrowthAxes, plan: Plan): Pr
   return rows;
 }
 
-/** Waits until the nodes are idle, because checkpoints go on after the last acknowledgement. */
+/** Waits until the nodes are idle, because checkpoints continue after the last acknowledgement. */
 async function untilIdle({ roles }: HoldfastStore): Promise<void> {
   const nodes = roles.filter(({ role }) => role === "nodes");
   const spent = (): number => nodes.reduce((sum, { pid }) => sum + cpuSeconds(pid), 0);
-  for (let waited = 0, looks = 0; looks < IDLE_LOOKS && waited < IDLE_MS_MAX; waited += LOOK_MS) {
+  for (let waited = 0, samples = 0; samples < IDLE_SAMPLES && waited < IDLE_MS_MAX; waited += SAMPLE_MS) {
     const before = spent();
-    await sleep(LOOK_MS);
-    looks = spent() - before < IDLE_CORES * (LOOK_MS / 1_000) ? looks + 1 : 0;
+    await sleep(SAMPLE_MS);
+    samples = spent() - before < IDLE_CORES * (SAMPLE_MS / 1_000) ? samples + 1 : 0;
   }
 }
 

@@ -67,7 +67,7 @@ export async function main(argv: string[]): Promise<void> {
     process.on(signal, () => void (interrupted ??= systems.stopAll().finally(() => process.exit(130))));
   try {
     const report = await run(flags, systems);
-    for (const line of tableOf(report)) tell(line);
+    for (const line of tableOf(report)) print(line);
     save(report, flags);
     if (flags.check !== undefined) process.exitCode = check(report, flags.check);
     if (report.singles.some(({ broken }) => broken)) process.exitCode = 1;
@@ -92,7 +92,7 @@ function checkedFlags(argv: string[]): Flags | string {
   return notBuilt(flags.against) ?? flags;
 }
 
-function tell(line: string): void {
+function print(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
@@ -187,8 +187,8 @@ function machine(): Report["machine"] {
 /** @returns the exit status */
 function check(report: Report, file: string): number {
   const complaints = regressions(report, JSON.parse(readFileSync(file, "utf8")) as Report);
-  tell("");
-  tell(complaints.length === 0 ? `no ratio fell by more than a quarter since ${file}` : `fell since ${file}:`);
-  for (const complaint of complaints) tell(`  ${complaint}`);
+  print("");
+  print(complaints.length === 0 ? `no ratio fell by more than a quarter since ${file}` : `fell since ${file}:`);
+  for (const complaint of complaints) print(`  ${complaint}`);
   return complaints.length === 0 ? 0 : 1;
 }

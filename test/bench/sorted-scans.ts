@@ -2,7 +2,7 @@
 //
 //   npx tsc && node dist/test/bench/sorted-scans.js
 //
-// 100,000 keys have the same first part, so they are in one slot of three nodes. A page has 20 keys
+// 100,000 keys have the same partition key, so they are in one slot of three nodes. A page has 20 keys
 // with their values. The three operations take turns, so what else the machine does slows all of
 // them.
 import { connect, type KvClient } from "../../shared/client/client.ts";

@@ -116,11 +116,11 @@ async function elapsedMs(work: Promise<unknown>): Promise<number> {
 
 /** Waits until only the keys are left that never expire. */
 async function onlyFilled({ cluster }: HoldfastStore): Promise<void> {
-  const look = async (): Promise<true | undefined> => {
+  const isDone = async (): Promise<true | undefined> => {
     await sleep(1_000);
     return (await cluster.call({ op: "stats" })).distinctKeys <= KEYS ? true : undefined;
   };
-  await until("all expired keys to be deleted", look, DELETED_MS_MAX);
+  await until("all expired keys to be deleted", isDone, DELETED_MS_MAX);
 }
 
 async function putExpiring(client: KvClient, expiresAt: number): Promise<void> {

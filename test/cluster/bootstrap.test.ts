@@ -96,12 +96,12 @@ function start(tree: string, command: string, args: string[] = [], env: Record<s
   });
   const waitForText = (text: string): Promise<void> =>
     new Promise((resolve, reject) => {
-      const look = (): void => {
+      const check = (): void => {
         if (stderr.includes(text)) resolve();
       };
-      child.stderr.on("data", look);
+      child.stderr.on("data", check);
       child.on("close", () => reject(new Error(`ended without saying "${text}": ${stderr}`)));
-      look();
+      check();
     });
   return { child, done, waitForText };
 }

@@ -180,7 +180,7 @@ describe("reads at level one", () => {
   });
 });
 
-test("any storage node tells a client where the leader is", async () => {
+test("any storage node redirects a client to the leader", async () => {
   const kv = await client(cluster.addressOf("B"));
   await kv.put("found", "by a node");
   expect((await kv.get("found"))?.text()).toBe("by a node");

@@ -52,8 +52,8 @@ test("the demo kills a node and the leader, loses nothing, and fits a small term
   const { code, stdout, stderr } = await startDemo().ended;
   expect({ code, stderr }, stdout).toEqual({ code: 0, stderr: "" });
   const lines = stdout.trimEnd().split("\n");
-  const told = lines.filter((line) => line !== "");
-  expect(told).toEqual(STEPS.map((step) => expect.stringMatching(step) as string));
+  const printed = lines.filter((line) => line !== "");
+  expect(printed).toEqual(STEPS.map((step) => expect.stringMatching(step) as string));
   expect(lines.length).toBeLessThan(ROWS);
   expect(Math.max(...lines.map((line) => line.length))).toBeLessThanOrEqual(COLUMNS);
   await noDemoRuns(); // a process that was killed takes a moment to end

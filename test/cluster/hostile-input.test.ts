@@ -1,5 +1,5 @@
 // Invalid and malicious input on the ports of a coordinator and a storage node. The process must
-// answer with an error or close the connection, keep its memory bounded, and go on serving valid
+// answer with an error or close the connection, keep its memory bounded, and keep serving valid
 // requests.
 import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";

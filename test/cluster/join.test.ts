@@ -110,7 +110,7 @@ test("N1, N7: --restored moves the data aside and starts empty, with the same id
   await session.close();
 });
 
-/** The log position that a node reports for itself, or that it has heard of another one (N11). */
+/** The log position that a node reports for itself, or that it has recorded for another one (N11). */
 async function positionOf(incarnation: string, at: NodeProcess): Promise<number> {
   const link = new RawLink((await at.ready).port);
   const { log, heard } = (await link.ask({ id: 1, op: "inspect" })) as Record<"log" | "heard", unknown>;
@@ -135,7 +135,7 @@ test("N11: a node whose data was replaced by a backup moves it aside and gets ev
   const session = await openSession(coordinator);
   const put = { op: "put", key: "apple", value: "new", level: "all" } as const;
   await until("a write on both nodes", async () => await session.call(put).catch(() => undefined));
-  await until("A has heard of it", async () => ((await positionOf(incarnation, first)) > before ? true : undefined));
+  await until("A has recorded it", async () => ((await positionOf(incarnation, first)) > before ? true : undefined));
   await killProcess(later);
   fs.renameSync(path.join(folder, "B"), path.join(folder, "lost"));
   fs.renameSync(path.join(folder, "backup"), path.join(folder, "B"));

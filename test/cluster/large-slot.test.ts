@@ -1,4 +1,4 @@
-// All keys with the same first part are in one slot. Repairing and moving it costs no more than the
+// All keys of a partition are in one slot. Repairing and moving it costs no more than the
 // work (C13). HOLDFAST_KEYS sets how many there are. The test prints how long each step took.
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect } from "vitest";
@@ -21,7 +21,7 @@ afterEach(() => closeEverything());
 const say = (text: string): boolean => process.stdout.write(`${KEYS} keys in one slot: ${text}\n`);
 const keyOf = (list: string, n: number): string => `${list}~${String(n).padStart(8, "0")}`;
 
-/** A first part whose slot moves when node D joins. */
+/** A partition key whose slot moves when node D joins. */
 async function movingList(cluster: ClusterProcess, kv: KvClient): Promise<string> {
   const address = cluster.addressOf("D");
   for (let n = 0; ; n++) {

@@ -308,7 +308,7 @@ longTest("in a copied project, a coordinator does not become a standby of the or
   }
 });
 
-/** As somebody does who types `rm` again if the cluster has just written a file there. */
+/** Repeats `rm`, as a user would, if the cluster has just written a file there. */
 function deleteData(): void {
   for (const data = path.join(folder, "data"); fs.existsSync(data);) {
     try {
@@ -319,7 +319,7 @@ function deleteData(): void {
   }
 }
 
-test("after somebody deleted its data, a cluster ends, and `up` starts only the new one", async () => {
+test("after its data is deleted, a cluster ends, and `up` starts only the new one", async () => {
   const up = ["up", "--detach", "--no-http", "--nodes", "1"];
   runtime(up);
   const before = processes();
@@ -425,7 +425,7 @@ test("`up` starts a stopped node again, and `down` names the nodes that were sta
   expect(out).toContain(`started by hand: B (pid ${byHand.child.pid}), D (127.0.0.1:${other.port}).\n`);
 });
 
-test("no node outlives an `up` that is killed, and the next one goes on at once", async () => {
+test("no node outlives an `up` that is killed, and the next one starts at once", async () => {
   const up = startProgram("runtime", ["up", "--no-http", "--nodes", "1"], folder);
   expect((await up.ready).line).toMatch(SERVING);
   expect(runtime(["put", "apple", "123"]).status).toBe(0);

@@ -179,7 +179,7 @@ export function agreementContract(
       expect((await win(second)).epoch).toBeGreaterThan(term.log.ballot[0]);
     });
 
-    test("C1: while voters or etcd are unreachable, nobody wins, and changes wait until they are back", async () => {
+    test("C1: while voters or etcd are unreachable, no candidate wins, and changes wait until they are back", async () => {
       const [first, second] = [harness.join("a"), harness.join("b")];
       const term = lead(first, await win(first));
       await harness.setUnreachable(true);

@@ -60,7 +60,7 @@ export function controlContract(context: EngineContext): void {
     });
   });
 
-  test("N7: a role with wipe also forgets when the old values were to expire", async () => {
+  test("N7: a role with wipe also drops the expiry of the old values", async () => {
     await durably(write("apple", { ...value(1), expiresAt: 100 }), write("pear", value(2, null)));
     await context.harness.compact();
     await durably(

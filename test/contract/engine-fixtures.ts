@@ -71,7 +71,7 @@ export function listAll(engine: Engine, slot: number, page: number): ReadEntry[]
   }
 }
 
-/** The digests of a slot's parts, in pages that look at so many keys. */
+/** The digests of a slot's parts, in pages that read this many keys. */
 export function allParts(engine: Engine, slot: number, keysMax: number): Part[] {
   const found: Part[] = [];
   for (let after: string | undefined; ;) {

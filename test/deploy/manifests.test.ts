@@ -263,7 +263,7 @@ describe("deploy/Dockerfile", () => {
     expect(Number(major)).toBeGreaterThanOrEqual(Number(/\d+/.exec(engines.node)?.[0]));
   });
 
-  test("its health check tells a node that answers from one that is ready, and from a stopped one", async () => {
+  test("its health check distinguishes a node that answers from one that is ready, and from a stopped one", async () => {
     writeFileSync(path.join(folder, "token"), "token-of-this-cluster");
     const node = startNode(["0", "--http", "0", "--data-dir", "node", "--token-file", "token"], folder);
     const { port } = await node.ready;

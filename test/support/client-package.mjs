@@ -62,7 +62,7 @@ function clientManifest({ version, license, engines }, entries) {
     name,
     { import: target("esm", module), require: target("cjs", module) },
   ]);
-  // Compilers that do not know `exports` look here.
+  // Compilers that do not know `exports` resolve this.
   const types = entries
     .filter(({ name }) => name !== ".")
     .map(({ name, module }) => [name.slice(2), [`./cjs/${module}.d.ts`]]);

@@ -174,7 +174,7 @@ export function randomExecution(random: Random, shape: Shape): Operation[] {
     const conditional = op === "cas" || (op === "delete" && random() < 0.2);
     if (op === "cas" && expected === undefined) continue;
     const isUnknown = op !== "get" && random() < shape.unknownShare;
-    // Real clients only name values that they have seen. Here the value must at least tell which
+    // Real clients only name values that they have seen. Here the value must at least identify which
     // operation wrote it.
     const byValue =
       conditional && !isUnknown && current !== undefined && /^v\d+$/.test(current.value) && random() < 0.3;

@@ -1,5 +1,5 @@
 // How the load process talks to a store. A caller is one sequential user: it sends an operation,
-// and waits for the answer before it goes on.
+// and waits for the answer before it sends the next.
 
 export interface Caller {
   /** Resolves when the write is as safe as the report says of this store. */

@@ -1,5 +1,5 @@
 // A closed loop: a fixed number of callers, each of which sends its next operation when the last
-// one is answered. It shows how much a store can do. It hides stalls, because nobody sends anything
+// one is answered. It shows how much a store can do. It hides stalls, because no caller sends anything
 // while the store hangs; open-loop.ts does not.
 import type { Driver } from "./caller.ts";
 import { type Issuer, issuerOf } from "./issuer.ts";

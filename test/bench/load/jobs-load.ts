@@ -10,18 +10,20 @@ import type { Target } from "../systems/driver.ts";
 import type { JobOrder, Measured } from "./load-process.ts";
 import { Tally } from "./tally.ts";
 
-type Tell = (moment: "measuring" | "measuredUntil") => void;
+type Notify = (moment: "measuring" | "measuredUntil") => void;
 
 const QUEUE = "mail";
 const DATA = { to: "ann@example.com", subject: "Welcome", template: "welcome-mail", language: "en" };
 /** Lets the worker fall asleep again. */
 const IDLE_MS = 10;
 
-export async function measureJobs(order: JobOrder, tell: Tell): Promise<Measured> {
+export async function measureJobs(order: JobOrder, notify: Notify): Promise<Measured> {
   const [producer, consumer] = [await open(order.target), await open(order.target)];
   try {
-    if (order.work === "add") return await add(producer, order, tell);
-    return order.work === "finish" ? await finish(consumer, order, tell) : await start(producer, consumer, order, tell);
+    if (order.work === "add") return await add(producer, order, notify);
+    return order.work === "finish"
+      ? await finish(consumer, order, notify)
+      : await start(producer, consumer, order, notify);
   } finally {
     await Promise.all([producer.close(), consumer.close()]);
   }
@@ -49,12 +51,12 @@ async function open({ store, address }: Target): Promise<Side> {
   return { bull, connection: { ...connection, user: "postgres", migrate: true }, close };
 }
 
-async function add({ bull, connection }: Side, order: JobOrder, tell: Tell): Promise<Measured> {
+async function add({ bull, connection }: Side, order: JobOrder, notify: Notify): Promise<Measured> {
   const queue = new bull.Queue(QUEUE, { connection });
   await queue.waitUntilReady();
   const tally = new Tally();
   const { atOnce, jobs = Infinity, ms = Infinity } = order;
-  tell("measuring");
+  notify("measuring");
   const beganAtMs = performance.now();
   let left = jobs;
   const caller = async (): Promise<void> => {
@@ -65,19 +67,19 @@ async function add({ bull, connection }: Side, order: JobOrder, tell: Tell): Pro
   };
   await Promise.all(Array.from({ length: atOnce }, caller));
   const measured = tally.measured((performance.now() - beganAtMs) / 1_000);
-  tell("measuredUntil");
+  notify("measuredUntil");
   await queue.close();
   return measured;
 }
 
-/** The latencies are those from the start of a job until the worker hears that it is finished. */
-async function finish({ bull, connection }: Side, { atOnce, jobs = 0 }: JobOrder, tell: Tell): Promise<Measured> {
+/** The latencies are those from the start of a job until the worker emits `completed`. */
+async function finish({ bull, connection }: Side, { atOnce, jobs = 0 }: JobOrder, notify: Notify): Promise<Measured> {
   const startedAtMs = new Map<string | undefined, number>();
   const work: Work = async ({ id }) => void startedAtMs.set(id, performance.now());
   const worker = new bull.Worker(QUEUE, work, { connection, concurrency: atOnce, autorun: false });
   await worker.waitUntilReady();
   const tally = new Tally();
-  tell("measuring");
+  notify("measuring");
   const beganAtMs = performance.now();
   let left = jobs;
   const measured = await new Promise<Measured>((resolve, reject) => {
@@ -87,20 +89,20 @@ async function finish({ bull, connection }: Side, { atOnce, jobs = 0 }: JobOrder
     });
     worker.run().catch(reject);
   });
-  tell("measuredUntil");
+  notify("measuredUntil");
   await worker.close();
   return measured;
 }
 
 /** The pauses between the jobs do not count. */
-async function start(producer: Side, consumer: Side, { ms = 0 }: JobOrder, tell: Tell): Promise<Measured> {
+async function start(producer: Side, consumer: Side, { ms = 0 }: JobOrder, notify: Notify): Promise<Measured> {
   let started = (): void => {};
   const queue = new producer.bull.Queue(QUEUE, { connection: producer.connection });
   const worker = new consumer.bull.Worker(QUEUE, async () => started(), { connection: consumer.connection });
   await Promise.all([queue.waitUntilReady(), worker.waitUntilReady()]);
   const tally = new Tally();
   let allMs = 0;
-  tell("measuring");
+  notify("measuring");
   for (const endAtMs = performance.now() + ms; performance.now() < endAtMs;) {
     await sleep(IDLE_MS);
     const beganAtMs = performance.now();
@@ -109,7 +111,7 @@ async function start(producer: Side, consumer: Side, { ms = 0 }: JobOrder, tell:
     tally.done(tookMs);
     allMs += tookMs;
   }
-  tell("measuredUntil");
+  notify("measuredUntil");
   await Promise.all([worker.close(), queue.close()]);
   return tally.measured(allMs / 1_000);
 }

@@ -1,5 +1,5 @@
 // The load process: runs workloads against one store at a time and measures them. It is a process
-// of its own so that its CPU time can be told apart. Its parent sends orders over the channel of
+// of its own so that its CPU time can be measured separately. Its parent sends orders over the channel of
 // `fork`, and it exits when the parent does.
 import type { Caller } from "./caller.ts";
 import { ClosedLoop, type LoadRun } from "./closed-loop.ts";
@@ -17,22 +17,22 @@ const FILL_REPEATS = 5;
 process.on("message", (order: ToLoad) => void carryOut(order));
 process.on("disconnect", () => process.exit(0));
 // Ctrl-C reaches every process of the terminal. Ignore it here: the parent stops this process when
-// nobody waits for its figures any more.
+// its figures are no longer needed.
 process.on("SIGINT", () => undefined);
 
 async function carryOut(order: ToLoad): Promise<void> {
   try {
     if (order.type === "jobs")
-      return tell({ type: "measured", ...(await measureJobs(order, (type) => tell({ type }))) });
+      return notify({ type: "measured", ...(await measureJobs(order, (type) => notify({ type }))) });
     if (order.type === "fill") await fill(order.target, order.keys, order.valueBytes);
-    else return tell({ type: "measured", ...(await measure(order)) });
-    tell({ type: "filled" });
+    else return notify({ type: "measured", ...(await measure(order)) });
+    notify({ type: "filled" });
   } catch (error) {
-    tell({ type: "failed", message: error instanceof Error ? error.message : String(error) });
+    notify({ type: "failed", message: error instanceof Error ? error.message : String(error) });
   }
 }
 
-function tell(message: FromLoad): void {
+function notify(message: FromLoad): void {
   process.send?.(message);
 }
 
@@ -75,11 +75,11 @@ async function measure(order: Extract<ToLoad, { type: "measure" }>): Promise<Mea
   const run = runOf(order);
   const settled = run.start(driver);
   await pause(warmMs);
-  tell({ type: "measuring" });
+  notify({ type: "measuring" });
   run.begin();
   await pause(measureMs);
   run.end();
-  tell({ type: "measuredUntil" });
+  notify({ type: "measuredUntil" });
   await settled;
   await driver.close();
   return run.measured();

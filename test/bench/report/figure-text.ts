@@ -20,7 +20,7 @@ export function errorsText({ errors }: StoreFigures): string {
 
 /**
  * @param lines The first one is the header, which gets underlined.
- * @param isText Tells which columns are aligned to the left.
+ * @param isText Selects the left-aligned columns.
  */
 export function inColumns(lines: readonly (readonly string[])[], isText: (column: number) => boolean): string[] {
   const widths = (lines[0] ?? []).map((_, column) => Math.max(...lines.map((line) => (line[column] ?? "").length)));

@@ -1,5 +1,5 @@
 // Starts etcd with three members and default settings, which are durable. Only the size of the
-// database is not limited to 2 GB, because nobody compacts its history here.
+// database is not limited to 2 GB, because its history is never compacted here.
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "../../support/processes/cluster-process.ts";
 import { PeerProcesses, type Store, versionOf } from "./store.ts";

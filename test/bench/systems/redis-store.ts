@@ -1,4 +1,4 @@
-// Starts Redis: a primary that syncs every write to disk, and its replicas. Nobody waits for the
+// Starts Redis: a primary that syncs every write to disk, and its replicas. No write waits for the
 // disks of the replicas, so they sync once a second.
 import { spawnSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";

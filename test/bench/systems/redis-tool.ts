@@ -91,6 +91,6 @@ async function run(
     .split(",")
     .slice(1)
     .map((cell) => Number(cell.replaceAll('"', "")));
-  // The tool does not tell the 99.9th percentile. The maximum is not lower.
+  // The tool does not report the 99.9th percentile. The maximum is not lower.
   return { operations: requests, seconds: requests / rate, p50Ms, p99Ms, p999Ms: maxMs, maxMs, errors: {}, cpu };
 }

@@ -22,8 +22,8 @@ const FOLDER_COPY = new URL("../../../dist/coordinator/backup/folder-sink.js", i
 
 /** Step n sets one key to n, and deletes the next one. It prints n when its mark is confirmed. */
 const WRITER = `
-import { FolderCopy } from ${JSON.stringify(FOLDER_COPY)};
-const copy = new FolderCopy(process.argv[2], ${KEPT_STEPS * STEP_MS}, (text) => console.error(text));
+import { FolderSink } from ${JSON.stringify(FOLDER_COPY)};
+const copy = new FolderSink(process.argv[2], ${KEPT_STEPS * STEP_MS}, (text) => console.error(text));
 const since = await copy.open();
 for (let step = since === undefined ? ${KEYS} : Number(/\\.(\\d+)/.exec(since)[1]) + 1; ; step++) {
   const isFull = step % 150 === ${KEYS};

@@ -1,4 +1,4 @@
-// Backups to any moment, with real processes: somebody deletes half of the keys while others
+// Point-in-time restore with real processes: a client deletes half of the keys while others
 // transfer money, and the leader has died before.
 import { execFile } from "node:child_process";
 import { readFileSync, statSync } from "node:fs";
@@ -6,7 +6,7 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, expect, test } from "vitest";
-import { FolderCopy } from "../../../coordinator/backup/folder-sink.ts";
+import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { Follower } from "../../../coordinator/backup/follower.ts";
 import { historyFiles } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { connect, type KvClient, type KvError } from "../../../shared/client/client.ts";
@@ -65,11 +65,11 @@ test("deleted keys return as they were, every mark has whole transactions, and t
   await kv.putMany(ORDERS.map((key) => [key, `paid ${key}`] as const));
   const finder = finderAt(cluster.addresses, {});
   const [following, transferring] = [new AbortController(), new AbortController()];
-  const copy = new FolderCopy(folder, Infinity, () => undefined);
+  const copy = new FolderSink(folder, Infinity, () => undefined);
   const follower = new Follower(finder, copy, "backups", () => undefined);
   const followed = follower.run(following.signal);
   const transfers = [transfer(kv, transferring.signal), transfer(kv, transferring.signal)];
-  await until("a whole copy", () => Promise.resolve(follower.progress.isWhole || undefined));
+  await until("a full backup", () => Promise.resolve(follower.progress.isWhole || undefined));
   await cluster.killCoordinator(await cluster.leader());
   await kv.put("order:late", "paid after the leader died");
   const isSaved = async (text: string): Promise<true | undefined> => {

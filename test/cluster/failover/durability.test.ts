@@ -57,11 +57,11 @@ function acknowledgedAt(calls: readonly SystemCall[]): Map<string, number> {
     pieces.set(stream, lines.pop() ?? "");
     for (const line of lines) {
       const sent = JSON.parse(line) as Line;
-      const { id, status: told, results } = sent;
+      const { id, status: overall, results } = sent;
       if (reading) asked.set(`${call.on} ${id}`, keysOf(sent));
       // An answer without `results` has one status for all operations.
       asked.get(`${call.on} ${id}`)?.forEach((key, index) => {
-        const status = results ? results[index]?.status : told;
+        const status = results ? results[index]?.status : overall;
         if (!reading && status === "ok" && key !== undefined && !times.has(key)) times.set(key, call.beganAt);
       });
     }

@@ -109,7 +109,7 @@ describe.skipIf(!hasEtcd)("epoch and state in an etcd", () => {
     await etcd.setFull(false);
     await until("the end of the problem", async () => ((await problem()) === "none" ? true : undefined));
     await etcd.setFull(true);
-    await cluster.killCoordinator("first", "SIGTERM"); // it resigns, so the next one follows nobody
+    await cluster.killCoordinator("first", "SIGTERM"); // it resigns, so the next one starts without a leader
     expect(await refusalOf(cluster, { op: "setreplica", rf: 2 }, ["--state", state])).toContain(words);
   });
 

@@ -67,7 +67,7 @@ describe("a storage node killed under load, with three copies", () => {
 });
 
 describe("all processes killed at once under load", () => {
-  test("C1: after a restart, all acknowledged writes are there, and clients go on", async () => {
+  test("C1: after a restart, all acknowledged writes are there, and clients resume", async () => {
     const load = await loadOn(cluster);
     await load.progress(STRETCH);
     await cluster.killAll();

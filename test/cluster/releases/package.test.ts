@@ -183,7 +183,7 @@ test.each(CLIENTS)("the client library of %s fits into one file, which needs no 
 });
 
 /**
- * Installers do not look at what a package that is inside of ours says about Node.js. Our tests run
+ * Installers ignore what a package that is inside of ours says about Node.js. Our tests run
  * it on the oldest.
  */
 test("no package that installers get for it needs a newer Node.js", () => {

@@ -161,7 +161,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   }
 });
 
-test.skipIf(!canBuild)("clients of earlier releases find keys in two parts, and older nodes refuse them", async () => {
+test.skipIf(!canBuild)("clients of earlier releases find partitioned keys, and older nodes refuse them", async () => {
   const cluster = await ClusterProcess.start({ nodes: 1 });
   const releases = Object.values(RELEASES).map(buildRelease);
   const clients = await Promise.all([

@@ -6,7 +6,7 @@
 // directory.
 //
 // A write can also fail as on Linux: the new bytes stay in memory, and everybody reads them. But
-// they are not on the disk, and nobody writes them later.
+// they are not on the disk, and are never written later.
 import { mkdir } from "node:fs/promises";
 import { basename, dirname } from "node:path";
 import { type DurableFile, type FileLayer, realFiles } from "../../../storage-node/engine/wal/files.ts";
@@ -237,7 +237,7 @@ export class SimulatedFiles implements FileLayer {
     this.#changes = [];
   }
 
-  /** Nobody deletes these files. */
+  /** These files are never deleted. */
   identity(path: string): Promise<string> {
     return Promise.resolve(path);
   }

@@ -2,7 +2,7 @@
 //
 // The disk (`MemoryDisk`) outlives the engine, so a test crashes a node like this: drop the engine,
 // and open a new one on the same disk. Records become durable only when the test calls `sync`. To
-// crash in the middle of a write, it calls `syncPartly`, because a crash may keep any first part of
+// crash in the middle of a write, it calls `syncPartly`, because a crash may keep any prefix of
 // what was appended.
 
 import { assert } from "../../../shared/assert.ts";
@@ -43,7 +43,7 @@ import {
   type SlotSummary,
 } from "../../../storage-node/engine/slot-summary.ts";
 
-/** Registers that one page of a scan looks at. Few, so that the simulator also sees short pages. */
+/** Registers that one page of a scan reads. Few, so that the simulator also sees short pages. */
 const LOOKS_MAX = 64;
 
 interface Held {
@@ -84,7 +84,7 @@ class MemorySlot {
     this.#parts?.changed(key, old.counted.digest, undefined);
   }
 
-  /** Forgets tombstones up to a version. */
+  /** Purges tombstones up to a version. */
   purge(upTo: Version): void {
     for (const [key, { record }] of this.#registers) {
       if (record.value === null && compare(record.version, upTo) <= 0) this.remove(key);

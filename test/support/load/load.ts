@@ -89,7 +89,7 @@ let loads = 0;
 const nowNs = (): number => Math.round(performance.now() * 1e6);
 
 export class Load {
-  /** Does not count time in which the whole machine stood still. */
+  /** Does not count time in which the whole machine was paused. */
   readonly clock: MachineClock;
   readonly recorder = new HistoryRecorder({ now: nowNs, operationsMax: OPERATIONS_MAX });
   readonly #options: LoadOptions;

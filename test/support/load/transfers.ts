@@ -18,7 +18,7 @@ const PREFIX = "transfer:";
 export interface TransferReport {
   readonly confirmed: number;
   readonly unknown: number;
-  /** How often somebody read all accounts of a family at one moment. */
+  /** How often a client read all accounts of a family atomically. */
   readonly audits: number;
   /** What is wrong. Empty if no money was lost or made. */
   readonly wrong: readonly string[];

@@ -44,14 +44,14 @@ export class WatchedKeys {
   #changed({ key, value, version }: Change): void {
     this.#changes++;
     if (value === null) return void this.#present.delete(key);
-    const told = parsePair(version) as Version;
-    const newest = this.#newest.get(key) ?? told;
-    if (compare(told, newest) < 0) this.#wentBack.push(`${key} went back to version ${version}`);
-    this.#newest.set(key, told);
+    const received = parsePair(version) as Version;
+    const newest = this.#newest.get(key) ?? received;
+    if (compare(received, newest) < 0) this.#wentBack.push(`${key} went back to version ${version}`);
+    this.#newest.set(key, received);
     this.#present.set(key, version);
   }
 
-  /** Call this when nobody writes any more. */
+  /** Call this after the last write. */
   async stop(): Promise<WatchReport> {
     const until = Date.now() + CATCH_UP_MS;
     let wrong = await this.#compare();

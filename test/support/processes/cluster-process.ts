@@ -2,7 +2,7 @@
 // coordinators, and start them again.
 //
 // Each process keeps its port. All ports are below the range that the system uses for outgoing
-// connections, so nobody takes the port of a dead process. Each process that runs tests claims a
+// connections, so no other process takes the port of a dead process. Each process that runs tests claims a
 // range of its own, also if several people or clones run tests on one machine.
 //
 // The coordinators are called `first`, `second` and so on. Requests go to the one that leads.
@@ -22,7 +22,7 @@ const PORT_MIN = 20_000;
 const PORT_MAX = 32_000;
 /** Ports in the range of one process. */
 const PORTS = 500;
-/** Between two looks at something that others do. Looking costs them processor time. */
+/** The polling interval. Each poll costs the polled process CPU time. */
 const POLL_MS = 20;
 const POLL_MS_MAX = 200;
 const NODE_IDS = ["A", "B", "C", "D", "E", "F", "G"];
@@ -33,7 +33,7 @@ const CALL_TIMEOUT_MS = 30_000;
 /** Rebalancing pauses while clients are busy, and takes long on a slow machine. */
 const REBALANCED_MS_MAX = 240_000;
 /**
- * When we look for the leader, coordinators that do not answer in this time are skipped. They may
+ * In the search for the leader, coordinators that do not answer in this time are skipped. They may
  * be suspended.
  */
 const HELLO_TIMEOUT_MS = 500;

@@ -39,7 +39,7 @@ export class MachineClock {
     return new MachineClock(folder, file, roundMsMax);
   }
 
-  /** Milliseconds since the process began, without those in which the machine stood still. */
+  /** Milliseconds since the process began, without those in which the machine was paused. */
   get now(): number {
     const now = performance.now();
     return now - this.#standstillMs - this.#beyondUsual(now);

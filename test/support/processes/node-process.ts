@@ -84,7 +84,7 @@ export function startProgram(
     });
     child.on("close", () => reject(new Error(`${program} ended before it was ready: ${stderr}`)));
   });
-  ready.catch(() => {}); // tests that expect an error only look at `ended`
+  ready.catch(() => {}); // tests that expect an error only await `ended`
   const started = { child, ready, ended, said: () => stderr };
   running.add(started);
   void ended.then(() => running.delete(started));

@@ -24,9 +24,9 @@ export class ShellProcess {
     const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
     this.#child = spawn(process.execPath, args, { cwd: cluster.folder, env, stdio: ["pipe", "pipe", "pipe"] });
     open.add(this);
-    const hear = (text: string): void => void (this.#said += text);
-    this.#child.stdout.setEncoding("utf8").on("data", hear);
-    this.#child.stderr.setEncoding("utf8").on("data", hear);
+    const collect = (text: string): void => void (this.#said += text);
+    this.#child.stdout.setEncoding("utf8").on("data", collect);
+    this.#child.stderr.setEncoding("utf8").on("data", collect);
   }
 
   /**

@@ -4,7 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { PassThrough } from "node:stream";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { FolderCopy } from "../../../../coordinator/backup/folder-sink.ts";
+import { FolderSink } from "../../../../coordinator/backup/folder-sink.ts";
 import { runOneShot } from "../../../../coordinator/shell/io/shell.ts";
 import { soon } from "../../../support/soon.ts";
 import { backupNames, put } from "../../backup/backup-folders.ts";
@@ -23,7 +23,7 @@ afterEach(() => fs.rmSync(folder, { recursive: true, force: true }));
 
 /** A full backup of ten minutes ago. The default origin is the id of the fake cluster. */
 async function backUp(entries: Record<string, string>, origin = "7d3c") {
-  const copy = new FolderCopy(folder, Infinity, () => {});
+  const copy = new FolderSink(folder, Infinity, () => {});
   await copy.open();
   await copy.begin();
   await copy.write(Object.entries(entries).map(([key, value]) => put(key, value)));
