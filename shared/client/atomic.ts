@@ -1,34 +1,31 @@
-// Changes of several keys that happen at one moment, or not at all.
+// Builds an atomic multi-key write (`kv.atomic()`): version checks and changes in one request.
 //
-//   await kv.atomic().check("email:a@b.c", null).put("email:a@b.c", "1").put("user:1", json).commit();
+//   await kv.atomic().check("ann@b.c", null).put("ann@b.c", "1").put("user:1", json).commit();
 import { KvError } from "../errors.ts";
 import { type AtomicChange, atomicBytes, type AtomicCheck } from "../protocol/atomic.ts";
 import type { WireValue } from "../model/record.ts";
 import { toJson } from "./json.ts";
 import { checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
 
-/** What `commit` sends. */
 export interface AtomicRequest {
   readonly checks: readonly AtomicCheck[];
   readonly changes: readonly AtomicChange[];
 }
 
-/** How the changes reach the cluster. */
 export interface AtomicHost {
   /** @throws KvError BAD_REQUEST, TOO_LARGE */
   readonly wireValue: (value: unknown) => WireValue;
   readonly commit: (request: AtomicRequest, options: CommitOptions) => Promise<Committed>;
 }
 
-/** The result of `commit`. */
 export interface Committed {
-  /** The version that all keys now have. */
+  /** The new version of every key that the commit wrote. */
   readonly version: string;
 }
 
 /**
- * Collects checks and changes. Nothing is sent before `commit`. The checks see the values from
- * before, and changes of one key are made in their order.
+ * A set of version checks and changes that commit atomically. Nothing is sent before `commit`. The
+ * checks see the state before the changes, and changes to one key apply in order.
  */
 export class Atomic {
   readonly #host: AtomicHost;
@@ -42,8 +39,8 @@ export class Atomic {
   }
 
   /**
-   * Only if the key still has this version. Null: only if it is absent.
-   * @param version From `get`, `put` or an earlier commit. An entry will do, too.
+   * Commits only if the key still has this version (compare-and-set). Null: only if it is absent.
+   * @param version From `get`, `put` or an earlier commit. An entry is accepted, too.
    */
   check(key: string, version: string | { readonly version: string } | null): this {
     checkKey(key);
@@ -73,7 +70,7 @@ export class Atomic {
     return this.put(key, toJson(key, value), options);
   }
 
-  /** Deletes the key, if there is one. */
+  /** Deletes the key if it exists. */
   delete(key: string): this {
     checkKey(key);
     this.#changes.push({ op: "delete", key });
@@ -90,11 +87,9 @@ export class Atomic {
   }
 
   /**
-   * Makes all changes, or none.
-   *
-   * If it fails, look at `error.outcome`, as for `put`.
-   * @throws KvError CONDITION_FAILED if a check does not hold: `details.key` and `details.version`
-   * say what is there. NOT_A_NUMBER, TOO_LARGE, TIMEOUT, …
+   * Applies all changes atomically. On failure, check `error.outcome`, as for `put`.
+   * @throws KvError CONDITION_FAILED if a check fails: `details.key` is its key, and
+   * `details.version` the current version. Also NOT_A_NUMBER, TOO_LARGE, TIMEOUT, …
    */
   async commit(options: CommitOptions = NO_OPTIONS): Promise<Committed> {
     checkOptions("commit", options);

@@ -1,20 +1,20 @@
-// For outcomes that an application expects, such as an e-mail address that somebody has already:
+// Turns expected conflicts, such as an e-mail address that is already taken, into return values:
 //
 //   const { ok } = await attempt(kv.put("email:ann@example.org", "user:7", { ifAbsent: true }));
 
 import { type ErrorCode, KvError } from "../errors.ts";
 
-/** The result of `attempt`. Look at `ok` first: it says which of the others is there. */
+/** The result of `attempt`: `value` if `ok` is true, otherwise `error`. */
 export type Attempt<Value> =
   | { readonly ok: true; readonly value: Value; readonly error?: undefined }
   | { readonly ok: false; readonly value?: undefined; readonly error: KvError };
 
-/** Nothing is wrong with the call, the arguments or the cluster: somebody else was faster. */
+/** The errors that only mean contention with another client. */
 const EXPECTED: ReadonlySet<ErrorCode> = new Set(["CONDITION_FAILED", "LOCKED"]);
 
 /**
- * Waits for an operation, and does not throw if its condition does not hold or somebody else has
- * the lock. All other errors are thrown.
+ * Awaits an operation, and returns a failed condition or a held lock as `{ ok: false, error }`. All
+ * other errors are thrown.
  *
  * ```ts
  * const { ok } = await attempt(kv.put("email:ann@example.org", "user:7", { ifAbsent: true }));

@@ -1,7 +1,6 @@
-// Hears from the leader how keys change, for as long as somebody listens.
+// Subscribes to the leader's change stream, and resumes from the last cursor after a disconnect.
 //
-// It has a connection of its own, so that a slow listener delays no operation. When that ends, it
-// finds the leader and goes on from its last cursor. It remembers no keys.
+// The feed has its own connection, so a slow listener delays no operation. It caches no keys.
 import { KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
 import type { WatchAnswer, WatchedChange } from "../protocol/client-messages.ts";
@@ -12,15 +11,15 @@ import { backoffMs } from "./requests/retry.ts";
 import type { Session } from "./connection/session.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
-/** The leader sends something every second. */
+/** The leader sends a heartbeat every second. */
 const SILENT_MS_MAX = 5_000;
 const CHECK_MS = 1_000;
 
 export interface ReachedCursor {
   readonly cursor: string;
   /**
-   * On the monotonic clock: every write that was confirmed before this time has been delivered. An
-   * older leader does not say it, and then it is the time of arrival.
+   * On the monotonic clock: every write acknowledged before this time has been delivered. With an
+   * older leader, which does not report it, this is the time of arrival.
    */
   readonly asOfMs: number;
   /** For a follower: reports to the leader that everything up to the cursor is durable. */
@@ -29,43 +28,39 @@ export interface ReachedCursor {
 
 export interface FeedListener {
   /**
-   * Forget all keys: the present ones follow.
+   * Discard all keys: a full listing follows.
    * @param isRewound A known version may come again with another value (W7).
    */
   reset(isRewound: boolean): void;
   /** The keys have no client prefix. */
   changed(changes: readonly WatchedChange[]): void;
-  /** Everything up to here was told, and the keys were like that at one moment (W6). */
+  /** All changes up to this cursor are delivered, and they form a consistent state (W6). */
   reached(reached: ReachedCursor): void;
-  /**
-   * The connection has ended. Unless the listener closes the feed, it tries again.
-   * @param isTransient Whether that can help
-   */
+  /** The connection has ended. The feed reconnects unless the listener closes it. */
   failed(error: KvError, isTransient: boolean): void;
 }
 
 interface FeedOptions {
   readonly prefix: string;
-  /** The listener gets the keys without it. */
+  /** Stripped from the keys that the listener receives. */
   readonly clientPrefix: string;
   readonly since?: string | undefined;
-  /** The name of the listener's copy, for `status`. The listener has to acknowledge cursors. */
+  /** The follower's name, for `status`. A follower must acknowledge cursors. */
   readonly follower?: string | undefined;
 }
 
 export class ChangeFeed {
   readonly #finder: LeaderFinder;
   readonly #prefix: string;
-  /** This many characters at the beginning of each key belong to the client's prefix. */
+  /** The length of the client's prefix. */
   readonly #hiddenChars: number;
   readonly #listener: FeedListener;
   readonly #follower: string | undefined;
-  /** The cursor with which the next connection begins. */
+  /** The cursor from which the next connection resumes. */
   #since: string | undefined;
   #session: Session | undefined;
   #isPaused = false;
-  #heardAtMs = 0;
-  /** Whether the leader has accepted the watch before. */
+  #receivedAtMs = 0;
   #wasAccepted = false;
   #isClosed = false;
 
@@ -78,14 +73,13 @@ export class ChangeFeed {
     this.#listener = listener;
   }
 
-  /** Call it once. */
   start(): void {
     void this.#run();
   }
 
   /**
-   * Reads nothing more from this connection. The leader keeps nothing for a slow listener. Another
-   * connection begins without a pause.
+   * Backpressure: stops reading from this connection. The leader buffers nothing for a slow
+   * listener. A new connection starts unpaused.
    */
   pause(): void {
     if (this.#isPaused) return;
@@ -96,14 +90,14 @@ export class ChangeFeed {
   resume(): void {
     if (!this.#isPaused) return;
     this.#isPaused = false;
-    this.#heardAtMs = monotonicMs();
+    this.#receivedAtMs = monotonicMs();
     this.#session?.resumeReading();
   }
 
-  /** Begins again with all present keys. */
+  /** Drops the cursor and restarts with a full listing. */
   startOver(): void {
     this.#since = undefined;
-    this.#session?.abandon("the watch begins again");
+    this.#session?.abandon("the watch restarts");
   }
 
   close(): void {
@@ -133,19 +127,19 @@ export class ChangeFeed {
       if (this.#isClosed) return new KvError("CANCELLED", "the watch was closed");
       const used = session;
       this.#session = used;
-      this.#heardAtMs = monotonicMs();
+      this.#receivedAtMs = monotonicMs();
       let receivedBytes = used.receivedBytes;
       check = setInterval(() => {
-        if (used.receivedBytes !== receivedBytes) this.#heardAtMs = monotonicMs(); // a large value on a slow link
+        if (used.receivedBytes !== receivedBytes) this.#receivedAtMs = monotonicMs(); // a large value on a slow link
         ({ receivedBytes } = used);
-        if (!this.#isPaused && monotonicMs() - this.#heardAtMs > SILENT_MS_MAX) used.abandon("the leader is silent");
+        if (!this.#isPaused && monotonicMs() - this.#receivedAtMs > SILENT_MS_MAX) used.abandon("the leader is silent");
       }, CHECK_MS);
       const about = {
         ...(this.#since !== undefined && resumeFields(this.#since)),
         ...(this.#follower !== undefined && { follower: this.#follower, acknowledges: true }),
       };
-      const heard = (answer: WatchAnswer): void => this.#heard(used, answer);
-      await used.call({ op: "watch", prefix: this.#prefix, ...about }, heard, { timeoutMs: SILENT_MS_MAX });
+      const onAnswer = (answer: WatchAnswer): void => this.#received(used, answer);
+      await used.call({ op: "watch", prefix: this.#prefix, ...about }, onAnswer, { timeoutMs: SILENT_MS_MAX });
       return new KvError("LOST", "the leader ended the watch");
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
@@ -159,10 +153,10 @@ export class ChangeFeed {
     }
   }
 
-  #heard(session: Session, { reset, rewound, changes = [], cursor, timeline, asOf, token }: WatchAnswer): void {
+  #received(session: Session, { reset, rewound, changes = [], cursor, timeline, asOf, token }: WatchAnswer): void {
     if (this.#isClosed) return;
     this.#wasAccepted = true;
-    this.#heardAtMs = monotonicMs();
+    this.#receivedAtMs = monotonicMs();
     if (reset === true) {
       this.#since = undefined; // the listener has dropped the state that it belongs to
       this.#listener.reset(rewound === true);
@@ -172,20 +166,24 @@ export class ChangeFeed {
     if (cursor === undefined || this.#isClosed) return;
     this.#since = withTimeline(cursor, timeline);
     const acknowledge = (): void => {
-      // If it is lost, the next one makes up for it.
+      // If this acknowledgement is lost, the next one covers it.
       if (token !== undefined) session.call({ op: "ping", stored: token }).catch(() => {});
     };
-    this.#listener.reached({ cursor: this.#since, asOfMs: Math.min(asOf ?? Infinity, this.#heardAtMs), acknowledge });
+    this.#listener.reached({
+      cursor: this.#since,
+      asOfMs: Math.min(asOf ?? Infinity, this.#receivedAtMs),
+      acknowledge,
+    });
   }
 
-  /** Leaves out a key that is nothing but the prefix: without it, no client could name that key. */
+  /** Drops a key that equals the prefix, because it would become the empty key. */
   #withoutPrefix(changes: readonly WatchedChange[]): readonly WatchedChange[] {
     const own = changes.filter(({ key }) => key.length > this.#hiddenChars);
     return own.map((change) => ({ ...change, key: change.key.slice(this.#hiddenChars) }));
   }
 }
 
-/** Whether it helps to try again. @param hasWorked Whether the watch was connected before */
+/** @param hasWorked Whether the leader has accepted this watch before. */
 function canReconnect(error: KvError, hasWorked: boolean): boolean {
   if (error.code === "OVERLOADED") return hasWorked;
   return error.code === "NODE_UNREACHABLE" || isTransient(error);

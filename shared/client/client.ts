@@ -6,8 +6,8 @@
 //   console.log(entry?.text());
 //   await kv.close();
 //
-// This file checks arguments and gives every write an id, so that a retry cannot apply it twice.
-// What happens then is in operation.ts.
+// This file validates arguments and gives every write an operation id, which makes retries
+// idempotent. requests/operation.ts sends the operations.
 
 import { randomUUID } from "node:crypto";
 import { KvError } from "../errors.ts";
@@ -105,8 +105,8 @@ export type {
  * Call `close` when you are done, or write `await using kv = …`: an open client keeps the process
  * alive.
  * @param addresses `host:port` of coordinators or storage nodes, as an array or separated by
- * commas. One that answers is enough. The client finds the others through it. Default: the cluster
- * of this directory, or else the one that the variable HOLDFAST_CONNECT names.
+ * commas. One reachable address is enough to discover the others. Default: the cluster of this
+ * directory, or else the one in the environment variable HOLDFAST_CONNECT.
  * @throws KvError NO_LEADER if no leader was found in time. The message has the reason for each
  * address.
  */
@@ -131,18 +131,18 @@ function isAddresses(given: unknown): given is string | readonly string[] {
   return typeof given === "string" || Array.isArray(given);
 }
 
-/** A client of one cluster. Many operations can run at the same time. Use `connect` to get one. */
+/** A client of one cluster, created by `connect`. Operations can run concurrently. */
 export class KvClient implements AsyncDisposable {
   readonly #finder: LeaderFinder;
   readonly #options: ConnectOptions;
   readonly #runner: OperationRunner;
   readonly #level: Level | undefined;
-  /** All keys begin with it, and the caller does not see it. */
+  /** Prepended to every key, and hidden from the caller. */
   readonly #prefix: string;
-  /** The client that `prefix` was called on. It owns the connections, or its own parent does. */
+  /** The client that `prefix` was called on. The root client owns the connections. */
   readonly #parent: KvClient | undefined;
   readonly #id = randomUUID();
-  /** With those of clients that were made by `prefix`. */
+  /** Includes the watches of clients derived with `prefix`. */
   readonly #watches = new Set<{ close(): void }>();
   #counter = 0;
   #closing: Promise<void> | null = null;
@@ -158,7 +158,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Returns a client for the keys that begin with a prefix. It names them without the prefix.
+   * Returns a client for a namespace: it adds the prefix to every key, and strips it from results.
    *
    * ```ts
    * const shop = kv.prefix("shop:");
@@ -166,7 +166,7 @@ export class KvClient implements AsyncDisposable {
    * for await (const key of shop.scan()) console.log(key); // apple
    * ```
    *
-   * It uses the same connections. Its `close` ends its watches, and leaves the connections open.
+   * It shares this client's connections. Its `close` only ends its own watches.
    * @throws KvError BAD_REQUEST if the prefix is empty
    */
   prefix(prefix: string): KvClient {
@@ -179,12 +179,13 @@ export class KvClient implements AsyncDisposable {
    *
    * ```ts
    * const { version } = await kv.put("user:1", "Alice");
-   * await kv.put("user:1", "Bob", { ifVersion: version }); // only if nobody has changed it since
+   * await kv.put("user:1", "Bob", { ifVersion: version }); // compare-and-set
    * await kv.put("session:1", data, { ttlMs: 30 * 60_000 }); // expires after half an hour
    * ```
    *
-   * If it fails, look at `error.outcome`. `failed`: nothing happened. `unknown`: it may have
-   * happened.
+   * A put removes an existing expiry, unless you pass `keepTtl`. Automatic retries are idempotent.
+   * On failure, check `error.outcome`: `failed` means that nothing was written, and `unknown` that
+   * the write may have been applied.
    * @throws KvError CONDITION_FAILED (`details.version` is the current version; see `attempt`),
    * TOO_LARGE, TIMEOUT, …
    */
@@ -207,7 +208,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Deletes a key. It is not an error if there is no such key.
+   * Deletes a key. A missing key is not an error.
    *
    * ```ts
    * const { found } = await kv.delete("user:1");
@@ -219,7 +220,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Changes when a key expires. Its value stays as it is.
+   * Sets or removes the expiry of a key, and keeps its value.
    *
    * ```ts
    * await kv.expire("session:1", { ttlMs: 60_000 });
@@ -231,8 +232,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Adds to a counter. A key without a value counts as 0. Many callers can do this at the same
-   * time, and every increment counts once.
+   * Atomically adds to a counter. A missing key counts as 0. Concurrent increments each apply
+   * exactly once.
    *
    * ```ts
    * const { value } = await kv.increment("visits");
@@ -240,8 +241,8 @@ export class KvClient implements AsyncDisposable {
    * ```
    *
    * A counter is a 64-bit integer, stored as text. If `by` is a bigint, so is the result.
-   * @throws KvError NOT_A_NUMBER if the value is not an integer, would leave 64 bits, or would pass
-   * 2^53 and `by` is a number. Nothing is changed then.
+   * @throws KvError NOT_A_NUMBER if the value is not an integer, would overflow 64 bits, or would
+   * exceed 2^53 while `by` is a number. The counter is then unchanged.
    */
   increment(key: string, by?: number, options?: IncrementOptions): Promise<Counter<number>>;
   increment(key: string, by: bigint, options?: IncrementOptions): Promise<Counter<bigint>>;
@@ -258,17 +259,17 @@ export class KvClient implements AsyncDisposable {
     return isNumber ? toNumberCounter(counter, { key, by, max: options.max }) : counter;
   }
 
-  /** Adds text or bytes to the end of a value. */
+  /** Atomically appends text or bytes to a value. */
   append(key: string, value: string | Uint8Array, options: OperationOptions = NO_OPTIONS): Promise<Appended> {
     return this.#update("append", key, { value, options }, toAppended);
   }
 
   /**
-   * Changes several keys at one moment, or none of them.
+   * Updates several keys atomically, with optional version checks.
    *
    * ```ts
    * await kv.atomic()
-   *   .check("email:a@b.c", null) // only if nobody has this address
+   *   .check("email:a@b.c", null) // only if the address is not taken
    *   .put("email:a@b.c", "1")
    *   .putJson("user:1", user)
    *   .commit();
@@ -289,21 +290,21 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Reads and writes several keys as if nobody else was there.
+   * Runs a serializable, optimistic transaction over several keys.
    *
    * ```ts
    * await kv.transaction(async (tx) => {
    *   const balance = Number((await tx.get("alice"))?.text());
-   *   if (balance < 10) throw new Error("too little");
+   *   if (balance < 10) throw new Error("insufficient funds");
    *   tx.put("alice", String(balance - 10));
    *   tx.increment("bob", 10);
    * });
    * ```
    *
-   * All changes are made at the end, at one moment. If somebody has changed a key meanwhile that
-   * was read, the function runs again: so it should do nothing else.
-   * @throws KvError CONDITION_FAILED if that happens 20 times in a row. What the function throws
-   * ends the transaction, and nothing is changed.
+   * Writes are buffered, and commit atomically when the function returns. If another client has
+   * changed a key that it read, the function runs again, so it should have no side effects.
+   * @throws KvError CONDITION_FAILED after 20 conflicts in a row. If the function throws, the
+   * transaction is aborted and nothing is written.
    */
   transaction<Result>(
     work: (transaction: Transaction) => Promise<Result> | Result,
@@ -313,12 +314,12 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Takes a lock. Only one client has it at a time, and it is renewed until you release it.
+   * Acquires a distributed lock: a lease that is renewed automatically until you release it.
    *
    * ```ts
    * await using lock = await kv.lock("nightly-report", { ttlMs: 10_000, waitMs: 5_000 });
    * ```
-   * @throws KvError LOCKED if somebody else has it for all of `waitMs`; see `attempt`
+   * @throws KvError LOCKED if another client holds it for all of `waitMs`; see `attempt`
    */
   async lock(name: string, options: LockOptions = NO_OPTIONS): Promise<Lock> {
     checkOptions("lock", options);
@@ -326,7 +327,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Reads a value. Resolves with null if there is none.
+   * Reads a value. Resolves with null if the key does not exist.
    *
    * ```ts
    * const entry = await kv.get("user:1");
@@ -348,8 +349,8 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Reads many keys, thousands at a time. There is a result for each, as `Promise.allSettled`
-   * returns them. This is not a transaction.
+   * Reads many keys, thousands of them concurrently. Returns one result per key, in the form of
+   * `Promise.allSettled`. The reads are not atomic.
    */
   getMany(
     keys: readonly string[],
@@ -359,9 +360,9 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Stores many values, as `getMany` reads them.
-   * @param entries Pairs, or a Map. A generator is read step by step, so that millions of values
-   * need not be in memory together.
+   * Stores many values concurrently, with one result per key, like `getMany`. It is not atomic.
+   * @param entries Pairs, or a Map. A generator is consumed lazily, so millions of values need not
+   * fit in memory.
    */
   putMany(
     entries: Iterable<readonly [key: string, value: string | Uint8Array]>,
@@ -374,30 +375,30 @@ export class KvClient implements AsyncDisposable {
     });
   }
 
-  /** Deletes many keys, as `getMany` reads them. */
+  /** Deletes many keys concurrently, with one result per key, like `getMany`. It is not atomic. */
   deleteMany(keys: readonly string[], options: DeleteOptions = NO_OPTIONS): Promise<PromiseSettledResult<Found>[]> {
     return this.#runner.many.run({ items: keys, start: (key) => this.delete(key, options), unitsOf: () => 0 });
   }
 
   /**
-   * Goes through all keys, or through those with a prefix.
+   * Iterates over all keys, or over those with a prefix.
    *
    * ```ts
    * for await (const key of kv.scan({ prefix: "user:" })) console.log(key);
-   * for await (const entry of kv.scan({ prefix: "user:", values: true })) console.log(entry.key,
-   * entry.text());
+   * for await (const entry of kv.scan({ prefix: "user:", values: true }))
+   *   console.log(entry.key, entry.text());
    * ```
    *
-   * Keys with the same first part are sorted, which is the text before a `~`:
+   * The text before `~` is the partition key, and the rest is the sort key. A scan within one
+   * partition is sorted, and can have a range:
    *
    * ```ts
    * const latest = kv.scan({ prefix: "orders:ann~", reverse: true, limit: 20, values: true });
    * const ofMay = kv.scan({ prefix: "orders:ann~", from: "2026-05", to: "2026-06" });
    * ```
    *
-   * With any other prefix they are not sorted. A key that exists during the whole scan appears
-   * exactly once. If `values` is a variable, TypeScript expects keys: `scanPage` has a type for
-   * both.
+   * Any other scan is unordered. A key that exists during the whole scan appears exactly once. If
+   * `values` is a variable, TypeScript infers keys: `scanPage` has a type for both cases.
    */
   scan(options: ScanOptions & { readonly values: true }): AsyncGenerator<Entry, void, undefined>;
   scan(options?: ScanPageOptions & ScanOptions): AsyncGenerator<string, void, undefined>;
@@ -416,7 +417,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * One page of a scan, for lists that people browse.
+   * Returns one page of a scan, for cursor-based pagination.
    *
    * ```ts
    * const first = await kv.scanPage({ prefix: "user:", pageKeys: 20 });
@@ -436,15 +437,15 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Tells how keys change: first all that are present, and then every change, as long as the loop
-   * runs. It goes on by itself when the leader or the network fails.
+   * Subscribes to changes: yields all existing keys first, then every change, until the loop ends.
+   * It resumes automatically after a failover or a disconnect.
    *
    * ```ts
    * for await (const { key, value } of kv.watch({ prefix: "config:" })) console.log(key, value);
    * ```
    *
-   * Changes of one key arrive in order, and its latest state is never missed. If a key changes
-   * quickly, states in between may be skipped.
+   * Changes to one key arrive in order, and its latest state is never missed. Rapid changes may be
+   * coalesced, which skips intermediate states.
    */
   watch(options: WatchOptions = NO_OPTIONS): Watch {
     checkWatch(options);
@@ -456,16 +457,16 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Keeps a copy of all entries with a prefix in this process, for settings and feature flags.
-   * It is a read-only Map that stays current, and reading it needs no `await`.
+   * Keeps an in-process cache of all entries with a prefix, for settings and feature flags. It is a
+   * read-only Map that a watch keeps current, so reads are synchronous.
    *
    * ```ts
    * const flags = await kv.live({ prefix: "flag:", parse: (entry) => entry.json<Flag>() });
    * if (flags.get("flag:dark-mode")?.on) …
    * ```
    *
-   * Resolves when all present entries are there. Then it goes on by itself when the leader or the
-   * network fails. Keys and values may have 64 MiB.
+   * Resolves when all existing entries are loaded. It then resumes automatically after a failover
+   * or a disconnect. Keys and values are limited to 64 MiB in total.
    * @throws KvError TOO_LARGE, NO_LEADER, …
    */
   live(options?: LiveOptions): Promise<LiveMap>;
@@ -485,33 +486,32 @@ export class KvClient implements AsyncDisposable {
     });
   }
 
-  /** @throws KvError if the connections are closed. Operations find that out by themselves. */
+  /** @throws KvError if the client is closed. Operations have their own check, in the runner. */
   #checkIsOpen(): void {
     for (const owner of this.#owners())
       if (!owner.#parent && owner.#closing)
         throw new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent");
   }
 
-  /** A watch has ended. */
   #disown(watch: { close(): void }): void {
     for (const owner of this.#owners()) owner.#watches.delete(watch);
   }
 
-  /** This client, and those that end its watches when they are closed. */
+  /** This client and its ancestors. Closing any of them ends this client's watches. */
   *#owners(): Iterable<KvClient> {
     yield this;
     if (this.#parent) yield* this.#parent.#owners();
   }
 
-  /** How many keys there are. This is an estimate, but it costs next to nothing. */
+  /** Estimates the number of keys in the cluster, without a scan. */
   async count(options: Omit<OperationOptions, "consistency"> = NO_OPTIONS): Promise<{ readonly estimate: number }> {
     checkOptions("count", options);
     return this.#run({ op: "stats" }, options, toCount);
   }
 
   /**
-   * False after an operation has waited in vain for a leader, until there is one again. The client
-   * looks for it in the background. A cache can then do without the cluster at once.
+   * False from when an operation times out waiting for a leader until the client finds one in the
+   * background. Use it as a circuit breaker: a cache can bypass the cluster without waiting.
    */
   get isReachable(): boolean {
     return this.#finder.isReachable;
@@ -534,7 +534,6 @@ export class KvClient implements AsyncDisposable {
     await this.#finder.close();
   }
 
-  /** Sends any operation that changes one key. */
   #update<Result>(
     op: UpdateName,
     key: string,
@@ -564,7 +563,7 @@ export class KvClient implements AsyncDisposable {
   }
 }
 
-/** In bytes or UTF-16 units. 0 for a wrong value, which `put` refuses. */
+/** In bytes or UTF-16 units. 0 for an invalid value, which `put` rejects. */
 function sizeOf(value: unknown): number {
   if (value instanceof Uint8Array) return value.byteLength;
   return typeof value === "string" ? value.length : 0;

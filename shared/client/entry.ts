@@ -1,4 +1,4 @@
-// A value as an application gets it from `get`.
+// The result of a read: a value with its key, version and expiry.
 
 import { inspect } from "node:util";
 import { KvError } from "../errors.ts";
@@ -11,7 +11,7 @@ interface EntryFields {
   readonly version: string;
   readonly value: WireValue;
   readonly stale?: boolean | undefined;
-  /** In ms since 1970. */
+  /** Unix time in ms. */
   readonly expiresAt?: number | undefined;
   readonly ttlMs?: number | undefined;
 }
@@ -32,14 +32,11 @@ export class Entry {
   readonly key: string;
   /** The version of the write that stored this value, such as `3.1042`. Pass it as `ifVersion`. */
   readonly version: string;
-  /** True if the value was read at level `one`. There may be a newer one. */
+  /** True if the value was read at level `one`, so a newer one may exist. */
   readonly stale: boolean;
   /** When the key expires. Undefined: never. */
   readonly expiresAt: Date | undefined;
-  /**
-   * How long the key had to live when it was read, in ms. This does not depend on this machine's
-   * clock.
-   */
+  /** The remaining TTL at the time of the read, in ms. Independent of the local clock. */
   readonly ttlMs: number | undefined;
   readonly #value: WireValue;
   #bytes: Uint8Array | null = null;

@@ -1,7 +1,7 @@
-// Values that are stored as JSON. `putJson` writes them, `entry.json()` reads them.
+// Encodes and decodes JSON values, for `putJson` and `entry.json()`.
 //
-// JSON.stringify turns some values into something else without a word: a Map into {}, NaN into
-// null. Here they are refused, because a later reader could not know what was lost.
+// JSON.stringify silently loses data: a Map becomes {}, and NaN becomes null. Such values are
+// rejected, because a later reader could not detect the loss.
 
 import { KvError } from "../errors.ts";
 
@@ -17,7 +17,7 @@ export function toJson(key: string, value: unknown): string {
     });
   } catch (error) {
     if (error instanceof KvError) throw error;
-    throw refuse(String(error).split("\n", 1)[0] ?? ""); // such as an object that contains itself
+    throw refuse(String(error).split("\n", 1)[0] ?? ""); // such as a circular reference
   }
 }
 
@@ -32,8 +32,8 @@ export function fromJson(key: string, text: string): unknown {
 }
 
 /**
- * What the value is, if JSON would lose it. An undefined property is fine: it is undefined again
- * when it is read.
+ * Describes the value if JSON would lose it. An undefined property is allowed, because it reads
+ * back as undefined.
  * @param original The value before its `toJSON` was called.
  */
 function lossOf(value: unknown, original: unknown, isUndefinedLost: boolean): string | undefined {

@@ -1,8 +1,7 @@
-// What `live` returns: a copy of the entries with a prefix, kept current by a watch.
+// `kv.live`: an in-process cache of the entries with a prefix, kept current by a watch.
 //
-// Changes are applied when their cursor arrives, so the copy only ever shows a state that the
-// cluster had (W6). If the watch has to begin again, the copy stays as it is until all entries have
-// arrived.
+// Changes are staged until their cursor arrives, so the cache only shows states that the cluster
+// had (W6). If the watch restarts, the old contents are served until the full listing has arrived.
 import { KvError } from "../errors.ts";
 import { LIVE_BYTES_MAX } from "../limits.ts";
 import { monotonicMs } from "../process/clock.ts";
@@ -13,13 +12,13 @@ import { Entry } from "./entry.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
 import type { LiveOptions } from "./options.ts";
 
-/** Pause before a copy that has become too large is tried again. */
+/** The delay before retrying after the cache has exceeded its size limit. */
 const TOO_LARGE_MS = 60_000;
 
 interface Item<Value> {
   readonly entry: Entry;
   readonly bytes: number;
-  /** Undefined until somebody reads it. */
+  /** Parsed lazily, on the first read. */
   parsed?: { readonly value: Value };
 }
 
@@ -29,14 +28,14 @@ type Items<Item> = ReturnType<ReadonlyMap<string, Item>["values"]>;
 interface LiveContext {
   readonly finder: LeaderFinder;
   readonly clientPrefix: string;
-  /** Called once: all present entries are there, or they cannot be had. */
+  /** Called once, when the initial load has succeeded or failed. */
   readonly begun: (error?: KvError) => void;
   /** Called once, at the end. */
   readonly closed: () => void;
 }
 
 /**
- * The present entries with a prefix, as a read-only Map that stays current. `kv.live` returns it.
+ * The entries with a prefix, as a read-only Map that stays current. `kv.live` returns it.
  *
  * ```ts
  * const config = await kv.live({ prefix: "config:" });
@@ -49,12 +48,12 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   readonly #parse: ((entry: Entry) => Value) | undefined;
   readonly #items = new Map<string, Item<Value>>();
   #bytes = 0;
-  /** What was told since the last cursor. Null: deleted. */
-  #told = new Map<string, Item<Value> | null>();
-  #toldBytes = 0;
-  /** Whether `#told` begins with all present entries. */
-  #isWhole = false;
-  /** Whether `#told` may have other values under the versions that are known (W7). */
+  /** The changes since the last cursor. Null: deleted. */
+  #staged = new Map<string, Item<Value> | null>();
+  #stagedBytes = 0;
+  /** Whether `#staged` starts with a full listing. */
+  #isFullListing = false;
+  /** Whether `#staged` may have different values under known versions (W7). */
   #isRewound = false;
   #feed: ChangeFeed | undefined;
   #retry: NodeJS.Timeout | undefined;
@@ -79,7 +78,10 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
     return this.#items.has(key);
   }
 
-  /** The same object until the entry changes. @throws what `parse` throws */
+  /**
+   * Returns the same object until the entry changes.
+   * @throws what `parse` throws
+   */
   get(key: string): Value | undefined {
     const item = this.#items.get(key);
     return item && this.#valueOf(item);
@@ -106,12 +108,12 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   }
 
   /**
-   * Calls back after an entry has changed, come or gone.
+   * Calls the listener after an entry is added, changed or removed.
    *
    * ```ts
    * const stop = config.onChange((key) => console.log(key, config.get(key)?.text()));
    * ```
-   * @returns a function that ends this
+   * @returns a function that unsubscribes
    */
   onChange(listener: (key: string) => void): () => void {
     const own = (key: string): void => listener(key); // the same function may be passed twice
@@ -120,19 +122,19 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   }
 
   /**
-   * How old the copy may be, in ms: it has every write that was confirmed before that. This is
-   * about a second while all is well. It grows on a slow link, and while the leader is out of reach.
+   * An upper bound on staleness, in ms: the map has every write that was acknowledged longer ago.
+   * It is normally about a second, and grows on a slow link or while the leader is unreachable.
    */
   get ageMs(): number {
     return Math.round(monotonicMs() - this.#currentAtMs);
   }
 
-  /** Why the copy gets no changes at the moment. Undefined: it is current. */
+  /** Why the map is not receiving updates. Undefined while it is current. */
   get error(): KvError | undefined {
     return this.#error;
   }
 
-  /** Ends the updates. The entries stay readable. */
+  /** Stops the updates. The entries stay readable. */
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -159,8 +161,6 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
     this.#context.begun(error);
   }
 
-  // The watch.
-
   #follow(): void {
     const { finder, clientPrefix } = this.#context;
     const about = { prefix: this.#prefix, clientPrefix };
@@ -174,39 +174,39 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   }
 
   #reset(isRewound: boolean): void {
-    this.#forget(true);
+    this.#clearStaged(true);
     this.#isRewound ||= isRewound;
   }
 
-  #forget(isWhole: boolean): void {
-    this.#told = new Map();
-    this.#toldBytes = 0;
-    this.#isWhole = isWhole;
+  #clearStaged(isFullListing: boolean): void {
+    this.#staged = new Map();
+    this.#stagedBytes = 0;
+    this.#isFullListing = isFullListing;
   }
 
   #changed(changes: readonly WatchedChange[]): void {
     for (const { key, value, ...about } of changes) {
       const bytes = key.length + valueWeight(value);
-      this.#toldBytes += bytes - (this.#told.get(key)?.bytes ?? 0);
-      this.#told.set(key, value === null ? null : { entry: new Entry({ key, value, ...about }), bytes });
+      this.#stagedBytes += bytes - (this.#staged.get(key)?.bytes ?? 0);
+      this.#staged.set(key, value === null ? null : { entry: new Entry({ key, value, ...about }), bytes });
     }
-    if (this.#toldBytes > LIVE_BYTES_MAX) this.#tooLarge();
+    if (this.#stagedBytes > LIVE_BYTES_MAX) this.#tooLarge();
   }
 
   #reached(asOfMs: number): void {
-    const told = this.#told;
-    if (this.#isWhole) for (const key of this.#items.keys()) if (!told.has(key)) told.set(key, null);
-    this.#forget(false);
+    const staged = this.#staged;
+    if (this.#isFullListing) for (const key of this.#items.keys()) if (!staged.has(key)) staged.set(key, null);
+    this.#clearStaged(false);
     this.#currentAtMs = asOfMs;
     this.#error = undefined;
-    const changed = [...told].filter(([key, item]) => this.#replace(key, item));
+    const changed = [...staged].filter(([key, item]) => this.#replace(key, item));
     this.#isRewound = false;
     this.#begin();
     for (const [key] of changed) for (const listener of this.#listeners) queueMicrotask(() => listener(key));
     if (this.#bytes > LIVE_BYTES_MAX) this.#tooLarge();
   }
 
-  /** @returns false if nothing is different */
+  /** @returns whether the entry changed */
   #replace(key: string, item: Item<Value> | null): boolean {
     const known = this.#items.get(key);
     const isSame = known?.entry.version === item?.entry.version && !(this.#isRewound && item !== null);
@@ -225,13 +225,13 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
     } else if (!this.#hasBegun && (!isTransient || error.code === "NO_LEADER")) this.close();
   }
 
-  /** Keeps what it has, and looks again later. */
+  /** Keeps the current contents, and retries later. */
   #tooLarge(): void {
     const which = this.#prefix === "" ? "all entries" : `the entries that begin with ${JSON.stringify(this.#prefix)}`;
     const text = `${which} have more than ${LIVE_BYTES_MAX / 1024 / 1024} MiB, which is the limit of live; use a longer prefix, or get`;
     this.#error = new KvError("TOO_LARGE", text);
     this.#feed?.close();
-    this.#forget(false);
+    this.#clearStaged(false);
     if (this.#hasBegun) this.#retry = setTimeout(() => this.#follow(), TOO_LARGE_MS);
     else this.close();
   }

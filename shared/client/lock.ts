@@ -1,11 +1,11 @@
-// A lock is a key that expires. The client that creates the key holds the lock, and renews it until
-// it is released. If the holder dies, the key expires and another client can create it.
+// Distributed locks as leases. A lock is a key with a TTL: the client that creates the key holds
+// the lock, and renews it until release. If the holder dies, the key expires.
 //
 //   await using lock = await kv.lock("job", { ttlMs: 10_000, waitMs: 5_000 });
 //   await work({ signal: lock.signal, token: lock.fencingToken });
 //
-// A holder that was suspended for longer than the TTL does not know that it has lost the lock. So
-// the system that it writes to should refuse a fencing token that is lower than the last one.
+// A holder that was paused for longer than the TTL does not know that it has lost the lock. So the
+// system that it writes to should reject a fencing token that is lower than the last one.
 import { randomUUID } from "node:crypto";
 import { KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
@@ -13,33 +13,29 @@ import { parsePair } from "../model/record.ts";
 import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
 import { pause } from "./requests/retry.ts";
 
-/** The client methods that a lock uses. */
 interface Store {
   put(key: string, value: string, options: PutOptions): Promise<{ readonly version: string }>;
   delete(key: string, options: DeleteOptions): Promise<unknown>;
 }
 
 const TTL_MS_DEFAULT = 10_000;
-/** A shorter lock could expire during a normal change of leader. */
+/** A shorter lease could expire during a normal failover. */
 const TTL_MS_MIN = 1_000;
-/** The cluster's clock may run faster than ours by this much. */
+/** The tolerated drift: the cluster's clock may run faster than ours by this fraction. */
 const CLOCK_TOLERANCE = 0.01;
-/** How often the lock is renewed within its TTL. */
+/** Renewals per TTL. */
 const RENEWALS = 3;
 const RETRY_MS_MIN = 10;
 const RETRY_MS_MAX = 250;
 /** A version is an epoch and a number below 2^48. */
 const NUMBER_BITS = 48n;
 
-/**
- * What a client knows about a lock: how to ask for it, and until when it is held. The simulator
- * runs this class, too.
- */
+/** The state of one lease, without I/O, so that the simulator can run it too. */
 export class LockClaim {
-  /** The value of the key. No other claim has it. */
+  /** The value of the key, unique to this claim. */
   readonly secret: string;
   readonly ttlMs: number;
-  /** On the clock that `succeeded` gets its time from. */
+  /** On the same clock as the argument of `succeeded`. */
   heldUntil = -Infinity;
   /** After an unknown outcome, we may hold the lock. The next attempt then renews it. */
   #mayBeOurs = false;
@@ -54,15 +50,13 @@ export class LockClaim {
     return this.#mayBeOurs ? { ifValue: this.secret } : { ifAbsent: true };
   }
 
-  /**
-   * @param askedAt When the put was sent. The TTL counts from then, and not from the answer (U4).
-   */
+  /** @param askedAt When the put was sent. The TTL counts from then, not from the reply (U4). */
   succeeded(askedAt: number): void {
     this.#mayBeOurs = true;
     this.heldUntil = askedAt + this.ttlMs * (1 - CLOCK_TOLERANCE);
   }
 
-  /** False also if the answer that gave us the lock came too late. */
+  /** Also false if the reply that granted the lock arrived after the lease had ended. */
   isHeld(now: number): boolean {
     return now < this.heldUntil;
   }
@@ -75,7 +69,7 @@ export class LockClaim {
 
 export class Lock {
   readonly name: string;
-  /** Each new holder of this lock gets a higher one. */
+  /** Increases with each new holder. Pass it to the protected system, to fence off old holders. */
   readonly fencingToken: bigint;
   readonly #kv: Store;
   readonly #claim: LockClaim;
@@ -83,7 +77,10 @@ export class Lock {
   #timer: NodeJS.Timeout | undefined;
   #released = false;
 
-  /** Use `KvClient.lock`. @param claim It has just succeeded. @param version That of its put */
+  /**
+   * Use `KvClient.lock`.
+   * @param version That of the put which has just acquired the lock.
+   */
   constructor(kv: Store, name: string, claim: LockClaim, version: string) {
     this.#kv = kv;
     this.name = name;
@@ -94,7 +91,7 @@ export class Lock {
 
   /** Aborts when the lock is lost, because it could not be renewed in time. */
   get signal(): AbortSignal {
-    // If our process stood still, the timer that notices it has not run yet.
+    // If this process was paused, the renewal timer has not run yet.
     if (!this.#released && !this.#claim.isHeld(monotonicMs())) this.#lose();
     return this.#lost.signal;
   }
@@ -116,7 +113,7 @@ export class Lock {
     try {
       await this.release();
     } catch (error) {
-      // It expires by itself, and `signal` has told if it was lost.
+      // The lease expires by itself, and `signal` reports a lost lock.
       if (!(error instanceof KvError)) throw error;
     }
   }
@@ -159,15 +156,12 @@ export class Lock {
   #lostError(): KvError {
     return new KvError(
       "LOCK_LOST",
-      `the lock "${this.name}" was no longer held: it had expired, or somebody else has it`,
+      `the lock "${this.name}" was no longer held: it had expired, or another client holds it`,
     );
   }
 }
 
-/**
- * Takes a lock, or waits for it.
- * @throws KvError LOCKED if somebody else holds it for all of `waitMs`
- */
+/** @throws KvError LOCKED if another client holds the lock for all of `waitMs` */
 export async function acquire(kv: Store, name: string, options: LockOptions): Promise<Lock> {
   const { ttlMs = TTL_MS_DEFAULT, waitMs = 0, signal } = options;
   if (ttlMs < TTL_MS_MIN)
@@ -183,7 +177,7 @@ export async function acquire(kv: Store, name: string, options: LockOptions): Pr
       const { version } = await kv.put(name, claim.secret, { ...put, ...claim.condition });
       claim.succeeded(askedAt);
       if (claim.isHeld(monotonicMs())) return new Lock(kv, name, claim, version);
-      throw new KvError("TIMEOUT", `the answer came later than ttlMs, so the lock "${name}" may be somebody else's`);
+      throw new KvError("TIMEOUT", `the reply took longer than ttlMs, so the lock "${name}" may have expired`);
     } catch (error) {
       if (!(error instanceof KvError) || signal?.aborted === true) throw error;
       const isTaken = error.code === "CONDITION_FAILED";
@@ -199,7 +193,7 @@ export async function acquire(kv: Store, name: string, options: LockOptions): Pr
 }
 
 function lockedError(name: string): KvError {
-  return new KvError("LOCKED", `somebody else holds the lock "${name}"; waitMs says how long to wait for it`);
+  return new KvError("LOCKED", `another client holds the lock "${name}"; set waitMs to wait for it`);
 }
 
 /** Later versions have higher tokens. */

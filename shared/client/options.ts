@@ -1,6 +1,6 @@
-// The options and arguments of the client library, and their checks.
+// The option types of the client library, and argument validation.
 //
-// Everything is checked before anything is sent. A mistake is a KvError BAD_REQUEST or TOO_LARGE.
+// Everything is validated before it is sent. Invalid input is a KvError BAD_REQUEST or TOO_LARGE.
 
 import { KvError } from "../errors.ts";
 import { isJournal } from "../model/journal.ts";
@@ -18,14 +18,14 @@ export interface ConnectOptions {
    * Default: 2000.
    */
   readonly timeoutMs?: number | undefined;
-  /** The consistency level of operations that name none. Default: `quorum`. */
+  /** The default consistency level of operations. Default: `quorum`. */
   readonly consistency?: Level | undefined;
   /**
-   * The cluster's token, if it needs one: an admin's, or one that may only read. The text of a
-   * token file will do.
+   * An admin or read-only token, if the cluster requires one. The contents of a token file are
+   * accepted, too.
    */
   readonly token?: string | undefined;
-  /** PEM texts, if the cluster uses TLS. Default: plain TCP. */
+  /** Certificates and key as PEM, if the cluster uses TLS. Default: plain TCP. */
   readonly tls?: TlsMaterial | undefined;
   /** Aborts connecting. It has no effect on later operations. */
   readonly signal?: AbortSignal | undefined;
@@ -37,13 +37,13 @@ export interface OperationOptions {
    * fastest, but may be stale.
    */
   readonly consistency?: Level | undefined;
-  /** Time for the whole operation including retries, in ms. 1 to 60,000. */
+  /** The timeout of the whole operation, including retries, in ms. 1 to 60,000. */
   readonly timeoutMs?: number | undefined;
-  /** Stops waiting. This undoes nothing: a write that was sent may still happen. */
+  /** Stops waiting. It rolls nothing back: a write that was sent may still be applied. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Conditions on the current value. Use at most one. Not with level `one`. */
+/** Conditional writes (compare-and-set). Use at most one condition, and not at level `one`. */
 export interface Conditions {
   /** Only if this is still the current version. */
   readonly ifVersion?: string | undefined;
@@ -52,10 +52,7 @@ export interface Conditions {
 }
 
 export interface DeleteOptions extends OperationOptions, Conditions {
-  /**
-   * Find out whether there was a value. Default: true. Use false to save a read if you delete many
-   * keys.
-   */
+  /** Report whether the key existed. Default: true. False saves one read per delete. */
   readonly found?: boolean | undefined;
   /** Return the value that was deleted. */
   readonly previous?: boolean | undefined;
@@ -66,11 +63,11 @@ export interface PutOptions extends OperationOptions, Conditions {
   readonly ttlMs?: number | undefined;
   /** The key expires at this time, by the cluster's clock. */
   readonly expiresAt?: Date | undefined;
-  /** The key keeps the expiry that it has. */
+  /** Keep the key's current expiry, which a put otherwise removes. */
   readonly keepTtl?: boolean | undefined;
-  /** Store only if the key has no value. */
+  /** Store only if the key does not exist. */
   readonly ifAbsent?: boolean | undefined;
-  /** Store only if the key has a value. */
+  /** Store only if the key exists. */
   readonly ifPresent?: boolean | undefined;
   /** Return the value that was replaced. */
   readonly previous?: boolean | undefined;
@@ -86,11 +83,9 @@ export interface ExpireOptions extends OperationOptions {
 }
 
 export interface IncrementOptions extends OperationOptions {
-  /**
-   * A new counter expires this many ms after it was created. Later increments do not change that.
-   */
+  /** The TTL of a new counter, in ms. Later increments do not extend it. */
   readonly ttlMs?: number | undefined;
-  /** The counter stays as it is if it would pass this number. */
+  /** The increment is not applied if the counter would exceed this number. */
   readonly max?: number | bigint | undefined;
 }
 
@@ -100,25 +95,23 @@ export type CommitOptions = Omit<OperationOptions, "consistency">;
 export interface ScanOptions {
   /** Only keys that begin with this text. Default: all keys. */
   readonly prefix?: string | undefined;
-  /** The last key first. Needs a prefix with a first part, such as `orders:ann~`. */
+  /** Descending order. Needs a prefix with a partition key, such as `orders:ann~`. */
   readonly reverse?: boolean | undefined;
-  /**
-   * Only keys that go on with this text after the prefix, or with a later one. Needs a first part.
-   */
+  /** Inclusive lower bound for the text after the prefix. Needs a partition key. */
   readonly from?: string | undefined;
-  /** Only keys that go on with an earlier text after the prefix. Needs a first part. */
+  /** Exclusive upper bound for the text after the prefix. Needs a partition key. */
   readonly to?: string | undefined;
-  /** Ends after so many keys. Default: at the last one. */
+  /** The maximum number of keys. Default: no limit. */
   readonly limit?: number | undefined;
-  /** Keys fetched at a time. 1 to 1000. Default: 100. */
+  /** Keys per page. 1 to 1000. Default: 100. */
   readonly pageKeys?: number | undefined;
-  /** Time for each page, in ms. */
+  /** The timeout of each page, in ms. */
   readonly timeoutMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
 export interface ScanPageOptions extends Omit<ScanOptions, "limit"> {
-  /** From the page before. */
+  /** The cursor of the previous page. */
   readonly cursor?: string | undefined;
   /** Also fetch the values. */
   readonly values?: boolean | undefined;
@@ -128,8 +121,8 @@ export interface WatchOptions {
   /** Only keys that begin with this text. Default: all keys. */
   readonly prefix?: string | undefined;
   /**
-   * The cursor of an earlier change: go on from there. `now`: only what changes from now on.
-   * Default: begin with all present keys.
+   * The cursor to resume from, or `now` for future changes only. Default: start with all existing
+   * keys.
    */
   readonly since?: string | undefined;
   /** Ends the watch. */
@@ -140,22 +133,22 @@ export interface LiveOptions<Value = Entry> {
   /** Only keys that begin with this text. Default: all keys. */
   readonly prefix?: string | undefined;
   /**
-   * What the map has for each entry. Called when an entry is first read, and again after it has
-   * changed. Default: the entry. As a method, so that clients of both module systems fit.
+   * Converts an entry to the value in the map. Called on the first read, and again after a change.
+   * Default: the entry itself. Declared as a method, so that the ESM and CommonJS types match.
    */
   parse?(this: void, entry: Entry): Value;
 }
 
 export interface LockOptions {
-  /** If the holder dies, the lock is free again after this time, in ms. Default: 10,000. */
+  /** The length of the lease, in ms: if the holder dies, it expires after this. Default: 10,000. */
   readonly ttlMs?: number | undefined;
-  /** How long to wait if somebody else holds the lock, in ms. Default: 0. */
+  /** How long to wait if another client holds the lock, in ms. Default: 0. */
   readonly waitMs?: number | undefined;
   /** Stops waiting. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The default for all options. `checkOptions` has nothing to do then. */
+/** The shared default for options, which lets `checkOptions` skip its work. */
 export const NO_OPTIONS = {} as const;
 
 /** In UTF-8, a UTF-16 unit takes at most three bytes. */
@@ -177,7 +170,7 @@ export function checkKey(key: unknown): asserts key is string {
 }
 
 /**
- * The value as the protocol has it: text as a string, bytes as base64.
+ * Encodes a value for the wire: text as a string, bytes as base64.
  * @param bytesMax The cluster's limit for values.
  * @throws KvError BAD_REQUEST, TOO_LARGE
  */
@@ -193,7 +186,6 @@ export function wireValue(value: unknown, bytesMax: number): WireValue {
   return value;
 }
 
-/** The methods for one key, and `connect`, which sets their defaults. */
 type Method = Exclude<keyof typeof NAMES, "scan">;
 
 /**
@@ -250,7 +242,7 @@ export function credentialsOf({ token, tls }: ConnectOptions): Credentials {
 }
 
 /**
- * @param ownPrefix That of the client.
+ * @param ownPrefix The client's prefix.
  * @throws KvError BAD_REQUEST
  */
 export function checkScan(
@@ -303,7 +295,6 @@ const SCAN_PAGE: Names<ScanPageOptions> = {
   signal: true,
 };
 
-/** The options of each method. */
 const NAMES = {
   connect: { timeoutMs: true, consistency: true, token: true, tls: true, signal: true } satisfies Names<ConnectOptions>,
   get: OPERATION,

@@ -1,8 +1,7 @@
-// `kv.prefix("app1:")` is a client whose caller never sees the beginning of its keys.
+// Key namespaces, for `kv.prefix("app1:")`.
 //
-// Every operation of such a client passes through `runWithPrefix`: its keys get the prefix, and its
-// result and its error lose it. So the client's methods need not know about prefixes, except for
-// `watch`.
+// `runWithPrefix` adds the prefix to the keys of an operation, and strips it from the result or
+// error. So among the client's methods, only `watch` and `live` handle prefixes themselves.
 
 import { KvError } from "../errors.ts";
 import type { ScanAnswer } from "../protocol/client-messages.ts";
@@ -10,7 +9,7 @@ import type { OperationRunner, TimeLimits, ToResult } from "./requests/operation
 import { checkKey } from "./options.ts";
 import type { ClientMessage } from "./connection/wire.ts";
 
-/** @param message With keys as the caller knows them. */
+/** @param message Its keys have no prefix yet. */
 export async function runWithPrefix<Message extends ClientMessage, Result>(
   runner: OperationRunner,
   prefix: string,
@@ -28,7 +27,7 @@ export async function runWithPrefix<Message extends ClientMessage, Result>(
   }
 }
 
-/** @throws KvError TOO_LARGE, … The limits are those of the whole key. */
+/** @throws KvError TOO_LARGE, … The limits apply to the key with its prefix. */
 export function wholeKey(prefix: string, key: string): string {
   const whole = prefix + key;
   checkKey(whole);
@@ -48,7 +47,7 @@ function withPrefix(message: ClientMessage, prefix: string): ClientMessage {
   throw new KvError("BAD_REQUEST", `${text}: call it on the client that connect returned, or count what scan returns`);
 }
 
-/** Leaves out a key that is nothing but the prefix: without it, no client could name that key. */
+/** Drops a key that equals the prefix, because it would become the empty key. */
 function withoutPrefix({ keys, entries, ...rest }: ScanAnswer, prefix: string): ScanAnswer {
   const own = (key: string): string => key.slice(prefix.length);
   return {

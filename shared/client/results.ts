@@ -1,6 +1,6 @@
-// What the methods of a client return, and how it is made from the answers of the cluster.
+// The result types of the client's methods, and their conversion from the cluster's replies.
 //
-// The functions are shared by all operations, so that none needs a closure of its own.
+// The converters are plain functions, so that no operation allocates a closure.
 
 import { assert } from "../assert.ts";
 import { KvError } from "../errors.ts";
@@ -9,7 +9,7 @@ import type { WireValue } from "../model/record.ts";
 import { Entry } from "./entry.ts";
 import type { GetMessage, UpdateMessage } from "./connection/wire.ts";
 
-/** A value that was replaced or deleted: text, or other bytes. Null if there was none. */
+/** The text or bytes that were replaced or deleted. Null if the key did not exist. */
 export type Previous = string | Uint8Array | null;
 
 /** The result of `put`. */
@@ -22,7 +22,7 @@ export interface Written {
 
 /** The result of `delete` and `expire`. */
 export interface Found {
-  /** Whether there was a value. Undefined at level `one`, and with the option `found: false`. */
+  /** Whether the key existed. Undefined at level `one`, and with the option `found: false`. */
   readonly found?: boolean;
   /** The version of the change. Undefined if there was nothing to change. */
   readonly version?: string;
@@ -35,12 +35,12 @@ export type Deleted = Found;
 
 /** The result of `increment`. */
 export interface Counter<Value extends number | bigint> {
-  /** What the counter holds now. */
+  /** The counter's current value. */
   readonly value: Value;
-  /** False if the counter would have passed `max`. It was not changed then. */
+  /** False if the counter would have exceeded `max`, and is therefore unchanged. */
   readonly applied: boolean;
   readonly version: string;
-  /** How long the counter has to live, in ms. Undefined if it never expires. */
+  /** The remaining TTL, in ms. Undefined if the counter never expires. */
   readonly ttlMs?: number;
 }
 
@@ -76,9 +76,9 @@ export function toFound(answer: WriteAnswer | null, { op }: Pick<UpdateMessage, 
 }
 
 /**
- * A counter as the caller wants it, who has passed a number.
- * @param asked `max` as the caller has given it
- * @throws KvError NOT_A_NUMBER instead of a rounded number
+ * Converts a counter for a caller that passed `by` as a number.
+ * @param asked `max` is the caller's own limit.
+ * @throws KvError NOT_A_NUMBER instead of rounding
  */
 export function toNumberCounter(
   { value, ...rest }: Counter<bigint>,
@@ -89,7 +89,7 @@ export function toNumberCounter(
   const isRefused = !rest.applied && (max === undefined || wanted <= max);
   if (!isRefused && Number.isSafeInteger(Number(value))) return { ...rest, value: Number(value) };
   const text = `"${key}" is ${value}, and numbers are exact only up to 2^53: use increment("${key}", ${by}n)`;
-  // Only a coordinator of an earlier release changes it, because it knows no lower limit.
+  // Only a coordinator of an earlier release applies it, because it does not support `min`.
   if (rest.applied) throw new KvError("LOST", `${text}; it was changed`);
   throw new KvError("NOT_A_NUMBER", `${text}; nothing was changed`);
 }

@@ -1,14 +1,13 @@
-// Lets tracing tools follow every operation, through a TracingChannel of Node.js with the name
-// `holdfast:operation`.
+// Publishes every operation on the Node.js TracingChannel `holdfast:operation`.
 //
-// A span of OpenTelemetry takes the attributes as they are. Values are never published.
+// The attributes can go into an OpenTelemetry span unchanged. Values are never published.
 
 import { tracingChannel } from "node:diagnostics_channel";
 import type { KvError } from "../errors.ts";
 import { parseAddress } from "../net/sockets.ts";
 import type { ClientMessage } from "./connection/wire.ts";
 
-/** What subscribers get. All events of one operation have the same object. */
+/** The context that subscribers receive. All events of one operation share the same object. */
 export interface TracedOperation {
   /** Named as in OpenTelemetry's semantic conventions for databases. */
   readonly attributes: {
@@ -21,13 +20,13 @@ export interface TracedOperation {
     readonly "server.address"?: string;
     readonly "server.port"?: number;
   };
-  /** The whole key, if there is one. It is no attribute, because it may be personal data. */
+  /** The key with its prefix, if any. Not an attribute, because it may be personal data. */
   readonly key?: string;
-  /** Why it has failed. Undefined before the end, and after a success. */
+  /** Set when the operation has failed. */
   readonly error?: KvError;
 }
 
-/** Types of Node.js differ in which of the two is the context. */
+/** Versions of @types/node disagree on which type parameter is the context. */
 export const operations = tracingChannel<TracedOperation, TracedOperation>("holdfast:operation");
 
 /** @param leader Its address */
@@ -42,7 +41,7 @@ export function traced(message: ClientMessage, leader: string | undefined): Trac
       ...(host !== undefined && { "server.address": host, "server.port": port }),
     },
     ...("key" in message && { key: message.key }),
-    // Node.js stores the result here, which has the user's value.
+    // Node.js would store the result here, which contains the user's value.
     set result(_result: unknown) {},
   } as TracedOperation;
 }

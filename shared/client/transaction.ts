@@ -1,8 +1,9 @@
-// `kv.transaction`: runs a function that reads keys and collects changes. At the end it makes all
-// changes at one moment, if nobody has changed what was read. If somebody has, it runs again.
+// `kv.transaction`: serializable, optimistic transactions. The function reads keys and buffers
+// writes. The commit is one `atomic` request that also validates the versions that were read. After
+// a conflict, the function runs again.
 //
-// Reads of several keys can come from different moments. So what a function returns or throws only
-// counts if all that it has read was there at one moment.
+// Reads are not from a snapshot. So the function's result or exception only counts once its read
+// set has been validated.
 import { type ErrorCode, KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
 import type { Atomic, Committed } from "./atomic.ts";
@@ -11,18 +12,16 @@ import { toJson } from "./json.ts";
 import { type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
 import { pause } from "./requests/retry.ts";
 
-/** How often it runs, if others change the same keys again and again. */
 const RUNS_MAX = 20;
 /**
- * After each run, the longest pause grows by as much time as this many runs take. So some hundred
- * transactions on one key get through, on slow networks too.
+ * With each conflict, the backoff limit grows by the duration of this many runs. That lets a few
+ * hundred transactions on one key commit, even on a slow network.
  */
 const PAUSE_RUNS = 4;
 const PAUSE_MS_MAX = 10_000;
-/** The reads cannot be checked: too many keys, a token that may only read, an older coordinator. */
+/** The read set cannot be validated: too many keys, a read-only token, an older coordinator. */
 const NOT_CHECKABLE: ReadonlySet<ErrorCode> = new Set(["TOO_LARGE", "FORBIDDEN", "UNSUPPORTED_PROTOCOL"]);
 
-/** What a transaction uses of the client. */
 interface Store {
   get(key: string, options: OperationOptions): Promise<Entry | null>;
   atomic(): Atomic;
@@ -42,34 +41,34 @@ export class Transaction {
     this.#atomic = store.atomic();
   }
 
-  /** Reads a value. Nobody else can change it before this transaction ends, or it runs again. */
+  /** Reads a value. If another client changes it before the commit, the transaction runs again. */
   async get(key: string): Promise<Entry | null> {
     if (this.#written.has(key))
       throw new KvError("BAD_REQUEST", `read "${key}" before you write it: a change takes effect at the end`);
-    // With level one, it might read the same old value in each run.
+    // At level `one`, every run might read the same stale value.
     const known = this.#read.get(key) ?? this.#store.get(key, { ...this.#options, consistency: "quorum" });
     this.#read.set(key, known);
     return await known;
   }
 
-  /** Stores a value when the transaction ends. */
+  /** Stores a value at commit. */
   put(key: string, value: string | Uint8Array, options?: Pick<PutOptions, "ttlMs" | "expiresAt">): void {
     this.#atomic.put(key, value, options);
     this.#written.add(key);
   }
 
-  /** Stores a value as JSON when the transaction ends. */
+  /** Stores a value as JSON at commit. */
   putJson<Value>(key: string, value: Value, options?: Pick<PutOptions, "ttlMs" | "expiresAt">): void {
     this.put(key, toJson(key, value), options);
   }
 
-  /** Deletes a key when the transaction ends. */
+  /** Deletes a key at commit. */
   delete(key: string): void {
     this.#atomic.delete(key);
     this.#written.add(key);
   }
 
-  /** Adds to a counter when the transaction ends. Others may add to it meanwhile. */
+  /** Adds to a counter at commit. Concurrent increments do not conflict with it. */
   increment(key: string, by?: number | bigint): void {
     this.#atomic.increment(key, by);
     this.#written.add(key);
@@ -77,12 +76,12 @@ export class Transaction {
 
   /**
    * Called by `kv.transaction`.
-   * @param hasFailed The function has thrown an error: nothing is changed, only checked.
+   * @param hasFailed The function threw: validate the reads, and write nothing.
    * @throws KvError CONDITION_FAILED if a key that was read has changed
    */
   async commit(hasFailed = false): Promise<Committed | undefined> {
     const reads = await Promise.allSettled(this.#read.values());
-    // One key cannot contradict itself. And if a read has failed, so has the function.
+    // A single read is always consistent. And if a read has failed, so has the function.
     if (hasFailed && (reads.length < 2 || reads.some(({ status }) => status === "rejected"))) return undefined;
     const atomic = hasFailed ? this.#store.atomic() : this.#atomic;
     for (const [key, entry] of this.#read) atomic.check(key, await entry);
@@ -96,9 +95,7 @@ export class Transaction {
   }
 }
 
-/**
- * @param work May run several times
- */
+/** @param work May run several times. */
 export async function runTransaction<Result>(
   store: Store,
   work: (transaction: Transaction) => Promise<Result> | Result,

@@ -1,8 +1,8 @@
-// What `watch` returns: the changes of some keys, for as long as somebody wants them.
+// `kv.watch`: the change stream as an async iterator, with backpressure.
 //
-// Changes wait here in two batches: the one that is being delivered, and the one that collects what
-// arrives meanwhile. If a key changes again in a batch, only its latest state is delivered. A batch
-// ends with a cursor, so what was delivered up to a cursor is a state that the cluster had (W6).
+// Changes are buffered in two batches: one is being delivered while the next one fills. Within a
+// batch, changes to one key are coalesced. A batch ends with a cursor, so what was delivered up to
+// a cursor is a state that the cluster had (W6).
 import { KvError } from "../errors.ts";
 import type { WatchedChange } from "../protocol/client-messages.ts";
 import { onAbort } from "./requests/abort.ts";
@@ -16,16 +16,14 @@ export interface Change {
   readonly key: string;
   /** Text or bytes. Null: the key was deleted, or has expired. */
   readonly value: string | Uint8Array | null;
-  /** The same as `get` returns it. Null: the key was deleted, or has expired. */
+  /** The entry as `get` returns it. Null: the key was deleted, or has expired. */
   readonly entry: Entry | null;
   readonly version: string;
-  /**
-   * Pass it as `since` to go on from here later. Undefined until all present keys were delivered.
-   */
+  /** Pass it as `since` to resume from here. Undefined until all existing keys are delivered. */
   readonly cursor: string | undefined;
 }
 
-/** Changes that wait here. With more, the connection is not read. */
+/** The high-water mark of buffered changes. Above it, the connection is paused. */
 const WAITING_MAX = 10_000;
 
 interface Waiting {
@@ -37,14 +35,14 @@ interface Waiting {
 interface Batch {
   /** By key, in order. */
   readonly changes: Map<string, Waiting>;
-  /** Undefined while more of it may arrive. */
+  /** Undefined while the batch is incomplete. */
   cursor: string | undefined;
 }
 
 export class Watch implements AsyncIterable<Change>, Disposable {
   /**
-   * Resolves when all keys that were present at the beginning have been delivered, and the loop has
-   * handled them. Rejects if the watch ends before.
+   * Resolves when the loop has handled all keys that existed at the start. Rejects if the watch
+   * ends first.
    */
   readonly ready: Promise<void>;
   readonly #feed: ChangeFeed;
@@ -53,11 +51,11 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   #batch = emptyBatch();
   #next: Batch | undefined;
   /**
-   * The version of every key that has a value, so that the loop hears of all deletes, also of those
-   * that the cluster has forgotten. With `since`, a watch ends then, and needs no memory.
+   * The version of every existing key. After a reset, it reveals deletes whose tombstones the
+   * cluster has purged. A watch with `since` ends on a reset, and so needs no such map.
    */
   readonly #present: Map<string, string> | undefined;
-  /** Keys that were present before everything had to be forgotten. */
+  /** Keys that existed before a reset, and that the new listing has not included yet. */
   #unconfirmed: Set<string> | undefined;
   #cursor: string | undefined;
   #ended = false;
@@ -65,10 +63,10 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   #wake: () => void = () => {};
   #resolveReady: () => void = () => {};
   #rejectReady: (error: KvError) => void = () => {};
-  #forgetSignal: (() => void) | undefined;
+  #unsubscribeAbort: (() => void) | undefined;
 
   /**
-   * @param clientPrefix The changes name their keys without it.
+   * @param clientPrefix Stripped from the keys of changes.
    * @param closed Called once, at the end.
    */
   constructor(
@@ -97,18 +95,18 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     );
     this.#feed.start();
     if (signal?.aborted === true) queueMicrotask(() => this.close()); // the caller gets the watch before it ends
-    else this.#forgetSignal = signal && onAbort(signal, () => this.close());
+    else this.#unsubscribeAbort = signal && onAbort(signal, () => this.close());
   }
 
   /**
-   * Everything up to here was delivered and handled. It moves on also when nothing changes, so save
-   * this one if you want to continue after a restart.
+   * The position up to which the loop has handled all changes. It advances even when nothing
+   * changes, so this is the cursor to save for resuming after a restart.
    */
   get cursor(): string | undefined {
     return this.#cursor;
   }
 
-  /** Ends the loop. It gets no more changes, also none that have arrived already. */
+  /** Ends the loop, and discards buffered changes. */
   close(): void {
     this.#batch = emptyBatch();
     this.#next = undefined;
@@ -119,7 +117,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     this.close();
   }
 
-  /** @throws KvError if the watch cannot go on, such as BAD_REQUEST or CURSOR_EXPIRED */
+  /** @throws KvError if the watch cannot continue, such as BAD_REQUEST or CURSOR_EXPIRED */
   async *[Symbol.asyncIterator](): AsyncGenerator<Change, void, undefined> {
     try {
       for (;;) {
@@ -161,14 +159,12 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     this.#error = error;
     this.#rejectReady(error ?? new KvError("CANCELLED", "the watch was closed"));
     this.#feed.close();
-    this.#forgetSignal?.();
+    this.#unsubscribeAbort?.();
     this.#closed();
     this.#wake();
   }
 
-  // What the feed tells.
-
-  /** All present keys follow. If a key does not come again, it is gone. */
+  /** A full listing follows. A key that is not in it has been deleted. */
   #reset(isRewound: boolean): void {
     if (this.#present) {
       this.#unconfirmed = new Set(this.#present.keys());
@@ -176,9 +172,9 @@ export class Watch implements AsyncIterable<Change>, Disposable {
       return;
     }
     const why = isRewound
-      ? "the cluster went back to data from before this cursor"
-      : "this cursor is too old: deletes since then are forgotten";
-    this.#end(new KvError("CURSOR_EXPIRED", `${why}. Forget what you have, and watch without since`));
+      ? "the cluster was rolled back to before this cursor"
+      : "this cursor is too old: deletes since then have been purged";
+    this.#end(new KvError("CURSOR_EXPIRED", `${why}. Discard your copy, and watch without since`));
   }
 
   #changed(changes: readonly WatchedChange[]): void {
@@ -197,7 +193,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
 
   #add({ key, value, version, expiresAt, ttlMs }: WatchedChange): void {
     this.#unconfirmed?.delete(key);
-    if (this.#present && !isNews(this.#present, key, value === null ? undefined : version)) return;
+    if (this.#present && !recordIfNew(this.#present, key, value === null ? undefined : version)) return;
     const entry = value === null ? null : new Entry({ key, value, version, expiresAt, ttlMs });
     const batch = this.#batch.cursor === undefined ? this.#batch : (this.#next ??= emptyBatch());
     batch.cursor = undefined;
@@ -209,8 +205,11 @@ function emptyBatch(): Batch {
   return { changes: new Map(), cursor: undefined };
 }
 
-/** Remembers the version. @returns false if it was told again */
-function isNews(present: Map<string, string>, key: string, version: string | undefined): boolean {
+/**
+ * Records the version.
+ * @returns false for a duplicate
+ */
+function recordIfNew(present: Map<string, string>, key: string, version: string | undefined): boolean {
   if (present.get(key) === version) return false;
   if (version === undefined) present.delete(key);
   else present.set(key, version);

@@ -1,8 +1,7 @@
-// All requests of one connection: queued, in flight, and answered.
+// Tracks the requests of one connection: the send queue, those in flight, and their deadlines.
 //
-// A caller must know whether its request may have had an effect. So the error of a failed call says
-// whether it was sent: TIMEOUT and LOST mean that it was, OVERLOADED, NO_LEADER and CANCELLED that
-// it was not.
+// A caller must know whether its request may have had an effect. So the error code says whether it
+// was sent: TIMEOUT and LOST mean that it was, OVERLOADED, NO_LEADER and CANCELLED that it was not.
 
 import { KvError } from "../../errors.ts";
 import type { PlainAnswer } from "../../protocol/client-messages.ts";
@@ -12,33 +11,29 @@ import { onAbort } from "../requests/abort.ts";
 import { errorOf, LineBuilder, type SessionMessage } from "./wire.ts";
 
 /**
- * A request, and what happens with its answer. A call can be submitted once. From then on `Calls`
- * owns the fields that it may write to.
+ * A request with its callbacks. It can be submitted once, and from then on `Calls` owns its mutable
+ * fields.
  */
 export interface Call {
   readonly op: SessionMessage["op"];
   readonly signal: AbortSignal | undefined;
-  /**
-   * On the monotonic clock, in ms. Infinity once a long operation has sent its first progress line.
-   */
+  /** On the monotonic clock, in ms. Infinity once a long operation has reported progress. */
   readonly deadlineAtMs: number;
-  /** Number of the request. 0 until it is submitted. */
+  /** 0 until the call is submitted. */
   id: number;
-  /** Number of the line that it was sent in. 0 until it is sent. */
+  /** The id of the line that carried it. 0 until it is sent. */
   line: number;
   /** Its size while it is in flight, if it is large. Otherwise 0. */
   bytes: number;
   /** Removes the listener from `signal`. */
-  forgetSignal: (() => void) | null;
+  unsubscribeAbort: (() => void) | null;
   /** The request as JSON, without the opening brace. */
   json(): string;
-  /**
-   * The request as a row of a compact line, without its id. Undefined if it does not fit into one.
-   */
+  /** The request as a row of a compact line, without its id. Undefined if it has no such form. */
   row(): string | undefined;
-  /** An answer of a long operation that is not the last one. */
+  /** Receives the intermediate replies of a long operation. */
   progressed(answer: PlainAnswer): void;
-  /** The end of the call: either of these two is called, once. They must not throw. */
+  /** Exactly one of these two is called, once. They must not throw. */
   answered(answer: PlainAnswer): void;
   failed(error: KvError): void;
 }
@@ -51,20 +46,17 @@ export interface CallLimits {
 export interface CallEvents {
   /** `take` may return something. */
   work(): void;
-  /** The other side has not answered in time. */
+  /** A call in flight has missed its deadline. */
   late(): void;
 }
 
-/** A request of this size is large. */
 const LARGE_BYTES_MIN = 16 * 1024;
 /**
- * Large requests in flight, in bytes. The others wait here, where a missed deadline is harmless:
- * what was not sent has certainly not happened.
+ * The limit on large requests in flight, in bytes. The others stay queued, where a missed deadline
+ * has a known outcome: an unsent request has no effect.
  */
 const LARGE_BYTES_MAX = 4 * 1024 * 1024;
-/**
- * The coordinator gets this much less time than the caller has, so that its answer arrives in time.
- */
+/** Subtracted from the timeout that the coordinator gets, so that its reply arrives in time. */
 export const ANSWER_MARGIN_MS = 50;
 
 export class Calls {
@@ -75,7 +67,7 @@ export class Calls {
   #waiting: Call[] = [];
   #largeBytes = 0;
   #nextId = 1;
-  /** The latest `timeoutMs` field, and its number. The calls of one line mostly share it. */
+  /** Caches the last encoded `timeoutMs` field, which most calls of a line share. */
   #lastTimeoutMs = 0;
   #lastTimeoutField = { time: "" };
   #drained: (() => void)[] = [];
@@ -96,7 +88,6 @@ export class Calls {
     return this.#endReason;
   }
 
-  /** Calls without an answer yet. */
   get pending(): number {
     return this.#inFlight.size + this.#waiting.length;
   }
@@ -106,7 +97,6 @@ export class Calls {
     return this.#waiting.length;
   }
 
-  /** Whether `take` would return something. */
   get canSend(): boolean {
     return this.#waiting.length > 0 && !this.#isFull;
   }
@@ -115,19 +105,16 @@ export class Calls {
     return this.#inFlight.size >= this.#limits.inFlightMax || this.#largeBytes >= LARGE_BYTES_MAX;
   }
 
-  /** Whether a data operation is in flight. Looks at every call. */
+  /** Whether a data operation is in flight. Scans all calls. */
   get awaitsData(): boolean {
     return this.#inFlight.all().some(({ op }) => isShared(op) || op === "scan");
   }
 
-  /**
-   * When all large requests in flight will have ended, on the monotonic clock. 0 if there are none.
-   */
+  /** The latest deadline of a large request in flight, on the monotonic clock. 0 if none. */
   get largeUntilMs(): number {
     return Math.max(0, ...this.#inFlight.all().map(({ bytes, deadlineAtMs }) => (bytes > 0 ? deadlineAtMs : 0)));
   }
 
-  /** The other side understands compact lines. */
   useCompactLines(): void {
     this.#compact = true;
   }
@@ -180,12 +167,12 @@ export class Calls {
     return null;
   }
 
-  /** Resolves when all present calls have ended. */
+  /** Resolves when no call is pending. */
   async drain(): Promise<void> {
     if (this.pending > 0) await new Promise<void>((resolve) => this.#drained.push(resolve));
   }
 
-  /** The connection has ended: all present and future calls fail. */
+  /** The connection has ended: all pending and future calls fail. */
   end(reason: string): void {
     if (this.#endReason !== null) return;
     this.#endReason = reason;
@@ -212,7 +199,6 @@ export class Calls {
     return this.#lastTimeoutField;
   }
 
-  /** Why a call cannot be accepted, or null. */
   #refusal(op: string, signal: AbortSignal | undefined): KvError | null {
     const details = { op, address: this.#address };
     if (this.#endReason !== null) {
@@ -225,10 +211,7 @@ export class Calls {
     return new KvError("OVERLOADED", `${text}; nothing was sent: send fewer at a time`, details);
   }
 
-  /**
-   * An error with the id of a line is for every operation in it. This is rare, so searching is
-   * fine.
-   */
+  /** An error with a line's id fails every operation in it. This is rare, so a scan is fine. */
   #lineRefused(message: Record<string, unknown>): void {
     if (message["status"] !== "error" || typeof message["id"] !== "number") return;
     for (const call of this.#inFlight.all()) {
@@ -237,12 +220,12 @@ export class Calls {
   }
 
   #listen(call: Call, signal: AbortSignal): void {
-    call.forgetSignal = onAbort(signal, () => this.#giveUp(call, this.#aborted(call)));
+    call.unsubscribeAbort = onAbort(signal, () => this.#giveUp(call, this.#aborted(call)));
   }
 
   #giveUp(call: Call, error: KvError): void {
     this.#reject(call, error);
-    this.#on.work(); // there may be room for another call
+    this.#on.work(); // this may free capacity for another call
   }
 
   #aborted({ op, line }: Call): KvError {
@@ -272,7 +255,7 @@ export class Calls {
   }
 
   #remove(call: Call): void {
-    call.forgetSignal?.();
+    call.unsubscribeAbort?.();
     if (call.line !== 0) {
       this.#inFlight.remove(call);
       this.#largeBytes -= call.bytes;
@@ -287,10 +270,7 @@ export class Calls {
     this.#timer = setTimeout(() => this.#expire(), Math.max(1, Math.ceil(timeMs - monotonicMs())));
   }
 
-  /**
-   * Ends the calls whose deadline has passed. Most have been answered long before, so few are left
-   * to look at.
-   */
+  /** Fails the calls that are past their deadline. The scan is short: most were answered. */
   #expire(): void {
     this.#timerAtMs = Number.POSITIVE_INFINITY;
     const nowMs = monotonicMs();
@@ -308,9 +288,7 @@ export class Calls {
 }
 
 export interface CallOptions {
-  /**
-   * Time until the answer, or until the first progress line, in ms. Default: that of the session.
-   */
+  /** The timeout for the reply or the first progress line, in ms. Default: the session's. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal | undefined;
 }
@@ -326,7 +304,7 @@ export class PromiseCall implements Call {
   id = 0;
   line = 0;
   bytes = 0;
-  forgetSignal: (() => void) | null = null;
+  unsubscribeAbort: (() => void) | null = null;
   readonly #request: CallRequest;
 
   constructor(request: CallRequest) {
@@ -368,9 +346,7 @@ interface CallRequest {
   readonly reject: (error: KvError) => void;
 }
 
-/**
- * Size of the ring below: about as many calls as a session has in flight. Must be a power of two.
- */
+/** About as many calls as a session has in flight. Must be a power of two. */
 const RING_SIZE = 4_096;
 const RING_MASK = RING_SIZE - 1;
 
@@ -378,8 +354,8 @@ const RING_MASK = RING_SIZE - 1;
  * Calls in flight, by id. Works like a Map, but three Map lookups for each call would take 10 % of
  * a busy client's CPU.
  *
- * Ids are given out in order, so the call `id` is kept in a ring at `id % 4096`. A slow call whose
- * place is needed again moves to a Map.
+ * Ids are sequential, so a call is kept in a ring buffer at `id % 4096`. A slow call moves to a Map
+ * when its index is needed again.
  */
 export class InFlightCalls<Item extends { readonly id: number }> {
   readonly #ring: (Item | undefined)[] = Array.from({ length: RING_SIZE }, () => undefined);
@@ -431,8 +407,8 @@ function executor(resolve: Resolve, reject: Reject): void {
 }
 
 /**
- * A promise, and the functions that settle it. All promises share one executor: a closure for each
- * would take 56 more bytes an operation.
+ * Like `Promise.withResolvers`. All promises share one executor, because a closure for each would
+ * allocate 56 more bytes per operation.
  */
 export function deferred(): {
   readonly promise: Promise<unknown>;
@@ -447,7 +423,7 @@ function notSent(op: string, details: object): KvError {
   return new KvError("CANCELLED", `${op} was aborted by the caller; nothing was sent`, { ...details, aborted: true });
 }
 
-/** The end of an error's message if the request was sent. */
+/** The suffix for the error message of a write that was sent. */
 function doubt(op: SessionMessage["op"]): string {
   const kind = isOperation(op) ? OPERATIONS[op].kind : "view";
   return ["update", "atomic", "topology"].includes(kind) ? ": it may have happened" : "";

@@ -1,4 +1,4 @@
-// The cluster file of a coordinator: which cluster this is, and where to find it.
+// Reads a coordinator's cluster file, which has the cluster's id and addresses.
 
 import { readFileSync } from "node:fs";
 import type { ClusterFile } from "../../model/cluster-state.ts";

@@ -1,9 +1,8 @@
-// Where to look for a cluster if nobody names an address.
+// Chooses the default cluster when no address is given.
 //
-// The cluster of a directory comes first: the one whose file is in this directory, or in the
-// nearest one above. Elsewhere, the variable HOLDFAST_CONNECT names the cluster, in the same way as
-// `--connect`. If it is not set, a coordinator of this machine will do, but not one that `./runtime
-// up` has started for another directory: its data belongs to that project.
+// First choice is the cluster file in this directory or its nearest ancestor. Next is the variable
+// HOLDFAST_CONNECT, in the format of `--connect`. Last is a coordinator on this machine, unless
+// `./runtime up` started it for another directory: its data belongs to that project.
 
 import { statSync } from "node:fs";
 import path from "node:path";
@@ -22,9 +21,9 @@ export const UP_CLUSTER_FILE = path.join(UP_DIRECTORY, "cluster.json");
 export interface Home {
   /** The cluster files of the directory. */
   readonly files: readonly string[];
-  /** What to use if there are none. */
+  /** The fallback if there are no cluster files. */
   readonly addresses: readonly string[];
-  /** Nobody has named these addresses, so `checkOwner` has to allow the cluster behind them. */
+  /** The addresses are the built-in default, so their cluster must pass `checkOwner`. */
   readonly isGuess: boolean;
 }
 
@@ -41,7 +40,7 @@ export function findHome(directory = process.cwd(), environment: NodeJS.ProcessE
   }
 }
 
-/** Those in this directory, or else those in the nearest one above that has any. */
+/** The cluster files of this directory, or else of the nearest ancestor that has any. */
 function clusterFiles(start: string): readonly string[] {
   for (let directory = start; ; directory = path.dirname(directory)) {
     const files = [CLUSTER_FILE, UP_CLUSTER_FILE]
@@ -51,21 +50,19 @@ function clusterFiles(start: string): readonly string[] {
   }
 }
 
-/**
- * Others may be able to write to a directory above, such as /tmp. Their files do not count there.
- */
+/** An ancestor such as /tmp may be writable by other users, so their files are ignored there. */
 function isUsable(file: string, isHere: boolean): boolean {
   try {
     const found = statSync(file, { throwIfNoEntry: false });
     return found !== undefined && (isHere || found.uid === userInfo().uid);
   } catch {
-    return isHere; // reading it will tell why
+    return isHere; // reading it will report the error
   }
 }
 
 /**
- * @param choice How to choose this cluster all the same.
- * @throws KvError if the cluster belongs to a directory, which is not this one
+ * @param choice The hint on how to select this cluster explicitly.
+ * @throws KvError if the cluster belongs to another directory
  */
 export function checkOwner(
   { directory }: ClientHelloAnswer,
@@ -77,7 +74,7 @@ export function checkOwner(
   throw new KvError("BAD_REQUEST", `${text}; start your own with ./runtime up, or use that one with ${choice}`);
 }
 
-/** Where a client connects if it names no address, and what it refuses there. */
+/** The default addresses, and a check that they lead to the intended cluster. */
 export interface HomeCluster {
   readonly addresses: readonly string[];
   /** @throws KvError if this process belongs to another cluster */

@@ -1,5 +1,5 @@
-// Where `connect` looks for the leader: at the addresses that it got, or else at the cluster of
-// this directory (default-cluster.ts).
+// Creates the LeaderFinder for `connect`, from seed addresses or from the default cluster
+// (default-cluster.ts).
 
 import { KvError } from "../../errors.ts";
 import { parseAddress } from "../../net/sockets.ts";

@@ -1,11 +1,11 @@
-// Fits a request into the longest line that its coordinator reads.
+// Encodes a request so that it fits the coordinator's line length limit.
 //
-// A line has room for the largest value in base64, but JSON can make text six times as long. So a
-// request is sent as plain JSON if that fits, and otherwise its texts are sent as
+// The limit allows for the largest value in base64, but JSON escapes can make text six times as
+// long. So a request is sent as plain JSON if that fits, and otherwise its texts are sent as
 //
 //   {"base64":"…","text":true}
 //
-// Only if an older coordinator takes neither form is a text sent, and thus stored, as bytes.
+// Text is sent, and thus stored, as bytes only if an older coordinator accepts neither form.
 
 import { KvError } from "../../errors.ts";
 import { JSON_GROWTH_MAX, lineBytesMax } from "../../limits.ts";
@@ -13,7 +13,7 @@ import type { ClientHelloAnswer } from "../../protocol/client-messages.ts";
 import { valueWeight, type WireValue } from "../../model/record.ts";
 import { fitsOlderLines } from "../../model/value.ts";
 
-/** What a coordinator says in its hello about the requests that it takes. */
+/** The limits and encodings that a coordinator announces in its hello. */
 export type Receiver = Pick<ClientHelloAnswer, "valueBytesMax" | "encodedText" | "anyText">;
 
 /** The fields of a request that can be long. */
@@ -29,18 +29,17 @@ interface Request {
 const ADDED_BYTES = 192;
 /** For the other fields of a request, a check or a change. */
 const FIELDS_BYTES = 512;
-/** Without `anyText`, a coordinator takes no shorter base64 as text. */
+/** Without `anyText`, a coordinator accepts base64 as text only from this length on. */
 const ENCODED_TEXT_CHARS_MIN = 16 * 1024;
 /** A shorter text is never sent as bytes. */
 const BYTES_FALLBACK_CHARS_MIN = 8 * 1024;
 
-/** Whether a request fits into a line, given its JSON. */
 export function fitsLine(json: string, { valueBytesMax }: Receiver): boolean {
   const bytesMax = lineBytesMax(valueBytesMax) - ADDED_BYTES;
   return json.length * 3 <= bytesMax || Buffer.byteLength(json) <= bytesMax;
 }
 
-/** The request as it is sent. Only good for `JSON.stringify`. */
+/** The request in its wire form, to be passed to `JSON.stringify` only. */
 export function fitted<Message extends object>(request: Message, receiver: Receiver): Message {
   return fitsAsItIs(request, receiver) ? request : shortened(request, receiver);
 }
@@ -94,7 +93,7 @@ function shortValue(text: string, { anyText, encodedText }: Receiver): WireValue
   return text.length < BYTES_FALLBACK_CHARS_MIN ? text : bytes;
 }
 
-/** Undefined if the text is no longer in JSON than in base64. */
+/** Undefined unless base64 is shorter than the text as JSON. */
 function shorterAsBytes(text: string): { readonly base64: string } | undefined {
   const base64 = Buffer.from(text).toString("base64");
   const encodedBytes = base64.length + '{"base64":"","text":true}'.length;

@@ -1,4 +1,4 @@
-// Sessions with storage nodes, for reads.
+// The connection pool for direct reads from storage nodes.
 import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import type { HoldersAnswer } from "../../protocol/client-messages.ts";
@@ -12,19 +12,18 @@ const AVOID_MS = 1_000;
 interface Link {
   session: Session | null;
   opening: Promise<Session> | null;
-  /** No new connection is tried before this time. 0 after a successful attempt. */
+  /** No reconnect before this time. 0 after a successful one. */
   notBeforeMs: number;
-  /** What `chunksReceived` of the session was when the node did not answer. -1 if it did. */
+  /** The session's `chunksReceived` when the node timed out. -1 if it has not. */
   silentAt: number;
 }
 
 /**
- * Sessions with storage nodes, opened when they are first needed.
+ * Opens sessions lazily, and skips unresponsive nodes.
  *
- * A node that does not answer gets no reads. If it was only busy for a moment, something arrives
- * from it, and it gets them again at once. Otherwise a new connection is tried after a second, in
- * the background: a stopped process accepts connections and says nothing, and no read should wait
- * for it.
+ * A node that was only busy gets reads again as soon as any data arrives from it. Otherwise the
+ * pool reconnects after a second, in the background: a stopped process accepts connections without
+ * replying, and no read should wait for it.
  */
 export class NodeSessions {
   readonly #links = new Map<string, Link>();
@@ -35,7 +34,7 @@ export class NodeSessions {
     this.#openSession = openSession;
   }
 
-  /** The open session. If there is none that answers, opens one in the background. */
+  /** Returns a responsive session, or else starts to open one in the background. */
   ready(member: Member): Session | undefined {
     const link = this.#link(member.address);
     const session = answering(link, member);
@@ -56,7 +55,7 @@ export class NodeSessions {
     throw unreachable(member);
   }
 
-  /** The node did not answer. */
+  /** Marks the node as unresponsive. */
   avoid(member: Member): void {
     const link = this.#link(member.address);
     link.notBeforeMs = monotonicMs() + AVOID_MS;

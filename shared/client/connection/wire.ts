@@ -1,8 +1,8 @@
-// How requests become lines, and answers become results or errors.
+// The client's wire encoding: requests to lines, and error replies to KvErrors.
 //
-// Operations that are started together are sent together: up to 32 share one `batch` line. Plain
-// puts and gets travel as rows of a compact line (see ../protocol/compact.ts), which is cheaper to
-// parse. The JSON is put together by hand because that takes a third of the time of JSON.stringify.
+// Up to 32 concurrent operations share one `batch` line. Plain puts and gets are rows of a compact
+// line (shared/protocol/compact.ts), which is cheaper to parse. The JSON is built by hand because
+// that takes a third of the time of JSON.stringify.
 
 import { ERRORS, isErrorCode, KvError } from "../../errors.ts";
 import { BATCH_LINE_BYTES, lineBytesMax, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
@@ -14,9 +14,7 @@ import type { Level, UpdateName } from "../../protocol/operations.ts";
 import type { NodeRequestOf } from "../../protocol/node-messages.ts";
 import { jsonEscaped, type WireValue } from "../../model/record.ts";
 
-/**
- * Everything that can be sent in a session: requests for coordinators, and direct reads for nodes.
- */
+/** Requests for coordinators, and direct reads for storage nodes. */
 export type SessionMessage = CoordinatorMessage | WithoutId<NodeRequestOf<"read" | "reads">>;
 
 /**
@@ -65,7 +63,6 @@ export type ScanMessage = Pick<ScanRequest, "op"> & {
   readonly [Field in "prefix" | "limit" | "cursor" | "values"]?: ScanRequest[Field] | undefined;
 };
 
-/** All changes and checks of a transaction. */
 export interface AtomicClientMessage extends AtomicRequest {
   readonly op: "atomic";
   /** Undefined if there are only checks: a retry then simply checks again. */
@@ -82,7 +79,7 @@ export function requestOf(message: ClientMessage): SessionMessage {
   return { ...rest, ...more } as SessionMessage;
 }
 
-/** The end of a message, by its level. */
+/** The JSON suffix of a message, by consistency level. */
 const ENDS: Readonly<Record<Level | "", string>> = {
   "": '"}',
   one: '","consistency":"one"}',
@@ -90,7 +87,7 @@ const ENDS: Readonly<Record<Level | "", string>> = {
   all: '","consistency":"all"}',
 };
 
-/** Text of this length travels as base64, which the leader passes on as it is. */
+/** From this length on, text is sent as base64, which the leader forwards without decoding. */
 const ENCODED_CHARS_MIN = 16 * 1024;
 
 /** A coordinator of the first release, with its default limit. */
@@ -126,10 +123,7 @@ function base64Of(text: string): string {
   return bytes.toString("base64", 0, bytes.write(text));
 }
 
-/**
- * The message as a row of a compact line, without its id. Undefined unless it is a plain put or
- * get.
- */
+/** The message as a row of a compact line, without its id. Only for a plain put or get. */
 export function operationRow(message: ClientMessage, receiver = OLDEST): string | undefined {
   const { op } = message;
   if ((op !== "put" && op !== "get") || (message.consistency ?? "quorum") !== "quorum") return undefined;
@@ -142,16 +136,17 @@ export function operationRow(message: ClientMessage, receiver = OLDEST): string 
 }
 
 /**
- * Operations in one line, at most. The protocol allows more, but long lines make everybody else
- * wait: operations that are sent together are also answered and repeated together. Of 16 to 128, 32
- * was the fastest for 64 gets in flight.
+ * The most operations per line. The protocol allows more, but long lines cause head-of-line
+ * blocking: a batch is also answered and retried together. Of 16 to 128, 32 is the fastest for 64
+ * gets in flight.
  */
 export const LINE_OPS_MAX = 32;
-/** Room for `{"sentAt":…,"id":…,"op":"batch","timeoutMs":…,"rows":[]}`. */
+/** Reserved for `{"sentAt":…,"id":…,"op":"batch","timeoutMs":…,"rows":[]}`. */
 const ENVELOPE_BYTES = 128;
 /**
- * Every line is dated, so that a late write can be refused (C15). From this size on, the field is
- * `sentAt` and not `at`: the time in buffers then also shortens the deadline, which sheds load.
+ * Every line has a timestamp, so that a late write can be rejected (C15). From this size on, the
+ * field is `sentAt` instead of `at`: time in buffers then counts against the deadline, which sheds
+ * load.
  */
 const SLOW_LINE_BYTES_MIN = 16 * 1024;
 /** The exact size is only computed for texts from this length on. */
@@ -170,7 +165,7 @@ export function batchBytesMax(valueBytesMax: number): number {
  */
 export type LineKind = "alone" | "objects" | { readonly time: string };
 
-/** Distributes operations over lines, in their order. */
+/** Packs operations into lines, in order. */
 export class LineBuilder {
   readonly #bytesMax: number;
   readonly #nowMs: number;
@@ -195,7 +190,7 @@ export class LineBuilder {
     this.#nextId = nextId;
   }
 
-  /** Size of everything that was added, or a little more. */
+  /** An upper bound for the size of everything added. */
   get bytes(): number {
     return this.#bytes;
   }

@@ -1,6 +1,7 @@
-// Reads one value from a storage node, and waits for the connection if there is none. That is for
-// large values, whose version a quorum has told, and for reads at level `one` while there is no
-// leader. The nodes take turns.
+// Reads one value from a single replica, chosen round-robin, and connects first if needed.
+//
+// This serves large values, once a quorum has agreed on the version, and reads at level `one` while
+// there is no leader.
 import { KvError } from "../../errors.ts";
 import type { ReadResult } from "../../protocol/node-messages.ts";
 import { format, isZero, originOf, RawValue, type WireValue } from "../../model/record.ts";
@@ -21,10 +22,9 @@ interface FoundValue {
   readonly ttlMs?: number;
 }
 
-/** What a node answers. */
 type Answer = ReadResult & {
   readonly bytesBehind?: string | Uint8Array;
-  /** The cluster's time, if the value expires. Earlier releases do not tell it. */
+  /** The cluster's time, if the value expires. Earlier releases omit it. */
   readonly time?: number;
 };
 
@@ -39,9 +39,10 @@ export class LargeReads {
   }
 
   /**
-   * Resolves with the value of a key, with null if it has none, or with undefined: ask the leader.
-   * @param version A version belongs to the same value for ever, so it does not matter which node
-   *   has it. Undefined: whatever the first node has (level `one`).
+   * Resolves with the value, with null if the key is absent, or with undefined to fall back to the
+   * leader.
+   * @param version A version's value is immutable, so any replica that has it will do. Undefined:
+   * accept what the first replica has (level `one`).
    */
   async read(key: string, version: string | undefined, deadline: Deadline): Promise<FoundValue | null | undefined> {
     const holders = this.#table.of(this.#table.slotOf(key));

@@ -1,14 +1,14 @@
-// Reads straight from the storage nodes (Q1). At level `quorum`, one replica sends the value, and
-// the others only their version. If a quorum has the same version, that is the newest acknowledged
-// value. At level `one`, the first one is enough. In every other case the leader is asked, or at
-// level `one` another node:
+// Quorum reads directly from the storage nodes, bypassing the leader (Q1). One replica sends the
+// value, and the others only their version. If a quorum agrees, that is the newest acknowledged
+// value. At level `one`, a single replica is enough. The read falls back to the leader (at level
+// `one`, to another node) if:
 //
 //   - the versions differ, or a node refuses or is slow
 //   - the value is due to expire
-//   - the slot is moving, or the client does not know yet who holds it (slot-map.ts)
+//   - the slot is moving, or the client does not know its replicas yet (slot-map.ts)
 //
-// All reads of a turn go to the same nodes, so each node gets one line. A large value is left out,
-// and follows on its own (large-read.ts).
+// All reads of one event loop turn go to the same nodes, so each node gets one batch. A large value
+// is omitted, and fetched separately (large-read.ts).
 import { majority } from "../../model/cluster-state.ts";
 import type { KvError } from "../../errors.ts";
 import type { GetAnswer, PlainAnswer } from "../../protocol/client-messages.ts";
@@ -20,13 +20,13 @@ import type { HolderTable, Holders } from "./slot-map.ts";
 import type { Member, NodeSessions } from "../connection/node-sessions.ts";
 import type { Session } from "../connection/session.ts";
 
-/** If a node does not answer for this long, the leader is asked. */
+/** After this long without a reply, the read falls back to the leader. */
 const SLOW_MS = 40;
 const ROWS_MAX = 64;
 
 type Found = Omit<GetAnswer, "id">;
 
-/** Who asks. Exactly one of the three is called, once. */
+/** Exactly one of the three callbacks is called, once. */
 export interface QuorumReader {
   readonly deadlineAtMs: number;
   found(answer: Found | null): void;
@@ -42,7 +42,7 @@ export class QuorumReads {
   readonly #lines = new Map<string, ReadLine>();
   #turn = 0;
   #isTurnOpen = false;
-  /** The nodes that quorum reads of this turn ask. */
+  /** The nodes for the quorum reads of this turn. */
   readonly #chosen = new Map<Holders, readonly ConnectedNode[]>();
 
   constructor(table: HolderTable, nodes: NodeSessions) {
@@ -64,7 +64,7 @@ export class QuorumReads {
     return true;
   }
 
-  /** The node that sends the values differs from turn to turn. */
+  /** Rotates the node that sends the values. */
   #beginTurn(): void {
     this.#isTurnOpen = true;
     this.#turn++;
@@ -74,7 +74,7 @@ export class QuorumReads {
     });
   }
 
-  /** The same nodes for all quorum reads of a turn. */
+  /** 192 */
   #quorumOf(holders: Holders): readonly ConnectedNode[] | undefined {
     const known = this.#chosen.get(holders);
     if (known?.every(isConnected) === true) return known;
@@ -96,8 +96,8 @@ export class QuorumReads {
   #ask({ member, session }: ConnectedNode, asked: AskedRead, deadlineAtMs: number): void {
     const known = this.#lines.get(member.id);
     const isOpen = known?.session === session;
-    if (isOpen && known.hasRoom) return known.add(asked);
-    if (isOpen && known.isFull) session.flush(); // the node begins while this process goes on
+    if (isOpen && known.hasCapacity) return known.add(asked);
+    if (isOpen && known.isFull) session.flush(); // the node can start while the next batch fills
     const { chunksReceived } = session;
     const line = new ReadLine(session, deadlineAtMs, {
       refused: () => this.#table.refresh(),
@@ -123,7 +123,7 @@ function isConnected({ session }: ConnectedNode): boolean {
 class PendingRead {
   readonly #reader: QuorumReader;
   #missing: number;
-  /** The version that the first replica told. Two numbers, because a pair would be an object. */
+  /** The first replica's version. Two numbers, because a pair would allocate. */
   #epoch = -1;
   #number = 0;
   #answer: Found | null = null;
@@ -136,17 +136,17 @@ class PendingRead {
   }
 
   /**
-   * What one replica holds. Comes before the version of the same replica.
-   * @param time The cluster's time. Undefined: the node does not know it
+   * Records a replica's value. Must be called before `onVersion` for the same replica.
+   * @param time The cluster's time. Undefined if the node does not know it.
    */
-  valueTold(value: WireValue | null, version: string, expiresAt: number, time: number | undefined): void {
+  onValue(value: WireValue | null, version: string, expiresAt: number, time: number | undefined): void {
     if (value === null) return;
     if (expiresAt === 0) this.#answer = { status: "ok", value, version };
     else if (time === undefined || expiresAt <= time) this.askLeader();
     else this.#answer = { status: "ok", value, version, ...lifetimeAt(expiresAt, time) };
   }
 
-  versionTold(epoch: number, number: number): void {
+  onVersion(epoch: number, number: number): void {
     if (this.#isOver) return;
     const differs = this.#epoch >= 0 && (this.#epoch !== epoch || this.#number !== number);
     if (differs) return this.askLeader();
@@ -158,11 +158,11 @@ class PendingRead {
     else this.#reader.found(this.#answer);
   }
 
-  /** Like the two above, for a value that the node left out. */
-  largeTold({ version, expiresAt, origin }: ReadResult, time: number | undefined): void {
+  /** `onValue` and `onVersion` for a large value that the node omitted. */
+  onLargeValue({ version, expiresAt, origin }: ReadResult, time: number | undefined): void {
     this.#isLarge = true;
-    this.valueTold("", format(origin ?? version), expiresAt, time);
-    this.versionTold(version[0], version[1]);
+    this.onValue("", format(origin ?? version), expiresAt, time);
+    this.onVersion(version[0], version[1]);
   }
 
   askLeader(): void {
@@ -172,7 +172,7 @@ class PendingRead {
   }
 }
 
-/** As the leader tells it. The TTL is at least 1. */
+/** Computed as the leader does: the TTL is at least 1. */
 export function lifetimeAt(expiresAt: number, time: number): { readonly expiresAt: number; readonly ttlMs: number } {
   return { expiresAt, ttlMs: Math.max(1, expiresAt - Math.ceil(time)) };
 }
@@ -180,12 +180,9 @@ export function lifetimeAt(expiresAt: number, time: number): { readonly expiresA
 interface LineEvents {
   /** The node refused a read: it may have other slots now. */
   refused(): void;
-  /** The node has not answered yet, and the leader is asked. */
+  /** The node is slow, and the reads fall back to the leader. */
   slow(): void;
-  /**
-   * The connection was lost, the reads had no time left, or the node is older and does not know
-   * them.
-   */
+  /** The connection was lost, the deadline passed, or an older node does not support `reads`. */
   failed(): void;
 }
 
@@ -196,7 +193,7 @@ interface AskedRead {
   readonly versionOnly: boolean;
 }
 
-/** The reads that one node gets together. */
+/** A batch of reads for one node. */
 class ReadLine implements Call {
   readonly op = "reads";
   readonly signal = undefined;
@@ -205,7 +202,7 @@ class ReadLine implements Call {
   id = 0;
   line = 0;
   bytes = 0;
-  forgetSignal: (() => void) | null = null;
+  unsubscribeAbort: (() => void) | null = null;
   readonly #on: LineEvents;
   readonly #reads: PendingRead[] = [];
   readonly #rows: string[] = [];
@@ -219,11 +216,11 @@ class ReadLine implements Call {
     this.#on = on;
   }
 
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return !this.#isSent && !this.#isAnswered && this.#rows.length < ROWS_MAX;
   }
 
-  /** Whether it waits to be sent, and has no room. */
+  /** Whether the batch is full and not sent yet. */
   get isFull(): boolean {
     return !this.#isSent && this.#rows.length === ROWS_MAX;
   }
@@ -240,7 +237,7 @@ class ReadLine implements Call {
 
   /** Called when the line is sent. */
   json(): string {
-    // If this process itself was busy, the answer may be there, but not read yet.
+    // If this process was busy, the reply may be waiting in the socket buffer.
     this.#timer = setTimeout(() => setImmediate(() => this.#isSlow()), SLOW_MS);
     return `"op":"reads","reads":[${this.#rows.join(",")}]}`;
   }
@@ -253,20 +250,20 @@ class ReadLine implements Call {
     const now = typeof time === "number" ? time : undefined;
     let isRefused = false;
     for (const [index, read] of this.#reads.entries()) {
-      if (Array.isArray(found)) this.#tell(read, found, index, now);
-      else isRefused = tellResult(read, (results as readonly OpResult[])[index], now) || isRefused;
+      if (Array.isArray(found)) this.#deliver(read, found, index, now);
+      else isRefused = deliverResult(read, (results as readonly OpResult[])[index], now) || isRefused;
     }
     if (isRefused) this.#on.refused();
   }
 
-  /** The usual answer is a flat list. No object is made of its parts, because that takes longer. */
-  #tell(read: PendingRead, found: readonly unknown[], index: number, time: number | undefined): void {
+  /** The usual reply is a flat list, read in place to avoid allocations. */
+  #deliver(read: PendingRead, found: readonly unknown[], index: number, time: number | undefined): void {
     const at = index * FOUND_FIELDS;
-    if (at >= found.length) return read.askLeader(); // the answer had no room for it
+    if (at >= found.length) return read.askLeader(); // the reply was truncated
     const [epoch, number] = [found[at] as number, found[at + 1] as number];
     if (this.#versionOnly[index] !== true)
-      read.valueTold(found[at + 2] as WireValue | null, `${epoch}.${number}`, found[at + 4] as number, time);
-    read.versionTold(epoch, number);
+      read.onValue(found[at + 2] as WireValue | null, `${epoch}.${number}`, found[at + 4] as number, time);
+    read.onVersion(epoch, number);
   }
 
   #end(): void {
@@ -288,14 +285,14 @@ class ReadLine implements Call {
 }
 
 /** @returns whether the node has refused it */
-function tellResult(read: PendingRead, result: OpResult | undefined, time: number | undefined): boolean {
+function deliverResult(read: PendingRead, result: OpResult | undefined, time: number | undefined): boolean {
   if (result?.status !== "ok") {
     if (result?.["found"] === undefined) read.askLeader();
-    else read.largeTold(result["found"] as ReadResult, time);
-    return result !== undefined && result.code !== "TOO_LARGE"; // if not, the answer had no room for it
+    else read.onLargeValue(result["found"] as ReadResult, time);
+    return result !== undefined && result.code !== "TOO_LARGE"; // otherwise the reply was only too large
   }
   const found = result as ReadResult;
-  if ("value" in result) read.valueTold(found.value, format(originOf(found)), found.expiresAt, time);
-  read.versionTold(found.version[0], found.version[1]);
+  if ("value" in result) read.onValue(found.value, format(originOf(found)), found.expiresAt, time);
+  read.onVersion(found.version[0], found.version[1]);
   return false;
 }

@@ -1,4 +1,4 @@
-// Who holds which slots, as the leader tells it. Reads from the storage nodes need it (Q2).
+// Caches the leader's map from slots to replicas, which routes direct reads (Q2).
 import { tableOf } from "../../model/cluster-state.ts";
 import { KvError } from "../../errors.ts";
 import { slotOf } from "../../model/hash.ts";
@@ -7,16 +7,16 @@ import type { HoldersAnswer } from "../../protocol/client-messages.ts";
 import type { Member, NodeSessions } from "../connection/node-sessions.ts";
 import type { Session } from "../connection/session.ts";
 
-/** While there are reads, the client asks this often what has changed. */
+/** The refresh interval while there are reads. */
 const CHECK_MS = 3_000;
-/** After a refusal, or for an unknown slot, it asks at once, but not more often than this. */
+/** A refusal or an unknown slot triggers a refresh at once, but at most this often. */
 const CHECK_MS_MIN = 200;
 /** After this time, an older leader may have been upgraded. */
 const OLD_LEADER_MS = 30_000;
 
-/** Where some slots can be read. */
+/** The replicas of a group of slots. */
 export interface Holders {
-  /** Their stamp, as reads have it: two numbers and a comma between them. */
+  /** The slots' stamp, encoded for a read: two numbers separated by a comma. */
   readonly stamp: string;
   readonly members: readonly Member[];
 }
@@ -52,7 +52,7 @@ export class HolderTable {
     return holders;
   }
 
-  /** Asks the leader what has changed, for later reads. */
+  /** Fetches the changes from the leader, in the background. */
   refresh(): void {
     void this.#check(); // never rejects
   }
@@ -69,7 +69,7 @@ export class HolderTable {
       this.#learn(answer);
       this.#known = { at: answer.at, leader };
     } catch (error) {
-      // An older leader does not know the question, and answers all reads itself.
+      // An older leader does not support `holders`, and serves all reads itself.
       if (error instanceof KvError && error.code === "BAD_REQUEST") this.#checkedAt = now + OLD_LEADER_MS;
     }
     this.#isChecking = false;

@@ -1,11 +1,9 @@
-// Tells many operations that their AbortSignal has aborted, with one listener for each signal.
-// Node.js warns of a memory leak if a signal has more than ten, and takes longer to remove one of
-// many.
+// Fans out an AbortSignal to many operations through a single listener. Node.js warns of a memory
+// leak above ten listeners, and is slow to remove one of many.
 
-/** What to call for each signal, while there is anything to call. */
 const callbacks = new WeakMap<AbortSignal, Set<() => void>>();
 
-/** Calls back once when the signal aborts. Returns a function that ends this. */
+/** Calls back once when the signal aborts. Returns a function that unsubscribes. */
 export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   const known = callbacks.get(signal);
   const all = known ?? new Set();

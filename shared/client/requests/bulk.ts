@@ -1,13 +1,13 @@
-// Runs one operation for each of many items, some thousands at a time.
+// Runs `getMany`, `putMany` and `deleteMany` with bounded concurrency.
 //
-// All calls of one client share the limits, which leave room for its other operations.
+// All bulk calls of a client share the limits, which leave capacity for its other operations.
 
 const OPERATIONS_MAX = 4_096;
 /** Size of the values that are being written, in bytes or UTF-16 units. */
 const VALUE_UNITS_MAX = 4 * 1024 * 1024;
 
 export interface Many<Item, Result> {
-  /** An array or a map can be changed after the call. A generator is read step by step. */
+  /** An array or a map is copied, so the caller may change it. A generator is read lazily. */
   readonly items: Iterable<Item>;
   /** Starts the operation. Must not throw. */
   readonly start: (item: Item) => Promise<Result>;
@@ -18,7 +18,7 @@ export interface Many<Item, Result> {
 export class ManyOperations {
   #running = 0;
   #valueUnits = 0;
-  /** Calls that have items left, but no room for them. */
+  /** Calls that are waiting for capacity. */
   readonly #blocked: (() => void)[] = [];
   #calls = 0;
   #onIdle: (() => void) | null = null;
@@ -34,7 +34,7 @@ export class ManyOperations {
     let resolveLast: (() => void) | null = null;
     this.#calls++;
     try {
-      for (const item of lasting(items)) {
+      for (const item of snapshotOf(items)) {
         while (this.#isFull) await new Promise<void>((resolve) => this.#blocked.push(resolve));
         const index = results.length++;
         const units = unitsOf(item);
@@ -54,7 +54,7 @@ export class ManyOperations {
     }
   }
 
-  /** Waits for the present calls. */
+  /** Waits for the running calls. */
   async close(): Promise<void> {
     this.#closed = true;
     if (this.#calls > 0) await new Promise<void>((resolve) => (this.#onIdle = resolve));
@@ -76,7 +76,7 @@ export class ManyOperations {
   }
 }
 
-/** The items as they are now. Only an iterator, such as a generator, has to be read later. */
-function lasting<Item>(items: Iterable<Item>): Iterable<Item> {
+/** Copies a collection. An iterator, such as a generator, stays lazy. */
+function snapshotOf<Item>(items: Iterable<Item>): Iterable<Item> {
   return Object.is(items[Symbol.iterator](), items) ? items : [...items];
 }

@@ -1,12 +1,12 @@
-// Runs the operations of one client: sends each to the leader and retries until the outcome is
-// clear or the deadline passes.
+// Executes the operations of one client: routes each to the leader or the replicas, and retries
+// until the outcome is known or the deadline passes.
 //
 //   OperationRunner   starts operations and limits how many run at a time
 //   Operation         one operation: its message, its place in the order of its key, its promise
-//   RetryLoop         takes over when the first attempt fails, or cannot be sent at once (retry-loop.ts)
+//   RetryLoop         takes over if the first attempt fails or has to wait (retry-loop.ts)
 //
-// Nearly all operations succeed at the first attempt. So that attempt is made without any promise
-// or closure beside the caller's promise.
+// Nearly all operations succeed at the first attempt. So that fast path allocates no promise or
+// closure besides the caller's promise.
 
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
@@ -30,14 +30,12 @@ import type { Session } from "../connection/session.ts";
 import { operations, traced } from "../tracing.ts";
 import { type ClientMessage, type GetMessage, operationJson, operationRow, requestOf } from "../connection/wire.ts";
 
-/** Operations of one client at a time. Further ones are refused as OVERLOADED. */
+/** Concurrent operations per client. Further ones are refused as OVERLOADED. */
 const OPERATIONS_MAX = 16_384;
 /** Memory for the values of running writes, in UTF-16 units. */
 const VALUE_UNITS_MAX = 128 * 1024 * 1024;
 
-/**
- * Tells the key order that a read goes to a storage node and not through a session with the leader.
- */
+/** Stands for the connection of a direct read in `KeyOrder`. */
 const DIRECT = {};
 
 /** The leader's answer. Null if the key has no value. */
@@ -82,7 +80,7 @@ export class OperationRunner {
 
   /**
    * Runs an operation: at the leader, or, for some reads, at storage nodes.
-   * @throws KvError SHUTTING_DOWN, OVERLOADED or TOO_LARGE, at once. Other errors reject the promise.
+   * @throws KvError SHUTTING_DOWN, OVERLOADED or TOO_LARGE, synchronously. Others reject.
    */
   run<Message extends ClientMessage, Result>(
     message: Message,
@@ -110,15 +108,14 @@ export class OperationRunner {
   #readFromNodes(operation: Operation, { key, consistency = "quorum" }: GetMessage): boolean {
     const { signal, place } = operation;
     if (consistency === "all" || signal?.aborted || place?.maySend(DIRECT) === false) return false;
-    if (signal) operation.forgetSignal = onAbort(signal, () => this.#abortRead(operation));
+    if (signal) operation.unsubscribeAbort = onAbort(signal, () => this.#abortRead(operation));
     place?.sent(DIRECT);
     if (this.#quorumReads.read(key, consistency, operation)) return true;
     place?.returned();
-    operation.forgetSignal?.();
+    operation.unsubscribeAbort?.();
     return false;
   }
 
-  /** The caller does not wait for the storage nodes. */
   #abortRead(operation: Operation): void {
     const text = "get was aborted by the caller after it was sent";
     operation.isAborted = true;
@@ -196,10 +193,7 @@ export class OperationRunner {
     if (--this.#running === 0) this.#onIdle?.();
   }
 
-  /**
-   * Makes the first attempt, if there is a leader and no other operation on the key has to go
-   * first.
-   */
+  /** Makes the first attempt, if there is a leader and no earlier operation blocks the key. */
   #send(operation: Operation): void {
     const { session } = this.#finder;
     if (session === null || operation.place?.maySend(session) === false) return void this.#retry(operation, null);
@@ -220,7 +214,7 @@ export class OperationRunner {
     }
   }
 
-  /** Gets the value that some storage node has, for level `one`. */
+  /** Reads from any replica, for level `one`. */
   async #fetch(operation: Operation): Promise<void> {
     const { key } = operation.message as GetMessage;
     operation.place?.sent(DIRECT);
@@ -257,7 +251,6 @@ class Operation implements Call, QuorumReader, RetriedOperation {
   readonly signal: AbortSignal | undefined;
   /** Null if it has no key. */
   readonly place: Place | null;
-  /** What the caller waits for. */
   readonly promise: Promise<unknown>;
   /** Where the first attempt was sent. Null before. */
   session: Session | null = null;
@@ -266,8 +259,8 @@ class Operation implements Call, QuorumReader, RetriedOperation {
   id = 0;
   line = 0;
   bytes = 0;
-  forgetSignal: (() => void) | null = null;
-  /** Its caller did not wait for the storage nodes. Their answers are ignored. */
+  unsubscribeAbort: (() => void) | null = null;
+  /** The caller aborted a direct read, so the replicas' replies are ignored. */
   isAborted = false;
   readonly #runner: OperationRunner;
   readonly #toResult: AnyToResult;
@@ -321,17 +314,17 @@ class Operation implements Call, QuorumReader, RetriedOperation {
 
   /** A quorum of the storage nodes has answered. */
   found(answer: object | null): void {
-    this.forgetSignal?.();
+    this.unsubscribeAbort?.();
     if (!this.isAborted) this.#runner.succeeded(this, answer);
   }
 
   foundLarge(answer: Omit<GetAnswer, "id">): void {
-    this.forgetSignal?.();
+    this.unsubscribeAbort?.();
     if (!this.isAborted) void this.#runner.fetchLarge(this, answer); // never rejects
   }
 
   askLeader(): void {
-    this.forgetSignal?.();
+    this.unsubscribeAbort?.();
     if (!this.isAborted) this.#runner.askLeader(this);
   }
 

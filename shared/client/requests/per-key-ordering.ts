@@ -1,14 +1,13 @@
-// Keeps the operations of one client on one key in the order in which they were started.
+// Preserves program order among one client's operations on the same key.
 //
-// The coordinator carries out what one connection sends in its order, so operations can follow each
-// other without waiting for answers. The order is only in danger when an operation is sent again,
-// or takes another connection. So:
-//   - An operation waits while an earlier one on its key is unsent, or took another connection.
-//   - A retry waits until no later operation on its key is in flight.
-//   - If a later one has taken effect, there is no retry any more: a write would undo the later one,
-//     and a read would return it.
-//   - The same holds if a later write may have taken effect, because its answer was lost.
-// Two reads never get in each other's way.
+// The coordinator executes the requests of a connection in order, so they can be pipelined. Only a
+// retry or a second connection can reorder them. So:
+// - An operation waits while an earlier one on its key is unsent, or uses another connection.
+// - A retry waits until no later operation on its key is in flight.
+// - There is no retry once a later operation has taken effect, or a later write may have because
+//   its reply was lost. A retried write would undo it, and a retried read would return it.
+//
+// Two reads never conflict.
 
 import { TransientMap } from "../../timers.ts";
 import type { AtomicRequest } from "../atomic.ts";
@@ -17,7 +16,7 @@ export class KeyOrder {
   /** The last place in the queue of each key. A key without running operations has no entry. */
   readonly #last = new TransientMap<string, KeyPlace>();
 
-  /** Puts an operation behind all earlier ones on its key. The caller must `leave` the place. */
+  /** Queues an operation behind the earlier ones on its key. The caller must `leave` the place. */
   enter(key: string, writes: boolean, isJoint = false): Place {
     const place = new KeyPlace(this.#last, key, writes, isJoint);
     this.#last.set(key, place);
@@ -37,8 +36,8 @@ export class KeyOrder {
 }
 
 /**
- * How an attempt has failed. `lost`: nobody knows whether it took effect. `refused`: it did not,
- * but what was sent after it may have. `turned away`: nothing that was sent after it did either.
+ * How an attempt failed. `lost`: its outcome is unknown. `refused`: it had no effect, but later
+ * requests may have. `turned away`: neither it nor any later request had an effect.
  */
 export type FailedEnd = "lost" | "refused" | "turned away";
 
@@ -54,7 +53,7 @@ export interface Place {
   sent(connection: object): void;
   /**
    * The attempt failed, and the operation may be sent again.
-   * @param end Left out: it goes another way, and this was no attempt.
+   * @param end Omitted if this was no attempt, and the operation only changes its route.
    */
   returned(end?: FailedEnd): void;
   /**
@@ -62,9 +61,7 @@ export interface Place {
    * @param outcome `none` if it certainly changed nothing, and its caller learned nothing.
    */
   leave(outcome: "effect" | "none"): void;
-  /**
-   * Calls back once, when `maySend` may have another answer. Returns a function that cancels it.
-   */
+  /** Calls back once, when `maySend` may have changed. Returns a function that unsubscribes. */
   onChange(callback: () => void): () => void;
 }
 
@@ -104,12 +101,12 @@ class JointPlace implements Place {
   }
 }
 
-/** The place of one operation in the queue of its key: a link in a chain. */
+/** An operation's node in the doubly linked queue of its key. */
 class KeyPlace implements Place {
   readonly writes: boolean;
   /** Whether its operation has other keys as well. */
   readonly #isJoint: boolean;
-  /** Later places have higher ones. */
+  /** Increases along the queue. */
   readonly number: number;
   earlier: KeyPlace | null;
   later: KeyPlace | null = null;
@@ -141,9 +138,9 @@ class KeyPlace implements Place {
   }
 
   /**
-   * Whether a later write that was lost may have overtaken this one. If this is a lost write, too,
-   * the leader finds out which of the two came first (C8). For a transaction it only looks for a
-   * key that nobody has written since (T10), and then carries it out behind the later write.
+   * Whether a later write with an unknown outcome counts as overtaking this operation. If this is
+   * such a write too, the leader determines their order (C8). For a transaction it only checks for
+   * a key that has not been written since (T10), and would then apply it after the later write.
    */
   get yieldsToLostWrites(): boolean {
     return this.#lastEnd === "refused" || (this.#lastEnd === "lost" && (!this.writes || this.#isJoint));
@@ -166,7 +163,7 @@ class KeyPlace implements Place {
   returned(end?: FailedEnd): void {
     if (this.connection !== null) this.queue?.returned(this);
     this.connection = null;
-    // Once a write was lost, it stays so: each retry looks for that attempt.
+    // A lost write stays lost: every retry must check for that attempt.
     if (this.#lastEnd !== "lost" || !this.writes) this.#lastEnd = end;
     if (end === "lost" && this.writes) this.queue?.lost(this);
     this.#wakeNext();
@@ -191,7 +188,7 @@ class KeyPlace implements Place {
     };
   }
 
-  /** Wakes only the first that waits: as long as it cannot go, no later one can. */
+  /** Wakes only the first waiter: while it is blocked, so are all later ones. */
   #wakeNext(): void {
     const next = this.queue === null ? this : this.queue.firstWaiting();
     next?.wake();
@@ -210,8 +207,8 @@ class KeyPlace implements Place {
 }
 
 /**
- * What the operations on one key have in common. There can be thousands of them, so the usual
- * questions are answered without a look at each.
+ * The state shared by the operations on one key. There can be thousands of them, so the common
+ * checks take constant time.
  */
 class KeyQueue {
   /** How many of the operations write. */
@@ -221,8 +218,8 @@ class KeyQueue {
   #first: KeyPlace | null;
   #inFlight = 0;
   /**
-   * Whether exactly the first operations are in flight, all on one connection. That is so until one
-   * of them fails, or reads go another way than writes.
+   * Whether the operations in flight are a prefix of the queue, all on one connection. That holds
+   * until one fails, or reads take another route than writes.
    */
   #isInOrder = true;
   /** If so, the last one in flight. */
@@ -237,7 +234,6 @@ class KeyQueue {
     if (first.connection !== null) this.sent(first);
   }
 
-  /** Two reads never get in each other's way. */
   mayConflict({ writes }: KeyPlace): boolean {
     return writes || this.writes > 0;
   }

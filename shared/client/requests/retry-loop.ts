@@ -1,5 +1,5 @@
-// Sends an operation again until it has an answer, or until retry.ts says that this would be of no
-// use. Before each attempt, it waits for a leader, and for the operation's turn on its key.
+// Retries one operation until it gets a reply, or the policy in retry.ts gives up. Before each
+// attempt, it waits for a leader and for the operation's turn on its key.
 
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_MAX } from "../../limits.ts";
@@ -38,15 +38,11 @@ export interface RetryContext {
 
 export interface FailedAttempt {
   readonly session: Session;
-  /** A version that the leader had given out before this attempt was sent. */
+  /** A version that the leader had issued before this attempt was sent. */
   readonly after: string;
   readonly error: KvError;
 }
 
-/**
- * Waits for a leader and for the operation's turn, sends it, and repeats this while retry.ts allows
- * it.
- */
 export class RetryLoop {
   readonly #operation: RetriedOperation;
   readonly #context: RetryContext;
@@ -69,8 +65,8 @@ export class RetryLoop {
     for (;;) {
       if (failure !== null) await this.#prepareRetry(failure);
       const session = await this.#waitForLeader(failure?.error ?? null);
-      // C8: the leader remembers for some minutes what has happened. The monotonic clock may stand
-      // still while this machine sleeps, and the deadline with it.
+      // C8: the leader remembers outcomes only for some minutes. The monotonic clock, and with it
+      // the deadline, may pause while this machine sleeps.
       const hasSlept = Date.now() - this.#operation.startedAtMs > DEADLINE_MS_MAX;
       if (hasSlept && failure !== null && this.#attempts.mayHaveHappened)
         throw this.#attempts.finalError(failure.error);
@@ -123,8 +119,8 @@ export class RetryLoop {
     place?.returned(endOf(error));
     if ((error.code === "TIMEOUT" && !error.details["aborted"]) || error.code === "NO_QUORUM")
       finder.checkLeader(session);
-    // Late for the leader, but not here: our clock has stalled, as in a machine's sleep. The leader
-    // compares the clocks anew on the next connection (C15).
+    // Late for the leader but not here: our clock has stalled, as during a suspend. The leader
+    // measures the clock offset again on the next connection (C15).
     if (error.details["late"] === true && remainingMs(this.#operation) > ANSWER_MARGIN_MS)
       finder.notLeader(session, undefined);
     const decision = this.#attempts.failed(error, after);
@@ -133,13 +129,13 @@ export class RetryLoop {
     const isFirstMove = decision.kind === "find leader" && decision.times === 1;
     const delayMs = isFirstMove ? 0 : backoffMs(decision.times);
     if (delayMs >= remainingMs(this.#operation)) throw this.#attempts.finalError(error);
-    // What was in flight when a leader died is no additional load for the next one.
+    // Requests that were in flight when a leader died add no load, so they cost no budget.
     if (decision.kind === "retry" && error.outcome === "failed" && !budget.spend())
       throw this.#attempts.finalError(error);
     this.#check(await pause(this.#operation, delayMs), error);
   }
 
-  /** @throws KvError if waiting did not end well */
+  /** @throws KvError after the deadline or an abort */
   #check(result: WaitResult, atDeadline: KvError): void {
     if (result === "deadline") throw this.#attempts.finalError(atDeadline);
     if (result === "aborted")

@@ -1,9 +1,9 @@
-// Decides whether a failed operation is tried again, and when. Also: waiting that ends at a
-// deadline.
+// The retry policy: which errors are retried, with what backoff and budget. Also has the helpers
+// that wait with a deadline.
 //
-// A retry is safe if the first attempt did nothing (OVERLOADED, for example). If its answer was
-// lost, it may have happened: a read is then simply repeated, and a write is sent again with the
-// same operation id, so that the leader can recognize it (C8).
+// A retry is safe if the first attempt had no effect (OVERLOADED, for example). If its outcome is
+// unknown, a read is simply repeated. A write is resent with the same operation id, which makes the
+// retry idempotent (C8).
 
 import type { ErrorCode } from "../../errors.ts";
 import { KvError } from "../../errors.ts";
@@ -14,7 +14,7 @@ import { parsePair } from "../../model/record.ts";
 import { onAbort } from "./abort.ts";
 import type { FailedEnd } from "./per-key-ordering.ts";
 
-/** What helps after an error. Errors that are not listed here are never retried. */
+/** Errors that are not listed here are never retried. */
 const REACTIONS: Partial<Readonly<Record<ErrorCode, "find leader" | "retry">>> = {
   NOT_LEADER: "find leader",
   NO_LEADER: "find leader",
@@ -40,7 +40,7 @@ export function mayChange(message: {
   return changesKeys(message.op) && message.changes?.length !== 0;
 }
 
-/** How often one operation is sent at most. Being sent on to another leader does not count. */
+/** Attempts per operation. A redirect to another leader does not count. */
 const ATTEMPTS_MAX = 3;
 
 export type OperationMessage = WithoutId<DataRequest | ScanRequest>;
@@ -69,8 +69,8 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
   }
 
   /**
-   * The message for the next attempt. The retry of a write says when the first attempt was sent that
-   * may have had an effect, so that the leader knows how far back it has to look for it.
+   * The message for the next attempt. A retried write says when its first attempt with an unknown
+   * outcome was sent, which bounds how far back the leader has to search for it.
    */
   get message(): Message {
     const first = this.#firstUnknown;
@@ -85,8 +85,8 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
 
   /**
    * Records a failed attempt.
-   * @param after A version that the leader had given out before it was sent. In epoch 0 if none is
-   * known: then a write whose outcome is unknown is not sent again.
+   * @param after A version that the leader had issued before the attempt was sent. In epoch 0 if
+   * none is known: a write with an unknown outcome is then not retried.
    */
   failed(error: KvError, after: string): Decision {
     if (error.outcome === "unknown") this.#firstUnknown ??= { error, epoch: parsePair(after)?.[0] ?? 0, after };
@@ -121,7 +121,7 @@ const BACKOFF_MS_MIN = 25;
 const BACKOFF_MS_MAX = 1_000;
 
 /**
- * How long to wait before the next attempt: a random part of a limit that doubles ("full jitter").
+ * Exponential backoff with full jitter.
  * @param attempt Attempts made so far, at least 1.
  * @see Brooker 2015, "Exponential Backoff And Jitter"
  */
@@ -131,10 +131,10 @@ export function backoffMs(attempt: number): number {
 
 /** One retry for ten operations: clients add at most 10 % to the load of an overloaded cluster. */
 const RETRIES_PER_OPERATION = 0.1;
-/** For clusters that refuse operations only for a moment. */
+/** The burst allowance, for a cluster that refuses operations only briefly. */
 const BUDGET_MAX = 1_000;
 
-/** Limits how often one client sends again what was refused. Starts full. */
+/** A token bucket that limits a client's retries of refused operations. Starts full. */
 export class RetryBudget {
   #left = BUDGET_MAX;
 
@@ -151,7 +151,6 @@ export class RetryBudget {
   }
 }
 
-/** How long a caller is ready to wait. */
 export interface Deadline {
   /** On the monotonic clock, in ms. */
   readonly deadlineAtMs: number;
@@ -160,7 +159,6 @@ export interface Deadline {
 
 export type WaitResult = "done" | "deadline" | "aborted";
 
-/** Time left until the deadline, at least 0. */
 export function remainingMs(deadline: Deadline): number {
   return Math.max(0, deadline.deadlineAtMs - monotonicMs());
 }
@@ -176,12 +174,12 @@ export function waitFor(deadline: Deadline, subscribe: (done: () => void) => () 
     let unsubscribe = (): void => {}; // the callback may come before there is anything to remove
     const end = (result: WaitResult): void => {
       clearTimeout(timer);
-      forgetSignal?.();
+      unsubscribeAbort?.();
       unsubscribe();
       resolve(result);
     };
     const timer = setTimeout(() => end("deadline"), remainingMs(deadline));
-    const forgetSignal = signal && onAbort(signal, () => end("aborted"));
+    const unsubscribeAbort = signal && onAbort(signal, () => end("aborted"));
     unsubscribe = subscribe(() => end("done"));
   });
 }

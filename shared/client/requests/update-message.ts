@@ -1,4 +1,4 @@
-// Turns the arguments of a method that changes one key into a message.
+// Validates the arguments of a single-key write, and builds its message.
 
 import type { Level, UpdateName } from "../../protocol/operations.ts";
 import {
@@ -13,9 +13,7 @@ import {
 } from "../options.ts";
 import type { UpdateMessage } from "../connection/wire.ts";
 
-/**
- * All options of the operations that change a key. `checkOptions` checks which of them has which.
- */
+/** The options of all single-key writes. `checkOptions` enforces which method accepts which. */
 type UpdateOptions = Omit<PutOptions & DeleteOptions & IncrementOptions, "ttlMs"> & Pick<ExpireOptions, "ttlMs">;
 
 export interface AskedUpdate {
@@ -27,7 +25,6 @@ export interface AskedUpdate {
   readonly isNumber?: boolean;
 }
 
-/** What the client or its cluster say if the options do not. */
 interface Defaults {
   readonly level: Level | undefined;
   readonly valueBytesMax: number;
@@ -59,10 +56,7 @@ export function updateMessage(
   };
 }
 
-/**
- * The fields of a request that have no place of their own in a message. Undefined if there are
- * none.
- */
+/** The request fields that go into `UpdateMessage.more`. Undefined if there are none. */
 function fieldsOf(
   op: UpdateName,
   { options, fields, isNumber = false }: AskedUpdate,
@@ -83,7 +77,7 @@ function fieldsOf(
   return Object.values(all).some((value) => value !== undefined) ? all : undefined;
 }
 
-/** The cluster leaves a counter as it is if it would pass these. */
+/** Bounds that keep the counter a safe integer. The cluster applies no increment beyond them. */
 function numberLimits(max: number | bigint = Number.MAX_SAFE_INTEGER): { readonly max: string; readonly min: string } {
   const isHigher = max > Number.MAX_SAFE_INTEGER;
   return { max: String(isHigher ? Number.MAX_SAFE_INTEGER : max), min: String(Number.MIN_SAFE_INTEGER) };

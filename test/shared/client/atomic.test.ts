@@ -22,7 +22,7 @@ const textOf = async (key: string): Promise<string | undefined> => (await kv.get
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
 
 describe("kv.atomic", () => {
-  test("changes several keys at one moment, in their order, and gives them one version", async () => {
+  test("updates several keys atomically, in their order, and gives them one version", async () => {
     const old = await kv.put("old", "1");
     const { version } = await kv
       .atomic()
@@ -122,7 +122,7 @@ describe("bad input gets one clear sentence, and nothing changes", () => {
 });
 
 describe("kv.transaction", () => {
-  test("runs again if somebody has changed what it read, so no change is lost", async () => {
+  test("runs again if another client has changed what it read, so no change is lost", async () => {
     await kv.put("balance", "0");
     const add = (amount: number): Promise<number> =>
       kv.transaction(async (tx) => {
@@ -201,7 +201,7 @@ describe("kv.transaction", () => {
   });
 });
 
-test("T10: a first attempt that arrives after its refused retry never happens", async () => {
+test("T10: a first attempt that arrives after its refused retry is never applied", async () => {
   const session = await openSession(cluster.addresses[0] ?? "");
   const attempt = {
     op: "atomic",

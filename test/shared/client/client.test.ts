@@ -1,3 +1,5 @@
+// The client's retries, failover, ordering and limits, against fake servers.
+
 import { setTimeout as pause } from "node:timers/promises";
 import { promisify } from "node:util";
 import { afterEach, expect, test, vi } from "vitest";
@@ -170,7 +172,7 @@ test("C8: the client reports an unknown outcome as unknown", async () => {
   expect(server.of("put").length).toBeLessThanOrEqual(3);
 });
 
-test("C8: a lost write is not sent again after the machine has slept, because the leader may have forgotten it", async () => {
+test("C8: a lost write is not sent again after the machine has slept, because the leader may have evicted its id", async () => {
   const now = vi.spyOn(Date, "now");
   closing.push(async () => now.mockRestore());
   const server = await start((asked) => {
@@ -342,7 +344,7 @@ test("without a leader an operation fails at its deadline, and one that was sent
   expect((await sent).outcome).toBe("unknown");
 });
 
-test("if the leader does not answer, the client looks for a new one", async () => {
+test("if the leader does not answer, the client searches for a new one", async () => {
   const next = await start();
   const silent = await start(() => {});
   next.hello = { ...next.hello, role: "standby" };
@@ -435,7 +437,7 @@ test("the outcome of an aborted write is unknown if it was sent", async () => {
   expect(server.of("put")).toHaveLength(1);
 });
 
-test("putMany, getMany and deleteMany take any number of keys, and leave room for other operations", async () => {
+test("putMany, getMany and deleteMany take any number of keys, and leave capacity for other operations", async () => {
   const server = await start();
   const kv = await connect(server.address, { timeoutMs: 60_000 });
   const keys = Array.from({ length: 17_000 }, (_, index) => `many:${index}`);
@@ -444,7 +446,7 @@ test("putMany, getMany and deleteMany take any number of keys, and leave room fo
     for (const key of keys) yield [key, String(read++)];
   };
   const puts = kv.putMany(entries());
-  expect(read).toBeLessThan(keys.length); // the others wait for room
+  expect(read).toBeLessThan(keys.length); // the others wait for capacity
   await kv.get("other");
   const succeeded = (results: readonly { readonly status: string }[]): number =>
     results.filter(({ status }) => status === "fulfilled").length;
@@ -486,7 +488,7 @@ test("caches fail at once after one operation has waited in vain, until there is
   const next = await FakeServer.start(memory(), server.port);
   closing.push(() => next.stop());
   await destroyed.catch(() => {});
-  await until(() => kv.isReachable, "the client finds the leader, even if nobody asks");
+  await until(() => kv.isReachable, "the client finds the leader, even without operations");
   expect(await cache.get("a")).toBeUndefined();
 });
 

@@ -47,7 +47,7 @@ class LateStore {
   async delete(): Promise<void> {}
 }
 
-test("U4: a lock whose answer comes later than its TTL is not held, and acquiring goes on", async () => {
+test("U4: a lock whose answer comes later than its TTL is not held, and acquiring continues", async () => {
   const store = new LateStore();
   const acquiring = acquire(store, "job", { ttlMs: 1_000, waitMs: 10_000 });
   await vi.advanceTimersByTimeAsync(5_000);
@@ -70,7 +70,7 @@ test("U4: without time to wait, a late answer is an unknown outcome, and never a
   await refused;
 });
 
-test("U4: after its process stood still, a holder sees at once that its time is over", async () => {
+test("U4: after its process was paused, a holder sees at once that its time is over", async () => {
   const store = { put: async () => ({ version: "3.1" }), delete: async () => {} };
   const lock = await acquire(store, "job", { ttlMs: 1_000 });
   vi.setSystemTime(Date.now() + 1_000); // no timer has run

@@ -130,7 +130,7 @@ test("the adapters take such a client, and clear only its keys", async () => {
     [["c", "1"]],
     ["f"],
   ]);
-  await soon(() => expect(changes).toEqual(["update f"])); // or it would only hear of the removal
+  await soon(() => expect(changes).toEqual(["update f"])); // or it would only receive the removal
   await Promise.all([promisify(sessions.clear.bind(sessions))(), cache.clear(), files.clear(), limits.resetAll()]);
   expect(await keysOf(kv)).toEqual(["cache:mine"]);
   await soon(() => expect(changes).toEqual(["update f", "remove f"]));

@@ -1,4 +1,4 @@
-// Scans of keys with the same first part, with a real cluster in this process.
+// Scans of keys with the same partition key, with a real cluster in this process.
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
@@ -22,7 +22,7 @@ async function found(client: KvClient, options: ScanOptions): Promise<string[]> 
   return keys;
 }
 
-test("a scan of a first part is sorted, and takes reverse, limit, from and to", async () => {
+test("a scan of a partition is sorted, and takes reverse, limit, from and to", async () => {
   const prefix = "orders:ann~";
   const keys = days.map((day) => prefix + day);
   expect(await found(kv, { prefix })).toEqual(keys);
@@ -35,13 +35,13 @@ test("a scan of a first part is sorted, and takes reverse, limit, from and to", 
   expect(latest).toEqual(["order of 2026-12-31", "order of 2026-12-30"]);
 });
 
-test("a client with a prefix scans in the same way, also if its prefix has the first part", async () => {
+test("a client with a prefix scans in the same way, also if its prefix has the partition key", async () => {
   const range = { reverse: true, from: "2026-12-10", to: "2026-12-12" };
   expect(await found(kv.prefix("orders:"), { prefix: "ann~", ...range })).toEqual(["ann~2026-12-11", "ann~2026-12-10"]);
   expect(await found(kv.prefix("orders:ann~"), range)).toEqual(["2026-12-11", "2026-12-10"]);
 });
 
-test("pages go on from a cursor", async () => {
+test("pages resume from a cursor", async () => {
   const options = { prefix: "orders:ann~", reverse: true, pageKeys: 30 };
   const first = await kv.scanPage(options);
   const second = await kv.scanPage({ ...options, cursor: first.cursor });
@@ -60,6 +60,6 @@ test.each([
   await expect(found(kv, options)).rejects.toThrow(expected);
 });
 
-test("the first part counts for the size of a key", async () => {
+test("the partition key counts for the size of a key", async () => {
   await expect(kv.put(`${"x".repeat(1_024)}~1`, "v")).rejects.toMatchObject({ code: "TOO_LARGE" });
 });

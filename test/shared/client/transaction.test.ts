@@ -41,7 +41,7 @@ class SlowStore {
 }
 
 /**
- * A store that remembers how often its keys were checked. Somebody moves 10 from a to b between two
+ * A store that remembers how often its keys were checked. Another client moves 10 from a to b between two
  * reads.
  */
 class MovingStore {

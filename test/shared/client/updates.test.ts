@@ -29,7 +29,7 @@ describe("expiry", () => {
     expect(await kv.put("session", "new", { ifAbsent: true })).toHaveProperty("version");
   });
 
-  test("expire sets or removes the TTL, and tells if the key is absent", async () => {
+  test("expire sets or removes the TTL, and reports if the key is absent", async () => {
     await kv.put("lived", "x");
     expect(await kv.expire("lived", { ttlMs: 60_000 })).toMatchObject({ found: true });
     expect((await kv.get("lived"))?.ttlMs).toBeGreaterThan(50_000);

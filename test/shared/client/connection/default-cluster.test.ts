@@ -1,4 +1,4 @@
-// Which cluster is used if nobody names one.
+// Which cluster is used if no address is given.
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
@@ -73,7 +73,7 @@ describe("connect without an address", () => {
 
   test("uses HOLDFAST_CONNECT elsewhere", async () => {
     vi.stubEnv("HOLDFAST_CONNECT", server.address);
-    server.hello = { ...server.hello, directory: "/srv/shop" }; // somebody has named it, so it may
+    server.hello = { ...server.hello, directory: "/srv/shop" }; // it was named explicitly, so it is allowed
     const kv = await connect({ timeoutMs: 1_000 });
     expect(await kv.get("a")).toBeNull();
     await kv.close();

@@ -1,3 +1,5 @@
+// Encoding requests within a coordinator's line length limit.
+
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { checkFitsLine, fitted } from "../../../../shared/client/connection/line-fit.ts";

@@ -49,7 +49,7 @@ test("a client reads its own writes, also if it does not wait for them", async (
   }
 });
 
-test("reads go on with a node less, and under the next leader", async () => {
+test("reads continue with one node down, and under the next leader", async () => {
   await cluster.stopNode("B");
   expect((await kv.get("key 1"))?.text()).toBe("value of key 1");
   await cluster.stopLeader();

@@ -1,3 +1,5 @@
+// Program order among one client's operations on the same key.
+
 import { expect, test } from "vitest";
 import type { FailedEnd, Place } from "../../../../shared/client/requests/per-key-ordering.ts";
 import { KeyOrder } from "../../../../shared/client/requests/per-key-ordering.ts";
@@ -77,7 +79,7 @@ test.each([
   ["lost", read, true],
   ["refused", read, true],
   ["turned away", read, false],
-  // A write that is sent again would undo it, unless the leader looks for the first attempt.
+  // A write that is sent again would undo it, unless the leader checks for the first attempt.
   ["lost", write, false],
   ["refused", write, true],
   ["turned away", write, false],
@@ -110,7 +112,7 @@ test("a write that was lost once is never overtaken by a lost one, whatever its 
   expect(first.overtaken).toBe(false);
 });
 
-test("a key without operations is forgotten", () => {
+test("a key without operations is evicted", () => {
   const order = new KeyOrder();
   const places = [order.enter("k", write), order.enter("k", read), order.enter("l", write)];
   expect(order.size).toBe(2);
@@ -119,7 +121,7 @@ test("a key without operations is forgotten", () => {
 });
 
 test("a hundred thousand operations on one key take no longer than on many keys", () => {
-  // If each one looked at all the others, this would take a minute.
+  // If each one checked all the others, this would take a minute.
   for (const writes of [write, read]) {
     const order = new KeyOrder();
     const places = Array.from({ length: 100_000 }, () => order.enter("k", writes));

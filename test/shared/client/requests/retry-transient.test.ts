@@ -1,3 +1,5 @@
+// When `retryTransient` retries, and when it gives up.
+
 import { expect, test } from "vitest";
 import { retryTransient } from "../../../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../../../shared/errors.ts";
