@@ -1,8 +1,7 @@
-// A connection to one coordinator or storage node: hello first, then requests.
+// A connection to one coordinator or storage node: the handshake, then pipelined requests.
 //
-// Requests that are made in one turn of the event loop leave together. A session never sends a
-// request twice, and does not care who leads: see operation.ts for retries and leader.ts for the
-// leader.
+// Requests from one turn of the event loop are sent as a batch. A session never retries, and does
+// not track the leader: see ../requests/operation.ts and leader-finder.ts.
 
 import { KvError } from "../../errors.ts";
 import { changesKeys } from "../../protocol/operations.ts";
@@ -20,9 +19,9 @@ import { type Call, type CallOptions, Calls, type OnProgress, PromiseCall } from
 import { batchBytesMax, LINE_OPS_MAX, type SessionMessage } from "./wire.ts";
 
 export interface SessionOptions {
-  /** Time to connect and say hello, and the default for each call, in ms. Default: 2000. */
+  /** The timeout for connecting and hello, and the default for calls, in ms. Default: 2000. */
   readonly timeoutMs?: number;
-  /** Time to say hello once the other machine has accepted the connection. Default: `timeoutMs`. */
+  /** The timeout for hello once the peer has accepted the connection. Default: `timeoutMs`. */
   readonly helloMs?: number;
   /** Operations in flight. Further calls wait in the session. Default: 4096. */
   readonly inFlightMax?: number;
@@ -40,7 +39,7 @@ export interface SessionOptions {
 
 export type OpenSession = (address: string, options?: SessionOptions) => Promise<Session>;
 
-/** What a session uses of its connection. The simulator has another implementation. */
+/** The simulator has a second implementation. */
 export type SessionConnection = Pick<
   NdjsonConnection,
   | "start"
@@ -59,13 +58,13 @@ export type SessionConnection = Pick<
 const IN_FLIGHT_MAX_DEFAULT = 4_096;
 const WAITING_MAX_DEFAULT = 16_384;
 /**
- * A connection can die without telling anybody, for example if a firewall forgets it. It is given
- * up if a ping is not answered for this time, which is longer than a busy process needs.
+ * A connection can die silently, for example when a firewall drops its state. It is closed if a
+ * ping gets no reply for this long, which is more than a busy process needs.
  */
 const SILENT_MS_MAX = 4_000;
 /** During a long operation, the connection is checked this often. */
 const CHECK_INTERVAL_MS = 10_000;
-/** With this much unsent output, the session sends nothing more for now. */
+/** Backpressure: the session stops sending above this much buffered output. */
 const BUFFERED_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
@@ -109,7 +108,7 @@ export class Session {
   #isNode = false;
   #incarnation: string | null = null;
   #epoch = 0;
-  /** How the versions of this epoch begin. */
+  /** The prefix of this epoch's versions. */
   #epochText = "0.";
   #latest = "0.0";
   #flushScheduled = false;
@@ -140,10 +139,7 @@ export class Session {
     });
   }
 
-  /**
-   * What the other side said about itself. A storage node looks like a standby, since it does not
-   * lead.
-   */
+  /** The peer's hello. A storage node appears as a standby, since it does not lead. */
   get hello(): ClientHelloAnswer {
     if (this.#hello === null) throw new KvError("NODE_UNREACHABLE", `${this.address} has not answered hello yet`);
     return this.#hello;
@@ -160,15 +156,15 @@ export class Session {
   }
 
   /**
-   * The epoch in which the coordinator carries out new requests, or a lower one. Known from its
-   * hello and from the versions that it gives to writes. Versions of reads say nothing: at level
-   * `one` they may come from a newer leader.
+   * A lower bound for the epoch in which the coordinator executes new requests. It comes from the
+   * hello and from the versions of writes. Reads do not count: at level `one`, their versions may
+   * come from a newer leader.
    */
   get epoch(): number {
     return this.#epoch;
   }
 
-  /** The latest version that the coordinator has told. A new write gets a later one. */
+  /** The latest version received from the coordinator. A new write gets a later one. */
   get latest(): string {
     return this.#latest;
   }
@@ -178,12 +174,12 @@ export class Session {
     return this.#chunksReceived;
   }
 
-  /** Also grows within a line, which can take long on a slow link. Too slow for each operation. */
+  /** Also grows within a line, which can take long on a slow link. Too costly per operation. */
   get receivedBytes(): number {
     return this.#connection.receivedBytes;
   }
 
-  /** Whether the other side has something to answer, even if nobody waits for it any more. */
+  /** Whether the peer owes a reply, even if its caller has stopped waiting. */
   get awaitsAnswer(): boolean {
     return this.#hasAsked || this.#calls.awaitsData;
   }
@@ -215,9 +211,9 @@ export class Session {
     return answer as Promise<unknown> as Promise<AnswerTo<Message["op"]>>; // the protocol says which answer it gets
   }
 
-  /** Like `call`, without a promise: the result goes to the `Call` object. */
+  /** Like `call`, but with the callbacks of `Call` instead of a promise. */
   submit(call: Call): void {
-    // An older coordinator would refuse the whole line, with the requests of others.
+    // An older coordinator would reject the whole line, including unrelated requests.
     if (call.op === "atomic" && !this.#isNode && this.hello.atomic !== true) {
       const text = `the coordinator at ${this.address} is older and knows no transactions: upgrade it; nothing was sent`;
       return call.failed(new KvError("UNSUPPORTED_PROTOCOL", text, { address: this.address }));
@@ -226,8 +222,8 @@ export class Session {
   }
 
   /**
-   * Sends a ping, and cuts the connection if nothing arrives. The ping waits behind large requests,
-   * and these may take as long as their callers allow. Never rejects.
+   * Pings the peer, and closes the connection if nothing arrives. The ping queues behind large
+   * requests, so its timeout extends to their deadlines. Never rejects.
    */
   async giveUpIfSilent(): Promise<void> {
     if (this.#isPinging || !this.open) return;
@@ -235,7 +231,7 @@ export class Session {
     const { chunksReceived, receivedBytes } = this;
     const timeoutMs = Math.max(SILENT_MS_MAX, this.#calls.largeUntilMs - monotonicMs());
     await this.call({ op: "ping" }, undefined, { timeoutMs }).catch(() => {}); // any answer will do
-    // If our own process was stopped, the answer may be there, but not read yet.
+    // If this process was paused, the reply may be waiting in the socket buffer.
     await new Promise((resolve) => setImmediate(resolve));
     this.#isPinging = false;
     const isSilent = this.#chunksReceived === chunksReceived && this.receivedBytes === receivedBytes;
@@ -250,7 +246,7 @@ export class Session {
     answer.then(stop, stop);
   }
 
-  /** Stops reading answers, so that the other side has to wait. */
+  /** Stops reading replies, which applies backpressure to the peer. */
   pauseReading(): void {
     this.#connection.pause();
   }
@@ -260,7 +256,7 @@ export class Session {
     this.#connection.resume();
   }
 
-  /** Resolves when all present calls have ended. */
+  /** Resolves when no call is pending. */
   async drain(): Promise<void> {
     await this.#calls.drain();
   }
@@ -276,13 +272,13 @@ export class Session {
     await this.close();
   }
 
-  /** Cuts the connection without waiting for unsent output. For a peer that does not answer. */
+  /** Destroys the connection without flushing its output. For an unresponsive peer. */
   abandon(reason: string): void {
     this.#connection.destroy(reason);
     this.#ended(reason);
   }
 
-  /** Says hello. Called once, by `openSession`. */
+  /** Called once, by `openSession`. */
   async handshake({ credentials, clientId }: SessionOptions, options: CallOptions): Promise<void> {
     const token = credentials?.token;
     const hello: PlainAnswer | ClientHelloAnswer = await this.call(
@@ -310,10 +306,7 @@ export class Session {
     if (!this.#isNode && hello.compact === true) this.#calls.useCompactLines();
   }
 
-  /**
-   * Sends waiting calls at the end of the turn. A full line leaves at once, so that the coordinator
-   * can begin with it.
-   */
+  /** Flushes at the end of the turn. A full line is sent at once, so the peer can start on it. */
   #scheduleFlush(): void {
     if (!this.#calls.canSend) return;
     if (this.#calls.waiting >= LINE_OPS_MAX) this.flush();
@@ -325,7 +318,7 @@ export class Session {
     });
   }
 
-  /** Sends as many calls as the limits allow. The others follow when answers have made room. */
+  /** Sends as many calls as the limits allow. The rest follow as replies free capacity. */
   flush(): void {
     if (!this.open || this.#connection.bufferedBytes > BUFFERED_BYTES_MAX) return;
     const lineBytesMax = batchBytesMax(this.#hello?.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT);
@@ -352,8 +345,8 @@ export class Session {
   }
 
   /**
-   * Nearly all versions are from the known epoch. A look at the first characters saves parsing
-   * them. In one epoch, the longer version is the later one.
+   * Nearly all versions are from the known epoch, so a prefix check saves parsing them. Within an
+   * epoch, a longer version is a later one.
    */
   #noteVersion(version: unknown): void {
     if (typeof version !== "string") return;
@@ -406,7 +399,7 @@ const connectTo: Connect = async (address, options) => {
     const { socket, ready } = dial({ host, port }, options.tls);
     const settle = (error: KvError | null): void => {
       clearTimeout(timer);
-      forgetSignal?.();
+      unsubscribeAbort?.();
       socket.off(ready, connected).off("error", failed);
       if (error === null) return resolve(new NdjsonConnection(socket, CONNECTION));
       socket.on("error", () => {}); // further errors of a socket that we gave up do not matter
@@ -415,7 +408,7 @@ const connectTo: Connect = async (address, options) => {
     };
     const connected = (): void => settle(null);
     const failed = (error: NodeJS.ErrnoException): void => settle(unreachable(address, reasonOf(error)));
-    const forgetSignal = options.signal && onAbort(options.signal, () => settle(cancelled(address)));
+    const unsubscribeAbort = options.signal && onAbort(options.signal, () => settle(cancelled(address)));
     const limit = (ms: number): NodeJS.Timeout =>
       setTimeout(() => settle(unreachable(address, `no answer within ${ms} ms`)), ms);
     let timer = limit(options.timeoutMs);
@@ -435,8 +428,26 @@ function parsed(address: string): Address {
   }
 }
 
+const UNKNOWN_CA = "its TLS certificate is not signed by a CA that this client trusts";
+
+/** By the code of a failed TLS handshake. */
+const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
+  CERT_HAS_EXPIRED: "its TLS certificate, or that of its CA, has expired",
+  CERT_NOT_YET_VALID: "its TLS certificate, or that of its CA, is not valid yet",
+  ERR_TLS_CERT_ALTNAME_INVALID: "its TLS certificate is for another host",
+  CERT_SIGNATURE_FAILURE: UNKNOWN_CA,
+  DEPTH_ZERO_SELF_SIGNED_CERT: UNKNOWN_CA,
+  SELF_SIGNED_CERT_IN_CHAIN: UNKNOWN_CA,
+  UNABLE_TO_GET_ISSUER_CERT: UNKNOWN_CA,
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNKNOWN_CA,
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNKNOWN_CA,
+};
+
 function reasonOf({ code, message }: NodeJS.ErrnoException): string {
-  return code === "ERR_SSL_WRONG_VERSION_NUMBER" ? "this client uses TLS, and the port does not" : (code ?? message);
+  if (code === undefined) return message;
+  if (code === "ERR_SSL_WRONG_VERSION_NUMBER") return "this client uses TLS, and the port does not";
+  const problem = CERTIFICATE_PROBLEMS[code];
+  return problem === undefined ? code : `${problem} (${code})`;
 }
 
 function unreachable(address: string, why: string): KvError {

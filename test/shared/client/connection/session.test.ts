@@ -1,3 +1,5 @@
+// One connection: handshake, batching, deadlines and failures, against a fake server.
+
 import { type AddressInfo, createServer, type Server } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { LINE_OPS_MAX } from "../../../../shared/client/connection/wire.ts";
@@ -5,6 +7,7 @@ import { openSession, type Session, type SessionOptions } from "../../../../shar
 import { KvError } from "../../../../shared/errors.ts";
 import { serve } from "../../../../shared/net/sockets.ts";
 import { Authority } from "../../../support/certificates.ts";
+import { materialFor, sign } from "../../../support/dated-certificates.ts";
 import { FakeServer, type Script, until } from "../fake-server.ts";
 
 const closing: (() => Promise<void>)[] = [];
@@ -245,6 +248,22 @@ test("the error says if only one side uses TLS", async () => {
     "this client uses TLS, and the port does not",
   );
   for (const server of [secure, plain]) await new Promise((done) => server.close(done));
+});
+
+test("the error names what is wrong with the server's certificate", async () => {
+  const ca = sign("authority");
+  const credentials = { tls: materialFor(sign("leaf", { issuer: ca }), ca) };
+  for (const [wish, reason] of [
+    [{ issuer: ca, expiresInMs: -60_000 }, "has expired (CERT_HAS_EXPIRED)"],
+    [{ issuer: ca, host: "db1.example" }, "its TLS certificate is for another host"],
+    [{}, "is not signed by a CA that this client trusts"],
+  ] as const) {
+    const server = serve(materialFor(sign("leaf", wish), ca), () => {});
+    await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
+    closing.push(() => new Promise((done) => server.close(() => done())));
+    const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    await expect(openSession(address, { credentials, timeoutMs: 30_000 })).rejects.toThrow(reason);
+  }
 });
 
 test("drain waits for open calls, and close ends them", async () => {
