@@ -1,14 +1,14 @@
-// Makes the HTTP port of `./runtime up` serve every request, whichever coordinator leads. Its users
-// know only the port that `up` has printed, and curl takes a redirect for a success.
+// Forwards HTTP requests to the leader, for `./runtime up`. Its users know only the port that `up`
+// printed, and curl treats a redirect as a success.
 //
-// A request runs here first. If this coordinator does not lead, it is forwarded to the leader, and
-// during a failover it waits for one. It is only sent again if the last attempt certainly had no
-// effect, or if it is a read. A write that may have reached a leader ends with an unknown outcome.
-// It cannot take effect after that (C15): both coordinators of `up` have the same wall clock, so the
-// leader refuses a forwarded request that arrives late.
+// A request runs locally first. If this coordinator does not lead, it forwards the request, and
+// during a failover it waits for a leader. It retries only reads, and attempts that certainly had
+// no effect. A write that may have reached a leader ends with an unknown outcome. It cannot take
+// effect after that (C15): both coordinators of `up` share a wall clock, so the leader rejects a
+// forwarded request that arrives late.
 
-import { setTimeout as sleep } from "node:timers/promises";
 import type { FastifyReply } from "fastify";
+import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
@@ -24,12 +24,12 @@ import {
 import type { PlainReply, PlainRequest, PlainRoute } from "./plain.ts";
 import type { Route } from "./routes.ts";
 
-/** How long a request waits for a leader, unless it has a `timeoutMs`. A failover takes 1 to 3 s. */
+/** The wait for a leader, unless the request has a `timeoutMs`. A failover takes 1 to 3 s. */
 const WAIT_MS_DEFAULT = 5_000;
 const RETRY_MS = 50;
 /** How often a forwarded request checks that its leader is still the leader. */
 const CHECK_MS = 1_000;
-/** Less than two checks, after which a forwarded request can be given up. */
+/** Shorter than two checks, after which a forwarded request can be abandoned. */
 const TRANSIT_MS_MAX = 1_500;
 /** How long the leader's own answer may take beyond `timeoutMs`. */
 const ANSWER_MS = 500;
@@ -46,7 +46,7 @@ export class Forwarder {
     this.#credentials = credentials;
   }
 
-  /** The same route, but it also works while another coordinator leads. */
+  /** Wraps a route so that it also works while another coordinator leads. */
   route<Kind extends Route | PlainRoute>(route: Kind): Kind {
     const { handle } = route as PlainRoute;
     const forwarding: PlainRoute["handle"] = async (request, reply) => {
@@ -55,7 +55,7 @@ export class Forwarder {
       try {
         return await handle(request, reply);
       } catch (error) {
-        // The coordinator that has forwarded a request retries it, so nothing can go in circles.
+        // A request is forwarded only once, which prevents loops. Its sender retries it.
         if (!needsLeader(error) || isFromCoordinator(request)) throw error;
         return await this.#hold(request, () => this.#retry(handle, request, reply, error));
       }
@@ -79,21 +79,25 @@ export class Forwarder {
   async #retry(handle: PlainRoute["handle"], request: PlainRequest, reply: PlainReply, first: KvError) {
     const { timeoutMs = WAIT_MS_DEFAULT } = request.query as { readonly timeoutMs?: number };
     const deadline = performance.now() + timeoutMs;
-    let refusal = first;
     // A client that has given up may have written the key again since, so its request is dropped.
-    while (request.socket.writable) {
-      const answer = await this.#forward(refusal, request);
-      if (answer) return sendAnswer(answer, reply as FastifyReply); // only routes of fastify have events
-      await sleep(RETRY_MS);
-      if (performance.now() >= deadline || !request.socket.writable) break;
+    const canRetry = (): boolean => request.socket.writable && performance.now() < deadline;
+    let refusal = first;
+    const attempt = async (number: number): Promise<unknown> => {
+      if (number > 1 && !canRetry()) throw refusal;
       try {
-        return await handle(request, reply);
+        if (number > 1) return await handle(request, reply); // the caller has made the first local attempt
       } catch (error) {
         if (!needsLeader(error)) throw error;
         refusal = error;
       }
-    }
-    throw refusal;
+      const answer = request.socket.writable && (await this.#forward(refusal, request));
+      if (!answer) throw refusal;
+      return sendAnswer(answer, reply as FastifyReply); // only routes of fastify have events
+    };
+    return await retryTransient(attempt, {
+      pauseMs: RETRY_MS,
+      shouldRetry: (error) => needsLeader(error) && canRetry(),
+    });
   }
 
   /**
@@ -128,7 +132,7 @@ export class Forwarder {
 
   /**
    * Aborts when `leader` has been replaced, because a stalled process neither answers nor closes
-   * its connections. It has the time between two checks for its last answers.
+   * its connections. It gets one check interval to deliver its last replies.
    */
   #watchLeader(leader: unknown): { readonly signal: AbortSignal; readonly stop: () => void } {
     const deposed = new AbortController();
@@ -144,7 +148,7 @@ export class Forwarder {
   }
 }
 
-/** A backend that rejects a batch of which no operation found a leader, so that it is retried. */
+/** Makes a batch throw if none of its operations found a leader, so that it is retried. */
 export function withRetriedBatches(backend: Backend): Backend {
   return {
     ...backend,
