@@ -1,5 +1,7 @@
-// JSON schemas of answers, by their names in the OpenAPI document. A later version may add fields.
-// The tests check every answer against them.
+// HTTP responses: their JSON schemas, the error format, and content negotiation.
+//
+// The schemas have their names from the OpenAPI document. A later version may add fields. The tests
+// validate every response against them.
 
 import { CERTIFICATE_PARTS } from "../../shared/model/certificates.ts";
 import { type ErrorCode, ERRORS, KvError } from "../../shared/errors.ts";
@@ -14,7 +16,6 @@ const MS: Schema = { type: "number", minimum: 0 };
 const FLAG: Schema = { type: "boolean" };
 const nullable = (schema: Schema): Schema => ({ anyOf: [schema, { type: "null" }] });
 const list = (items: Schema): Schema => ({ type: "array", items });
-/** Several fields with the same schema. */
 const each = (schema: Schema, ...names: readonly string[]): Properties =>
   Object.fromEntries(names.map((name) => [name, schema]));
 const alsoOld = (properties: Properties): Properties =>
@@ -56,7 +57,7 @@ const NODE_STATUS = open(
     unchecked: COUNT,
     behindMs: nullable(MS),
     problem: { ...TEXT, description: "what is wrong with the node, and what to do about it" },
-    zone: { ...TEXT, description: "data centre, rack or room of the node" },
+    zone: { ...TEXT, description: "the node's failure domain, such as a data centre or rack" },
   },
   ["counting", "problem", "zone"],
 );
@@ -104,7 +105,7 @@ const STATUS = open(
     nodes: list(ref("NodeStatus")),
     operations: list(ref("Operation")),
     clocks: { ...TEXT, description: "which clocks differ from the time by which keys expire" },
-    balance: { ...TEXT, description: "which first part has so much data that the nodes cannot share it evenly" },
+    balance: { ...TEXT, description: "which partition has so much data that the nodes cannot share it evenly" },
     zones: {
       ...list(open({ zone: TEXT, slotsStopped: COUNT })),
       description: "how many slots could not be written without each zone",
@@ -112,7 +113,7 @@ const STATUS = open(
     zoneProblem: { ...TEXT, description: "what is wrong with the zones, and what to do about it" },
     followers: {
       ...list(open({ name: TEXT, behindMs: MS })),
-      description: "copies that `./runtime follow` keeps, and the time since each was told everything",
+      description: "followers started with `./runtime follow`, and their replication lag",
     },
     certificates: { ...list(CERTIFICATE), description: "TLS certificates; the first to expire comes first" },
     certificateProblem: { ...TEXT, description: "which certificates expire within 14 days, or cannot be reloaded" },
@@ -155,7 +156,10 @@ const RING = open({
   epoch: COUNT,
   rf: COUNT,
   members: list(open({ id: TEXT, address: TEXT, incarnation: TEXT, weight: COUNT })),
-  slots: { ...list(list(COUNT)), description: "4096 lists of places in members; the first is the preferred replica" },
+  slots: {
+    ...list(list(COUNT)),
+    description: "4096 lists of indexes into members; the first is the preferred replica",
+  },
 });
 
 const PLAN_NODE = open({
@@ -196,10 +200,10 @@ const SLOW_OPERATION = open(
 
 const LIFETIME = {
   expiresAt: { ...COUNT, description: "when the key expires, in ms since 1970; absent: never" },
-  ttlMs: { ...MS, description: "how long it has to live" },
+  ttlMs: { ...MS, description: "the remaining TTL" },
 };
 const STALE = { ...FLAG, description: "read at level one" };
-/** What updates answer besides the version. */
+/** The fields of an update's response besides the version. */
 const CHANGED = {
   previous: { ...nullable(VALUE), description: "the previous value, if the request asked for it" },
   found: { ...FLAG, description: "whether there was a value" },
@@ -226,8 +230,11 @@ const PROBLEM = open(
     detail: { ...TEXT, description: "what went wrong, and what to do" },
     ...ERROR_FIELDS,
     requestId: TEXT,
-    version: { ...VERSION, description: "with CONDITION_FAILED: the current version; absent when the key is" },
-    key: { ...KEY, description: "for /atomic: the key that stopped it" },
+    version: {
+      ...VERSION,
+      description: "with CONDITION_FAILED: the current version; absent if the key does not exist",
+    },
+    key: { ...KEY, description: "for /atomic: the key that made it fail" },
     leader: { ...TEXT, description: "with NOT_LEADER: its address, where known" },
     allow: { ...TEXT, description: "with METHOD_NOT_ALLOWED: the methods of the path" },
     checks: list(ref("Check")),
@@ -246,7 +253,7 @@ export const ANSWERS = {
     {
       keys: list(KEY),
       entries: { ...list(ref("Entry")), description: "the same keys with their values, if you asked for them" },
-      sorted: { ...FLAG, description: "the keys are in order; only with a first part in the prefix" },
+      sorted: { ...FLAG, description: "the keys are in order; only with a partition key in the prefix" },
       cursor: { ...TEXT, description: "for the next page; absent after the last" },
     },
     ["entries", "sorted", "cursor"],
@@ -278,10 +285,10 @@ export type AnswerName = keyof typeof ANSWERS;
 
 export const PROBLEM_TYPE = "application/problem+json; charset=utf-8";
 
-/** Seconds until a client should try again if the coordinator was overloaded or had no leader. */
+/** The Retry-After of 429 and 503 responses. */
 const RETRY_AFTER_S = 1;
-/** Details that clients do not need. */
-const INTERNAL_DETAILS = new Set(["address", "fence"]);
+/** Details that are not sent as fields. */
+const INTERNAL_DETAILS = new Set(["address", "fence", "problemTitle"]);
 /** Errors of fastify that deserve a better message. */
 const BY_FASTIFY_CODE: Readonly<Record<string, readonly [ErrorCode, (valueBytesMax: number) => string]>> = {
   FST_ERR_CTP_BODY_TOO_LARGE: ["TOO_LARGE", (valueBytesMax) => `the body is too long: ${tooLong(valueBytesMax)}`],
@@ -296,7 +303,6 @@ function tooLong(valueBytesMax: number): string {
   return `a value has at most ${valueBytesMax} bytes (--max-value), a batch ${lineBytesMax(valueBytesMax)} in all`;
 }
 
-/** An error as an HTTP answer. */
 export interface ProblemAnswer {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
@@ -318,10 +324,10 @@ export function problemOf(
     retryable,
     outcome: about.safe ? "failed" : outcome,
     type: `/docs#${error.code}`,
-    title: meaning,
+    title: error.details["problemTitle"] ?? meaning,
     ...(about.requestId !== undefined && { requestId: about.requestId }),
   };
-  // They come first, for people who read this in a terminal, and no detail can replace one.
+  // The standard fields come first, for readers in a terminal, and no detail can overwrite them.
   const body = { ...own, ...Object.fromEntries(details), ...own };
   return { status: http, headers: headersOf(error, http), body };
 }
@@ -332,12 +338,12 @@ function headersOf(error: KvError, status: number): Record<string, string> {
     ...((status === 429 || status === 503) && { "retry-after": String(RETRY_AFTER_S) }),
     ...(status === 401 && { "www-authenticate": CHALLENGE }),
     ...(typeof allow === "string" && { allow }),
-    // With a key, it is not the version of the resource that was asked for.
+    // With a key, the version is not that of the requested resource.
     ...(typeof version === "string" && key === undefined && { etag: `"${version}"` }),
   };
 }
 
-/** Turns anything that was thrown into a KvError. INTERNAL is for errors that nobody expected. */
+/** Turns anything that was thrown into a KvError. Unexpected errors become INTERNAL. */
 export function kvErrorOf(thrown: unknown, valueBytesMax: number): KvError {
   if (thrown instanceof KvError) return thrown;
   const { code, statusCode, message } = thrown as { code?: unknown; statusCode?: unknown; message?: unknown };

@@ -1,4 +1,4 @@
-// Two health probes:
+// The liveness and readiness probes:
 //
 //   /livez    This process answers. It does not check the cluster: a restart would not help it.
 //   /readyz   Clients can use this coordinator. Also true for a standby, which redirects them.
@@ -18,7 +18,6 @@ export interface Check {
   readonly detail: string;
 }
 
-/** The error of each failed check. */
 const CODES: Readonly<Record<Check["name"], ErrorCode>> = {
   certificate: "NODE_UNREACHABLE", // what clients get
   role: "NO_CLUSTER",
@@ -27,28 +26,34 @@ const CODES: Readonly<Record<Check["name"], ErrorCode>> = {
   slots: "NO_QUORUM",
 };
 
+export function notReady({ name, detail }: Check, all: readonly Check[]): KvError {
+  // The usual title of NODE_UNREACHABLE describes a different failure.
+  const title = name === "certificate" && { problemTitle: "the TLS certificate has expired, or is not valid yet" };
+  return new KvError(CODES[name], `${name}: ${detail}`, { checks: all, ...title });
+}
+
 export function healthRoutes(backend: Backend, tlsFiles: TlsFiles | undefined): Route[] {
   return [
     {
       method: "GET",
       path: "/livez",
       name: "livez",
-      summary: "Whether this process answers",
-      answers: { 200: { description: "it does", json: "Health" } },
+      summary: "Liveness: whether this process responds",
+      answers: { 200: { description: "alive", json: "Health" } },
       handle: async () => ({ status: "ok" }),
     },
     {
       method: "GET",
       path: "/readyz",
       name: "readyz",
-      summary: "Whether clients can be sent here",
+      summary: "Readiness: whether clients can use this coordinator",
       query: { verbose: { type: "string", description: "show the checks; needs no value" } },
-      answers: { 200: { description: "they can", json: "Health" } },
+      answers: { 200: { description: "ready", json: "Health" } },
       refusals: [503],
       handle: async (request) => {
         const found = [...(tlsFiles ? [tlsFiles.check(Date.now())] : []), ...(await checks(backend))];
         const failed = found.find(({ ok }) => !ok);
-        if (failed) throw new KvError(CODES[failed.name], `${failed.name}: ${failed.detail}`, { checks: found });
+        if (failed) throw notReady(failed, found);
         const { verbose } = request.query as { readonly verbose?: string };
         return { status: "ok", ...(verbose !== undefined && { checks: found }) };
       },
@@ -56,7 +61,7 @@ export function healthRoutes(backend: Backend, tlsFiles: TlsFiles | undefined): 
   ];
 }
 
-/** Each check needs the ones before it. Those that cannot be made are left out. */
+/** Each check depends on the ones before it, and is omitted if it cannot run. */
 async function checks(backend: Backend): Promise<Check[]> {
   const hello = await backend.call<"hello">({ op: "hello", versions: PROTOCOL_VERSIONS });
   const first = [roleCheck(hello), leaderCheck(hello)];
@@ -78,7 +83,7 @@ function leaderCheck({ leader, epoch }: ClientHelloAnswer): Check {
   return { name: "leader", ok: true, detail: `${leader}, epoch ${epoch}` };
 }
 
-/** An etcd with a problem delays changes of the cluster, but not its clients. */
+/** An etcd outage delays topology changes, but does not affect clients. */
 function votersCheck({ voters, stateAt }: StatusAnswer): Check {
   if (stateAt) return { name: "voters", ok: true, detail: `${stateAt.place}: ${stateAt.problem ?? "it answers"}` };
   const answering = voters.filter(({ answers }) => answers).length;

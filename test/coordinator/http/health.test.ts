@@ -1,6 +1,8 @@
-// The probes. /livez only tells that the process answers. /readyz tells whether it can serve
+// The probes. /livez only reports that the process answers. /readyz reports whether it can serve
 // clients.
 import { afterEach, expect, test } from "vitest";
+import { problemOf } from "../../../coordinator/http/answers.ts";
+import { notReady } from "../../../coordinator/http/health.ts";
 import { closeAll, RestCluster, type HttpAnswer } from "./rest.ts";
 
 afterEach(closeAll);
@@ -14,6 +16,13 @@ test("a coordinator without a cluster is alive and not ready", async () => {
   const ready = await api.get("/readyz");
   expect(ready.json).toMatchObject({ status: 503, code: "NO_CLUSTER" });
   expect(named(ready)).toEqual({ role: false, leader: false });
+});
+
+test("an expired certificate has the code NODE_UNREACHABLE, with a title of its own", () => {
+  const check = { name: "certificate", ok: false, detail: "it has expired" } as const;
+  const { body } = problemOf(notReady(check, [check]), { safe: true });
+  expect(body).toMatchObject({ status: 503, code: "NODE_UNREACHABLE", title: expect.stringContaining("certificate") });
+  expect(body).not.toHaveProperty("problemTitle");
 });
 
 test("a leader is ready while the voters and every slot have a quorum, and otherwise shows which check failed", async () => {
