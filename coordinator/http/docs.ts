@@ -1,4 +1,4 @@
-// The API's description: for programs at /openapi.json, for people at /docs.
+// Serves the API reference: as OpenAPI at /openapi.json, and as a page at /docs.
 //
 // The page is plain HTML in the console's style, made from the same routes, schemas and error table
 // as the OpenAPI document. It works without scripts.
@@ -11,7 +11,7 @@ import { openApi } from "./openapi.ts";
 import type { Route } from "./routes.ts";
 import type { Properties, Schema } from "./schemas.ts";
 
-/** Stands in the page for the address under which the reader has opened it. */
+/** A placeholder, replaced with the origin of each request. */
 const ORIGIN = "http://localhost:8001";
 
 /** Lists of up to this many fields are open. */
@@ -34,7 +34,7 @@ export function docsRoutes(routes: readonly Route[], version: string): Route[] {
     method: "GET",
     path: "/openapi.json",
     name: "openapi",
-    summary: "This description, for programs (OpenAPI 3.1)",
+    summary: "This API reference as OpenAPI 3.1",
     answers: { 200: { description: "the document", types: ["application/json"] } },
     handle: async (_request, reply) => reply.type("application/json; charset=utf-8").send(text),
   };
@@ -42,7 +42,7 @@ export function docsRoutes(routes: readonly Route[], version: string): Route[] {
     method: "GET",
     path: "/docs",
     name: "docs",
-    summary: "This description, for people",
+    summary: "This API reference as a web page",
     answers: { 200: { description: "the page", types: ["text/html"] } },
     handle: async ({ protocol, host }, reply) =>
       reply
@@ -69,7 +69,7 @@ function pageOf(routes: readonly Route[], version: string): string {
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark"><title>Holdfast API</title>
 <link rel="icon" href="console/icon.svg" type="image/svg+xml">
-<link rel="stylesheet" href="console/colors.css"><link rel="stylesheet" href="console/frame.css"><link rel="stylesheet" href="console/docs.css">
+<link rel="stylesheet" href="console/styles/colors.css"><link rel="stylesheet" href="console/styles/frame.css"><link rel="stylesheet" href="console/styles/docs.css">
 <script type="module" src="console/theme.js"></script><script type="module" src="console/docs.js"></script></head>
 <body><a class="skip" href="#main">Skip to the calls</a>
 <header class="top"><div class="brand"><img src="console/icon.svg" alt="" width="28" height="28"><h1>Holdfast API</h1>
@@ -83,7 +83,7 @@ If the cluster has a token, add <code>-H 'Authorization: Bearer TOKEN'</code>.</
 ${sections.join("\n")}
 <h2 id="errors">Errors</h2>
 <section class="card"><p>Match errors by <code>code</code>. With the outcome <b>failed</b>, the request had no effect. With <b>unknown</b>, it may have
-happened: read the key to find out.</p>
+been applied: read the key to find out.</p>
 ${block("An error", json(notFound()))}
 <div class="scroll" role="region" aria-label="Table of errors" tabindex="0"><table><thead><tr><th>Code</th><th>Status</th><th>Outcome</th><th>Retry</th><th>Meaning</th></tr></thead><tbody>
 ${Object.entries(ERRORS).map(errorRow).join("\n")}
@@ -107,7 +107,7 @@ ${body?.bytes === true ? "<p>With any other <code>Content-Type</code>, the body 
 <p class="muted small">${escaped(answered.join("; "))}.${refusals.length > 0 ? ` Errors: ${refusals.join(", ")}.` : ""}</p></div></section>`;
 }
 
-/** Query, header and body fields. A long list is closed at first. */
+/** Query, header and body fields. A long list starts collapsed. */
 function fieldsTable({ query = {}, headers = {}, body }: Route): string {
   const fields = new Map<string, { readonly places: string[]; readonly words: string }>();
   const add = (name: string, place: string, words: string): void => {
@@ -127,12 +127,12 @@ function fieldsTable({ query = {}, headers = {}, body }: Route): string {
   return `<details${rows.length <= FIELDS_SHOWN ? " open" : ""}><summary>${title}</summary><dl>${rows.join("")}</dl></details>`;
 }
 
-/** A box that can be scrolled with the keyboard, too. */
+/** Focusable, so that it can be scrolled with the keyboard. */
 function block(title: string, text: string): string {
   return `<figure><figcaption>${title}</figcaption><pre tabindex="0" aria-label="${title}">${escaped(text)}</pre></figure>`;
 }
 
-/** Fields of all forms that a body can have. */
+/** The fields of all variants of a body. */
 function bodyFieldsOf({ properties, oneOf = [] }: Schema): Properties {
   const forms = [{ properties }, ...(oneOf as readonly Schema[])];
   return Object.assign({}, ...forms.map((form) => form.properties)) as Properties;

@@ -259,7 +259,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     },
   );
 
-  test("C7: a value that somebody else has changed is not overwritten", async () => {
+  test("C7: a value that another client has changed is not overwritten", async () => {
     await rest("/keys/shared", { value: "mine" }, "PUT");
     const { page } = await opened(standby.http);
     await page.getByLabel("Prefix").fill("shared");
@@ -348,7 +348,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await row(page, "B").locator(".badge.up").waitFor();
   });
 
-  test("when the leader dies, the pages of both coordinators go on with the new leader", async () => {
+  test("when the leader dies, the pages of both coordinators continue with the new leader", async () => {
     const stays = await opened(standby.http);
     const goesOn = await openPage(browser, leader.http);
     goesOn.page.setDefaultTimeout(WAIT_MS);
@@ -364,7 +364,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       await expect.poll(() => page.url()).toBe(`${standby.http}/`);
     }
     await stays.page.getByText(`Coordinator ${address} leads epoch`).first().waitFor();
-    // The browser reports every 503, which is the answer while nobody leads.
+    // The browser reports every 503, which is the answer while there is no leader.
     expect(stays.problems.filter((problem) => !problem.includes("503"))).toEqual([]);
   });
 });

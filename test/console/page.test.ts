@@ -1,5 +1,5 @@
 // The console page with a coordinator that the tests make up: for states that a real cluster is
-// rarely in, and for clocks that go on at once.
+// rarely in, and for clocks that jump ahead.
 import { once } from "node:events";
 import http from "node:http";
 import net, { type AddressInfo, type Server } from "node:net";
@@ -195,8 +195,8 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   test("a search finds all keys, also if it begins before the page knows how many there are", async () => {
     for (let index = 0; index < 1_001; index++) values.set(`page:${index}`, "x");
     listPages();
-    let tell = (): void => {};
-    isKnown = new Promise((resolve) => (tell = resolve));
+    let notify = (): void => {};
+    isKnown = new Promise((resolve) => (notify = resolve));
     watched = await openPage(browser, (await serveFake(open)).server.url);
     const { page } = watched;
     page.setDefaultTimeout(WAIT_MS);
@@ -204,11 +204,11 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.getByLabel("Prefix").fill("page:");
     await page.getByRole("button", { name: "Search" }).click();
     await page.getByText("1,000 of the keys with the prefix page:").waitFor();
-    tell();
+    notify();
     await page.getByText("1,001 keys with the prefix page:").waitFor();
   });
 
-  test("keys with the same first part can be listed from the end", async () => {
+  test("keys with the same partition key can be listed from the end", async () => {
     answers["scan"] = ({ prefix, reverse }) => {
       const keys = ["orders:ann~1", "orders:ann~2", "orders:ann~3"];
       return { keys: reverse === true ? keys.reverse() : keys, ...(prefix === "orders:ann~" && { sorted: true }) };
@@ -325,7 +325,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     expect(await page.locator("pre.json .number-value").count()).toBe(40_000);
   });
 
-  test("saving a text keeps the line ends of the lines that nobody has changed", async () => {
+  test("saving a text keeps the line ends of unchanged lines", async () => {
     values.set("notes", "one\r\ntwo\nthree\r\n");
     const saved: unknown[] = [];
     answers["put"] = ({ value }) => {
@@ -361,7 +361,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     }
   });
 
-  test("a late answer does not replace the form in which somebody types", async () => {
+  test("a late answer does not replace the form that the user is editing", async () => {
     values.set("apple", "one");
     const page = await opened();
     let release = (): void => {};

@@ -83,7 +83,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   test.each(["the leader", "a standby"])("with the admin token everything works on %s", async (where) => {
     const { page, problems } = await signIn(where === "the leader" ? leader : standby, ADMIN);
     await page.locator('tr[data-node="A"]').getByText("up").waitFor();
-    // The page hears of this change after it has already shown it. That must not hide its own
+    // The page is notified of this change after it has already shown it. That must not hide its own
     // message.
     await asAdmin("/keys/apple", "PUT", { value: `before ${where}` });
     await openKey(page, "apple");

@@ -89,6 +89,8 @@ async function staticChecks() {
   if (!(await runTool("oxlint", "oxlint", ["--type-aware"]))) failed.push("lint");
   if (!(await runTool("oxfmt", "oxfmt", ["--check"]))) failed.push("format");
   if (!(await runTool("typescript", "tsc", ["--noEmit", "-p", "tsconfig.json"]))) failed.push("types");
+  if (!(await runTool("typescript", "tsc", ["-p", "coordinator/http/console/jsconfig.json"])))
+    failed.push("console types");
   return failed;
 }
 

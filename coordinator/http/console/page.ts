@@ -1,6 +1,6 @@
-// The files of the console at `/`: one page, its style, its scripts, and the chart library. The
-// page may only load files from this server, and has no inline scripts or styles. Two calls are
-// only for the page: its events, and the button that starts a node.
+// Serves the web console at `/`: its page, styles, scripts and chart library. Its content security
+// policy allows only files from this server, and nothing inline. Two endpoints exist only for the
+// page: its event stream, and the button that starts a node.
 
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
@@ -47,7 +47,7 @@ export function consoleRoutes(backend: Backend, streams: Streams, { startNode }:
   const charts = path.dirname(createRequire(import.meta.url).resolve("uplot/dist/uPlot.esm.js"));
   return [
     fileRoute("/", path.join(own, "index.html")),
-    ...readdirSync(own).map((name) => fileRoute(`/console/${name}`, path.join(own, name))),
+    ...filesIn(own).map((name) => fileRoute(`/console/${name}`, path.join(own, name))),
     ...CHARTS.map((name) => fileRoute(`/console/${name}`, path.join(charts, name))),
     {
       method: "GET",
@@ -71,6 +71,13 @@ export function consoleRoutes(backend: Backend, streams: Streams, { startNode }:
       },
     },
   ];
+}
+
+/** Relative paths, with `/` as in URLs. */
+function filesIn(folder: string): string[] {
+  return readdirSync(folder, { withFileTypes: true }).flatMap((entry) =>
+    entry.isDirectory() ? filesIn(path.join(folder, entry.name)).map((name) => `${entry.name}/${name}`) : entry.name,
+  );
 }
 
 /** Each file is read once, and kept in memory. */

@@ -46,16 +46,17 @@ test("all files of the console are served with a type and an ETag, and no other 
   const api = await serveFake(always({ status: "ok" }));
   const get = (target: string, headers: Record<string, string> = {}): Promise<Response> =>
     fetch(`http://${api.server.address}${target}`, { headers });
-  const sources = ["index.html", ...fs.readdirSync(STATIC).filter((name) => name.endsWith(".js"))];
+  const files = fs.readdirSync(STATIC, { recursive: true, encoding: "utf8" }).filter((name) => path.extname(name));
+  const sources = ["index.html", ...files.filter((name) => name.endsWith(".js"))];
   const named = sources.flatMap((name) =>
     [
       ...fs
         .readFileSync(path.join(STATIC, name), "utf8")
-        .matchAll(/(?:"console\/|from "\.\/)([\w.]+\.(?:js|css|svg))"/g),
-    ].map(([, file]) => file ?? ""),
+        .matchAll(/(?:"console\/|from "(?=\.))([\w./-]+\.(?:js|css|svg))"/g),
+    ].map(([, file]) => path.join(path.dirname(name), file ?? "")),
   );
   expect(named.length).toBeGreaterThan(20);
-  for (const name of new Set([...named, ...fs.readdirSync(STATIC).filter((file) => file !== "index.html")])) {
+  for (const name of new Set([...named, ...files.filter((file) => file !== "index.html")])) {
     const answer = await get(`/console/${name}`);
     const type = { js: "text/javascript", css: "text/css", svg: "image/svg+xml" }[name.split(".").pop() ?? ""];
     expect([answer.status, answer.headers.get("content-type")?.split(";")[0]], name).toEqual([200, type]);
@@ -71,7 +72,7 @@ test("the page has no inline scripts, styles or handlers, and no links to other 
   expect(html).not.toMatch(/<script(?![^>]*\bsrc=)|<style|\sstyle=|\son\w+=|https?:/);
 });
 
-test("a coordinator without a leader tells the page why, and ends its streams when it closes", async () => {
+test("a coordinator without a leader sends the page the reason, and ends its streams when it closes", async () => {
   const refusal = { ...NOT_LEADER, code: "NO_CLUSTER", message: "no node was added yet" };
   const api = await serveFake(always(refusal));
   expect(await frame(api, "standing")).toEqual({ role: "new", message: "no node was added yet" });

@@ -99,7 +99,7 @@ test("the page loads only files of this server, and none of its links is broken"
   expect(text).not.toMatch(/<iframe|url\(|@import|\son\w+=|\sstyle=|<script>/i);
   expect(headers.get("content-security-policy")).toMatch(/^default-src 'none'; script-src 'self'; style-src 'self';/);
   const targets = new Set([...text.matchAll(/(?:href|src)="([^"]*)"/g)].map(([, target]) => target ?? ""));
-  expect(targets).toContain("console/docs.css");
+  expect(targets).toContain("console/styles/docs.css");
   for (const target of targets) {
     if (target.startsWith("#")) expect(text).toContain(`id="${target.slice(1)}"`);
     else expect((await fetch(new URL(target, `${api.server.url}/docs`))).status, target).toBe(200);

@@ -1,8 +1,9 @@
-// Calls of the REST API. They go to this page's own coordinator, which passes them on to the
-// leader. A refusal is thrown as an Error with a `code`. Addresses are relative, because a proxy
-// may serve the console below a path.
+// The page's REST client. Requests go to its own coordinator, which relays them to the leader. An
+// error response is thrown as an Error with a `code`. URLs are relative, because a proxy may serve
+// the console below a path.
 
 class Refusal extends Error {
+  /** @param {{ detail: string, code?: string, outcome?: string, version?: string }} problem */
   constructor({ detail, code, outcome, version }) {
     super(detail);
     this.code = code;
@@ -31,8 +32,8 @@ export async function call(method, path, body) {
 }
 
 /**
- * Runs an operation on a key, and returns its result. It travels in a batch, because browsers take
- * the keys `.` and `..` for relative paths, however they are escaped.
+ * Runs an operation on a key, and returns its result. It is sent as a batch, because browsers treat
+ * the keys `.` and `..` as relative paths, however they are escaped.
  */
 export async function run(operation) {
   const { results } = await call("POST", "/batch", { operations: [operation] });
@@ -41,7 +42,6 @@ export async function run(operation) {
   throw new Refusal({ ...result, detail: result.message, ...(operation.op === "get" && { outcome: "failed" }) });
 }
 
-/** An error in words for people. */
 export function wordsOf(error) {
   return error.outcome === "unknown" ? `${error.message} (outcome unknown)` : error.message;
 }

@@ -28,7 +28,6 @@ export function rate(value) {
   return value > 0 && value < 9.95 ? value.toFixed(1) : count(value);
 }
 
-/** A latency. */
 export function latency(ms) {
   if (ms === null || ms === undefined) return "–";
   if (ms === 0) return "0 ms";
@@ -36,7 +35,6 @@ export function latency(ms) {
   return `${ms >= 10 ? ms.toFixed(0) : ms.toFixed(ms >= 1 ? 1 : 2)} ms`;
 }
 
-/** A duration. */
 export function duration(ms) {
   if (ms === null || ms === undefined) return "–";
   if (ms < 100) return `${Math.round(ms)} ms`;
@@ -52,10 +50,10 @@ export function share(part) {
   return `${(part * 100).toFixed(part > 0 && part < 0.0995 ? 1 : 0)} %`;
 }
 
-/** Characters that nobody sees, or that change the order of others. */
+/** Invisible characters, and those that change the text direction. */
 const HIDDEN = /[\p{Cc}\p{Zl}\p{Zp}\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060-\u2069\ufeff]/gu;
 
-/** A key for people. With hidden characters, or spaces at an end, it is quoted and they are escaped. */
+/** A key for display: quoted and escaped if it has invisible characters or outer spaces. */
 export function keyText(key) {
   const shown = key.replace(HIDDEN, (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`);
   return shown === key && key.trim() === key ? key : `"${shown}"`;
@@ -103,8 +101,14 @@ export function table(label, [first, ...titles], rows, kind = "") {
   );
 }
 
+/** Restores the focus after a list was rendered again. @param {HTMLElement} list */
+export function focusOn(list, attribute, value) {
+  const element = list.querySelector(`[${attribute}="${CSS.escape(value)}"]`);
+  if (element instanceof HTMLElement) element.focus();
+}
+
 export function byId(id) {
-  return document.getElementById(id);
+  return /** @type {HTMLElement} */ (document.getElementById(id));
 }
 
 /** A command to type in a terminal. One click selects all of it. */

@@ -1,5 +1,5 @@
-// Tells how keys change. Goes on from the last event if the connection or the leader is lost.
-const AGAIN_MS = 1_000;
+// Subscribes to key changes, and resumes from the last event after a disconnect or a failover.
+const RETRY_MS = 1_000;
 
 /**
  * Never rejects.
@@ -18,21 +18,21 @@ export async function watchKeys(changed, signal) {
     } catch (error) {
       if (error.status === 400) since = "now"; // the cursor is of a cluster that was replaced
     }
-    await new Promise((resolve) => setTimeout(resolve, AGAIN_MS));
+    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
   }
 }
 
 async function* events(since, signal) {
   const headers = { accept: "text/event-stream", "x-holdfast-relay": "page" };
   const response = await fetch(new URL(`../watch?since=${since}`, import.meta.url), { headers, signal });
-  if (!response.ok) throw Object.assign(new Error("refused"), { status: response.status });
+  if (!response.ok || !response.body) throw Object.assign(new Error("refused"), { status: response.status });
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let text = "";
   for (;;) {
     const { done, value } = await reader.read();
     if (done) return;
     const parts = (text + value).split("\n\n");
-    text = parts.pop();
+    text = parts.pop() ?? "";
     for (const part of parts) yield eventOf(part);
   }
 }

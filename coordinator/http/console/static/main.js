@@ -1,18 +1,18 @@
-// The console page: receives the events of the stream (see Frame in ../feed.ts), and passes each to
-// the parts that show it.
+// The console page: receives the events of the stream (see Frame in ../feed.ts), and dispatches
+// each to the parts that show it.
 
-import { markLeader, showHistory, showSample, startCharts } from "./charts.js";
-import { note, showEvents } from "./events.js";
+import { markLeader, showHistory, showSample, startCharts } from "./cluster/charts.js";
+import { note, showEvents } from "./cluster/events.js";
 import { byId, bytes, clock, command, count, duration, el, plural, rate, setText } from "./format.js";
-import { knowFollowed, knowTotal, showChange } from "./key-list.js";
-import { startKeys } from "./keys.js";
-import { addNode, knowCluster, knowRole, startManage } from "./manage.js";
-import { markRow, showCoordinators, showFollowers, showNodes } from "./nodes.js";
-import { isOpen, showOperations, timeLeft } from "./operations.js";
+import { knowFollowed, knowTotal, showChange } from "./keys/key-list.js";
+import { startKeys } from "./keys/keys.js";
+import { addNode, knowCluster, knowRole, startManage } from "./cluster/manage.js";
+import { markRow, showCoordinators, showFollowers, showNodes } from "./cluster/nodes.js";
+import { isOpen, showOperations, timeLeft } from "./cluster/operations.js";
 import { startParts } from "./parts.js";
 import { knowQueues, startQueues } from "./queues.js";
-import { choose, showMiddle, showMoved, showRing, showStates, startRing } from "./ring.js";
-import { showSlow } from "./slow.js";
+import { choose, showMiddle, showMoved, showRing, showStates, startRing } from "./cluster/ring.js";
+import { showSlow } from "./cluster/slow.js";
 import { follow } from "./stream.js";
 
 const banner = byId("banner");
@@ -109,7 +109,7 @@ function showProblems(state) {
     zoneProblem !== undefined && `Zones: ${zoneProblem}.`,
     balance !== undefined && `Balance: ${balance}.`,
     certificateProblem !== undefined && `TLS: ${certificateProblem}.`,
-  ].filter((text) => text !== false);
+  ].filter((text) => typeof text === "string");
   const commands = [...new Set(down.map(({ startCommand }) => startCommand))].map((text) => command(text));
   showBanner(problems, down.length > 0 ? "bad" : "warn", ...commands);
 }
@@ -151,7 +151,7 @@ function showLink(state, where) {
   if (effective === link) return;
   const before = link;
   link = effective;
-  const words = { live: "Live", lost: "Reconnecting…", leaving: `Going on at ${where}…`, leaderless: "No leader" };
+  const words = { live: "Live", lost: "Reconnecting…", leaving: `Switching to ${where}…`, leaderless: "No leader" };
   setText("link-text", words[effective] ?? "Connecting…");
   byId("link").className = `pill ${effective}`;
   if (effective === "lost") {

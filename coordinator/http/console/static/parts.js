@@ -2,7 +2,7 @@
 // menu scrolls to it.
 
 const phone = matchMedia("(max-width: 760px)"); // as in frame.css
-const links = [...document.querySelectorAll("nav a[href^='#']")];
+const links = document.querySelectorAll("nav a[href^='#']");
 let part;
 
 export function startParts() {
@@ -18,9 +18,9 @@ function show() {
   const target = document.getElementById(location.hash.slice(1) || "health");
   part = target?.dataset.part ?? part ?? "health";
   for (const section of document.querySelectorAll("[data-part]"))
-    section.classList.toggle("elsewhere", section.dataset.part !== part);
+    section.classList.toggle("elsewhere", section.getAttribute("data-part") !== part);
   for (const link of links) {
-    if (phone.matches && link.hash === `#${part}`) link.setAttribute("aria-current", "true");
+    if (phone.matches && link.getAttribute("href") === `#${part}`) link.setAttribute("aria-current", "true");
     else link.removeAttribute("aria-current");
   }
 }

@@ -2,7 +2,7 @@
 // shared/client/adapters/bullmq/store/schema.ts). Each queue has a key such as `bullmq~bull:mail`.
 //
 // Counting means listing keys. So each count stops after one page, only the first queues are
-// counted, and only while somebody can see the card. Numbers that could not be read again disappear.
+// counted, and only while the card is visible. Numbers that could not be refreshed disappear.
 import { call, wordsOf } from "./api.js";
 import { byId, clock, count, duration, el, keyText, plural, setText } from "./format.js";
 
@@ -14,7 +14,7 @@ const ROUND_MS = 10_000;
 /** The pause after a round is this many times as long as the round. */
 const REST = 10;
 const PAUSE_MS_MIN = 5_000;
-const LOOK_MS = 250;
+const POLL_MS = 250;
 /** As in model.ts. */
 const ORDER_MAX = 9e15;
 const COLUMNS = ["Waiting", "Next waited", "Running", "Delayed", "Failed", "Workers"];
@@ -35,16 +35,16 @@ let isPart = false;
 let listedWith;
 
 export function startQueues() {
-  new IntersectionObserver((entries) => (isOnScreen = entries.at(-1).isIntersecting)).observe(card);
-  setInterval(() => void look(), LOOK_MS);
+  new IntersectionObserver((entries) => (isOnScreen = entries[entries.length - 1].isIntersecting)).observe(card);
+  setInterval(() => void poll(), POLL_MS);
 }
 
 export function knowQueues({ at, keys, sortsKeys }) {
-  cluster = { at, keys, sortsKeys, heardAt: performance.now() };
+  cluster = { at, keys, sortsKeys, receivedAt: performance.now() };
 }
 
 /** Reads if it is time to. Never rejects. */
-async function look() {
+async function poll() {
   const begin = performance.now();
   if (hasNumbers && begin > nextAt + ROUND_MS) show("Reading…");
   if (isReading || begin < nextAt || document.hidden || cluster?.sortsKeys !== true) return;
@@ -87,13 +87,13 @@ async function countQueues(until) {
   show(`Read at ${clock(readAt)}${missing > 0 ? `, except for ${plural(missing, "queue")}: ${problem}` : ""}`, found);
 }
 
-/** With `from`, a cluster refuses a prefix that it would have to look for in all slots. */
+/** With `from`, the cluster refuses a prefix that would need a scan of all slots. */
 async function scan(prefix, options) {
   return await call("GET", `/keys?${new URLSearchParams({ prefix, from: "", limit: COUNT_MAX, ...options })}`);
 }
 
 async function readQueue(queue) {
-  const now = cluster.at + performance.now() - cluster.heardAt; // the browser's clock may be wrong
+  const now = cluster.at + performance.now() - cluster.receivedAt; // the browser's clock may be wrong
   const [waiting, delayed, failed, active, clients, meta] = await Promise.all([
     ...["wait/", "delayed/", "failed/"].map((list) => scan(`${queue}~${list}`)),
     ...["active/", "clients/", "meta"].map((list) => scan(`${queue}~${list}`, { values: true })),
@@ -138,7 +138,7 @@ function waited(order, now) {
   if (order === undefined) return "–";
   const micros = Number(order.slice(1));
   const ms = now - (order.startsWith("0") ? ORDER_MAX - micros : micros) / 1_000;
-  // The time is from the clock of another machine. If that is far ahead, it tells nothing.
+  // The time is from another machine's clock. If that is far ahead, it is meaningless.
   return ms >= 1_000 ? duration(ms) : ms > -ROUND_MS ? "< 1 s" : "–";
 }
 
@@ -154,7 +154,7 @@ function show(note, found = new Map()) {
 }
 
 /** Has roles and the names of its columns for narrow screens, as in nodes.js. */
-function rowOf(queue, { isPaused, needsWorker, stalled, cells = [] } = {}) {
+function rowOf(queue, { isPaused = false, needsWorker = false, stalled = false, cells = [] } = {}) {
   const name = el(
     "span.chip",
     el("span.mono", keyText(queue.replace(/^bull:(?=[^:]+$)/, ""))),

@@ -2,17 +2,17 @@
 // these stay open, so a few tabs would use them up and wait for each other.
 //
 // Tabs listen on a BroadcastChannel. They get `{ name, data }`: each frame of the stream, `change`
-// for a key that somebody has changed, `followed` once a second, for whether changes are told at
-// present, and `lost` if the coordinator does not answer.
+// for a changed key, `followed` once a second for whether changes are being published, and `lost`
+// if the coordinator does not answer.
 import { watchKeys } from "./live.js";
 
 const FRAMES = ["standing", "ring", "moved", "state", "history", "sample", "events"];
 /** The server sends at least one event a second. */
 const SILENT_MS = 4_000;
-const AGAIN_MS = 500;
+const CHECK_MS = 500;
 /**
- * Telling of each change can take a third of the leader's time. So it stops while there are more
- * writes per second than this, and goes on after a quiet time.
+ * Publishing every change can take a third of the leader's time. So the watch stops above this many
+ * writes per second, and resumes after a quiet period.
  */
 const WRITES_MAX = 200;
 const BUSY_SAMPLES = 2;
@@ -20,7 +20,7 @@ const QUIET_SAMPLES = 10;
 
 const tabs = new BroadcastChannel(import.meta.url);
 let source;
-let heardAt = performance.now();
+let receivedAt = performance.now();
 /** Ends the present watch of all keys, if there is one. */
 let watching;
 /** The number of seconds in which there were many writes, or few, without a break. */
@@ -30,10 +30,10 @@ let [busy, quiet] = [0, 0];
 export function open() {
   source?.close();
   source = new EventSource(new URL("events", import.meta.url));
-  for (const name of FRAMES) source.addEventListener(name, heard);
+  for (const name of FRAMES) source.addEventListener(name, received);
   source.addEventListener("sample", ({ data }) => followKeys(JSON.parse(data)));
   source.addEventListener("error", lost);
-  heardAt = performance.now();
+  receivedAt = performance.now();
 }
 
 function followKeys({ writesPerSecond }) {
@@ -50,8 +50,8 @@ function watch() {
   void watchKeys((change) => tabs.postMessage({ name: "change", data: change }), watching.signal);
 }
 
-function heard({ type, data }) {
-  heardAt = performance.now();
+function received({ type, data }) {
+  receivedAt = performance.now();
   tabs.postMessage({ name: type, data: JSON.parse(data) });
 }
 
@@ -59,13 +59,12 @@ function lost() {
   tabs.postMessage({ name: "lost" });
 }
 
-// The browser connects again by itself, but not after an error status, or if the connection is
-// silent.
+// The browser reconnects by itself, but not after an error status or on a silent connection.
 setInterval(() => {
   if (source?.readyState === EventSource.CLOSED) return open();
-  if (performance.now() - heardAt < SILENT_MS) return;
+  if (performance.now() - receivedAt < SILENT_MS) return;
   lost();
   open();
-}, AGAIN_MS);
+}, CHECK_MS);
 watch();
 globalThis.onconnect = open;

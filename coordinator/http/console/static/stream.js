@@ -37,7 +37,7 @@ export function follow({ onFrame, onLink }) {
   }, 250);
 
   if ("SharedWorker" in globalThis) new SharedWorker(WORKER, { type: "module" });
-  else void import(WORKER).then(({ open }) => open()); // Chrome on Android
+  else void import(WORKER.href).then(({ open }) => open()); // Chrome on Android
 }
 
 /**

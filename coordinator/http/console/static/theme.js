@@ -1,8 +1,8 @@
-// The theme: the one of the system, until somebody chooses the other one. The browser stores that.
+// The light or dark theme: the system's, until the user picks one, which the browser stores.
 const SIGNS = { light: "☀", dark: "☾" };
 const listeners = new Set();
 const system = matchMedia("(prefers-color-scheme: dark)");
-const button = document.getElementById("theme");
+const button = /** @type {HTMLElement} */ (document.getElementById("theme"));
 
 function stored() {
   try {
@@ -36,7 +36,6 @@ button.addEventListener("click", () => {
   apply(theme);
 });
 
-/** Whether the page is dark now. */
 export function isDark() {
   return theme === "dark" || (theme === "system" && system.matches);
 }

@@ -1,8 +1,8 @@
 // Running operations, with their progress and a button to cancel them. Below: the latest ones that
 // have ended.
 
-import { call, wordsOf } from "./api.js";
-import { byId, count, duration, el, plural } from "./format.js";
+import { call, wordsOf } from "../api.js";
+import { byId, count, duration, el, focusOn, plural } from "../format.js";
 import { confirm, say } from "./manage.js";
 
 const ENDED_SHOWN = 2;
@@ -10,7 +10,6 @@ const list = byId("operations");
 const ENDED = ["done", "failed", "cancelled"];
 let shown = "";
 
-/** Whether it is still running. */
 export function isOpen({ phase }) {
   return !ENDED.includes(phase);
 }
@@ -33,7 +32,7 @@ export function showOperations(operations) {
   const items = [...open.map((operation, index) => openItem(operation, index)), ...ended.map(endedItem)];
   byId("rebalancing").hidden = items.length === 0;
   list.replaceChildren(...items);
-  if (focused) list.querySelector(`[data-cancel="${CSS.escape(focused)}"]`)?.focus();
+  if (focused) focusOn(list, "data-cancel", focused);
 }
 
 /** Whole minutes, so that the list changes only once a minute. */

@@ -1,22 +1,24 @@
-// The list of keys with a prefix, sorted, and grouped by the parts before each `:`. It follows what
-// other clients change, unless that is too much (see shared-worker.js).
+// The key browser: the keys with a prefix, sorted, and grouped by `:`. It shows other clients'
+// changes live, unless the write rate is too high (see shared-worker.js).
 //
-// The cluster lists keys in no order, because they are spread over all slots. So a small cluster is
-// read whole. Of a large one, the list has a page of keys, says so, and a prefix finds the others.
-// Only keys with the same first part, as in `orders:ann~2026-12-22`, come in order (see
+// The cluster lists keys unordered, because they are hashed to slots. So a small cluster is read in
+// full. For a large one, the list has one page and says so, and a prefix finds the rest. Only keys
+// with the same partition key, as in `orders:ann~2026-12-22`, come in order (see
 // shared/model/hash.ts).
-import { call, wordsOf } from "./api.js";
-import { byId, clock, count, el, keyText, plural, setText } from "./format.js";
+import { call, wordsOf } from "../api.js";
+import { byId, clock, count, el, focusOn, keyText, plural, setText } from "../format.js";
 
-/** Clusters with at most so many keys are read whole. No list gets longer. */
+/** Clusters with at most this many keys are read in full. No list gets longer. */
 const READ_MAX = 20_000;
 const PAGE_MAX = 1_000;
 /** With more lines at a time, the browser would be slow. */
 const LINES = 300;
-/** Changes of the list are shown this often. */
+/** The debounce interval for rendering changes. */
 const SHOW_MS = 250;
 const place = byId("key-list");
-const reverse = byId("reverse");
+const reverse = /** @type {HTMLInputElement} */ (byId("reverse"));
+const prefixInput = /** @type {HTMLInputElement} */ (byId("prefix"));
+const searchForm = /** @type {HTMLFormElement} */ (byId("search"));
 /** The open groups, by their prefix, and how many lines of each are shown. */
 const opened = new Map();
 let onOpen;
@@ -37,37 +39,36 @@ let isReading = false;
 let isPart = false;
 /** Where the next page begins, if there is one. */
 let cursor;
-/** Whether other clients' changes are told here, and when the keys were read. */
+/** Whether other clients' changes arrive live, and when the keys were read. */
 let isFollowed = true;
 let readAt;
 /** The keys that the list shows, as JSON. */
 let shown;
 
 /**
- * @param on `onOpen` is called when a key is chosen, `onSearch` when a search begins, and `onChange`
- *   when somebody has changed a key with the prefix.
+ * @param on `onOpen` is called when a key is chosen, `onSearch` when a search begins, and
+ * `onChange` when a client has changed a key with the prefix.
  */
 export function startList(on) {
   onOpen = on.onOpen;
   onChange = on.onChange;
   const search = () => {
-    if (byId("prefix").value !== prefix) {
+    if (prefixInput.value !== prefix) {
       opened.clear();
       reverse.checked = false;
     }
-    prefix = byId("prefix").value;
+    prefix = prefixInput.value;
     on.onSearch();
     void list();
   };
-  byId("search").addEventListener("submit", (event) => {
+  searchForm.addEventListener("submit", (event) => {
     event.preventDefault();
     search();
   });
   reverse.addEventListener("change", search);
-  byId("more-keys").addEventListener("click", () => void readOn());
+  byId("more-keys").addEventListener("click", () => void readMore());
 }
 
-/** Somebody has changed a key. */
 export function showChange(change) {
   const { key, hasValue } = change;
   if (!isLoaded || !key.startsWith(prefix)) return;
@@ -95,7 +96,7 @@ export function knowTotal(keys) {
   if (isFirst || !isLoaded) void list(); // there is a leader
 }
 
-/** After a time without news, the keys are read again. */
+/** Reloads the keys when live updates resume. */
 export function knowFollowed(next) {
   const isBack = next && !isFollowed;
   isFollowed = next;
@@ -127,11 +128,11 @@ function markButton(button) {
 async function list() {
   listed = new Map();
   cursor = undefined;
-  await readOn();
+  await readMore();
 }
 
 /** Adds the next page to the list, or all that follow if the cluster is small. */
-async function readOn() {
+async function readMore() {
   const own = ++attempt;
   const wanted = total <= READ_MAX ? READ_MAX : Math.min(listed.size + PAGE_MAX, READ_MAX);
   isLoaded = isReading = true;
@@ -156,7 +157,7 @@ async function readOn() {
 }
 
 async function pageAt(from, limit) {
-  const order = reverse.checked && { reverse: true };
+  const order = reverse.checked && { reverse: "true" };
   const query = new URLSearchParams({ prefix, limit, ...order, ...(from !== undefined && { cursor: from }) });
   return await call("GET", `/keys?${query}`);
 }
@@ -170,29 +171,27 @@ function showList() {
   showTotal();
 }
 
-/** Pads numbers, so that 2 comes before 10. A second part is sorted as it is, like in the cluster. */
+/** Pads numbers, so that 2 sorts before 10. A sort key stays as it is, as in the cluster. */
 function orderOf(key) {
-  const second = secondPartOf(key);
-  return key.slice(0, second).replace(/\d+/g, (number) => number.padStart(16, "0")) + key.slice(second);
+  const sortKeyAt = sortKeyStart(key);
+  return key.slice(0, sortKeyAt).replace(/\d+/g, (number) => number.padStart(16, "0")) + key.slice(sortKeyAt);
 }
 
-/** Where the second part of a key begins. Keys with one part end there. */
-function secondPartOf(key) {
+/** Where the sort key begins, or the key's length if it has none. */
+function sortKeyStart(key) {
   let at = key.indexOf("~", 1);
   while (at > 0 && key[at - 1] === "/") at = key.indexOf("~", at + 1);
   return at > 0 ? at + 1 : key.length;
 }
 
-/**
- * Leaves a list that has not changed as it is. A new one would lose a click that has just begun.
- */
+/** Skips an unchanged list, because rendering it again would lose a click in progress. */
 function show(keys) {
   const next = JSON.stringify([prefix, isPart, keys]);
   if (next === shown) return;
   shown = next;
-  const focused = document.activeElement?.dataset.key;
+  const focused = document.activeElement?.getAttribute("data-key");
   fill(place, keys, "");
-  if (focused !== undefined) place.querySelector(`[data-key="${CSS.escape(focused)}"]`)?.focus();
+  if (focused) focusOn(place, "data-key", focused);
 }
 
 /** The text above the list. `showTotal` completes it. */
@@ -203,7 +202,7 @@ function noteOf(found) {
   return isPart ? count(found) : plural(found, "key");
 }
 
-/** Shows keys that have the same beginning: a line for each, or for several with the same next part. */
+/** Shows keys with a common beginning: one line per key, or per group with the same next part. */
 function fill(into, keys, begin) {
   const groups = Map.groupBy(keys, (key) => groupOf(key, begin));
   const [only] = groups.keys();
@@ -226,12 +225,12 @@ function fill(into, keys, begin) {
   );
 }
 
-/** The beginning of a key up to its next `:`, or up to its second part, which is not divided. */
+/** The beginning of a key up to its next `:`, or up to its sort key, which is not split. */
 function groupOf(key, begin) {
-  const second = secondPartOf(key);
-  if (begin.length >= second) return key;
+  const sortKeyAt = sortKeyStart(key);
+  if (begin.length >= sortKeyAt) return key;
   const colon = key.indexOf(":", begin.length);
-  return key.slice(0, colon < 0 ? second : Math.min(colon + 1, second));
+  return key.slice(0, colon < 0 ? sortKeyAt : Math.min(colon + 1, sortKeyAt));
 }
 
 /** The keys are only added when the group is opened. */
@@ -240,8 +239,8 @@ function groupItem(keys, group, begin) {
   const size = el("span.muted.small", isPart ? `${count(keys.length)} read` : count(keys.length));
   const name = el("span.mono", keyText(group.slice(begin.length)));
   const search = () => {
-    byId("prefix").value = group;
-    byId("search").requestSubmit();
+    prefixInput.value = group;
+    searchForm.requestSubmit();
   };
   const rest = isPart && group !== prefix && el("button.small", { onclick: search }, `Search for ${keyText(group)}`);
   const details = el("details", { open: opened.has(group) }, el("summary", name, size), inner, rest);

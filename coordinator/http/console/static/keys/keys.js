@@ -1,17 +1,17 @@
-// One key with its value, version and replicas. A value is only saved or deleted if the key still
-// has the version that is shown, so that no later write is lost.
+// The key editor: value, version and replicas. Saving and deleting are compare-and-set on the
+// version that is shown, so no concurrent write is lost.
 
-import { call, run, wordsOf } from "./api.js";
-import { byId, bytes, duration, el, keyText, table } from "./format.js";
+import { call, run, wordsOf } from "../api.js";
+import { byId, bytes, duration, el, keyText, table } from "../format.js";
 import { jsonOf } from "./json.js";
 import { withLineEnds } from "./line-ends.js";
 import { keep, mark, markedKey, startList } from "./key-list.js";
-import { confirm } from "./manage.js";
+import { confirm } from "../cluster/manage.js";
 
 const detail = byId("key-detail");
 /** The page's own writes are shown within this time. */
 const OWN_WRITE_MS = 500;
-/** The version that is shown, and whether somebody has begun to edit it. */
+/** The version that is shown, and whether the user has edited its value. */
 let shownVersion;
 let isEdited = () => false;
 /** How often a key was opened. */
@@ -31,7 +31,7 @@ export function startKeys() {
   byId("new-key").addEventListener("click", edit);
 }
 
-const level = () => byId("level").value;
+const level = () => /** @type {HTMLSelectElement} */ (byId("level")).value;
 /** Conditional writes need at least a quorum. */
 const writeLevel = () => (level() === "all" ? "all" : "quorum");
 
@@ -47,16 +47,16 @@ function close() {
 }
 
 /**
- * Versions are a term and a number, such as 3.17.
+ * Versions are an epoch and a number, such as 3.17.
  * @param shown Undefined if the key has no value.
  */
 function isNewer(version, shown = "0.0") {
-  const [term, number] = version.split(".").map(Number);
-  const [shownTerm, shownNumber] = shown.split(".").map(Number);
-  return term === shownTerm ? number > shownNumber : term > shownTerm;
+  const [epoch, number] = version.split(".").map(Number);
+  const [shownEpoch, shownNumber] = shown.split(".").map(Number);
+  return epoch === shownEpoch ? number > shownNumber : epoch > shownEpoch;
 }
 
-/** Somebody has changed a key. Shows the new value, unless this page has an unsaved one. */
+/** Shows another client's change, unless this page has unsaved edits. */
 async function changedElsewhere({ key, version }) {
   await new Promise((resolve) => setTimeout(resolve, OWN_WRITE_MS));
   if (key !== markedKey() || !isNewer(version, shownVersion)) return;
@@ -67,10 +67,10 @@ async function changedElsewhere({ key, version }) {
 
 async function open(key, message) {
   const own = ++opened;
-  // A later call shows the key itself. A second form would replace the one in which somebody types.
+  // A later call shows the key itself. A second form would replace the one being edited.
   const isCurrent = () => own === opened && markedKey() === key;
   mark(key);
-  // Remove the old form now. Otherwise it could change while somebody types into it.
+  // Remove the old form now, or it could be replaced while the user types.
   detail.replaceChildren(el("h3.mono.key-name", keyText(key)), el("p.muted.small", { role: "status" }, "Reading…"));
   const where = call("GET", `/admin/where?${new URLSearchParams({ key })}`).catch(() => undefined);
   try {
@@ -84,6 +84,10 @@ async function open(key, message) {
   }
 }
 
+/**
+ * @typedef {string | { base64: string }} Value
+ * @param {{ key: string, value?: Value, version?: string, stale?: boolean, ttlMs?: number }} entry
+ */
 function show({ key, value, version, stale, ttlMs }, where, message) {
   const isBinary = value !== undefined && typeof value !== "string";
   const stored = isBinary ? value.base64 : (value ?? "");
@@ -157,7 +161,7 @@ async function changed(operation, result) {
   result.textContent = "Storing…";
   try {
     const { version } = await run({ ...operation, consistency: writeLevel() });
-    shownVersion = version; // so that the news of this change does not open the key again
+    shownVersion = version; // so that the notification of this change does not open the key again
     await open(operation.key, `Done: version ${version}.`);
     if (operation.op !== "expire") keep(operation.key, operation.op === "put");
   } catch (error) {

@@ -1,6 +1,6 @@
 // The colours of the nodes. A node keeps its colour while the members are the same.
 
-import { isDark } from "./theme.js";
+import { isDark } from "../theme.js";
 
 const GOLDEN_ANGLE = 137.508;
 const FIRST_HUE = 255;

@@ -3,7 +3,7 @@
 const ENDS = /\r\n?|\n/g;
 
 /**
- * @param stored The text before somebody edited it.
+ * @param stored The text before it was edited.
  * @param edited The text of the text area.
  */
 export function withLineEnds(stored, edited) {
@@ -11,7 +11,7 @@ export function withLineEnds(stored, edited) {
   const before = stored.split(ENDS);
   const after = edited.split("\n");
   const shift = before.length - after.length;
-  let same = 0; // lines at the beginning that nobody has changed
+  let same = 0; // unchanged lines at the beginning
   while (same < after.length && after[same] === before[same]) same++;
   let last = after.length - 1; // and at the end
   while (last >= same && after[last] === before[last + shift]) last--;

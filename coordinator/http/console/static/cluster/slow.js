@@ -1,5 +1,5 @@
 // Slow operations: the latest that took more than 100 ms, and what they waited for.
-import { byId, clock, el, keyText, latency } from "./format.js";
+import { byId, clock, el, keyText, latency } from "../format.js";
 
 export function showSlow({ at, slow }) {
   byId("slow-card").hidden = slow.length === 0;

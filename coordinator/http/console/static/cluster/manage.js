@@ -1,12 +1,15 @@
 // Adds and removes nodes, and changes the number of copies. Each form first shows what would move,
 // and then a button that does it. All use the same dialog.
 
-import { call, wordsOf } from "./api.js";
-import { byId, bytes, count, el, plural, table } from "./format.js";
+import { call, wordsOf } from "../api.js";
+import { byId, bytes, count, el, plural, table } from "../format.js";
 
-const dialog = byId("dialog");
+const dialog = /** @type {HTMLDialogElement} */ (byId("dialog"));
 const form = byId("dialog-form");
-/** The latest state of the cluster. */
+/**
+ * @typedef {{ id: string, address: string }} Member
+ * @type {{ role: string, rf: number, nodes: Member[], startsNodes?: boolean }}
+ */
 let cluster = { role: "waiting", rf: 3, nodes: [] };
 
 export function knowCluster(next) {
@@ -71,7 +74,7 @@ function field(label, props, hint) {
   );
 }
 
-/** A form that first shows a plan, and then a button that carries it out. */
+/** A form that first shows a plan, and then a button that executes it. */
 async function planned({ heading, fields, read, send }) {
   await show((close) => {
     const problem = el("p.bad-text", { role: "alert" });
@@ -131,7 +134,7 @@ async function planOf(change) {
   ];
 }
 
-const valueOf = (name) => byId(`field-${name}`).value.trim();
+const valueOf = (name) => /** @type {HTMLInputElement} */ (byId(`field-${name}`)).value.trim();
 
 export async function addNode() {
   const address = freeAddress();
@@ -148,7 +151,7 @@ export async function addNode() {
       field(
         "Weight",
         { name: "weight", type: "number", min: 1, max: 100, value: "1" },
-        "Its share of the slots beside the others’ weights.",
+        "Its share of the slots, relative to the other nodes’ weights.",
       ),
     ],
     read: () => ({
@@ -184,7 +187,7 @@ function startHere() {
 
 /** The next port after those of the nodes, if all of them are on one machine. */
 function freeAddress() {
-  const places = cluster.nodes.map(({ address }) => /^(.*):(\d+)$/.exec(address).slice(1));
+  const places = cluster.nodes.map(({ address }) => /^(.*):(\d+)$/.exec(address)?.slice(1) ?? []);
   const hosts = new Set(places.map(([host]) => host));
   return hosts.size === 1 ? `${[...hosts][0]}:${Math.max(...places.map(([, port]) => Number(port))) + 1}` : "";
 }

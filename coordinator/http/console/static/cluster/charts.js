@@ -4,9 +4,9 @@
 // A new leader has no data from before its election. The chart has a gap there, and a dashed line
 // marks the election.
 
-import { byId, latency, rate, setText } from "./format.js";
-import { color, onTheme } from "./theme.js";
-import uPlot from "./uPlot.esm.js";
+import { byId, latency, rate, setText } from "../format.js";
+import { color, onTheme } from "../theme.js";
+import uPlot from "../uPlot.esm.js";
 
 const SHOWN_S_MIN = 120;
 const SHOWN_S_MAX = 900;
@@ -19,10 +19,7 @@ const FIELDS = {
 };
 const COLORS = { throughput: ["reads", "writes"], latency: ["p50", "p99"] };
 const FORMATS = { throughput: rate, latency };
-/**
- * The vertical axes. Latencies have a logarithmic one, or a single slow operation would press all
- * others to the ground.
- */
+/** The vertical axes. Latency is logarithmic, or one outlier would flatten the rest. */
 const SCALES = {
   throughput: { range: (_plot, _min, max) => [0, Math.max(10, (max ?? 0) * 1.15)] },
   latency: { distr: 3, range: (_plot, min, max) => [powersOfTen(min, max).at(0), powersOfTen(min, max).at(-1)] },
@@ -38,7 +35,7 @@ function powersOfTen(min, max) {
 
 let samples = [];
 /** When each leader was elected, in seconds since 1970, by its epoch. */
-const beginnings = new Map();
+const elections = new Map();
 const plots = new Map();
 
 /** Adds older samples that are missing here. */
@@ -59,13 +56,13 @@ export function showSample(sample) {
 
 /** @param at When the leader of this epoch was elected, in milliseconds since 1970. */
 export function markLeader(epoch, at) {
-  if (!beginnings.has(epoch)) beginnings.set(epoch, at / 1_000);
+  if (!elections.has(epoch)) elections.set(epoch, at / 1_000);
 }
 
 function draw() {
   const last = (samples.at(-1)?.at ?? Date.now()) / 1_000;
   samples = samples.filter(({ at }) => at / 1_000 > last - SHOWN_S_MAX);
-  const first = Math.min((samples[0]?.at ?? Date.now()) / 1_000, ...beginnings.values());
+  const first = Math.min((samples[0]?.at ?? Date.now()) / 1_000, ...elections.values());
   const min = Math.min(last - SHOWN_S_MIN, Math.max(last - SHOWN_S_MAX, first - 1));
   for (const [name, plot] of plots) {
     plot.setData(dataOf(name), false);
@@ -97,14 +94,14 @@ function label(name) {
 }
 
 /** A point without neighbours has no line, so it needs a dot to be visible. */
-function lonelyPoints(plot, series) {
+function isolatedPoints(plot, series) {
   const values = plot.data[series];
   return values.flatMap((value, index) =>
     value !== null && (values[index - 1] ?? null) === null && (values[index + 1] ?? null) === null ? [index] : [],
   );
 }
 
-function drawBeginnings(plot) {
+function drawElections(plot) {
   const { ctx, bbox } = plot;
   const scale = devicePixelRatio || 1;
   ctx.save();
@@ -113,7 +110,7 @@ function drawBeginnings(plot) {
   ctx.setLineDash([4 * scale, 4 * scale]);
   ctx.font = `${11 * scale}px system-ui, sans-serif`;
   ctx.textBaseline = "top";
-  for (const at of beginnings.values()) {
+  for (const at of elections.values()) {
     const x = Math.round(plot.valToPos(at, "x", true));
     if (x < bbox.left || x > bbox.left + bbox.width) continue;
     ctx.beginPath();
@@ -140,7 +137,7 @@ function make(name) {
     stroke: color(of),
     width: 1.5,
     fill: name === "throughput" ? `${color(of)}1c` : undefined,
-    points: { show: true, size: 4, fill: color(of), filter: lonelyPoints },
+    points: { show: true, size: 4, fill: color(of), filter: isolatedPoints },
     spanGaps: false,
   }));
   const plot = new uPlot(
@@ -164,7 +161,7 @@ function make(name) {
         },
       ],
       series: [{}, ...lines],
-      hooks: { draw: [drawBeginnings] },
+      hooks: { draw: [drawElections] },
     },
     dataOf(name),
     host,
@@ -173,6 +170,7 @@ function make(name) {
 }
 
 function timeText(seconds) {
+  /** @type {Intl.DateTimeFormatOptions} */
   const parts = { hour: "2-digit", minute: "2-digit", ...(seconds % 60 !== 0 && { second: "2-digit" }) };
   return new Date(seconds * 1_000).toLocaleTimeString("en-GB", parts);
 }

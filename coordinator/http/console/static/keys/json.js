@@ -1,8 +1,8 @@
 // Shows a value that is JSON with indentation and colours.
 
-import { el } from "./format.js";
+import { el } from "../format.js";
 
-/** With much more, the browser would stand still. */
+/** A much longer value would freeze the browser. */
 const CHARS_MAX = 200_000;
 /** A name with its colon; a string; a number, true, false or null. */
 const PARTS = /("(?:[^"\\]|\\.)*")(\s*:)?|(-?\d[\d.eE+-]*|true|false|null)/g;

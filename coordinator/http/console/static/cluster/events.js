@@ -1,7 +1,7 @@
 // The list of elections, node failures and operations, newest first. It also shows when this page
 // loses its connection.
 
-import { byId, clock, el } from "./format.js";
+import { byId, clock, el } from "../format.js";
 
 const SHOWN_MAX = 100;
 const list = byId("events");

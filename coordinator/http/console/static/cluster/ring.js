@@ -1,12 +1,12 @@
 // The ring shows which nodes hold the slots. It is drawn on a canvas. In the outer ring, each node
 // has a sector for its share of the data. Each inner ring shows one copy of all slots.
 //
-// Slots with the same owners are drawn as one group, because nobody could see 4096 stripes. When
+// Slots with the same owners are drawn as one group, because 4096 stripes would be invisible. When
 // slots move, the groups change their width slowly, and groups that receive slots shimmer. For
 // screen readers, the canvas has a label with the same information.
 import { nodeColors } from "./colors.js";
-import { byId, el, share } from "./format.js";
-import { color, onTheme } from "./theme.js";
+import { byId, el, share } from "../format.js";
+import { color, onTheme } from "../theme.js";
 
 const SLOTS = 4096;
 const RINGS_MAX = 3;
@@ -17,21 +17,17 @@ const FOLLOW_MS = 350;
 const SHIMMER_MS = 1_600;
 /** With more groups than this, the ring changes without animation. */
 const MOVING_GROUPS_MAX = 600;
-const canvas = byId("ring-canvas");
+const canvas = /** @type {HTMLCanvasElement} */ (byId("ring-canvas"));
 const middle = byId("ring-middle");
 const still = matchMedia("(prefers-reduced-motion: reduce)");
 
 /** @type {{rf: number, members: {id: string}[], slots: number[][]}} */
 let ring = { rf: 0, members: [], slots: [] };
-/**
- * Groups of slots with the same owners, sorted. `width` is the size that is drawn now, in slots.
- */
+/** Groups of slots with the same owners, sorted. `width` is the drawn size, in slots. */
 let groups = [];
 /** The sum of the drawn widths. */
 let groupsWidth = SLOTS;
-/**
- * How many slots each node holds: `slots` is the real number, and `width` the one that is drawn.
- */
+/** Slots per node: `slots` is the real number, and `width` the one that is drawn. */
 const held = new Map();
 let states = new Map();
 /** The zone of each node that has one. Nodes of a zone are side by side. */
@@ -66,7 +62,7 @@ function regroup(isFirst) {
     const owners = members.map((place) => ring.members[place].id);
     const key = owners.slice(0, RINGS_MAX).join(" ");
     counts.set(key, (counts.get(key) ?? 0) + 1);
-    for (const id of owners) copies.set(id, copies.get(id) + 1);
+    for (const id of owners) copies.set(id, (copies.get(id) ?? 0) + 1);
   }
   const known = new Map(groups.map((group) => [group.key, group]));
   for (const key of counts.keys())
@@ -157,7 +153,7 @@ function paint(now) {
   const pixels = Math.round(size * scale);
   if (canvas.width !== pixels || canvas.height !== pixels) canvas.width = canvas.height = pixels;
   const layout = layoutOf(size);
-  const context = canvas.getContext("2d");
+  const context = /** @type {CanvasRenderingContext2D} */ (canvas.getContext("2d"));
   context.setTransform(scale, 0, 0, scale, 0, 0);
   context.clearRect(0, 0, size, size);
   if (ring.members.length === 0) {
@@ -290,7 +286,7 @@ function paintZones(context, layout) {
 function stripes(context) {
   const tile = document.createElement("canvas");
   tile.width = tile.height = 8;
-  const inner = tile.getContext("2d");
+  const inner = /** @type {CanvasRenderingContext2D} */ (tile.getContext("2d"));
   inner.fillStyle = color("bad-soft");
   inner.fillRect(0, 0, 8, 8);
   inner.strokeStyle = color("bad");

@@ -1,7 +1,7 @@
 // The table of nodes, and the list of coordinators below it. Rows are updated in place, so that
 // focus and selection survive. Problems are highlighted, with the reason next to the state.
 
-import { byId, bytes, command, count, duration, el, latency, rate, setText, share } from "./format.js";
+import { byId, bytes, command, count, duration, el, latency, rate, setText, share } from "../format.js";
 import { removeNode } from "./manage.js";
 import { choose, colorOf } from "./ring.js";
 
@@ -49,7 +49,6 @@ function isJoin({ command, endedAgoMs = 0 }, id) {
   return endedAgoMs < DELAYS_MS && command.startsWith(`addnode ${id} `);
 }
 
-/** Highlights the row of a node. */
 export function markRow(id) {
   for (const [own, { element }] of rows) element.classList.toggle("chosen", own === id);
 }
@@ -161,7 +160,7 @@ export function showCoordinators({ leader, standbys, epoch }) {
   setText("tile-standbys-note", standbys[0] ?? "no failover");
 }
 
-/** Copies outside of the cluster that `./runtime follow` keeps, and how far behind they are. */
+/** The followers that `./runtime follow` keeps, and their replication lag. */
 export function showFollowers({ followers = [] }) {
   byId("following").hidden = followers.length === 0;
   byId("followers").replaceChildren(
