@@ -1,6 +1,7 @@
-// What operators see and change over HTTP. A change of the cluster is answered with 202 as soon as
-// it is stored in the cluster state, with the operation to follow. It then goes on by itself, even
-// if the leader changes, and ends as done, failed or cancelled.
+// The /admin routes: cluster status, topology changes, repair and leader stepdown.
+//
+// A topology change is asynchronous. It gets a 202 with the operation to poll as soon as it is
+// stored in the cluster state. It survives a failover, and ends as done, failed or cancelled.
 
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
@@ -16,8 +17,8 @@ const REPAIR = "/admin/repair";
 
 /** 200 if there was nothing to do, as for the first node of a cluster. Otherwise 202. */
 const begunAs = (json: "Operation" | "Repair"): Readonly<Record<number, AnswerForm>> => ({
-  200: { description: "done already", json },
-  202: { description: "it runs; Location is where to follow it", json, headers: ["Location"] },
+  200: { description: "already done", json },
+  202: { description: "started; poll Location for its progress", json, headers: ["Location"] },
 });
 
 export function adminRoutes(backend: Backend): Route[] {
@@ -29,14 +30,14 @@ export function adminRoutes(backend: Backend): Route[] {
     plain(backend, "stepdown", {
       method: "POST",
       name: "stepDown",
-      summary: "Hand the leadership to a standby, now",
-      answers: { 200: { description: "who leads now", json: "HandedOver" } },
+      summary: "Transfer the leadership to a standby",
+      answers: { 200: { description: "the new leader", json: "HandedOver" } },
       refusals: [409, 503],
     }),
   ];
 }
 
-/** A call without arguments, whose answer is that of the coordinator. */
+/** A route without arguments that returns the coordinator's reply unchanged. */
 function plain(
   backend: Backend,
   op: "status" | "nodes" | "ring" | "slowlog" | "ops" | "stepdown",
@@ -70,11 +71,11 @@ function viewRoutes(backend: Backend): Route[] {
       name: "where",
       summary: "Slot and replicas of a key, and what each of them holds",
       query: { key: KEY },
-      answers: { 200: { description: "a line for each replica", json: "Where" } },
+      answers: { 200: { description: "one entry per replica", json: "Where" } },
       refusals: [400, 503],
       handle: async (request) => {
         const { key } = request.query as { readonly key?: string };
-        if (key === undefined) throw new KvError("BAD_REQUEST", "key: which key is asked for, as ?key=…");
+        if (key === undefined) throw new KvError("BAD_REQUEST", "key: this parameter is required, as ?key=…");
         return fieldsOf(await backend.call<"where">({ op: "where", key }));
       },
     },
@@ -101,7 +102,7 @@ function changeRoutes(backend: Backend): Route[] {
       method: "DELETE",
       path: "/admin/nodes/{id}",
       name: "removeNode",
-      summary: "Move a node's slots to others, then drop it; a dead one too",
+      summary: "Drain a node's slots to other nodes, then remove it; also works for a dead node",
       query: REMOVE_QUERY,
       answers: begunAs("Operation"),
       refusals: [400, 404, 409, 429, 503],
@@ -112,7 +113,7 @@ function changeRoutes(backend: Backend): Route[] {
       method: "PUT",
       path: "/admin/replicas",
       name: "setReplicas",
-      summary: "Change the number of copies",
+      summary: "Change the replication factor",
       body: { schema: REPLICAS_BODY },
       answers: begunAs("Operation"),
       refusals: [400, 409, 415, 429, 503],
@@ -122,7 +123,7 @@ function changeRoutes(backend: Backend): Route[] {
       method: "POST",
       path: "/admin/plan",
       name: "plan",
-      summary: "What a change would move; changes nothing",
+      summary: "Dry run: what a topology change would move",
       body: { schema: PLAN_BODY },
       answers: { 200: { description: "slots, keys and bytes for each node", json: "Plan" } },
       refusals: [400, 404, 409, 415, 503],
@@ -139,7 +140,7 @@ function operationRoutes(backend: Backend): Route[] {
     if (!found)
       throw new KvError(
         "NO_SUCH_OPERATION",
-        `no operation ${id.slice(0, 64)} is running, or has ended lately under this leader`,
+        `no operation ${id.slice(0, 64)} is running, or has ended recently under this leader`,
       );
     return found;
   };
@@ -147,14 +148,14 @@ function operationRoutes(backend: Backend): Route[] {
     plain(backend, "ops", {
       path: OPERATIONS,
       name: "listOperations",
-      summary: "Topology operations: running, waiting, and the latest that ended",
+      summary: "Topology operations: running, queued and recently ended",
       answers: { 200: { description: "each operation", json: "Operations" } },
     }),
     {
       method: "GET",
       path: `${OPERATIONS}/{id}`,
       name: "getOperation",
-      summary: "How far an operation has got",
+      summary: "Progress of an operation",
       answers: { 200: { description: "the operation", json: "Operation" } },
       refusals: [404, 503],
       handle: async (request) => await find(idOf(request)),
@@ -163,8 +164,8 @@ function operationRoutes(backend: Backend): Route[] {
       method: "DELETE",
       path: `${OPERATIONS}/{id}`,
       name: "cancelOperation",
-      summary: "Stop an operation safely; what it has moved stays moved",
-      answers: { 202: { description: "stopping; follow it until it ends", json: "Operation", headers: ["Location"] } },
+      summary: "Cancel an operation safely; slots that have moved are not moved back",
+      answers: { 202: { description: "cancelling; poll it until it ends", json: "Operation", headers: ["Location"] } },
       refusals: [404, 503],
       handle: async (request, reply) => {
         await backend.call<"cancel">({ op: "cancel", operation: idOf(request) });
@@ -185,7 +186,6 @@ type ChangeBody =
   | { readonly change: "removenode"; readonly id: string; readonly force?: boolean }
   | { readonly change: "setreplica"; readonly replicas: number };
 
-/** A change as the protocol has it. */
 function changeOf(body: ChangeBody): TopologyChange {
   if (body.change === "setreplica") return { op: body.change, rf: body.replicas };
   const { change: op, id, ...options } = body;
@@ -201,15 +201,14 @@ function idOf(request: FastifyRequest): string {
   return (request.params as { readonly id: string }).id;
 }
 
-// Repair and hand-over. A repair is answered with 202 as soon as it runs, and its progress is read
-// at the same path. It belongs to this leader: if the leadership ends, so does the repair.
+// A repair gets a 202 as soon as it starts, and its progress is polled at the same path. Unlike a
+// topology change, it does not survive a failover.
 
 /** Progress of the latest repair. The counts are those of RepairAnswer. */
 interface RepairStatus extends RawAnswer {
   readonly phase: "running" | "done" | "failed";
   /** If only this node's replicas are repaired. */
   readonly node?: NodeId;
-  /** Why it failed. */
   readonly reason?: string;
 }
 
@@ -220,7 +219,7 @@ function repairRoutes(backend: Backend): Route[] {
       method: "POST",
       path: REPAIR,
       name: "repair",
-      summary: "Compare all replicas, or one node's, and mend what differs, now",
+      summary: "Run anti-entropy repair now, on all replicas or on one node's",
       query: REPAIR_QUERY,
       answers: begunAs("Repair"),
       refusals: [400, 404, 429, 503],
@@ -233,12 +232,12 @@ function repairRoutes(backend: Backend): Route[] {
       method: "GET",
       path: REPAIR,
       name: "getRepair",
-      summary: "How far the latest repair that was asked for with POST has got",
+      summary: "Progress of the latest repair that was started with POST",
       answers: { 200: { description: "the repair", json: "Repair" } },
       refusals: [404, 503],
       handle: async () => {
         await backend.call<"ops">({ op: "ops" }); // fails if this coordinator does not lead
-        if (!latest) throw new KvError("NO_SUCH_OPERATION", `no repair was asked for at this leader: POST ${REPAIR}`);
+        if (!latest) throw new KvError("NO_SUCH_OPERATION", `no repair was requested from this leader: POST ${REPAIR}`);
         return latest;
       },
     },
@@ -251,7 +250,7 @@ type RepairQuery = Pick<RepairStatus, "node">;
 function beginRepair(
   backend: Backend,
   about: RepairQuery,
-  tell: (status: RepairStatus) => void,
+  onProgress: (status: RepairStatus) => void,
 ): Promise<RepairStatus> {
   let last: RepairStatus | undefined;
   return new Promise((resolve, reject) => {
@@ -263,7 +262,7 @@ function beginRepair(
         const { done, ...counts } = fieldsOf(line);
         last = { ...about, phase: done === true ? "done" : "running", ...counts };
       }
-      tell(last);
+      onProgress(last);
       resolve(last);
     });
   });

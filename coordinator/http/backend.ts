@@ -1,8 +1,8 @@
-// Turns REST calls into messages of the coordinator's protocol. The same core answers them as those
-// of TCP clients, so both have the same rules and outcomes (C8, C11).
+// Connects the REST handlers to the coordinator's core, through in-process protocol messages. So
+// REST and TCP clients get the same rules and outcomes (C8, C11).
 //
-// Each call is a client of its own. The operations of a batch come from one client, so operations
-// on the same key keep their order. Nothing is retried, and nothing is sent to another leader.
+// Each call is a separate client. The operations of a batch share one client, which keeps their
+// order per key. This layer neither retries nor forwards.
 
 import { errorOf } from "../../shared/client/connection/wire.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -12,7 +12,6 @@ import type { LocalClient } from "../server/client-connections.ts";
 
 export type DataMessage = Extract<CoordinatorMessage, { op: DataName }>;
 
-/** The fields of an operation's answer. */
 export type RawAnswer = Readonly<Record<string, unknown>>;
 
 /** An answer without its id and status. */
@@ -23,8 +22,8 @@ export function fieldsOf(answer: object): RawAnswer {
 
 export interface Backend {
   /**
-   * Sends a message once. A topology operation resolves with its first answer, which names the
-   * operation to follow.
+   * Sends a message once. A topology operation resolves with its first reply, which names the
+   * operation to poll.
    * @throws KvError
    */
   call<Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }): Promise<AnswerTo<Op>>;
@@ -34,38 +33,33 @@ export interface Backend {
    */
   batch(messages: readonly DataMessage[]): Promise<readonly (RawAnswer | KvError)[]>;
   /**
-   * Sends a message that has many answers.
-   * @param told Gets each of them. The last one is `done`, or a KvError.
+   * Sends a request with a streamed reply.
+   * @param onLine Receives each reply. The last one is `done`, or a KvError.
    */
   follow(
     message: CoordinatorMessage & { readonly op: "repair" | "watch" },
-    told: (line: RawAnswer | KvError) => void,
+    onLine: (line: RawAnswer | KvError) => void,
   ): Following;
 }
 
-/** A request whose answers go on. */
+/** Controls a streamed reply. */
 export interface Following {
-  /** Says whether the caller keeps up. If not, large answers wait. */
+  /** Backpressure: while the caller is behind, large replies are held back. */
   readonly setBehind: (behind: boolean) => void;
-  /** Nothing more is told. */
   readonly stop: () => void;
 }
 
 /** How clients in this process reach the coordinator. */
 export type OpenLocal = (answered: (message: RawAnswer) => void) => LocalClient;
 
-/**
- * The core answers at the deadline at the latest. If nothing has come this much later, there is a
- * bug.
- */
+/** The core replies by the deadline. No reply this much later means a bug. */
 const GRACE_MS = 3_000;
 /**
- * For messages without a deadline. A topology operation is only answered once the cluster state has
- * it.
+ * For messages without a deadline. A topology operation is acknowledged only once it is stored in
+ * the cluster state.
  */
 const ANSWER_MS = 15_000;
 
-/** The backend for the coordinator in this process. */
 export function localBackend(open: OpenLocal): Backend {
   return {
     call: async (message) => (await new Caller(open).ask(message)) as never, // its type follows from the operation
@@ -76,7 +70,7 @@ export function localBackend(open: OpenLocal): Backend {
       );
       return results.every(isNotLeader) ? results : results.map(withoutRedirect);
     },
-    follow: (message, told) => follow(open, message, told),
+    follow: (message, onLine) => follow(open, message, onLine),
   };
 }
 
@@ -93,7 +87,7 @@ function withoutRedirect(result: RawAnswer | KvError): RawAnswer | KvError {
   return new KvError("NO_LEADER", "the leader changed before this operation ran; send it again");
 }
 
-/** The same, but its operations do not count in the metrics. */
+/** Wraps `open` so that its operations are excluded from the metrics. */
 export function withoutMetrics(open: OpenLocal): OpenLocal {
   return (answered) => {
     const client = open(answered);
@@ -102,19 +96,19 @@ export function withoutMetrics(open: OpenLocal): OpenLocal {
 }
 
 /**
- * Has no deadline: a repair takes as long as there is data. It ends with the leadership at the
- * latest.
+ * Has no deadline, because a repair's duration depends on the data. It ends with the leadership at
+ * the latest.
  */
-function follow(open: OpenLocal, message: CoordinatorMessage, told: (line: RawAnswer | KvError) => void): Following {
+function follow(open: OpenLocal, message: CoordinatorMessage, onLine: (line: RawAnswer | KvError) => void): Following {
   const client = open((answer) => {
     const line = answer["status"] === "ok" ? answer : errorOf(answer, "the coordinator");
     if (line instanceof KvError || line["done"] === true) client.close();
-    told(line);
+    onLine(line);
   });
   const following = { setBehind: (behind: boolean) => client.setBehind?.(behind), stop: () => client.close() };
   if (client.send({ ...message, id: 0 })) return following;
   client.close();
-  told(notServing());
+  onLine(notServing());
   return following;
 }
 
@@ -124,10 +118,9 @@ interface Waiting {
   readonly reject: (error: KvError) => void;
 }
 
-/** A client that gets one answer to each of its messages, and is gone after the last one. */
+/** A short-lived client: one reply per message, and closed after the last. */
 class Caller {
   readonly #client: LocalClient;
-  /** By the id of the message. */
   readonly #waiting = new Map<unknown, Waiting>();
   #messages = 0;
 
@@ -140,8 +133,7 @@ class Caller {
     return new Promise((resolve, reject) => {
       const id = this.#messages++;
       const limitMs = (("timeoutMs" in message && message.timeoutMs) || ANSWER_MS) + GRACE_MS;
-      const late = (): KvError =>
-        new KvError("TIMEOUT", `no answer within ${limitMs} ms; it may have been carried out`);
+      const late = (): KvError => new KvError("TIMEOUT", `no answer within ${limitMs} ms; it may have been applied`);
       const timer = setTimeout(() => this.#settle(id, late()), limitMs);
       this.#waiting.set(id, { timer, resolve, reject });
       if (!this.#client.send({ ...message, id })) this.#settle(id, notServing());

@@ -1,5 +1,5 @@
-// What happened to this coordinator, its nodes and its operations. The latest events are kept in
-// memory, for the console. The log has all of them.
+// The recent events of this coordinator, its nodes and its operations, kept in memory for the
+// console. The log has all of them.
 
 import type { RoleChange, NoticeSubject } from "../core/leader.ts";
 

@@ -5,10 +5,7 @@ import { ANSWERS, type AnswerName } from "./answers.ts";
 import type { Route } from "./routes.ts";
 import type { Schema } from "./schemas.ts";
 
-/**
- * Values by the name of their field. Fields that are not listed get the simplest value of their
- * schema.
- */
+/** Example values by field name. Other fields get the simplest value of their schema. */
 const VALUES: Readonly<Record<string, unknown>> = {
   address: "127.0.0.1:5004",
   answers: true,
@@ -57,7 +54,7 @@ const VALUES: Readonly<Record<string, unknown>> = {
 const KINDS_SHOWN = 2;
 /** Optional query fields that make an example clearer. */
 const SHOWN_IN_QUERY = ["key", "prefix"];
-/** What an update does with its key. Its example has the first of these that the schema knows. */
+/** An update's example includes the first of these fields that its schema has. */
 const UPDATES = ["value", "by", "ttlMs"];
 
 /** @param name Of the field that has this schema. */

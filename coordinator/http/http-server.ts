@@ -1,7 +1,7 @@
-// The HTTP server, with fastify. It puts the routes together, gives every request an id, and turns
-// errors into one form (answers.ts). If another coordinator leads, clients are redirected to it
-// with 307, which keeps the method and the body, or their requests are forwarded (forward.ts). What
-// a client can keep open is limited.
+// The HTTP server, on fastify. It assembles the routes, assigns request ids, enforces connection
+// limits and timeouts, and gives all errors one format (answers.ts). If another coordinator leads,
+// clients get a 307 redirect, which keeps the method and the body, or their requests are forwarded
+// (forward.ts).
 //
 // Only loaded if REST is used, so that shell commands start faster.
 
@@ -58,11 +58,9 @@ export interface HttpOptions {
   readonly host: string;
   /** 0: any free port. */
   readonly port: number;
-  /**
-   * The address for clients, if it is not the one that the server listens on. Its port is ignored.
-   */
+  /** The address for clients, if it differs from the listening one. Its port is ignored. */
   readonly advertise?: Address | undefined;
-  /** Who may connect, and the token for other coordinators. Default: everybody, none. */
+  /** The accepted tokens, and the credentials for other coordinators. Default: none. */
   readonly security?: Security;
   readonly valueBytesMax: number;
   /** Of this software. */
@@ -75,7 +73,7 @@ export interface HttpOptions {
   readonly backpressure?: Backpressure;
   /** Called with unexpected errors. */
   readonly report: (text: string, error: unknown) => void;
-  /** Logs clients without a valid token, but not each of them. */
+  /** Logs failed authentication, rate-limited. */
   readonly rejected?: (text: string) => void;
   readonly timeouts?: HttpTimeouts;
   /** Whether to forward requests while another coordinator leads. Default: they are redirected. */
@@ -90,7 +88,7 @@ export interface HttpServer {
   readonly port: number;
   /** Answers requests that came to another port. */
   readonly answer: RequestListener;
-  /** Accepts nothing new, answers open requests, and closes all connections. */
+  /** Stops accepting, drains open requests, and closes all connections. */
   close(): Promise<void>;
 }
 
@@ -117,7 +115,7 @@ export async function startHttp(options: HttpOptions): Promise<HttpServer> {
 function build(options: HttpOptions, timeouts: HttpTimeouts): FastifyInstance {
   const { valueBytesMax } = options;
   const refuse = refusal(options);
-  const passOnOrRefuse = passOnOr(refuse, options);
+  const relayOrRefuse = relayOr(refuse, options);
   const idOf = requestIds();
   const compile = validatorCompiler();
   const app = fastify({
@@ -129,7 +127,7 @@ function build(options: HttpOptions, timeouts: HttpTimeouts): FastifyInstance {
     rewriteUrl: keyAsOnePart,
     return503OnClosing: false, // requests that arrive on an open connection are still answered
     genReqId: idOf,
-    frameworkErrors: (error, request, reply) => passOnOrRefuse(error, request, reply),
+    frameworkErrors: (error, request, reply) => relayOrRefuse(error, request, reply),
     clientErrorHandler: badConnection,
   });
   app.server.maxConnections = CONNECTIONS_MAX;
@@ -144,7 +142,7 @@ function build(options: HttpOptions, timeouts: HttpTimeouts): FastifyInstance {
   takeJson(app);
   app.setValidatorCompiler(compile);
   app.setReplySerializer((body) => `${JSON.stringify(body)}\n`); // after curl, the prompt needs a new line
-  app.setErrorHandler(passOnOrRefuse);
+  app.setErrorHandler(relayOrRefuse);
   app.addHook("onRequest", async (request, reply) => check(request, reply));
   if (options.backpressure) app.addHook("onRequest", waitForTurn(options.backpressure));
   registerRoutes(app, routes, { valueBytesMax });
@@ -154,7 +152,7 @@ function build(options: HttpOptions, timeouts: HttpTimeouts): FastifyInstance {
   return app;
 }
 
-/** The server below fastify. With TLS if there is a certificate. Then clients need one, too. */
+/** The options of the underlying server. With a certificate, it uses mutual TLS. */
 function transport({ security }: HttpOptions, timeouts: HttpTimeouts): { readonly http: ServerOptions } {
   const http = {
     headersTimeout: timeouts.headersMs,
@@ -185,18 +183,19 @@ function leaderRoutes({ forwards = false, open, security = NO_SECURITY }: HttpOp
 }
 
 function otherRoutes(options: HttpOptions, streams: Streams, keys: readonly Route[], forLeader: ForLeader): Route[] {
-  const { version, open, processMetrics: insight } = options;
+  const { version, open, processMetrics } = options;
   const backend = localBackend(open);
   const aboutCluster = forLeader([watchRoute(backend), ...adminRoutes(backend)]);
-  const aboutProcess = [...healthRoutes(backend, options.security?.tlsFiles), metricsRoute(backend, insight, version)];
+  const aboutProcess = [
+    ...healthRoutes(backend, options.security?.tlsFiles),
+    metricsRoute(backend, processMetrics, version),
+  ];
   const served = [...aboutCluster, ...aboutProcess];
-  const forConsole = forLeader(consoleRoutes(backend, streams, insight));
+  const forConsole = forLeader(consoleRoutes(backend, streams, processMetrics));
   return [...served, ...docsRoutes([...keys, ...served], version), ...forConsole];
 }
 
-/**
- * Console pages use other handlers for the same routes, so that they do not count in the metrics.
- */
+/** Console pages get separate handlers for these routes, which are excluded from the metrics. */
 function keyRoutesOf({ open, valueBytesMax, forwards = false }: HttpOptions): PlainRoute[] {
   const backendOf = (local: OpenLocal): Backend =>
     forwards ? withRetriedBatches(localBackend(local)) : localBackend(local);
@@ -208,11 +207,11 @@ function keyRoutesOf({ open, valueBytesMax, forwards = false }: HttpOptions): Pl
 }
 
 /** Checks every request before its body is read. */
-function headerCheck(routes: readonly Route[], door: HttpAuthenticator): PlainOptions["check"] {
+function headerCheck(routes: readonly Route[], authenticator: HttpAuthenticator): PlainOptions["check"] {
   const why = unroutable(routes);
   return (request, reply) => {
     void reply.headers(commonHeaders(request.id));
-    const refused = door.refusal(request);
+    const refused = authenticator.refusal(request);
     if (refused) throw refused;
     if (request.is404 === true) throw why(request.method, request.url);
     if (request.headers.host === undefined && request.raw.httpVersion !== "1.0")
@@ -221,7 +220,7 @@ function headerCheck(routes: readonly Route[], door: HttpAuthenticator): PlainOp
   };
 }
 
-/** Large bodies, and those of unknown length, wait for their turn before they are read. */
+/** Backpressure: large bodies, and those of unknown length, queue before they are read. */
 function waitForTurn(backpressure: Backpressure): (request: FastifyRequest, reply: FastifyReply) => Promise<void> {
   return async ({ raw, headers }, reply) => {
     const isLarge = Number(headers["content-length"] ?? 0) >= LARGE_REQUEST_BYTES;
@@ -229,7 +228,7 @@ function waitForTurn(backpressure: Backpressure): (request: FastifyRequest, repl
     await new Promise<void>((resolve) => {
       const upload = {
         peer: peerOf(raw.socket),
-        pause: () => {}, // Node.js only reads a body when somebody asks for it
+        pause: () => {}, // Node.js only reads a body on demand
         resume: resolve,
         destroy: () => void raw.destroy(),
       };
@@ -245,12 +244,12 @@ function waitForTurn(backpressure: Backpressure): (request: FastifyRequest, repl
   };
 }
 
-/** Values change, so caches have to ask again each time. */
+/** Values change, so caches must revalidate each time. */
 function commonHeaders(requestId: string): Record<string, string> {
   return { "x-request-id": requestId, "cache-control": "private, no-cache", ...BROWSER_LIMITS };
 }
 
-/** The id from the client if it is simple, otherwise a new one. */
+/** Uses the client's X-Request-Id if it is well-formed, and otherwise generates one. */
 function requestIds(): (request: IncomingMessage) => string {
   const prefix = randomBytes(6).toString("base64url");
   let count = 0;
@@ -265,8 +264,8 @@ function closeUnlessComplete(request: IncomingMessage): void {
   setTimeout(() => void (request.complete || request.destroy()), REFUSED_BODY_MS_MAX).unref();
 }
 
-/** Pages cannot follow a redirect to the leader, so their requests are passed on to it. */
-function passOnOr(refuse: PlainOptions["refuse"], { security = NO_SECURITY, forwards = false }: HttpOptions) {
+/** Pages cannot follow a cross-origin redirect, so their requests are relayed to the leader. */
+function relayOr(refuse: PlainOptions["refuse"], { security = NO_SECURITY, forwards = false }: HttpOptions) {
   return (thrown: unknown, request: FastifyRequest, reply: FastifyReply): void => {
     const leaderHttp = leaderHttpOf(thrown);
     if (forwards || leaderHttp === undefined || !wantsRelay(request)) return refuse(thrown, request, reply);
@@ -323,16 +322,15 @@ function connectionProblem({ code = "", message }: NodeJS.ErrnoException): KvErr
     case "HPE_HEADER_OVERFLOW":
       return new KvError("HEADERS_TOO_LARGE", "the header fields are longer than 16 KiB together");
     default:
-      return new KvError("BAD_REQUEST", `this is no HTTP request: ${message}`);
+      return new KvError("BAD_REQUEST", `this is not an HTTP request: ${message}`);
   }
 }
 
 /**
- * Returns a function that closes the server as soon as all open requests are answered, or at the
- * limit.
+ * Returns a function for graceful shutdown: it closes the server once all open requests are
+ * answered, or after `drainMs`.
  *
- * Node.js would wait for connections that have not sent a request, and for those that are open to
- * send another one. It would also wait for streams of events, which have no end.
+ * Node.js alone would wait for unused and keep-alive connections, and for endless event streams.
  */
 function closerOf(app: FastifyInstance, drainMs: number): () => Promise<void> {
   /** The latest response of each connection. Undefined before its first request. */

@@ -1,5 +1,7 @@
-// The calls on keys. A value is sent as JSON or as raw bytes, and comes back as the client prefers.
-// Its version is its ETag.
+// The REST routes for data: /keys, /batch and /atomic, and their request validation.
+//
+// A value is sent as JSON or as raw bytes, and returned as the client prefers. Its version is its
+// ETag.
 
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
@@ -38,29 +40,29 @@ interface DataQuery {
   readonly timeoutMs?: number;
 }
 
-const IF_MATCH = "a version in quotes: only if the key still has it; *: only if it has a value; needs quorum or all";
+const IF_MATCH = "compare-and-set with a version in quotes; *: only if the key exists; needs quorum or all";
 
 interface UpdateCall extends Pick<PlainRoute, "summary" | "body" | "refusals"> {
   readonly op: UpdateName;
 }
 
-/** Operations that are a part of the path: `POST /keys/{key}/increment`, … */
+/** Operations that are named in the path: `POST /keys/{key}/increment`, … */
 const UPDATES: readonly UpdateCall[] = [
   {
     op: "increment",
-    summary: "Add to a counter, in one atomic step",
+    summary: "Increment a counter atomically",
     body: { schema: INCREMENT_BODY, optional: true },
     refusals: [400, 409, 429, 503, 504, 507],
   },
   {
     op: "append",
-    summary: "Add to the end of a value",
+    summary: "Append to a value",
     body: { schema: APPEND_BODY },
     refusals: [400, 413, 429, 503, 504, 507],
   },
   {
     op: "expire",
-    summary: "Change when a key expires; ttlMs null: never",
+    summary: "Set a key's expiry; ttlMs null removes it",
     body: { schema: EXPIRE_BODY },
     refusals: [400, 404, 429, 503, 504, 507],
   },
@@ -177,7 +179,7 @@ function listRoute(backend: Backend): PlainRoute {
     method: "GET",
     path: "/keys",
     name: "listKeys",
-    summary: "List keys: a page of those with a prefix. Keys with the same first part are sorted",
+    summary: "List a page of the keys with a prefix. Keys with the same partition key are sorted",
     query: SCAN_QUERY,
     answers: { 200: { description: "a page", json: "KeyPage" } },
     refusals: [400, 429, 503],
@@ -193,8 +195,8 @@ function listRoute(backend: Backend): PlainRoute {
 const UPDATE_PATH = new RegExp(`^/keys/([^?]+)(/(?:${UPDATES.map(({ op }) => op).join("|")})(?:\\?.*)?)$`);
 
 /**
- * In `POST /keys/a/b/increment` the key is `a/b`. The router takes one part of a path as a
- * parameter, so this writes the slashes of the key as `%2F`.
+ * In `POST /keys/a/b/increment` the key is `a/b`. A router parameter matches only one path segment,
+ * so this encodes the key's slashes as `%2F`.
  */
 export function keyAsOnePart({ method, url = "/" }: IncomingMessage): string {
   const [, key, rest] = (method === "POST" && UPDATE_PATH.exec(url)) || [];
@@ -300,17 +302,15 @@ function shown(result: RawAnswer | KvError): object {
   return { status: "ok", ...fieldsOf(result) };
 }
 
-// A transaction: all changes happen at one moment, or none.
-
 function atomicRoute(backend: Backend, valueBytesMax: number): PlainRoute {
   return {
     method: "POST",
     path: "/atomic",
     name: "atomic",
-    summary: "Change several keys at one moment if all checks hold, or none of them",
+    summary: "Update several keys atomically, if all version checks pass",
     query: BATCH_QUERY,
     body: { schema: ATOMIC_BODY },
-    answers: { 200: { description: "everything has changed; all these keys have this version", json: "Committed" } },
+    answers: { 200: { description: "committed; all written keys have this version", json: "Committed" } },
     refusals: [400, 409, 412, 413, 415, 429, 503, 504, 507],
     handle: async (request) => {
       refuseCondition(request.headers);
@@ -328,8 +328,8 @@ function atomicRoute(backend: Backend, valueBytesMax: number): PlainRoute {
   };
 }
 
-// If-Match and If-None-Match (RFC 9110, 13.1) become conditions of the write. The coordinator
-// checks them in one step with the write (C7).
+// If-Match and If-None-Match (RFC 9110, 13.1) become conditions of the write, which the coordinator
+// checks atomically with it (C7).
 
 function etagOf(version: string): string {
   return `"${version}"`;
@@ -357,7 +357,7 @@ function deleteCondition(headers: IncomingHttpHeaders): { ifVersion?: string } {
 }
 
 /**
- * Other writes have no conditions. To ignore one could overwrite data.
+ * Other writes support no conditions, and ignoring one could overwrite data.
  * @throws KvError BAD_REQUEST
  */
 function refuseCondition(headers: IncomingHttpHeaders): void {
@@ -418,7 +418,6 @@ function words(errors: readonly ErrorObject[], whole: string): string {
   return `${where === "" ? "query" : where}: ${expected(found)}`;
 }
 
-/** What the schema wants there. */
 function expected({ keyword, message = "malformed", params, parentSchema }: ErrorObject): string {
   const { properties = {}, anyOf = [], oneOf = [] } = parentSchema as Forms;
   const { additionalProperty, allowedValues, tag } = params as Readonly<Record<string, unknown>>;

@@ -1,4 +1,4 @@
-// The OpenAPI document. It is made from the routes that serve the requests, so both always agree.
+// Generates the OpenAPI document from the routes that serve the requests, so both always agree.
 import { STATUS_CODES } from "node:http";
 import { ANSWERS, ref } from "./answers.ts";
 import { exampleOf } from "./examples.ts";
@@ -9,19 +9,19 @@ const PROBLEM_CONTENT = { "application/problem+json": { schema: ref("Problem") }
 
 const HEADERS: Readonly<Record<string, object>> = {
   ETag: { description: "the version in quotes, for If-Match", schema: TEXT },
-  Location: { description: "the operation to follow", schema: TEXT },
+  Location: { description: "the operation to poll", schema: TEXT },
 };
 
-/** A coordinator that does not lead sends these on. */
+/** A coordinator that does not lead redirects these. */
 const FOR_THE_LEADER = /^\/(?:keys|batch|atomic|watch|admin)\b/;
-const SENT_ON = {
-  description: "this coordinator does not lead: Location is the same at the leader, with method and body kept",
-  headers: { Location: { description: "where to send it again", schema: TEXT } },
+const REDIRECT = {
+  description: "this coordinator does not lead: repeat the request at Location, with the same method and body",
+  headers: { Location: { description: "the same URL at the leader", schema: TEXT } },
 };
 
 /** Needed if the cluster has a token (shared/net/auth.ts), but not for health checks. */
 const SECURITY = {
-  token: { type: "http", scheme: "bearer", description: "a token of the cluster; a reader's is good for GET and HEAD" },
+  token: { type: "http", scheme: "bearer", description: "a token of the cluster; a read-only one allows GET and HEAD" },
   password: { type: "http", scheme: "basic", description: "the same token as the password, for browsers" },
 };
 
@@ -65,7 +65,7 @@ function operation({ name, summary, path, query, headers, body, answers, refusal
   const parameters = [
     ...parametersOf(path).map((id) => ({ name: id, in: "path", required: true, schema: id === "key" ? KEY : TEXT })),
     ...Object.entries(query ?? {}).map(([id, schema]) => ({ name: id, in: "query", schema })),
-    // OpenAPI has Accept follow from the content types of the answers.
+    // OpenAPI derives Accept from the content types of the responses.
     ...Object.entries(headers ?? {})
       .filter(([id]) => id !== "Accept")
       .map(([id, description]) => ({ name: id, in: "header", description, schema: TEXT })),
@@ -77,7 +77,7 @@ function operation({ name, summary, path, query, headers, body, answers, refusal
     ...(body && { requestBody: { required: true, content: contentOf(body.schema, body.bytes === true) } }),
     responses: {
       ...Object.fromEntries(Object.entries(answers).map(([status, form]) => [status, answer(form)])),
-      ...(FOR_THE_LEADER.test(path) && { 307: SENT_ON }),
+      ...(FOR_THE_LEADER.test(path) && { 307: REDIRECT }),
       ...Object.fromEntries((refusals ?? []).map((status) => [status, problem(STATUS_CODES[status] ?? "refused")])),
       default: problem("any other error"),
     },

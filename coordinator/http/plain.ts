@@ -1,5 +1,6 @@
-// Answers plain requests for one key, such as `GET /keys/user:1`, without fastify. They are most of
-// what a leader gets over HTTP, and fastify takes more time for each than the leader itself.
+// The fast path for simple single-key requests, such as `GET /keys/user:1`, which bypasses fastify.
+// They are most of a leader's HTTP traffic, and fastify costs more per request than the leader's
+// own work.
 //
 // A plain request has no query, and its body is small and of known length. This file reads it and
 // writes the answer. Checks, handlers and errors are those of all other requests.
@@ -17,7 +18,7 @@ export type PlainRequest = Pick<
   "id" | "method" | "url" | "headers" | "params" | "query" | "body" | "raw" | "socket"
 > & { readonly is404?: boolean };
 
-/** Its body is read last. */
+/** Mutable, because the body is read last. */
 type Request = { -readonly [Field in keyof PlainRequest]: PlainRequest[Field] };
 
 /** What they use of a reply. */

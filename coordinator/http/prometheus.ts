@@ -1,8 +1,8 @@
-// `GET /metrics` of a coordinator: what this process did, and while it leads, the state of the
-// cluster. Every process has to be scraped at its own address. Standbys do not redirect.
+// A coordinator's Prometheus endpoint, `GET /metrics`: process metrics, and cluster metrics while
+// it leads. Scrape every process at its own address: standbys do not redirect.
 //
-// Counters are shown from 0 on, and standbys show those of the leader as well. Prometheus sees only
-// what a series grows by, so one that began with a burst of errors would hide that burst.
+// Counters are exported from 0, and standbys export the leader's counters too. Prometheus only sees
+// increases, so a series that first appeared with a burst of errors would hide that burst.
 
 import { expiryFamily } from "../../shared/model/certificates.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
@@ -32,7 +32,7 @@ import type { EventLog } from "./events.ts";
 import type { Route } from "./routes.ts";
 
 /** @param version Of this software. */
-export function metricsRoute(backend: Backend, insight: ProcessMetrics, version: string): Route {
+export function metricsRoute(backend: Backend, processMetrics: ProcessMetrics, version: string): Route {
   return {
     method: "GET",
     path: "/metrics",
@@ -40,16 +40,23 @@ export function metricsRoute(backend: Backend, insight: ProcessMetrics, version:
     summary: "Metrics of this coordinator, and of the cluster while it leads, as Prometheus text",
     answers: { 200: { description: "exposition format 0.0.4", types: ["text/plain"] } },
     handle: async (_request, reply) => {
-      const [families, process] = await Promise.all([familiesOf(backend, insight, version), processMetricsText()]);
+      const [families, process] = await Promise.all([
+        familiesOf(backend, processMetrics, version),
+        processMetricsText(),
+      ]);
       return reply.type(PROMETHEUS_CONTENT_TYPE).send(`${prometheusText(families)}${process}`);
     },
   };
 }
 
-async function familiesOf(backend: Backend, insight: ProcessMetrics, version: string): Promise<Family[]> {
-  const gauges = insight.gauges();
-  const own = [...processFamilies(insight, version), ...operationFamilies(insight.series())];
-  const standby = [...own, ...leaderCounters(), ...(insight.certificateFamily ? [insight.certificateFamily()] : [])];
+async function familiesOf(backend: Backend, processMetrics: ProcessMetrics, version: string): Promise<Family[]> {
+  const gauges = processMetrics.gauges();
+  const own = [...processFamilies(processMetrics, version), ...operationFamilies(processMetrics.series())];
+  const standby = [
+    ...own,
+    ...leaderCounters(),
+    ...(processMetrics.certificateFamily ? [processMetrics.certificateFamily()] : []),
+  ];
   if (!gauges) return standby;
   try {
     const [status, metrics] = await Promise.all([
@@ -126,7 +133,7 @@ interface LeaderCounts extends RepairProgress, Pick<MetricsAnswer, "shed" | "rea
 
 const NOT_LEADING: LeaderCounts = { ...NOTHING_REPAIRED, shed: 0, readRepairs: 0, readCacheHits: 0 };
 
-/** All of them start again with each leadership. */
+/** These reset with each leadership. */
 function leaderCounters(counts: LeaderCounts = NOT_LEADING): Family[] {
   const { shed, readRepairs, slotsCompared, slotsDifferent, keysRepaired, readCacheHits } = counts;
   return [
@@ -166,7 +173,7 @@ function clusterFamilies(status: StatusAnswer): Family[] {
     gauge("kv_standbys", "Standby coordinators", { value: standbys.length }),
     gauge(
       "kv_follower_behind_seconds",
-      "Time since a copy of `./runtime follow` was told everything; 0 while it is up to date",
+      "Replication lag of a follower (`./runtime follow`); 0 while it is up to date",
       ...followers.map(({ name, behindMs }) => ({ labels: { follower: name }, value: behindMs / 1_000 })),
     ),
     gauge("kv_voters", "Voters of the cluster", { value: voters.length }),
@@ -208,17 +215,19 @@ function nodeFamilies(nodes: readonly NodeStatus[], gauges: Gauges): Family[] {
       "1 for the state that the node is in",
       ...nodes.map(({ id, state }) => ({ labels: { node: id, state }, value: 1 })),
     ),
-    each("kv_node_heartbeat_age_seconds", "Time since the node was last heard", (node) => seconds(node.lastHeardMs)),
+    each("kv_node_heartbeat_age_seconds", "Time since the node's last heartbeat", (node) => seconds(node.lastHeardMs)),
     each("kv_node_slots", "Slots of which the node has a copy", ({ slots }) => slots),
     each("kv_node_keys", "Live keys on the node", ({ keys }) => keys),
     each("kv_node_bytes", "Bytes of live keys and values on the node", ({ bytes }) => bytes),
     each("kv_node_slots_missed", "Slots in which the node missed a write", ({ missed }) => missed),
     each("kv_node_slots_unchecked", "Slots that this leader has not compared yet", ({ unchecked }) => unchecked),
     each("kv_node_lag_seconds", "How long the node has been behind", (node) => seconds(node.behindMs ?? 0)),
-    each("kv_node_event_loop_delay_seconds", "Longest stall of the node's event loop lately", (node) =>
+    each("kv_node_event_loop_delay_seconds", "Longest stall of the node's event loop recently", (node) =>
       seconds(node.eventLoopDelayMs),
     ),
-    each("kv_node_disk_delay_seconds", "Slowest writes to the node's disk lately", (node) => seconds(node.diskDelayMs)),
+    each("kv_node_disk_delay_seconds", "Slowest writes to the node's disk recently", (node) =>
+      seconds(node.diskDelayMs),
+    ),
     each("kv_node_disk_full", "1 while the node refuses puts because its disk is full", (node) =>
       Number(node.diskFull),
     ),
@@ -274,20 +283,15 @@ function freezeFamily(operations: readonly OperationStatus[]): Family {
 function endedFamily(operations: readonly OperationStatus[]): Family {
   return gauge(
     "kv_rebalance_ended",
-    "Topology operations that ended lately in this leadership, by how",
+    "Topology operations that ended recently in this leadership, by phase",
     ...ENDED.map((phase) => ({ labels: { phase }, value: operations.filter((one) => one.phase === phase).length })),
   );
 }
 
-// What the HTTP server knows about its own process.
-
 /** Connections of clients to this process. */
 export interface ClientCounts {
   readonly connected: number;
-  /**
-   * Nothing is read from them at the moment, because they send too much or do not read their
-   * answers.
-   */
+  /** Paused by backpressure, because they send too much or do not read their replies. */
   readonly paused: number;
   /** Closed because they used too much memory. */
   readonly dropped: number;
@@ -302,7 +306,7 @@ export interface ProcessMetrics {
   readonly events: EventLog;
   /** The command that starts a storage node again. */
   readonly startCommand: (id: string, address: string) => string;
-  /** Starts another storage node, which joins by itself. Returns its id. Default: it cannot. */
+  /** Starts another storage node, which joins by itself, and returns its id. Only under `up`. */
   readonly startNode?: (() => Promise<string>) | undefined;
   /** The expiry of this process's certificate. A leader has it in its status. */
   readonly certificateFamily?: () => Family;

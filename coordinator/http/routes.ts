@@ -1,5 +1,5 @@
-// A REST call is declared once, as a `Route`. The declaration registers it with fastify, validates
-// requests, describes the call in the OpenAPI document, and tells which methods a path has.
+// Declares each REST endpoint once, as a `Route`. The declaration drives fastify's routing, request
+// validation, the OpenAPI document and the Allow header.
 
 import { isUtf8 } from "node:buffer";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
@@ -39,7 +39,6 @@ export interface Route {
   readonly handle: (request: FastifyRequest, reply: FastifyReply) => Promise<unknown>;
 }
 
-/** Names of the parameters in a path. */
 export function parametersOf(path: string): string[] {
   return [...path.matchAll(/\{(\w+)\}/g)].map(([, name]) => name ?? "");
 }
@@ -92,8 +91,8 @@ export function unroutable(routes: readonly Route[]): (method: string, url: stri
   };
 }
 
-// Request bodies. JSON must be UTF-8. Encoded bodies (gzip) are refused: they would be stored as
-// they are, and come back without a word about it.
+// Request bodies. JSON must be UTF-8. Encoded bodies (gzip) are rejected: they would be stored
+// compressed, and returned without their Content-Encoding.
 
 /** Accepts JSON only. */
 export function takeJson(app: FastifyInstance): void {
@@ -139,6 +138,6 @@ export function refuseEncoded(encoding: string | undefined): void {
   if (encoding === undefined || encoding.toLowerCase() === "identity") return;
   throw new KvError(
     "UNSUPPORTED_MEDIA_TYPE",
-    `Content-Encoding: ${encoding.slice(0, 32)} is not taken; send the body as it is`,
+    `Content-Encoding: ${encoding.slice(0, 32)} is not supported; send the body uncompressed`,
   );
 }

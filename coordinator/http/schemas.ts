@@ -1,5 +1,5 @@
-// JSON schemas of requests. They validate what comes in, and the OpenAPI document shows them. Most
-// follow from the table of operations.
+// The JSON schemas of requests, for validation and for the OpenAPI document. Most are derived from
+// the table of operations.
 //
 // Unknown fields are refused: ignoring a misspelt condition could overwrite data. The coordinator
 // itself checks lengths in bytes, addresses and node ids, because its messages are clearer.
@@ -42,7 +42,7 @@ export const VERSION: Schema = { type: "string", description: "opaque, such as 3
 export const LEVEL: Schema = {
   type: "string",
   enum: [...LEVELS],
-  description: "replicas that must have a write on disk, or be asked by a read; quorum unless given",
+  description: "replicas that must have a write on disk, or be asked by a read; default: quorum",
 };
 export const VALUE: Schema = {
   description: "text, or other bytes as base64 with padding",
@@ -53,13 +53,13 @@ const TIMEOUT: Schema = {
   type: "integer",
   minimum: 1,
   maximum: DEADLINE_MS_MAX,
-  description: "deadline in ms; 2000 unless given",
+  description: "deadline in ms; default: 2000",
 };
 const WEIGHT: Schema = {
   type: "integer",
   minimum: 1,
   maximum: WEIGHT_MAX,
-  description: "share of the slots, beside the others' weights",
+  description: "share of the slots, relative to the other nodes' weights",
 };
 const NODE_ID: Schema = { type: "string", description: "1–64 letters, digits, '.', '_' or '-'" };
 const ADDRESS: Schema = { type: "string", examples: ["127.0.0.1:5001"] };
@@ -70,20 +70,20 @@ export const BATCH_QUERY: Properties = { timeoutMs: TIMEOUT };
 export const SCAN_QUERY: Properties = {
   prefix: { type: "string" },
   limit: { type: "integer", minimum: 1, maximum: SCAN_LIMIT_MAX, default: SCAN_LIMIT_DEFAULT },
-  cursor: { type: "string", description: "from the page before" },
-  values: { type: "boolean", description: "also the values" },
+  cursor: { type: "string", description: "from the previous page" },
+  values: { type: "boolean", description: "also return the values" },
   reverse: {
     type: "boolean",
-    description: "the last key first; needs a prefix with a first part, such as orders:ann~",
+    description: "descending order; needs a prefix with a partition key, such as orders:ann~",
   },
-  from: { type: "string", description: "only keys that go on with this text after the prefix, or with a later one" },
-  to: { type: "string", description: "only keys that go on with an earlier text" },
+  from: { type: "string", description: "inclusive lower bound for the text after the prefix" },
+  to: { type: "string", description: "exclusive upper bound for the text after the prefix" },
   timeoutMs: TIMEOUT,
 };
 
 export const WATCH_QUERY: Properties = {
   prefix: { type: "string" },
-  since: { type: "string", description: "the id of an earlier event: go on from there; now: only new changes" },
+  since: { type: "string", description: "the event id to resume from; now: only new changes" },
 };
 
 /** 64-bit integers. A JSON number is exact up to 2^53, so larger ones are sent as text. */
@@ -123,10 +123,7 @@ export const EXPIRE_BODY = bodyOf("expire", {}, ["key"]);
 /** Also for values that are sent as raw bytes. */
 export const PUT_QUERY: Properties = { ...DATA_QUERY, ttlMs: schemaOf(OPERATIONS.put.fields.ttlMs) };
 
-/**
- * With a `discriminator`, an operation is checked by its own schema, so the message names what is
- * wrong.
- */
+/** The `discriminator` selects each operation's own schema, which gives precise error messages. */
 export const BATCH_BODY = closed({
   operations: {
     type: "array",
@@ -144,9 +141,7 @@ export const BATCH_BODY = closed({
 const { checks: CHECKS, changes: CHANGES } = OPERATIONS.atomic.fields;
 const CHANGE_NAMES = ["put", "delete", "increment"] as const;
 
-/**
- * The fields of a change in a transaction, which are some of the operation's own.
- */
+/** A change in a transaction has a subset of the operation's fields. */
 function changeBody(op: (typeof CHANGE_NAMES)[number]): Schema {
   const taken: readonly string[] = ["key", ...ATOMIC_FIELDS[op]];
   const others = Object.keys(OPERATIONS[op].fields).filter((name) => !taken.includes(name));
@@ -189,10 +184,12 @@ export const ATOMIC_BODY: Schema = {
 
 export const ADD_NODE_BODY = closed({ id: NODE_ID, address: ADDRESS, weight: WEIGHT }, ["weight"]);
 export const REMOVE_QUERY: Properties = {
-  force: { type: "boolean", description: "the node is gone for good: go on with the copies that are left" },
+  force: { type: "boolean", description: "the node is permanently lost: continue with the remaining replicas" },
 };
 export const REPLICAS_BODY = closed({ replicas: { type: "integer", minimum: 1, maximum: REPLICAS_MAX } });
-export const REPAIR_QUERY: Properties = { node: { ...NODE_ID, description: "whose replicas; all unless given" } };
+export const REPAIR_QUERY: Properties = {
+  node: { ...NODE_ID, description: "repair only this node's replicas; default: all" },
+};
 export const PLAN_BODY: Schema = {
   type: "object",
   required: ["change"],

@@ -1,8 +1,8 @@
-// `GET /watch`: how keys change, as server-sent events. Browsers have `EventSource` for them, which
-// connects again by itself and goes on from the last event that had an id.
+// `GET /watch`: the change stream as server-sent events. A browser's `EventSource` reconnects
+// automatically, and resumes from the last event id.
 //
 //   data: {"key":"config:a","value":"1","version":"3.17"}     a change; value null: deleted
-//   event: reset                                               forget all keys, the present ones follow
+//   event: reset                                               discard all keys; a listing follows
 //   id: 3.17-5f0c2a91                                          everything up to here was sent
 
 import type { ServerResponse } from "node:http";
@@ -15,7 +15,7 @@ import type { Route } from "./routes.ts";
 import { WATCH_QUERY } from "./schemas.ts";
 
 export const EVENT_TYPE = "text/event-stream";
-/** With this much unsent output, the client is too slow, and the leader waits for it. */
+/** Backpressure: above this much unsent output, the leader waits for the client. */
 const OUTPUT_BYTES = 1024 * 1024;
 
 export function watchRoute(backend: Backend): Route {
@@ -23,16 +23,16 @@ export function watchRoute(backend: Backend): Route {
     method: "GET",
     path: "/watch",
     name: "watch",
-    summary: "How keys change, as server-sent events: first the present keys, then every change",
+    summary: "Subscribe to changes as server-sent events: first the existing keys, then every change",
     query: WATCH_QUERY,
-    headers: { "Last-Event-ID": "the id of an earlier event: go on from there" },
-    answers: { 200: { description: "events, until the client leaves", types: [EVENT_TYPE] } },
+    headers: { "Last-Event-ID": "the event id to resume from" },
+    answers: { 200: { description: "events, until the client disconnects", types: [EVENT_TYPE] } },
     refusals: [400, 429, 503],
     handle: async ({ query, headers, method }, reply) => {
       const { prefix, since } = query as { readonly prefix?: string; readonly since?: string };
       const about = { ...(prefix !== undefined && { prefix }), ...(since !== undefined && since !== "" && { since }) };
       if (method === "HEAD") return reply.type(EVENT_TYPE).send();
-      // A browser that connects again sends the same URL, and the id of the last event.
+      // A browser that reconnects sends the same URL, and the id of the last event.
       const last = headers["last-event-id"];
       if (typeof last !== "string" || last === "") return await serve(backend, about, reply);
       return await serve(backend, { ...about, since: last }, reply).catch((error: unknown) => {
@@ -44,7 +44,10 @@ export function watchRoute(backend: Backend): Route {
   };
 }
 
-/** Resolves when the events have begun. @throws KvError if the leader refuses, or is another one */
+/**
+ * Resolves when the stream starts.
+ * @throws KvError if the watch is refused, or NOT_LEADER
+ */
 function serve(
   backend: Backend,
   about: { readonly prefix?: string; readonly since?: string },
@@ -53,7 +56,7 @@ function serve(
   return new Promise((resolve, reject) => {
     let output: ServerResponse | undefined;
     const following: Following = backend.follow({ op: "watch", ...about }, (line) => {
-      // After the beginning, an error only ends the events, and the client connects again.
+      // Once the stream has started, an error only ends it, and the client reconnects.
       if (line instanceof KvError) return output ? void output.end() : reject(line);
       output ??= begin(reply, following);
       resolve(reply);
@@ -64,17 +67,17 @@ function serve(
 
 const EVENT_HEADERS = {
   "content-type": EVENT_TYPE,
-  // Proxies that compress would hold events back, and nginx would collect them.
+  // Compressing proxies and nginx would buffer the events.
   "cache-control": "no-store, no-transform",
   "x-accel-buffering": "no",
 };
 
-/** How soon a browser connects again. */
+/** The browser's reconnect delay. */
 const RETRY_MS = 500;
 
 /**
- * What browsers get instead of an error that may pass: events that end at once, with the reason as
- * a comment. `EventSource` connects again after these, and never after an error.
+ * Replaces a transient error for browsers: an empty stream, with the reason as a comment.
+ * `EventSource` reconnects after that, but never after an HTTP error.
  */
 export function tryAgainEvents({ message }: KvError): string {
   return `: ${message.replaceAll(/\s/g, " ")}\nretry: ${RETRY_MS}\n\n`;
@@ -104,7 +107,7 @@ function send(output: ServerResponse, line: RawAnswer, following: Following): vo
     ...changes.map((change) => `data: ${JSON.stringify(change)}\n\n`),
     ...(cursor === undefined ? [] : [`id: ${withTimeline(cursor, timeline)}\n\n`]),
   ];
-  // A comment tells the client that the connection is alive.
+  // A comment serves as a keep-alive.
   output.write(events.length > 0 ? events.join("") : ":\n\n");
   if (output.writableLength > OUTPUT_BYTES) following.setBehind(true);
 }

@@ -1,5 +1,5 @@
-// What a leader sends to open console pages. While there are any, it looks at the slot table four
-// times a second, and at everything else once a second.
+// Publishes the cluster's state to open console pages. While there are any, the leader polls the
+// slot table four times a second, and everything else once a second.
 //
 // An event is sent after a state that includes it, so that a page never shows "done" beside "64 %".
 
@@ -14,19 +14,15 @@ import type { Backend } from "../backend.ts";
 import type { LoggedEvent } from "../events.ts";
 import type { ProcessMetrics } from "../prometheus.ts";
 
-const LOOK_MS = 250;
-/** Every fourth look is at everything. */
-const LOOKS_PER_STATE = 4;
+const POLL_MS = 250;
+const POLLS_PER_STATE = 4;
 const EVENTS_SHOWN = 100;
 const SLOW_SHOWN = 6;
-/**
- * How long another coordinator may take to say where its HTTP port is, and how long that stays
- * known.
- */
+/** The timeout for asking another coordinator for its HTTP address, and the result's TTL. */
 const HELLO_MS = 500;
-const ADDRESS_HOLDS_MS = 10_000;
+const ADDRESS_TTL_MS = 10_000;
 
-/** A console page, or another coordinator that passes everything on to one. */
+/** A console page, or a coordinator that relays to one. */
 export interface Watcher {
   readonly send: (text: string) => void;
   /** This coordinator no longer leads, or does not answer. */
@@ -43,22 +39,22 @@ export class Feed {
   readonly #addresses = new Map<string, { readonly http: string | undefined; readonly at: number }>();
   /** What each node held when it last answered. */
   readonly #sizes = new Map<string, Size>();
-  /** The last event that the pages have. Later ones wait for the next state. */
-  #toldId = 0;
+  /** The last event sent to the pages. Later ones wait for the next state. */
+  #publishedId = 0;
   #ring: RingAnswer | undefined;
   #state: Snapshot | undefined;
-  #looks = 0;
+  #polls = 0;
   #running = false;
 
-  constructor(backend: Backend, insight: ProcessMetrics) {
+  constructor(backend: Backend, processMetrics: ProcessMetrics) {
     this.#backend = backend;
-    this.#processMetrics = insight;
-    this.#history = new History(insight, (sample) => this.#tell({ event: "sample", data: sample }));
+    this.#processMetrics = processMetrics;
+    this.#history = new History(processMetrics, (sample) => this.#publish({ event: "sample", data: sample }));
   }
 
-  /** Returns a function that stops it. */
+  /** Returns a function that unsubscribes. */
   watch(watcher: Watcher): () => void {
-    if (!this.#running) this.#toldId = this.#latestId;
+    if (!this.#running) this.#publishedId = this.#latestId;
     this.#watchers.add(watcher);
     for (const frame of this.#beginning()) watcher.send(frameText(frame));
     if (!this.#running) void this.#run();
@@ -73,44 +69,44 @@ export class Feed {
     yield { event: "history", data: this.#history.samples };
     if (this.#ring) yield { event: "ring", data: shownRing(this.#ring) };
     if (this.#state) yield { event: "state", data: this.#state };
-    const told = this.#processMetrics.events.all().filter(({ id }) => id <= this.#toldId);
-    yield { event: "events", data: told.slice(-EVENTS_SHOWN) };
+    const published = this.#processMetrics.events.all().filter(({ id }) => id <= this.#publishedId);
+    yield { event: "events", data: published.slice(-EVENTS_SHOWN) };
   }
 
   /** Runs while there are watchers. Never rejects. */
   async #run(): Promise<void> {
     this.#running = true;
-    this.#looks = 0;
+    this.#polls = 0;
     while (this.#watchers.size > 0) {
       try {
-        await this.#look();
+        await this.#poll();
       } catch {
         this.#lost(); // the stream finds out why
         break;
       }
-      await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     }
     this.#running = false;
     this.#ring = undefined;
     this.#state = undefined;
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const latest = this.#latestId;
     this.#showRing(await this.#backend.call<"ring">({ op: "ring" }));
-    if (latest > this.#toldId) this.#looks = 0;
-    if (this.#looks++ % LOOKS_PER_STATE === 0) await this.#showState();
-    this.#tellEvents(latest);
+    if (latest > this.#publishedId) this.#polls = 0;
+    if (this.#polls++ % POLLS_PER_STATE === 0) await this.#showState();
+    this.#publishEvents(latest);
   }
 
   get #latestId(): number {
     return this.#processMetrics.events.all().at(-1)?.id ?? 0;
   }
 
-  #tellEvents(latest: number): void {
-    const news = this.#processMetrics.events.all().filter(({ id }) => id > this.#toldId && id <= latest);
-    this.#toldId = latest;
-    if (news.length > 0) this.#tell({ event: "events", data: news });
+  #publishEvents(latest: number): void {
+    const news = this.#processMetrics.events.all().filter(({ id }) => id > this.#publishedId && id <= latest);
+    this.#publishedId = latest;
+    if (news.length > 0) this.#publish({ event: "events", data: news });
   }
 
   #showRing(ring: RingAnswer): void {
@@ -118,11 +114,11 @@ export class Feed {
     this.#ring = ring;
     if (before?.ballot === ring.ballot) return;
     if (before === undefined || idsOf(before) !== idsOf(ring) || before.rf !== ring.rf)
-      return this.#tell({ event: "ring", data: shownRing(ring) });
+      return this.#publish({ event: "ring", data: shownRing(ring) });
     const moved = ring.slots.flatMap((members, slot) =>
       String(members) === String(before.slots[slot]) ? [] : [[slot, members] as const],
     );
-    if (moved.length > 0) this.#tell({ event: "moved", data: moved });
+    if (moved.length > 0) this.#publish({ event: "moved", data: moved });
   }
 
   async #showState(): Promise<void> {
@@ -150,7 +146,7 @@ export class Feed {
       startsNodes: this.#processMetrics.startNode !== undefined,
       coordinators: await this.#coordinators(status.standbys),
     };
-    this.#tell({ event: "state", data: this.#state });
+    this.#publish({ event: "state", data: this.#state });
   }
 
   /**
@@ -182,7 +178,7 @@ export class Feed {
 
   async #httpOf(address: string): Promise<string | undefined> {
     const known = this.#addresses.get(address);
-    if (known && monotonicMs() - known.at < ADDRESS_HOLDS_MS) return known.http;
+    if (known && monotonicMs() - known.at < ADDRESS_TTL_MS) return known.http;
     try {
       const session = await openSession(address, {
         timeoutMs: HELLO_MS,
@@ -198,14 +194,14 @@ export class Feed {
     }
   }
 
-  #tell(frame: Frame): void {
+  #publish(frame: Frame): void {
     if (this.#watchers.size === 0) return;
     const text = frameText(frame);
     for (const watcher of this.#watchers) watcher.send(text);
   }
 
   #lost(): void {
-    this.#tellEvents(this.#latestId);
+    this.#publishEvents(this.#latestId);
     const all = [...this.#watchers];
     this.#watchers.clear();
     for (const watcher of all) watcher.ended();
@@ -290,7 +286,7 @@ export interface Snapshot extends Omit<StatusAnswer, "id" | "status" | "nodes"> 
     /** The command that starts it, if it is down. */
     readonly startCommand?: string;
   })[];
-  /** Delays of nodes from which on they are slow. */
+  /** The thresholds above which a node counts as slow. */
   readonly slowFrom: NodeDelays;
   /** Distinct keys. */
   readonly keys: number;
@@ -322,7 +318,6 @@ export type Frame =
   /** Older events first, then each new one, after a state that includes it. */
   | { readonly event: "events"; readonly data: readonly LoggedEvent[] };
 
-/** The text of a server-sent event. */
 export function frameText({ event, data }: Frame): string {
   return `event: ${event}\ndata: ${JSON.stringify(data)}\n\n`;
 }
@@ -347,16 +342,15 @@ interface Counters {
 }
 
 export class History {
-  readonly #insight: Pick<ProcessMetrics, "series" | "gauges">;
+  readonly #processMetrics: Pick<ProcessMetrics, "series" | "gauges">;
   readonly #sampled: (sample: Sample) => void;
-  readonly #timer = setInterval(() => this.#look(), SAMPLE_MS).unref();
+  readonly #timer = setInterval(() => this.#takeSample(), SAMPLE_MS).unref();
   readonly #nodes = new Map<string, number>();
   #before: Counters | undefined;
   readonly #samples: Sample[] = [];
 
-  /** @param sampled Called with each new sample. */
-  constructor(insight: Pick<ProcessMetrics, "series" | "gauges">, sampled: (sample: Sample) => void) {
-    this.#insight = insight;
+  constructor(processMetrics: Pick<ProcessMetrics, "series" | "gauges">, sampled: (sample: Sample) => void) {
+    this.#processMetrics = processMetrics;
     this.#sampled = sampled;
   }
 
@@ -374,10 +368,10 @@ export class History {
     clearInterval(this.#timer);
   }
 
-  #look(): void {
-    const gauges = this.#insight.gauges();
+  #takeSample(): void {
+    const gauges = this.#processMetrics.gauges();
     const before = this.#before;
-    const now = gauges && { at: monotonicMs(), series: this.#insight.series(), gauges };
+    const now = gauges && { at: monotonicMs(), series: this.#processMetrics.series(), gauges };
     this.#before = now;
     this.#nodes.clear();
     if (!before || !now) return;

@@ -1,7 +1,7 @@
-// A web page can only talk to the coordinator that it came from. If another one leads, this
-// coordinator passes the page's requests on. It never passes on a request that came from another
-// coordinator, so nothing can go in circles. Other clients are redirected with 307
-// (http-server.ts), except in a cluster of `./runtime up` (forward.ts).
+// Relays a web page's requests to the leader, because the same-origin policy ties the page to the
+// coordinator that served it. A request from another coordinator is never relayed again, which
+// prevents loops. Other clients get a 307 redirect (http-server.ts), except in a cluster of
+// `./runtime up` (forward.ts).
 
 import { request as httpRequest, type ClientRequest, type IncomingMessage } from "node:http";
 import { request as httpsRequest } from "node:https";
@@ -14,13 +14,13 @@ import { lookupHost } from "../../../shared/net/lookup.ts";
 import { parseAddress, tlsClientOptions } from "../../../shared/net/sockets.ts";
 import { beginEvents, EVENT_TYPE } from "../watch.ts";
 
-/** The console sets this header. Browsers do not let other sites send it without asking first. */
+/** Set by the console. Another origin cannot send it without a CORS preflight. */
 export const RELAY_HEADER = "x-holdfast-relay";
 /** From forward.ts: the request must not begin after this time, in ms since 1970. */
 export const ARRIVE_BY_HEADER = "x-holdfast-arrive-by";
 const ASKED = "page";
 const PASSED_ON = "coordinator";
-/** Passed on for an application, whose requests count in the metrics. */
+/** Relayed for an application, whose requests count in the metrics. */
 const PASSED_ON_FOR_APPLICATION = "application";
 /** Longer than any request takes. */
 const CALL_MS = DEADLINE_MS_MAX + 5_000;
@@ -30,8 +30,8 @@ const HEADERS_PASSED_ON = ["accept", "authorization", "content-type", "if-match"
 const HEADERS_PASSED_BACK = ["content-type", "etag", "location", "retry-after", "allow", "vary", "www-authenticate"];
 
 /**
- * Whether to pass the request on if this coordinator does not lead. Pages of applications come
- * through a proxy, and cannot follow a redirect to another origin. Browsers mark their requests.
+ * Whether to relay the request if this coordinator does not lead. An application's pages come
+ * through a proxy, and cannot follow a cross-origin redirect. Sec-Fetch-Site identifies them.
  */
 export function wantsRelay({ headers }: Pick<FastifyRequest, "headers">): boolean {
   const asked = headers[RELAY_HEADER];
@@ -62,7 +62,7 @@ export interface LeaderAnswer {
 }
 
 /**
- * Passes a request on, with the caller's token.
+ * Relays a request, with the caller's token.
  * @throws KvError NO_LEADER if nothing was sent, LOST if the request may have arrived
  */
 export async function askLeader(
@@ -98,7 +98,6 @@ export function payloadOf({ body }: Pick<Relayed, "body">): Buffer | undefined {
   return Buffer.isBuffer(body) ? body : Buffer.from(JSON.stringify(body));
 }
 
-/** Gives the leader's answer to the client. */
 export function sendAnswer({ message, body }: LeaderAnswer, reply: FastifyReply): FastifyReply {
   if (body === undefined) return passOn(message, reply);
   const { statusCode = 502, headers } = message;
@@ -108,7 +107,7 @@ export function sendAnswer({ message, body }: LeaderAnswer, reply: FastifyReply)
     .send(statusCode === 304 ? undefined : body);
 }
 
-/** Passes on events as they come. If the leader dies, they just end, and the client asks again. */
+/** Pipes an event stream. If the leader dies, the stream ends and the client reconnects. */
 function passOn(events: IncomingMessage, reply: FastifyReply): FastifyReply {
   const output = beginEvents(reply);
   events.pipe(output, { end: false });
@@ -119,7 +118,10 @@ function passOn(events: IncomingMessage, reply: FastifyReply): FastifyReply {
   return reply;
 }
 
-/** Passes the leader's stream on to a page. @throws KvError if there is none */
+/**
+ * Opens the leader's console stream.
+ * @throws KvError if that fails
+ */
 export async function relayStream(
   leaderHttp: string,
   path: string,

@@ -1,6 +1,6 @@
-// `GET /console/events` keeps a console page up to date. The events come from this coordinator
-// while it leads, and otherwise from the leader. If there is no leader, they say why. When the
-// source changes, everything is sent again, so the page has nothing to do.
+// `GET /console/events`: the console's stream of server-sent events. They come from this
+// coordinator while it leads, and are otherwise relayed from the leader. Without a leader, they
+// give the reason. When the source changes, the full state is sent again.
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
@@ -14,24 +14,27 @@ import { relayStream, wasRelayed } from "./relay.ts";
 export const STREAM_PATH = "/console/events";
 const STREAMS_MAX = 64;
 /** Pause before the next search for a leader. */
-const AGAIN_MS = 250;
-/** A page that is this far behind is disconnected. It connects again. */
+const RETRY_MS = 250;
+/** A page that is this far behind is disconnected, and reconnects. */
 const OUTPUT_BYTES_MAX = 8 * 1024 * 1024;
 
 export class Streams {
   readonly #backend: Backend;
   readonly #feed: Feed;
-  readonly #insight: ProcessMetrics;
+  readonly #processMetrics: ProcessMetrics;
   #open = 0;
   #closed = false;
 
-  constructor(backend: Backend, insight: ProcessMetrics) {
+  constructor(backend: Backend, processMetrics: ProcessMetrics) {
     this.#backend = backend;
-    this.#insight = insight;
-    this.#feed = new Feed(backend, insight);
+    this.#processMetrics = processMetrics;
+    this.#feed = new Feed(backend, processMetrics);
   }
 
-  /** Returns when the page is closed, or the server. @throws KvError OVERLOADED */
+  /**
+   * Returns when the page or the server closes.
+   * @throws KvError OVERLOADED
+   */
   async serve(request: FastifyRequest, reply: FastifyReply): Promise<void> {
     if (this.#open >= STREAMS_MAX)
       throw new KvError("OVERLOADED", `${STREAMS_MAX} console pages are open at this coordinator: close some`);
@@ -44,27 +47,27 @@ export class Streams {
     output.end();
   }
 
-  /** Begins no more streams, and ends the sampling. */
+  /** Ends the streams' loops and the sampling. */
   close(): void {
     this.#closed = true;
     this.#feed.close();
   }
 
   async #follow(output: ServerResponse, relayed: boolean): Promise<void> {
-    while (this.#goesOn(output)) {
+    while (this.#isOpen(output)) {
       try {
         await this.#backend.call<"ops">({ op: "ops" });
         await this.#watch(output);
-        if (relayed) return; // the coordinator that passes it on will look for the leader itself
+        if (relayed) return; // the relaying coordinator finds the leader itself
       } catch (error) {
         if (relayed) return;
         await this.#elsewhere(output, error);
       }
-      if (this.#goesOn(output)) await new Promise((resolve) => setTimeout(resolve, AGAIN_MS));
+      if (this.#isOpen(output)) await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
     }
   }
 
-  #goesOn(output: ServerResponse): boolean {
+  #isOpen(output: ServerResponse): boolean {
     return !this.#closed && !output.destroyed && !output.writableEnded;
   }
 
@@ -103,7 +106,7 @@ export class Streams {
 
   /** The stream of the leader. Ends when the page is closed. @throws KvError */
   async #upstream(leaderHttp: string, output: ServerResponse): Promise<IncomingMessage> {
-    const upstream = await relayStream(leaderHttp, STREAM_PATH, this.#insight.credentials);
+    const upstream = await relayStream(leaderHttp, STREAM_PATH, this.#processMetrics.credentials);
     const gone = (): void => void upstream.destroy();
     output.once("close", gone);
     upstream.once("close", () => output.off("close", gone));

@@ -93,7 +93,7 @@ describe("if a token is required", () => {
     ["another scheme", { authorization: `Digest ${ADMIN}` }],
     ["a wrong password", basic("admin:wrong-wrong-wrong-wrong")],
     ["a password that is not base64", { authorization: "Basic ****" }],
-  ])("%s gets 401 on every path, and no operation is carried out", async (_name, headers) => {
+  ])("%s gets 401 on every path, and no operation is executed", async (_name, headers) => {
     const served = await serve(tokens);
     const paths = [
       "/",

@@ -71,7 +71,7 @@ test("a bad key or value fails only its own operation", async () => {
   ]);
 });
 
-test("the largest batch is carried out", async () => {
+test("the largest batch is executed", async () => {
   const puts = Array.from({ length: BATCH_OPS_MAX }, (_, index) => ({
     op: "put",
     key: `many:${index}`,
@@ -91,7 +91,7 @@ test.each([
   [{ operations: [{ op: "steal", key: "a" }] }, "op"],
   [{ operations: [{ op: "get", key: "a", consistancy: "all" }] }, "consistancy"],
   [{ operations: Array.from({ length: BATCH_OPS_MAX + 1 }, () => ({ op: "get", key: "a" })) }, String(BATCH_OPS_MAX)],
-])("a malformed batch gets 400, and none of its operations is carried out (%#)", async (body, word) => {
+])("a malformed batch gets 400, and none of its operations is executed (%#)", async (body, word) => {
   const { json } = await api.ask("POST", "/batch", { body });
   expect(json).toMatchObject({ status: 400, code: "BAD_REQUEST", detail: expect.stringContaining(word) as string });
 });

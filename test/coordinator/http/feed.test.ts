@@ -1,3 +1,5 @@
+// The rates and latency quantiles of the console's charts.
+
 import { expect, test } from "vitest";
 import { loadBetween } from "../../../coordinator/http/console/feed.ts";
 import { Metrics } from "../../../coordinator/core/requests/metrics.ts";
@@ -6,7 +8,7 @@ const record = (metrics: Metrics, operation: "get" | "put", times: number, ms: n
   for (let count = 0; count < times; count++) metrics.record(operation, "quorum", "ok", { startedAt: 0, now: ms });
 };
 
-test("rates and quantiles only count operations since the last look", () => {
+test("rates and quantiles only count operations since the last sample", () => {
   const metrics = new Metrics();
   record(metrics, "get", 1_000, 60_000);
   const before = metrics.series();

@@ -77,12 +77,12 @@ test("a client that sends a large body to the end gets the refusal, and its conn
 /** A fake coordinator that answers when the test calls `release`. */
 function held(): { readonly open: OpenLocal; readonly arrived: Promise<void>; readonly release: () => void } {
   let answer: (() => void) | undefined;
-  let tell: () => void = () => {};
-  const arrived = new Promise<void>((resolve) => (tell = resolve));
+  let notify: () => void = () => {};
+  const arrived = new Promise<void>((resolve) => (notify = resolve));
   const open: OpenLocal = (answered: (message: RawAnswer) => void) => ({
     send: ({ id }) => {
       answer = () => answered({ id, ...ANSWER });
-      tell();
+      notify();
       return true;
     },
     close: () => {},

@@ -216,10 +216,10 @@ export class RestCluster {
     return ended;
   }
 
-  /** Calls `look` until it returns something else than false. */
-  async until<T>(look: () => Promise<T | false>): Promise<T> {
+  /** Calls `poll` until it returns something else than false. */
+  async until<T>(poll: () => Promise<T | false>): Promise<T> {
     for (const started = performance.now(); performance.now() - started < WAIT_MS_MAX; await sleep(POLL_MS)) {
-      const seen = await look();
+      const seen = await poll();
       if (seen !== false) return seen;
     }
     throw new Error(`the condition did not come true within ${WAIT_MS_MAX} ms`);

@@ -22,7 +22,7 @@ async function eventsUntil(last: string, target: string, headers: Record<string,
   return text;
 }
 
-test("the stream begins with the present keys, and a client that comes back goes on from its last event", async () => {
+test("the stream begins with the existing keys, and a client that reconnects resumes from its last event", async () => {
   await cluster.api.put("/keys/app:1", { value: "one" });
   await cluster.api.put("/keys/other", { value: "x" });
   const first = await eventsUntil("id: ", "/watch?prefix=app:");
@@ -44,7 +44,7 @@ test("a browser whose last event is from another cluster gets the present keys",
   expect(text).toContain('event: reset\ndata: {}\n\ndata: {"key":"new:1","value":"one"');
 });
 
-test("while nobody leads, a browser gets events that end, and connects again", async () => {
+test("without a leader, a browser gets events that end, and connects again", async () => {
   const refusal = { status: "error", code: "NO_LEADER", message: "nobody\nleads" };
   const api = await serveFake(always(refusal));
   const answer = await api.get("/watch", { accept: "text/event-stream" });
