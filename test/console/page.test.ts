@@ -397,7 +397,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await server.close();
     await page.locator("#link-text", { hasText: "Reconnecting" }).waitFor();
     for (let step = 0; step < 5; step++) await page.clock.runFor(3_000);
-    expect(await page.locator("#link-text").textContent()).toBe("Reconnecting…"); // not "Going on at …"
+    expect(await page.locator("#link-text").textContent()).toBe("Reconnecting…"); // not "Switching to …"
     await page.context().setOffline(false);
     await serveFake(open, { port: server.port });
     await page.locator("#link-text", { hasText: "Live" }).waitFor();

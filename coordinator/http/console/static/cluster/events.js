@@ -33,6 +33,6 @@ function itemOf({ at, about, text }) {
 
 function toneOf(text) {
   if (/ is down| failed|lost|waits for a majority/.test(text)) return "bad";
-  if (/cancelled|stands by|reconnect| is slow|stood still/.test(text)) return "warn";
+  if (/cancelled|stands by|reconnect| is slow| stalled /.test(text)) return "warn";
   return "good";
 }
