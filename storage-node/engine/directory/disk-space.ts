@@ -51,6 +51,8 @@ export function fitTo(volumeBytes: number, limits: EngineLimits): EngineLimits {
 
 /** Space is tight below this many reserves: the largest checkpoint and its log might not fit. */
 const TIGHT_RESERVES = 12;
+/** The log cannot use the table's free pages. It holds two memtables of up to one reserve each. */
+const LOG_RESERVES = 3;
 /** The smallest checkpoint, compared with a normal one. */
 const SCALE_MIN = 1 / 32;
 /** Deletes leave this part of the reserve for fences, votes and checkpoints. */
@@ -153,8 +155,9 @@ export class DiskSpace {
     const available = later + free;
     const certain = later + Math.max(0, free - large * FRAGMENTED_SHARE);
     const beyond = Math.min(available - reserve, certain - reserve / 2);
-    const ample = reserve * TIGHT_RESERVES;
-    this.#checkpointScale = available >= ample ? 1 : Math.max(SCALE_MIN, (available - reserve / 2) / ample);
+    const scaleFor = (bytes: number, reserves: number): number =>
+      bytes >= reserve * reserves ? 1 : Math.max(SCALE_MIN, (bytes - reserve / 2) / (reserve * reserves));
+    this.#checkpointScale = Math.min(scaleFor(available, TIGHT_RESERVES), scaleFor(freeBytes, LOG_RESERVES));
     const full = beyond < (this.#checked === "puts" ? 0 : reserve * HYSTERESIS_SHARE);
     this.#checked =
       Math.min(freeBytes, growth + free) < reserve * CONTROL_SHARE ? "nothing" : full ? "deletes" : "puts";

@@ -61,6 +61,17 @@ describe("disk space", () => {
     expect(messages).toEqual([expect.stringContaining("the disk is full"), expect.stringContaining("space again")]);
   });
 
+  test("the log of two checkpoints fits on the disk, however many pages of the table are free", async () => {
+    const files = new SimulatedFiles(1);
+    const space = spaceOn(files, [], { table: () => ({ ...EMPTY, free: 1e9 }) });
+    for (const free of [60, 100, 200, 299, 300]) {
+      files.free = free;
+      await space.check();
+      expect(2.25 * 100 * space.checkpointScale).toBeLessThan(free - 25);
+    }
+    expect(space.checkpointScale).toBe(1);
+  });
+
   test("the engine checks a nearly full disk again and again", async () => {
     const files = new SimulatedFiles(1);
     const space = spaceOn(files);
