@@ -1,22 +1,22 @@
-// Asks a cluster to add this node (`node_server --join`). Any node or coordinator of the cluster
-// can be asked: it names the leader. If nobody answers or there is no leader, the node tries again,
-// with growing pauses. If the cluster refuses for good, for example because the id is taken, the
-// node logs the reason and waits for the operator.
+// Adds this node to a cluster (`node_server --join`). Any node or coordinator works as a seed,
+// because each names the leader. Transient errors are retried indefinitely, with exponential
+// backoff. After a permanent one, such as a duplicate id, the node logs it and keeps running.
 //
-// A node that is already a member asks as well. This tells the cluster if its address has changed.
+// A member sends the request too, so that the cluster learns a changed address.
 
-import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "pino";
+import { LeaderFinder } from "../shared/client/connection/leader-finder.ts";
 import { openSession } from "../shared/client/connection/session.ts";
+import { isRetryable, retryTransient } from "../shared/client/requests/retry-transient.ts";
 import { KvError } from "../shared/errors.ts";
 import type { Credentials } from "../shared/net/auth.ts";
 import type { NodeId } from "../shared/model/record.ts";
 
 interface JoinOptions {
-  /** Addresses to ask, as `host:port`, one after the other. At least one. */
+  /** Seeds, as `host:port`, in the order in which they are tried. At least one. */
   readonly addresses: readonly string[];
   readonly node: NodeId;
-  /** Where others reach this node. */
+  /** The advertised address of this node. */
   readonly address: string;
   readonly weight: number | undefined;
   readonly credentials: Credentials;
@@ -30,50 +30,41 @@ const CONNECT_TIMEOUT_MS = 2_000;
 const BEGIN_TIMEOUT_MS = 15_000;
 const BACKOFF_MS_MIN = 200;
 const BACKOFF_MS_MAX = 5_000;
-/** Redirects to follow in one attempt. Two are needed if the leader changes meanwhile. */
-const HOPS_MAX = 3;
 
-/** Returns when the node was added or refused, or when it stops. Never rejects. */
+/** Resolves when the node was added or refused, or when it stops. */
 export async function joinCluster(options: JoinOptions): Promise<void> {
   const { addresses, log, signal } = options;
-  let waitMs = BACKOFF_MS_MIN;
-  let told = "";
-  for (let attempt = 0; !signal.aborted; attempt++) {
-    const asked = addresses[attempt % addresses.length] as string;
-    const refusal = await askToJoin(options, asked, HOPS_MAX);
-    if (refusal === undefined) return;
-    if (signal.aborted) return;
-    if (!refusal.retryable) {
-      log.error({ code: refusal.code, asked }, `the cluster refused this node: ${refusal.message}`);
-      return;
-    }
-    if (refusal.message !== told)
-      log.warn({ code: refusal.code, asked }, `cannot join yet, trying again: ${refusal.message}`);
-    told = refusal.message;
-    if ((attempt + 1) % addresses.length !== 0) continue;
-    // Ends early if the node stops.
-    await sleep(waitMs * (0.5 + Math.random() / 2), undefined, { signal }).catch(() => undefined);
-    waitMs = Math.min(BACKOFF_MS_MAX, waitMs * 2);
-  }
-}
-
-/** One attempt, which follows redirects to the leader. Returns undefined if the node was added. */
-async function askToJoin(options: JoinOptions, asked: string, hops: number): Promise<KvError | undefined> {
+  const asked = addresses.join();
+  let lastLogged = "";
+  const onRetry = (error: Error): void => {
+    const { code, message } = error as KvError;
+    if (message !== lastLogged) log.warn({ code, asked }, `cannot join yet, trying again: ${message}`);
+    lastLogged = message;
+  };
+  // Rotates the seeds: the first one may lead to a deposed leader in a network partition.
+  const request = (attempt: number): Promise<void> => {
+    const first = (attempt - 1) % addresses.length;
+    return requestJoin({ ...options, addresses: [...addresses.slice(first), ...addresses.slice(0, first)] });
+  };
   try {
-    await askAt(options, asked);
-    return undefined;
+    await retryTransient(request, { pauseMs: backoffMs, signal, shouldRetry: isRetryable, onRetry });
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
-    const { leader } = error.details;
-    if (error.code !== "NOT_LEADER" || typeof leader !== "string" || leader === asked || hops <= 1) return error;
-    return await askToJoin(options, leader, hops - 1);
+    if (!signal.aborted) log.error({ code: error.code, asked }, `the cluster refused this node: ${error.message}`);
   }
 }
 
-/** @throws KvError the refusal, or the reason why there was no answer */
-async function askAt(options: JoinOptions, asked: string): Promise<void> {
-  const { node, address, weight, credentials, log, signal } = options;
-  const session = await openSession(asked, { timeoutMs: CONNECT_TIMEOUT_MS, credentials, signal });
+function backoffMs(attempt: number): number {
+  return Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** (attempt - 1)) * (0.5 + Math.random() / 2);
+}
+
+/** @throws KvError the refusal, or the reason why no leader answered */
+async function requestJoin({ addresses, node, address, weight, credentials, log, signal }: JoinOptions): Promise<void> {
+  const options = { timeoutMs: CONNECT_TIMEOUT_MS, credentials, signal };
+  const found = await LeaderFinder.searchOnce(addresses, (seed) => openSession(seed, options));
+  if (found.session === undefined) throw found.error;
+  const { session } = found;
+  const asked = session.address;
   const stop = (): void => session.abandon("the node stops");
   signal.addEventListener("abort", stop, { once: true });
   let begun = false;

@@ -7,6 +7,7 @@
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { checkOwner, DEFAULT_PORT, findHome, UP_CLUSTER_FILE } from "../../shared/client/connection/default-cluster.ts";
+import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { openSession, type Session } from "../../shared/client/connection/session.ts";
 import type { Watch } from "../../shared/client/watch.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -169,7 +170,7 @@ export async function refuseCopy({
   const candidate = await candidateIn(clusterFile);
   if (candidate?.idle === undefined || candidate.idle.size === 0) return;
   const { session } = await search(candidate, credentials);
-  if (session !== undefined) await (await checkedLeader(session, candidate, credentials)).close();
+  if (session !== undefined) await (await checked(session, candidate)).close();
 }
 
 /** Connects to the cluster that answers. Fails if there are two. */
@@ -190,7 +191,7 @@ async function sessionForCommands(
       advice,
     );
   }
-  if (other === undefined) return await checkedLeader(only.session, only.candidate, credentials);
+  if (other === undefined) return await checked(only.session, only.candidate);
   await Promise.all(found.map(({ session }) => session.close()));
   const choices = found.map(
     ({ session, candidate: { file } }) => `--connect ${session.hello.leader ?? session.address} (${file})`,
@@ -200,18 +201,13 @@ async function sessionForCommands(
 
 /** Connects to exactly this coordinator or node. */
 async function sessionWith(address: string, credentials: Credentials): Promise<Session> {
-  const { session, reasons } = await search({ addresses: [address] }, credentials);
-  if (session === undefined) throw unreachable(reasons, "`status` shows what is running");
-  return session;
+  return await sessionAt(address, undefined, credentials).catch((error: unknown) => {
+    throw error instanceof KvError ? unreachable([error], "`status` shows what is running") : error;
+  });
 }
 
 /** @throws KvError if that cluster runs with the data of this directory, but in another one */
-async function checkedLeader(
-  found: Session,
-  { file = "", idle, isGuess = false }: Candidate,
-  credentials: Credentials,
-): Promise<Session> {
-  const session = await leaderBehind(found, credentials);
+async function checked(session: Session, { file = "", idle, isGuess = false }: Candidate): Promise<Session> {
   const check = async (): Promise<boolean> => {
     if (isGuess) checkOwner(session.hello, session.address);
     return idle !== undefined && (await runsElsewhere(session, idle));
@@ -228,44 +224,21 @@ async function checkedLeader(
   throw copiedError(directory, { address, where: await directoryOf(address) });
 }
 
-/** If we are connected to a storage node, continues to the leader that it names. */
-async function leaderBehind(session: Session, credentials: Credentials): Promise<Session> {
-  const { leader } = session.hello;
-  if (!session.isNode || leader === undefined) return session;
-  try {
-    const found = await openSession(leader, { timeoutMs: SESSION_TIMEOUT_MS, credentials });
-    await session.close();
-    return found;
-  } catch {
-    return session; // commands will report the missing leader
-  }
-}
-
 interface Search {
-  /** Connected to the first address that knows a leader, or else to the first that answers. */
+  /** With the leader, or else with a process whose answers explain why there is none. */
   readonly session: Session | undefined;
-  /** Errors of the other addresses. */
   readonly reasons: readonly KvError[];
 }
 
 async function search({ addresses, cluster }: Candidate, credentials: Credentials): Promise<Search> {
-  let spare: Session | undefined;
-  const reasons: KvError[] = [];
-  for (const address of addresses) {
-    try {
-      const session = await sessionAt(address, cluster, credentials);
-      if (session.hello.role === "leader" || session.hello.leader !== undefined) {
-        await spare?.close();
-        return { session, reasons };
-      }
-      if (spare === undefined) spare = session;
-      else await session.close();
-    } catch (error) {
-      if (!(error instanceof KvError)) throw error;
-      reasons.push(error);
-    }
-  }
-  return { session: spare, reasons };
+  const open = (address: string): Promise<Session> => sessionAt(address, cluster, credentials);
+  const found = await LeaderFinder.searchOnce(addresses, open);
+  if (found.session !== undefined) return { session: found.session, reasons: [] };
+  if (found.reachable === undefined) return { session: undefined, reasons: found.failures };
+  return await open(found.reachable).then(
+    (session) => ({ session, reasons: [] }),
+    (error: KvError) => ({ session: undefined, reasons: [error] }), // it has just stopped
+  );
 }
 
 function unreachable(reasons: readonly KvError[], advice: string): KvError {

@@ -226,7 +226,8 @@ export interface ShellContext {
   progress(text: string): void;
   /** Prints to standard error at once, also with `--json`. */
   warn(text: string): void;
-  pause(ms: number): Promise<void>;
+  /** Retries idempotent work across a failover. @param work Gets the attempt number, from 1. */
+  retry<Result>(work: (attempt: number) => Promise<Result>): Promise<Result>;
   setLevel(level: Level): void;
   call<Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }): Promise<AnswerTo<Op>>;
   /**

@@ -13,8 +13,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
+import { isRetryable, retryTransient } from "../../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { parseAddress } from "../../../shared/net/sockets.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
 import { asTyped } from "../../../shared/process/command-line.ts";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
@@ -183,37 +185,22 @@ class Demo {
 
   // The cluster.
 
-  /** Asks the leader, as soon as there is one. */
-  async #ask<Result>(question: (session: Session) => Promise<Result>): Promise<Result> {
-    return await retried(async () => {
+  /** Retries transient errors, until the step has taken too long. */
+  async #ask<Result>(request: (session: Session) => Promise<Result>): Promise<Result> {
+    const attempt = async (): Promise<Result> => {
       await using session = await openSession(this.#leader, { timeoutMs: CALL_TIMEOUT_MS });
-      return await question(session);
-    });
+      return await request(session);
+    };
+    const deadlineAtMs = monotonicMs() + STEP_MS_MAX;
+    return await retryTransient(attempt, { pauseMs: POLL_MS, deadlineAtMs, shouldRetry: isRetryable });
   }
 
-  /** Waits until the cluster is in the wanted state. */
+  /** Polls until the cluster is in the wanted state. */
   async #status(isWanted: (status: StatusAnswer) => boolean): Promise<void> {
-    await retried(async () => {
-      const status = await this.#ask((session) => session.call({ op: "status" }));
-      return isWanted(status) ? status : undefined;
+    await this.#ask(async (session) => {
+      if (!isWanted(await session.call({ op: "status" })))
+        throw new KvError("TIMEOUT", `the cluster did not get ready within ${durationText(STEP_MS_MAX)}`);
     });
-  }
-}
-
-/**
- * Tries again while there is no leader, no answer or no result.
- * @throws KvError when that takes too long
- */
-async function retried<Result>(attempt: () => Promise<Result | undefined>): Promise<Result> {
-  for (const startedAt = performance.now(); ; await sleep(POLL_MS)) {
-    const isLate = performance.now() - startedAt > STEP_MS_MAX;
-    try {
-      const result = await attempt();
-      if (result !== undefined) return result;
-      if (isLate) throw new KvError("TIMEOUT", `the cluster did not get ready within ${durationText(STEP_MS_MAX)}`);
-    } catch (error) {
-      if (isLate || !(error instanceof KvError) || error.code === "INTERNAL" || !error.retryable) throw error;
-    }
   }
 }
 

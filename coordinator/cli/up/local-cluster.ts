@@ -9,7 +9,9 @@ import { EventEmitter } from "node:events";
 import { rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
+import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
+import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { openLog } from "../../../shared/process/log.ts";
 import type { NodeState, NodeStatus } from "../../../shared/protocol/client-messages.ts";
@@ -344,33 +346,28 @@ export class LocalCluster {
    * waits until that has begun, because it may take long.
    */
   async #join({ id, address }: LocalNode, { lostData }: { readonly lostData: boolean }): Promise<void> {
-    for (let attempt = 0; ; attempt++) {
-      try {
-        await using session = await this.#openLeader();
-        await new Promise((resolve, reject) => {
-          const begun = lostData ? resolve : undefined;
-          session.call({ op: "join", node: id, address }, begun).then(resolve, reject);
-        });
-        if (lostData) this.#warn(`Node ${id} has lost its data. It is copied from the other nodes; see \`ops\`.`);
-        return;
-      } catch (error) {
-        if (!(error instanceof KvError)) throw error;
-        if (error.code === "NODE_EXISTS") return this.#warn(error.message);
-        // On a busy machine, another coordinator may take over meanwhile. It goes on with the node.
-        const mayPass = error.retryable || error.outcome === "unknown";
-        if (!mayPass || attempt >= RETRIES_MAX) throw error;
-        await sleep(RETRY_MS);
-      }
+    const request = async (): Promise<void> => {
+      await using session = await this.#openLeader();
+      await new Promise((resolve, reject) => {
+        const begun = lostData ? resolve : undefined;
+        session.call({ op: "join", node: id, address }, begun).then(resolve, reject);
+      });
+    };
+    try {
+      // On a busy machine the leader may change meanwhile. The new one resumes the join.
+      await retryTransient(request, { pauseMs: RETRY_MS, attemptsMax: RETRIES_MAX + 1 });
+      if (lostData) this.#warn(`Node ${id} has lost its data. It is copied from the other nodes; see \`ops\`.`);
+    } catch (error) {
+      if (!(error instanceof KvError) || error.code !== "NODE_EXISTS") throw error;
+      this.#warn(error.message);
     }
   }
 
-  /** Usually that is the coordinator of this process. */
+  /** Usually the leader is the coordinator of this process. */
   async #openLeader(): Promise<Session> {
-    const own = await this.#openSession(this.#nodes.coordinator);
-    const { leader = own.address } = own.hello;
-    if (leader === own.address || own.hello.role === "leader") return own;
-    await own.close();
-    return await this.#openSession(leader);
+    const found = await LeaderFinder.searchOnce([this.#nodes.coordinator], (address) => this.#openSession(address));
+    if (found.session === undefined) throw found.error;
+    return found.session;
   }
 
   #openSession(address: string): Promise<Session> {

@@ -26,7 +26,6 @@ import {
 } from "../command.ts";
 import { UsageError } from "../failure.ts";
 import { numberOption, parseDuration, quoteWord, required, withoutId } from "../parse.ts";
-import { persist } from "../retry.ts";
 import { countOf, safeText, sizeText, tableLines, truncate, valueForDisplay } from "../text.ts";
 
 /** Highest limit of a scan. With --json, all keys are held in memory. */
@@ -301,7 +300,7 @@ export async function* pagesOf(
       ...range,
     } as const;
     const ask = (): Promise<ScanAnswer> => context.call<"scan">(request);
-    const page = cursor === undefined ? await ask() : await persist(context, ask);
+    const page = cursor === undefined ? await ask() : await context.retry(ask);
     checkIsSorted(range, page);
     yield page;
     left -= page.keys.length;

@@ -16,7 +16,6 @@ import { type CommandSpec, type ShellContext, PREFIX } from "../command.ts";
 import { pagesOf } from "./data.ts";
 import { InterruptedError, UsageError } from "../failure.ts";
 import { required } from "../parse.ts";
-import { persist } from "../retry.ts";
 import { type Entry, LIFETIMES, type PlacedEntry, readEntries } from "../import/read-entries.ts";
 import { countOf, safeText, truncate } from "../text.ts";
 
@@ -167,7 +166,7 @@ async function* groupsOf(entries: AsyncIterable<PlacedEntry>): AsyncGenerator<re
 export async function storeEntry(context: ShellContext, entry: Entry, ifAbsent: boolean): Promise<boolean> {
   const { key, value } = entry;
   if (value === null && ifAbsent) return false;
-  return await persist(context, async (attempt) => {
+  return await context.retry(async (attempt) => {
     if (value === null) {
       await context.call<"delete">({ op: "delete", key, consistency: "quorum" });
       return true;

@@ -11,7 +11,6 @@ import { type CommandSpec, KEY, type Reply, type ShellContext } from "../command
 import { nullIfAbsent, pagesOf } from "./data.ts";
 import { InterruptedError, UsageError } from "../failure.ts";
 import { quoteWord } from "../parse.ts";
-import { persist } from "../retry.ts";
 import { countOf, escaped, safeText, sizeText, tableLines } from "../text.ts";
 
 /** No release has stored a shorter text as bytes. */
@@ -93,7 +92,7 @@ async function retypeKeys(context: ShellContext, keys: readonly string[]): Promi
   const results: { key: string; result: Result }[] = [];
   for (const key of keys) {
     if (context.isCancelled) throw new InterruptedError();
-    const result = await persist(context, () => retypeKey(context, key));
+    const result = await context.retry(() => retypeKey(context, key));
     context.print([`${RESULTS[result].text}: ${safeText(key)}`]);
     results.push({ key, result });
   }

@@ -2,7 +2,7 @@
 //
 // The same code serves the interactive shell, scripts and single commands.
 
-import { setTimeout as sleep } from "node:timers/promises";
+import { isRetryable, retryTransient } from "../../../shared/client/requests/retry-transient.ts";
 import { isErrorCode, KvError } from "../../../shared/errors.ts";
 import { formatAddress, parseAddress } from "../../../shared/net/sockets.ts";
 import type { StatusAnswer, WatchedChange } from "../../../shared/protocol/client-messages.ts";
@@ -24,6 +24,8 @@ import { jsonText } from "../text.ts";
 const COLUMNS_MIN = 40;
 /** A terminal shows the latest progress in one line. Elsewhere, each report is a line. */
 const PROGRESS_INTERVAL_MS = { terminal: 200, lines: 2_000 };
+/** A failover takes a second or two, and up to ten on a busy machine. */
+const FAILOVER_RETRIES = { pauseMs: 1_000, attemptsMax: 10, shouldRetry: isRetryable };
 
 export class Runner {
   readonly #options: ShellOptions;
@@ -188,7 +190,11 @@ export class Runner {
         return connection.target;
       },
       valueBytesMax: () => connection.valueBytesMax(),
-      pause: (ms) => sleep(ms),
+      retry: (work) =>
+        retryTransient((attempt) => {
+          if (attempt > 1 && isCancelled()) throw new InterruptedError();
+          return work(attempt);
+        }, FAILOVER_RETRIES),
       get isCancelled() {
         return isCancelled();
       },

@@ -66,6 +66,22 @@ interface Probe {
   readonly why?: string;
 }
 
+/** The result of `LeaderFinder.searchOnce`. */
+export type Search =
+  | {
+      /** With the leader, or else with a coordinator that has no nodes yet. The caller closes it. */
+      readonly session: Session;
+    }
+  | {
+      readonly session: undefined;
+      /** The first permanent error, such as a wrong token, or else the reasons of all addresses. */
+      readonly error: KvError;
+      /** Of the addresses that could not be opened. */
+      readonly failures: readonly KvError[];
+      /** An address that answered but does not lead: a coordinator, or else a storage node. */
+      readonly reachable: string | undefined;
+    };
+
 export class LeaderFinder {
   /** Opens a session with the credentials of this client. */
   readonly open: OpenSession;
@@ -113,6 +129,32 @@ export class LeaderFinder {
     this.#lookups = setInterval(() => this.#lookUpAll(), LOOKUP_INTERVAL_MS).unref();
   }
 
+  /**
+   * Runs a single round, for callers that fail fast or have their own retries. Probes one address
+   * at a time, so the first seed that leads to a leader wins, and no connection is wasted.
+   * @param open Sets the timeouts and the credentials.
+   */
+  static async searchOnce(seeds: readonly string[], open: (address: string) => Promise<Session>): Promise<Search> {
+    const answered: Session[] = [];
+    const failures: KvError[] = [];
+    const finder = new LeaderFinder(seeds, {}, (address) => {
+      const opening = open(address);
+      opening.then(
+        (session) => answered.push(session),
+        (error: unknown) => error instanceof KvError && failures.push(error),
+      );
+      return opening;
+    });
+    const session = await finder.#askAll({ newerThan: -1, dialsMax: 1 });
+    await finder.close();
+    if (session !== null) return { session };
+    const reachable = (answered.find(({ isNode }) => !isNode) ?? answered[0])?.address;
+    const code = reachable === undefined ? "NODE_UNREACHABLE" : "NO_LEADER";
+    const permanent = failures.find(({ retryable }) => !retryable);
+    const error = permanent ?? new KvError(code, `no leader found. ${finder.#reasonsText()}`);
+    return { session: undefined, error, failures, reachable };
+  }
+
   /** The session with the leader, or null if none is known. */
   get session(): Session | null {
     return this.#session?.open ? this.#session : null;
@@ -142,8 +184,11 @@ export class LeaderFinder {
 
   /** The error for a caller who waited in vain. @param waited How long, for the message. */
   noLeader(waited: string): KvError {
-    const reasons = [...this.#reasons].map(([address, why]) => `${address}: ${why}`).join("; ");
-    return new KvError("NO_LEADER", `no leader found (${waited}); nothing was sent. ${reasons}`.trim());
+    return new KvError("NO_LEADER", `no leader found (${waited}); nothing was sent. ${this.#reasonsText()}`.trim());
+  }
+
+  #reasonsText(): string {
+    return [...this.#reasons].map(([address, why]) => `${address}: ${why}`).join("; ");
   }
 
   /**
@@ -236,7 +281,7 @@ export class LeaderFinder {
    * Asks every known address once. Resolves with the first leader whose epoch is higher than
    * `newerThan`. If there is none, a coordinator without any nodes yet will do. Otherwise null.
    */
-  #askAll({ newerThan }: { newerThan: number }): Promise<Session | null> {
+  #askAll({ newerThan, dialsMax = DIALS_MAX }: { newerThan: number; dialsMax?: number }): Promise<Session | null> {
     const queue = [...this.#foundAddresses, ...this.#seeds];
     const asked = new Set<string>();
     // Old reasons stay until their address is asked again: a caller may give up in the meantime.
@@ -252,7 +297,7 @@ export class LeaderFinder {
         else this.#retire(session);
       };
       const proceed = (): void => {
-        while (found === null && running < DIALS_MAX && queue.length > 0) {
+        while (found === null && running < dialsMax && queue.length > 0) {
           const address = queue.shift() as string;
           // A second connection would only give a busy coordinator more to do.
           if (asked.has(address) || this.#asking.has(address)) continue;

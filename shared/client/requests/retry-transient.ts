@@ -9,8 +9,14 @@ export function isTransient(error: unknown): error is KvError {
   return error instanceof KvError && (error.retryable || error.outcome === "unknown");
 }
 
+/** Like `isTransient`, but not for INTERNAL: its outcome is unknown, yet the bug would recur. */
+export function isRetryable(error: unknown): error is KvError {
+  return error instanceof KvError && error.retryable;
+}
+
 export interface RetryOptions {
-  readonly pauseMs: number;
+  /** For backoff, pass a function of the number of attempts so far. */
+  readonly pauseMs: number | ((attempt: number) => number);
   /** Default: no limit. */
   readonly attemptsMax?: number;
   /** On the monotonic clock. No attempt begins after it. Default: none. */
@@ -42,7 +48,7 @@ export async function retryTransient<Result>(
     try {
       return await work(attempt);
     } catch (error) {
-      const resumeAtMs = monotonicMs() + pauseMs;
+      const resumeAtMs = monotonicMs() + (typeof pauseMs === "number" ? pauseMs : pauseMs(attempt));
       if (!shouldRetry(error) || attempt >= attemptsMax || resumeAtMs > deadlineAtMs || signal?.aborted) throw error;
       onRetry?.(error as Error);
       if ((await waitFor({ deadlineAtMs: resumeAtMs, signal }, () => () => {})) === "aborted") throw error;

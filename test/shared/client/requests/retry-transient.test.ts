@@ -37,3 +37,9 @@ test("each limit ends it with the last error", async () => {
   await expect(retryTransient(counted.work, { ...hour, deadlineAtMs: monotonicMs() + 1_000 })).rejects.toBe(lost);
   await expect(retryTransient(counted.work, { ...hour, signal: AbortSignal.timeout(1) })).rejects.toBe(lost);
 });
+
+test("a backoff function gets the number of attempts so far", async () => {
+  const asked: number[] = [];
+  await retryTransient(failing(lost, 2).work, { pauseMs: (attempt) => asked.push(attempt) });
+  expect(asked).toEqual([1, 2]);
+});
