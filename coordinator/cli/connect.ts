@@ -30,6 +30,13 @@ const DEFAULT_ADDRESS = `127.0.0.1:${DEFAULT_PORT}`;
 /** What to do if nobody answers. */
 const NOT_RUNNING = "start a cluster with ./runtime up, or use --connect";
 const WRONG_ADDRESS = `the usual port is ${DEFAULT_PORT}`;
+/** Matches OpenSSL's codes. A server that rejects our certificate only closes the connection. */
+const CERTIFICATE_ADVICE: readonly (readonly [reason: RegExp, advice: string])[] = [
+  [/CERT_HAS_EXPIRED|CERT_NOT_YET_VALID/, "renew its certificate or the CA in --tls-ca, or correct the clock"],
+  [/CERT_ALTNAME_INVALID/, "use --connect with a host that its certificate names"],
+  [/UNABLE_TO_VERIFY|_CERT\b|_CERT_|\bCERT_/, "--tls-ca must contain the CA that signed its certificate"],
+  [/our certificate/, "check that --tls-cert is valid and signed by the cluster's CA"],
+];
 
 /** A cluster that may be running. */
 interface Candidate {
@@ -241,11 +248,12 @@ async function search({ addresses, cluster }: Candidate, credentials: Credential
   );
 }
 
-function unreachable(reasons: readonly KvError[], advice: string): KvError {
+function unreachable(reasons: readonly KvError[], usualAdvice: string): KvError {
   const [first] = reasons;
   // All of them have answered, and say what is wrong, such as a missing token.
   if (first !== undefined && reasons.every(({ code }) => code !== "NODE_UNREACHABLE")) return first;
   const text = reasonsText(reasons);
+  const advice = CERTIFICATE_ADVICE.find(([reason]) => reason.test(text))?.[1] ?? usualAdvice;
   const next = text.endsWith("?") ? ` ${advice.charAt(0).toUpperCase()}${advice.slice(1)}` : `; ${advice}`;
   return new KvError("NODE_UNREACHABLE", `${text}${next}`);
 }
