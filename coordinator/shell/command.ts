@@ -61,6 +61,8 @@ export interface OptionSpec {
   readonly help: string;
   /** Name of an argument that must not be given together with this option. */
   readonly insteadOf?: string;
+  /** Name of another option, without which this one is refused. */
+  readonly needs?: string;
 }
 
 /** Arguments and options by name. An option without a value is "". */

@@ -25,7 +25,7 @@ import {
 import { nearest } from "./complete.ts";
 import { UsageError } from "./failure.ts";
 import { commandMeant, optionMeant } from "./foreign-commands.ts";
-import { safeText, truncate } from "./text.ts";
+import { escaped, safeText, truncate } from "./text.ts";
 
 export interface ParsedCommand {
   readonly command: CommandSpec;
@@ -87,8 +87,9 @@ function parseArguments(
 ): Arguments & { readonly json: boolean } {
   if (command.args[0]?.kind === "change") return parseNested(command, words, commands);
   const { positional: given, options } = takeOptions(command, words);
-  const [positional, all] = command.args[0]?.many ? separateMany(given) : [given];
+  const [positional, all] = command.args[0]?.many ? separateMany(command, given) : [given];
   const { json, ...own } = options;
+  checkCompanions(command, own);
   const instead = (command.options ?? []).find(({ name, insteadOf }) => name in own && insteadOf !== undefined);
   const expected = { ...command, args: command.args.filter(({ name }) => name !== instead?.insteadOf) };
   const next = positional[command.args.findIndex(({ name }) => name === instead?.insteadOf)];
@@ -104,9 +105,19 @@ function parseArguments(
   return { words: named, options: own, json: json !== undefined, ...(all && { all: all.map(checkedKey) }) };
 }
 
+function checkCompanions({ name: command, options = [] }: CommandSpec, given: Arguments["options"]): void {
+  for (const { name, needs } of options) {
+    const value = given[name];
+    if (value === undefined || needs === undefined || needs in given) continue;
+    const hint = `try: ${command} --${needs} --${name} ${quoteWord(truncate(value, 200))}`;
+    throw new UsageError(`--${name} only works with --${needs}`, { hint });
+  }
+}
+
 /** For `del a b all`: the keys, and the words as if there was only one key. */
-function separateMany(words: readonly string[]): [positional: string[], all: readonly string[]] {
-  const levelAt = words.length > 1 && isLevel(words.at(-1) as string) ? words.length - 1 : words.length;
+function separateMany({ args }: CommandSpec, words: readonly string[]): [positional: string[], all: readonly string[]] {
+  const takesLevel = args.some(({ kind }) => kind === "level");
+  const levelAt = takesLevel && words.length > 1 && isLevel(words.at(-1) as string) ? words.length - 1 : words.length;
   return [[...words.slice(0, 1), ...words.slice(levelAt)], words.slice(0, levelAt)];
 }
 
@@ -380,7 +391,7 @@ export function splitWords(line: string): Word[] {
   const words: Word[] = [];
   let at = skipBlanks(line, 0);
   while (at < line.length) {
-    const [word, end] = readWord(line, at);
+    const [word, end] = readAnsiCWord(line, at) ?? readWord(line, at);
     words.push(word);
     at = skipBlanks(line, end);
   }
@@ -389,13 +400,15 @@ export function splitWords(line: string): Word[] {
 
 /** The text as one would type it, with quotes if it needs them. */
 export function quoteWord(text: string): string {
-  if (text !== "" && !/[\s"'\\]/.test(text) && !text.startsWith("--")) return text;
-  const escaped = text
+  const rest = text.replaceAll(/[\n\r\t]/g, ""); // double quotes have escapes for these
+  if (escaped(rest) !== rest) return `$'${escaped(text.replace(/['\\]/g, "\\$&"))}'`;
+  if (text !== "" && !/[\s"'\\]/.test(text) && !text.startsWith("--") && text !== "-h") return text;
+  const inner = text
     .replace(/["\\]/g, "\\$&")
     .replaceAll("\n", "\\n")
     .replaceAll("\r", "\\r")
     .replaceAll("\t", "\\t");
-  return `"${escaped}"`;
+  return `"${inner}"`;
 }
 
 /**
@@ -415,6 +428,23 @@ function isJson(text: string): boolean {
   } catch {
     return false;
   }
+}
+
+/**
+ * Reads a whole word in Bash's ANSI-C quotes, such as `$'a\u001b'`, which is how `quoteWord` writes
+ * control characters. Without a `\u` escape, it is an ordinary word that begins with `$`.
+ */
+function readAnsiCWord(line: string, start: number): [word: Word, end: number] | undefined {
+  if (!line.startsWith("$'", start)) return undefined;
+  let end = start + 2;
+  while (end < line.length && line[end] !== "'") end += line[end] === "\\" ? 2 : 1;
+  if (end >= line.length || !isBlank(line[end + 1] ?? " ")) return undefined;
+  let hasCode = false;
+  const text = line.slice(start + 2, end).replace(/\\(?:u([\da-f]{4})|(['\\]))/g, (_escape, code?: string, literal = "") => {
+    hasCode ||= code !== undefined;
+    return code === undefined ? String(literal) : String.fromCharCode(Number.parseInt(code, 16));
+  });
+  return hasCode ? [{ text, quoted: true }, end + 1] : undefined;
 }
 
 function readWord(line: string, start: number): [word: Word, end: number] {

@@ -11,7 +11,7 @@ import { type CommandSpec, KEY, type Reply, type ShellContext } from "../command
 import { nullIfAbsent, pagesOf } from "./data.ts";
 import { InterruptedError, UsageError } from "../failure.ts";
 import { quoteWord } from "../parse.ts";
-import { countOf, escaped, safeText, sizeText, tableLines } from "../text.ts";
+import { countOf, safeText, sizeText, tableLines } from "../text.ts";
 
 /** No release has stored a shorter text as bytes. */
 const DAMAGED_CHARS_MIN = 8 * 1024;
@@ -22,7 +22,7 @@ export const RETYPE: CommandSpec = {
   args: [{ ...KEY, many: true }],
   options: [
     { name: "list", help: "list the candidates, and change nothing", insteadOf: "key" },
-    { name: "prefix", value: "prefix", help: "with --list: only keys that begin with this text" },
+    { name: "prefix", value: "prefix", help: "with --list: only keys that begin with this text", needs: "list" },
   ],
   help: "turn Redis strings back into collections",
   details: [
@@ -37,7 +37,6 @@ export const RETYPE: CommandSpec = {
     const { list, prefix } = options;
     if (list !== undefined && keys.length > 0) throw new UsageError("use either <key> or --list, not both");
     if (list !== undefined) return await listCandidates(context, prefix ?? "");
-    if (prefix !== undefined) throw new UsageError("--prefix needs --list", { hint: "name each key by its full name" });
     return await retypeKeys(context, keys);
   },
 };
@@ -69,7 +68,7 @@ async function listCandidates(context: ShellContext, prefix: string): Promise<Re
     type,
     String(members),
     sizeText(bytes),
-    escaped(quoteWord(key)),
+    quoteWord(key),
   ]);
   return {
     lines: tableLines(["type", "members", "size", "key"], rows, context.style),
