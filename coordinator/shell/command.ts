@@ -169,6 +169,8 @@ export interface OpenBackup {
   readonly state: PastState;
   /** How the time was understood, if it has two meanings. */
   readonly note: string | undefined;
+  /** How far the requested time is in the future, or 0. */
+  readonly futureMs: number;
   close(): Promise<void>;
 }
 

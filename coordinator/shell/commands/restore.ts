@@ -53,8 +53,10 @@ export const RESTORE: CommandSpec = {
       if (!isWriting) context.progress(`restore: checking the backup, read ${sizeText(bytes)}`);
     });
     try {
-      const { state, note } = backup;
+      const { state, note, futureMs } = backup;
       if (note !== undefined) context.warn(note);
+      if (futureMs > 0 && state.isLast)
+        context.warn(`That time is ${durationText(futureMs)} in the future. Using the newest mark of the backup.`);
       const plan = await planRestore(context, state, scope);
       const isDryRun = args.options["dry-run"] !== undefined;
       const otherCluster = await isOtherCluster(context, state);
@@ -62,7 +64,7 @@ export const RESTORE: CommandSpec = {
       const facts = { at: state.mark.at, gapMs: state.gapMs, otherCluster };
       isWriting = !isDryRun;
       const reply = isDryRun ? dryRunReply(context, plan) : await apply(context, state, plan, scope);
-      return { ...reply, notes: markNotes(state), json: { status: "ok", ...facts, ...reply.json } };
+      return { ...reply, notes: markNotes(state, futureMs), json: { status: "ok", ...facts, ...reply.json } };
     } finally {
       await backup.close();
     }
@@ -143,8 +145,9 @@ function dryRunReply({ isTerminal }: ShellContext, { writes, deletes, unchanged 
   };
 }
 
-function markNotes({ mark, gapMs, isLast }: PastState): readonly string[] {
+function markNotes({ mark, gapMs, isLast }: PastState, futureMs: number): readonly string[] {
   const state = `This is the state of ${mark.at}.`;
-  if (gapMs <= (isLast ? LAST_MARK_GAP_MS : GAP_MS)) return [state];
+  if (gapMs - futureMs <= (isLast ? LAST_MARK_GAP_MS : GAP_MS)) return [state];
+  if (futureMs > 0) return [state, `It is ${durationText(gapMs - futureMs)} old.`];
   return [state, `It is ${durationText(gapMs)} older than you asked: the backup has no mark in between.`];
 }

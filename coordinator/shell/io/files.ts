@@ -81,9 +81,10 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
 async function openBackup(folder: string, moment: string, onRead: (bytes: number) => void): Promise<OpenBackup> {
   const now = Date.now();
   const { at, note } = parseMoment(moment, now);
+  const futureMs = at === Infinity ? 0 : Math.max(0, at - now);
   const reader = new FolderReader(withHome(folder), { keepsOpen: true, onRead });
   try {
-    return { state: await stateAt(reader, at, now), note, close: () => reader.close() };
+    return { state: await stateAt(reader, at, now), note, futureMs, close: () => reader.close() };
   } catch (error) {
     await reader.close();
     throw error;

@@ -59,6 +59,14 @@ test("a dry run names the keys, says how old the mark is, and writes nothing", a
   expect(writes()).toEqual([]);
 });
 
+test("a time in the future is called so, and restores the newest mark", async () => {
+  await backUp({ apple: "1" });
+  const { status, errors } = await runWords(["restore", folder, "--at", "2999-01-01 12:00"], { cluster });
+  expect(errors).toMatch(/^That time is .* in the future\. Using the newest mark.*\nThis is .*\nIt is 1\d min \d+ s old\.\n$/);
+  expect([status, values()]).toEqual([0, { apple: "1" }]);
+  expect((await restore()).errors).not.toContain("future");
+});
+
 test("a dry run names at most 10,000 keys of a kind", async () => {
   await backUp(Object.fromEntries(Array.from({ length: 10_002 }, (_, index) => [`key ${index}`, ""])));
   expect((await restore("--dry-run")).output).toMatch(/ {2}restore key 9999\n {2}… and 2 more to restore\n$/);
