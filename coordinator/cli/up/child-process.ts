@@ -150,6 +150,24 @@ export function commandText(program: Program, args: readonly string[]): string {
   return shellText([here.startsWith("..") ? file : `./${here}`, ...args]);
 }
 
+/** Leaves space for ` \`, and for the longer program name of an installed package. */
+export const COMMAND_COLUMNS = 72;
+
+/** Breaks a command before its options, with continuations, so that it can still be pasted. */
+export function commandLines(words: readonly string[]): string[] {
+  const [first = "", ...options] = words.reduce<string[]>((parts, word) => {
+    const start = word.startsWith("--") || parts.length === 0 ? "" : `${parts.pop()} `;
+    return [...parts, start + shellText([word])];
+  }, []);
+  const lines = [`  ${first}`];
+  for (const option of options) {
+    const last = lines.pop() as string;
+    if (last.length + option.length < COMMAND_COLUMNS) lines.push(`${last} ${option}`);
+    else lines.push(`${last} \\`, `    ${option}`);
+  }
+  return lines;
+}
+
 /** Words as one types them in a shell. */
 export function shellText(words: readonly string[]): string {
   return words.map((word) => (/^[\w./:@%+=-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)).join(" ");

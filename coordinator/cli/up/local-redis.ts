@@ -1,7 +1,7 @@
 // The Redis port of `./runtime up --redis`, as a child process.
 
 import { KvError } from "../../../shared/errors.ts";
-import { type Child, commandText, readyOrProblem, shellText, startChild, stopChild } from "./child-process.ts";
+import { type Child, COMMAND_COLUMNS, commandLines, commandText, readyOrProblem, shellText, startChild, stopChild } from "./child-process.ts";
 import { DEFAULT_HOST, type Flags } from "../flags.ts";
 import { freePorts, PORT_TAKEN } from "./local-nodes.ts";
 
@@ -70,5 +70,7 @@ export function redisLine({ host, security, securityArguments }: Given, port: nu
   });
   const where = host === DEFAULT_HOST ? [] : ["-h", host];
   const password = security.tokens === undefined ? [] : ["--askpass"];
-  return [`Redis port: ${shellText(["redis-cli", ...where, "-p", String(port), ...files, ...password])}`];
+  const command = ["redis-cli", ...where, "-p", String(port), ...files, ...password];
+  const line = `Redis port: ${shellText(command)}`;
+  return line.length <= COMMAND_COLUMNS ? [line] : ["Redis port:", ...commandLines(command)];
 }

@@ -11,7 +11,7 @@ import { ownVersion } from "../../../shared/process/command-line.ts";
 import { announce } from "../../../shared/process/log.ts";
 import { shownOn } from "../../shell/io/output.ts";
 import { runShell } from "../../shell/io/shell.ts";
-import { readyOrProblem, shellText } from "./child-process.ts";
+import { COMMAND_COLUMNS, commandLines, readyOrProblem, shellText } from "./child-process.ts";
 import { logFileOf, shellOptions } from "../connect.ts";
 import {
   askRunningCluster,
@@ -154,14 +154,21 @@ function whenOrphaned(leave: () => void): void {
 }
 
 function printRunning(flags: Flags, running: RunningCluster, how: string): number {
-  const open = shellText(["up", ...flags.securityArguments]);
   const lines = [
     `${how}: ${partsText(running)}.`,
-    `Data in ${UP_DIRECTORY}. To open a shell: \`./runtime ${open}\`. To stop: \`./runtime down\`.`,
+    ...nextStepLines(flags),
     ...redisLine(flags, running.redis),
   ];
   process.stdout.write(shownOn(process.stdout, `${lines.join("\n")}\n`));
   return 0;
+}
+
+export function nextStepLines({ securityArguments }: Flags): string[] {
+  const open = ["./runtime", "up", ...securityArguments];
+  const [data, stop] = [`Data in ${UP_DIRECTORY}.`, "To stop: `./runtime down`."];
+  const shell = `To open a shell: \`${shellText(open)}\`.`;
+  if (securityArguments.length === 0) return [`${data} ${shell} ${stop}`];
+  return [`${data} ${stop}`, ...(shell.length <= COMMAND_COLUMNS ? [shell] : ["To open a shell:", ...commandLines(open)])];
 }
 
 function metricsLine({ http }: StartedCoordinator, nodes: readonly LocalNode[]): string[] {
