@@ -42,14 +42,14 @@ export async function follow(flags: Flags, words: readonly string[]): Promise<nu
   cluster?.released.addEventListener("abort", () => stopping.abort("switchover"));
   const sink: Sink = cluster ?? new FolderSink(folder, keep, warn);
   const name = to ? `${hostname()} to ${to.join()}` : `${hostname()}:${folder}`;
-  const follower = new Follower(finder, sink, name.slice(0, NAME_CHARS_MAX), warn);
+  const startLine = `following the cluster; ${to ? `copying to ${to.join()}` : `writing to ${folder}`}`;
+  const follower = new Follower(finder, announcing(sink, startLine), name.slice(0, NAME_CHARS_MAX), warn);
   for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.once(signal, () => stopping.abort(signal));
   let isWhole = false;
   const progress = setInterval(() => {
     if (!isWhole) log.info(follower.progress, follower.progress.isWhole ? "the copy is whole" : "copying all keys");
     ({ isWhole } = follower.progress);
   }, PROGRESS_MS);
-  announce(`following the cluster; ${to ? `copying to ${to.join()}` : `writing to ${folder}`}`);
   const overdue = once(stopping.signal, "abort").then(() => sleep(STOP_MS));
   try {
     await Promise.race([follower.run(stopping.signal), overdue]);
@@ -59,6 +59,24 @@ export async function follow(flags: Flags, words: readonly string[]): Promise<nu
   }
   log.info({ ...follower.progress, because: stopping.signal.reason as string }, "stopped");
   return 0;
+}
+
+/** Prints the line once the leader streams to the sink. Until then, either side may refuse. */
+function announcing(sink: Sink, line: string): Sink {
+  let isAnnounced = false;
+  const announced = (): Sink => {
+    if (!isAnnounced) announce(line);
+    isAnnounced = true;
+    return sink;
+  };
+  return {
+    open: () => sink.open(),
+    followerName: (suggestion) => sink.followerName(suggestion),
+    begin: () => announced().begin(),
+    write: (changes) => announced().write(changes),
+    mark: (cursor, ageMs) => announced().mark(cursor, ageMs),
+    close: () => sink.close(),
+  };
 }
 
 /** @returns the exit status, as for shell commands */
