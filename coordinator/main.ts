@@ -1,4 +1,4 @@
-// The entry point of `./runtime`: finds the command, runs it, and sets the exit status.
+// The entry point of `./runtime`: dispatches the command, and sets the exit status.
 //
 //   ./runtime up            a command of the program, see cli/
 //   ./runtime get apple     a command of the shell, see shell/
@@ -33,7 +33,7 @@ export async function main(argv: readonly string[]): Promise<void> {
     status = exitStatusOf(error, { writes: false }) === 2 ? 2 : 1;
   }
   await flushed(process.stdout);
-  // EPIPE only means that the reader has seen enough (`| head -1`).
+  // EPIPE only means that the reader has closed the pipe (`| head -1`).
   if (outputError !== undefined && outputError.code !== "EPIPE") {
     process.stderr.write(`runtime: the output is incomplete: ${outputError.message}\n`);
     status ||= 1;
@@ -42,7 +42,7 @@ export async function main(argv: readonly string[]): Promise<void> {
   process.exit(status);
 }
 
-/** Each program is loaded when it is needed, so that a command such as `get` starts faster. */
+/** Loaded lazily, so that a command such as `get` starts faster. */
 const PROGRAM: Readonly<
   Record<ProgramCommand, () => Promise<(flags: Flags, words: readonly string[]) => Promise<number>>>
 > = {

@@ -1,8 +1,8 @@
-// Finds the coordinator for a shell or a single command.
+// Connects a shell or a single command to the leader, and explains connection errors.
 //
-// Any coordinator or node will do, because each of them knows the leader. Without `--connect`, the
-// addresses come from connection/default-cluster.ts. If the cluster files of a directory lead to two different clusters,
-// the user has to choose.
+// Any coordinator or node works as a seed, because each names the leader. Without `--connect`, the
+// seeds come from connection/default-cluster.ts. If the cluster files of a directory lead to two
+// running clusters, the user has to choose.
 
 import { existsSync } from "node:fs";
 import path from "node:path";
@@ -27,7 +27,7 @@ import type { Flags } from "./flags.ts";
 const SESSION_TIMEOUT_MS = 2_000;
 const DEFAULT_ADDRESS = `127.0.0.1:${DEFAULT_PORT}`;
 
-/** What to do if nobody answers. */
+/** Advice for when no address answers. */
 const NOT_RUNNING = "start a cluster with ./runtime up, or use --connect";
 const WRONG_ADDRESS = `the usual port is ${DEFAULT_PORT}`;
 /** Matches OpenSSL's codes. A server that rejects our certificate only closes the connection. */
@@ -112,7 +112,7 @@ export function logFileOf(directory: string, id: string): string {
   return path.join(directory, "logs", `${id}.log`);
 }
 
-/** The cluster files of the cluster that we are connected to. If nobody answers, all of them. */
+/** The cluster files of the connected cluster, or all of them if none is reachable. */
 async function clusterFilesOf(flags: Flags, connectHome: () => Promise<Session>): Promise<readonly string[]> {
   const session = await connectHome().catch((error: unknown) => {
     if (error instanceof KvError && error.code === "NODE_UNREACHABLE") return undefined;
@@ -206,7 +206,7 @@ async function sessionForCommands(
   throw new KvError("BAD_REQUEST", `two clusters are running here; choose one with ${choices.join(" or ")}`);
 }
 
-/** Connects to exactly this coordinator or node. */
+/** Connects to exactly this coordinator or node, without following leader hints. */
 async function sessionWith(address: string, credentials: Credentials): Promise<Session> {
   return await sessionAt(address, undefined, credentials).catch((error: unknown) => {
     throw error instanceof KvError ? unreachable([error], "`status` shows what is running") : error;
@@ -250,7 +250,7 @@ async function search({ addresses, cluster }: Candidate, credentials: Credential
 
 function unreachable(reasons: readonly KvError[], usualAdvice: string): KvError {
   const [first] = reasons;
-  // All of them have answered, and say what is wrong, such as a missing token.
+  // Every address refused for a specific reason, such as a missing token.
   if (first !== undefined && reasons.every(({ code }) => code !== "NODE_UNREACHABLE")) return first;
   const text = reasonsText(reasons);
   const advice = CERTIFICATE_ADVICE.find(([reason]) => reason.test(text))?.[1] ?? usualAdvice;
@@ -258,11 +258,11 @@ function unreachable(reasons: readonly KvError[], usualAdvice: string): KvError 
   return new KvError("NODE_UNREACHABLE", `${text}${next}`);
 }
 
-/** For example `nobody listens at 127.0.0.1:7401`. Each reason appears once. */
+/** Each reason appears once, and refused connections are merged into one. */
 function reasonsText(reasons: readonly KvError[]): string {
-  const silent = reasons.filter(({ message }) => message.endsWith("ECONNREFUSED"));
-  const others = reasons.filter((reason) => !silent.includes(reason)).map(({ message }) => message);
-  const where = [...new Set(silent.map(({ details }) => String(details["address"])))].join(", ");
+  const refused = reasons.filter(({ message }) => message.endsWith("ECONNREFUSED"));
+  const others = reasons.filter((reason) => !refused.includes(reason)).map(({ message }) => message);
+  const where = [...new Set(refused.map(({ details }) => String(details["address"])))].join(", ");
   return [...(where === "" ? [] : [`nobody listens at ${where}`]), ...new Set(others)].join("; ");
 }
 

@@ -1,4 +1,4 @@
-// The command line of `./runtime`.
+// Parses the command line of `./runtime`, and generates its `--help`.
 //
 // The first word is a command of the program, such as `up` or `serve`. Any other word begins a
 // shell command that runs once: `./runtime get apple`. Mistakes end the process with status 2.
@@ -45,7 +45,6 @@ export type Seat = "first" | "second";
 const MEBIBYTE = 1024 * 1024;
 /** The cache must fit into the heap of the process. */
 const READ_CACHE_MEBIBYTES_MAX = 1_024;
-/** A year. */
 const REPLACE_AFTER_SECONDS_MAX = 366 * 86_400;
 /** Redis has 16 databases by default, and can have more. */
 const REDIS_DATABASE_MAX = 9_999;
@@ -59,7 +58,7 @@ interface PlainFlags {
   /** Port for health checks without TLS. Needs the REST API. */
   readonly health?: number;
   readonly host: string;
-  /** Where others reach this coordinator, if that is another address. */
+  /** The address that other processes use, if it differs from the listening one. */
   readonly advertise?: Address;
   /** Create a cluster if all the nodes in `join` are new. */
   readonly create?: boolean;
@@ -67,14 +66,14 @@ interface PlainFlags {
   readonly connect?: readonly string[];
   /** For `up`: the number of storage nodes. */
   readonly nodes?: number;
-  /** For `follow`: how long every moment is kept, in ms. Default: for ever. */
+  /** For `follow`: the retention of the backup, in ms. Default: unlimited. */
   readonly keep?: number;
-  /** For `follow`: addresses of the cluster that gets a copy. */
+  /** For `follow`: addresses of the target cluster. */
   readonly to?: readonly string[];
   readonly detach?: boolean;
-  /** For `up`: the data was copied from another cluster. Make it a cluster of its own. */
+  /** For `up`: give copied data a new cluster id. */
   readonly asCopy?: boolean;
-  /** For `up`: end together with the parent process. */
+  /** For `up`: exit with the parent process. */
   readonly withParent?: boolean;
   /** For `up`: this process runs in the background, and the cluster survives its death. */
   readonly background?: boolean;
@@ -115,14 +114,13 @@ export interface Flags extends PlainFlags {
  * @returns `words`: the command, with the options of shell commands.
  */
 export function parseInvocation(argv: readonly string[]): { readonly flags: Flags; readonly words: readonly string[] } {
-  // Words after `--` are text. The shell command needs to see the `--`, but commander would remove
-  // it.
+  // Words after `--` are text. The shell command needs the `--`, which commander would remove.
   const end = argv.includes("--") ? argv.indexOf("--") : argv.length;
   const start = isProgramCommand(argv[0]) ? `./runtime ${argv[0]}` : "./runtime";
   const program = buildProgram(start);
-  // `scan --to` is an option of the shell, and has any text, such as `follow`.
+  // `scan --to` is a shell option that takes any text, even `follow`.
   if (argv.find((word) => word === "follow" || word === "scan") !== "scan")
-    program.option("--to <host:port,…>", "copy to this cluster, which must be empty at first", addressesOf);
+    program.option("--to <host:port,…>", "replicate to this cluster, which must start empty", addressesOf);
   program.parse(argv.slice(0, end), { from: "user" });
   helpIfAsked(program);
   const given = program.opts<ParsedOptions>();
@@ -214,7 +212,7 @@ const PROGRAM_COMMANDS = {
     summary: "start a whole cluster on this machine, with a shell",
     options: ["nodes", "redis", "database-0-for", "detach", "as-copy", ...SHELL, ...SERVING],
     details: `\`exit\` stops the cluster. Its data stays in ${UP_DIRECTORY}. While it runs, the same
-command starts its dead nodes again and opens another shell. Without a terminal,
+command restarts its dead nodes and opens another shell. Without a terminal,
 the lines of standard input are run as commands, and the cluster then runs until
 SIGTERM.
 
@@ -260,20 +258,20 @@ Examples:
   ./runtime redis --port 6380 --connect db1.example:7401,db2.example:7401`,
   },
   follow: {
-    summary: "back up every change, or copy them to another cluster",
+    summary: "continuous backup, or replication to another cluster",
     options: ["keep", "to", "connect", "cluster-file", ...ACCESS, ...TO_ACCESS],
     usage: "<folder> | --to <host:port,…> [options]",
-    details: `The folder gets a full backup, and then a file an hour, with a mark each second.
-\`./runtime restore <folder> --at <time>\` brings keys back, and \`import\` reads
-the files, too. After a restart it resumes from its last mark.
-\`./runtime status\` says how far it is behind.
+    details: `The folder gets a full backup, then an hourly file of incremental changes with a
+mark each second. \`./runtime restore <folder> --at <time>\` does a point-in-time
+restore, and \`import\` reads the files, too. After a restart, the follower
+resumes from its last mark. \`./runtime status\` shows its lag.
 
 Examples:
   ./runtime follow backups --keep 30d
   ./runtime follow --to db9.example:7401 --to-token-file other-token`,
   },
   switchover: {
-    summary: "move to the cluster that `follow --to` copies to",
+    summary: "promote the cluster that `follow --to` replicates to",
     options: ["to", "connect", "cluster-file", "json", ...ACCESS, ...TO_ACCESS],
     optionTexts: { to: "the second cluster" },
     usage: "--to <host:port,…> [options]",
@@ -329,7 +327,7 @@ function helpOf(name: ProgramCommand, program: Command): string {
   return `${[first, ...about, ...rest].join("\n\n")}\n`;
 }
 
-/** @param start Its `--help` is named after mistakes. */
+/** @param start The command whose `--help` a usage error suggests. */
 function buildProgram(start: string): Command {
   return addSecurityOptions(addCommonBehaviour(new Command("runtime"), start))
     .argument("[command...]")
@@ -339,7 +337,7 @@ function buildProgram(start: string): Command {
     .option("--no-http", "no REST API")
     .option("--health <port>", HEALTH_TEXT, portOf)
     .option("--host <host>", "address to listen on; 0.0.0.0 for all interfaces", DEFAULT_HOST)
-    .option("--advertise <host:port>", "where others reach this coordinator, if that is another address", addressOf)
+    .option("--advertise <host:port>", "address that other processes use, if it differs", addressOf)
     .option("--cluster-file <file>", `file with the addresses of the cluster (default: ${CLUSTER_FILE})`)
     .option("--join <host:port>", "find the cluster at this node or coordinator (repeatable)", addAddresses)
     .option("--create", "with --join: create the cluster if all of these nodes answer and have none")
@@ -359,9 +357,13 @@ function buildProgram(start: string): Command {
       READ_CACHE_BYTES / MEBIBYTE,
     )
     .option("--connect <host:port,…>", "coordinators or nodes to connect to (or HOLDFAST_CONNECT)", addressesOf)
-    .option("--keep <time>", "merge everything older into one full backup, such as 30d (default: keep all)", keepMsOf)
+    .option(
+      "--keep <time>",
+      "retention, such as 30d: older changes are merged into a full backup (default: keep all)",
+      keepMsOf,
+    )
     .option("--to-token-file <file>", "the other cluster's token")
-    .option("--to-tls-ca <file>", "the other cluster's authority (PEM)")
+    .option("--to-tls-ca <file>", "the other cluster's CA (PEM)")
     .option("--to-tls-cert <file>", "certificate for the other cluster (PEM)")
     .option("--to-tls-key <file>", "key of that certificate (PEM)")
     .option("--nodes <count>", "number of storage nodes (default: all that have data, or 3)", nodesOf)

@@ -1,5 +1,5 @@
-// `runtime follow`: writes all changes of a running cluster into a folder, or copies them to
-// another cluster, until SIGTERM. `runtime switchover` promotes such a cluster.
+// `./runtime follow`: a continuous backup into a folder, or asynchronous replication to another
+// cluster, until SIGTERM. `./runtime switchover` promotes that cluster. Both are built in backup/.
 import { once } from "node:events";
 import { hostname } from "node:os";
 import path from "node:path";
@@ -21,12 +21,11 @@ import type { Flags } from "./flags.ts";
 const CONNECT_MS = 5_000;
 const OPERATION_MS = 10_000;
 const PROGRESS_MS = 10_000;
-/** After SIGTERM, the copy gets this long for what has arrived. The next start repeats the rest. */
+/** After SIGTERM, the sink gets this long to store its backlog. The next start replays the rest. */
 const STOP_MS = 3_000;
 /** The protocol's limit for the name of a follower. */
 const NAME_CHARS_MAX = 256;
 
-/** @returns the exit status */
 export async function follow(flags: Flags, words: readonly string[]): Promise<number> {
   const [given, extra] = words;
   const { to, keep = Infinity } = flags;
@@ -37,7 +36,7 @@ export async function follow(flags: Flags, words: readonly string[]): Promise<nu
   const warn = withoutRepeats((text) => log.warn(text));
   const finder = await sourceOf(flags);
   const stopping = new AbortController();
-  // All followers of a cluster share one client id, so each fences the late writes of the last (C14).
+  // Followers of a cluster share one client id, so each fences its predecessor's late writes (C14).
   const cluster = to && new ClusterSink(await targetOf(flags, to, FOLLOW_KEY), warn);
   cluster?.released.addEventListener("abort", () => stopping.abort("switchover"));
   const sink: Sink = cluster ?? new FolderSink(folder, keep, warn);
@@ -123,7 +122,7 @@ async function targetOf({ toCredentials }: Flags, to: readonly string[], clientI
   return new KvClient(finder, { timeoutMs: OPERATION_MS });
 }
 
-/** Passes a text on at most every ten seconds. Texts that differ only in numbers are the same. */
+/** Rate-limits repeats to one in ten seconds. Texts that differ only in numbers are repeats. */
 function withoutRepeats(print: (text: string) => void): (text: string) => void {
   let last = { kind: "", atMs: 0 };
   return (text) => {

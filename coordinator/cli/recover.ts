@@ -1,8 +1,8 @@
-// `./runtime recover --unsafe`: repairs a cluster that has lost most of its voters for good.
+// `./runtime recover --unsafe`: forces a new voter set after the permanent loss of a quorum.
 //
-// Without a majority of the voters, nobody can lead. This command asks all nodes that still answer,
-// shows what may be lost, and asks the user twice. Then it makes the remaining nodes the only
-// voters. The next coordinator that starts can lead again.
+// Without a majority of the voters, no leader can be elected. This command inspects the surviving
+// nodes, shows what may be lost, and asks for confirmation twice. Then it makes the survivors the
+// only voters, so that the next coordinator can win an election.
 
 import { randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
@@ -25,10 +25,7 @@ import type { Flags } from "./flags.ts";
 
 const ANSWER_TIMEOUT_MS = 2_000;
 
-/**
- * Returns 0: done, 1: not needed or not confirmed, 2: usage, 3: not possible.
- * @param words The options.
- */
+/** @returns 0: done, 1: not needed or not confirmed, 2: usage, 3: not possible */
 export async function recover(flags: Flags, words: readonly string[]): Promise<number> {
   const yes = words.filter((word) => word === "--yes").length;
   if (!words.includes("--unsafe") || words.some((word) => word !== "--unsafe" && word !== "--yes"))
@@ -36,7 +33,7 @@ export async function recover(flags: Flags, words: readonly string[]): Promise<n
   const { cluster, addresses } = knownCluster(flags);
   const plan = planRecovery(cluster, await inspectAll(flags, addresses));
   if (plan === undefined)
-    return refused(`nobody at ${addresses.join(", ")} knows this cluster; start the remaining nodes first`, 3);
+    return refused(`no node at ${addresses.join(", ")} knows this cluster; start the remaining nodes first`, 3);
   if (plan.state.voters.length === 0) return refused("etcd stores the state of this cluster: recover etcd instead", 1);
   if (plan.electable)
     return refused("a majority of the voters answers, so there is nothing to recover: start ./runtime", 1);
@@ -71,7 +68,7 @@ function knownCluster({ clusterFile, join, connect = [] }: Flags): { cluster: st
   return { cluster: file.cluster, addresses: [...new Set([...file.addresses, ...join, ...connect])] };
 }
 
-/** Returns what a voter says that hears a leader. Other errors do not matter. */
+/** Returns the refusal of a voter that still has a live leader. Other errors are ignored. */
 async function askForLeader(flags: Flags, { state, voters, epoch }: Recovery): Promise<string | undefined> {
   for (const { id, address } of voters) {
     try {
@@ -83,7 +80,7 @@ async function askForLeader(flags: Flags, { state, voters, epoch }: Recovery): P
   return undefined;
 }
 
-/** Asks all these addresses, and all others that appear in their answers. */
+/** Inspects these addresses, and transitively all that appear in their answers. */
 async function inspectAll(flags: Flags, addresses: readonly string[]): Promise<readonly RespondingNode[]> {
   const asked = new Set<string>();
   const found: RespondingNode[] = [];
@@ -106,7 +103,7 @@ function addressesIn(text: string): string[] {
 
 async function inspect(flags: Flags, address: string): Promise<RespondingNode | undefined> {
   const answer = await ask(flags, address, { op: "inspect" }).catch((error: unknown) => {
-    // It is there. With the right token, it may have the newest state.
+    // The node is alive, and may have the newest state.
     if (error instanceof KvError && ["UNAUTHORIZED", "FORBIDDEN"].includes(error.code)) throw error;
     return undefined; // it counts as missing
   });
@@ -124,10 +121,7 @@ async function ask(
   return await session.call(message as unknown as { readonly op: "ping" });
 }
 
-/**
- * Gets a promise from every voter, and then gives them the new state.
- * @throws KvError if one refuses
- */
+/** Runs both Paxos phases (prepare, accept) on every new voter. @throws KvError if one refuses */
 async function rewrite(flags: Flags, plan: Recovery): Promise<void> {
   const owner = randomUUID() as OwnerId;
   const { epoch, voters, state } = plan;
@@ -135,19 +129,19 @@ async function rewrite(flags: Flags, plan: Recovery): Promise<void> {
   for (const seat of voters) {
     const prepare = { op: "prepare", cluster, voter: seat.id, epoch, owner };
     await ask(flags, seat.address, prepare).catch((error: unknown) => {
-      if (!(error instanceof KvError) || error.code !== "NO_VOTER") throw halfWay(seat, error); // it becomes a voter below
+      if (!(error instanceof KvError) || error.code !== "NO_VOTER") throw rewriteFailed(seat, error); // it becomes a voter below
     });
   }
   const text = encodeState(recoveredState(plan, owner));
   for (const seat of voters) {
     const accept = { op: "accept", cluster, voter: seat.id, ballot: [epoch, 1], owner, state: text, initialize: true };
     await ask(flags, seat.address, accept).catch((error: unknown) => {
-      throw halfWay(seat, error);
+      throw rewriteFailed(seat, error);
     });
   }
 }
 
-function halfWay({ id, address }: Voter, error: unknown): KvError {
+function rewriteFailed({ id, address }: Voter, error: unknown): KvError {
   const why = error instanceof Error ? error.message : String(error);
   return new KvError("NO_QUORUM", `${id} (${address}) did not accept the change: ${why}; run the same command again`);
 }
@@ -218,7 +212,7 @@ function nextSteps({ epoch, voters, missingMembers, slots }: Recovery): string[]
       ? [`  3. Start the missing nodes, or remove them: ${dead.map((id) => `removenode ${id}`).join(", ")}`]
       : []),
     ...(slots.unreadable + slots.mayMissWrites > 0
-      ? ["     (with --force if they are gone for good: the cluster goes on with the copies that are left)"]
+      ? ["     (with --force if they are gone for good: the remaining copies are used)"]
       : []),
     `  ${dead.length > 0 ? 4 : 3}. Compare the remaining replicas: ./runtime repair`,
   ];

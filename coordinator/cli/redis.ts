@@ -1,4 +1,4 @@
-// `runtime redis`: serves Redis clients until SIGTERM. It connects to a running cluster.
+// `./runtime redis`: runs the Redis port (redis/) as a client of a running cluster, until SIGTERM.
 import { connect } from "../../shared/client/client.ts";
 import { checkBind } from "../../shared/net/security.ts";
 import { ownVersion } from "../../shared/process/command-line.ts";
@@ -8,7 +8,6 @@ import { RedisServer } from "../redis/server.ts";
 import { logFileOf, shellOptions } from "./connect.ts";
 import { DEFAULT_REDIS_PORT, type Flags, UP_DIRECTORY } from "./flags.ts";
 
-/** @returns the exit status */
 export async function redis(flags: Flags): Promise<number> {
   const { host, port = DEFAULT_REDIS_PORT, http, security, devCommands = false, database0For } = flags;
   const { token, tls } = security.credentials;

@@ -7,16 +7,16 @@ import { nodeCommand } from "../shell/text.ts";
 export type StartCommand = (id: string) => string | undefined;
 
 /** @param own The address of this coordinator. */
-export function roleLines(news: RoleChange, own: string, startCommand: StartCommand = () => undefined): string[] {
-  switch (news.role) {
+export function roleLines(change: RoleChange, own: string, startCommand: StartCommand = () => undefined): string[] {
+  switch (change.role) {
     case "new":
       return ["There are no nodes yet. Start one with ./node_server 5001, then type: addnode A 5001"];
     case "leader":
-      return [`The coordinator ${own} is the leader (epoch ${news.epoch}).`];
+      return [`The coordinator ${own} is the leader (epoch ${change.epoch}).`];
     case "standby":
-      return standbyLines(news);
+      return standbyLines(change);
     case "waiting":
-      return waitingLines(news, startCommand);
+      return waitingLines(change, startCommand);
   }
 }
 

@@ -39,9 +39,9 @@ interface StartOptions {
   readonly log: Logger;
   /** The directory whose project the cluster belongs to, if it belongs to one. */
   readonly directory?: string;
-  /** What to use unless the flags say something else. Default: the usual ones. */
+  /** Ports for those that the flags do not set. Default: the usual ones. */
   readonly ports?: { readonly port: number; readonly http?: number | undefined };
-  /** Called with news such as a new leader, but not with the first role. */
+  /** Gets events such as a new leader, but not the first role. */
   readonly notify: (line: string) => void;
   readonly startCommand?: StartCommand;
   /** Starts another storage node, which joins by itself. Returns its id. */
@@ -54,11 +54,11 @@ export interface StartedCoordinator {
   readonly server: CoordinatorServer;
   /** Undefined with `--no-http`. */
   readonly http: HttpServer | undefined;
-  /** Answers open requests, then closes everything. */
+  /** Drains open requests, then closes everything. */
   readonly stop: () => Promise<void>;
   /** Aborted when `stop` begins. */
   readonly stopping: AbortSignal;
-  /** The present role, and what to do about it. Empty until the role is known. */
+  /** The current role, and what to do about it. Empty until the role is known. */
   readonly lines: () => readonly string[];
 }
 
@@ -67,17 +67,17 @@ export async function startCoordinator(options: StartOptions): Promise<StartedCo
   const { flags, log, notify } = options;
   checkBind(flags.host, flags.security);
   checkWritable(flags.clusterFile);
-  if (flags.join.length === 0) await refuseCopy(flags).catch(unlessNobodyLeads);
+  if (flags.join.length === 0) await refuseCopy(flags).catch(ignoreNoLeader);
   const foundCluster = await findCluster(flags);
   let lines: readonly string[] = [];
   const events = new EventLog();
-  const server = await listening({ ...options, foundCluster }, events, (news, address) => {
-    events.role(news, address);
-    const { role, epoch, leader, missing, because } = news;
+  const server = await listening({ ...options, foundCluster }, events, (change, address) => {
+    events.role(change, address);
+    const { role, epoch, leader, missing, because } = change;
     const reasons = { ...(missing.length > 0 && { missing }), ...(because !== undefined && { because }) };
     log.info({ role, epoch, ...(leader && { leader }), ...reasons }, "role");
     const before = lines;
-    lines = roleLines(news, address, options.startCommand);
+    lines = roleLines(change, address, options.startCommand);
     if (before.length > 0) for (const line of lines) notify(line);
   });
   log.info({ address: server.localAddress, advertise: server.address, clusterFile: flags.clusterFile }, "listening");
@@ -94,7 +94,7 @@ export async function startCoordinator(options: StartOptions): Promise<StartedCo
 }
 
 /** Only a leader knows which nodes run. Without one, a coordinator must be able to start. */
-function unlessNobodyLeads(error: unknown): void {
+function ignoreNoLeader(error: unknown): void {
   if (!(error instanceof KvError) || error.code === "BAD_REQUEST") throw error;
 }
 
@@ -155,7 +155,7 @@ async function startRest(
   }
 }
 
-/** Tries the ports from `first` on. If the user has chosen the port, only that one. */
+/** Tries the ports from `first` upwards, or only that one if the user chose it. */
 async function listenOnFreePort<T>(first: number, given: boolean, listen: (port: number) => Promise<T>): Promise<T> {
   for (let port = first; ; port++) {
     try {
@@ -179,7 +179,7 @@ async function listening(
     foundCluster,
   }: StartOptions & { readonly foundCluster: ClusterFile | undefined },
   events: EventLog,
-  role: (news: RoleChange, address: string) => void,
+  role: (change: RoleChange, address: string) => void,
 ): Promise<CoordinatorServer> {
   return await listenOnFreePort(flags.port ?? ports?.port ?? DEFAULT_PORT, flags.port !== undefined, async (port) => {
     const server: CoordinatorServer = new CoordinatorServer({
@@ -187,7 +187,7 @@ async function listening(
       port,
       directory,
       foundCluster,
-      role: (news) => role(news, server.address),
+      role: (change) => role(change, server.address),
       notice: (about, text) => {
         log[about === "coordinator" ? "warn" : "info"]({ about }, text);
         events.notice(about, text);
@@ -195,7 +195,7 @@ async function listening(
       },
       rejected: (text) => log.warn(text),
       failed: (error) => {
-        log.fatal(error, "the coordinator cannot go on");
+        log.fatal(error, "the coordinator cannot continue");
         process.stderr.write(`runtime: ${error.message}\n`);
         process.exit(1);
       },
@@ -206,9 +206,9 @@ async function listening(
 }
 
 /**
- * With `--join` and without a cluster file: asks the addresses which cluster they belong to.
- * @returns undefined if this coordinator may create one. With `--create`, that takes an answer from
- * every node, because a silent one may belong to a cluster.
+ * With `--join` and without a cluster file: asks the seeds which cluster they belong to.
+ * @returns undefined if this coordinator may bootstrap one. With `--create`, that takes an answer
+ * from every node, because a silent one may belong to a cluster.
  */
 async function findCluster({ clusterFile, join, create, security }: StartOptions["flags"]) {
   if (readClusterFile(clusterFile) !== undefined || join.length === 0) return undefined;
@@ -220,7 +220,7 @@ async function findCluster({ clusterFile, join, create, security }: StartOptions
         timeoutMs: JOIN_TIMEOUT_MS,
         credentials: security.credentials,
       });
-      // A leader that is no voter cannot give a candidate the cluster state, but it names the voters.
+      // A non-voting leader cannot give a candidate the cluster state, but it names the voters.
       const { cluster, others = [] } = session.hello;
       const addresses = [...new Set([...join, ...others])];
       if (cluster !== null) return { format: 1, cluster, addresses } satisfies ClusterFile;
@@ -236,7 +236,6 @@ async function findCluster({ clusterFile, join, create, security }: StartOptions
   throw new KvError("NO_CLUSTER", `${why}: ${reasons.join("; ")}. ${next}`);
 }
 
-/** Waits until the coordinator has a role, but not longer than `limitMs`. */
 export async function waitForRole(server: CoordinatorServer, limitMs: number): Promise<void> {
   await Promise.race([server.roleDecided, sleep(limitMs, undefined, { ref: false })]);
 }

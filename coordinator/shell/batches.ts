@@ -1,4 +1,4 @@
-// Groups a stream of entries into batches that are limited in both number and size.
+// Groups a stream of entries into batches, bounded by count and by bytes.
 import { valueWeight } from "../../shared/model/record.ts";
 import type { SavedEntry } from "./command.ts";
 

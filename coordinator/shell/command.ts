@@ -2,9 +2,8 @@
 //
 //   export const GET: CommandSpec = { name: "get", args: [{ name: "key", kind: "key" }], run: … };
 //
-// The function gets a `ShellContext`, which has everything that it may use. So commands contain no
-// sockets, files or terminals, and tests can run them without a cluster. The help texts are made
-// from the same data.
+// The function does all I/O through a `ShellContext`, so commands contain no sockets, files or
+// terminals, and tests can run them without a cluster. Help texts are generated from the same data.
 
 import type {
   AnswerTo,
@@ -41,7 +40,7 @@ export interface ArgumentSpec {
   readonly name: string;
   readonly kind: ArgumentKind;
   readonly optional?: boolean;
-  /** Several can be given. They are `Arguments.all`. Only for a first argument. */
+  /** Whether it is variadic; the values are in `Arguments.all`. Only for a first argument. */
   readonly many?: boolean;
 }
 
@@ -102,28 +101,26 @@ export interface CommandSpec {
   readonly examples: readonly string[];
   /** For commands that have no effect beyond a session: what to use instead in a single command. */
   readonly sessionOnly?: string;
-  /** Whether it may change something. Then a lost answer means that the outcome is unknown. */
+  /** Whether it may write. Then a lost answer means that the outcome is unknown. */
   readonly writes?: boolean;
   /** A command that shows the outcome if it is unknown, such as `get apple`. */
   readonly checkWith?: (args: Arguments) => string;
-  /** Whether one can simply run it again if the outcome is unknown. */
+  /** Whether it is idempotent, so the user can rerun it if the outcome is unknown. */
   readonly repeatable?: boolean;
   readonly run: (context: ShellContext, args: Arguments) => Promise<Reply>;
   /** For commands that work with `plan`. */
   readonly change?: (context: ShellContext, args: Arguments) => TopologyChange;
 }
 
-/** The command with this name or alias. */
 export function commandNamed(typed: string | undefined, commands: readonly CommandSpec[]): CommandSpec | undefined {
   return commands.find((command) => commandNames([command]).includes(typed?.toLowerCase() ?? ""));
 }
 
-/** Their names and aliases. */
 export function commandNames(commands: readonly CommandSpec[]): readonly string[] {
   return commands.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
 }
 
-/** Those that work with `plan`. */
+/** The commands that work with `plan`. */
 export function plannable(commands: readonly CommandSpec[]): readonly CommandSpec[] {
   return commands.filter(({ change }) => change !== undefined);
 }
@@ -139,7 +136,7 @@ export interface LogTail {
   readonly lines: readonly string[];
 }
 
-/** `follow` writes one after the changes that belong to it. */
+/** A consistent point in a backup. `follow` writes it after the changes that it covers. */
 export interface Mark {
   readonly at: string;
   readonly cursor: string;
@@ -152,9 +149,9 @@ export interface SavedEntry {
   readonly expiresAt?: number;
 }
 
-/** The entries of one moment. */
+/** The content of a backup at a point in time. */
 export interface PastState {
-  /** The last one before the moment that was asked for, and how much older it is. */
+  /** The last mark before the requested time. `gapMs` is the distance between the two. */
   readonly mark: Mark;
   readonly gapMs: number;
   /** Whether the backup ends with this mark, or a gap follows it. */
@@ -167,7 +164,7 @@ export interface PastState {
 /** Its files stay readable until it is closed, also if retention deletes them. */
 export interface OpenBackup {
   readonly state: PastState;
-  /** How the time was understood, if it has two meanings. */
+  /** How the time was interpreted, if it is ambiguous. */
   readonly note: string | undefined;
   /** How far the requested time is in the future, or 0. */
   readonly futureMs: number;
@@ -182,16 +179,16 @@ export interface ShellFiles {
    */
   readonly read: (file: string, bytesMax: number) => Promise<Uint8Array>;
   /**
-   * Writes a file, which only gets its name when it is complete.
+   * Writes a file atomically.
    * @throws UsageError if it exists and must not be replaced, or cannot be written
    */
   readonly write: (file: string, texts: AsyncIterable<string>, options: { readonly replace: boolean }) => Promise<void>;
-  /** The bytes of the file, in pieces. @throws UsageError if it cannot be read */
+  /** @throws UsageError if it cannot be read */
   readonly chunks: (file: string) => AsyncIterable<Uint8Array>;
   /**
-   * What a folder of `./runtime follow` has of a moment, without what has expired since.
+   * Opens a backup of `./runtime follow` at a point in time, without keys that have expired since.
    * @param onRead Gets the bytes read so far. It may throw to cancel.
-   * @throws UsageError if that is no time, or the folder is damaged or has nothing of it
+   * @throws UsageError if the time is invalid, or the backup is damaged or does not cover it
    */
   readonly pastState: (folder: string, moment: string, onRead: (bytes: number) => void) => Promise<OpenBackup>;
   /** Whether it can be read twice. Standard input and pipes cannot. */
@@ -214,19 +211,18 @@ export interface ShellContext {
   readonly columns: number;
   /** Whether the output goes to a terminal. */
   readonly isTerminal: boolean;
-  /** Whether a person types at a terminal, and can answer `confirm`. */
-  readonly hasPerson: boolean;
-  /** Whether the result is printed as JSON. */
+  /** Whether the user types at a terminal, and can answer `confirm`. */
+  readonly isInteractive: boolean;
   readonly json: boolean;
   /** The default consistency level. */
   readonly level: Level;
   readonly connection: Connection;
-  /** The cluster's limit for values. Connects if that has not happened. */
+  /** The cluster's limit for values. Connects if necessary. */
   readonly valueBytesMax: () => Promise<number>;
-  /** Whether the user has pressed Ctrl-C, or nobody reads the output any more. */
+  /** Whether the user has pressed Ctrl-C, or the output pipe is closed. */
   readonly isCancelled: boolean;
   readonly files: ShellFiles;
-  /** Reports the progress of a long command. Not every report is shown. */
+  /** Reports the progress of a long command, rate-limited. */
   progress(text: string): void;
   /** Prints to standard error at once, also with `--json`. */
   warn(text: string): void;
@@ -235,14 +231,11 @@ export interface ShellContext {
   setLevel(level: Level): void;
   call<Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }): Promise<AnswerTo<Op>>;
   /**
-   * Starts a change of the cluster, and shows its progress until it ends or the user leaves.
+   * Starts a topology change, and shows its progress until it ends or the user detaches.
    * @param started Printed when the operation begins.
    */
   follow(change: TopologyChange, started: readonly string[]): Promise<FollowResult>;
-  /**
-   * Tells every change of the keys with this prefix, first those that are present. Returns when the
-   * user stops it.
-   */
+  /** Delivers the current keys with this prefix, then their changes, until the user stops it. */
   watch(prefix: string, changed: (change: WatchedChange) => void): Promise<void>;
   /** Reads from the node that the shell is switched to. Null if the node has no value. */
   readNode(key: string): Promise<{ readonly value: WireValue; readonly version: string } | null>;
@@ -259,9 +252,9 @@ export interface ShellContext {
    * @param commands What Tab offers.
    */
   readLine(prompt: string, commands: readonly CommandSpec[]): Promise<string | undefined>;
-  /** Asks a question that yes or no answers. If nobody is at a terminal, the answer is no. */
+  /** Asks a yes-or-no question. If the shell is not interactive, the answer is no. */
   confirm(question: string): Promise<boolean>;
-  /** At a terminal, prints an error after which the command goes on. */
+  /** At a terminal, prints an error that does not end the command. */
   report(error: unknown): void;
   /** Prints one of many results: the line, or the document with `--json`. */
   emit(line: string, document: object): void;

@@ -1,5 +1,4 @@
-// Completion with the Tab key, the arguments that are shown while one types, and "did you mean" for
-// misspelt words.
+// Tab completion, inline argument hints, and "did you mean" suggestions.
 
 import { LEVELS } from "../../shared/protocol/operations.ts";
 import {
@@ -105,10 +104,7 @@ function keyCandidates(typed: string, keys: readonly string[]): string[] {
   return candidates.sort().slice(0, KEYS_OFFERED_MAX);
 }
 
-/**
- * The candidate that is most similar to a misspelt word. Undefined if more than a third of the
- * letters are wrong.
- */
+/** The candidate closest to a misspelt word. Undefined if over a third of the letters differ. */
 export function nearest(typed: string, candidates: readonly string[]): string | undefined {
   const word = typed.toLowerCase();
   const limit = Math.max(1, Math.floor(word.length / 3));
@@ -123,9 +119,7 @@ export function nearest(typed: string, candidates: readonly string[]): string | 
   return near[0]?.candidate;
 }
 
-/**
- * Damerau-Levenshtein distance: insertions, deletions, replacements, and swaps of two neighbours.
- */
+/** Damerau-Levenshtein distance: insertions, deletions, replacements and transpositions. */
 function editDistance(a: string, b: string): number {
   let beforeLast: number[] = [];
   let last = Array.from({ length: b.length + 1 }, (_, column) => column);

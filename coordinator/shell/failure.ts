@@ -1,10 +1,9 @@
-// How the shell reports errors: one line for people, a JSON document for programs, and the exit
-// status.
+// Turns an error into a line of text, a JSON document and an exit status.
 //
 //   Error: <what went wrong>; <what to do next>
 //   Outcome unknown: <why>. Check with `get apple`.
 //
-// If a write may have happened, it is never reported as failed (C8).
+// A write that may have been applied is never reported as failed (C8).
 
 import type { ErrorCode } from "../../shared/errors.ts";
 import { ERRORS, KvError } from "../../shared/errors.ts";
@@ -35,12 +34,15 @@ export class InterruptedError extends Error {
   }
 }
 
+export function throwIfCancelled({ isCancelled }: { readonly isCancelled: boolean }): void {
+  if (isCancelled) throw new InterruptedError();
+}
+
 interface FailureContext {
-  /** Whether the command may change something. */
   readonly writes: boolean;
   /** A command that shows the outcome if it is unknown. */
   readonly checkWith?: string | undefined;
-  /** Whether one can simply run the command again. */
+  /** Whether the command is idempotent. */
   readonly repeatable?: boolean | undefined;
   /** Better advice than the usual one, such as "did you mean". */
   readonly advice?: string | undefined;
@@ -52,7 +54,6 @@ export interface Failure {
   readonly status: ExitStatus;
 }
 
-/** Errors with exit status 1. */
 const STATUS_ONE: ReadonlySet<ErrorCode> = new Set([
   "NOT_FOUND",
   "CONDITION_FAILED",
@@ -98,8 +99,8 @@ export function describeFailure(error: unknown, context: FailureContext): Failur
 function failureLine(error: unknown, context: FailureContext, status: ExitStatus): string {
   const message = escaped(trimmed(messageOf(error)));
   if (status === 4) {
-    const look = context.checkWith === undefined ? "" : ` Check with \`${context.checkWith}\`.`;
-    return `Outcome unknown: ${message}.${look}${context.repeatable ? " You can run it again." : ""}`;
+    const check = context.checkWith === undefined ? "" : ` Check with \`${context.checkWith}\`.`;
+    return `Outcome unknown: ${message}.${check}${context.repeatable ? " You can run it again." : ""}`;
   }
   if (error instanceof InterruptedError) return "Stopped.";
   if (error instanceof KvError && error.code === "CANCELLED") return message;

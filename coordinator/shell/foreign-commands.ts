@@ -1,7 +1,7 @@
-// What our commands and options are called in Redis, etcd, kubectl and Unix shells. People who type
-// such a name get ours in the error.
+// The names that Redis, etcd, kubectl and Unix shells have for our commands and options. An error
+// for such a name suggests ours.
 
-/** What to type, and the names that people know. */
+/** Our command, and its names elsewhere. */
 const COMMANDS: Readonly<Record<string, string>> = {
   put: "set mset getset create",
   "put <key> <value> --ttl 30s": "setex psetex",

@@ -1,5 +1,4 @@
-// Texts for operations that rebalance the cluster: their progress, their summary, and the table of
-// `ops`.
+// Formats rebalancing operations: their progress, their summary, and the table of `ops`.
 
 import type { OperationStatus, TopologyChange } from "../../shared/protocol/client-messages.ts";
 import { countOf, durationText, safeText, type Style, tableLines } from "./text.ts";
@@ -8,8 +7,7 @@ import { countOf, durationText, safeText, type Style, tableLines } from "./text.
 const ESTIMATE_AFTER_MS = 500;
 
 /**
- * For example `8.0 s left, 512/4096 slots, 12000 keys, 3400 keys/s`. A narrow terminal cuts off the
- * end.
+ * Such as `8.0 s left, 512/4096 slots, 12000 keys, 3400 keys/s`. A narrow terminal cuts the end.
  */
 export function progressText(status: OperationStatus): string {
   const keysPerSecond = status.elapsedMs > 0 ? Math.round((status.keysMoved * 1_000) / status.elapsedMs) : 0;

@@ -1,10 +1,10 @@
-// From a typed line to a command with checked arguments:
+// The shell's parser, from a typed line to a command with validated arguments:
 //
 //   put greeting "hello world" all
 //   → splitWords    put, greeting, hello world, all
 //   → parseCommand  { command: PUT, args: { key: "greeting", value: "hello world", level: "all" } }
 //
-// Mistakes are reported here, with what to type instead. Nothing is sent to the cluster then.
+// Usage errors are reported here with a suggestion, before anything is sent to the cluster.
 
 import { assert } from "../../shared/assert.ts";
 import { KEY_BYTES_MAX, REPLICAS_MAX } from "../../shared/limits.ts";
@@ -43,7 +43,7 @@ export function parseCommand(words: readonly Word[], commands: readonly CommandS
   return { command, args, json };
 }
 
-/** People paste `./runtime get apple` into the shell. */
+/** Users paste `./runtime get apple` into the shell. */
 function withoutProgram(words: readonly Word[], commands: readonly CommandSpec[]): readonly Word[] {
   return words[0]?.text === "./runtime" && commandNamed(words[1]?.text, commands) ? words.slice(1) : words;
 }
@@ -74,7 +74,7 @@ export function findCommand(typed: string, commands: readonly CommandSpec[]): Co
   });
 }
 
-/** A few commands, as those that `plan` takes, can be named at once. */
+/** A short list, like the commands that `plan` takes, is spelled out. */
 function listHint(commands: readonly CommandSpec[]): string {
   const names = commands.map((command) => command.name);
   return names.length > 3 ? "`help` lists the commands" : `use ${names.slice(0, -1).join(", ")} or ${names.at(-1)}`;
@@ -243,7 +243,7 @@ function redisOptions({ options = [] }: CommandSpec, words: readonly string[]): 
   return found.length > 0 && isKnown ? found.join(" ") : undefined;
 }
 
-/** Each returns the argument as the command gets it. Kinds that are not listed take any word. */
+/** Each validates and normalizes an argument. Kinds that are not listed take any word. */
 const CHECKS: Partial<
   Readonly<Record<ArgumentKind, (word: string, command: CommandSpec, all: readonly string[]) => string>>
 > = {
@@ -303,7 +303,7 @@ function checkedInteger(word: string): string {
 function checkedVersion(word: string): string {
   if (/^\d+\.\d+$/.test(word)) return word;
   if (word.toLowerCase() === "absent") return "absent";
-  throw new UsageError(`${safeText(truncate(word, 40))} is no version`, {
+  throw new UsageError(`${safeText(truncate(word, 40))} is not a version`, {
     hint: "`get <key> --json` shows versions; if there must be no value, write absent",
   });
 }
@@ -317,7 +317,7 @@ const UNITS: readonly (readonly [names: RegExp, ms: number])[] = [
   [/^(?:ms|milliseconds?)$/, 1],
 ];
 
-/** 0 if it is not a duration. Units must get smaller: `1m1m` is more likely a typo than 2 minutes. */
+/** 0 if it is no duration. Units must decrease: `1m1m` is more likely a typo than 2 minutes. */
 function durationMs(text: string): number {
   let [total, lastUnitMs, rest] = [0, Infinity, text];
   while (rest !== "") {
@@ -369,7 +369,6 @@ export function withoutId(answer: object): object {
   return Object.fromEntries(Object.entries(answer).filter(([field]) => field !== "id"));
 }
 
-/** One word of a line. */
 export interface Word {
   readonly text: string;
   /** Whether a part of it was quoted. Such a word is text, even if it begins with `--`. */
@@ -398,22 +397,18 @@ export function splitWords(line: string): Word[] {
   return words;
 }
 
-/** The text as one would type it, with quotes if it needs them. */
+/** The inverse of `splitWords` for one word. The result has no raw control characters. */
 export function quoteWord(text: string): string {
   const rest = text.replaceAll(/[\n\r\t]/g, ""); // double quotes have escapes for these
   if (escaped(rest) !== rest) return `$'${escaped(text.replace(/['\\]/g, "\\$&"))}'`;
   if (text !== "" && !/[\s"'\\]/.test(text) && !text.startsWith("--") && text !== "-h") return text;
-  const inner = text
-    .replace(/["\\]/g, "\\$&")
-    .replaceAll("\n", "\\n")
-    .replaceAll("\r", "\\r")
-    .replaceAll("\t", "\\t");
+  const inner = text.replace(/["\\]/g, "\\$&").replaceAll("\n", "\\n").replaceAll("\r", "\\r").replaceAll("\t", "\\t");
   return `"${inner}"`;
 }
 
 /**
- * Quotes keep words together and are removed, which spoils JSON: {"a":"b"} becomes {a:b}. If that
- * happens to this line, returns it with quotes around the JSON.
+ * Word splitting removes quotes, which corrupts JSON: {"a":"b"} becomes {a:b}. If that happens to
+ * this line, returns it with quotes around the JSON.
  */
 export function withJsonQuoted(line: string): string | undefined {
   const [, before = "", json = "", after = ""] = /^([^"'\\]*?\s)([{[].*["'].*[}\]])(\s.*)?$/s.exec(line) ?? [];
@@ -440,10 +435,12 @@ function readAnsiCWord(line: string, start: number): [word: Word, end: number] |
   while (end < line.length && line[end] !== "'") end += line[end] === "\\" ? 2 : 1;
   if (end >= line.length || !isBlank(line[end + 1] ?? " ")) return undefined;
   let hasCode = false;
-  const text = line.slice(start + 2, end).replace(/\\(?:u([\da-f]{4})|(['\\]))/g, (_escape, code?: string, literal = "") => {
-    hasCode ||= code !== undefined;
-    return code === undefined ? String(literal) : String.fromCharCode(Number.parseInt(code, 16));
-  });
+  const text = line
+    .slice(start + 2, end)
+    .replace(/\\(?:u([\da-f]{4})|(['\\]))/g, (_escape, code?: string, literal = "") => {
+      hasCode ||= code !== undefined;
+      return code === undefined ? String(literal) : String.fromCharCode(Number.parseInt(code, 16));
+    });
   return hasCode ? [{ text, quoted: true }, end + 1] : undefined;
 }
 

@@ -1,7 +1,7 @@
 // The output of `status`, `nodes`, `ring` and `slowlog`.
 //
-// `status` answers an operator's questions in their order: who leads, does every voter answer, does
-// every slot have enough copies. Problems are shown in yellow or red.
+// `status` answers an operator's questions in order: which coordinator leads, does every voter
+// answer, is any slot under-replicated. Problems are shown in yellow or red.
 
 import { majority } from "../../shared/model/cluster-state.ts";
 import { slowLimits, slownessText } from "../../shared/metrics/node-stalls.ts";
@@ -44,7 +44,7 @@ export function statusLines(answer: StatusAnswer, style: Style, restart?: string
   ];
 }
 
-const SORTED = "those with the same first part, such as orders:ann~1, are in order";
+const SORTED = "sorted within each partition, as in orders:ann~1, orders:ann~2";
 const NOT_SORTED = "in no order, because an older version has created this cluster";
 
 function headLines(answer: StatusAnswer, style: Style): readonly string[] {
@@ -141,9 +141,7 @@ function waitingLines(answer: StatusAnswer, style: Style, restart: string | unde
   ];
 }
 
-/**
- * A node without an answer for this long is shown in yellow. There are five heartbeats a second.
- */
+/** A node that is silent for this long is shown in yellow. There are five heartbeats a second. */
 const SILENT_MS = 1_000;
 
 /** The columns of `nodes`, for its help. */
@@ -272,8 +270,8 @@ export function ringLines(
   if (ring.members.length === 0) return [NO_NODES];
   const { style } = options;
   const idWidth = Math.max(4, ...ring.members.map((member) => member.id.length));
-  const room = options.columns - idWidth - NUMBERS_WIDTH;
-  const cells = Math.max(CELLS_MIN, Math.min(CELLS_MAX, room));
+  const available = options.columns - idWidth - NUMBERS_WIDTH;
+  const cells = Math.max(CELLS_MIN, Math.min(CELLS_MAX, available));
   const preferredOnly = ring.slots.every((members) => members.length === ring.members.length);
   const rows = ringRows(ring, cells, preferredOnly);
   const fullest = Math.max(1, ...rows.flatMap((row) => row.cells));

@@ -1,7 +1,7 @@
-// How the shell shows values, sizes, durations and tables, and its colours.
+// Formats values, sizes, durations and tables for the shell.
 //
-// Stored text may contain control characters that move the cursor or change the title of the
-// window. So such text is always shown with escapes.
+// Stored text may contain control characters that move the cursor or change the window title, so it
+// is always escaped.
 
 import CliTable from "cli-table3";
 import { valueBytes, type WireValue } from "../../shared/model/record.ts";
@@ -31,18 +31,13 @@ export function truncate(text: string, charsMax: number): string {
   return `${text.slice(0, end)}…`;
 }
 
-/**
- * Breaks long lines between words. Commands stay whole, so that one can copy them, and so do the
- * rows of tables.
- */
+/** Wraps long lines between words. Commands stay whole for pasting, and so do table rows. */
 export function breakLines(text: string, columns: number): string {
   const isFine = (line: string): boolean => widthOf(line) <= columns || /\S {2}/.test(line);
   return text.replaceAll(/.+/g, (line) => (isFine(line) ? line : brokenLine(line, columns)));
 }
 
-/**
- * A quoted command, an option with its value, a quoted text, or the command at the end of a line.
- */
+/** What is never split: a quoted command or text, a bracketed option, or a trailing command. */
 const UNITS = /`[^`]*`\S*|\[[^\]]*\]\S*|"[^"]*"\S*|\.\/(?:runtime|node_server)\b.*|\S+/g;
 
 function brokenLine(line: string, columns: number): string {

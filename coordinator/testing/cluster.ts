@@ -23,13 +23,11 @@ import { NodeServer } from "../../storage-node/server.ts";
 import { CoordinatorServer } from "../server/server.ts";
 
 export interface ClusterOptions {
-  /**
-   * Number of storage nodes, 1 to 26. Their ids are A, B, C, … Default: 1, which starts fastest.
-   */
+  /** Number of storage nodes, 1 to 26, with the ids A, B, C, … Default: 1, which starts fastest. */
   readonly nodes?: number;
   /** Number of coordinators, 1 to 5. The first one leads, the others are standbys. Default: 1. */
   readonly coordinators?: number;
-  /** Copies of each value. Default: 3, or one for each node if there are fewer. */
+  /** The replication factor. Default: 3, or the number of nodes if there are fewer. */
   readonly replicas?: number;
   /** Limit for the size of a value. Default: 1 MiB. */
   readonly valueBytesMax?: number;
@@ -91,7 +89,7 @@ export class TestCluster implements AsyncDisposable {
     return client;
   }
 
-  /** Starts another node and adds it. Resolves when it has its part of the data. */
+  /** Starts another node and adds it. Resolves when the rebalance is done. */
   async addNode(id: string): Promise<void> {
     if (this.#nodes.has(id)) throw new KvError("NODE_EXISTS", `there is already a node ${id}`);
     const server = await this.#serveNode(id, 0);

@@ -1,8 +1,8 @@
-// Child processes of `./runtime up` and `./runtime demo`.
+// Spawns, stops and restarts the child processes of `./runtime up` and `./runtime demo`.
 //
-// They end when this process ends, even if it is killed: each of them reads from a pipe that closes
-// at that moment. Another process can have a copy of that pipe (`KeptProcess`). Then the child goes
-// on until both have ended.
+// A child exits with its parent, even after SIGKILL: it reads from a pipe, its lifeline, which then
+// closes. If another process holds a copy of the pipe (`SupervisedProcess`), the child runs until
+// both have exited.
 
 import { type ChildProcessByStdio, spawn, type SpawnOptions } from "node:child_process";
 import { once } from "node:events";
@@ -21,17 +21,15 @@ export type Program = "node_server" | "runtime";
 export type Child = ChildProcessByStdio<Writable, Readable, Readable>;
 
 /**
- * For the nodes and the standby of a cluster on a laptop. V8 keeps up to 48 MB for new objects,
- * which hardly makes these processes faster. A leader needs them.
+ * For the nodes and the standby of a cluster on a laptop. V8's young generation takes up to 48 MB,
+ * which hardly speeds up these processes. Only a leader needs it.
  */
 export const SMALL_HEAP = ["--max-semi-space-size=2"];
 
 interface ChildOptions extends Pick<SpawnOptions, "cwd"> {
-  /** Differences to the environment of this process. */
+  /** Overrides for the environment of this process. */
   readonly env?: NodeJS.ProcessEnv;
-  /** Options of Node.js. */
   readonly execArgv?: readonly string[];
-  /** Open a channel for messages. */
   readonly ipc?: boolean;
 }
 
@@ -50,30 +48,30 @@ export function startChild(
   return child;
 }
 
-/** How all programs say that they are ready. */
+/** The readiness line of all programs. */
 const READY = /^\w+ listening on /;
 
-/** Waits until a child says that it is ready. If it has ended, returns why. */
+/** Waits for a child's readiness line. If it exits first, returns its error message. */
 export async function readyOrProblem(
   child: ChildProcessByStdio<Writable | null, Readable, Readable>,
 ): Promise<
   { readonly line: string; readonly warnings: string; readonly problem?: undefined } | { readonly problem: string }
 > {
-  let said = "";
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (said = (said + text).slice(-4_096)));
+  let stderr = "";
+  child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr = (stderr + text).slice(-4_096)));
   const ready = new Promise<{ readonly line: string; readonly warnings: string }>((resolve) => {
     const lines = createInterface({ input: child.stdout });
-    lines.on("line", (line) => void (READY.test(line) && resolve({ line, warnings: said })));
+    lines.on("line", (line) => void (READY.test(line) && resolve({ line, warnings: stderr })));
   });
   const gone = once(child, "close").then(() => {
-    const reason = said.trim().replace(/^(?:[^]*\n)?(?:node_server|runtime): /, "");
+    const reason = stderr.trim().replace(/^(?:[^]*\n)?(?:node_server|runtime): /, "");
     return { problem: reason || "it ended without an error message" };
   });
   return await Promise.race([ready, gone]);
 }
 
-/** A running process that this one has started, or has taken over from one that was killed. */
-export interface KeptProcess {
+/** A supervised process: a child of this one, or adopted from a supervisor that was killed. */
+export interface SupervisedProcess {
   readonly pid: number;
   /** The process ends when all copies of this pipe are closed. */
   readonly lifeline: Socket;
@@ -83,11 +81,11 @@ export interface KeptProcess {
 interface ProcessEnd {
   /** For example `SIGKILL`. */
   readonly why: string;
-  /** Nobody has asked it to stop. */
+  /** False after a clean exit, as on SIGTERM. */
   readonly isCrash: boolean;
 }
 
-export function keptChild(child: Child): KeptProcess {
+export function supervise(child: Child): SupervisedProcess {
   const ended = once(child, "exit").then(([code, signal]) => ({
     why: String(signal ?? `status ${code}`),
     isCrash: code !== 0,
@@ -96,7 +94,7 @@ export function keptChild(child: Child): KeptProcess {
 }
 
 /** @param lifeline A copy of the pipe. It also closes when the process ends. */
-export function takenOver(pid: number, lifeline: Socket): KeptProcess {
+export function adoptProcess(pid: number, lifeline: Socket): SupervisedProcess {
   const ended = new Promise<ProcessEnd>((resolve) => {
     const end = (): void => resolve({ why: "it was killed, or crashed", isCrash: true });
     lifeline.on("error", () => {}).once("close", end);
@@ -110,8 +108,8 @@ const DEATHS_MAX = 3;
 const DEATHS_WITHIN_MS = 60_000;
 const RESTART_PAUSE_MS = 10_000;
 
-/** A process that has died is started again at once, unless that happens all the time. */
-export class RestartPause {
+/** Crash-loop backoff: a dead process restarts at once, unless it keeps dying. */
+export class RestartBackoff {
   #deaths: number[] = [];
 
   /** Call this for each death. Returns how long to wait, in ms. */
@@ -122,8 +120,8 @@ export class RestartPause {
   }
 }
 
-/** Kills a process that does not stop in time. */
-export async function stopProcess({ pid, ended }: KeptProcess): Promise<void> {
+/** Sends SIGTERM, and SIGKILL after a grace period. */
+export async function stopProcess({ pid, ended }: SupervisedProcess): Promise<void> {
   signalTo(pid, "SIGTERM");
   const timer = setTimeout(() => signalTo(pid, "SIGKILL"), STOP_MS_MAX);
   await ended;
@@ -139,10 +137,10 @@ function signalTo(pid: number, signal: NodeJS.Signals): void {
 }
 
 export async function stopChild(child: Child): Promise<void> {
-  if (child.exitCode === null && child.signalCode === null) await stopProcess(keptChild(child));
+  if (child.exitCode === null && child.signalCode === null) await stopProcess(supervise(child));
 }
 
-/** The command that starts such a process by hand, as one types it in the present directory. */
+/** The command that starts such a process by hand, relative to the working directory. */
 export function commandText(program: Program, args: readonly string[]): string {
   if (IS_PACKAGE) return `${asTyped(`./${program}`)} ${shellText(args)}`.trimEnd();
   const file = path.join(ROOT, program);
@@ -168,7 +166,7 @@ export function commandLines(words: readonly string[]): string[] {
   return lines;
 }
 
-/** Words as one types them in a shell. */
+/** Quotes words for a Unix shell. */
 export function shellText(words: readonly string[]): string {
   return words.map((word) => (/^[\w./:@%+=-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)).join(" ");
 }

@@ -1,30 +1,30 @@
-// The two coordinators of `./runtime up` watch each other.
+// The two coordinators of `./runtime up` supervise each other.
 //
-// The first process starts the second one, its partner, and starts it again if it dies. In the
-// background, the partner also has a copy of the pipes that keep the storage nodes alive. So if the
-// first process is killed, the nodes go on. The partner takes its place, and starts a new partner.
+// The first process starts the second one, its partner, and restarts it if it dies. In the
+// background, the partner also holds copies of the storage nodes' lifelines, so the nodes survive
+// if the first process is killed. The partner then takes over, and starts a new partner.
 
 import type { Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
-  type KeptProcess,
-  keptChild,
+  type SupervisedProcess,
+  supervise,
   readyOrProblem,
-  RestartPause,
+  RestartBackoff,
   SMALL_HEAP,
   startChild,
   stopProcess,
-  takenOver,
+  adoptProcess,
 } from "./child-process.ts";
 import type { Seat } from "../flags.ts";
-import type { KeptNode } from "./local-nodes.ts";
+import type { SupervisedNode } from "./local-nodes.ts";
 
 /** Options of `up` that concern only one of its processes. */
 const OWN_OPTIONS = /^--(?:detach|with-parent|as-copy|partner=\w+)$/;
 
-/** The partner sends the pid back when it has the node. */
+/** Sent with a node's lifeline. The partner acknowledges it with the pid. */
 interface Message {
-  readonly node: Pick<KeptNode, "id" | "ports">;
+  readonly node: Pick<SupervisedNode, "id" | "ports">;
   readonly pid: number;
 }
 
@@ -34,8 +34,8 @@ export function sameCommand(): string[] {
 }
 
 interface PartnerOptions {
-  readonly nodes: () => readonly KeptNode[];
-  /** Whether the cluster goes on without this process. */
+  readonly nodes: () => readonly SupervisedNode[];
+  /** Whether the cluster outlives this process. */
   readonly survives: boolean;
   readonly warn: (text: string) => void;
 }
@@ -44,10 +44,10 @@ interface PartnerOptions {
 export class Partner {
   readonly #seat: Seat;
   readonly #options: PartnerOptions;
-  readonly #pause = new RestartPause();
+  readonly #pause = new RestartBackoff();
   #child: ReturnType<typeof startChild> | undefined;
-  #running: KeptProcess | undefined;
-  /** Called when the partner has the node with this pid. */
+  #running: SupervisedProcess | undefined;
+  /** Callbacks for the partner's acknowledgements, by pid. */
   readonly #confirmed = new Map<number, () => void>();
   #isReady = false;
   #isStopping = false;
@@ -57,14 +57,14 @@ export class Partner {
     this.#options = options;
   }
 
-  /** Starts it. Resolves when it can take over, or could not start. */
+  /** Resolves when the partner can take over, or has failed to start. */
   async start(): Promise<void> {
     if (this.#isStopping) return;
     const child = startChild("runtime", [...sameCommand(), `--partner=${this.#seat}`], {
       execArgv: SMALL_HEAP,
       ipc: true,
     });
-    const running = keptChild(child);
+    const running = supervise(child);
     this.#child = child;
     this.#running = running;
     child.on("error", () => {}); // a message did not reach it, because it has ended
@@ -80,8 +80,8 @@ export class Partner {
     await Promise.race([shared, running.ended]);
   }
 
-  /** Resolves when the node also lives as long as the partner. */
-  async share({ id, ports, process: { pid, lifeline } }: KeptNode): Promise<void> {
+  /** Resolves when the partner holds a copy of the node's lifeline. */
+  async share({ id, ports, process: { pid, lifeline } }: SupervisedNode): Promise<void> {
     if (!this.#isReady || !this.#options.survives || lifeline.destroyed) return;
     const message: Message = { node: { id, ports }, pid };
     const confirmed = new Promise<void>((resolve) => this.#confirmed.set(pid, resolve));
@@ -103,14 +103,11 @@ export class Partner {
   }
 }
 
-/**
- * The side of the partner. Resolves when the first process has ended. Returns the nodes that go on
- * without it.
- */
-export async function nodesLeftBehind(): Promise<readonly KeptNode[]> {
-  const nodes = new Map<string, KeptNode>();
+/** The side of the partner. Resolves with the surviving nodes when the first process has exited. */
+export async function nodesLeftBehind(): Promise<readonly SupervisedNode[]> {
+  const nodes = new Map<string, SupervisedNode>();
   process.on("message", ({ node, pid }: Message, lifeline: Socket) => {
-    const kept: KeptNode = { ...node, process: takenOver(pid, lifeline) };
+    const kept: SupervisedNode = { ...node, process: adoptProcess(pid, lifeline) };
     nodes.set(node.id, kept);
     process.send?.(pid, undefined, undefined, () => {}); // the first process may have ended
     void kept.process.ended.then(() => nodes.get(node.id) === kept && nodes.delete(node.id));

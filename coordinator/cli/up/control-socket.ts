@@ -1,13 +1,12 @@
-// How `./runtime up` and `./runtime down` find a cluster that already runs in this directory.
+// The control socket, through which `./runtime up` and `down` find this directory's cluster.
 //
-// The running process listens on a socket next to its data. Clients get a JSON line with the
-// addresses, and another one whenever they change. If a client sends the line `stop`, the process
-// ends. With `restart`, it starts its dead nodes again, and with `add` another one. A socket is
-// better than a file with a process id: it cannot outlive its process.
+// The supervisor listens on a Unix socket next to its data. Clients get a JSON line with the
+// addresses, and another on each change. They can send `stop`, `restart` (dead nodes) or `add` (a
+// new node). Unlike a pid file, a listening socket cannot outlive its process.
 //
-// Somebody may delete the data directory while the cluster runs. So the process also has a spare
-// socket in the system's directory for temporary files. A connection to it makes the process
-// look for its files at once. If they are gone, it ends.
+// The user may delete the data directory while the cluster runs, so the supervisor also has a spare
+// socket in the temporary directory. Each connection makes it check its files, and it exits if they
+// are gone.
 
 import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, realpathSync, rmSync, statSync } from "node:fs";
@@ -23,7 +22,7 @@ import { nodesWithData } from "./copied-directory.ts";
 
 const SOCKET = "control.sock";
 const CHECK_MS = 1_000;
-/** A process that says nothing for so long is suspended, or hangs. */
+/** A process that is silent for this long is suspended or hung. */
 const SILENT_MS_MAX = 3_000;
 
 export interface RunningCluster {
@@ -32,13 +31,12 @@ export interface RunningCluster {
   readonly nodes: readonly RunningNode[];
   /** Known when the cluster stops: nodes that the user has started by hand. They keep running. */
   readonly others?: readonly RunningNode[];
-  /** The number of the Redis port, if there is one. */
   readonly redis?: number | undefined;
   /** The answer to `restart`: lines for the user. Or the answer to `add`: the id. */
   readonly restarted?: readonly string[];
   /** Of the program. Missing in 0.1.0. */
   readonly version?: string;
-  /** Where it runs. Missing if that was deleted: then the cluster is ending. */
+  /** Missing if the directory was deleted: then the cluster is shutting down. */
   readonly directory?: string | undefined;
 }
 
@@ -48,19 +46,18 @@ export interface RunningNode {
 }
 
 interface ControlRequests {
-  /** This process has to end. */
   readonly stop: () => void;
   /** Starts dead nodes again. Returns lines for the user. */
   readonly restart: () => Promise<readonly string[]>;
   /** Starts another node. Returns its id. */
   readonly add: () => Promise<string>;
-  /** Somebody has deleted the data directory. This process has to end. */
+  /** The data directory was deleted, so this process has to exit. */
   readonly deleted: () => void;
 }
 
 const STARTING: RunningCluster = { address: "", nodes: [] };
 
-/** The side of the running process. */
+/** The server side, in the supervisor. */
 export class ControlSocket {
   readonly #directory: string;
   readonly #requests: ControlRequests;
@@ -108,7 +105,7 @@ export class ControlSocket {
     socket.on("close", () => this.#clients.delete(socket)).on("error", () => {});
     socket.unref();
     this.check();
-    const answer = (restarted: readonly string[]): void => this.#tell(socket, { ...this.#running, restarted });
+    const answer = (restarted: readonly string[]): void => this.#send(socket, { ...this.#running, restarted });
     const lines = createInterface({ input: socket });
     lines.on("error", () => {}); // the client is gone
     lines.on("line", (line) => {
@@ -120,17 +117,17 @@ export class ControlSocket {
           () => socket.destroy(),
         );
     });
-    this.#tell(socket, this.#running);
+    this.#send(socket, this.#running);
   };
 
-  /** Looks whether somebody has deleted the data directory. */
+  /** Checks whether the data directory was deleted. */
   check(): void {
     if (this.#deleted || !this.#isDeleted()) return;
     this.#deleted = true;
     this.#requests.deleted();
   }
 
-  /** If only the socket file is gone, the spare socket does its work. */
+  /** If only the socket file is gone, the spare socket stands in for it. */
   #isDeleted(): boolean {
     try {
       const inode = inodeOf(this.#file);
@@ -142,10 +139,10 @@ export class ControlSocket {
 
   publish(changes: Partial<RunningCluster>): void {
     this.#running = { ...this.#running, ...changes };
-    for (const client of this.#clients) this.#tell(client, this.#running);
+    for (const client of this.#clients) this.#send(client, this.#running);
   }
 
-  #tell(client: Socket, running: RunningCluster): void {
+  #send(client: Socket, running: RunningCluster): void {
     const directory = this.#deleted ? undefined : realPath(this.#directory);
     client.write(`${JSON.stringify({ ...running, version: ownVersion(), directory })}\n`);
   }
@@ -159,9 +156,7 @@ export class ControlSocket {
   }
 }
 
-/**
- * Returns undefined if there is no cluster, if it is not ready, or if another user has started it.
- */
+/** Returns undefined if there is no cluster, it is not ready, or another user has started it. */
 export async function peekRunningCluster(directory: string): Promise<RunningCluster | undefined> {
   const running = await firstDescription(await reach(directory).catch(() => undefined));
   return running?.address === "" ? undefined : running;
@@ -220,8 +215,7 @@ async function reach(directory: string): Promise<Socket | undefined> {
 }
 
 /**
- * Waits for the end of clusters that ran in this directory until somebody deleted it. Returns their
- * last descriptions.
+ * Waits until clusters whose directory was deleted have exited. Returns their last descriptions.
  * @throws KvError if a process that was started here does not answer
  */
 export async function endDeletedClusters(directory: string): Promise<readonly RunningCluster[]> {
@@ -247,7 +241,7 @@ export async function endDeletedClusters(directory: string): Promise<readonly Ru
   return ended;
 }
 
-/** Where `up` has started the cluster with this coordinator. Undefined if this user has not. */
+/** The directory of the `up` cluster with this coordinator, if the current user has started it. */
 export async function directoryOf(address: string): Promise<string | undefined> {
   for (const { file } of spareSockets()) {
     const running = await firstDescription(await dial(file));
@@ -257,7 +251,7 @@ export async function directoryOf(address: string): Promise<string | undefined> 
 }
 
 /** ECONNRESET: it has just ended. After any other error, a process may listen there. */
-const NOBODY_LISTENS = ["ECONNREFUSED", "ECONNRESET", "ENOENT", "ENOTDIR"];
+const NO_LISTENER = ["ECONNREFUSED", "ECONNRESET", "ENOENT", "ENOTDIR"];
 
 /**
  * Connects to a socket. Returns undefined if no process listens there.
@@ -268,7 +262,7 @@ function dial(file: string): Promise<Socket | undefined> {
     const socket = connect(file);
     socket.once("connect", () => resolve(socket));
     socket.on("error", (error: NodeJS.ErrnoException) =>
-      NOBODY_LISTENS.includes(error.code ?? "") ? resolve(undefined) : reject(refusedError(file, error)),
+      NO_LISTENER.includes(error.code ?? "") ? resolve(undefined) : reject(refusedError(file, error)),
     );
   });
 }
@@ -289,10 +283,8 @@ async function firstDescription(socket: Socket | undefined): Promise<RunningClus
   return undefined;
 }
 
-/** Where this user's processes have their spare sockets. */
 const SPARE_DIRECTORY = path.join(tmpdir(), `holdfast-${userInfo().uid}`);
 
-/** The beginning of the names of all spare sockets that belong to a directory. */
 function sparePrefix(directory: string): string {
   return `${createHash("sha256").update(path.resolve(directory)).digest("hex").slice(0, 16)}-`;
 }
@@ -318,7 +310,7 @@ function spareSockets(directory?: string): { readonly file: string; readonly pid
     .map((name) => ({ file: path.join(SPARE_DIRECTORY, name), pid: name.slice(prefix.length) }));
 }
 
-/** Everybody can create files in the directory for temporary files. */
+/** Any user can create files in the temporary directory. */
 function isOurs(directory: string): boolean {
   return statSync(directory, { throwIfNoEntry: false })?.uid === userInfo().uid;
 }

@@ -1,11 +1,10 @@
-// Somebody copies a project together with the data of its cluster, and works in both.
+// Detects a data directory that was copied from a running cluster, for example with its project.
 //
-// Both directories then name the same cluster. Without care, everything in the copy would find the
-// running original at the old addresses, and change its data. So before anything here uses a
-// cluster that answers, it looks at the storage nodes: does one of them run with the data that is
-// here, although no process uses this directory? Then it runs in another one.
+// Both directories then have the same cluster id, so commands in the copy would reach the original
+// at the old addresses and change its data. The check uses incarnations: if a live node has the
+// incarnation of data that no process has locked here, it runs in another directory.
 //
-// `./runtime up --as-copy` gives the copied data new ids. From then on there are two clusters.
+// `./runtime up --as-copy` gives the copied data new ids, which makes it a separate cluster.
 
 import { randomUUID } from "node:crypto";
 import { readdirSync, readFileSync, statSync } from "node:fs";
@@ -24,7 +23,7 @@ export function nodesWithData(directory: string): string[] {
   return readdirSync(directory).filter((name) => exists(formatFile(directory, name)));
 }
 
-/** Unlike `existsSync`, this does not take a directory that we may not read for a missing one. */
+/** Unlike `existsSync`, this does not mistake an unreadable directory for a missing one. */
 function exists(file: string): boolean {
   try {
     return statSync(file, { throwIfNoEntry: false }) !== undefined;
@@ -84,7 +83,7 @@ export function copiedError(
   return new KvError("BAD_REQUEST", text);
 }
 
-/** Makes the data in a directory a cluster of its own. The storage nodes follow when they start. */
+/** Gives copied data a new cluster id. The storage nodes adopt it when they start. */
 export async function beginOwnCluster(directory: string, clusterFile: string): Promise<void> {
   if (readClusterFile(clusterFile) === undefined || nodesWithData(directory).length === 0)
     throw new KvError("BAD_REQUEST", `there is no copied cluster in ${directory}; to start a new one: ./runtime up`);

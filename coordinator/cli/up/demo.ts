@@ -1,9 +1,8 @@
-// `runtime demo`: starts a throw-away cluster and shows in half a minute that it survives failures.
+// `./runtime demo`: starts a throwaway cluster, and shows in 30 seconds that it survives failures.
 //
-// Clients write and read all the time. Meanwhile the demo kills a storage node, then the leader,
-// and brings the node back. At the end it reads every acknowledged write again. Nothing is played
-// back: each bar on the screen is the number of operations that were answered in 100 ms. The exit
-// status is 0 if nothing was lost, otherwise 1.
+// Under constant load, it kills a storage node, then the leader, and restarts the node. At the end
+// it reads back every acknowledged write. The charts are live: each bar counts the operations
+// answered in 100 ms. The exit status is 0 if nothing was lost, otherwise 1.
 
 import picocolors from "picocolors";
 import os from "node:os";
@@ -23,13 +22,12 @@ import type { NodeId } from "../../../shared/model/record.ts";
 import { hasColors } from "../../shell/io/output.ts";
 import { durationText } from "../../shell/text.ts";
 import { type Child, type Program, readyOrProblem, startChild } from "./child-process.ts";
-import { freePorts } from "./local-nodes.ts";
+import { freePorts } from "./local-ports.ts";
 
 const NODES = ["A", "B", "C"];
 const VICTIM = "B";
 /**
- * Between the ports of `runtime up` and those that the system uses for outgoing connections. So no
- * other process takes the port of a dead node.
+ * Between the ports of `up` and the ephemeral range, so no other process takes a dead node's port.
  */
 const FIRST_PORT = 6001;
 /** Shortest time for which each step is shown. */
@@ -45,13 +43,10 @@ const BAR_HEIGHTS = "▁▂▃▄▅▆▇█";
 const BARS_BEFORE = 5;
 const BARS = BARS_BEFORE + STEP_MS / BAR_MS;
 const INDENT = " ".repeat(8);
-/**
- * Charts with their results fit into this width. In a narrower terminal, each chart appears only
- * when it is complete.
- */
+/** The width of a chart with its result. A narrower terminal only gets finished charts. */
 const COLUMNS = 66;
 
-/** The end of this process also ends its clients and its cluster. @returns the exit status */
+/** Its clients and its cluster end with this process. */
 export async function demo(): Promise<number> {
   for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.once(signal, () => process.exit(130));
   return await new Demo().run();
@@ -76,7 +71,7 @@ class Demo {
     const perSecond = ((load.answered - answered) * 1_000) / (performance.now() - since);
     this.#result(`${numberText(perSecond)} operations/s`);
 
-    this.#title(`kill -9 storage node ${VICTIM}`, "the other two go on");
+    this.#title(`kill -9 storage node ${VICTIM}`, "the other two keep serving");
     load.longestPause();
     await this.#watch(load, async () => {
       await this.#cluster.kill(victim);
@@ -234,17 +229,13 @@ class DemoCluster {
   }
 
   /**
-   * @param join Storage nodes of the cluster; empty for the first coordinator, which creates it.
+   * @param join The storage nodes, or none for the first coordinator, which creates the cluster.
    */
   async startCoordinator(name: string, join: readonly string[]): Promise<DemoProcess> {
     const flags = join.flatMap((address) => ["--join", address]);
     return await this.#start("runtime", name, ["serve", "--no-http", "--cluster-file", `${name}.json`, ...flags]);
   }
 
-  /**
-   * Kills a process with SIGKILL, which gives it no time to write anything to disk or to say
-   * goodbye.
-   */
   async kill({ child }: DemoProcess): Promise<void> {
     const closed = once(child, "close");
     child.kill("SIGKILL");
@@ -268,10 +259,7 @@ const CALLERS = 32;
 const THINK_MS = 1;
 const READ_BACK_AT_A_TIME = 500;
 
-/**
- * Writes and reads all the time through the client library, as an application would. Remembers
- * every acknowledged write, to read it again at the end.
- */
+/** A workload through the client library. Records every acknowledged write, to verify it later. */
 class DemoLoad {
   readonly #client: KvClient;
   /** Keys and values of all acknowledged writes. */
@@ -291,7 +279,6 @@ class DemoLoad {
     for (let caller = 0; caller < CALLERS; caller++) this.#callers.push(this.#call(caller));
   }
 
-  /** Operations that succeeded so far. */
   get answered(): number {
     return this.#answered;
   }
@@ -303,7 +290,6 @@ class DemoLoad {
     return pauseMs;
   }
 
-  /** Resolves when the next write is acknowledged. */
   async nextWrite(): Promise<void> {
     const before = this.#acknowledged.size;
     while (this.#acknowledged.size === before) await sleep(1);
@@ -327,7 +313,7 @@ class DemoLoad {
     return { keys: entries.length, lost, failed: this.#failed, wrong: this.#wrong };
   }
 
-  /** Writes a new key and reads it, again and again. No other caller uses these keys. */
+  /** Writes a new key and reads it back, in a loop. No other caller uses these keys. */
   async #call(caller: number): Promise<void> {
     let turn = 0;
     while (this.#isRunning) {

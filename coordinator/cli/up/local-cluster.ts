@@ -1,8 +1,8 @@
-// The processes of `./runtime up`: storage nodes, two coordinators, and perhaps a Redis port.
+// The supervisor of `./runtime up`: storage nodes, two coordinators, and optionally a Redis port.
 //
-// This object is in the first process, which is also one of the coordinators. It starts all others,
-// and starts them again if they die. If the first process itself dies, the other coordinator takes
-// its place (co-supervisor.ts).
+// It runs in the first process, which is also one of the coordinators. It starts all others, and
+// restarts them if they die. If it dies itself, the other coordinator takes over
+// (co-supervisor.ts).
 
 import path from "node:path";
 import { EventEmitter } from "node:events";
@@ -19,12 +19,12 @@ import type { NodeId } from "../../../shared/model/record.ts";
 import { parseAddress } from "../../../shared/net/sockets.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import type { Notices } from "../../shell/io/options.ts";
-import { RestartPause } from "./child-process.ts";
+import { RestartBackoff } from "./child-process.ts";
 import { logFileOf, refuseCopy } from "../connect.ts";
 import { askRunningCluster, ControlSocket, type RunningCluster, type RunningNode } from "./control-socket.ts";
 import { beginOwnCluster, damagedCopy, nodesWithData } from "./copied-directory.ts";
 import type { Flags, Seat } from "../flags.ts";
-import { type KeptNode, type LocalNode, LocalNodes, nodesInUse } from "./local-nodes.ts";
+import { type SupervisedNode, type LocalNode, LocalNodes, nodesInUse } from "./local-nodes.ts";
 import { knownPorts, rememberPorts, usualPorts } from "./local-ports.ts";
 import { LocalRedis, portCommand } from "./local-redis.ts";
 import { Partner } from "./co-supervisor.ts";
@@ -39,7 +39,6 @@ const DECISION_MS_MAX = 10_000;
 export interface ReadyCluster {
   readonly coordinator: StartedCoordinator;
   readonly nodes: readonly LocalNode[];
-  /** The number of the Redis port, if there is one. */
   readonly redis: number | undefined;
   readonly warnings: readonly string[];
 }
@@ -52,8 +51,8 @@ export class LocalCluster {
   readonly #nodes: LocalNodes;
   readonly #partner: Partner;
   #partnerStarted: Promise<void> | undefined;
-  /** For each process. */
-  readonly #pauses = new Map<string, RestartPause>();
+  /** Crash-loop backoff, by process. */
+  readonly #pauses = new Map<string, RestartBackoff>();
   /** Shown when the cluster is ready. */
   readonly #warnings: string[] = [];
   #controlSocket: ControlSocket | undefined;
@@ -76,10 +75,7 @@ export class LocalCluster {
     });
   }
 
-  /**
-   * Starts everything.
-   * @throws KvError if that is impossible. Then call `end`.
-   */
+  /** @throws KvError if a process cannot start. Then call `end`. */
   async start(): Promise<ReadyCluster> {
     const { clusterFile, asCopy, nodes: count } = this.#flags;
     if (!(await this.#openControlSocket()))
@@ -108,14 +104,14 @@ export class LocalCluster {
   }
 
   /**
-   * Goes on with the nodes of a first process that was killed.
-   * @returns whether the cluster goes on. Otherwise call `end`.
+   * Adopts the nodes of a first process that was killed.
+   * @returns whether the cluster keeps running. Otherwise call `end`.
    */
-  async takeOver(nodes: readonly KeptNode[]): Promise<boolean> {
+  async takeOver(nodes: readonly SupervisedNode[]): Promise<boolean> {
     this.#nodes.takeOver(nodes);
     const present = nodesWithData(UP_DIRECTORY);
     if (!this.#flags.background || present.length === 0) return false;
-    // The old process may still be ending. If not, somebody has just started another cluster here.
+    // The old process may still be exiting. If not, another `up` has just started here.
     for (let attempt = 1; !(await this.#openControlSocket()); attempt++) {
       if (attempt >= TAKEOVER_ATTEMPTS_MAX) return false;
       await sleep(RETRY_MS);
@@ -123,7 +119,8 @@ export class LocalCluster {
     this.#log.warn("the first process has died: this one takes its place");
     this.#publish();
     void this.#startPartner();
-    for (const id of present as NodeId[]) if (!nodes.some((node) => node.id === id)) void this.#restartNode(id, 0); // it was just being started
+    // It was just starting.
+    for (const id of present as NodeId[]) if (!nodes.some((node) => node.id === id)) void this.#restartNode(id, 0);
     if (this.#flags.redis !== undefined) void this.#restartRedis();
     return true;
   }
@@ -161,8 +158,8 @@ export class LocalCluster {
       restart: () => this.#restart(),
       add: () => this.#addNode(),
       deleted: () => {
-        process.stderr.on("error", () => {}); // nobody may be reading it any more
-        process.stderr.write(`\nruntime: somebody has deleted ${UP_DIRECTORY}, so this cluster ends\n`);
+        process.stderr.on("error", () => {}); // the reader may be gone
+        process.stderr.write(`\nruntime: ${UP_DIRECTORY} was deleted, so this cluster stops\n`);
         void this.end().then(() => {
           // The coordinator writes this file again. Without data, it misleads the next `up`.
           if (nodesWithData(UP_DIRECTORY).length === 0) rmSync(this.#flags.clusterFile, { force: true });
@@ -173,7 +170,7 @@ export class LocalCluster {
     return this.#controlSocket !== undefined;
   }
 
-  /** Tells others what runs here. */
+  /** Publishes the current addresses on the control socket. */
   #publish(changes: Partial<RunningCluster> = {}): void {
     const address = this.#coordinator?.server.localAddress ?? "";
     this.#controlSocket?.publish({ address, nodes: this.#nodes.running, ...changes });
@@ -230,8 +227,8 @@ export class LocalCluster {
   // Nodes.
 
   /**
-   * Adds nodes that are not in the cluster yet, or have lost their data, and tells the cluster
-   * which nodes have a new address. Stops nodes that were removed from it. Returns the others.
+   * Joins nodes that are new, have lost their data or have a new address. Stops nodes that were
+   * removed from the cluster, and returns the others.
    */
   async #addMissing(nodes: readonly LocalNode[]): Promise<readonly LocalNode[]> {
     const members = await this.#members(nodes);
@@ -281,7 +278,7 @@ export class LocalCluster {
     }
   }
 
-  /** Starts another node. The console has a button for it. */
+  /** For the console's button. */
   async #addNode(): Promise<NodeId> {
     const members = (await this.#members()) ?? [];
     const id = await this.#nodes.add(members.map((member) => member.id));
@@ -292,16 +289,16 @@ export class LocalCluster {
   #nodeDied(id: NodeId, why: string, isCrash: boolean): void {
     this.#publish();
     if (this.#ended) return;
-    // Somebody who stops a node may want to start it by hand.
+    // After a clean stop, the user may want to start the node by hand.
     if (!isCrash) return this.#report(`Node ${id} was stopped. Start it again with: ${this.#nodes.startCommand(id)}`);
-    this.#report(`Node ${id} died (${why}). It is started again.`);
+    this.#report(`Node ${id} died (${why}). Restarting it.`);
     void this.#restartNode(id, this.#pauseOf(id));
   }
 
-  /** Unless it was removed from the cluster, or somebody else has started it. */
+  /** Does nothing if the node was removed from the cluster, or is already running again. */
   async #restartNode(id: NodeId, pauseMs: number): Promise<void> {
     await sleep(pauseMs);
-    this.#controlSocket?.check(); // a node also ends when its data was deleted, and must not begin again then
+    this.#controlSocket?.check(); // a node also exits when its data is deleted, and must stay down then
     const members = await this.#members();
     const isWanted = members === undefined || members.some((member) => member.id === id);
     if (this.#ended || !isWanted || this.#nodes.running.some((node) => node.id === id)) return;
@@ -316,12 +313,12 @@ export class LocalCluster {
   }
 
   #pauseOf(name: string): number {
-    const pause = this.#pauses.get(name) ?? new RestartPause();
+    const pause = this.#pauses.get(name) ?? new RestartBackoff();
     this.#pauses.set(name, pause);
     return pause.next();
   }
 
-  /** Starts the nodes again that do not run. Returns what to tell the user. */
+  /** Restarts the dead nodes. Returns lines for the user. */
   async #restart(): Promise<readonly string[]> {
     const members = await this.#members();
     // The user may have started or removed some of them.
@@ -343,7 +340,7 @@ export class LocalCluster {
 
   /**
    * Adds a node, and waits until that is done. If it replaces a member that has lost its data, only
-   * waits until that has begun, because it may take long.
+   * waits until the rebuild has begun, because that may take long.
    */
   async #join({ id, address }: LocalNode, { lostData }: { readonly lostData: boolean }): Promise<void> {
     const request = async (): Promise<void> => {
@@ -376,7 +373,7 @@ export class LocalCluster {
 
   // The Redis port.
 
-  /** Returns its port number, or undefined if there is none. @throws KvError if it cannot start */
+  /** Returns the port number, if there is one. @throws KvError if it cannot start */
   async #startRedis(): Promise<number | undefined> {
     const { redis: port } = this.#flags;
     const server = this.#coordinator?.server;
@@ -387,7 +384,7 @@ export class LocalCluster {
     }
     this.#redis = new LocalRedis(this.#flags, port, server.localAddress);
     await this.#redis.ready(() => {
-      this.#report("The Redis port died. It is started again.");
+      this.#report("The Redis port died. Restarting it.");
       this.#publish({ redis: undefined });
       void this.#restartRedis();
     });

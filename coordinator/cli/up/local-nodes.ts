@@ -12,8 +12,8 @@ import { lockHolder } from "../../../shared/process/directory-lock.ts";
 import type { ClusterId, NodeId } from "../../../shared/model/record.ts";
 import {
   commandText,
-  type KeptProcess,
-  keptChild,
+  type SupervisedProcess,
+  supervise,
   readyOrProblem,
   SMALL_HEAP,
   startChild,
@@ -25,8 +25,6 @@ import { nodesWithData } from "./copied-directory.ts";
 import type { Flags } from "../flags.ts";
 import { freePortLike, knownPorts, PORT_STEP, type Ports, rememberPorts } from "./local-ports.ts";
 
-export { freePorts } from "./local-ports.ts";
-
 const FIRST_PORT = 5001;
 /** For metrics. */
 const FIRST_HTTP_PORT = 9001;
@@ -37,9 +35,9 @@ const NAMES = Array.from({ length: NODES_MAX }, (_, index) =>
 /** The old process of a node may still hold the data directory for a moment. */
 const LOCKED_MS_MAX = 10_000;
 const RETRY_MS = 100;
-/** Other clusters may start at the same moment and take the same ports. */
+/** Other clusters may start concurrently, and race for the same ports. */
 const PORT_ATTEMPTS_MAX = 50;
-/** What node_server says then. */
+/** Part of a child's error message after EADDRINUSE. */
 export const PORT_TAKEN = "is already in use";
 
 export interface LocalNode {
@@ -49,29 +47,27 @@ export interface LocalNode {
   readonly http: number | undefined;
 }
 
-/** A node that runs, as one coordinator hands it over to another. */
-export interface KeptNode {
+/** A running node, as one supervisor hands it over to the other. */
+export interface SupervisedNode {
   readonly id: NodeId;
   readonly ports: Ports;
-  readonly process: KeptProcess;
+  readonly process: SupervisedProcess;
 }
 
 interface Events {
-  /** A node runs. */
-  readonly started: (node: KeptNode) => void;
-  readonly died: (id: NodeId, end: Awaited<KeptProcess["ended"]>) => void;
-  /** News for the user. */
+  readonly started: (node: SupervisedNode) => void;
+  readonly died: (id: NodeId, end: Awaited<SupervisedProcess["ended"]>) => void;
   readonly warn: (text: string) => void;
 }
 
 export class LocalNodes {
   readonly #flags: Flags;
   readonly #events: Events;
-  readonly #running = new Map<NodeId, KeptProcess>();
+  readonly #running = new Map<NodeId, SupervisedProcess>();
   readonly #ports = new Map<NodeId, Ports>();
-  /** The user and this process may want the same dead node back. */
+  /** Deduplicates concurrent restarts of a node, by the user and by the supervisor. */
   readonly #starting = new Map<NodeId, Promise<LocalNode>>();
-  /** The coordinator's address. Nodes that are started again tell it their own. */
+  /** The coordinator's address, at which restarted nodes rejoin. */
   coordinator = "";
   /** If the data was copied from another cluster: the one that it now belongs to. */
   newClusterId: ClusterId | undefined;
@@ -92,8 +88,8 @@ export class LocalNodes {
     return await Promise.all(nodeNames(count).map((id) => this.restart(id)));
   }
 
-  /** Goes on with nodes that another process has started. */
-  takeOver(nodes: readonly KeptNode[]): void {
+  /** Adopts nodes that another process has started. */
+  takeOver(nodes: readonly SupervisedNode[]): void {
     for (const node of nodes) {
       this.#ports.set(node.id, node.ports);
       this.#keep(node);
@@ -118,7 +114,7 @@ export class LocalNodes {
     }
   }
 
-  get kept(): KeptNode[] {
+  get kept(): SupervisedNode[] {
     return [...this.#ports].flatMap(([id, ports]) => {
       const process = this.#running.get(id);
       return process === undefined ? [] : [{ id, ports, process }];
@@ -129,7 +125,6 @@ export class LocalNodes {
     return this.kept.map(({ id, ports: { port } }) => ({ id, address: `127.0.0.1:${port}` }));
   }
 
-  /** Nodes that have died. */
   get dead(): NodeId[] {
     return [...this.#ports.keys()].filter((id) => !this.#running.has(id));
   }
@@ -180,7 +175,7 @@ export class LocalNodes {
       if (this.#stopping) throw new KvError("CANCELLED", "stopped while starting");
       const ports = { port, http };
       const child = this.#spawn(id, ports);
-      const process = keptChild(child);
+      const process = supervise(child);
       this.#running.set(id, process);
       this.#ports.set(id, ports);
       const { problem } = await readyOrProblem(child);
@@ -199,7 +194,7 @@ export class LocalNodes {
     }
   }
 
-  /** Waits for the end of an old process. The new one explains what to do if it does not end. */
+  /** Waits until an old process releases the lock. If it does not, the new one reports that. */
   async #unlocked(id: NodeId): Promise<void> {
     const directory = path.join(UP_DIRECTORY, id);
     for (const since = performance.now(); performance.now() - since < LOCKED_MS_MAX; await sleep(RETRY_MS))
@@ -220,7 +215,7 @@ export class LocalNodes {
     return startChild("node_server", [String(port), "--id", id, ...where], { execArgv: SMALL_HEAP });
   }
 
-  #keep(node: KeptNode): void {
+  #keep(node: SupervisedNode): void {
     const { id, process } = node;
     this.#running.set(id, process);
     void process.ended.then((end) => {

@@ -1,7 +1,7 @@
-// The ports of a cluster of `./runtime up`.
+// Allocates the ports of `./runtime up`.
 //
-// `data/up/ports.json` remembers them, so that the next `up` uses the same ones, and applications
-// find the cluster again. If another program has one of them, a free port takes its place.
+// `data/up/ports.json` keeps them stable across restarts, so that applications find the cluster
+// again. A port that another program has taken is replaced by a free one.
 
 import { once } from "node:events";
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
@@ -21,9 +21,7 @@ export interface Ports {
 type PortOwner = Seat | `node ${NodeId}`;
 
 const PORT_MAX = 65_535;
-/**
- * If a port is taken, the next attempt is this much higher, so that 5101 still belongs to node A.
- */
+/** The distance to the next candidate if a port is taken, so that 5101 still belongs to node A. */
 export const PORT_STEP = 100;
 const FILE = path.join(UP_DIRECTORY, "ports.json");
 
@@ -38,10 +36,7 @@ export function knownPorts(owner: PortOwner): Partial<Ports> {
   return readPorts()[owner] ?? {};
 }
 
-/**
- * A directory that cannot be written must not stop a cluster. Then it may have other ports next
- * time.
- */
+/** Best effort: an unwritable directory must not stop a cluster. Its ports may then change. */
 export function rememberPorts(owner: PortOwner, ports: Partial<Ports>): void {
   const known = readPorts();
   const changed = { ...known[owner], ...JSON.parse(JSON.stringify(ports)) } as Partial<Ports>;
@@ -68,7 +63,6 @@ export async function freePortLike(first: number): Promise<number> {
   throw tooFew(first);
 }
 
-/** Ports that are not in use now. */
 export async function freePorts(first: number, count: number): Promise<number[]> {
   const ports: number[] = [];
   for (let port = first; ports.length < count; port++) {

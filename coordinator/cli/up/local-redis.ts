@@ -1,23 +1,30 @@
 // The Redis port of `./runtime up --redis`, as a child process.
 
 import { KvError } from "../../../shared/errors.ts";
-import { type Child, COMMAND_COLUMNS, commandLines, commandText, readyOrProblem, shellText, startChild, stopChild } from "./child-process.ts";
+import {
+  type Child,
+  COMMAND_COLUMNS,
+  commandLines,
+  commandText,
+  readyOrProblem,
+  shellText,
+  startChild,
+  stopChild,
+} from "./child-process.ts";
 import { DEFAULT_HOST, type Flags } from "../flags.ts";
-import { freePorts, PORT_TAKEN } from "./local-nodes.ts";
+import { PORT_TAKEN } from "./local-nodes.ts";
+import { freePorts } from "./local-ports.ts";
 
 type Given = Pick<Flags, "host" | "security" | "securityArguments" | "database0For">;
 
 export class LocalRedis {
   readonly #port: number;
-  readonly #arguments: readonly string[];
   readonly #child: Child;
   #isStopping = false;
 
-  /** @param coordinator Its address. */
-  constructor(flags: Given, port: number, coordinator: string) {
+  constructor(flags: Given, port: number, coordinatorAddress: string) {
     this.#port = port;
-    this.#arguments = [...portArguments(flags, port), "--connect", coordinator];
-    this.#child = startChild("runtime", this.#arguments);
+    this.#child = startChild("runtime", [...portArguments(flags, port), "--connect", coordinatorAddress]);
   }
 
   /**
@@ -25,17 +32,15 @@ export class LocalRedis {
    * @param died Called when it has died after that.
    * @throws KvError if it cannot start
    */
-  async ready(died: (text: string) => void): Promise<void> {
+  async ready(died: () => void): Promise<void> {
     const { problem } = await readyOrProblem(this.#child);
     if (problem !== undefined) {
       const [free] = problem.includes(PORT_TAKEN) ? await freePorts(this.#port + 1, 1) : [];
       const advice = free === undefined ? "" : `, such as ./runtime up --redis ${free}`;
       throw new KvError("NODE_UNREACHABLE", `the Redis port did not start: ${problem}${advice}`);
     }
-    this.#child.once("exit", (code, signal) => {
-      const why = String(signal ?? `status ${code}`);
-      const command = commandText("runtime", this.#arguments);
-      if (!this.#isStopping) died(`The Redis port died (${why}). Start it again with: ${command}`);
+    this.#child.once("exit", () => {
+      if (!this.#isStopping) died();
     });
   }
 
@@ -59,9 +64,7 @@ function portArguments({ host, securityArguments, database0For }: Given, port: n
 /** Our options for TLS, and those of redis-cli. */
 const TLS_OPTIONS = { "--tls-ca": ["--tls", "--cacert"], "--tls-cert": ["--cert"], "--tls-key": ["--key"] };
 
-/**
- * Tells how to connect, for example `Redis port: redis-cli -p 6379`. Nothing if there is no port.
- */
+/** How to connect, such as `Redis port: redis-cli -p 6379`. Empty if there is no port. */
 export function redisLine({ host, security, securityArguments }: Given, port: number | undefined): string[] {
   if (port === undefined) return [];
   const files = Object.entries(TLS_OPTIONS).flatMap(([ours, theirs]) => {

@@ -1,6 +1,6 @@
-// `./runtime up`: a whole cluster on this machine. Starts storage nodes, a coordinator and a shell.
+// `./runtime up` and `down`: a local cluster with storage nodes, two coordinators and a shell.
 //
-// If a cluster already runs in this directory, it starts the dead nodes again and opens another
+// If a cluster already runs in this directory, `up` restarts its dead nodes and opens another
 // shell. With `--detach`, the cluster runs in the background until `./runtime down`.
 
 import { spawn } from "node:child_process";
@@ -30,7 +30,6 @@ import { listeningLine, restLine, type StartedCoordinator } from "../start.ts";
 
 const PARENT_POLL_MS = 500;
 
-/** Returns the exit status. */
 export async function up(given: Flags): Promise<number> {
   const flags = { ...given, clusterFile: UP_CLUSTER_FILE };
   if (flags.partner !== undefined) return await runPartner(flags);
@@ -76,7 +75,7 @@ export async function down(): Promise<number> {
 
 /** A line for each cluster that has ended because its directory was deleted. */
 function deletedText(clusters: readonly RunningCluster[]): string {
-  const lines = clusters.map((cluster) => `Stopped: ${partsText(cluster)}. Somebody had deleted its data.\n`);
+  const lines = clusters.map((cluster) => `Stopped: ${partsText(cluster)}. Its data had been deleted.\n`);
   return lines.join("");
 }
 
@@ -88,7 +87,7 @@ function nodesText(nodes: readonly RunningNode[]): string {
   return nodes.map(({ id, address }) => `${id} (${address})`).join(", ");
 }
 
-/** A line about the nodes that go on after the end of the cluster. */
+/** A line about the nodes that outlive the cluster. */
 async function othersText(others: readonly RunningNode[] = []): Promise<string> {
   const inUse = await nodesInUse();
   const elsewhere = others.filter(({ id }) => !inUse.has(id));
@@ -143,7 +142,7 @@ async function detach(flags: Flags): Promise<number> {
   return printRunning(flags, running, "Running in the background");
 }
 
-/** Calls back when the parent process has ended. The system then assigns a new parent. */
+/** Detects the parent's exit by polling: the system then reparents this process. */
 function whenOrphaned(leave: () => void): void {
   const parent = process.ppid;
   const timer = setInterval(() => {
@@ -154,11 +153,7 @@ function whenOrphaned(leave: () => void): void {
 }
 
 function printRunning(flags: Flags, running: RunningCluster, how: string): number {
-  const lines = [
-    `${how}: ${partsText(running)}.`,
-    ...nextStepLines(flags),
-    ...redisLine(flags, running.redis),
-  ];
+  const lines = [`${how}: ${partsText(running)}.`, ...nextStepLines(flags), ...redisLine(flags, running.redis)];
   process.stdout.write(shownOn(process.stdout, `${lines.join("\n")}\n`));
   return 0;
 }
@@ -168,7 +163,10 @@ export function nextStepLines({ securityArguments }: Flags): string[] {
   const [data, stop] = [`Data in ${UP_DIRECTORY}.`, "To stop: `./runtime down`."];
   const shell = `To open a shell: \`${shellText(open)}\`.`;
   if (securityArguments.length === 0) return [`${data} ${shell} ${stop}`];
-  return [`${data} ${stop}`, ...(shell.length <= COMMAND_COLUMNS ? [shell] : ["To open a shell:", ...commandLines(open)])];
+  return [
+    `${data} ${stop}`,
+    ...(shell.length <= COMMAND_COLUMNS ? [shell] : ["To open a shell:", ...commandLines(open)]),
+  ];
 }
 
 function metricsLine({ http }: StartedCoordinator, nodes: readonly LocalNode[]): string[] {
@@ -217,7 +215,7 @@ async function serveOn(coordinator: StartedCoordinator): Promise<void> {
   await new Promise(() => {}); // a signal ends the process
 }
 
-/** The partner of the first process. Takes its place if it is killed. */
+/** The standby process. Takes over as the supervisor if the first one is killed. */
 async function runPartner(flags: Flags): Promise<number> {
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {}); // the first process reads them
   const cluster = new LocalCluster(flags);

@@ -1,4 +1,4 @@
-// The command `atomic`. It reads further lines, until `commit` sends all of them at once:
+// The command `atomic`: a multi-key transaction. It buffers the next lines until `commit`:
 //
 //   > atomic
 //   atomic> check email:a absent
@@ -25,8 +25,7 @@ import { UsageError } from "../failure.ts";
 import { parseCommand, parseDuration, required, splitWords, withoutId } from "../parse.ts";
 import { countOf, safeText, truncate } from "../text.ts";
 
-/** What was typed so far. */
-interface Draft {
+interface PendingTransaction {
   readonly checks: AtomicCheck[];
   readonly changes: AtomicChange[];
 }
@@ -35,9 +34,9 @@ export const ATOMIC: CommandSpec = {
   name: "atomic",
   group: "data",
   args: [],
-  help: "change several keys at one moment, or none",
+  help: "update several keys atomically",
   details: [
-    "The next lines are only collected. `commit` sends them, `cancel` drops them:",
+    "The next lines are buffered. `commit` sends them, `cancel` drops them:",
     "  check <key> <version>   only if the key still has this version",
     "  check <key> absent      only if the key has no value",
     "  put, del, incr, decr    as usual, but without a level",
@@ -49,21 +48,21 @@ export const ATOMIC: CommandSpec = {
   writes: true,
   checkWith: () => "get <key>",
   run: async (context) => {
-    const draft: Draft = { checks: [], changes: [] };
-    const isWanted = await collect(context, draft);
+    const pending: PendingTransaction = { checks: [], changes: [] };
+    const isWanted = await collect(context, pending);
     if (!isWanted) return { lines: ["Nothing was sent."], json: { status: "ok", sent: false } };
-    const answer = await context.call<"atomic">({ op: "atomic", ...draft });
-    const done = draft.changes.length === 0 ? "All checks hold" : `Made ${countOf(draft.changes.length, "change")}`;
+    const answer = await context.call<"atomic">({ op: "atomic", ...pending });
+    const done = pending.changes.length === 0 ? "All checks hold" : `Made ${countOf(pending.changes.length, "change")}`;
     return { lines: [`${done} (version ${answer.version})`], json: withoutId(answer) };
   },
 };
 
 /** Reads lines until `commit` or `cancel`. @returns whether to commit */
-async function collect(context: ShellContext, draft: Draft): Promise<boolean> {
-  const commands = [...collecting(draft), COMMIT, CANCEL, HELP];
+async function collect(context: ShellContext, pending: PendingTransaction): Promise<boolean> {
+  const commands = [...recordingCommands(pending), COMMIT, CANCEL, HELP];
   let mistake: unknown;
   for (;;) {
-    const count = draft.checks.length + draft.changes.length;
+    const count = pending.checks.length + pending.changes.length;
     const line = await context.readLine(count === 0 ? "atomic> " : `atomic (${countOf(count, "line")})> `, commands);
     if (line === undefined) throw mistake ?? new UsageError("`commit` is missing at the end, so nothing was sent");
     try {
@@ -75,12 +74,12 @@ async function collect(context: ShellContext, draft: Draft): Promise<boolean> {
       if (command === COMMIT) break;
       context.print((await command.run({ ...context, commands }, args)).lines);
     } catch (error) {
-      // The other lines still belong to this command. They must not be carried out one by one.
+      // The remaining lines belong to this transaction, and must not run as single commands.
       mistake ??= nothingSent(error, line);
       context.report(error);
     }
   }
-  // Somebody may have pasted the lines, and not have seen the error.
+  // The user may have pasted the lines, and missed the error.
   if (mistake === undefined || (await context.confirm("A wrong line was left out. Commit the others?"))) return true;
   throw mistake;
 }
@@ -98,37 +97,36 @@ function nothingSent(error: unknown, line: string): unknown {
 
 const VERSION: ArgumentSpec = { name: "version|absent", kind: "version" };
 
-/** A command of one line. It only takes a note. */
-function noting(
+/** A command inside the transaction, which only records its arguments. */
+function subcommand(
   { name, help, aliases }: Pick<CommandSpec, "name" | "help" | "aliases">,
   example: string,
   args: readonly ArgumentSpec[],
-  note: (args: Arguments, context: ShellContext) => unknown = () => undefined,
+  record: (args: Arguments, context: ShellContext) => unknown = () => undefined,
 ): CommandSpec {
   const run: CommandSpec["run"] = async (context, given) => {
-    await note(given, context);
+    await record(given, context);
     return { lines: [], json: {} };
   };
   return { name, help, ...(aliases && { aliases }), group: "data", args, examples: [example], run };
 }
 
-const COMMIT = noting({ name: "commit", help: "make all changes now, if all checks hold" }, "commit", []);
-const CANCEL = noting({ name: "cancel", aliases: ["exit", "quit"], help: "forget these lines" }, "cancel", []);
+const COMMIT = subcommand({ name: "commit", help: "make all changes now, if all checks hold" }, "commit", []);
+const CANCEL = subcommand({ name: "cancel", aliases: ["exit", "quit"], help: "discard these lines" }, "cancel", []);
 
-/** The commands that add to a draft. */
-function collecting({ checks, changes }: Draft): readonly CommandSpec[] {
+function recordingCommands({ checks, changes }: PendingTransaction): readonly CommandSpec[] {
   const check = { name: "check", help: "only if the key has this version, or no value" };
   const increment = (args: Arguments, sign: bigint): void => {
     const by = sign * BigInt(args.words["by"] ?? "1");
     changes.push({ op: "increment", key: required(args, "key"), by: String(by) });
   };
   return [
-    noting(check, "check email:a absent", [KEY, VERSION], (args) => {
+    subcommand(check, "check email:a absent", [KEY, VERSION], (args) => {
       const version = required(args, VERSION.name);
       checks.push({ key: required(args, "key"), version: version === "absent" ? null : version });
     }),
     {
-      ...noting(PUT, "put apple 123", [KEY, VALUE], async (args, context) => {
+      ...subcommand(PUT, "put apple 123", [KEY, VALUE], async (args, context) => {
         if (args.words["value"] === "-" || args.options["file"] === "-")
           throw new UsageError("standard input has these lines", { hint: "use --file with the name of a file" });
         const { ttl } = args.options;
@@ -144,8 +142,8 @@ function collecting({ checks, changes }: Draft): readonly CommandSpec[] {
       }),
       options: (PUT.options ?? []).filter(({ name }) => !name.startsWith("if-")),
     },
-    noting(DEL, "del apple", [KEY], (args) => changes.push({ op: "delete", key: required(args, "key") })),
-    noting(INCR, "incr stock 5", INCR.args, (args) => increment(args, 1n)),
-    noting(DECR, "decr stock 5", INCR.args, (args) => increment(args, -1n)),
+    subcommand(DEL, "del apple", [KEY], (args) => changes.push({ op: "delete", key: required(args, "key") })),
+    subcommand(INCR, "incr stock 5", INCR.args, (args) => increment(args, 1n)),
+    subcommand(DECR, "decr stock 5", INCR.args, (args) => increment(args, -1n)),
   ];
 }

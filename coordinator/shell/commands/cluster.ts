@@ -1,7 +1,8 @@
-// Commands that change the cluster: addnode, removenode, setreplica, repair, stepdown and so on.
+// Commands that change the topology or the leader: addnode, removenode, setreplica, repair,
+// stepdown.
 //
-// The shell shows the progress of such a change, but the leader runs it. It goes on if the shell
-// ends.
+// The shell shows the progress of such a change, but the leader runs it, so it continues if the
+// shell exits.
 
 import { WEIGHT_MAX } from "../../../shared/limits.ts";
 import type {
@@ -48,7 +49,7 @@ export const REMOVENODE: CommandSpec = {
   name: "removenode",
   group: "cluster",
   args: [{ name: "id", kind: "node" }],
-  options: [{ name: "force", help: "it is gone for good: go on with the copies that are left" }],
+  options: [{ name: "force", help: "it is permanently lost: use the remaining copies" }],
   help: "remove a storage node and rebalance",
   details: ["Also works for a dead node: its data is copied from the other replicas."],
   examples: ["removenode A", "plan removenode A"],
@@ -69,7 +70,7 @@ export const SETREPLICA: CommandSpec = {
   name: "setreplica",
   group: "cluster",
   args: [{ name: "N", kind: "copies" }],
-  help: "set the number of copies of each key",
+  help: "set the replication factor (copies of each key)",
   details: ["If there are not enough nodes yet, the other copies follow when you add some."],
   examples: ["setreplica 2"],
   writes: true,
@@ -102,7 +103,7 @@ export const REPAIR: CommandSpec = {
   group: "cluster",
   args: [{ name: "id", kind: "node", optional: true }],
   help: "compare all replicas, and repair differences",
-  details: ["This also happens in the background. Clients notice nothing."],
+  details: ["Anti-entropy also does this in the background. Clients are not affected."],
   examples: ["repair", "repair A"],
   writes: true,
   checkWith: () => "nodes",

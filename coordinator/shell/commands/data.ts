@@ -36,7 +36,7 @@ const ECHO_CHARS_MAX = 60;
 const IF_VERSION: OptionSpec = {
   name: "if-version",
   value: "version",
-  help: "only if the key has this version (get <key> --json)",
+  help: "compare-and-set; get <key> --json shows the version",
 };
 const LEVEL_DETAILS = [
   "Waits for one replica, a majority (quorum), or all of them.",
@@ -137,12 +137,12 @@ export const SCAN: CommandSpec = {
     { name: "values", help: "show the values as well" },
     { name: "limit", value: "n", help: `how many keys to show; default ${SCAN_LIMIT_DEFAULT}, up to ${SCAN_KEYS_MAX}` },
     { name: "reverse", help: "the last key first" },
-    { name: "from", value: "text", help: "only keys that go on with this text, or with a later one" },
-    { name: "to", value: "text", help: "only keys that go on with an earlier text" },
+    { name: "from", value: "text", help: "lower bound for the text after the prefix (inclusive)" },
+    { name: "to", value: "text", help: "upper bound for the text after the prefix (exclusive)" },
   ],
   help: "list keys",
   details: [
-    "`scan orders:ann~` lists keys with this first part in order.",
+    "`scan orders:ann~` lists the partition orders:ann, ordered by sort key.",
     "--reverse, --from and --to need such a prefix. Other keys are not sorted.",
   ],
   examples: [
@@ -283,7 +283,7 @@ interface AskedPages extends SortedScan {
   readonly values: boolean;
 }
 
-/** Lists keys, page after page, until there are no more, or `limit` keys were listed. */
+/** Scans page by page, up to `limit` keys. Pages after the first are retried across a failover. */
 export async function* pagesOf(
   context: ShellContext,
   { prefix, limit = Infinity, values, ...range }: AskedPages,

@@ -5,16 +5,15 @@
 //   {"key":"session:1","value":"x","expiresAt":1893456000000}
 //   {"key":"pear","deleted":true}                                only in the files of `follow`
 //
-// An export is not a snapshot: every value is as it was when it was read. A key that exists during
-// the whole export appears exactly once. An import overwrites keys, so one that was interrupted can
-// be run again.
+// An export is not a snapshot: each value is as of the time when it was read. A key that exists
+// throughout appears exactly once. An import is idempotent, so an interrupted one can be rerun.
 
 import { KvError } from "../../../shared/errors.ts";
 import type { WireValue } from "../../../shared/model/record.ts";
 import { sameValue } from "../../../shared/model/value.ts";
 import { type CommandSpec, type ShellContext, PREFIX } from "../command.ts";
 import { pagesOf } from "./data.ts";
-import { InterruptedError, UsageError } from "../failure.ts";
+import { throwIfCancelled, UsageError } from "../failure.ts";
 import { required } from "../parse.ts";
 import { type Entry, LIFETIMES, type PlacedEntry, readEntries } from "../import/read-entries.ts";
 import { countOf, safeText, truncate } from "../text.ts";
@@ -22,8 +21,8 @@ import { countOf, safeText, truncate } from "../text.ts";
 /** /dev/stdout must not be renamed either: with root's rights, that would replace the device. */
 export const STANDARD_OUTPUT: readonly string[] = ["-", "/dev/stdout"];
 
-/** Keys that are stored at the same time. */
-const AT_A_TIME = 64;
+/** Concurrent writes of an import. */
+const CONCURRENT_WRITES = 64;
 
 export const EXPORT: CommandSpec = {
   name: "export",
@@ -61,7 +60,7 @@ export const IMPORT: CommandSpec = {
   details: [
     "Reads what export writes, JSON, CSV with the columns key and value,",
     "and the JSON of etcdctl and consul kv export.",
-    "Checks the whole file first. Overwrites existing keys.",
+    "Validates the whole file first. Overwrites existing keys.",
     "If it was interrupted, run it again.",
     "- is standard input: zcat backup.gz | ./runtime import -",
   ],
@@ -91,7 +90,7 @@ async function* exported(
 ): AsyncGenerator<string> {
   let keys = 0;
   for await (const { entries = [] } of pagesOf(context, { prefix, values: true })) {
-    checkStillWanted(context);
+    throwIfCancelled(context);
     yield entries.map(({ key, value, expiresAt }) => `${JSON.stringify({ key, value, expiresAt })}\n`).join("");
     keys += entries.length;
     written(keys);
@@ -103,7 +102,7 @@ function nameOf(file: string): string {
 }
 
 /**
- * Checks a file before it stores anything. Standard input and pipes can only be read once.
+ * Validates a file before the first write, except for pipes, which can only be read once.
  * @returns how many keys were stored, and how many kept their value because of `ifAbsent`
  */
 async function readAll(
@@ -120,7 +119,7 @@ async function readAll(
   try {
     const total = (await context.files.isRepeatable(file)) ? ` of ${await check(context, read())}` : "";
     for await (const group of read()) {
-      checkStillWanted(context);
+      throwIfCancelled(context);
       const answers = await Promise.all(group.map(({ entry }) => storeEntry(context, entry, ifAbsent)));
       const stored = answers.filter(Boolean).length;
       keys += stored;
@@ -140,20 +139,18 @@ async function readAll(
 async function check(context: ShellContext, groups: AsyncIterable<readonly PlacedEntry[]>): Promise<number> {
   let checked = 0;
   for await (const group of groups) {
-    checkStillWanted(context);
+    throwIfCancelled(context);
     checked += group.length;
     context.progress(`import: checked ${countOf(checked, "key")}`);
   }
   return checked;
 }
 
-/**
- * Entries that can be stored at the same time. Of one key that comes twice, the later line wins.
- */
+/** Batches for concurrent writes. A repeated key starts a new batch, so the later line wins. */
 async function* groupsOf(entries: AsyncIterable<PlacedEntry>): AsyncGenerator<readonly PlacedEntry[]> {
   let group = new Map<string, PlacedEntry>();
   for await (const placed of entries) {
-    if (group.size >= AT_A_TIME || group.has(placed.entry.key)) {
+    if (group.size >= CONCURRENT_WRITES || group.has(placed.entry.key)) {
       yield [...group.values()];
       group = new Map();
     }
@@ -184,8 +181,4 @@ export async function storeEntry(context: ShellContext, entry: Entry, ifAbsent: 
 async function holds(context: ShellContext, key: string, value: WireValue): Promise<boolean> {
   const found = await context.call<"get">({ op: "get", key });
   return sameValue(found.value, value);
-}
-
-function checkStillWanted({ isCancelled: over }: ShellContext): void {
-  if (over) throw new InterruptedError();
 }

@@ -1,12 +1,12 @@
-// Compares a cluster with a state of its backup, and writes nothing. Everything that can refuse a
-// restore does so here, so a dry run finds what the real one would.
+// Plans a restore: diffs the cluster against the backup, and writes nothing. All validation is
+// here, so a dry run finds every problem that the real restore would.
 import { KvError } from "../../../shared/errors.ts";
 import { KeyTable } from "../../../shared/model/key-hash-table.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
 import { valueBytes } from "../../../shared/model/record.ts";
 import type { PastState, SavedEntry, ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";
-import { InterruptedError, UsageError } from "../failure.ts";
+import { throwIfCancelled, UsageError } from "../failure.ts";
 import { countOf, safeText, truncate } from "../text.ts";
 
 /** Of the keys to restore, and of those to delete. */
@@ -18,15 +18,15 @@ export interface RestoreScope {
   readonly ifAbsent: boolean;
 }
 
-export interface Tally {
+export interface KeySample {
   count: number;
   /** The first of the keys. */
   readonly keys: string[];
 }
 
 export interface RestorePlan {
-  readonly writes: Tally;
-  readonly deletes: Tally;
+  readonly writes: KeySample;
+  readonly deletes: KeySample;
   /** Writes that replace a value. */
   readonly overwrites: number;
   readonly unchanged: number;
@@ -40,14 +40,14 @@ export async function planRestore(context: ShellContext, state: PastState, scope
   const valueBytesMax = await context.valueBytesMax();
   const identityOf = ifAbsent ? ({ key }: SavedEntry): string => key : contentOf;
   const present = new KeyTable();
-  const [writes, deletes]: [Tally, Tally] = [
+  const [writes, deletes]: [KeySample, KeySample] = [
     { count: 0, keys: [] },
     { count: 0, keys: [] },
   ];
   let compared = 0;
   let inBoth = 0;
   for await (const page of pagesOf(context, { prefix, values: !ifAbsent })) {
-    checkStillWanted(context);
+    throwIfCancelled(context);
     for (const entry of page.entries ?? page.keys.map((key) => ({ key, value: "" }))) {
       if (state.has(entry.key)) {
         present.set(identityOf(entry), 1);
@@ -78,9 +78,9 @@ export async function planRestore(context: ShellContext, state: PastState, scope
   };
 }
 
-function add(tally: Tally, key: string): void {
-  tally.count++;
-  if (tally.keys.length < NAMED_KEYS_MAX) tally.keys.push(key);
+function add(sample: KeySample, key: string): void {
+  sample.count++;
+  if (sample.keys.length < NAMED_KEYS_MAX) sample.keys.push(key);
 }
 
 function checkFits(entry: SavedEntry, valueBytesMax: number): void {
@@ -97,11 +97,7 @@ function checkFits(entry: SavedEntry, valueBytesMax: number): void {
   }
 }
 
-/** Equal for two entries if one need not replace the other. */
+/** Equal for two entries if the restore can skip the write. */
 function contentOf({ key, value, expiresAt }: SavedEntry): string {
   return `${key}\0${expiresAt ?? ""}\0${JSON.stringify(value)}`;
-}
-
-export function checkStillWanted({ isCancelled }: ShellContext): void {
-  if (isCancelled) throw new InterruptedError();
 }

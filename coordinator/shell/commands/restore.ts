@@ -9,9 +9,9 @@ import { batchesOf } from "../batches.ts";
 import type { CommandSpec, PastState, Reply, ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";
 import { storeEntry } from "./import-export.ts";
-import { UsageError } from "../failure.ts";
+import { throwIfCancelled, UsageError } from "../failure.ts";
 import { required } from "../parse.ts";
-import { checkStillWanted, planRestore, type RestorePlan, type RestoreScope, type Tally } from "./restore-plan.ts";
+import { planRestore, type RestorePlan, type RestoreScope, type KeySample } from "./restore-plan.ts";
 import { countOf, durationText, safeText, sizeText } from "../text.ts";
 
 /** Limits for the entries that are written concurrently. */
@@ -30,15 +30,15 @@ export const RESTORE: CommandSpec = {
   options: [
     { name: "at", value: "time", help: 'now, "10m ago", or a time such as "2026-12-22 14:05"' },
     { name: "prefix", value: "prefix", help: "only keys that begin with this text" },
-    { name: "if-absent", help: "only bring back missing keys, and delete nothing" },
+    { name: "if-absent", help: "only restore missing keys, and delete nothing" },
     { name: "dry-run", help: "verify the backup, and list what would change" },
   ],
-  help: "bring keys back to an earlier moment",
+  help: "point-in-time restore from a backup",
   details: [
     "The folder is one that `./runtime follow <folder>` writes.",
     "Keys get their values of that time, and newer keys are deleted.",
     "A damaged backup is refused before the first write.",
-    "These are many writes, so stop your applications first.",
+    "A restore is not atomic, so stop your applications first.",
     "If it was interrupted, run it again.",
   ],
   examples: ['restore backups --at "2026-12-22 14:05" --dry-run', 'restore backups --at "10m ago" --if-absent'],
@@ -49,7 +49,7 @@ export const RESTORE: CommandSpec = {
     const scope = { prefix, ifAbsent: args.options["if-absent"] !== undefined };
     let isWriting = false;
     const backup = await context.files.pastState(required(args, "folder"), at, (bytes) => {
-      checkStillWanted(context);
+      throwIfCancelled(context);
       if (!isWriting) context.progress(`restore: checking the backup, read ${sizeText(bytes)}`);
     });
     try {
@@ -76,14 +76,14 @@ async function isOtherCluster(context: ShellContext, { mark }: PastState): Promi
   return cluster !== null && parseCursor(mark.cursor)?.cluster !== cursorCluster(cluster);
 }
 
-/** Filling an empty cluster destroys nothing, and neither does a second run after an interruption. */
+/** Filling an empty cluster destroys nothing, and neither does a rerun after an interruption. */
 async function confirmOtherCluster(context: ShellContext, plan: RestorePlan, isDryRun: boolean): Promise<void> {
   if (plan.deletes.count + plan.overwrites === 0) return;
   context.warn(
     "Warning: this is a backup of another cluster, and this cluster has data.\n" +
       `Restoring it deletes ${countOf(plan.deletes.count, "key")} and overwrites ${plan.overwrites}.`,
   );
-  if (isDryRun || !context.hasPerson || (await context.confirm("Restore it anyway?"))) return;
+  if (isDryRun || !context.isInteractive || (await context.confirm("Restore it anyway?"))) return;
   throw new KvError("CANCELLED", "Nothing was restored.");
 }
 
@@ -92,7 +92,7 @@ async function apply(context: ShellContext, state: PastState, plan: RestorePlan,
   let { unchanged } = plan;
   try {
     for await (const batch of batchesOf(plan.entriesToWrite(), { keys: BATCH_KEYS, bytes: BATCH_BYTES })) {
-      checkStillWanted(context);
+      throwIfCancelled(context);
       const stored = await Promise.all(batch.map((entry) => storeEntry(context, entry, scope.ifAbsent)));
       for (const isStored of stored)
         if (isStored) restored++;
@@ -115,7 +115,7 @@ async function apply(context: ShellContext, state: PastState, plan: RestorePlan,
 async function deleteOthers(context: ShellContext, state: PastState, prefix: string): Promise<number> {
   let deleted = 0;
   for await (const { keys } of pagesOf(context, { prefix, values: false })) {
-    checkStillWanted(context);
+    throwIfCancelled(context);
     const others = keys.filter((key) => !state.has(key));
     await Promise.all(others.map((key) => storeEntry(context, { key, value: null }, false)));
     deleted += others.length;
@@ -125,7 +125,7 @@ async function deleteOthers(context: ShellContext, state: PastState, prefix: str
 }
 
 function dryRunReply({ isTerminal }: ShellContext, { writes, deletes, unchanged }: RestorePlan): Reply {
-  const keyLines = (verb: string, { count, keys }: Tally): readonly string[] => {
+  const keyLines = (verb: string, { count, keys }: KeySample): readonly string[] => {
     const named = (isTerminal ? keys.slice(0, TERMINAL_KEYS_MAX) : keys).map((key) => `  ${verb} ${safeText(key)}`);
     return named.length === count ? named : [...named, `  … and ${count - named.length} more to ${verb}`];
   };

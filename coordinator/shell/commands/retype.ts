@@ -1,15 +1,15 @@
 // The command retype: turns Redis strings back into the collections that they were.
 //
-// The Redis port stores a collection as text, and a string that looks like one as bytes. Earlier
-// releases stored some large collections as bytes, too. Nothing tells the two apart, so this command
-// only lists candidates, and converts the keys that the operator names.
+// The Redis port stores a collection as text, and a string that resembles one as bytes. Earlier
+// releases stored some large collections as bytes, too. The two are indistinguishable, so this
+// command only lists candidates, and converts the keys that the operator names.
 import { type CollectionText, parseCollection } from "../../../shared/model/collection-text.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { valueBytes, type WireValue } from "../../../shared/model/record.ts";
 import { textOf } from "../../../shared/model/value.ts";
 import { type CommandSpec, KEY, type Reply, type ShellContext } from "../command.ts";
 import { nullIfAbsent, pagesOf } from "./data.ts";
-import { InterruptedError, UsageError } from "../failure.ts";
+import { throwIfCancelled, UsageError } from "../failure.ts";
 import { quoteWord } from "../parse.ts";
 import { countOf, safeText, sizeText, tableLines } from "../text.ts";
 
@@ -27,7 +27,7 @@ export const RETYPE: CommandSpec = {
   help: "turn Redis strings back into collections",
   details: [
     "Earlier releases could store a large Redis collection as a string.",
-    "A real string can look the same, so name only keys that were collections.",
+    "A real string can be identical, so name only keys that were collections.",
     "Keys of database 1 begin with ~db1:, and so on. The expiry is kept.",
   ],
   examples: ["retype --list", 'retype queues:default "~db1:views"'],
@@ -53,7 +53,7 @@ async function listCandidates(context: ShellContext, prefix: string): Promise<Re
   const candidates: { key: string; type: string; members: number; bytes: number }[] = [];
   let checked = 0;
   for await (const { entries = [] } of pagesOf(context, { prefix, values: true })) {
-    if (context.isCancelled) throw new InterruptedError();
+    throwIfCancelled(context);
     for (const { key, value } of entries) {
       const found = candidateIn(value);
       if (found) candidates.push({ key, type: found.type, members: found.members.length, bytes: valueBytes(value) });
@@ -90,7 +90,7 @@ type Result = keyof typeof RESULTS;
 async function retypeKeys(context: ShellContext, keys: readonly string[]): Promise<Reply> {
   const results: { key: string; result: Result }[] = [];
   for (const key of keys) {
-    if (context.isCancelled) throw new InterruptedError();
+    throwIfCancelled(context);
     const result = await context.retry(() => retypeKey(context, key));
     context.print([`${RESULTS[result].text}: ${safeText(key)}`]);
     results.push({ key, result });

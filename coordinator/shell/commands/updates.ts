@@ -1,4 +1,4 @@
-// Commands that change a key in one atomic step: counters, append, and expiry.
+// Atomic read-modify-write commands on one key: counters, append, and expiry.
 
 import { TTL_MS_MAX } from "../../../shared/limits.ts";
 import type { GetAnswer } from "../../../shared/protocol/client-messages.ts";

@@ -25,7 +25,7 @@ import {
 } from "../render.ts";
 import { countOf, durationText, roundedText, safeText, sizeText, type Style, tableLines, truncate } from "../text.ts";
 
-/** A command that asks one question, and shows the answer. */
+/** A command that sends one request, and renders the answer. */
 function view<Op extends "stats" | "ring" | "metrics" | "slowlog" | "clients">(
   op: Op,
   linesOf: (answer: AnswerTo<Op>, context: ShellContext) => readonly string[],

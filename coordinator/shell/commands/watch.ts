@@ -1,4 +1,4 @@
-// The command `watch`. It prints how keys change until somebody presses Ctrl-C.
+// The command `watch`: prints the change stream of a prefix until Ctrl-C.
 
 import { type CommandSpec, PREFIX } from "../command.ts";
 import { countOf, safeText, valueForDisplay } from "../text.ts";
@@ -9,8 +9,8 @@ export const WATCH: CommandSpec = {
   args: [PREFIX],
   help: "show how keys change",
   details: [
-    "Begins with all present keys that have this prefix. Ctrl-C ends it.",
-    "Values in between may be left out if a key changes quickly.",
+    "Begins with all current keys that have this prefix. Ctrl-C ends it.",
+    "Intermediate values may be skipped if a key changes quickly.",
   ],
   examples: ["watch", "watch config:"],
   run: async (context, args) => {

@@ -1,14 +1,13 @@
 // Turns the bytes of a file into lines of text. It reads UTF-8, with or without a byte-order mark,
 // and UTF-16 with one, as Windows PowerShell and Excel write it.
 //
-// Other encodings have no mark that tells them apart, and guessing wrong would store garbage. So
-// such a file is refused, with the line and what to type.
+// Other encodings cannot be detected, and a wrong guess would store garbage. So such a file is
+// refused, with the line number and a command that converts it.
 
 import { IMPORT_LINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { UsageError } from "../failure.ts";
 import { asLinesWith } from "./foreign-formats.ts";
 
-/** One line of a file. */
 export interface Line {
   /** The first one is 1. */
   readonly number: number;
@@ -16,7 +15,7 @@ export interface Line {
   readonly text: string;
 }
 
-/** The first bytes of files that are not text, and what to do with them. */
+/** Magic numbers of binary formats, and what to do with such a file. */
 const NOT_TEXT: readonly (readonly [start: readonly number[], what: string, hint: string])[] = [
   [[0x1f, 0x8b], "the file is compressed with gzip", "unpack it on the way: zcat backup.gz | ./runtime import -"],
   [

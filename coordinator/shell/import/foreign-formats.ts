@@ -1,4 +1,4 @@
-// Entries of other stores, which `import` reads as well. They have values in base64:
+// Converts exports of Consul and etcd for `import`. Their values are in base64:
 //
 //   consul kv export          [{"key":"apple","flags":0,"value":"MTIz"}, …]
 //   etcdctl get -w json       {"header":{…},"kvs":[{"key":"YXBwbGU=","value":"MTIz", …}, …],"count":1}

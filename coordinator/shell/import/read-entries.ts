@@ -1,13 +1,12 @@
-// Reads the keys and values of a file for `import`. What the first line looks like decides how:
+// Parses the entries of a file for `import`. The first line decides the format:
 //
 //   {"key":"apple","value":"123"}        one entry a line, as `export` writes them
 //   [{"key":"apple","value":"123"}, …]   a JSON array of entries
 //   {"apple":"123", …}                   a JSON object of keys and values
 //   key;value                            CSV, separated by commas, semicolons or tabs
 //
-// Exports of other stores are JSON, too (foreign-formats.ts).
-// Lines and tables are read piece by piece, so they can be of any size. The other two are kept in
-// memory until the file ends.
+// Exports of other stores are JSON, too (foreign-formats.ts). NDJSON and CSV are streamed, so they
+// can be of any size. The other two are buffered in memory.
 
 import { parse as parseCsv } from "csv-parse/sync";
 import { KvError } from "../../../shared/errors.ts";
@@ -43,7 +42,7 @@ const ENTRY = 'an entry is {"key":"apple","value":"123"}';
 
 interface Reading {
   readonly valueBytesMax: number;
-  /** Gets the names of fields in JSON that look like an expiry, and are the application's own. */
+  /** Collects JSON fields that resemble an expiry, but are not imported. */
   readonly ignored: Set<string>;
 }
 
@@ -77,7 +76,7 @@ async function* entriesIn(lines: Lines, reading: Reading): Entries {
   else yield* csvTable(first, lines, reading);
 }
 
-/** Leaves out blank lines. */
+/** Skips blank lines. */
 async function nextLine(lines: Lines): Promise<Line | undefined> {
   let line = (await lines.next()).value;
   while (line?.text.trim() === "") line = (await lines.next()).value;
@@ -216,7 +215,7 @@ const FIELDS = ["key", "value", "expiresAt", "ttl", "ttlMs"];
 
 export const LIFETIMES = "expiresAt, in ms since 1970, or ttl, such as 30m";
 
-/** Our name of a field. People write `Expires At` as well. */
+/** Normalizes a field name, such as `Expires At`. */
 function fieldNamed(name: string): string {
   const plain = plainName(name);
   return FIELDS.includes(name) ? name : (FIELDS.find((field) => field.toLowerCase() === plain) ?? name);
@@ -251,7 +250,7 @@ function parsedJson({ number, text }: Partial<Line> & Pick<Line, "text">): unkno
     return JSON.parse(text);
   } catch (error) {
     const reason = safeText((error as Error).message.replace(/\s+/g, " ")); // it quotes the text
-    throw new UsageError(`${number === undefined ? "" : `:${number}`}: no JSON: ${reason}`, { hint: ENTRY });
+    throw new UsageError(`${number === undefined ? "" : `:${number}`}: invalid JSON: ${reason}`, { hint: ENTRY });
   }
 }
 
@@ -295,15 +294,15 @@ function valueOf(found: unknown): WireValue {
   });
 }
 
-/** An earlier time can only be in seconds: it is in 1973. */
+/** March 1973. A smaller number must be in seconds. */
 const EXPIRES_AT_MIN = 100_000_000_000;
 
-/** If both are there, as in the answer to a get, expiresAt counts. @throws UsageError */
+/** If both are given, as in the answer to a get, expiresAt wins. @throws UsageError */
 function lifetimeOf({ expiresAt, ttl, ttlMs }: Fields): Pick<Entry, "expiresAt" | "ttlMs"> {
   if (isGiven(expiresAt)) {
     const time = /^\d+$/.test(String(expiresAt).trim()) ? Number(expiresAt) : 0;
     if (time >= EXPIRES_AT_MIN) return { expiresAt: time };
-    throw new UsageError("expiresAt is no time in ms since 1970", { hint: "one looks like 1893456000000" });
+    throw new UsageError("expiresAt is not a time in ms since 1970", { hint: "for example 1893456000000" });
   }
   if (isGiven(ttl)) return { ttlMs: parseDuration(String(ttl).trim(), TTL_MS_MAX) };
   return isGiven(ttlMs) ? { ttlMs: Number(ttlMs) } : {};
@@ -313,7 +312,7 @@ function isGiven(value: unknown): boolean {
   return value !== undefined && value !== null && value !== "";
 }
 
-/** Puts a place before the message of an error. */
+/** Prefixes the message of an error with a position. */
 function at<T>(place: string, read: () => T): T {
   try {
     return read();

@@ -1,8 +1,7 @@
-// The connection of a shell to the coordinator that runs its commands.
+// The shell's connection to the coordinator that runs its commands.
 //
-// Connects when it is needed, and again after a loss. If the coordinator does not lead, the shell
-// goes on to the leader that it names. A write is never sent twice, unless the first one was
-// certainly refused.
+// It connects lazily through `connect`, which finds the leader, and reconnects after a loss. A
+// command follows NOT_LEADER redirects. A write is only resent if the first attempt had no effect.
 
 import { checkFitsLine, fitted } from "../../../shared/client/connection/line-fit.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
@@ -13,28 +12,26 @@ import { isOperation, OPERATIONS } from "../../../shared/protocol/operations.ts"
 import type { Connection } from "../command.ts";
 import { messageOf } from "../failure.ts";
 
-/** Tests have their own. */
+/** The part of a session that the shell uses. Tests implement it. */
 export type ShellSession = Pick<
   Session,
   "address" | "hello" | "isNode" | "open" | "closed" | "call" | "drain" | "close"
 >;
 
-/** Connects to an address. Without one, finds the coordinator of this directory. @throws KvError */
+/** Connects to exactly this address. Without one, finds the leader. @throws KvError */
 export type Connect = (address?: string) => Promise<ShellSession>;
 
 interface CoordinatorConnectionOptions {
   readonly connect: Connect;
   /** Reports that the connection was lost, or is back. */
   readonly notify: (line: string) => void;
-  /**
-   * Time between attempts to reconnect, in ms. Default: reconnect when the next command needs it.
-   */
+  /** Interval of background reconnects, in ms. Default: reconnect on the next command. */
   readonly retryMs?: number;
 }
 
-/** A change of the cluster answers when it has begun, which may take long if the leader changes. */
+/** A topology change first answers when it has begun, which may take long during a failover. */
 const BEGIN_MS = 15_000;
-/** How often one command is sent: to another leader, or again after a loss. */
+/** Attempts for one command, counting redirects and reconnects. */
 const ATTEMPTS_MAX = 4;
 
 export class CoordinatorConnection {
@@ -52,7 +49,6 @@ export class CoordinatorConnection {
     this.#options = options;
   }
 
-  /** Where commands go. */
   get target(): Connection {
     if (this.#node !== undefined) return { kind: "node", name: this.#node.id, address: this.#node.address };
     const address = this.#target ?? this.#session?.hello.leader ?? this.#session?.address ?? "not connected";
@@ -88,7 +84,6 @@ export class CoordinatorConnection {
     }
   }
 
-  /** Connects, unless that has happened. @throws KvError */
   async open(): Promise<ShellSession> {
     return this.#session ?? (await this.#connect(this.#target));
   }
@@ -132,7 +127,7 @@ export class CoordinatorConnection {
     void this.#session?.close();
   }
 
-  /** Many calls can need a connection at the same time. They share it. */
+  /** Concurrent calls share one connection attempt. */
   #connect(address: string | undefined): Promise<ShellSession> {
     this.#opening ??= this.#connectTo(address).finally(() => (this.#opening = undefined));
     return this.#opening;

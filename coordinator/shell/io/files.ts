@@ -1,7 +1,7 @@
-// The files of `export`, `import` and `put --file`.
+// File access for `export`, `import`, `restore` and `put --file`.
 //
-// An export is written to a temporary file and renamed when it is complete. So a file with the
-// final name is never half-written. Pipes, devices and standard output are written directly.
+// An export is atomic: it is written to a temporary file, and renamed when it is complete. Pipes,
+// devices and standard output are written directly.
 
 import { createReadStream, createWriteStream } from "node:fs";
 import { readdir, realpath, rename, rm, stat } from "node:fs/promises";
@@ -22,7 +22,7 @@ interface StandardStreams {
 }
 
 /**
- * @param standard What `-` means. Undefined in a session, which uses standard input for commands.
+ * @param standard What `-` means. Undefined in a session, where standard input has the commands.
  */
 export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
   const inUse = (file: string): UsageError =>
@@ -44,13 +44,12 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
         if (standard === undefined) throw inUse(file);
         return await pipeline(texts, standard.output, { end: false });
       }
-      const found = await stat(file).catch(() => undefined); // opening it will tell why
+      const found = await stat(file).catch(() => undefined); // opening it reports the error
       if (found?.isFile() && !replace) throw new UsageError(`${file} exists`, { hint: "use --force to replace it" });
       if (found !== undefined && !found.isFile()) return await writeTo(file, createWriteStream(file), texts);
       const target = found === undefined ? file : await realpath(file); // keep a symbolic link
       const temporary = `${target}.${process.pid}.part`;
-      // It has all values, so only its owner can read it, unless it replaces a file that others
-      // can.
+      // An export has all values, so a new file is private. A replaced one keeps its mode.
       const mode = found?.mode ?? 0o600;
       try {
         await writeTo(file, createWriteStream(temporary, { flags: "wx", mode, flush: true }), texts);
@@ -72,7 +71,8 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
     chunks: chunksOf,
     pastState: openBackup,
     isRepeatable: async (typed) => {
-      const found = await stat(withHome(typed)).catch(() => undefined); // reading it will tell why
+      // Reading it reports the error.
+      const found = await stat(withHome(typed)).catch(() => undefined);
       return typed !== "-" && found?.isFile() === true;
     },
   };
@@ -95,14 +95,14 @@ export async function* bytesIn(input: Readable): AsyncGenerator<Uint8Array> {
   for await (const chunk of input) yield typeof chunk === "string" ? Buffer.from(chunk) : (chunk as Uint8Array);
 }
 
-/** Replaces `~`, as Unix shells do. */
+/** Expands `~`, as Unix shells do. */
 function withHome(file: string): string {
   return file.replace(/^~(?=\/|$)/, homedir());
 }
 
 const FILE_AT_END = /(?:^\s*(?:import|export|restore)|\s--file)\s+(?!--)(\S*)$/;
 
-/** The files for Tab. Undefined if no file belongs at the end of this line. */
+/** Completes a file name. Undefined if none belongs at the end of this line. */
 export async function completeFile(line: string): Promise<Completion | undefined> {
   const typed = FILE_AT_END.exec(line)?.[1];
   if (typed === undefined) return undefined;

@@ -13,7 +13,7 @@ import { safeText, truncate } from "../text.ts";
 export interface Moment {
   /** In ms since 1970. Infinity: the latest mark. */
   readonly at: number;
-  /** Which of two possible moments was taken. */
+  /** Says which reading was chosen, if the time is ambiguous. */
   readonly note?: string;
 }
 
@@ -71,11 +71,11 @@ const ZONES: readonly (readonly [hours: number, names: string])[] = [
   [13, "nzdt"],
 ];
 
-/** Without a zone, the text is in that of this machine. @throws UsageError */
+/** A time without a zone is local time. @throws UsageError */
 export function parseMoment(typed: string, now: number): Moment {
   const text = typed.length > TEXT_CHARS_MAX ? "?" : typed.trim().replaceAll(/\s+/g, " ").toLowerCase();
   const shown = safeText(truncate(typed, 50));
-  if (text === "") throw new UsageError("a moment is missing", { hint: HINT });
+  if (text === "") throw new UsageError("the time is missing", { hint: HINT });
   if (text === "now") return { at: Infinity };
   if (text.endsWith(" ago")) return { at: now - parseDuration(typed.trim().slice(0, -"ago".length).trim(), Infinity) };
   if (/^(?:@\d{1,10}|\d{10})(?:\.\d+)?$/.test(text)) return { at: Math.round(Number(text.replace("@", "")) * 1_000) };

@@ -10,12 +10,12 @@ export type Notices = EventEmitter<{ readonly notice: [line: string] }>;
 
 export interface ShellOptions {
   readonly connect: Connect;
-  /** Follows changes at this cluster. Default: `watch` is not available. */
+  /** Subscribes to changes. Default: `watch` is not available. */
   readonly watch?: OpenWatch;
   readonly input: Readable;
   readonly output: Writable;
   readonly errorOutput: Writable;
-  /** Whether a person uses the shell. Then there are a prompt, a history and questions. */
+  /** Whether the shell is interactive, with a prompt, a history and confirmations. */
   readonly isTerminal: boolean;
   readonly color: boolean;
   readonly json?: boolean;
@@ -24,7 +24,7 @@ export interface ShellOptions {
   readonly historyFile?: string;
   /** Lines below the banner. */
   readonly info?: readonly string[];
-  /** What ends and what goes on when a person leaves. Default: the cluster keeps running. */
+  /** Printed on exit, to say what stops. Default: the cluster keeps running. */
   readonly farewell?: string;
   /** Events such as a new leader. They appear above the prompt. */
   readonly notices?: Notices;
@@ -34,13 +34,11 @@ export interface ShellOptions {
   readonly restartCommand?: (cluster: string | null) => string | undefined;
   /** Called at the end of a script, unless it ended with `exit`. The shell waits for it. */
   readonly scriptEnded?: () => Promise<void>;
-  /**
-   * Aborted when this process stops the coordinator. The shell has nothing to report from then on.
-   */
+  /** Aborted when this process stops the coordinator. The shell then suppresses notices. */
   readonly stopping?: AbortSignal;
 }
 
-/** Begins to watch, at the cluster of a coordinator with this address. */
+/** @param address Of a coordinator of the cluster. */
 type OpenWatch = (address: string, prefix: string) => Promise<OpenedWatch>;
 
 export interface OpenedWatch {

@@ -1,4 +1,4 @@
-// Shows on a terminal how far an operation is.
+// The terminal's progress bar for long operations.
 
 import cliProgress from "cli-progress";
 import type { OperationStatus } from "../../../shared/protocol/client-messages.ts";
@@ -14,7 +14,7 @@ export interface ProgressBar {
 
 const BAR_CELLS = 16;
 
-/** Goes to the beginning of the line, and clears it. */
+/** Carriage return, and erase to the end of the line. */
 const LINE_START = "\r\u001b[K";
 
 export function progressBar(terminal: NodeJS.WritableStream): ProgressBar {

@@ -42,7 +42,7 @@ export class Runner {
     this.#files = shellFiles(streams.mode === "command" ? options : undefined);
   }
 
-  /** Whether the user has typed `exit`, or nobody reads the output any more. */
+  /** Whether the user has typed `exit`, or the output pipe is closed. */
   get exiting(): boolean {
     return this.#exiting;
   }
@@ -95,7 +95,7 @@ export class Runner {
       );
       return reply.status ?? 0;
     } catch (error) {
-      // The reader has seen enough (`| head -1`), so it does not matter that the rest is missing.
+      // The reader has closed the pipe (`| head -1`), so the missing output does not matter.
       if (this.#exiting && parsed.command.writes !== true) return 0;
       return this.#fail(error, parsed, json, await this.#adviceFor(error, parsed));
     }
@@ -155,7 +155,7 @@ export class Runner {
     return near === undefined || near === typed ? undefined : `did you mean ${near}?`;
   }
 
-  /** If no coordinator answers, there are none. */
+  /** Empty if no coordinator answers. */
   async #nodes(): Promise<StatusAnswer["nodes"]> {
     return await this.#connection.call<"status">({ op: "status" }).then(
       ({ nodes }) => nodes,
@@ -181,7 +181,7 @@ export class Runner {
       style: streams.style,
       columns: Math.max(COLUMNS_MIN, streams.columns),
       isTerminal: streams.isTerminal,
-      hasPerson: streams.hasPerson,
+      isInteractive: streams.isInteractive,
       json,
       get level() {
         return level();
@@ -212,7 +212,7 @@ export class Runner {
       readLine: async (prompt, commands) => (isCancelled() ? undefined : await streams.readLine(prompt, commands)),
       confirm: async (question) => isYes(await streams.ask(`${question} [y/N] `)),
       report: (error) => {
-        if (streams.hasPerson && !turn.over) this.#fail(error, undefined, json);
+        if (streams.isInteractive && !turn.over) this.#fail(error, undefined, json);
       },
       emit: (line, document) => {
         if (!turn.over) streams.print(json ? jsonText(document) : line);
@@ -240,7 +240,7 @@ export class Runner {
     try {
       for await (const change of changes) {
         changed(change);
-        if (this.#exiting) return; // nobody reads the output any more
+        if (this.#exiting) return; // the output pipe is closed
       }
     } finally {
       stopListening();
@@ -280,7 +280,7 @@ function typedAddress(text: string): string {
   }
 }
 
-/** Checks the answer of a storage node. */
+/** Validates the answer of a storage node. */
 function parseRead(answer: unknown): { readonly value: WireValue; readonly version: string } | null {
   if (typeof answer !== "object" || answer === null) return null;
   const { value, version, status, code } = answer as Readonly<Record<string, unknown>>;

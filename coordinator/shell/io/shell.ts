@@ -1,8 +1,8 @@
 // The shell, in its three forms: interactive, as a script on standard input, and for a single
 // command.
 //
-// It always connects to a coordinator over TCP, even to one in the same process. So it sees exactly
-// what every other client sees.
+// It always connects over TCP, even to a coordinator in the same process, so it sees exactly what
+// any other client sees.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { asTyped } from "../../../shared/process/command-line.ts";
@@ -19,20 +19,16 @@ import { type Mode, ShellStreams } from "./streams.ts";
 const NAME_LINE = "This is Holdfast. Type help to see all commands.";
 const FAREWELL = "You have left the shell. This does not stop the cluster.";
 const RECONNECT_EVERY_MS = 1_000;
-/** Tab waits this long for the cluster. */
+/** Tab completion waits this long for the cluster. */
 const WORDS_WAIT_MS = 400;
-/** Keys that Tab looks at. */
+/** Keys that one completion scans. */
 const KEYS_ASKED_MAX = 1_000;
 
-/**
- * Runs until `exit`, Ctrl-D or the end of the script. Returns the status of the first line that
- * failed.
- */
+/** Runs until `exit`, Ctrl-D or the end of the script. Returns the status of the first failure. */
 export async function runShell(options: ShellOptions): Promise<ExitStatus> {
   return options.isTerminal ? await runAtTerminal(options) : await runScript(options);
 }
 
-/** Runs a single command. */
 export async function runOneShot(words: readonly string[], options: ShellOptions): Promise<ExitStatus> {
   const { runner, close } = openShell(options, "command");
   try {
@@ -42,10 +38,7 @@ export async function runOneShot(words: readonly string[], options: ShellOptions
   }
 }
 
-/**
- * Runs one command per line. Lines with `#` are comments. Goes on after an error, unless
- * --stop-on-error was given.
- */
+/** Runs one command per line. Continues after an error, unless --stop-on-error was given. */
 async function runScript(options: ShellOptions): Promise<ExitStatus> {
   const { runner, streams, close } = openShell(options, "script");
   let firstFailure: ExitStatus = 0;
@@ -53,7 +46,7 @@ async function runScript(options: ShellOptions): Promise<ExitStatus> {
     for (let line = await streams.readLine(); line !== undefined; line = await streams.readLine()) {
       const status = await runner.runLine(line);
       firstFailure ||= status;
-      await flushed(options.output); // if the reader is slow, the script must wait
+      await flushed(options.output); // backpressure from a slow reader
       if (runner.exiting || (status !== 0 && options.stopOnError)) return firstFailure;
     }
     await options.scriptEnded?.();
@@ -106,7 +99,7 @@ function openShell(options: ShellOptions, mode: Mode): OpenShell {
   });
   const streams = new ShellStreams(options, mode, clusterWords(connection));
   const runner = new Runner(options, streams, connection);
-  options.output.on("error", () => runner.stop()); // the reader has seen enough (`| head`)
+  options.output.on("error", () => runner.stop()); // the pipe is closed (`| head`)
   const close = (): void => {
     streams.close();
     connection.close();
@@ -114,7 +107,7 @@ function openShell(options: ShellOptions, mode: Mode): OpenShell {
   return { runner, streams, connection, close };
 }
 
-/** Words for Tab. If the cluster does not answer, the last ones are used again. */
+/** Completions from the cluster. If it does not answer in time, the cached ones are used. */
 function clusterWords(connection: CoordinatorConnection): AskCluster {
   const known = new Map<ArgumentKind, readonly string[]>();
   const ask = async (kind: ArgumentKind, typed: string): Promise<readonly string[]> => {

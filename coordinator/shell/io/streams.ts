@@ -1,4 +1,4 @@
-// What a shell prints and reads: a terminal, or standard input and output.
+// The shell's input and output: a terminal, or the standard streams.
 
 import type { Readable } from "node:stream";
 import { stripVTControlCharacters } from "node:util";
@@ -16,7 +16,7 @@ import { columnsOf, hasColors, isTty, shownOn } from "./output.ts";
 import { type ProgressBar, progressBar } from "./progress-bar.ts";
 import { openHistory, Terminal } from "./terminal.ts";
 
-/** A person types commands, or they are read from standard input, or there is only one. */
+/** Interactive, a script on standard input, or a single command. */
 export type Mode = "terminal" | "script" | "command";
 
 export class ShellStreams {
@@ -24,13 +24,13 @@ export class ShellStreams {
   readonly mode: Mode;
   /** Whether the output goes to a terminal. */
   readonly isTerminal: boolean;
-  /** Whether a person types at a terminal, who can answer questions. */
-  readonly hasPerson: boolean;
+  /** Whether both input and output are a terminal, so that the user can answer questions. */
+  readonly isInteractive: boolean;
   readonly bar: ProgressBar;
   readonly #options: ShellOptions;
   readonly #ask: AskCluster;
   readonly #lines: AsyncGenerator<string, undefined>;
-  /** Opened when it is first needed. Most single commands do not need it. */
+  /** Opened lazily, because most single commands do not need it. */
   #opened: Terminal | undefined;
   /** The commands that Tab offers. */
   #offered = COMMANDS;
@@ -44,7 +44,7 @@ export class ShellStreams {
     this.mode = mode;
     this.style = picocolors.createColors(options.color);
     this.isTerminal = mode === "terminal" || isTty(options.output);
-    this.hasPerson = options.isTerminal && this.isTerminal;
+    this.isInteractive = options.isTerminal && this.isTerminal;
     this.bar = progressBar(options.output);
   }
 
@@ -60,22 +60,22 @@ export class ShellStreams {
   async readLine(prompt = "", commands: readonly CommandSpec[] = COMMANDS): Promise<string | undefined> {
     this.#offered = commands;
     let line: string | undefined;
-    do line = this.hasPerson ? await this.#terminal.prompt(prompt) : (await this.#lines.next()).value;
+    do line = this.isInteractive ? await this.#terminal.prompt(prompt) : (await this.#lines.next()).value;
     while (line?.trimStart().startsWith("#"));
     return line;
   }
 
-  /** The answer to a question. Undefined on Ctrl-C, or if there is nobody to answer. */
+  /** The answer to a question. Undefined on Ctrl-C, or if the shell is not interactive. */
   async ask(question: string): Promise<string | undefined> {
-    return this.hasPerson ? await this.#terminal.ask(question) : undefined;
+    return this.isInteractive ? await this.#terminal.ask(question) : undefined;
   }
 
-  /** Calls back on Ctrl-C. Returns a function that ends this. */
+  /** Calls back on Ctrl-C. Returns a function that removes the handler. */
   onInterrupt(handler: () => void): () => void {
-    return this.hasPerson ? this.#terminal.onInterrupt(handler) : () => undefined;
+    return this.isInteractive ? this.#terminal.onInterrupt(handler) : () => undefined;
   }
 
-  /** Our own text, as it is printed. Not for values of users. */
+  /** Formats the shell's own text. Not for stored values. */
   shown(text: string, kind: "result" | "error"): string {
     const { output, errorOutput } = this.#options;
     if (this.mode === "terminal") return asTyped(breakLines(text, this.columns));
@@ -125,12 +125,13 @@ export class ShellStreams {
       output,
       history: openHistory(historyFile),
       complete: async (line) => (await completeFile(line)) ?? (await complete(line, this.#offered, this.#ask)),
-      ...(color && { hint: (line) => argumentHint(line, this.#offered) }), // without colours, it would look like typed text
+      // Without colours, it would resemble typed text.
+      ...(color && { hint: (line) => argumentHint(line, this.#offered) }),
     }));
   }
 }
 
-/** The lines of a script. They are read when they are needed. */
+/** Reads the lines of a script lazily. */
 async function* scriptLines(input: Readable): AsyncGenerator<string, undefined> {
   try {
     for await (const { text } of linesOf(bytesIn(input))) yield text.replace(/[\r\n]+$/, "");

@@ -1,8 +1,7 @@
 // The terminal of an interactive shell: a line editor with history and Tab, questions, and Ctrl-C.
 //
-// While a command runs, the terminal stays in raw mode. So Ctrl-C only reaches the shell, and not
-// the nodes that `./runtime up` has started. What the user types meanwhile is kept for the next
-// prompt.
+// While a command runs, the terminal stays in raw mode, so Ctrl-C only reaches the shell and not
+// the nodes of `./runtime up`. Type-ahead is kept for the next prompt.
 
 import { appendFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
@@ -16,13 +15,13 @@ interface TerminalOptions {
   readonly history: History;
   /** Returns the candidates, and the word that they replace. */
   readonly complete: (line: string) => Promise<readonly [candidates: string[], word: string]>;
-  /** The text that is shown behind the cursor while somebody types. Default: none. */
+  /** The inline hint after the cursor. Default: none. */
   readonly hint?: (line: string) => string;
 }
 
 type Mode = "busy" | "prompt" | "question" | "search";
 
-/** Lines that are kept while a command runs. Somebody may paste a long text. */
+/** Limit for type-ahead while a command runs. The user may paste a long script. */
 const TYPED_AHEAD_MAX = 10_000;
 
 export class Terminal {
@@ -38,7 +37,7 @@ export class Terminal {
   #hintWanted: NodeJS.Immediate | undefined;
   /** Newest first. */
   #history: readonly string[];
-  /** While somebody searches the history: the line to return to, and how many matches to skip. */
+  /** During a history search: the line to return to, and how many matches to skip. */
   #search = { prompt: "", line: "", skipped: 0 };
 
   constructor(options: TerminalOptions) {
@@ -104,10 +103,7 @@ export class Terminal {
     this.#rl.prompt(true);
   }
 
-  /**
-   * Calls back on Ctrl-C while a command runs. Only the newest handler is called. Returns a
-   * function that removes it.
-   */
+  /** Calls the newest handler on Ctrl-C during a command. Returns a function that removes it. */
   onInterrupt(handler: () => void): () => void {
     this.#interrupts.push(handler);
     return () => {
@@ -162,10 +158,7 @@ export class Terminal {
     }
   }
 
-  /**
-   * Clears the line, like a Unix shell. On an empty line: says how to leave, and leaves the second
-   * time.
-   */
+  /** Clears the line, like a Unix shell. On an empty line, the second Ctrl-C exits. */
   #interruptPrompt(): void {
     this.#emptyInterrupts = this.#rl.line === "" ? this.#emptyInterrupts + 1 : 0;
     if (this.#emptyInterrupts >= 2) {
@@ -178,7 +171,7 @@ export class Terminal {
     this.#rl.prompt(true);
   }
 
-  /** Ctrl-R. What is typed from now on is looked for in the history. Again: an older match. */
+  /** Ctrl-R: reverse search in the history. Pressing it again selects an older match. */
   #searchHistory(): void {
     if (this.#mode === "search") {
       this.#search.skipped++;
@@ -192,12 +185,11 @@ export class Terminal {
     this.#rl.prompt(true);
   }
 
-  /** The earlier line that is shown for what was typed. */
   #found(line: string): string | undefined {
     return this.#history.filter((earlier) => line !== "" && earlier.includes(line))[this.#search.skipped];
   }
 
-  /** The line comes back to the prompt, and nothing runs yet. */
+  /** Puts the line back at the prompt, without running it. */
   #endSearch(line: string): void {
     this.#mode = "prompt";
     this.#rl.setPrompt(this.#search.prompt);
@@ -268,14 +260,13 @@ export class Terminal {
 }
 
 const HISTORY_LINES_MAX = 1_000;
-/** Longer lines are not kept: nobody wants to scroll through a value of a megabyte. */
+/** Longer lines are not kept, because a large value makes the history unusable. */
 const HISTORY_LINE_CHARS_MAX = 4_096;
 
 /**
- * The lines that were typed, in a file. Only its owner can read it, since lines have keys and
- * values.
+ * The command history, in a file that only its owner can read, since lines have keys and values.
  *
- * Several shells may append at the same time. The file is shortened when a shell starts. Errors are
+ * Several shells may append concurrently. The file is truncated when a shell starts. Errors are
  * ignored: the shell also works without a history.
  */
 export interface History {

@@ -16,7 +16,7 @@ interface FollowOptions {
   readonly call: CoordinatorConnection["call"];
   /** Prints nothing, and does not ask. */
   readonly json: boolean;
-  /** Reports progress where there is no room for a bar. */
+  /** Reports progress if the output is not a terminal. */
   readonly progress: (text: string) => void;
 }
 
@@ -52,7 +52,7 @@ export async function followOperation(
       return { ended: true, answer: last };
     } catch (error) {
       if (hasLeft) streams.notify(`Operation ${latest?.operation ?? ""}: ${messageOf(error)}`);
-      throw latest === undefined ? error : unlessItGoesOn(error, latest.operation);
+      throw latest === undefined ? error : asUnknownOutcome(error, latest.operation);
     }
   };
 
@@ -91,15 +91,14 @@ export async function followOperation(
   }
 }
 
-/** After these errors, the operation may go on. */
+/** After these errors, the operation may still be running. */
 const LOSSES: ReadonlySet<string> = new Set(["LOST", "TIMEOUT", "SHUTTING_DOWN", "NOT_LEADER", "NO_LEADER"]);
 
-function unlessItGoesOn(error: unknown, operation: string): unknown {
+function asUnknownOutcome(error: unknown, operation: string): unknown {
   if (!(error instanceof KvError) || !LOSSES.has(error.code)) return error;
   return new KvError("LOST", `operation ${operation} may still be running (${error.message})`, error.details);
 }
 
-/** @param answer Undefined if there was none. */
 export function isYes(answer: string | undefined): boolean {
   return /^\s*y(es)?\s*$/i.test(answer ?? "");
 }

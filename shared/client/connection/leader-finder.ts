@@ -1,14 +1,14 @@
-// Finds the coordinator that leads, and keeps a session with it.
+// Leader discovery: finds the coordinator that leads, and keeps a session with it.
 //
-// Any coordinator or storage node can name the leader, so one working address is enough. The finder
-// asks the addresses that it knows, a few at a time, and follows the answers:
+// Any coordinator or storage node can name the leader, so one working seed is enough. The finder
+// probes the known addresses, a few at a time, and follows their leader hints:
 //
 //   127.0.0.1:5001  a storage node: "the leader is at 127.0.0.1:7402"
 //   127.0.0.1:7402  a coordinator: "I lead epoch 3"
 //
-// A leader that hangs keeps its connections open, and a firewall can forget a connection without
-// telling anybody. So the finder also watches for answers that do not come (`LeaderTimeout`). It
-// then looks for a newer leader, and checks whether the present one answers on a new connection.
+// A hung leader keeps its connections open, and a firewall can drop a connection silently. So a
+// failure detector (`SilenceDetector`) watches for missing answers. The finder then searches for a
+// newer leader, and checks whether the current one answers on a new connection.
 
 import { randomUUID } from "node:crypto";
 import { isIP } from "node:net";
@@ -20,28 +20,26 @@ import { monotonicMs } from "../../process/clock.ts";
 import { backoffMs, type Deadline, waitFor, type WaitResult } from "../requests/retry.ts";
 import { type OpenSession, openSession, type Session } from "./session.ts";
 
-/**
- * Addresses that are asked at the same time. One that does not answer must not hold up the others.
- */
+/** Concurrent probes, so that one silent address does not block the others. */
 const DIALS_MAX = 3;
 const DIAL_TIMEOUT_MS = 1_000;
-/**
- * Time to answer hello. If all clients connect to a busy coordinator at once, it may need seconds.
- */
+/** A busy coordinator may need seconds to answer hello if all clients connect at once. */
 const HELLO_TIMEOUT_MS = 10_000;
 const FOUND_ADDRESSES_MAX = 32;
 /**
- * After this time, all addresses are asked again: a standby may lead by now, while a stopped
- * machine does not even refuse. Late answers count as well.
+ * After this time a new round starts: a standby may lead by now, and a machine that is off does not
+ * even refuse connections. Late answers still count.
  */
 const ROUND_MS_MAX = 400;
 const CHECK_INTERVAL_MS = 1_000;
 /**
- * The names of all addresses are looked up this often. If the DNS server does not answer when the
- * leader dies, the client still knows where the others are, even if they were replaced one by one.
+ * All host names are resolved this often, to keep the DNS cache warm. If DNS is down when the
+ * leader dies, the client still finds the others, even if they were replaced one by one.
  */
 const LOOKUP_INTERVAL_MS = 5_000;
-/** The leader answers nowhere. It may just be busy, so keep the connection for this long. */
+/**
+ * A leader that also ignores new connections may only be busy, so its session is kept this long.
+ */
 const UNREACHABLE_MS_MIN = 3_000;
 /**
  * A leader of a lower epoch is ignored for this long after a higher one was named. Not for ever:
@@ -49,16 +47,14 @@ const UNREACHABLE_MS_MIN = 3_000;
  */
 const EPOCH_MEMORY_MS = 3_000;
 
-/** Why a coordinator with another role cannot help. */
 const NOT_LEADING = {
   standby: "it is a standby",
   new: "it has no nodes yet",
   waiting: "it is waiting for a majority of the voters",
 } as const;
 
-/** What one address has answered. */
 interface Probe {
-  /** If it claims to lead. */
+  /** Set if the address claims to lead. */
   readonly session?: Session;
   /** The leader's address, if it named one. */
   readonly hint?: string | undefined;
@@ -69,7 +65,7 @@ interface Probe {
 /** The result of `LeaderFinder.searchOnce`. */
 export type Search =
   | {
-      /** With the leader, or else with a coordinator that has no nodes yet. The caller closes it. */
+      /** With the leader, or else a coordinator that has no nodes yet. The caller closes it. */
       readonly session: Session;
     }
   | {
@@ -86,28 +82,28 @@ export class LeaderFinder {
   /** Opens a session with the credentials of this client. */
   readonly open: OpenSession;
   readonly #seeds: readonly string[];
-  /** Addresses learned from answers, the latest first. */
+  /** Addresses learned from answers, most recent first. */
   #foundAddresses: string[] = [];
   #session: Session | null = null;
   #cluster: string | null = null;
   #valueBytesMax = VALUE_BYTES_MAX_DEFAULT;
-  /** The highest epoch that a coordinator has named lately. */
+  /** The highest epoch that a coordinator has reported recently. */
   #seen = { epoch: 0, atMs: Number.NEGATIVE_INFINITY };
   readonly #waiters = new Set<() => void>();
-  /** Addresses that have not answered yet. */
-  readonly #asking = new Set<string>();
+  /** Addresses with a probe in flight. */
+  readonly #probing = new Set<string>();
   #searching = false;
-  /** Whether somebody has waited in vain since there was a leader. */
-  #isMissed = false;
-  /** Why the latest search found nobody, by address. */
+  /** Whether a caller has timed out since there last was a leader. */
+  #hasTimedOut = false;
+  /** Why each address of the latest search is not the leader. */
   #reasons = new Map<string, string>();
   #checkedAtMs = Number.NEGATIVE_INFINITY;
-  /** Old sessions that still have calls to finish. */
+  /** Old sessions that are draining. */
   readonly #retiring = new Set<Session>();
-  readonly #leaderTimeout: LeaderTimeout;
+  readonly #silenceDetector: SilenceDetector;
   readonly #lookups: NodeJS.Timeout;
   #closed = false;
-  /** Ends probes that are still open when the client is closed. */
+  /** Aborts the probes in flight on `close`. */
   readonly #closing = new AbortController();
 
   /**
@@ -122,11 +118,11 @@ export class LeaderFinder {
   ) {
     this.open = (address, options) => open(address, { ...options, credentials, clientId });
     this.#seeds = seeds;
-    this.#leaderTimeout = new LeaderTimeout(
+    this.#silenceDetector = new SilenceDetector(
       () => this.session,
       (session, silentMs) => this.checkLeader(session, { keep: silentMs < UNREACHABLE_MS_MIN }),
     );
-    this.#lookups = setInterval(() => this.#lookUpAll(), LOOKUP_INTERVAL_MS).unref();
+    this.#lookups = setInterval(() => this.#resolveAll(), LOOKUP_INTERVAL_MS).unref();
   }
 
   /**
@@ -145,7 +141,7 @@ export class LeaderFinder {
       );
       return opening;
     });
-    const session = await finder.#askAll({ newerThan: -1, dialsMax: 1 });
+    const session = await finder.#probeAll({ newerThan: -1, dialsMax: 1 });
     await finder.close();
     if (session !== null) return { session };
     const reachable = (answered.find(({ isNode }) => !isNode) ?? answered[0])?.address;
@@ -160,14 +156,14 @@ export class LeaderFinder {
     return this.#session?.open ? this.#session : null;
   }
 
-  /** The cluster's limit for values, as the latest leader has told it. */
+  /** The cluster's limit for values, as the latest leader reported it. */
   get valueBytesMax(): number {
     return this.#valueBytesMax;
   }
 
-  /** False if somebody has waited in vain for a leader, and there is still none. */
+  /** False if a caller has timed out waiting for a leader, and there is still none. */
   get isReachable(): boolean {
-    return this.session !== null || !this.#isMissed;
+    return this.session !== null || !this.#hasTimedOut;
   }
 
   /** Waits for a leader. After `done`, there is one, or there was one a moment ago. */
@@ -178,11 +174,11 @@ export class LeaderFinder {
       void this.#search(); // never rejects
       return () => this.#waiters.delete(done);
     });
-    if (result === "deadline" && this.session === null) this.#isMissed = true;
+    if (result === "deadline" && this.session === null) this.#hasTimedOut = true;
     return result;
   }
 
-  /** The error for a caller who waited in vain. @param waited How long, for the message. */
+  /** The error for a caller whose `wait` timed out. @param waited How long, for the message. */
   noLeader(waited: string): KvError {
     return new KvError("NO_LEADER", `no leader found (${waited}); nothing was sent. ${this.#reasonsText()}`.trim());
   }
@@ -191,10 +187,7 @@ export class LeaderFinder {
     return [...this.#reasons].map(([address, why]) => `${address}: ${why}`).join("; ");
   }
 
-  /**
-   * The coordinator says that it does not lead.
-   * @param hint The leader's address, if it named one.
-   */
+  /** Call this after NOT_LEADER. @param hint The leader's address, if the answer had one. */
   notLeader(session: Session, hint: unknown): void {
     if (typeof hint === "string") this.#addAddress(hint);
     if (this.#session !== session) return;
@@ -203,9 +196,9 @@ export class LeaderFinder {
   }
 
   /**
-   * The leader does not answer. Looks for a newer one, and checks whether the old one can be
-   * reached, and by our connection.
-   * @param options.keep Keep the session even if it cannot be reached at all.
+   * Call this when the leader is silent. Searches for a newer one, and checks whether the old one
+   * answers on a new connection and on this session.
+   * @param options.keep Keep the session even if the leader is unreachable.
    */
   checkLeader(session: Session, { keep = false } = {}): void {
     const nowMs = monotonicMs();
@@ -219,7 +212,7 @@ export class LeaderFinder {
       },
       () => void (keep || session.abandon("it does not answer")),
     );
-    void this.#askAll({ newerThan: session.epoch }).then((found) => {
+    void this.#probeAll({ newerThan: session.epoch }).then((found) => {
       if (found === null) return;
       this.#adopt(found);
       if (this.#session === found) session.abandon(`${found.address} is the new leader`);
@@ -230,7 +223,7 @@ export class LeaderFinder {
   async close(): Promise<void> {
     this.#closed = true;
     this.#closing.abort();
-    this.#leaderTimeout.stop();
+    this.#silenceDetector.stop();
     clearInterval(this.#lookups);
     for (const done of this.#waiters) done();
     const sessions = [...this.#retiring, ...(this.#session === null ? [] : [this.#session])];
@@ -238,10 +231,10 @@ export class LeaderFinder {
     await Promise.all(sessions.map((session) => session.close()));
   }
 
-  #lookUpAll(): void {
+  #resolveAll(): void {
     const addresses = [...this.#foundAddresses, ...this.#seeds];
     const hosts = new Set(addresses.flatMap((address) => /^([\w.-]+):\d+$/.exec(address)?.[1] ?? []));
-    for (const name of hosts) if (isIP(name) === 0) lookupHost(name, { all: true }, () => {}); // it remembers the answers
+    for (const name of hosts) if (isIP(name) === 0) lookupHost(name, { all: true }, () => {}); // fills the cache
   }
 
   #addAddress(address: string): void {
@@ -250,14 +243,18 @@ export class LeaderFinder {
   }
 
   /**
-   * Asks again and again until there is a leader. Ends early if nobody waits for one, unless
-   * somebody has done so in vain: then `isReachable` has to become true again.
+   * Runs rounds with backoff until there is a leader. Stops early if no caller is waiting, unless
+   * one has timed out: then `isReachable` has to become true again.
    */
   async #search(): Promise<void> {
     if (this.#searching) return;
     this.#searching = true;
-    for (let round = 1; (this.#waiters.size > 0 || this.#isMissed) && this.session === null && !this.#closed; round++) {
-      const asked = this.#askAll({ newerThan: -1 }).then((found) => found !== null && this.#adopt(found));
+    for (
+      let round = 1;
+      (this.#waiters.size > 0 || this.#hasTimedOut) && this.session === null && !this.#closed;
+      round++
+    ) {
+      const asked = this.#probeAll({ newerThan: -1 }).then((found) => found !== null && this.#adopt(found));
       await Promise.race([asked, pauseMs(ROUND_MS_MAX)]);
       if (this.session === null) await pauseMs(backoffMs(round));
     }
@@ -269,7 +266,7 @@ export class LeaderFinder {
     if (this.#closed || (this.session !== null && this.session.epoch >= session.epoch)) return this.#retire(session);
     if (this.#session !== null) this.#retire(this.#session);
     this.#session = session;
-    this.#isMissed = false;
+    this.#hasTimedOut = false;
     this.#cluster = session.hello.cluster ?? this.#cluster;
     this.#valueBytesMax = session.hello.valueBytesMax;
     for (const address of session.hello.others ?? []) if (!this.#seeds.includes(address)) this.#addAddress(address);
@@ -278,13 +275,13 @@ export class LeaderFinder {
   }
 
   /**
-   * Asks every known address once. Resolves with the first leader whose epoch is higher than
-   * `newerThan`. If there is none, a coordinator without any nodes yet will do. Otherwise null.
+   * Probes every known address once. Resolves with the first leader whose epoch is higher than
+   * `newerThan`, or else with a coordinator that has no nodes yet, or else with null.
    */
-  #askAll({ newerThan, dialsMax = DIALS_MAX }: { newerThan: number; dialsMax?: number }): Promise<Session | null> {
+  #probeAll({ newerThan, dialsMax = DIALS_MAX }: { newerThan: number; dialsMax?: number }): Promise<Session | null> {
     const queue = [...this.#foundAddresses, ...this.#seeds];
     const asked = new Set<string>();
-    // Old reasons stay until their address is asked again: a caller may give up in the meantime.
+    // Old reasons stay until their address is probed again: a caller may time out meanwhile.
     this.#reasons = new Map([...this.#reasons].filter(([address]) => queue.includes(address)));
     return new Promise((resolve) => {
       let running = 0;
@@ -299,8 +296,8 @@ export class LeaderFinder {
       const proceed = (): void => {
         while (found === null && running < dialsMax && queue.length > 0) {
           const address = queue.shift() as string;
-          // A second connection would only give a busy coordinator more to do.
-          if (asked.has(address) || this.#asking.has(address)) continue;
+          // A second connection would only add load to a busy coordinator.
+          if (asked.has(address) || this.#probing.has(address)) continue;
           asked.add(address);
           running++;
           // Never rejects.
@@ -321,7 +318,7 @@ export class LeaderFinder {
   }
 
   async #probe(address: string): Promise<Probe> {
-    this.#asking.add(address);
+    this.#probing.add(address);
     if (!this.#reasons.has(address)) this.#reasons.set(address, "it has not answered yet");
     try {
       const limits = { timeoutMs: DIAL_TIMEOUT_MS, helloMs: HELLO_TIMEOUT_MS, signal: this.#closing.signal };
@@ -329,7 +326,7 @@ export class LeaderFinder {
       const { role, epoch, cluster, leader } = session.hello;
       const isForeign = cluster !== null && this.#cluster !== null && cluster !== this.#cluster;
       if (!isForeign && !session.isNode) this.#sawEpoch(epoch);
-      // An old leader may not know yet that it was replaced. Its epoch gives it away.
+      // A deposed leader may still claim the role, but its epoch is stale.
       const leads = role === "leader" ? epoch >= this.#seen.epoch : role === "new" && this.#cluster === null;
       if (leads && !isForeign) return { session };
       this.#retire(session);
@@ -339,7 +336,7 @@ export class LeaderFinder {
     } catch (error) {
       return { why: error instanceof Error ? error.message : String(error) };
     } finally {
-      this.#asking.delete(address);
+      this.#probing.delete(address);
     }
   }
 
@@ -348,7 +345,6 @@ export class LeaderFinder {
     if (epoch >= this.#seen.epoch || atMs - this.#seen.atMs > EPOCH_MEMORY_MS) this.#seen = { epoch, atMs };
   }
 
-  /** Closes a session when its calls have ended. */
   #retire(session: Session): void {
     this.#retiring.add(session);
     void session // never rejects
@@ -362,46 +358,43 @@ function pauseMs(ms: number): Promise<void> {
   return new Promise((resolve) => void setTimeout(resolve, ms).unref());
 }
 
-const LOOK_INTERVAL_MS = 250;
-/**
- * Reports after this many looks without anything new. One is not enough if our own process was
- * stopped.
- */
-const LOOKS_MAX = 4;
+const POLL_INTERVAL_MS = 250;
+/** Silent polls before a report. One is not enough, because this process may have been paused. */
+const SILENT_POLLS_MAX = 4;
 
 /**
- * Notices that the leader owes us answers but sends nothing, for example because its cable is cut.
- * Looks at the session four times a second, so operations need no timers for it. An operation that
- * was given up counts, too: a client may wait for each of its few operations only for a moment.
+ * Detects a leader that owes answers but sends nothing, as in a network partition. Polls the
+ * session four times a second, so operations need no timers for it. Abandoned operations count too:
+ * a client with short timeouts may never wait a whole second for any of them.
  */
-class LeaderTimeout {
+class SilenceDetector {
   readonly #timer: NodeJS.Timeout;
   readonly #current: () => Session | null;
   readonly #onSilence: (session: Session, silentMs: number) => void;
   #session: Session | null = null;
   #chunksReceived = 0;
-  #looks = 0;
+  #silentPolls = 0;
 
   /** @param onSilence Called once a second while the leader is silent. */
   constructor(current: () => Session | null, onSilence: (session: Session, silentMs: number) => void) {
     this.#current = current;
     this.#onSilence = onSilence;
-    this.#timer = setInterval(() => this.#look(), LOOK_INTERVAL_MS).unref();
+    this.#timer = setInterval(() => this.#poll(), POLL_INTERVAL_MS).unref();
   }
 
   stop(): void {
     clearInterval(this.#timer);
   }
 
-  #look(): void {
+  #poll(): void {
     const session = this.#current();
     const isSilent = session !== null && session === this.#session && session.chunksReceived === this.#chunksReceived;
     this.#session = session;
     this.#chunksReceived = session?.chunksReceived ?? 0;
     if (session === null || !isSilent || !session.awaitsAnswer) {
-      this.#looks = 0;
+      this.#silentPolls = 0;
       return;
     }
-    if (++this.#looks % LOOKS_MAX === 0) this.#onSilence(session, this.#looks * LOOK_INTERVAL_MS);
+    if (++this.#silentPolls % SILENT_POLLS_MAX === 0) this.#onSilence(session, this.#silentPolls * POLL_INTERVAL_MS);
   }
 }

@@ -14,7 +14,12 @@ const expired = sign("leaf", { issuer, expiresInMs: -DAY_MS });
 test.each([
   ["an expired certificate", expired, good, /; renew its certificate/],
   ["an unknown CA", sign("leaf"), good, /; --tls-ca must contain the CA/],
-  ["a certificate for another host", sign("leaf", { issuer, host: "db1.example" }), good, /; use --connect with a host/],
+  [
+    "a certificate for another host",
+    sign("leaf", { issuer, host: "db1.example" }),
+    good,
+    /; use --connect with a host/,
+  ],
   ["a rejected client certificate", good, expired, /heck that --tls-cert is valid/],
 ])("%s gets advice about certificates, not ports", async (_name, servers, clients, advice) => {
   const server = serve(materialFor(servers, issuer), (socket) => socket.destroy()).listen(0, "127.0.0.1");
@@ -22,6 +27,9 @@ test.each([
   await once(server, "listening");
   const { flags } = parseInvocation(["status", "--connect", String((server.address() as AddressInfo).port)]);
   const security = { ...flags.security, credentials: { tls: materialFor(clients, issuer) } };
-  const connect = () => shellOptions({ ...flags, security }).connect().then(String, String);
+  const connect = () =>
+    shellOptions({ ...flags, security })
+      .connect()
+      .then(String, String);
   await expect.poll(connect).toMatch(advice); // on a busy machine, the handshake may time out
 });

@@ -42,13 +42,13 @@ export class FakeCluster {
 
   /** For the shell's option `connect`. `lose` ends the session as a broken connection does. */
   session(address = "127.0.0.1:7401"): ShellSession & { lose(reason: string): void } {
-    let tellClosed: (reason: string) => void = () => undefined;
+    let resolveClosed: (reason: string) => void = () => undefined;
     const state = { open: true };
-    const closed = new Promise<string>((resolve) => (tellClosed = resolve));
+    const closed = new Promise<string>((resolve) => (resolveClosed = resolve));
     const node = this.nodes.find((candidate) => candidate.address === address);
     const lose = (reason: string): void => {
       state.open = false;
-      tellClosed(reason);
+      resolveClosed(reason);
     };
     return {
       address,
@@ -283,11 +283,11 @@ export class FakeCluster {
       if (this.#cancelled.has(operation))
         throw new KvError("CANCELLED", `${change.op} was cancelled; slots already moved stay moved`);
     }
-    this.#carryOut(change);
+    this.#apply(change);
     return at(this.progressLines);
   }
 
-  #carryOut(change: TopologyChange): void {
+  #apply(change: TopologyChange): void {
     if (change.op === "addnode") this.addNode(change.node, change.address);
     else if (change.op === "setreplica") this.rf = change.rf;
     else {

@@ -28,7 +28,7 @@ function failing(op: string, error: KvError): FakeCluster {
 }
 
 describe("a script on standard input", () => {
-  test("goes on after a failure, exits with the status of the first one, and prints no prompt", async () => {
+  test("continues after a failure, exits with the status of the first one, and prints no prompt", async () => {
     const { status, output, errors } = await runLines(["# a comment", "", "get nothing", "gte key0", "get key0"], {
       cluster: clusterWithKeys(1),
     });
@@ -55,7 +55,7 @@ describe("a script on standard input", () => {
     expect(errors).toMatch(/^Error: standard input:2: the text is not valid UTF-8; save it as UTF-8, .*\n$/);
   });
 
-  test("tells how to keep the quotes of JSON", async () => {
+  test("shows how to keep the quotes of JSON", async () => {
     const { output, errors } = await runLines(
       ['put a {"n":"Ann"} --ttl 1h', 'put a {"n": "Ann"} all', "put a '{\"n\":1}'"],
       {
@@ -174,7 +174,7 @@ describe("one command", () => {
     expect(await runWords(["get", "nothing"], { cluster })).toMatchObject({ status: 1, output: "" });
   });
 
-  test("scan reads pages up to its limit, and tells if there are more keys", async () => {
+  test("scan reads pages up to its limit, and reports if there are more keys", async () => {
     const cluster = clusterWithKeys(2500);
     const all = await runWords(["scan", "key", "--limit", "3000"], { cluster });
     expect(all.output.trimEnd().split("\n")).toHaveLength(2500);

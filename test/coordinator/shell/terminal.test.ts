@@ -266,7 +266,7 @@ describe("an interactive shell", () => {
 describe("Ctrl-C during a command", () => {
   const QUESTION = /Cancel operation 1\? Slots that have already moved stay there\. \[y\/N\] $/;
 
-  test("after the answer no, the operation goes on", async () => {
+  test("after the answer no, the operation continues", async () => {
     const cluster = threeNodes();
     const step = stepwise(cluster, 2);
     const terminal = openTerminal(cluster);
@@ -305,7 +305,7 @@ describe("Ctrl-C during a command", () => {
     expect(cluster.nodes.map(({ id }) => id)).toContain("C");
   });
 
-  test("after a second Ctrl-C, the operation goes on in the background", async () => {
+  test("after a second Ctrl-C, the operation continues in the background", async () => {
     const cluster = threeNodes();
     const step = stepwise(cluster, 3);
     const terminal = openTerminal(cluster);

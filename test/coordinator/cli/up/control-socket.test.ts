@@ -1,4 +1,4 @@
-// How `up` and `down` find a running cluster, also if somebody deletes its files meanwhile.
+// How `up` and `down` find a running cluster, even if its files are deleted meanwhile.
 import fs from "node:fs";
 import { connect } from "node:net";
 import os from "node:os";
@@ -15,19 +15,19 @@ const RUNNING = { address: "127.0.0.1:7401", nodes: [] };
 
 let directory = "";
 let control: ControlSocket | undefined;
-let toldDeleted = 0;
+let deletions = 0;
 
 beforeEach(async () => {
   directory = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-control-"));
   fs.mkdirSync(path.join(directory, "A"));
   fs.writeFileSync(path.join(directory, "A", "format.json"), "{}");
-  toldDeleted = 0;
+  deletions = 0;
   control = await ControlSocket.open(directory, {
     stop: () => {},
     restart: () => Promise.resolve([]),
     add: () => Promise.resolve("D"),
     deleted: () => {
-      toldDeleted++;
+      deletions++;
       setImmediate(() => control?.close()); // like a process that ends
     },
   });
@@ -38,7 +38,7 @@ afterEach(() => {
   fs.rmSync(directory, { recursive: true, force: true });
 });
 
-test("a client that breaks off does no harm", async () => {
+test("a client that disconnects early does no harm", async () => {
   const socket = connect(path.join(directory, "control.sock")).on("error", () => {});
   await new Promise((resolve) => socket.once("readable", resolve)); // unread data: the other side gets ECONNRESET
   socket.destroy();
@@ -49,13 +49,13 @@ test("if only the socket file is deleted, the cluster is still found", async () 
   fs.rmSync(path.join(directory, "control.sock"));
   expect(await endDeletedClusters(directory)).toEqual([]);
   expect(await peekRunningCluster(directory)).toMatchObject(RUNNING);
-  expect(toldDeleted).toBe(0);
+  expect(deletions).toBe(0);
 });
 
-test("if the directory is deleted, the cluster ends as soon as somebody asks", async () => {
+test("if the directory is deleted, the cluster ends as soon as a client connects", async () => {
   fs.rmSync(directory, { recursive: true });
   expect(await endDeletedClusters(directory)).toMatchObject([RUNNING]);
-  expect(toldDeleted).toBe(1);
+  expect(deletions).toBe(1);
   expect(await endDeletedClusters(directory)).toEqual([]);
 });
 

@@ -54,7 +54,7 @@ test("a check that fails names the key and its version", async () => {
   expect(await textOf("other")).toBeUndefined();
 });
 
-test("in a script, the lines after it are only carried out by commit", async () => {
+test("in a script, the lines after it are only executed by commit", async () => {
   const script = ["atomic", "put a 1", "exit", "atomic", "put b 1", "commit", "get a", "get b"];
   const { output } = await runLines(script, { connect });
   expect(output).toMatch(/^Nothing was sent\.\nMade 1 change \(version .*\)\nKey not found: a\nb -> 1\n$/);

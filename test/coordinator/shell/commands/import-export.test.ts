@@ -73,7 +73,7 @@ describe("export and import", () => {
     expect(Object.fromEntries(cluster.values)).toEqual({ apple: "1" });
     expect(await restore()).toMatchObject({
       status: 2,
-      errors: expect.stringContaining("a moment is missing") as string,
+      errors: expect.stringContaining("the time is missing") as string,
     });
     expect(await restore("--at", "yesterday")).toMatchObject({ status: 2 });
   });
@@ -170,7 +170,7 @@ describe("export and import", () => {
     expect(status).toBe(2);
   });
 
-  test("an import goes on if the leader changes, and knows what it has stored itself", async () => {
+  test("an import continues after a failover, and knows what it has stored itself", async () => {
     for (const ifAbsent of [[], ["--if-absent"]]) {
       fs.writeFileSync(file, '{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n');
       const cluster = clusterOf({});
@@ -185,11 +185,11 @@ describe("export and import", () => {
     }
   });
 
-  test("an export goes on if the leader changes", async () => {
+  test("an export continues after a failover", async () => {
     const cluster = clusterOf(Object.fromEntries(Array.from({ length: 2_500 }, (_, index) => [`k${index}`, "v"])));
     let pages = 0;
     cluster.override = ({ op }) =>
-      op === "scan" && ++pages === 2 ? Promise.reject(new KvError("NO_LEADER", "nobody leads")) : undefined;
+      op === "scan" && ++pages === 2 ? Promise.reject(new KvError("NO_LEADER", "no leader")) : undefined;
     expect((await run(cluster, "export", file)).output).toBe(`Exported 2500 keys to ${file}.\n`);
     expect(pages).toBeGreaterThan(2);
   });
@@ -300,7 +300,7 @@ describe("import reads files as people save them", () => {
 
   const GOOD = '{"key":"a","value":"1"}\n';
   test.each<readonly [content: string | Buffer, message: string]>([
-    [`${GOOD}\nno json\n`, ":3: no JSON: "],
+    [`${GOOD}\nno json\n`, ":3: invalid JSON: "],
     [`${GOOD}{"value":"1"}`, ":2: key: expected 1\u20131024 bytes of UTF-8"],
     [`${GOOD}null`, ":2: there is no key"],
     [`${GOOD}{"key":"b"}`, ":2: there is no value"],
@@ -309,12 +309,12 @@ describe("import reads files as people save them", () => {
     [`${GOOD}{"key":"b","value":12345678901234567890}`, ":2: a number has more digits"],
     [`${GOOD}{"key":"b","value":"\\ud800"}`, ":2: half of a character is missing"],
     [`${GOOD}{"key":"b","value":"${"x".repeat(1025)}"}`, ":2: value: 1025 bytes, the limit is 1024"],
-    [`${GOOD}{"key":"b","value":"1","expiresAt":"now"}`, ":2: expiresAt is no time in ms since 1970"],
-    [`${GOOD}{"key":"b","value":"1","expiresAt":1893456000}`, ":2: expiresAt is no time in ms since 1970"],
+    [`${GOOD}{"key":"b","value":"1","expiresAt":"now"}`, ":2: expiresAt is not a time in ms since 1970"],
+    [`${GOOD}{"key":"b","value":"1","expiresAt":1893456000}`, ":2: expiresAt is not a time in ms since 1970"],
     ["key,value,Expires\na,1,1893456000\n", ":1: Expires is not known"],
     ['{"a":"1"}\n{"b":"2"}\n', ":2: there are several JSON objects without key and value"],
     ['[{"key":"a","value":"1"},\n{"key":"b"}]', ": entry 2: there is no value"],
-    ['[{"key":"a","value":"1"},]', ": no JSON: "],
+    ['[{"key":"a","value":"1"},]', ": invalid JSON: "],
     ["name,value\na,1\n", ":1: this is neither JSON nor a CSV header"],
     ["key,value\na,1\n\nb,hello, world\n", ":4: the row has more values than the header"],
     ['key,value\na,"1\n2"\nb,5" disk, 3" disk\n', ":4: there is a quote in the middle of a value"],
@@ -338,7 +338,7 @@ describe("import reads files as people save them", () => {
     const lines = Array.from({ length: 100 }, (_, index) => `{"key":"k${index}","value":"1"}\n`).join("");
     const cluster = clusterOf({});
     const { errors } = await runWords(["import", "-"], { cluster, input: Readable.from([`${lines}oops\n`]) });
-    expect(errors).toMatch(/^Error: standard input:101: no JSON: .* \(stored up to line 64\); /);
+    expect(errors).toMatch(/^Error: standard input:101: invalid JSON: .* \(stored up to line 64\); /);
     expect(cluster.values.size).toBe(64);
   });
 

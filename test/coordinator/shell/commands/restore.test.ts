@@ -59,10 +59,12 @@ test("a dry run names the keys, says how old the mark is, and writes nothing", a
   expect(writes()).toEqual([]);
 });
 
-test("a time in the future is called so, and restores the newest mark", async () => {
+test("a time in the future gets a warning, and restores the newest mark", async () => {
   await backUp({ apple: "1" });
   const { status, errors } = await runWords(["restore", folder, "--at", "2999-01-01 12:00"], { cluster });
-  expect(errors).toMatch(/^That time is .* in the future\. Using the newest mark.*\nThis is .*\nIt is 1\d min \d+ s old\.\n$/);
+  expect(errors).toMatch(
+    /^That time is .* in the future\. Using the newest mark.*\nThis is .*\nIt is 1\d min \d+ s old\.\n$/,
+  );
   expect([status, values()]).toEqual([0, { apple: "1" }]);
   expect((await restore()).errors).not.toContain("future");
 });

@@ -57,8 +57,8 @@ test("expiry", async () => {
   expect(await printed("persist", "session")).toBe("session never expires\n");
   expect(await printed("ttl", "session")).toBe("session never expires\n");
   expect(await printed("expire", "session", "1ms")).toBe("session expires in 1 ms\n");
-  expect(await shell(["expire", "nobody", "1h"])).toMatchObject({ status: 1, errors: "Key not found: nobody\n" });
-  expect(await shell(["ttl", "nobody"])).toMatchObject({ status: 1 });
+  expect(await shell(["expire", "absent", "1h"])).toMatchObject({ status: 1, errors: "Key not found: absent\n" });
+  expect(await shell(["ttl", "absent"])).toMatchObject({ status: 1 });
 });
 
 test.each([["0"], ["0s"], ["30"], ["-5m"], ["1.5h"], ["4000d"]])("a time of %s is refused", async (time) => {

@@ -59,7 +59,7 @@ test.each([
   ["2026-12-22", "is not a time"],
   ["yesterday", "is not a time"],
   ["10M ago", "not a duration"],
-  ["", "a moment is missing"],
+  ["", "the time is missing"],
 ])("%s is refused", (text, reason) => {
   expect(() => parseMoment(text, NOW)).toThrow(reason);
 });
