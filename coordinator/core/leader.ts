@@ -181,7 +181,7 @@ export class Leader {
       acceptedOldData: (member, times) => expireCursors(this.epoch, member, times),
     });
     this.time = new LeaderTime(won.epoch, timers.now, host.wallClock, disabledRules);
-    links.timeSign = () => this.time.sign(timers.now);
+    links.heartbeatTime = () => this.time.heartbeatTime(timers.now);
     this.epoch = new Epoch({
       ...host,
       leading,

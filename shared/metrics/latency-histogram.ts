@@ -15,7 +15,7 @@ const BUCKETS = (31 - SUB_BITS + 1) * SUB_BUCKETS;
 const BOUNDS_MS: readonly number[] = Array.from({ length: 20 }, (_, index) => (128 * 2 ** index) / 1_000);
 
 /** A histogram in the form that Prometheus needs. */
-export interface Counted {
+export interface HistogramSnapshot {
   readonly count: number;
   readonly sumSeconds: number;
   /** Cumulative counts, in ascending order of bounds. */
@@ -72,7 +72,7 @@ export class LatencyHistogram {
     return this.#maxMs;
   }
 
-  counted(): Counted {
+  counted(): HistogramSnapshot {
     let index = 0;
     let seen = 0;
     const buckets = BOUNDS_MS.map((boundMs) => {

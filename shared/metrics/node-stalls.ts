@@ -30,7 +30,7 @@ export function slowLimits(nodes: readonly { readonly [Name in keyof NodeDelays]
 export function slownessText(delays: NodeDelays, limits: NodeDelays): string | undefined {
   const { eventLoopDelayMs, diskDelayMs } = delays;
   const disk = `writes to its disk take up to ${Math.round(diskDelayMs)} ms`;
-  const loop = `its process stood still for ${Math.round(eventLoopDelayMs)} ms (a busy CPU, or a disk that hung)`;
+  const loop = `its process stalled for ${Math.round(eventLoopDelayMs)} ms (a busy CPU, or a disk that hung)`;
   const slow = [
     ...(diskDelayMs >= limits.diskDelayMs ? [disk] : []),
     // If the node waited for its disk, only the disk is to blame.

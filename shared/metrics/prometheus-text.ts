@@ -2,7 +2,7 @@
 // bytes. A key is never a label.
 
 import { assert } from "../assert.ts";
-import type { Counted } from "./latency-histogram.ts";
+import type { HistogramSnapshot } from "./latency-histogram.ts";
 import { withDeprecatedAlias } from "./deprecated-names.ts";
 
 export type Labels = Readonly<Record<string, string>>;
@@ -38,7 +38,7 @@ export function histogram(name: string, help: string, ...samples: readonly Sampl
   return { name, type: "histogram", help, samples };
 }
 
-export function histogramSamples({ count, sumSeconds, buckets }: Counted, labels: Labels = {}): Sample[] {
+export function histogramSamples({ count, sumSeconds, buckets }: HistogramSnapshot, labels: Labels = {}): Sample[] {
   const bucket = (le: string, value: number): Sample => ({ suffix: "_bucket", labels: { ...labels, le }, value });
   return [
     ...buckets.map(({ upToSeconds, count: upTo }) => bucket(String(upToSeconds), upTo)),

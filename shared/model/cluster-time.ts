@@ -25,7 +25,7 @@ export interface TimeReport {
 }
 
 /** The time fields of a heartbeat. */
-export interface TimeSign {
+export interface HeartbeatTime {
   readonly epoch: number;
   /** Undefined: the leader does not know the time yet. */
   readonly time?: number;
@@ -72,7 +72,7 @@ export class FollowedTime {
   }
 
   /** Records a heartbeat, which may have been delayed. */
-  heard({ epoch, time, timeStep }: TimeSign, now: number): void {
+  recordHeartbeat({ epoch, time, timeStep }: HeartbeatTime, now: number): void {
     if (time === undefined) return;
     if (this.#jumped(now)) this.#unknownUntil = now + LATE_HEARTBEATS_MS;
     // A leader of an old version never steps the time within its epoch.
@@ -182,13 +182,13 @@ export class LeaderTime {
   }
 
   /** The time fields for a heartbeat. */
-  sign(now: number): Omit<TimeSign, "epoch"> {
+  heartbeatTime(now: number): Omit<HeartbeatTime, "epoch"> {
     this.#noticeSleep(now);
     return this.known ? { time: this.at(now), timeStep: this.#step } : {};
   }
 
   /** Records the answer to a heartbeat. */
-  heard(from: string, { time, timeStep = ZERO, wallTime }: TimeReport, now: number, clocks: Clocks): void {
+  recordReport(from: string, { time, timeStep = ZERO, wallTime }: TimeReport, now: number, clocks: Clocks): void {
     if (!clocks.asked.includes(from)) return;
     const counted = time === undefined ? undefined : time - now;
     this.#clocks.set(from, { time: counted, step: timeStep, wallTime: wallTime - now, heardAt: now });

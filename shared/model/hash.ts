@@ -161,7 +161,7 @@ export function digestEqual(a: Digest, b: Digest): boolean {
 
 const PART_SEED = 0x50_41_52_54;
 
-export function endsPart(key: string): boolean {
+export function isPartBoundary(key: string): boolean {
   return hash32(key, PART_SEED) % PART_KEYS === 0;
 }
 
@@ -180,7 +180,7 @@ export const SEED_MAX = 2 * SORTED_SEEDS - 1;
 
 /** The slot of a key. @param seed From the cluster state. */
 export function slotOf(key: string, seed: number): number {
-  const hashed = seed < SORTED_SEEDS ? key : (firstPartOf(key) ?? key);
+  const hashed = seed < SORTED_SEEDS ? key : (partitionKeyOf(key) ?? key);
   return hash32(hashed, seed) % SLOTS;
 }
 
@@ -190,7 +190,7 @@ const SLASH = 0x2f;
  * The partition key: the text before the first `~`, or undefined if there is none. A `~` at the
  * start or after a slash does not count, or all pages of `https://host/~ann/` would share a slot.
  */
-export function firstPartOf(text: string): string | undefined {
+export function partitionKeyOf(text: string): string | undefined {
   let at = text.indexOf("~", 1);
   while (at > 0 && text.charCodeAt(at - 1) === SLASH) at = text.indexOf("~", at + 1);
   return at > 0 ? text.slice(0, at) : undefined;

@@ -72,7 +72,7 @@ export function sameValue(a: WireValue, b: WireValue): boolean {
 }
 
 /** Concatenates two values. */
-export function joined(first: WireValue, second: WireValue): WireValue {
+export function concatValues(first: WireValue, second: WireValue): WireValue {
   if (typeof first === "string" && typeof second === "string") return first + second;
   const [before, after] = [bytesOf(first), bytesOf(second)];
   const bytes = new Uint8Array(before.length + after.length);

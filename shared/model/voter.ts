@@ -108,7 +108,7 @@ export interface Heartbeat {
   readonly leader: string;
 }
 
-export class LeaderWatch {
+export class LeaderFailureDetector {
   #heartbeat: Heartbeat | undefined;
   #receivedAt = 0;
   /** The connection of the latest heartbeat. */
@@ -116,7 +116,7 @@ export class LeaderWatch {
   #disconnectedAt: number | undefined;
 
   /** Records a heartbeat, unless it is from an older epoch. */
-  heard(heartbeat: Heartbeat, connection: number, now: number): void {
+  recordHeartbeat(heartbeat: Heartbeat, connection: number, now: number): void {
     if (this.#heartbeat && heartbeat.epoch < this.#heartbeat.epoch) return;
     this.#heartbeat = heartbeat;
     this.#receivedAt = now;

@@ -159,8 +159,8 @@ export class NdjsonConnection implements PausableConnection {
   }
 
   /** Allows trailing payloads from now on (see protocol/trailing-payload.ts). */
-  expectBytesBehind(): void {
-    this.#reader.expectBytesBehind();
+  expectPayloads(): void {
+    this.#reader.expectPayloads();
   }
 
   /** For a peer that turns out to be a coordinator or a node: from now on it is never paused. */

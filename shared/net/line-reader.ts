@@ -117,7 +117,7 @@ export class NdjsonReader {
   }
 
   /** Allows trailing payloads from now on (see protocol/trailing-payload.ts). */
-  expectBytesBehind(): void {
+  expectPayloads(): void {
     this.#mayHavePayloads = true;
   }
 

@@ -12,7 +12,7 @@ export type ScanRequest = RequestOf<"scan">;
 /** An operation on one key. */
 export type DataRequest = GetRequest | RequestOf<UpdateName>;
 
-export type SharedRequest = DataRequest | RequestOf<"atomic">;
+export type BatchableRequest = DataRequest | RequestOf<"atomic">;
 
 /**
  * Many operations in one line. Each gets its own answer, in any order. If both sides support
@@ -21,7 +21,7 @@ export type SharedRequest = DataRequest | RequestOf<"atomic">;
 export interface ClientBatchRequest {
   readonly id: number;
   readonly op: "batch";
-  readonly ops: readonly SharedRequest[];
+  readonly ops: readonly BatchableRequest[];
 }
 
 export interface ClientHelloRequest {

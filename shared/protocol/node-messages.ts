@@ -2,7 +2,7 @@
 // its request. Operations on keys come in `batch` lines. They name the node (N1), the leader's
 // epoch (N2), and for each operation the slot and its stamp (N6).
 
-import type { TimeSign } from "../model/cluster-time.ts";
+import type { HeartbeatTime } from "../model/cluster-time.ts";
 import type { ErrorCode } from "../errors.ts";
 import type { LogPosition } from "../model/log-positions.ts";
 import type {
@@ -178,7 +178,7 @@ export type Addressed = Pick<NodeFields, "cluster" | "node" | "incarnation" | "e
  * reads return more than fits into a line, there are fewer results, and the caller requests the
  * rest again. An error for the line applies to each operation.
  */
-export interface BatchRequest extends Addressed, Omit<TimeSign, "epoch"> {
+export interface BatchRequest extends Addressed, Omit<HeartbeatTime, "epoch"> {
   readonly id: number;
   readonly op: "batch";
   /** Larger values are refused as TOO_LARGE. They are read on another connection. */

@@ -309,11 +309,11 @@ export const DATA_NAMES = OPERATION_NAMES.filter((op): op is DataName =>
 );
 
 /** Whether requests of this kind may be batched in one line. */
-export function isShared(op: unknown): op is DataName | "atomic" {
+export function isBatchable(op: unknown): op is DataName | "atomic" {
   return op === "atomic" || (DATA_NAMES as readonly unknown[]).includes(op);
 }
 
 /** Whether its retries have to name the first attempt (C8). */
 export function changesKeys(op: unknown): boolean {
-  return isShared(op) && op !== "get";
+  return isBatchable(op) && op !== "get";
 }

@@ -4,12 +4,12 @@ import { KvError } from "../errors.ts";
 import { ATOMIC_CHANGES_MAX, BATCH_OPS_MAX, DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX } from "../limits.ts";
 import { parsePair } from "../model/record.ts";
 import { ATOMIC_FIELDS } from "./atomic.ts";
-import type { CoordinatorRequest, SharedRequest, TopologyChange } from "./client-messages.ts";
+import type { CoordinatorRequest, BatchableRequest, TopologyChange } from "./client-messages.ts";
 import { parseRows } from "./compact.ts";
 import * as field from "./fields.ts";
 import type { Fields } from "./fields.ts";
 import { NODE_REQUESTS, type VoterRequest } from "./node-messages.ts";
-import { type FieldSpec, isOperation, isShared, LEVELS, type OperationName, OPERATIONS } from "./operations.ts";
+import { type FieldSpec, isOperation, isBatchable, LEVELS, type OperationName, OPERATIONS } from "./operations.ts";
 import { parseFields, uuid, versions } from "./parse-node-request.ts";
 
 const INTEGER_TEXT = /^-?\d{1,19}$/;
@@ -74,7 +74,7 @@ const FIELDS = Object.fromEntries(
 export function parseCoordinatorRequest(message: Fields, bytesMax: number): CoordinatorRequest | VoterRequest {
   const id = field.integer(message, "id", 0, Number.MAX_SAFE_INTEGER);
   const op = field.text(message, "op", 64);
-  if (isShared(op)) return parseData(message, bytesMax);
+  if (isBatchable(op)) return parseData(message, bytesMax);
   if (isOperation(op)) return { id, ...known(op, message, bytesMax) } as CoordinatorRequest;
   switch (op) {
     case "batch":
@@ -104,7 +104,7 @@ export function parseCoordinatorRequest(message: Fields, bytesMax: number): Coor
 }
 
 /** The requests of a batch line, in whichever form they came. */
-function batchOps(message: Fields, bytesMax: number): SharedRequest[] {
+function batchOps(message: Fields, bytesMax: number): BatchableRequest[] {
   const { rows, ops } = message;
   if (rows === undefined)
     return field.list(message, "ops", BATCH_OPS_MAX, (item) => parseData(field.object(item, ""), bytesMax));
@@ -118,12 +118,12 @@ function batchOps(message: Fields, bytesMax: number): SharedRequest[] {
  * Validates an operation on keys in place, because this is the hot path. Unknown fields stay in the
  * object and are ignored.
  */
-function parseData(message: Fields, bytesMax: number): SharedRequest {
+function parseData(message: Fields, bytesMax: number): BatchableRequest {
   const { op } = message;
   field.integer(message, "id", 0, Number.MAX_SAFE_INTEGER);
-  if (!isShared(op)) return field.malformed("op", "an operation on a key, such as put, get or delete");
+  if (!isBatchable(op)) return field.malformed("op", "an operation on a key, such as put, get or delete");
   check(op, message, bytesMax);
-  return message as unknown as SharedRequest;
+  return message as unknown as BatchableRequest;
 }
 
 function parseChange(message: Fields, bytesMax: number): TopologyChange {

@@ -1,7 +1,7 @@
 // Validates the range and order options of a scan. A client checks them before sending, and the
 // leader checks again because not every client is ours.
 import { KvError } from "../errors.ts";
-import { firstPartOf } from "../model/hash.ts";
+import { partitionKeyOf } from "../model/hash.ts";
 import { KEY_BYTES_MAX } from "../limits.ts";
 import { compareKeys, utf8Bytes } from "../model/record.ts";
 
@@ -28,10 +28,10 @@ export function checkIsSorted(asked: Asked, answer: { readonly sorted?: true | u
 export function checkSortedScan(asked: Asked, prefix: string): void {
   if (!needsOrder(asked)) return;
   const { from, to } = asked;
-  if (firstPartOf(prefix) === undefined)
+  if (partitionKeyOf(prefix) === undefined)
     throw new KvError(
       "BAD_REQUEST",
-      "reverse, from and to need a prefix with a first part, which ends with ~, such as orders:ann~",
+      "reverse, from and to need a prefix with a partition key and its ~, such as orders:ann~",
     );
   for (const [name, text] of Object.entries({ from, to }))
     if (text !== undefined && utf8Bytes(prefix + text) > KEY_BYTES_MAX)

@@ -5,14 +5,14 @@
 // Only clients that ask for it get such lines, and only from storage nodes.
 
 /** A message with a payload. On the wire, the field holds the payload's length. */
-export interface BytesBehind {
+export interface TrailingPayload {
   /** Whether the bytes are text. The receiver then gets a string. */
   readonly text?: boolean;
   readonly bytesBehind: Uint8Array;
 }
 
-export function hasPayload(message: object): message is BytesBehind {
-  return (message as Partial<BytesBehind>).bytesBehind !== undefined;
+export function hasPayload(message: object): message is TrailingPayload {
+  return (message as Partial<TrailingPayload>).bytesBehind !== undefined;
 }
 
 // Payloads use a buffer pool. Allocating for each value would keep the garbage collector busy for a

@@ -37,7 +37,7 @@ import { Control } from "./control.ts";
 import { adopt, hello, init, startEmpty } from "./handshake.ts";
 import { readResult, WaitPosition, notOwner, OK, refuse, Registers } from "./registers.ts";
 import { BatchOperations } from "./slots.ts";
-import { type BytesBehind, borrowBuffer } from "../../shared/protocol/trailing-payload.ts";
+import { type TrailingPayload, borrowBuffer } from "../../shared/protocol/trailing-payload.ts";
 import { RawValue } from "../../shared/model/record.ts";
 import { copyOf, pullable, pullRequest } from "./transfer.ts";
 import { Voter, type PendingAnswer } from "./voter.ts";
@@ -189,7 +189,7 @@ export class StorageNode {
       totals.slots++;
       if (bytes > largest[2]) largest = [slot, keys, bytes];
     }
-    const { room, tailCut, uncounted } = this.#engine;
+    const { admission, tailCut, uncounted } = this.#engine;
     const pendingWrites = this.#registers.pendingWrites;
     const certificate = this.certificate();
     return {
@@ -200,7 +200,7 @@ export class StorageNode {
       largest,
       uncounted,
       pendingWrites,
-      diskFull: room !== "puts",
+      diskFull: admission !== "puts",
       tailCut,
       ...(certificate && { certificate }),
       ...this.#delays?.(),
@@ -342,7 +342,7 @@ export class StorageNode {
       this.#control.checkFence(line.epoch);
     }
     // Batches carry the time too, so this node never reports a longer TTL than the writer set.
-    this.#time.heard(line, this.#now);
+    this.#time.recordHeartbeat(line, this.#now);
     const stampsUntil = this.#operations.raiseStamps(line.ops);
     if (stampsUntil > this.#control.durable && !disabledRules.has("N3")) return this.#park(peer, line);
     const [first] = line.ops;
@@ -492,7 +492,7 @@ function expiryIn(result: OpResult): number {
 }
 
 /** Copies the bytes, because the engine may reuse its memory before they are sent. */
-function bytesBehind({ bytes, isText }: RawValue): BytesBehind {
+function bytesBehind({ bytes, isText }: RawValue): TrailingPayload {
   const copy = borrowBuffer(bytes.length);
   copy.set(bytes);
   return { text: isText, bytesBehind: copy };

@@ -9,7 +9,7 @@ import { errorAnswer, KvError } from "../../shared/errors.ts";
 import { DISK_STALLED_MS } from "../../shared/limits.ts";
 import type { NodeRequestOf } from "../../shared/protocol/node-messages.ts";
 import { compare, highest, ZERO, type Ballot } from "../../shared/model/record.ts";
-import { accept, LeaderWatch, prepare, prevote, type VoterDecision } from "../../shared/model/voter.ts";
+import { accept, LeaderFailureDetector, prepare, prevote, type VoterDecision } from "../../shared/model/voter.ts";
 import type { Control } from "./control.ts";
 
 /** An answer, and the log position that has to be durable before it is sent. */
@@ -20,7 +20,7 @@ export interface PendingAnswer {
 
 export class Voter {
   readonly #control: Control;
-  readonly #watch = new LeaderWatch();
+  readonly #watch = new LeaderFailureDetector();
   /** Where clients reach the leader that greeted this node. */
   #greetedBy: string | undefined;
   #learned: { readonly ballot: Ballot; readonly state: string } = { ballot: ZERO, state: "" };
@@ -100,8 +100,8 @@ export class Voter {
     this.#control.checkFence(line.epoch);
     const promised = voter?.promised ?? 0;
     if (line.epoch < promised) throw new KvError("OUT_PROMISED", `promised to epoch ${promised}`, { promised });
-    this.#watch.heard(line, connection, now);
-    this.#time.heard(line, now);
+    this.#watch.recordHeartbeat(line, connection, now);
+    this.#time.recordHeartbeat(line, now);
     if (line.heard) this.#control.recordPositions(line.heard);
     if (this.#isDiskStalled(now)) throw new KvError("OVERLOADED", "the disk of this voter hangs");
     const ballot = highest(voter?.ballot ?? ZERO, this.#learned.ballot);

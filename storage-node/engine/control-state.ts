@@ -92,7 +92,7 @@ interface RegisterChanges {
 }
 
 /** Applies a control record to registers and control state. */
-export function takeEffect(registers: RegisterChanges, state: ControlState, record: ControlRecord): void {
+export function applyRecord(registers: RegisterChanges, state: ControlState, record: ControlRecord): void {
   if (record.type === "remove") registers.remove(record.slot, record.keys);
   else if (record.type === "purge") registers.purge(record.slot, record.upTo);
   else if (record.type === "role" && record.wipe) for (const slot of record.slots) registers.wipe(slot);

@@ -16,7 +16,7 @@ import type { StoredRecord, Version } from "../../shared/model/record.ts";
 import { BackgroundCount } from "./background-count.ts";
 import { Checkpoint, type CheckpointMeta, CheckpointStopped } from "./table/checkpoint.ts";
 import { RecordCursor } from "./codec.ts";
-import { cloneControlState, takeEffect } from "./control-state.ts";
+import { cloneControlState, applyRecord } from "./control-state.ts";
 import { type DiskEngineOptions, type EngineParts, openParts } from "./directory/data-directory.ts";
 import { DirectoryWatch, LostFilesError } from "./directory/directory-watch.ts";
 import { DiskSpace } from "./directory/disk-space.ts";
@@ -28,7 +28,7 @@ import {
   type ListedEntry,
   type WalRecord,
   type RegisterKey,
-  type Room,
+  type Admission,
   type ScannedPage,
   type ScanRange,
 } from "./engine.ts";
@@ -149,8 +149,8 @@ export class DiskEngine implements Engine {
     return this.#position;
   }
 
-  get room(): Room {
-    return this.#space.room;
+  get admission(): Admission {
+    return this.#space.admission;
   }
 
   // Every read and write calls one of these two, so they avoid the closure of `#reading`.
@@ -287,7 +287,7 @@ export class DiskEngine implements Engine {
     for (const record of batch.records) {
       cursor.next();
       if (record.type === "write") registers.write(record.slot, record.key, cursor, record.handle);
-      else takeEffect(registers, control, record);
+      else applyRecord(registers, control, record);
     }
     this.#position = batch.position;
     if (batch.records.length > 0) this.#events.durable(batch.position);

@@ -40,7 +40,7 @@ export interface Engine {
    * If it went back, the directory was restored from a backup.
    */
   readonly position: number;
-  readonly room: Room;
+  readonly admission: Admission;
   /**
    * The durable record under a key. Undefined if there is none: never written, wiped, removed or
    * purged.
@@ -122,7 +122,7 @@ export interface EngineEvents {
  * What the node still accepts when its disk fills up. Control records are always accepted: a part
  * of the disk is reserved for them.
  */
-export type Room = "puts" | "deletes" | "nothing";
+export type Admission = "puts" | "deletes" | "nothing";
 
 /** One durable change. Records take effect in the order in which they were appended. */
 export type WalRecord = WriteRecord | ControlRecord;

@@ -1,7 +1,7 @@
 // Digests of a slot's key ranges, called parts, for anti-entropy (C13). They are computed lazily, a
 // few at a time, and from then on updated incrementally with the slot's digest.
 
-import { type Digest, EMPTY_DIGEST, endsPart, entryDigest, toggle } from "../../shared/model/hash.ts";
+import { type Digest, EMPTY_DIGEST, isPartBoundary, entryDigest, toggle } from "../../shared/model/hash.ts";
 import { PAGE_BYTES } from "../../shared/limits.ts";
 import { compare, compareKeys, type Version } from "../../shared/model/record.ts";
 import type { ListedEntry } from "./engine.ts";
@@ -26,7 +26,7 @@ const LISTED_AT_ONCE = 256;
 /** What a part adds to a page, beside its last key. */
 const ROW_BYTES = 32;
 
-export class SlotParts {
+export class RangeDigests {
   /** In order. The last one has no end. */
   readonly #parts: PartState[] = [{ digest: undefined, end: undefined }];
 
@@ -34,7 +34,7 @@ export class SlotParts {
   changed(key: string, before: Digest | undefined, after: Digest | undefined): void {
     const place = firstAfter(this.#parts, ({ end }) => (end === undefined || compareKeys(end, key) >= 0 ? 1 : -1));
     const part = this.#partAt(place);
-    if ((before === undefined) !== (after === undefined) && endsPart(key)) {
+    if ((before === undefined) !== (after === undefined) && isPartBoundary(key)) {
       // One part becomes two, or two become one.
       const isKnown = part.end === key;
       if (after && !isKnown) this.#parts.splice(place, 0, { digest: undefined, end: key });
@@ -89,7 +89,7 @@ export class SlotParts {
         visited++;
         if (tombstone && compare(version, purged) <= 0) continue;
         digest = toggle(digest, entryDigest(key, version));
-        if (key === end || !endsPart(key)) continue;
+        if (key === end || !isPartBoundary(key)) continue;
         this.#parts.splice(place, 0, { digest, end: key });
         return visited;
       }

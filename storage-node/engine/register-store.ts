@@ -25,7 +25,7 @@ import type { KeyRange, ListedEntry, RegisterKey, ScannedPage, ScanRange } from 
 import { TombstoneRuns } from "./tombstone-runs.ts";
 import { Memtable, type Handle } from "./memtable/memtable.ts";
 import { type Entry, NONE } from "./memtable/register-row.ts";
-import { SlotParts } from "./range-digests.ts";
+import { RangeDigests } from "./range-digests.ts";
 import {
   addSize,
   type Contribution,
@@ -72,7 +72,7 @@ export class RegisterStore {
   /** Purges in progress, by slot. Each step visits one register. */
   readonly #purges = new Map<number, { readonly upTo: Version; readonly steps: Iterator<unknown> }>();
   /** Range digests of the slots for which they were requested. */
-  readonly #parts = new Map<number, SlotParts>();
+  readonly #parts = new Map<number, RangeDigests>();
   #active = new Memtable();
   #immutable: Memtable | undefined;
   /** The register that `#holder` found last, and its handle if it is in the active memtable. */
@@ -394,7 +394,7 @@ export class RegisterStore {
   /** See `Engine.parts`. */
   parts(slot: number, after: string | undefined, keysMax: number): PartsPage {
     this.summary(slot); // now all changes are in the digests
-    const parts = this.#parts.get(slot) ?? new SlotParts();
+    const parts = this.#parts.get(slot) ?? new RangeDigests();
     this.#parts.set(slot, parts);
     const list = (last: string | undefined, limit: number): readonly ListedEntry[] => this.list(slot, last, limit);
     return parts.page(after, keysMax, { list, purged: this.#purged(slot) });

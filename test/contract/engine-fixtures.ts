@@ -1,7 +1,7 @@
 // What the tests of the engine contract share: the harness of an engine, records to append, and an
 // independent way to compute summaries.
 import { expect } from "vitest";
-import { EMPTY_DIGEST, endsPart, entryDigest, toggle } from "../../shared/model/hash.ts";
+import { EMPTY_DIGEST, isPartBoundary, entryDigest, toggle } from "../../shared/model/hash.ts";
 import {
   compare,
   type StoredRecord,
@@ -87,7 +87,7 @@ export function recountParts(entries: readonly ReadEntry[], purged: Version): Pa
   const found: Part[] = [];
   let start = 0;
   for (const [index, { key, record }] of entries.entries()) {
-    if (!endsPart(key) || (record.value === null && compare(record.version, purged) <= 0)) continue;
+    if (!isPartBoundary(key) || (record.value === null && compare(record.version, purged) <= 0)) continue;
     found.push({ digest: recount(entries.slice(start, index + 1), purged).digest, end: key });
     start = index + 1;
   }

@@ -18,7 +18,7 @@ export function registerContract(context: EngineContext): void {
     expect(engine.mayHold(SLOT)).toBe(false);
     expect(engine.position).toBe(0);
     expect(engine.tailCut).toBe(false);
-    expect(engine.room).toBe("puts");
+    expect(engine.admission).toBe("puts");
     expect(engine.accepts(1000)).toBe(true);
     expect(engine.recovered).toMatchObject({ fence: 0, voter: undefined });
     expect(engine.recovered.slots).toHaveLength(SLOTS);

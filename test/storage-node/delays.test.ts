@@ -28,7 +28,7 @@ test("if the process was stopped, that is reported, and not a slow disk", async 
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 600);
   for (const tookMs of [410, 2, 2, 2]) disk.syncEnded(batch(tookMs)); // the first one ran during the stop
   await soon(() =>
-    expect(said).toEqual([expect.stringMatching(/^this node is slow: its process stood still for \d{3,} ms /)]),
+    expect(said).toEqual([expect.stringMatching(/^this node is slow: its process stalled for \d{3,} ms /)]),
   );
   expect(delays.longest.eventLoopDelayMs).toBeGreaterThan(300);
   expect(delays.longest.diskDelayMs).toBe(104);

@@ -123,7 +123,7 @@ export function notAdded(address: string, { code, message }: Readonly<Record<str
   if (code === "BAD_REQUEST" && String(message).startsWith("seed"))
     return new KvError(
       "UNSUPPORTED_PROTOCOL",
-      `the node at ${address} runs an older version, which cannot store keys in two parts: upgrade it`,
+      `the node at ${address} runs an older version, which cannot store keys with a sort key: upgrade it`,
     );
   return new KvError("NODE_UNREACHABLE", `the node at ${address} could not be added: ${String(message)}`);
 }

@@ -89,8 +89,8 @@ export class EtcdAgreement implements Agreement {
     const text = encodeDocument(owner, ballot, state);
     for (;;) {
       const lease = yield* this.#ensureLease();
-      const sign = lease && this.#leaderPut({ owner, address, epoch: ballot[0] }, lease);
-      const changed = sign && (yield* this.#putState(text, [this.#stateAt(0)], sign));
+      const leaderPut = lease && this.#leaderPut({ owner, address, epoch: ballot[0] }, lease);
+      const changed = leaderPut && (yield* this.#putState(text, [this.#stateAt(0)], leaderPut));
       if (changed === true) return undefined;
       if (typeof changed === "object" && changed.state) {
         this.#creatingCluster = false;
@@ -176,8 +176,8 @@ export class EtcdAgreement implements Agreement {
       this.#stateAt(found.kept.revision),
       ...(found.prevote ? [{ key: this.#leaderKey, revision: found.leader?.revision ?? 0 }] : []),
     ];
-    const sign = this.#leaderPut({ owner, address, epoch: won.epoch }, found.lease);
-    const changed = yield* this.#putState(text, expected, sign);
+    const leaderPut = this.#leaderPut({ owner, address, epoch: won.epoch }, found.lease);
+    const changed = yield* this.#putState(text, expected, leaderPut);
     if (changed === true) return { type: "won", ...won };
     if (typeof changed === "string") return waiting(changed);
     return { type: "higherEpoch", epoch: changed.state?.document.ballot[0] ?? 0 };

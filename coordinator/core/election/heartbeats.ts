@@ -110,8 +110,8 @@ export class Heartbeats {
     const { voters, stateLog, time, timers } = this.#host;
     const { epoch, owner, address } = this.#host.leading;
     const { cluster } = stateLog.state;
-    const sign = { cluster, epoch, owner, leader: address, ...time.sign(timers.now) };
-    return voters.heartbeat(target, sign, ANSWER_TIMEOUT_MS);
+    const heartbeat = { cluster, epoch, owner, leader: address, ...time.heartbeatTime(timers.now) };
+    return voters.heartbeat(target, heartbeat, ANSWER_TIMEOUT_MS);
   }
 
   #onAnswer(target: Voter, sentAt: number, answer: Answer): void {
@@ -127,7 +127,9 @@ export class Heartbeats {
     this.#acknowledged.set(target.id, Math.max(sentAt, this.#acknowledged.get(target.id) ?? 0));
     // A late answer says nothing about the node's clock now.
     if (timers.now - sentAt <= LEASE_MS && sentAt >= this.#host.time.sleptAt)
-      this.#updateTime((time, clocks) => time.heard(target.id, answer as unknown as TimeReport, timers.now, clocks));
+      this.#updateTime((time, clocks) =>
+        time.recordReport(target.id, answer as unknown as TimeReport, timers.now, clocks),
+      );
     this.#confirm();
     if (compare(answer["ballot"] as Ballot, this.#host.stateLog.ballot) < 0) this.#sendState(target);
   }

@@ -13,7 +13,7 @@ import { type ClusterId, ZERO } from "../../../shared/model/record.ts";
 import {
   accept,
   applyVoterChange,
-  LeaderWatch,
+  LeaderFailureDetector,
   prepare,
   prevote,
   type VoterDecision,
@@ -50,7 +50,7 @@ export class LocalVoter {
   #logPositions: readonly LogPosition[];
   /** Whether the id is on disk. Before that, it must not join the voter set. */
   #idSaved: boolean;
-  readonly #watch = new LeaderWatch();
+  readonly #watch = new LeaderFailureDetector();
   readonly #persist: (file: LocalVoterFile, token: number) => void;
   #tokens = 0;
   /** Running saves by token. The value is whether the file was written. */
@@ -101,13 +101,13 @@ export class LocalVoter {
     });
   }
 
-  heartbeat(sign: Omit<NodeRequestOf<"heartbeat">, "id" | "op">, connection: number, now: number): Future<Answer> {
+  heartbeat(heartbeat: Omit<NodeRequestOf<"heartbeat">, "id" | "op">, connection: number, now: number): Future<Answer> {
     const promised = this.#record?.promised ?? 0;
-    return this.#checked({ cluster: sign.cluster, voter: this.id }, () => {
-      if (sign.epoch < promised) throw new KvError("OUT_PROMISED", `promised to epoch ${promised}`, { promised });
-      this.#watch.heard(sign, connection, now);
-      this.#time.heard(sign, now);
-      this.#recordPositions(sign.cluster, sign.heard ?? []);
+    return this.#checked({ cluster: heartbeat.cluster, voter: this.id }, () => {
+      if (heartbeat.epoch < promised) throw new KvError("OUT_PROMISED", `promised to epoch ${promised}`, { promised });
+      this.#watch.recordHeartbeat(heartbeat, connection, now);
+      this.#time.recordHeartbeat(heartbeat, now);
+      this.#recordPositions(heartbeat.cluster, heartbeat.heard ?? []);
       return { status: "ok", ballot: this.#record?.ballot ?? ZERO, promised, ...this.#time.report(now) };
     });
   }

@@ -75,11 +75,15 @@ export class Voters {
     return this.#callWhenConnected(this.addressOf(voter), { op: "prevote", ...request });
   }
 
-  heartbeat(target: Voter, sign: Omit<NodeRequestOf<"heartbeat">, "id" | "op">, timeoutMs: number): Future<Answer> {
+  heartbeat(
+    target: Voter,
+    heartbeat: Omit<NodeRequestOf<"heartbeat">, "id" | "op">,
+    timeoutMs: number,
+  ): Future<Answer> {
     const { now } = this.#links.timers;
     const { changes } = this.logs;
     const heard = this.logs.updatesFor(target.id, now);
-    const answer = this.#heartbeat(target, { ...sign, ...(heard && { heard }) }, timeoutMs);
+    const answer = this.#heartbeat(target, { ...heartbeat, ...(heard && { heard }) }, timeoutMs);
     answer.whenDone(({ status, node, log }) => {
       if (status !== "ok" || (node !== undefined && node !== target.id)) return this.logs.lost(target.id);
       this.logs.record([log]);
@@ -88,10 +92,14 @@ export class Voters {
     return answer;
   }
 
-  #heartbeat(target: Voter, sign: Omit<NodeRequestOf<"heartbeat">, "id" | "op">, timeoutMs: number): Future<Answer> {
-    if (target.id === this.local.id) return this.local.heartbeat(sign, OWN_HEARTBEATS, this.#links.timers.now);
+  #heartbeat(
+    target: Voter,
+    heartbeat: Omit<NodeRequestOf<"heartbeat">, "id" | "op">,
+    timeoutMs: number,
+  ): Future<Answer> {
+    if (target.id === this.local.id) return this.local.heartbeat(heartbeat, OWN_HEARTBEATS, this.#links.timers.now);
     const link = this.#links.to(this.addressOf(target));
-    return this.#checked(link.address, link.call({ op: "heartbeat", ...sign }, timeoutMs));
+    return this.#checked(link.address, link.call({ op: "heartbeat", ...heartbeat }, timeoutMs));
   }
 
   /** Whether an old copy of a node's data answered last at this address. */

@@ -3,7 +3,7 @@
 // that hold it, while others are nearly empty.
 
 import { type Coroutine, wait } from "../coroutine.ts";
-import { firstPartOf } from "../../../shared/model/hash.ts";
+import { partitionKeyOf } from "../../../shared/model/hash.ts";
 import { PAGE_KEYS_UNDER_LOAD } from "../../../shared/limits.ts";
 import type { ListResult, SlotSizeRow } from "../../../shared/protocol/node-messages.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
@@ -33,7 +33,7 @@ export function* balanceProblem(
   const listed = yield* wait(peers.ask(node, op, NAME_TIMEOUT_MS));
   // Nearly all keys of such a slot have the same partition key.
   const key = (listed as Partial<ListResult>).entries?.at(-1)?.[1];
-  const part = key === undefined ? undefined : firstPartOf(key);
+  const part = key === undefined ? undefined : partitionKeyOf(key);
   const what = part === undefined ? `slot ${slot}` : `${part}~`;
   const advice = part === undefined ? "" : ": choose longer partition keys";
   return `${what} has ${Math.round(100 * share)} % of the data of ${node}, and is never split${advice}`;

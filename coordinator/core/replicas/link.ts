@@ -7,7 +7,7 @@
 //
 // Nothing is sent twice on an open connection, because TCP delivers it. If the node owes an answer
 // and is silent for a second, `Links` opens new connections.
-import type { TimeSign } from "../../../shared/model/cluster-time.ts";
+import type { HeartbeatTime } from "../../../shared/model/cluster-time.ts";
 import { Future, resolved } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
 import { BATCH_LINE_BYTES, BATCH_OPS_MAX, LINK_UNANSWERED_BYTES_MAX, WRITE_STUCK_MS } from "../../../shared/limits.ts";
@@ -41,7 +41,7 @@ export interface OpListener {
 interface LinkHost {
   readonly timers: Timers;
   /** The cluster's time, as a heartbeat carries it. */
-  readonly timeSign?: () => Omit<TimeSign, "epoch">;
+  readonly heartbeatTime?: () => Omit<HeartbeatTime, "epoch">;
   send(link: Link, channel: Channel, message: object): void;
 }
 
@@ -245,8 +245,8 @@ export class Link {
     const leavesOutLarge = operations.ops[0]?.op === "read" && channel === "data" && this.#up.bulk;
     const limit = leavesOutLarge ? { valueBytesMax: BULK_BYTES_MIN } : {};
     const ops = this.#knowsEncoded ? operations.ops : operations.ops.map(withoutEncoded);
-    const sign = ops.some(expires) ? this.#host.timeSign?.() : undefined;
-    this.#host.send(this, channel, { id, op: "batch", ...target, ...limit, ...sign, ops });
+    const time = ops.some(expires) ? this.#host.heartbeatTime?.() : undefined;
+    this.#host.send(this, channel, { id, op: "batch", ...target, ...limit, ...time, ops });
   }
 
   #expect(id: number, waiter: Waiter): void {

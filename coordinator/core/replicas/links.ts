@@ -1,7 +1,7 @@
 // Manages the coordinator's connections to storage nodes: one `Link` for each address. Nothing here
 // opens a socket. The server does that, by the effects that this class emits, and it reports what
 // happens on the connections.
-import type { TimeSign } from "../../../shared/model/cluster-time.ts";
+import type { HeartbeatTime } from "../../../shared/model/cluster-time.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { type Answer, type Channel, CHANNELS, Link } from "./link.ts";
 
@@ -31,7 +31,7 @@ export class Links {
   onUp: (link: Link, channel: Channel) => void = () => undefined;
   onDown: (link: Link, channel: Channel) => void = () => undefined;
   /** Set by the leader. */
-  timeSign: () => Omit<TimeSign, "epoch"> = () => ({});
+  heartbeatTime: () => Omit<HeartbeatTime, "epoch"> = () => ({});
   /** A node has seen this higher epoch: the leadership that asked is over (C4). */
   onFenced: (epoch: number) => void = () => undefined;
 

@@ -8,7 +8,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, IN_FLIGHT_BYTES_MAX } from "../../../shared/limits.ts";
-import type { DataRequest, GetRequest, SharedRequest } from "../../../shared/protocol/client-messages.ts";
+import type { DataRequest, GetRequest, BatchableRequest } from "../../../shared/protocol/client-messages.ts";
 import type { Level, RequestOf, UpdateName } from "../../../shared/protocol/operations.ts";
 import { Encoded, format, valueWeight } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
@@ -66,7 +66,7 @@ export class DataRequests {
     this.metrics = host.metrics;
   }
 
-  handle(client: ClientNumber, request: SharedRequest): void {
+  handle(client: ClientNumber, request: BatchableRequest): void {
     try {
       const leader = this.#host.leader();
       if (request.op === "atomic") return this.#atomic(leader, client, request);

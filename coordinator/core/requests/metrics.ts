@@ -6,7 +6,7 @@
 // counted in the latest one. Longer periods are only added up on request.
 
 import type { KvError } from "../../../shared/errors.ts";
-import { type Counted, LatencyHistogram } from "../../../shared/metrics/latency-histogram.ts";
+import { type HistogramSnapshot, LatencyHistogram } from "../../../shared/metrics/latency-histogram.ts";
 import { SLOW_LOG_MAX, SLOW_MS } from "../../../shared/limits.ts";
 import type { OperationMetrics, OperationWindow, SlowOperation } from "../../../shared/protocol/client-messages.ts";
 import { DATA_NAMES, type Level } from "../../../shared/protocol/operations.ts";
@@ -26,7 +26,7 @@ const MINUTE_INTERVALS = 6;
 const QUARTER_HOUR_INTERVALS = 90;
 
 /** A histogram for Prometheus. */
-export interface LatencySeries extends Counted {
+export interface LatencySeries extends HistogramSnapshot {
   readonly operation: MeasuredOperation;
   readonly level: Level | "-";
   readonly outcome: MeasuredOutcome;

@@ -18,10 +18,10 @@ import type {
   CoordinatorRequest,
   MetricsAnswer,
   RepairProgress,
-  SharedRequest,
+  BatchableRequest,
 } from "../../../shared/protocol/client-messages.ts";
 import type { VoterRequest } from "../../../shared/protocol/node-messages.ts";
-import { isShared, type RequestOf } from "../../../shared/protocol/operations.ts";
+import { isBatchable, type RequestOf } from "../../../shared/protocol/operations.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { CLIENT_VERSIONS, negotiate } from "../../../shared/protocol/version.ts";
@@ -354,8 +354,8 @@ export class Requests {
   }
 }
 
-function isSharedRequest(request: CoordinatorRequest | VoterRequest): request is SharedRequest {
-  return isShared(request.op);
+function isSharedRequest(request: CoordinatorRequest | VoterRequest): request is BatchableRequest {
+  return isBatchable(request.op);
 }
 
 function* stepDown(leader: Leader): Coroutine<object> {

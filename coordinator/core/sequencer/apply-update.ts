@@ -6,7 +6,7 @@
 import { KvError } from "../../../shared/errors.ts";
 import type { RequestOf, UpdateName } from "../../../shared/protocol/operations.ts";
 import { format, valueBytes, type Version, type WireValue } from "../../../shared/model/record.ts";
-import { joined, sameValue, textOf } from "../../../shared/model/value.ts";
+import { concatValues, sameValue, textOf } from "../../../shared/model/value.ts";
 
 export interface Content {
   /** Null: the key is absent. */
@@ -115,7 +115,7 @@ function increment(current: Current, request: RequestOf<"increment">, { time }: 
 }
 
 function append(current: Current, { value }: RequestOf<"append">, { valueBytesMax }: UpdateContext): Change {
-  const whole = current.value === null ? value : joined(current.value, value);
+  const whole = current.value === null ? value : concatValues(current.value, value);
   const bytes = valueBytes(whole);
   if (bytes > valueBytesMax)
     return refuse("TOO_LARGE", `the value would have ${bytes} bytes, and the limit is ${valueBytesMax}`);

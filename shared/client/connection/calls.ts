@@ -5,7 +5,7 @@
 
 import { KvError } from "../../errors.ts";
 import type { PlainAnswer } from "../../protocol/client-messages.ts";
-import { isOperation, isShared, OPERATIONS } from "../../protocol/operations.ts";
+import { isOperation, isBatchable, OPERATIONS } from "../../protocol/operations.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { onAbort } from "../requests/abort.ts";
 import { errorOf, LineBuilder, type SessionMessage } from "./wire.ts";
@@ -107,7 +107,7 @@ export class Calls {
 
   /** Whether a data operation is in flight. Scans all calls. */
   get awaitsData(): boolean {
-    return this.#inFlight.all().some(({ op }) => isShared(op) || op === "scan");
+    return this.#inFlight.all().some(({ op }) => isBatchable(op) || op === "scan");
   }
 
   /** The latest deadline of a large request in flight, on the monotonic clock. 0 if none. */
@@ -183,12 +183,12 @@ export class Calls {
   /** Adds a call to a line, with the time that it has left. Returns the id of the line. */
   #addTo(builder: LineBuilder, call: Call, nowMs: number): number {
     const { id, op } = call;
-    if (!isShared(op) && op !== "scan") return builder.add(`{"id":${id},${call.json()}`, "alone");
+    if (!isBatchable(op) && op !== "scan") return builder.add(`{"id":${id},${call.json()}`, "alone");
     const time = this.#timeoutField(call, nowMs);
     const row = this.#compact ? call.row() : undefined;
     if (row !== undefined) return builder.add(`${id},${row}`, time);
     const json = `{"id":${id}${time.time}${call.json()}`;
-    return builder.add(json, isShared(op) && json.length < LARGE_BYTES_MIN ? "objects" : "alone");
+    return builder.add(json, isBatchable(op) && json.length < LARGE_BYTES_MIN ? "objects" : "alone");
   }
 
   #timeoutField({ deadlineAtMs }: Call, nowMs: number): { readonly time: string } {

@@ -47,7 +47,7 @@ export type SessionConnection = Pick<
   | "flush"
   | "bufferedBytes"
   | "receivedBytes"
-  | "expectBytesBehind"
+  | "expectPayloads"
   | "pause"
   | "resume"
   | "isPaused"
@@ -295,7 +295,7 @@ export class Session {
     );
     const { role, incarnation } = hello as { role?: unknown; incarnation?: unknown };
     this.#isNode = role === "node";
-    if (this.#isNode) this.#connection.expectBytesBehind();
+    if (this.#isNode) this.#connection.expectPayloads();
     this.#incarnation = this.#isNode && typeof incarnation === "string" ? incarnation : null;
     this.#hello = {
       ...(hello as ClientHelloAnswer),

@@ -14,7 +14,7 @@ import { SORTED_SEEDS } from "../../../shared/model/hash.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
 import { type Incarnation, type NodeId, ZERO } from "../../../shared/model/record.ts";
 import { RecordCursor } from "../codec.ts";
-import { blankControlState, slotState, takeEffect } from "../control-state.ts";
+import { blankControlState, slotState, applyRecord } from "../control-state.ts";
 import { type ControlState, ENGINE_LIMITS, type EngineEvents, type EngineLimits } from "../engine.ts";
 import { fitTo } from "./disk-space.ts";
 import { type FileLayer, isIoError, isNoSpace, realFiles } from "../wal/files.ts";
@@ -177,7 +177,7 @@ async function replayLog(
   const replay = (payload: Buffer): void => {
     for (const cursor = new RecordCursor(payload); cursor.next();) {
       const record = cursor.control;
-      if (record) takeEffect(registers, control, record);
+      if (record) applyRecord(registers, control, record);
       else registers.write(cursor.slot, cursor.key, cursor);
     }
   };

@@ -8,7 +8,7 @@
 // The node recovers by itself when there is space again. The table's file never shrinks, but LMDB
 // reuses its free pages, so they count as free space.
 
-import type { EngineLimits, Room } from "../engine.ts";
+import type { EngineLimits, Admission } from "../engine.ts";
 import { type FileLayer, isIoError, isNoSpace } from "../wal/files.ts";
 
 /** Which write found the disk full. */
@@ -94,9 +94,9 @@ export class DiskSpace {
   readonly #reasons = new Set<SpaceReason>();
   readonly #sleepers = new Set<() => void>();
   #checkpointScale = 1;
-  #admission: Room = "puts";
+  #admission: Admission = "puts";
   /** Result of the latest check. A failed write can make `#admission` worse than that. */
-  #checked: Room = "puts";
+  #checked: Admission = "puts";
   /** The table will run out of address space before the disk is full. */
   #growthEnds = false;
   #watch: NodeJS.Timeout | undefined;
@@ -106,7 +106,7 @@ export class DiskSpace {
     this.#options = options;
   }
 
-  get room(): Room {
+  get admission(): Admission {
     return this.#admission;
   }
 
@@ -174,7 +174,7 @@ export class DiskSpace {
     );
   }
 
-  #refusal(admission: Exclude<Room, "puts">): string {
+  #refusal(admission: Exclude<Admission, "puts">): string {
     if (this.#reasons.size === 0 && this.#growthEnds)
       return `the table cannot grow, because this process may not use more addresses: ${REFUSED[admission]}. Raise its limit (\`ulimit -v\`), or delete data`;
     if (admission === "nothing") return `the disk is full: ${REFUSED[admission]}. Free space on this disk`;

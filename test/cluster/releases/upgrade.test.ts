@@ -188,7 +188,7 @@ test.skipIf(!canBuild)("clients of earlier releases find partitioned keys, and o
   cluster.build = releases[2];
   await cluster.startNode("D");
   await expect(cluster.addNode("D")).rejects.toThrow(
-    "runs an older version, which cannot store keys in two parts: upgrade it",
+    "runs an older version, which cannot store keys with a sort key: upgrade it",
   );
   await cluster.kill("A", "SIGTERM");
   await expect(cluster.startNode("A")).rejects.toThrow("has format 3");

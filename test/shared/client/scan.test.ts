@@ -50,8 +50,8 @@ test("pages resume from a cursor", async () => {
 });
 
 test.each([
-  [{ prefix: "orders:", reverse: true }, "need a prefix with a first part, which ends with ~, such as orders:ann~"],
-  [{ prefix: "~ann", to: "b" }, "need a prefix with a first part"],
+  [{ prefix: "orders:", reverse: true }, "need a prefix with a partition key and its ~, such as orders:ann~"],
+  [{ prefix: "~ann", to: "b" }, "need a prefix with a partition key"],
   [{ prefix: "a~", from: "c", to: "b" }, "from: must not come after to"],
   [{ prefix: "a~", from: 7 as unknown as string }, "from must be text, not number"],
   [{ limit: 0 }, "limit must be a whole number from 1 on, not 0"],

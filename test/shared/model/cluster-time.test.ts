@@ -2,7 +2,7 @@
 // and leaders change.
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { FollowedTime, LeaderTime, type TimeSign } from "../../../shared/model/cluster-time.ts";
+import { FollowedTime, LeaderTime, type HeartbeatTime } from "../../../shared/model/cluster-time.ts";
 import type { Pair } from "../../../shared/model/record.ts";
 
 const HOUR = 3_600_000;
@@ -19,7 +19,7 @@ let wallTime = 0;
 function leaderWith(clocks: WallClocks): LeaderTime {
   wallTime = 0;
   const leader = new LeaderTime(EPOCH, 0, () => wallTime);
-  for (const [node, wallTime] of Object.entries(clocks)) leader.heard(node, { wallTime }, 0, CLOCKS);
+  for (const [node, wallTime] of Object.entries(clocks)) leader.recordReport(node, { wallTime }, 0, CLOCKS);
   return leader;
 }
 
@@ -29,7 +29,7 @@ function run(leader: LeaderTime, from: number, until: number, clocks: WallClocks
     wallTime = now;
     leader.adjust(now, CLOCKS);
     for (const [node, wallTime] of Object.entries(clocks)) {
-      leader.heard(node, { wallTime: wallTime + now }, now, CLOCKS);
+      leader.recordReport(node, { wallTime: wallTime + now }, now, CLOCKS);
     }
   }
 }
@@ -41,7 +41,7 @@ const ALL = { A: 12 * HOUR, B: 12 * HOUR, C: 12 * HOUR };
 describe("a leader's time", () => {
   test("comes from a node that followed the last leader, whatever the wall clocks show", () => {
     const leader = leaderWith({ A: 4 * HOUR });
-    leader.heard("B", { time: 5 * HOUR, wallTime: 9 * HOUR }, 0, CLOCKS);
+    leader.recordReport("B", { time: 5 * HOUR, wallTime: 9 * HOUR }, 0, CLOCKS);
     expect(leader.at(0)).toBe(5 * HOUR);
   });
 
@@ -77,7 +77,7 @@ describe("a leader's time", () => {
   ])("follows most clocks within two seconds if they are %s", (_name, jump) => {
     const leader = leaderWith(ALL);
     run(leader, 200, 1_000, ALL);
-    const before = leader.sign(1_000).timeStep as Pair;
+    const before = leader.heartbeatTime(1_000).timeStep as Pair;
     const clocks = { A: 12 * HOUR + jump, B: 12 * HOUR + jump + 3_000, C: 12 * HOUR };
     run(leader, 1_200, 1_400, clocks);
     expect([leader.known, moved(leader, 1_400)]).toEqual([false, 0]);
@@ -88,17 +88,17 @@ describe("a leader's time", () => {
     run(leader, 1_600, 3_000, clocks);
     expect(leader.known).toBe(true);
     expect(Math.abs(moved(leader, 3_000) - jump)).toBeLessThanOrEqual(3_000);
-    expect(leader.sign(3_000).timeStep).toEqual([EPOCH, before[1] + 1]);
+    expect(leader.heartbeatTime(3_000).timeStep).toEqual([EPOCH, before[1] + 1]);
     expect(leader.wrongClocks(3_000)).toEqual([{ id: "C", aheadMs: expect.closeTo(-jump, -4) as number }]);
   });
 
   test("moves by 1 % towards clocks that are less than five seconds away, without a step", () => {
     const leader = leaderWith(ALL);
-    const before = leader.sign(0).timeStep;
+    const before = leader.heartbeatTime(0).timeStep;
     run(leader, 200, 10_000, { A: 12 * HOUR + 4_000, B: 12 * HOUR + 4_000, C: 12 * HOUR + 4_000 });
     expect(moved(leader, 10_000)).toBeGreaterThan(90);
     expect(moved(leader, 10_000)).toBeLessThanOrEqual(100);
-    expect(leader.sign(10_000).timeStep).toEqual(before);
+    expect(leader.heartbeatTime(10_000).timeStep).toEqual(before);
   });
 
   test("does not change while no majority agrees, or while too few clocks answer", () => {
@@ -115,14 +115,15 @@ describe("a leader's time", () => {
     run(leader, 200, 1_000, ALL);
     // The monotonic clock was paused.
     wallTime += HOUR;
-    expect(leader.sign(1_050)).toEqual({});
-    leader.heard("A", { wallTime: 13 * HOUR + 1_050 }, 1_050, CLOCKS);
+    expect(leader.heartbeatTime(1_050)).toEqual({});
+    leader.recordReport("A", { wallTime: 13 * HOUR + 1_050 }, 1_050, CLOCKS);
     leader.adjust(1_100, CLOCKS);
-    expect([leader.known, leader.sign(1_100)]).toEqual([false, {}]);
+    expect([leader.known, leader.heartbeatTime(1_100)]).toEqual([false, {}]);
     const awake = { A: 13 * HOUR, B: 13 * HOUR, C: 13 * HOUR };
     for (let now = 1_200; now <= 2_200; now += 200) {
       wallTime = HOUR + now;
-      for (const [node, clock] of Object.entries(awake)) leader.heard(node, { wallTime: clock + now }, now, CLOCKS);
+      for (const [node, clock] of Object.entries(awake))
+        leader.recordReport(node, { wallTime: clock + now }, now, CLOCKS);
       leader.adjust(now, CLOCKS);
       if (leader.known) expect(moved(leader, now)).toBe(HOUR);
     }
@@ -139,23 +140,23 @@ describe("a leader's time", () => {
 describe("a new leader", () => {
   test("takes over the time after the last step, with its number", () => {
     const leader = new LeaderTime(EPOCH, 0, () => wallTime);
-    leader.heard("A", { time: 20 * HOUR, timeStep: [5, 2], wallTime: 0 }, 0, CLOCKS);
-    leader.heard("B", { time: 12 * HOUR, timeStep: [5, 1], wallTime: 0 }, 0, CLOCKS);
-    expect(leader.sign(0)).toEqual({ time: 20 * HOUR, timeStep: [5, 2] });
+    leader.recordReport("A", { time: 20 * HOUR, timeStep: [5, 2], wallTime: 0 }, 0, CLOCKS);
+    leader.recordReport("B", { time: 12 * HOUR, timeStep: [5, 1], wallTime: 0 }, 0, CLOCKS);
+    expect(leader.heartbeatTime(0)).toEqual({ time: 20 * HOUR, timeStep: [5, 2] });
   });
 
   test("raises its number if it learns of a step too late", () => {
     const leader = new LeaderTime(EPOCH, 0, () => wallTime);
-    for (const node of ["A", "B"]) leader.heard(node, { time: 12 * HOUR, wallTime: 0 }, 0, CLOCKS);
-    leader.heard("C", { time: 20 * HOUR, timeStep: [5, 1], wallTime: 0 }, 0, CLOCKS);
-    expect(leader.sign(0)).toEqual({ time: 12 * HOUR, timeStep: [EPOCH, 1] });
+    for (const node of ["A", "B"]) leader.recordReport(node, { time: 12 * HOUR, wallTime: 0 }, 0, CLOCKS);
+    leader.recordReport("C", { time: 20 * HOUR, timeStep: [5, 1], wallTime: 0 }, 0, CLOCKS);
+    expect(leader.heartbeatTime(0)).toEqual({ time: 12 * HOUR, timeStep: [EPOCH, 1] });
   });
 });
 
 describe("a follower's time", () => {
   const followedAt = (time: number, timeStep?: Pair): FollowedTime => {
     const followed = new FollowedTime(() => 0);
-    followed.heard({ epoch: 5, time, ...(timeStep && { timeStep }) }, 0);
+    followed.recordHeartbeat({ epoch: 5, time, ...(timeStep && { timeStep }) }, 0);
     return followed;
   };
 
@@ -163,31 +164,31 @@ describe("a follower's time", () => {
     let wallTime = 7 * HOUR;
     const followed = new FollowedTime(() => wallTime);
     expect(followed.report(0)).toEqual({ wallTime });
-    followed.heard({ epoch: 5, time: 5 * HOUR, timeStep: [5, 1] }, 0);
+    followed.recordHeartbeat({ epoch: 5, time: 5 * HOUR, timeStep: [5, 1] }, 0);
     expect(followed.report(0)).toEqual({ time: 5 * HOUR, timeStep: [5, 1], wallTime });
     wallTime += 8 * HOUR;
     expect(followed.report(10)).toEqual({ wallTime });
     // This one may be from before the sleep.
-    followed.heard({ epoch: 5, time: 5 * HOUR + 200, timeStep: [5, 1] }, 20);
+    followed.recordHeartbeat({ epoch: 5, time: 5 * HOUR + 200, timeStep: [5, 1] }, 20);
     expect([followed.at(20), followed.at(4_000)]).toEqual([undefined, undefined]); // its leader may be gone
-    followed.heard({ epoch: 5, time: 13 * HOUR, timeStep: [5, 2] }, 420);
+    followed.recordHeartbeat({ epoch: 5, time: 13 * HOUR, timeStep: [5, 2] }, 420);
     expect(followed.report(420)).toEqual({ time: 13 * HOUR, timeStep: [5, 2], wallTime });
   });
 
   test("goes back only with a higher number", () => {
     const followed = followedAt(20 * HOUR, [5, 2]);
-    followed.heard({ epoch: 5, time: 12 * HOUR, timeStep: [5, 2] }, 0);
-    followed.heard({ epoch: 5, time: 21 * HOUR, timeStep: [5, 1] }, 0);
+    followed.recordHeartbeat({ epoch: 5, time: 12 * HOUR, timeStep: [5, 2] }, 0);
+    followed.recordHeartbeat({ epoch: 5, time: 21 * HOUR, timeStep: [5, 1] }, 0);
     expect(followed.at(0)).toBe(20 * HOUR);
-    followed.heard({ epoch: 6, time: 12 * HOUR, timeStep: [6, 1] }, 0);
+    followed.recordHeartbeat({ epoch: 6, time: 12 * HOUR, timeStep: [6, 1] }, 0);
     expect(followed.at(0)).toBe(12 * HOUR);
   });
 
   test("follows a leader that does not number its steps", () => {
     const followed = followedAt(20 * HOUR, [5, 2]);
-    followed.heard({ epoch: 6, time: 12 * HOUR }, 0);
+    followed.recordHeartbeat({ epoch: 6, time: 12 * HOUR }, 0);
     expect(followed.at(0)).toBe(12 * HOUR);
-    followed.heard({ epoch: 6, time: 11 * HOUR }, 0);
+    followed.recordHeartbeat({ epoch: 6, time: 11 * HOUR }, 0);
     expect(followed.at(0)).toBe(12 * HOUR);
   });
 
@@ -196,11 +197,11 @@ describe("a follower's time", () => {
     fc.assert(
       fc.property(delays, fc.integer({ min: -4_000, max: 4_000 }), (delaysMs, apart) => {
         const leader = leaderWith(ALL);
-        const arriving: { readonly at: number; readonly sign: TimeSign }[] = [];
+        const arriving: { readonly at: number; readonly sign: HeartbeatTime }[] = [];
         delaysMs.forEach((delayMs, index) => {
           const now = index * 200;
           run(leader, now, now, { A: 12 * HOUR + apart, B: 12 * HOUR + apart, C: 12 * HOUR + apart });
-          arriving.push({ at: now + delayMs, sign: { epoch: EPOCH, ...leader.sign(now) } });
+          arriving.push({ at: now + delayMs, sign: { epoch: EPOCH, ...leader.heartbeatTime(now) } });
         });
         let wallTime = 0;
         const followed = new FollowedTime(() => wallTime);
@@ -208,7 +209,7 @@ describe("a follower's time", () => {
         for (const { at, sign } of arriving.toSorted((one, other) => one.at - other.at)) {
           wallTime = at;
           const before = followed.report(at).time ?? 0;
-          followed.heard(sign, at);
+          followed.recordHeartbeat(sign, at);
           const after = followed.report(at).time ?? 0;
           expect(before).toBeGreaterThanOrEqual(last);
           expect(after).toBeGreaterThanOrEqual(before);

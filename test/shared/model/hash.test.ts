@@ -1,7 +1,7 @@
 // The hash decides in which slot a key is, so it must never change. The expected values come from
 // the reference implementation of xxHash.
 import { describe, expect, test } from "vitest";
-import { entryDigest, firstPartOf, hash32, SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
+import { entryDigest, partitionKeyOf, hash32, SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
 
 describe("hash32", () => {
   test.each([
@@ -66,7 +66,7 @@ describe("partition keys", () => {
     ["~", undefined],
     ["", undefined],
   ])("the partition key of %j is %j", (text, expected) => {
-    expect(firstPartOf(text)).toBe(expected);
+    expect(partitionKeyOf(text)).toBe(expected);
   });
 
   test("a key is in the slot of its partition key, unless the cluster is older", () => {

@@ -245,7 +245,7 @@ describe("trailing payloads", () => {
   ]);
   const open = (lineBytesMax: number): NdjsonReader => {
     const reader = new NdjsonReader({ lineBytesMax });
-    reader.expectBytesBehind();
+    reader.expectPayloads();
     return reader;
   };
 

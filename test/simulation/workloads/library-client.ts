@@ -73,7 +73,7 @@ class Wire implements SessionConnection {
 
   // Lines leave at once, are never large, and nobody reads slowly.
   flush(): void {}
-  expectBytesBehind(): void {}
+  expectPayloads(): void {}
   pause(): void {}
   resume(): void {}
 }

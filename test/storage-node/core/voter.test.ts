@@ -1,7 +1,7 @@
 // V4: a storage node's pre-vote, how it answers heartbeats, and how it passes on the newest cluster
 // state.
 import { beforeEach, expect, test } from "vitest";
-import { LeaderWatch } from "../../../shared/model/voter.ts";
+import { LeaderFailureDetector } from "../../../shared/model/voter.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
 import { CLUSTER, NODE_A, NodeBench, SEED } from "../../support/node-bench.ts";
 import { stateWith } from "../../support/states.ts";
@@ -38,21 +38,21 @@ test("V4: a voter with recent heartbeats says no, and names the leader", () => {
 });
 
 test("V4: a leader is dead after a second of silence, or 100 ms after its connection has closed", () => {
-  const watch = new LeaderWatch();
+  const watch = new LeaderFailureDetector();
   const sign = { epoch: 3, owner: OWNER as OwnerId, leader: LEADER };
   expect(watch.isAlive(0)).toBe(false);
-  watch.heard(sign, 7, 1_000);
+  watch.recordHeartbeat(sign, 7, 1_000);
   expect(watch.isAlive(1_999)).toBe(true);
   expect(watch.isAlive(2_000)).toBe(false);
-  watch.heard(sign, 7, 3_000);
+  watch.recordHeartbeat(sign, 7, 3_000);
   watch.connectionClosed(8, 3_010);
   expect(watch.isAlive(3_500)).toBe(true);
   watch.connectionClosed(7, 3_500);
   expect(watch.isAlive(3_599)).toBe(true);
   expect(watch.isAlive(3_600)).toBe(false);
-  watch.heard(sign, 9, 3_600);
+  watch.recordHeartbeat(sign, 9, 3_600);
   expect(watch.isAlive(3_900)).toBe(true);
-  watch.heard({ ...sign, epoch: 2, leader: "127.0.0.1:1" }, 9, 3_950);
+  watch.recordHeartbeat({ ...sign, epoch: 2, leader: "127.0.0.1:1" }, 9, 3_950);
   expect(watch.leader?.leader).toBe(LEADER);
 });
 

@@ -5,7 +5,7 @@ import { type Incarnation, ZERO } from "../../../shared/model/record.ts";
 import { BackgroundCount } from "../../../storage-node/engine/background-count.ts";
 import { Checkpoint, type CheckpointOptions } from "../../../storage-node/engine/table/checkpoint.ts";
 import { RecordWriter, writeBody } from "../../../storage-node/engine/codec.ts";
-import { blankControlState, slotState, takeEffect } from "../../../storage-node/engine/control-state.ts";
+import { blankControlState, slotState, applyRecord } from "../../../storage-node/engine/control-state.ts";
 import { ENGINE_LIMITS } from "../../../storage-node/engine/engine.ts";
 import { RegisterStore } from "../../../storage-node/engine/register-store.ts";
 import { Table } from "../../../storage-node/engine/table/table.ts";
@@ -60,10 +60,10 @@ class Subject {
     const roll = this.#pick(100);
     if (roll < 2) {
       const role = { type: "role", slots: [slot], role: "incoming", stamp: [1, n], wipe: true } as const;
-      takeEffect(this.registers, this.control, role);
+      applyRecord(this.registers, this.control, role);
     } else if (roll < 5) {
-      takeEffect(this.registers, this.control, { type: "purge", slot, upTo: [1, Math.max(0, n - this.#pick(50))] });
-    } else if (roll < 10) takeEffect(this.registers, this.control, { type: "remove", slot, keys: [key, "never"] });
+      applyRecord(this.registers, this.control, { type: "purge", slot, upTo: [1, Math.max(0, n - this.#pick(50))] });
+    } else if (roll < 10) applyRecord(this.registers, this.control, { type: "remove", slot, keys: [key, "never"] });
     else if (roll < 15) this.registers.count(() => true);
     else if (roll < 17) this.registers.summary(slot);
     else {

@@ -31,14 +31,14 @@ test("on a full disk, puts are refused while reads and fences continue, and the 
   files.free = 0;
   // The next segment exists already. The engine notices the full disk when it creates the one after
   // it.
-  for (let n = 2; engine.room === "puts"; n++)
+  for (let n = 2; engine.admission === "puts"; n++)
     await harness.settled(engine.append([write("pear", value(n, "x".repeat(1000)))]));
-  expect(engine.room).toBe("nothing");
+  expect(engine.admission).toBe("nothing");
   expect(engine.read(7, "apple")).toEqual(value(1));
   await harness.settled(engine.append([{ type: "fence", group: 0, epoch: 3 }]));
   expect(harness.messages.join()).toMatch(/all writes are refused/);
   files.free = 2 ** 30;
-  await until(() => engine.room === "puts");
+  await until(() => engine.admission === "puts");
   await harness.settled(engine.append([write("fig", value(9))]));
   await harness.close();
   await harness.reopen();
@@ -54,7 +54,7 @@ test("a node that waits for space can be stopped, and says that it has lost noth
   const large = value(1, "x".repeat(2 * SMALL_LIMITS.segmentBytesMax));
   harness.engine.append([write("apple", large)]);
   harness.engine.append([write("pear", value(2))]);
-  await until(() => harness.engine.room === "nothing");
+  await until(() => harness.engine.admission === "nothing");
   await expect(harness.close()).rejects.toThrow("2 records were on disk; none of them was acknowledged");
   expect(harness.reported.failures).toEqual([]);
 });
@@ -63,15 +63,15 @@ test("puts never use the reserve, and deletes leave the last quarter of it for f
   const files = new SimulatedFiles(2);
   files.free = 10_000_000;
   const harness = await harnessOf(files, { freeBytesMin: 5_000_000 });
-  expect(harness.engine.room).toBe("puts");
+  expect(harness.engine.admission).toBe("puts");
   files.free = 4_000_000;
   await harness.engine.checkpoint();
-  await until(() => harness.engine.room === "deletes");
+  await until(() => harness.engine.admission === "deletes");
   files.free = 1_000_000;
-  await until(() => harness.engine.room === "nothing");
+  await until(() => harness.engine.admission === "nothing");
   await harness.settled(harness.engine.append([{ type: "fence", group: 0, epoch: 1 }]));
   files.free = 10_000_000;
-  await until(() => harness.engine.room === "puts");
+  await until(() => harness.engine.admission === "puts");
 });
 
 test("a node that starts on a full disk still has its fence, and can raise it", async () => {

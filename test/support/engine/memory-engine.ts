@@ -18,7 +18,7 @@ import {
   blankControlState,
   cloneControlState,
   slotState,
-  takeEffect,
+  applyRecord,
 } from "../../../storage-node/engine/control-state.ts";
 import type {
   ControlState,
@@ -26,12 +26,12 @@ import type {
   EngineEvents,
   KeyRange,
   ListedEntry,
-  Room,
+  Admission,
   ScannedPage,
   ScanRange,
   WalRecord,
 } from "../../../storage-node/engine/engine.ts";
-import { SlotParts } from "../../../storage-node/engine/range-digests.ts";
+import { RangeDigests } from "../../../storage-node/engine/range-digests.ts";
 import { pageOf } from "../../../storage-node/engine/sorted.ts";
 import {
   addContribution,
@@ -56,7 +56,7 @@ class MemorySlot {
   readonly #registers = new Map<string, Held>();
   readonly summary = emptySummary();
   #sorted: string[] | undefined;
-  #parts: SlotParts | undefined;
+  #parts: RangeDigests | undefined;
   /** Whether a value with an expiry was ever written. */
   #expiring = false;
 
@@ -101,7 +101,7 @@ class MemorySlot {
   }
 
   partsPage(after: string | undefined, keysMax: number, purged: Version): PartsPage {
-    this.#parts ??= new SlotParts();
+    this.#parts ??= new RangeDigests();
     const list = (last: string | undefined, limit: number): ListedEntry[] =>
       this.page({ from: last === undefined ? "" : nextKey(last) }, limit);
     return this.#parts.page(after, keysMax, { list, purged });
@@ -115,7 +115,7 @@ class MemorySlot {
 
 /** What a node has on disk. */
 export class MemoryDisk {
-  room: Room = "puts";
+  room: Admission = "puts";
   /** What the next engine reports as `tailCut`. */
   tailCut = false;
   /** Do not change it. Engines hand out copies. */
@@ -140,7 +140,7 @@ export class MemoryDisk {
   /** Makes one record durable. */
   apply(record: WalRecord): void {
     this.#position++;
-    if (record.type !== "write") return takeEffect(this, this.control, record);
+    if (record.type !== "write") return applyRecord(this, this.control, record);
     this.slot(record.slot).write(record.key, record.record, slotState(this.control, record.slot).purged);
   }
 
@@ -187,7 +187,7 @@ export class MemoryEngine implements Engine {
     return this.#disk.position;
   }
 
-  get room(): Room {
+  get admission(): Admission {
     return this.#disk.room;
   }
 

@@ -44,7 +44,7 @@ test("a line with a write that expires carries the cluster's time", () => {
   const sent: object[] = [];
   const link = new Link("127.0.0.1:5001", {
     timers: new Timers(0),
-    timeSign: () => ({ time: 1_000, timeStep: [1, 1] }),
+    heartbeatTime: () => ({ time: 1_000, timeStep: [1, 1] }),
     send: (_link, _channel, message) => void sent.push(message),
   });
   link.connected("data");

@@ -361,9 +361,9 @@ describe("a scan of keys with the same partition key", () => {
   });
 
   test.each([
-    [{ prefix: "list", reverse: true }, "need a prefix with a first part, which ends with ~"],
-    [{ prefix: "~list", from: "a" }, "need a prefix with a first part, which ends with ~"],
-    [{ reverse: true }, "need a prefix with a first part, which ends with ~"],
+    [{ prefix: "list", reverse: true }, "need a prefix with a partition key and its ~"],
+    [{ prefix: "~list", from: "a" }, "need a prefix with a partition key and its ~"],
+    [{ reverse: true }, "need a prefix with a partition key and its ~"],
     [{ prefix: "list~", from: "b", to: "a" }, "from: must not come after to"],
     [{ prefix: `${"x".repeat(1_000)}~`, to: "y".repeat(100) }, "to: is longer than a key can be after this prefix"],
     [{ prefix: "list~", cursor: "7.down.list~1" }, "cursor: is from a scan in another direction"],

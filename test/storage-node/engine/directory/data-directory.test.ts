@@ -181,7 +181,7 @@ test("data of an earlier release opens on a full disk", async () => {
   };
   const harness = await DiskHarness.open({ directory, files });
   expect(JSON.parse(await readFile(join(directory, FORMAT_FILE), "utf8"))).toMatchObject({ format: 2 });
-  while (harness.engine.room !== "nothing") await new Promise((resolve) => setTimeout(resolve, 1));
+  while (harness.engine.admission !== "nothing") await new Promise((resolve) => setTimeout(resolve, 1));
   await harness.close();
 });
 

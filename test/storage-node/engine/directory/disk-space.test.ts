@@ -55,9 +55,9 @@ describe("disk space", () => {
     space.diskWasFull("table");
     space.diskWasFull("log");
     space.writeSucceeded("log");
-    expect(space.room).toBe("nothing");
+    expect(space.admission).toBe("nothing");
     space.writeSucceeded("table");
-    expect(space.room).toBe("puts");
+    expect(space.admission).toBe("puts");
     expect(messages).toEqual([expect.stringContaining("the disk is full"), expect.stringContaining("space again")]);
   });
 
@@ -76,14 +76,14 @@ describe("disk space", () => {
     const files = new SimulatedFiles(1);
     const space = spaceOn(files);
     const seen = async (free: number): Promise<unknown> => {
-      const before = space.room;
+      const before = space.admission;
       files.free = free;
-      while (space.room === before) await new Promise((resolve) => setTimeout(resolve, 1));
-      return space.room;
+      while (space.admission === before) await new Promise((resolve) => setTimeout(resolve, 1));
+      return space.admission;
     };
     files.free = 100;
     await space.check();
-    expect(space.room).toBe("puts");
+    expect(space.admission).toBe("puts");
     expect(await seen(99)).toBe("deletes");
     expect(await seen(24)).toBe("nothing");
     expect(await seen(25)).toBe("deletes");
@@ -94,36 +94,39 @@ describe("disk space", () => {
     {
       free: 90,
       table: { free: 30, large: 0, growth: Infinity },
-      room: "puts",
+      admission: "puts",
       why: "the free pages of the table count",
     },
     {
       free: 40,
       table: { free: 1_000, large: 8_000, growth: Infinity },
-      room: "deletes",
+      admission: "deletes",
       why: "large values need free pages next to each other, so not all free pages count",
     },
     {
       free: 40,
       table: { free: 1_011, large: 8_000, growth: Infinity },
-      room: "puts",
+      admission: "puts",
       why: "there are enough free pages",
     },
     {
       free: 1_000,
       table: { free: 0, large: 0, growth: 99 },
-      room: "deletes",
+      admission: "deletes",
       why: "the process has no addresses for a larger table",
     },
-    { free: 110, owed: 20, room: "deletes", why: "the memtable will need space in the table" },
-    { free: 90, owed: -20, room: "puts", why: "a checkpoint will delete a part of the log" },
-  ])("with $free free bytes the node accepts $room: $why", async ({ free, table = EMPTY, owed = 0, room }) => {
-    const files = new SimulatedFiles(1);
-    files.free = free;
-    const space = spaceOn(files, [], { table: () => table, bytesNeeded: () => owed });
-    await space.check();
-    expect(space.room).toBe(room);
-  });
+    { free: 110, owed: 20, admission: "deletes", why: "the memtable will need space in the table" },
+    { free: 90, owed: -20, admission: "puts", why: "a checkpoint will delete a part of the log" },
+  ])(
+    "with $free free bytes the node accepts $admission: $why",
+    async ({ free, table = EMPTY, owed = 0, admission }) => {
+      const files = new SimulatedFiles(1);
+      files.free = free;
+      const space = spaceOn(files, [], { table: () => table, bytesNeeded: () => owed });
+      await space.check();
+      expect(space.admission).toBe(admission);
+    },
+  );
 
   test("checkpoints get smaller as the disk fills up", async () => {
     const files = new SimulatedFiles(1);

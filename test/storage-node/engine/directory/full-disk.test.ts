@@ -59,8 +59,8 @@ test.each([5_000, 100_000])(
       if (version % 200 === 0 || size > 10_000) await harness.settled(position);
     };
     const isFull = async (): Promise<boolean> => {
-      if (engine.room !== "puts") await engine.checkpoint(); // the engine does this by itself, too, but later
-      return engine.room !== "puts";
+      if (engine.admission !== "puts") await engine.checkpoint(); // the engine does this by itself, too, but later
+      return engine.admission !== "puts";
     };
     /** Puts values until the disk is full, and returns how many there were. */
     const fill = async (): Promise<number> => {
@@ -73,7 +73,7 @@ test.each([5_000, 100_000])(
     };
     const first = await fill();
     for (const key of [...live].filter(() => random() < 0.5)) {
-      expect(engine.room).not.toBe("nothing");
+      expect(engine.admission).not.toBe("nothing");
       await put(key, null);
       live.delete(key);
     }
