@@ -263,7 +263,7 @@ function reasonsText(reasons: readonly KvError[]): string {
   const refused = reasons.filter(({ message }) => message.endsWith("ECONNREFUSED"));
   const others = reasons.filter((reason) => !refused.includes(reason)).map(({ message }) => message);
   const where = [...new Set(refused.map(({ details }) => String(details["address"])))].join(", ");
-  return [...(where === "" ? [] : [`nobody listens at ${where}`]), ...new Set(others)].join("; ");
+  return [...(where === "" ? [] : [`connection refused at ${where}`]), ...new Set(others)].join("; ");
 }
 
 async function sessionAt(address: string, cluster: string | undefined, credentials: Credentials): Promise<Session> {

@@ -18,7 +18,7 @@ const COMMANDS: Readonly<Record<string, string>> = {
   commit: "exec",
   cancel: "discard rollback",
   export: "backup dump save bgsave snapshot",
-  import: "restore load",
+  import: "load",
   status: "info ping health endpoint cluster",
   nodes: "member members",
   stats: "dbsize count",

@@ -25,7 +25,7 @@ import {
 import { nearest } from "./complete.ts";
 import { UsageError } from "./failure.ts";
 import { commandMeant, optionMeant } from "./foreign-commands.ts";
-import { escaped, safeText, truncate } from "./text.ts";
+import { safeText, truncate } from "./text.ts";
 
 export interface ParsedCommand {
   readonly command: CommandSpec;
@@ -390,7 +390,7 @@ export function splitWords(line: string): Word[] {
   const words: Word[] = [];
   let at = skipBlanks(line, 0);
   while (at < line.length) {
-    const [word, end] = readAnsiCWord(line, at) ?? readWord(line, at);
+    const [word, end] = readWord(line, at);
     words.push(word);
     at = skipBlanks(line, end);
   }
@@ -399,8 +399,6 @@ export function splitWords(line: string): Word[] {
 
 /** The inverse of `splitWords` for one word. The result has no raw control characters. */
 export function quoteWord(text: string): string {
-  const rest = text.replaceAll(/[\n\r\t]/g, ""); // double quotes have escapes for these
-  if (escaped(rest) !== rest) return `$'${escaped(text.replace(/['\\]/g, "\\$&"))}'`;
   if (text !== "" && !/[\s"'\\]/.test(text) && !text.startsWith("--") && text !== "-h") return text;
   const inner = text.replace(/["\\]/g, "\\$&").replaceAll("\n", "\\n").replaceAll("\r", "\\r").replaceAll("\t", "\\t");
   return `"${inner}"`;
@@ -423,25 +421,6 @@ function isJson(text: string): boolean {
   } catch {
     return false;
   }
-}
-
-/**
- * Reads a whole word in Bash's ANSI-C quotes, such as `$'a\u001b'`, which is how `quoteWord` writes
- * control characters. Without a `\u` escape, it is an ordinary word that begins with `$`.
- */
-function readAnsiCWord(line: string, start: number): [word: Word, end: number] | undefined {
-  if (!line.startsWith("$'", start)) return undefined;
-  let end = start + 2;
-  while (end < line.length && line[end] !== "'") end += line[end] === "\\" ? 2 : 1;
-  if (end >= line.length || !isBlank(line[end + 1] ?? " ")) return undefined;
-  let hasCode = false;
-  const text = line
-    .slice(start + 2, end)
-    .replace(/\\(?:u([\da-f]{4})|(['\\]))/g, (_escape, code?: string, literal = "") => {
-      hasCode ||= code !== undefined;
-      return code === undefined ? String(literal) : String.fromCharCode(Number.parseInt(code, 16));
-    });
-  return hasCode ? [{ text, quoted: true }, end + 1] : undefined;
 }
 
 function readWord(line: string, start: number): [word: Word, end: number] {

@@ -194,7 +194,7 @@ test("`up --redis` serves Redis clients, with the same token, until the cluster 
   taken.close();
   await once(taken, "close");
   expect(runtime(["get", "a", "--connect", String(port)]).err).toBe(
-    `Error: nobody listens at 127.0.0.1:${port}; the usual port is 7401\n`,
+    `Error: connection refused at 127.0.0.1:${port}; the usual port is 7401\n`,
   );
   const { out } = runtime([...words, String(port)]);
   expect(out).toContain(`\nRedis port: redis-cli -p ${port} --askpass\n`);

@@ -28,8 +28,8 @@ export class DamageError extends UsageError {
   readonly intact: Mark | undefined;
 
   constructor(message: string, { intact, hint }: { readonly intact?: Mark | undefined; readonly hint?: string } = {}) {
-    const earlier = intact ? `restore the last mark before the damage: --at ${intact.at}` : "restore an earlier time";
-    super(message, { hint: hint ?? `put back an intact copy, or ${earlier}` });
+    const earlier = intact ? `, or restore the last mark before the damage: --at ${intact.at}` : "";
+    super(message, { hint: hint ?? `put back an intact copy${earlier}` });
     this.intact = intact;
   }
 }

@@ -11,7 +11,7 @@ import { type CommandSpec, KEY, type Reply, type ShellContext } from "../command
 import { nullIfAbsent, pagesOf } from "./data.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { quoteWord } from "../parse.ts";
-import { countOf, safeText, sizeText, tableLines } from "../text.ts";
+import { countOf, escaped, safeText, sizeText, tableLines } from "../text.ts";
 
 /** No release has stored a shorter text as bytes. */
 const DAMAGED_CHARS_MIN = 8 * 1024;
@@ -68,7 +68,7 @@ async function listCandidates(context: ShellContext, prefix: string): Promise<Re
     type,
     String(members),
     sizeText(bytes),
-    quoteWord(key),
+    escaped(quoteWord(key)),
   ]);
   return {
     lines: tableLines(["type", "members", "size", "key"], rows, context.style),

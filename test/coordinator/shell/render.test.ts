@@ -66,7 +66,7 @@ describe("status", () => {
     cluster.addNode("n4", "127.0.0.1:5004", { eventLoopDelayMs: 1_200 });
     expect(statusLines(cluster.status(), PLAIN).slice(-2)).toEqual([
       "n3 is slow: writes to its disk take up to 812 ms",
-      "n4 is slow: its process stood still for 1200 ms (a busy CPU, or a disk that hung)",
+      "n4 is slow: its process stalled for 1200 ms (a busy CPU, or a disk that hung)",
     ]);
   });
 

@@ -21,15 +21,6 @@ describe("words of a line", () => {
     ]);
   });
 
-  test("ANSI-C quotes only apply to a whole word with a Unicode escape", () => {
-    expect(texts(String.raw`$'a \u001b\'' $'a\n' $'\u0041'b "\u0041"`)).toEqual([
-      "a \u001b'",
-      "$a\\n",
-      "$\\u0041b",
-      "\\u0041",
-    ]);
-  });
-
   test("an open quote and a backslash at the end are refused with a hint", () => {
     expect(() => splitWords('put a "hello')).toThrow(/closing quote is missing: "hello/);
     expect(() => splitWords("put a 'hello")).toThrow(UsageError);
