@@ -9,7 +9,10 @@
 // unstorage serializes all values as text, bytes included.
 
 import { connect, type ConnectOptions, KvError, type KvClient } from "../client.ts";
+import { retryTransient } from "../requests/retry-transient.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, deleteAll, wholeTtl } from "./common.ts";
+
+const RESUBSCRIBE_PAUSE_MS = 1_000;
 
 export interface StorageDriver {
   readonly name: string;
@@ -108,10 +111,17 @@ async function subscribe(
   const consume = async (): Promise<void> => {
     for await (const { key, entry } of watch) onChange(key, entry === null);
   };
-  consume().catch((error: unknown) => {
-    // The disconnect outlasted the history of deletes. Skip the gap and resubscribe.
-    if (error instanceof KvError && error.code === "CURSOR_EXPIRED") return subscribe(kv, prefix, signal, onChange);
-    return undefined; // `ready` has the error
-  });
+  consume()
+    .catch(async (error: unknown) => {
+      // The disconnect outlasted the history of deletes. Skip the gap and resubscribe.
+      if (!(error instanceof KvError) || error.code !== "CURSOR_EXPIRED") return; // `ready` has the error
+      await retryTransient(() => subscribe(kv, prefix, signal, onChange), {
+        pauseMs: RESUBSCRIBE_PAUSE_MS,
+        signal,
+        // A new watch gives up if the leader has too many, and waits out every other outage itself.
+        shouldRetry: (failure) => failure instanceof KvError && failure.code === "OVERLOADED",
+      });
+    })
+    .catch(() => {}); // the watch or the client was closed, or the token is no longer valid
   await watch.ready;
 }
