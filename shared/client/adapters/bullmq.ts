@@ -8,9 +8,9 @@
 
 import { randomUUID } from "node:crypto";
 import { KvError } from "../../errors.ts";
+import { utf8Bytes } from "../../model/record.ts";
 import type { Atomic } from "../atomic.ts";
 import type { KvClient } from "../client.ts";
-import { retryTransient } from "../requests/retry-transient.ts";
 import type { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";
 import { newJobKeys } from "./bullmq/operations/jobs.ts";
@@ -26,7 +26,7 @@ const registries = new WeakMap<object, QueueRegistry>();
  * Returns the factory for BullMQ's `setDefaultBackendFactory` and `withBackend`. All queues share
  * the client. Close it yourself, after the queues and workers.
  * @param client A client, or a function that connects, for modules without top-level await. The
- *   function is called for the first queue, and retried until there is a leader.
+ *   function is called for the first queue, and again after each failure.
  * @throws KvError BAD_REQUEST
  */
 export function bullmqBackend(
@@ -35,18 +35,10 @@ export function bullmqBackend(
   if (typeof client !== "function") checkAdapter(client, {}, []);
   return (name, options, needs = {}) => {
     const registry =
-      registries.get(client) ??
-      new QueueRegistry(typeof client === "function" ? connected(client) : Promise.resolve(client));
+      registries.get(client) ?? new QueueRegistry(typeof client === "function" ? client : Promise.resolve(client));
     registries.set(client, registry);
     return new BullmqBackend(registry, name, options, needs);
   };
-}
-
-async function connected(connect: () => Promise<KvClient>): Promise<KvClient> {
-  return await retryTransient(() => connect(), {
-    pauseMs: 0,
-    shouldRetry: (error) => error instanceof KvError && error.retryable,
-  });
 }
 
 /** The part of BullMQ's `Queue` that `addJob` uses. */
@@ -63,7 +55,7 @@ const REFUSED = ["jobId", "deduplication", "parent", "repeat"] as const;
  * Adds a job to `kv.atomic()` or to a transaction, so that it commits with the other changes.
  * @param options BullMQ's job options, except for `jobId`, `deduplication`, `parent` and `repeat`
  * @returns the id of the job
- * @throws KvError BAD_REQUEST
+ * @throws KvError BAD_REQUEST, or TOO_LARGE beyond `sizeLimit`
  */
 export function addJob(
   changes: Pick<Atomic, "putJson"> | Pick<Transaction, "putJson">,
@@ -81,6 +73,10 @@ export function addJob(
     );
   const id = randomUUID();
   const job = { name, data: JSON.stringify(data ?? {}), opts, timestamp: processNowMs() };
+  const { sizeLimit } = opts as { readonly sizeLimit?: number };
+  // With BullMQ's own message, which programs may match.
+  if (sizeLimit && utf8Bytes(job.data) > sizeLimit)
+    throw new KvError("TOO_LARGE", `The size of job ${name} exceeds the limit ${sizeLimit} bytes`);
   for (const [key, value, ttlMs] of newJobKeys(queue.qualifiedName, id, job)) changes.putJson(key, value, { ttlMs });
   return id;
 }

@@ -1,15 +1,24 @@
 // The part of BullMQ's backend interface that lasts longer than one call: connecting and closing,
 // the list of workers, blocking reads of jobs and events, and the periodic check for stalled jobs.
+//
+// Workers and listeners wait out an outage of any length. Each such wait ends when BullMQ
+// disconnects or closes the backend, and no failure is cached.
 
 import { EventEmitter } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
+import { monotonicMs } from "../../../process/clock.ts";
+import { onAbort } from "../../requests/abort.ts";
 import { Listener } from "./events.ts";
-import { resumeFlows } from "./operations/add.ts";
 import { nextClaimAt } from "./operations/claim-and-finish.ts";
-import { StalledJobs } from "./operations/stalled.ts";
+import { resumeFlows } from "./operations/flow-steps.ts";
+import { recoverStalled } from "./operations/stalled.ts";
 import type { BackendNeeds, BackendOptions } from "./options.ts";
+import { RETRY_MS, rethrow, unreachable } from "./store/connection.ts";
 import type { QueueState } from "./store/queue-state.ts";
 
 const FAILED_PAUSE_MS = 1_000;
+/** How long `close` waits for its cleanup. What remains is collected later. */
+const CLOSE_MS = 5_000;
 
 export abstract class BackendLifecycle extends EventEmitter {
   readonly minimumBlockTimeout = 0.001;
@@ -20,9 +29,9 @@ export abstract class BackendLifecycle extends EventEmitter {
   readonly #name: string;
   readonly #options: BackendOptions;
   readonly #needs: BackendNeeds;
-  readonly #stalled = new StalledJobs();
-  #subscribed: Promise<void> | undefined;
-  #registered: string | undefined;
+  #isHolding = false;
+  #registered: { readonly name: string; readonly done: Promise<void> } | undefined;
+  #wasReady = false;
   #listener: Listener | undefined;
   /** Aborts blocking calls. */
   #interruption = new AbortController();
@@ -35,35 +44,56 @@ export abstract class BackendLifecycle extends EventEmitter {
     this.#needs = needs;
   }
 
+  /** Also resolves when the backend is disconnected: the caller may not handle a rejection. */
   async waitUntilReady(): Promise<void> {
-    if (!this.#needs.blocking && !this.#needs.withBlockingConnection) return;
-    this.#subscribed ??= this.#connect();
-    await this.#subscribed;
-    this.#listener ??= new Listener(this.queue);
+    if (!this.#isReady && !this.#interruption.signal.aborted)
+      await unlessAborted(this.#connect(), this.#interruption.signal);
+  }
+
+  /** @throws a connection error, if the backend was disconnected before it was ready */
+  protected async readyToClaim(): Promise<void> {
+    await this.waitUntilReady();
+    if (!this.#isReady && this.#interruption.signal.aborted) throw disconnected();
+  }
+
+  get #isReady(): boolean {
+    if (!this.#needs.blocking && !this.#needs.withBlockingConnection) return true;
+    return this.#wasReady && this.queue.subscription.isLive;
   }
 
   async #connect(): Promise<void> {
-    await this.queue.subscribe();
+    await this.#startWatch();
+    if (this.closing) return;
     const { name } = this.#options;
+    if (this.#needs.blocking) this.#listener ??= new Listener(this.queue);
     if (this.#needs.withBlockingConnection) await this.setName(this.clientName(name === undefined ? "" : `:w:${name}`));
+    this.#wasReady = true;
   }
 
-  /** Subscribes to the queue's events. */
+  async #startWatch(): Promise<void> {
+    if (this.closing) return;
+    if (!this.#isHolding) this.queue.subscription.hold();
+    this.#isHolding = true;
+    await this.queue.subscription.start().catch(rethrow);
+  }
+
+  /** Subscribes to the queue's events if it can, so that counts are cached. */
   protected async subscribe(): Promise<void> {
-    await this.waitUntilReady();
-    this.#subscribed ??= this.queue.subscribe();
-    await this.#subscribed;
+    await within(this.#startWatch(), RETRY_MS);
   }
 
   close(): Promise<void> {
-    this.closing ??= (async () => {
-      this.#interruption.abort();
-      if (!this.#subscribed) return;
-      await this.#subscribed.catch(() => {});
-      if (this.#registered !== undefined) await this.queue.register(this.#registered, false).catch(() => {});
-      this.queue.unsubscribe();
-    })();
+    this.closing ??= this.#close();
     return this.closing;
+  }
+
+  async #close(): Promise<void> {
+    this.#interruption.abort();
+    this.#listener?.close();
+    this.#listener = undefined;
+    if (this.#isHolding) this.queue.subscription.release();
+    const unlisted = this.#registered && this.queue.presence.remove(this.#registered.name);
+    await within(Promise.all([unlisted, this.queue.swept()]), CLOSE_MS);
   }
 
   async disconnect(): Promise<void> {
@@ -75,22 +105,24 @@ export abstract class BackendLifecycle extends EventEmitter {
   }
 
   async reconnectBlocking(): Promise<void> {
-    this.#interruption = new AbortController();
+    if (this.#interruption.signal.aborted && !this.closing) this.#interruption = new AbortController();
   }
 
   /** Registers the name for `getClientList`. */
   async setName(name: string): Promise<void> {
-    this.#registered = name;
-    await this.queue.register(name, true);
+    if (this.closing) return;
+    if (this.#registered?.name === name) return await this.#registered.done.catch(() => {});
+    if (this.#registered) void this.queue.presence.remove(this.#registered.name);
+    this.#registered = { name, done: this.queue.presence.add(name) };
+    await this.#registered.done;
   }
 
   clientName(suffix = ""): string {
     return `${this.#options.prefix ?? "bull"}:${Buffer.from(this.#name).toString("base64")}${suffix}`;
   }
 
-  /** In the format of Redis's `CLIENT LIST`. */
   async getClientList(): Promise<string[]> {
-    return [(await this.queue.clients()).map((name) => `name=${name}`).join("\n")];
+    return [await this.queue.presence.list()];
   }
 
   /** The worker retries at once. Failing without I/O would starve the event loop. */
@@ -100,32 +132,68 @@ export abstract class BackendLifecycle extends EventEmitter {
 
   async moveStalledJobsToWait(): Promise<string[]> {
     const { stalledInterval = 30_000, maxStalledCount = 1 } = this.#options;
-    await resumeFlows(this.queue);
-    return await this.#stalled.recover(this.queue, stalledInterval, maxStalledCount);
+    let recovered: string[] = [];
+    try {
+      recovered = await recoverStalled(this.queue, stalledInterval, maxStalledCount);
+      await resumeFlows(this.queue, () => this.closing !== undefined);
+    } catch (error) {
+      if (recovered.length === 0 && !this.closing) throw error; // otherwise, the next check does
+    }
+    return recovered;
   }
 
   /** Blocks until a job may be claimable, or until the timeout. */
   async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
-    await this.waitUntilReady();
     const { signal } = this.#interruption;
+    await this.waitUntilReady();
     const endAtMs = this.queue.clock.nowMs() + seconds * 1_000;
-    while (!signal.aborted) {
+    // The clock may be set back meanwhile.
+    const deadlineAtMs = monotonicMs() + seconds * 1_000;
+    while (!signal.aborted && this.#isReady) {
       const nextAtMs = await nextClaimAt(this.queue);
       const nowMs = this.queue.clock.nowMs();
       if (nextAtMs <= nowMs) return { member: "0", score: 0 };
-      if (nowMs >= endAtMs) {
+      const leftMs = Math.min(endAtMs - nowMs, deadlineAtMs - monotonicMs());
+      if (leftMs <= 0) {
         this.queue.refresh(); // in case an event was missed
         return null;
       }
-      await this.queue.waitForChange(Math.min(nextAtMs, endAtMs) - nowMs, signal);
+      await this.queue.waitForChange(Math.min(nextAtMs - nowMs, leftMs), signal);
     }
     return null;
   }
 
   async readEvents(after: string, timeoutMs: number): Promise<[string, [string, string[]][]][] | null> {
+    const { signal } = this.#interruption;
+    // After an empty result, BullMQ calls again at once.
+    if (signal.aborted) throw disconnected();
     await this.waitUntilReady();
-    const events = (await this.#listener?.read(after, timeoutMs, this.#interruption.signal)) ?? [];
+    const events = (await this.#listener?.read(after, timeoutMs, signal)) ?? [];
     if (events.length === 0) return null;
     return [[`${this.queue.key}:events`, events.map(({ id, fields }) => [id, Object.entries(fields).flat()])]];
+  }
+}
+
+function disconnected(): Error {
+  return unreachable(new Error("the connection was closed"));
+}
+
+/** Waits for the work, or until the signal aborts. The work continues. */
+async function unlessAborted(work: Promise<unknown>, signal: AbortSignal): Promise<void> {
+  let forget: (() => void) | undefined;
+  try {
+    await Promise.race([work, new Promise<void>((resolve) => (forget = onAbort(signal, resolve)))]);
+  } finally {
+    forget?.();
+  }
+}
+
+/** Waits for the work, or for the timeout. The work continues. */
+async function within(work: Promise<unknown>, timeoutMs: number): Promise<void> {
+  const timer = new AbortController();
+  try {
+    await Promise.race([work, sleep(timeoutMs, undefined, { signal: timer.signal })]);
+  } finally {
+    timer.abort();
   }
 }

@@ -1,54 +1,123 @@
 // The event stream behind BullMQ's `QueueEvents`. Each transaction stores its events in one key,
-// which expires after an hour. A listener reads live events from the buffer in `QueueState`, and
-// scans the stored ones when it resumes from an id.
+// which expires after an hour.
+//
+// A listener buffers live events until BullMQ reads them. It scans the stored ones when it resumes
+// from an id, when its buffer has overflowed, and when the watch has had a gap. A process without
+// a listener keeps no events.
 
-import { type EventRecord, type Fields, nextOrder } from "./store/schema.ts";
-import type { QueueEvent, QueueState } from "./store/queue-state.ts";
+import { monotonicMs } from "../../../process/clock.ts";
+import type { EventSink, QueueState } from "./store/queue-state.ts";
+import { EVENT_TTL_MS, type EventRecord, type Fields } from "./store/schema.ts";
 
-export class Listener {
+/** The size of a listener's buffer, as JSON. */
+const BUFFER_CHARS_MAX = 4_000_000;
+/** The watch may repeat records that a scan has delivered. This many of their ids are kept. */
+const SCANNED_MAX = 10_000;
+
+/** An event, with the id from which a listener can resume: `ORDER/PROCESS/INDEX`. */
+export interface QueueEvent {
+  readonly id: string;
+  readonly fields: Fields;
+}
+
+export class Listener implements EventSink {
   readonly #queue: QueueState;
-  /** The listener's offset in the event buffer. */
-  #position: number;
+  /** Live events, by `ORDER/PROCESS`. */
+  readonly #buffer = new Map<string, readonly Fields[]>();
+  #bufferedChars = 0;
+  /** Events for the next result. They stay here if a large result cannot be read. */
+  #taken: QueueEvent[] = [];
   /** The id of the last event delivered. */
   #last: string | undefined;
+  /** While the listener catches up: the id after which the scan continues. */
+  #resumeAfter: string | undefined;
+  /** On the monotonic clock. A scan skips older events, unless the caller has asked for them. */
+  #sinceMs = monotonicMs();
+  readonly #scanned = new Set<string>();
 
   constructor(queue: QueueState) {
     this.#queue = queue;
-    this.#position = queue.eventCount;
+    queue.sinks.add(this);
+  }
+
+  close(): void {
+    this.#queue.sinks.delete(this);
+  }
+
+  push(id: string, events: readonly Fields[], chars: number): void {
+    if (events.length === 0 || this.#scanned.has(id)) return;
+    this.#buffer.set(id, events);
+    this.#bufferedChars += chars;
+    if (this.#bufferedChars > BUFFER_CHARS_MAX) this.catchUp();
+  }
+
+  catchUp(): void {
+    this.#resumeAfter ??= this.#taken.at(-1)?.id ?? this.#last ?? "0";
+    this.#buffer.clear();
+    this.#bufferedChars = 0;
   }
 
   /**
    * @param after An event id, or `$` for new events only
-   * @returns no events after a timeout
+   * @returns no events after a timeout, or if the watch has to be restarted
    */
   async read(after: string, timeoutMs: number, signal: AbortSignal): Promise<readonly QueueEvent[]> {
-    const begin = performance.now();
-    let events: readonly QueueEvent[] = [];
-    if (after !== "$" && after !== this.#last) events = await this.#readStored(after);
-    while (events.length === 0) {
-      events = this.#queue.eventsFrom(this.#position);
-      this.#position = this.#queue.eventCount;
-      const leftMs = timeoutMs - (performance.now() - begin);
-      if (events.length > 0 || signal.aborted || (timeoutMs > 0 && leftMs <= 0)) break;
-      await this.#queue.waitForChange(timeoutMs > 0 ? leftMs : Infinity, signal);
+    if (after !== "$" && after !== this.#last) this.#seek(after);
+    const endAtMs = timeoutMs > 0 ? monotonicMs() + timeoutMs : Infinity;
+    while (this.#taken.length === 0 && !signal.aborted && this.#queue.subscription.isLive) {
+      if (this.#resumeAfter !== undefined) await this.#takeStored(this.#resumeAfter);
+      else if (this.#buffer.size > 0) this.#takeLive();
+      else if (monotonicMs() >= endAtMs) break;
+      else await this.#queue.waitForChange(endAtMs - monotonicMs(), signal);
     }
+    const events = await Promise.all(
+      this.#taken.map(async ({ id, fields }) => ({ id, fields: await this.#withResult(fields) })),
+    );
+    this.#taken = [];
     this.#last = events.at(-1)?.id ?? this.#last;
-    return await Promise.all(events.map(async ({ id, fields }) => ({ id, fields: await this.#withResult(fields) })));
+    return events;
   }
 
-  async #readStored(after: string): Promise<readonly QueueEvent[]> {
-    this.#position = this.#queue.eventCount;
+  #seek(after: string): void {
+    this.#taken = [];
+    this.#last = after;
+    this.#resumeAfter = after;
+    this.#sinceMs = -Infinity;
+    this.catchUp();
+  }
+
+  #takeLive(): void {
+    for (const [id, events] of this.#buffer) this.#take(id, events, 0);
+    this.#buffer.clear();
+    this.#bufferedChars = 0;
+  }
+
+  /** Takes one page. */
+  async #takeStored(after: string): Promise<void> {
     const [order = "", process = "", index = "-1"] = after.split("/");
-    const events: QueueEvent[] = [];
-    const from = order.includes("-") || order === "0" ? "" : order;
-    for (const key of await this.#queue.keys("event/", { from })) {
-      const id = key.slice("event/".length);
-      const record = await this.#queue.get<EventRecord | null>(key);
-      const start = id === `${order}/${process}` ? Number(index) + 1 : 0;
-      for (const [at, fields] of (record?.events ?? []).entries())
-        if (at >= start) events.push({ id: `${id}/${at}`, fields });
+    const first = order.includes("-") || order === "0" ? "" : process === "" ? order : `${order}/${process}`;
+    // From here on, an overflow or a gap asks for another scan.
+    this.#resumeAfter = undefined;
+    const { records, isLast } = await this.#queue.eventPage(first).catch((error: unknown) => {
+      this.#resumeAfter = after;
+      throw error;
+    });
+    for (const { id, events, ttlMs } of records) {
+      this.#buffer.delete(id);
+      this.#scanned.add(id);
+      if (this.#scanned.size > SCANNED_MAX) this.#scanned.delete(this.#scanned.values().next().value as string);
+      if (monotonicMs() - (EVENT_TTL_MS - ttlMs) < this.#sinceMs) continue;
+      this.#take(id, events, id === first ? Number(index) + 1 : 0);
     }
-    return events;
+    if (isLast && this.#resumeAfter === undefined) return;
+    // The space sorts the position directly behind that record.
+    const last = records.at(-1);
+    this.#resumeAfter = last ? `${last.id} ` : after;
+  }
+
+  #take(id: string, events: readonly Fields[], start: number): void {
+    for (const [index, fields] of events.entries())
+      if (index >= start) this.#taken.push({ id: `${id}/${index}`, fields });
   }
 
   /** Fetches a large result, which has a key of its own. */
@@ -59,16 +128,33 @@ export class Listener {
   }
 }
 
-/** Publishes a custom event. @returns an id that sorts after the event */
+/** Publishes a custom event. @returns its id */
 export async function publish(queue: QueueState, fields: Readonly<Record<string, string | number>>): Promise<string> {
   const { event = "", ...rest } = fields;
-  await queue.run(async (tx) => tx.event(queue.key, String(event), rest));
-  return nextOrder();
+  const { done, index } = await queue.run(async (tx) => {
+    const before = tx.events.filter(([queueKey]) => queueKey === queue.key).length;
+    tx.event(queue.key, String(event), rest);
+    return { done: tx, index: before };
+  });
+  return `${done.order}/${queue.registry.process}/${index}`;
 }
 
-/** Deletes the oldest event keys. Both counts are in transactions, not in events. */
+/**
+ * Deletes the oldest events, and keeps at least `most`: a transaction's events stay together.
+ * @returns how many were deleted
+ */
 export async function trimEvents(queue: QueueState, most: number): Promise<number> {
-  const keys = (await queue.keys("event/", { reverse: true })).slice(most);
+  const kv = await queue.registry.kv;
+  const keys: string[] = [];
+  let [kept, deleted] = [0, 0];
+  for await (const entry of kv.scan({ prefix: queue.keyOf("event/"), reverse: true, values: true })) {
+    const count = entry.json<EventRecord | null>()?.events.length ?? 0;
+    if (kept < most) kept += count;
+    else {
+      deleted += count;
+      keys.push(entry.key.slice(queue.keyOf("").length));
+    }
+  }
   await queue.deleteAll(keys);
-  return keys.length;
+  return deleted;
 }

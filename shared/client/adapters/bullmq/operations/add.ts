@@ -1,120 +1,82 @@
-// Adds jobs and flows. Adding a job is idempotent by job id.
-//
-// A flow that is too large for one transaction is first stored as a list of steps. Each step is
-// applied and deleted atomically, so a worker can resume the flow if its producer dies.
+// Adds jobs and flows. A flow is one transaction if it fits, and otherwise a series of steps
+// (flow-steps.ts). No parent starts before all its children are added.
 
-import { deduplicate } from "./deduplication.ts";
-import { isJobError } from "../errors.ts";
-import { attachToParent, hold, releaseIfReady } from "./flows.ts";
-import { type NewJob, storeJob } from "./jobs.ts";
-import { type JobRecord, nextOrder } from "../store/schema.ts";
-import { jobKey } from "../store/job-state.ts";
+import { KvError } from "../../../../errors.ts";
+import { ATOMIC_BYTES_MAX } from "../../../../limits.ts";
+import { utf8Bytes } from "../../../../model/record.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
+import { type Added, applyStep, endHold, type FlowJob, insertJob } from "./apply-step.ts";
+import { addInSteps, STEP_ITEMS } from "./flow-steps.ts";
+import type { NewJob } from "./jobs.ts";
+
+export type { FlowJob };
+
+/** A job and its parent share a transaction with their keys and events. */
+const PAIR_BYTES_MAX = ATOMIC_BYTES_MAX - 32 * 1024;
 
 /** @returns the job's id, or that of the existing job if it is deduplicated */
 export async function addJob(tx: Tx, queue: QueueState, added: NewJob): Promise<string> {
-  const { id, job } = added;
-  const existing = added.isNumbered ? undefined : await tx.get<JobRecord>(jobKey(queue, id), "absent");
-  if (existing) {
-    await attachToParent(tx, queue, id, existing, job);
-    if (added.hasChildren) await hold(tx, queue, id);
-    tx.event(queue.key, "duplicated", { jobId: id });
-    tx.afterCommit(() => queue.sweep(id, { largeData: added.largeData }));
-    return id;
-  }
-  const other = await deduplicate(tx, queue, added);
-  if (other !== undefined) return other;
-  await storeJob(tx, queue, added);
-  return id;
+  return await insertJob(tx, queue, inClusterTime(queue, added));
 }
 
-/** `flow/ORDER/PROCESS/NUMBER` */
-type Step = { readonly add: readonly FlowJob[] } | { readonly release: readonly string[] };
-
-export interface FlowJob extends NewJob {
-  /** Such as `bull:mail` */
-  readonly queueKey: string;
+/** BullMQ stamps a job by the local clock, and its delay counts from that timestamp. */
+function inClusterTime<Job extends NewJob>({ clock }: QueueState, added: Job): Job {
+  if (clock.fromLocal(0) === 0) return added;
+  return { ...added, job: { ...added.job, timestamp: clock.fromLocal(added.job.timestamp) } };
 }
 
-/** A step ends when it reaches either limit. */
-const STEP_JOBS = 25;
-const STEP_BYTES = 100_000;
-/** Older steps count as abandoned by their producer. */
-const ABANDONED_MS = 30_000;
-
-/** The id of a job, or BullMQ's error code if it was rejected. */
-type Added = string | number;
-
-/** Adds a flow, parents first. No parent starts before all its children are added. */
+/** @param jobs Parents first */
 export async function addFlow(queue: QueueState, jobs: readonly FlowJob[]): Promise<Added[]> {
+  if (jobs[0] === undefined) return [];
+  const root = queue.registry.queue(jobs[0].queueKey);
   const parents = jobs.filter(({ hasChildren }) => hasChildren).map(({ queueKey, id }) => `${queueKey}~${id}`);
-  const { parent } = jobs[0]?.job ?? {};
-  if (parent?.id !== undefined) parents.push(`${parent.queueKey}~${parent.id}`);
-  const steps: Step[] = [];
-  for (let start = 0; start < jobs.length;) {
-    let [end, bytes] = [start, 0];
-    while (end < jobs.length && end - start < STEP_JOBS && (end === start || bytes < STEP_BYTES))
-      bytes += JSON.stringify(jobs[end++]).length;
-    steps.push({ add: jobs.slice(start, end) });
-    start = end;
+  const outer = parentOf(jobs[0]);
+  if (outer !== undefined) parents.push(outer);
+  if (jobs.length <= STEP_ITEMS) {
+    try {
+      return await root.run((tx) => addAtOnce(tx, root, jobs, parents));
+    } catch (error) {
+      if (!(error instanceof KvError) || error.code !== "TOO_LARGE") throw error;
+    }
   }
-  for (let at = 0; at < parents.length; at += STEP_JOBS) steps.push({ release: parents.slice(at, at + STEP_JOBS) });
-  if (steps.length <= 2)
-    return await queue.run(async (tx) => {
-      const ids: Added[] = [];
-      for (const step of steps) ids.push(...(await applyStep(tx, queue, step)));
-      return ids;
-    });
-
-  const name = `flow/${nextOrder()}/${queue.registry.process}/`;
-  const keys = steps.map((_, number) => queue.keyOf(name + String(number).padStart(6, "0")));
-  // Written in reverse: if the first step exists, all of them do.
-  for (const [index, key] of [...keys.entries()].toReversed())
-    await (await queue.registry.kv).putJson(key, steps[index]);
-  return await applySteps(queue, keys);
+  checkSizes(jobs);
+  await root.syncClock();
+  const stamped = jobs.map((job) => inClusterTime(root, job));
+  return await addInSteps(root, stamped, parents);
 }
 
-/** Skips steps that another process has already applied. */
-async function applySteps(queue: QueueState, keys: readonly string[]): Promise<Added[]> {
-  const ids: Added[] = [];
-  for (const key of keys) {
-    const added = await queue.run(async (tx) => {
-      const step = await tx.get<Step>(key);
-      if (!step) return [];
-      tx.delete(key);
-      return await applyStep(tx, queue, step);
-    });
-    ids.push(...added);
-  }
+async function addAtOnce(
+  tx: Tx,
+  root: QueueState,
+  jobs: readonly FlowJob[],
+  parents: readonly string[],
+): Promise<Added[]> {
+  const ids = await applyStep(tx, root, { add: jobs.map((job) => inClusterTime(root, job)) });
+  // As with Redis, the parent of a rejected child keeps waiting.
+  const bereft = new Set(jobs.filter((_, index) => typeof ids[index] === "number").map((job) => parentOf(job)));
+  for (const name of parents) if (bereft.has(name)) await endHold(tx, root, name);
+  await applyStep(tx, root, { release: parents.filter((name) => !bereft.has(name)) });
   return ids;
 }
 
-async function applyStep(tx: Tx, queue: QueueState, step: Step): Promise<Added[]> {
-  const ids: Added[] = [];
-  if ("add" in step)
-    for (const { queueKey, ...job } of step.add) {
-      try {
-        ids.push(await addJob(tx, queue.registry.queue(queueKey), job));
-      } catch (error) {
-        if (!isJobError(error)) throw error;
-        ids.push(error.code);
-      }
-    }
-  else
-    for (const name of step.release) {
-      const at = name.indexOf("~");
-      await releaseIfReady(tx, queue.registry.queue(name.slice(0, at)), name.slice(at + 1));
-    }
-  return ids;
+function parentOf({ job: { parent } }: FlowJob): string | undefined {
+  return parent?.id === undefined ? undefined : `${parent.queueKey}~${parent.id}`;
 }
 
-export async function resumeFlows(queue: QueueState): Promise<void> {
-  const keys = await queue.keys("flow/");
-  const old = keys.filter((key) => Number(key.split("/")[1]) / 1_000 < queue.clock.nowMs() - ABANDONED_MS);
-  if (old.length > 0)
-    await applySteps(
-      queue,
-      old.map((key) => queue.keyOf(key)),
-    );
+/** Refuses a flow before its first write, if one of its jobs fits into no transaction. */
+function checkSizes(jobs: readonly FlowJob[]): void {
+  const sizes = new Map<string | undefined, number>();
+  for (const added of jobs) {
+    const bytes = utf8Bytes(JSON.stringify(added));
+    if (added.hasChildren) sizes.set(`${added.queueKey}~${added.id}`, bytes);
+    // The `added` event repeats the name.
+    const total = bytes + utf8Bytes(JSON.stringify([added.job.name])) + (sizes.get(parentOf(added)) ?? 0);
+    if (total > PAIR_BYTES_MAX)
+      throw new KvError(
+        "TOO_LARGE",
+        `the job ${added.id} and its parent have ${Math.ceil(total / 1024)} KiB of names and options, and a flow ` +
+          `allows ${PAIR_BYTES_MAX / 1024} KiB; nothing was added. Move large values to the job's data`,
+      );
+  }
 }

@@ -1,4 +1,10 @@
 // Detects stalled jobs, whose lock has expired, and moves them back to wait.
+//
+//   stalled   what the previous check has seen
+//
+// A job is stalled if its lock has expired and was already there at the previous check. So after an
+// outage, a worker gets time to extend its locks, and so does a worker of release 0.3.0, whose
+// locks are by its own clock. The checks share their state, so each worker can be short-lived.
 
 import { emitState, findJob, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
@@ -7,32 +13,32 @@ import type { Tx } from "../store/transaction.ts";
 import { mapInChunks } from "./remove.ts";
 import { type Scheduler, schedulerKey } from "./schedulers.ts";
 
-/**
- * A lock's expiry is by its worker's clock. To tolerate clock skew, a job only counts as stalled if
- * its lock has also not been extended since the previous check.
- */
-export class StalledJobs {
-  /** Each lock's expiry at the previous check, by job id. */
-  #seen = new Map<string, number>();
-  #nextCheckAtMs = 0;
+/** `stalled` */
+interface Check {
+  readonly atMs: number;
+  /** By lock key: its latest expiry. A lock that is taken or extended afterwards has a later one. */
+  readonly seen: Readonly<Record<string, number>>;
+}
 
-  /** @returns the ids of the requeued jobs */
-  async recover(queue: QueueState, intervalMs: number, stalledMax: number): Promise<string[]> {
-    const nowMs = queue.clock.nowMs();
-    if (nowMs < this.#nextCheckAtMs) return [];
-    this.#nextCheckAtMs = nowMs + intervalMs;
-    const seen = new Map<string, number>();
-    const suspects: string[] = [];
-    for (const place of await queue.keys("active/")) {
-      for (const [id, { until }] of Object.entries((await queue.get<Locks>(place)) ?? {})) {
-        if (until <= nowMs && this.#seen.get(id) === until) suspects.push(id);
-        else seen.set(id, until);
-      }
+/** @returns the ids of the requeued jobs */
+export async function recoverStalled(queue: QueueState, intervalMs: number, stalledMax: number): Promise<string[]> {
+  await queue.syncClock();
+  const nowMs = queue.clock.nowMs();
+  const previous = await queue.get<Check>("stalled");
+  // A timer may fire a moment early.
+  if (previous && Math.abs(nowMs - previous.atMs) < intervalMs * 0.9) return [];
+  const seen: Record<string, number> = {};
+  const suspects: string[] = [];
+  await mapInChunks(await queue.keys("active/"), async (place) => {
+    for (const [id, { until }] of Object.entries((await queue.get<Locks>(place)) ?? {})) {
+      if (until <= nowMs && until <= (previous?.seen[place] ?? -Infinity)) suspects.push(id);
+      else seen[place] = Math.max(seen[place] ?? 0, until);
     }
-    this.#seen = seen;
-    const moved = await mapInChunks(suspects, (id) => queue.run((tx) => recover(tx, queue, id, stalledMax)));
-    return suspects.filter((_, index) => moved[index]);
-  }
+  });
+  const moved = await mapInChunks(suspects, (id) => queue.run((tx) => recover(tx, queue, id, stalledMax)));
+  if (Object.keys(seen).length > 0) await queue.put("stalled", JSON.stringify({ atMs: nowMs, seen } satisfies Check));
+  else if (previous) await queue.deleteAll(["stalled"]);
+  return suspects.filter((_, index) => moved[index]);
 }
 
 async function recover(tx: Tx, queue: QueueState, id: string, stalledMax: number): Promise<boolean> {

@@ -13,7 +13,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../../../errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../../limits.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
-import { retryTransient } from "../../../requests/retry-transient.ts";
+import { isTransient, retryTransient } from "../../../requests/retry-transient.ts";
 import {
   EVENT_TTL_MS,
   type EventRecord,
@@ -25,6 +25,7 @@ import {
   nextOrder,
 } from "./schema.ts";
 import type { Clock } from "./clock.ts";
+import { type Connection, RETRY_MS, unreachable } from "./connection.ts";
 import type { Fences } from "./fences.ts";
 import { QUORUM, type ReadCache, Tx } from "./transaction.ts";
 
@@ -34,14 +35,13 @@ const ANNOUNCED = /^(?:wait|delayed)\/|^meta$/;
 const PLACE = /~(?:wait|delayed|children|completed|failed)\//;
 /** Reserves capacity for the fence and the event keys. */
 const KEYS_MAX = ATOMIC_KEYS_MAX - 4;
-/** How long transient errors are retried. A failover usually takes less than a second. */
-const RETRY_MS = 15_000;
 const RUNS_MAX = 100;
 /** After this many runs, mutations skip optional work, such as claiming the next job. */
 const CONTENDED_RUNS = 3;
 const PAUSE_MS = 20;
 /** A longer job is not inlined in the event record. */
 const INLINE_CHARS_MAX = 2_000;
+const LISTED_MAX = 1_000;
 
 export type Mutation<Result> = (tx: Tx) => Promise<Result>;
 
@@ -49,6 +49,15 @@ interface Pending {
   readonly mutation: Mutation<unknown>;
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
+  /** On the monotonic clock */
+  readonly queuedAtMs: number;
+}
+
+/** A transaction whose reply was lost. */
+interface Doubt {
+  readonly fence: string;
+  readonly eventKey: string;
+  readonly commits: readonly Commit[];
 }
 
 /** The effect of a committed transaction on one queue. */
@@ -56,12 +65,15 @@ export interface Commit {
   readonly queueKey: string;
   readonly order: string;
   readonly record: EventRecord;
+  /** The length of the record as JSON */
+  readonly chars: number;
 }
 
 /** What the batchers of one client share. */
 interface Shared {
   readonly cache: ReadCache;
   readonly clock: Clock;
+  readonly connection: Connection;
   readonly fences: Fences;
   readonly process: string;
 }
@@ -69,6 +81,8 @@ interface Shared {
 export class Batcher {
   readonly #cache: ReadCache;
   readonly #clock: Clock;
+  readonly #connection: Connection;
+  readonly #queueKey: string;
   readonly #fences: Fences;
   readonly #process: string;
   readonly #onCommit: (commit: Commit) => void;
@@ -77,19 +91,26 @@ export class Batcher {
   readonly #listed = new Set<string>();
   #pending: Pending[] = [];
   #isRunning = false;
+  /** When the first batch began that has not got through yet. On the monotonic clock. */
+  #tryingSinceMs: number | undefined;
+  /** An outage has outlasted the attempts to resolve it. The next batch tries again. */
+  #doubt: Doubt | undefined;
 
   /**
    * @param onCommit Called before the callers get their results
    * @param onConflict Called with the key whose version check failed
    */
   constructor(
-    { cache, clock, fences, process }: Shared,
+    { cache, clock, connection, fences, process }: Shared,
+    queueKey: string,
     onCommit: (commit: Commit) => void,
     onConflict: (key: string, isRepeated: boolean) => void,
   ) {
     this.#onConflict = onConflict;
     this.#cache = cache;
     this.#clock = clock;
+    this.#connection = connection;
+    this.#queueKey = queueKey;
     this.#fences = fences;
     this.#process = process;
     this.#onCommit = onCommit;
@@ -97,7 +118,8 @@ export class Batcher {
 
   run<Result>(mutation: Mutation<Result>): Promise<Result> {
     return new Promise((resolve, reject) => {
-      this.#pending.push({ mutation, resolve: resolve as (result: unknown) => void, reject });
+      const queuedAtMs = monotonicMs();
+      this.#pending.push({ mutation, resolve: resolve as (result: unknown) => void, reject, queuedAtMs });
       if (!this.#isRunning) void this.#runAll();
     });
   }
@@ -108,20 +130,26 @@ export class Batcher {
     while (this.#pending.length > 0) {
       const batch = this.#pending;
       this.#pending = [];
-      this.#pending.unshift(...(await this.#runBatch(batch)));
+      const left = await this.#runBatch(batch);
+      this.#pending = left.concat(this.#pending);
     }
     this.#isRunning = false;
   }
 
   /** @returns the mutations that did not fit, for the next batch */
   async #runBatch(batch: readonly Pending[]): Promise<readonly Pending[]> {
-    const deadlineAtMs = performance.now() + RETRY_MS;
+    this.#tryingSinceMs ??= monotonicMs();
     let skipsCache = false;
     let batchSize = batch.length;
     for (let run = 1; ; run++) {
-      const tx = new Tx(this.#cache, skipsCache, batchSize, run > CONTENDED_RUNS, this.#clock.nowMs());
+      const isContended = run > CONTENDED_RUNS;
       const replies: (() => void)[] = [];
+      let hadDoubt = true;
       try {
+        if (this.#doubt) await this.#resolveDoubt(this.#doubt);
+        hadDoubt = false;
+        if (this.#clock.needsSample) await this.#sampleClock();
+        const tx = new Tx(this.#cache, skipsCache, batchSize, isContended, this.#clock.nowMs());
         for (const { mutation, resolve, reject } of batch.slice(0, batchSize)) {
           tx.savepoint();
           const [outcome] = await Promise.allSettled([mutation(tx)]);
@@ -140,38 +168,73 @@ export class Batcher {
             continue;
           }
         } else await this.#commit(tx);
+        this.#tryingSinceMs = undefined;
         tx.committed();
         for (const reply of replies) reply();
         return batch.slice(replies.length);
       } catch (error) {
-        const isKvError = error instanceof KvError;
-        if (isKvError && error.code === "CONDITION_FAILED" && run < RUNS_MAX) {
+        // The outcome is unknown, so these mutations must not run again.
+        if (this.#doubt && !hadDoubt) {
+          for (const { reject } of batch.slice(0, replies.length)) reject(unreachable(error as Error));
+          return this.#failOverdue(batch.slice(replies.length), notSent());
+        }
+        if (isTransient(error)) {
+          const left = this.#failOverdue(batch, error.outcome === "unknown" ? notSent() : error);
+          await sleep(PAUSE_MS + Math.random() * PAUSE_MS);
+          return left;
+        }
+        if (error instanceof KvError && error.code === "CONDITION_FAILED" && run < RUNS_MAX) {
           const key = String(error.details["key"]);
           if (this.#fences.invalidate(key)) {
             this.#listed.clear(); // another process may have obliterated the queue
             continue;
           }
-          this.#onConflict(key, tx.isContended);
+          this.#onConflict(key, isContended);
           this.#cache.invalidate(key);
           await this.#cache.read(key).catch(() => {}); // the next run tries again
           if (run > 2) await sleep(Math.random() * PAUSE_MS);
-        } else if (isKvError && error.outcome === "failed" && error.retryable && performance.now() < deadlineAtMs)
-          await sleep(PAUSE_MS + Math.random() * PAUSE_MS);
-        else if (batchSize > 1 && !(isKvError && error.retryable)) {
+        } else if (batchSize > 1) {
           batchSize = Math.ceil(batchSize / 2); // one mutation is at fault, or the batch is too large
         } else {
-          for (const { reject } of batch.slice(0, batchSize))
-            reject(isKvError && error.retryable ? unreachable(error) : error);
-          return batch.slice(batchSize);
+          this.#tryingSinceMs = undefined;
+          batch[0]?.reject(error);
+          return batch.slice(1);
         }
       }
     }
   }
 
-  async #commit({ reads, writes: written, increments, events }: Tx): Promise<void> {
+  /** Rejects the mutations, queued ones too, that an outage has held up for `RETRY_MS`. */
+  #failOverdue(batch: readonly Pending[], cause: KvError): readonly Pending[] {
+    const borderMs = monotonicMs() - RETRY_MS;
+    if ((this.#tryingSinceMs ?? Infinity) > borderMs) return batch;
+    const all = batch.concat(this.#pending);
+    this.#pending = [];
+    for (const { reject, queuedAtMs } of all) if (queuedAtMs <= borderMs) reject(unreachable(cause));
+    return all.filter(({ queuedAtMs }) => queuedAtMs > borderMs);
+  }
+
+  /** Reads the cluster's time from the expiry of this process's fence. */
+  async #sampleClock(): Promise<void> {
+    const kv = await this.#connection.connectOnce();
+    const fence = this.#fences.keyOf(this.#queueKey);
+    for (;;) {
+      await this.#fences.version(fence);
+      const askedAtMs = monotonicMs();
+      const entry = await kv.get(fence, QUORUM);
+      if (entry) return this.#clock.sample(entry, askedAtMs);
+      this.#fences.invalidate(fence);
+      this.#listed.clear(); // another process may have obliterated the queue
+    }
+  }
+
+  async #commit(tx: Tx): Promise<void> {
+    const { reads, writes: written, increments, events } = tx;
     const writes = [...written].map(([key, { value, ttlMs, fields }]) => {
       const isEmpty = fields !== undefined && Object.keys(fields).length === 0;
-      return { key, value: isEmpty ? undefined : value, ttlMs };
+      // Not `putJson`: its check for values that JSON loses is needless here.
+      const text = isEmpty || value === undefined ? undefined : JSON.stringify(value);
+      return { key, value: text === undefined ? undefined : value, text, ttlMs };
     });
     const changes = new Map<string, { events: Fields[]; put: string[]; gone: string[] }>();
     const changesOf = (queueKey: string): { events: Fields[]; put: string[]; gone: string[] } => {
@@ -179,12 +242,11 @@ export class Batcher {
       changes.set(queueKey, known);
       return known;
     };
-    const atomic = (await this.#cache.kv).atomic();
+    const atomic = (await this.#connection.connectOnce()).atomic();
     for (const [key, { version }] of reads) atomic.check(key, version);
-    for (const { key, value, ttlMs } of writes) {
-      // Not `putJson`: its check for values that JSON loses is needless here.
-      if (value === undefined) atomic.delete(key);
-      else atomic.put(key, JSON.stringify(value), { ttlMs });
+    for (const { key, value, text, ttlMs } of writes) {
+      if (text === undefined) atomic.delete(key);
+      else atomic.put(key, text, { ttlMs });
       const end = key.indexOf("~");
       const [queueKey, name] = [key.slice(0, end), key.slice(end + 1)];
       if (ANNOUNCED.test(name)) changesOf(queueKey)[value === undefined ? "gone" : "put"].push(name);
@@ -193,7 +255,12 @@ export class Batcher {
     for (const [key, by] of increments) atomic.increment(key, by);
     for (const [queueKey, fields] of events) changesOf(queueKey).events.push(fields);
 
+    if (tx.hasMoreKeysThan(ATOMIC_KEYS_MAX - changes.size - 1))
+      throw new KvError("TOO_LARGE", `a transaction has at most ${ATOMIC_KEYS_MAX} keys; nothing was changed`);
+
     const order = nextOrder();
+    tx.order = order;
+    const eventKeyOf = (queueKey: string): string => `${keyPrefix(queueKey)}event/${order}/${this.#process}`;
     const commits = [...changes].map(([queueKey, { events: list, put, gone }]): Commit => {
       const job = put.length === 1 ? smallJob(written, queueKey, put[0] as string) : undefined;
       const record = {
@@ -202,58 +269,58 @@ export class Batcher {
         ...(gone.length > 0 && { gone }),
         ...(job && { job }),
       };
-      return { queueKey, order, record };
+      const text = JSON.stringify(record);
+      atomic.put(eventKeyOf(queueKey), text, { ttlMs: EVENT_TTL_MS });
+      return { queueKey, order, record, chars: text.length };
     });
-    const eventKeys = commits.map(({ queueKey }) => `${keyPrefix(queueKey)}event/${order}/${this.#process}`);
-    for (const [index, { record }] of commits.entries())
-      atomic.put(eventKeys[index] as string, JSON.stringify(record), { ttlMs: EVENT_TTL_MS });
     for (const { queueKey } of commits) if (!this.#listed.has(queueKey)) await this.#ensureListed(queueKey);
-    const fence = this.#fences.keyOf(commits[0]?.queueKey as string);
+    const firstQueue = commits[0]?.queueKey as string;
+    const fence = this.#fences.keyOf(firstQueue);
     atomic.check(fence, await this.#fences.version(fence));
 
-    let version: string | undefined;
+    let version: string;
     try {
       ({ version } = await atomic.commit());
     } catch (error) {
       if (!(error instanceof KvError) || error.outcome !== "unknown") throw error;
-      if (!(await this.#isCommitted(fence, eventKeys[0] as string, error)))
-        throw new KvError("NO_LEADER", "the transaction was aborted; nothing was changed");
+      for (const { key } of writes) this.#cache.invalidate(key);
+      const doubt = { fence, eventKey: eventKeyOf(firstQueue), commits };
+      this.#doubt = doubt;
+      const retry = { pauseMs: PAUSE_MS, deadlineAtMs: monotonicMs() + RETRY_MS };
+      const isCommitted = await retryTransient(() => this.#resolveDoubt(doubt), retry).catch(() => undefined);
+      if (isCommitted === undefined) throw error;
+      if (!isCommitted) throw new KvError("NO_LEADER", "the transaction was aborted; nothing was changed");
+      return;
     }
-    for (const { key, value, ttlMs } of writes) {
+    for (const { key, value, text = "", ttlMs } of writes) {
       if (PLACE.test(key)) continue; // index keys are only scanned
-      if (version === undefined || ttlMs !== undefined) this.#cache.invalidate(key);
-      else this.#cache.set(key, { version: value === undefined ? null : version, value });
+      if (ttlMs !== undefined) this.#cache.invalidate(key);
+      else this.#cache.set(key, { version: value === undefined ? null : version, value }, text.length);
     }
     for (const commit of commits) this.#onCommit(commit);
   }
 
   /** @throws KvError BAD_REQUEST if the cluster cannot sort: no worker would ever find a job */
   async #ensureListed(queueKey: string): Promise<void> {
-    const kv = await this.#cache.kv;
+    if (queueKey.endsWith(":")) return; // it only holds the steps of flows
+    const kv = await this.#connection.connectOnce();
     const key = listingKey(queueKey);
     const { keys } = await kv.scanPage({ prefix: key, from: "", pageKeys: 1 });
     if (keys[0] !== key) await kv.put(key, "", QUORUM);
+    if (this.#listed.size === LISTED_MAX) this.#listed.clear();
     this.#listed.add(queueKey);
   }
 
   /**
    * Resolves an unknown outcome: fences the transaction off, then checks for its event key.
-   * @throws `error` if the cluster stays unreachable
+   * @returns whether it has committed
    */
-  async #isCommitted(fence: string, eventKey: string, error: KvError): Promise<boolean> {
-    const check = async (): Promise<boolean> => {
-      await this.#fences.raise(fence);
-      return (await (await this.#cache.kv).get(eventKey, QUORUM)) !== null;
-    };
-    try {
-      return await retryTransient(check, {
-        pauseMs: PAUSE_MS,
-        deadlineAtMs: monotonicMs() + RETRY_MS,
-        shouldRetry: (failure) => failure instanceof KvError,
-      });
-    } catch (failure) {
-      throw failure instanceof KvError ? error : failure;
-    }
+  async #resolveDoubt({ fence, eventKey, commits }: Doubt): Promise<boolean> {
+    await this.#fences.raise(fence);
+    const isCommitted = (await (await this.#connection.connectOnce()).get(eventKey, QUORUM)) !== null;
+    this.#doubt = undefined;
+    if (isCommitted) for (const commit of commits) this.#onCommit(commit);
+    return isCommitted;
   }
 }
 
@@ -264,9 +331,6 @@ function smallJob(writes: Tx["writes"], queueKey: string, place: string): JobRec
   return job && JSON.stringify(job).length <= INLINE_CHARS_MAX ? job : undefined;
 }
 
-/** BullMQ treats this code as a connection error, and retries indefinitely. */
-function unreachable(error: KvError): Error {
-  return Object.assign(new Error(`the cluster does not answer (ECONNREFUSED): ${error.message}`, { cause: error }), {
-    code: "ECONNREFUSED",
-  });
+function notSent(): KvError {
+  return new KvError("NO_QUORUM", `no answer for ${RETRY_MS / 1_000} s; nothing was changed`);
 }

@@ -4,7 +4,7 @@
 // The key rarely changes, so the check causes no conflicts. After an unknown outcome, the process
 // rewrites the fence. From then on, the transaction has either committed or never will.
 
-import type { KvClient } from "../../../client.ts";
+import type { Connection } from "./connection.ts";
 import { keyPrefix } from "./schema.ts";
 import { QUORUM } from "./transaction.ts";
 
@@ -12,12 +12,12 @@ import { QUORUM } from "./transaction.ts";
 const TTL_MS = 24 * 3_600_000;
 
 export class Fences {
-  readonly #kv: Promise<KvClient>;
+  readonly #connection: Connection;
   readonly #process: string;
   readonly #versions = new Map<string, Promise<string>>();
 
-  constructor(kv: Promise<KvClient>, process: string) {
-    this.#kv = kv;
+  constructor(connection: Connection, process: string) {
+    this.#connection = connection;
     this.#process = process;
   }
 
@@ -33,12 +33,12 @@ export class Fences {
   async raise(fence: string): Promise<string> {
     const raised = this.#write(fence);
     this.#versions.set(fence, raised);
-    raised.catch(() => this.invalidate(fence));
+    raised.catch(() => this.#versions.get(fence) === raised && this.invalidate(fence));
     return await raised;
   }
 
   async #write(fence: string): Promise<string> {
-    return (await (await this.#kv).put(fence, "", { ...QUORUM, ttlMs: TTL_MS })).version;
+    return (await (await this.#connection.connectOnce()).put(fence, "", { ...QUORUM, ttlMs: TTL_MS })).version;
   }
 
   /** @returns whether the key is a fence of this process */

@@ -1,13 +1,13 @@
 // The in-memory state of a queue, shared by all workers, producers and listeners of one client: the
-// batcher, the caches, the block of job ids and the buffer of recent events.
+// batcher, the caches and the block of job ids.
 //
 // A watch on the queue's `event/` keys applies the commits of other processes to the caches.
 
 import { randomUUID } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import type { KvClient } from "../../../client.ts";
-import type { Watch } from "../../../watch.ts";
+import type { Change } from "../../../watch.ts";
 import { Clock } from "./clock.ts";
+import { type ClientSource, Connection, rethrow } from "./connection.ts";
 import { Fences } from "./fences.ts";
 import { checkQueue } from "./limits.ts";
 import { HeadCache } from "./head-cache.ts";
@@ -27,53 +27,72 @@ import {
 } from "./schema.ts";
 import type { CountCache } from "./count-cache.ts";
 import { Batcher, type Commit, type Mutation } from "./batcher.ts";
+import { Presence } from "./presence.ts";
+import { Subscription } from "./subscription.ts";
 import { QUORUM, ReadCache, type Tx } from "./transaction.ts";
-
-/** Events that stay buffered for the listeners of this process. */
-const EVENTS_MAX = 10_000;
 
 /** Job ids that a process reserves with one increment. */
 const ID_BLOCK = 500;
 const PAGE_KEYS = 1_000;
-const WATCH_PAUSE_MS = 1_000;
-const CLIENTS_TTL_MS = 60_000;
+const DELETE = { ...QUORUM, found: false } as const;
 const SPREAD_MAX = 32;
 /** Waiting jobs to prefetch. */
 const PREFETCH_MIN = 32;
 /** Each commit multiplies the spread by this factor. */
 const SPREAD_DECAY = 0.95;
 
-/** An event, with the id from which a listener can resume. */
-export interface QueueEvent {
+/** Receives the events of a queue's commits. */
+export interface EventSink {
+  /** @param id `ORDER/PROCESS`. @param chars The length of the event record as JSON */
+  push(id: string, events: readonly Fields[], chars: number): void;
+  /** Events may have been missed. */
+  catchUp(): void;
+}
+
+interface StoredEvents {
   readonly id: string;
-  readonly fields: Fields;
+  readonly events: readonly Fields[];
+  readonly ttlMs: number;
 }
 
 /** The queues of one client, and the read cache and fences that they share. */
 export class QueueRegistry {
   /** Identifies this process in keys. */
   readonly process = randomUUID().slice(0, 8);
-  readonly kv: Promise<KvClient>;
+  readonly connection: Connection;
   readonly cache: ReadCache;
   readonly clock = new Clock();
   readonly fences: Fences;
-  readonly #queues = new Map<string, QueueState>();
+  /** Weak, because a process may use any number of queues over time, such as one per user. */
+  readonly #queues = new Map<string, WeakRef<QueueState>>();
+  readonly #collected = new FinalizationRegistry<string>((key) => {
+    if (this.#queues.get(key)?.deref()) return;
+    this.#queues.delete(key);
+    this.fences.invalidate(this.fences.keyOf(key));
+  });
 
-  constructor(kv: Promise<KvClient>) {
-    this.kv = kv;
-    this.cache = new ReadCache(kv);
-    this.fences = new Fences(kv, this.process);
+  constructor(source: ClientSource) {
+    this.connection = new Connection(source);
+    this.cache = new ReadCache(this.connection);
+    this.fences = new Fences(this.connection, this.process);
+  }
+
+  get kv(): Promise<KvClient> {
+    return this.connection.connect();
   }
 
   /** @param key Such as `bull:mail` */
   queue(key: string): QueueState {
-    const queue = this.#queues.get(key) ?? new QueueState(this, key);
-    this.#queues.set(key, queue);
+    const known = this.#queues.get(key)?.deref();
+    if (known) return known;
+    const queue = new QueueState(this, key);
+    this.#queues.set(key, new WeakRef(queue));
+    this.#collected.register(queue, key);
     return queue;
   }
 
-  committed({ queueKey, order, record }: Commit): void {
-    this.#queues.get(queueKey)?.apply(`${order}/${this.process}`, record);
+  committed({ queueKey, order, record, chars }: Commit): void {
+    this.#queues.get(queueKey)?.deref()?.apply(`${order}/${this.process}`, record, chars);
   }
 }
 
@@ -83,8 +102,12 @@ export class QueueState {
   readonly clock: Clock;
   readonly waiting: HeadCache;
   readonly delayed: HeadCache;
-  /** By state. Only valid while this process is subscribed to the queue. */
-  readonly countCaches = new Map<string, CountCache>();
+  readonly subscription: Subscription;
+  readonly presence: Presence;
+  readonly sinks = new Set<EventSink>();
+  /** False only if all locks of the queue are known to be in `activePlace`. */
+  mayHaveOtherLocks = true;
+  readonly #countCaches = new Map<string, CountCache>();
   /** Results of slow counts, and when they expire. */
   readonly slowCounts = new Map<string, { readonly count: number; readonly untilMs: number }>();
   /** The key that gets the lock of the next job that this process claims. */
@@ -93,20 +116,13 @@ export class QueueState {
   readonly #batcher: Batcher;
   /** Candidates per claim. It grows under contention, so that processes pick different jobs. */
   #spread = 1;
-  #subscribers = 0;
-  readonly #clients: string[] = [];
-  #renewal: NodeJS.Timeout | undefined;
-  readonly #sweeps = new Set<Promise<void>>();
+  readonly #background = new Set<Promise<void>>();
   readonly #minutes = new Set<string>();
   #prefetching: Promise<void> | undefined;
   #nextId = 1;
   #lastId = 0;
   #reservingIds: Promise<void> | undefined;
-  #watch: Watch | undefined;
-  #watching: Promise<void> | undefined;
   readonly #listeners = new Set<() => void>();
-  #events: QueueEvent[] = [];
-  #dropped = 0;
 
   /** @throws KvError BAD_REQUEST */
   constructor(registry: QueueRegistry, key: string) {
@@ -117,8 +133,14 @@ export class QueueState {
     this.activePlace = `active/${registry.process}`;
     this.waiting = new HeadCache((limit) => this.keys("wait/", { limit }));
     this.delayed = new HeadCache((limit) => this.keys("delayed/", { limit }));
+    this.presence = new Presence(registry.connection, this.keyOf("clients/"), registry.process);
+    this.subscription = new Subscription(registry.connection, this.keyOf("event/"), {
+      receive: (change) => this.#receive(change),
+      reset: () => this.#reset(),
+    });
     this.#batcher = new Batcher(
       registry,
+      key,
       (commit) => {
         this.#spread = Math.max(1, this.#spread * SPREAD_DECAY);
         registry.committed(commit);
@@ -138,9 +160,20 @@ export class QueueState {
     return this.#batcher.run(mutation);
   }
 
+  /** Brings the clock up to date, as every mutation does. */
+  async syncClock(): Promise<void> {
+    if (this.clock.needsSample) await this.run(async () => {});
+  }
+
+  /** By state. Without a subscription, nothing would invalidate them, so none is kept. */
+  get countCaches(): Map<string, CountCache> {
+    return this.subscription.isLive ? this.#countCaches : new Map();
+  }
+
   /** Starts a new lock key. The full one is deleted when its last job leaves. */
   nextActivePlace(): void {
     this.activePlace = `active/${this.registry.process}-${++this.#activePlaces}`;
+    this.mayHaveOtherLocks = true;
   }
 
   /**
@@ -149,6 +182,7 @@ export class QueueState {
    */
   #onContention(isRepeated: boolean): void {
     this.#spread = Math.min(2 * this.#spread, SPREAD_MAX);
+    this.mayHaveOtherLocks = true;
     if (isRepeated) this.refresh();
   }
 
@@ -184,15 +218,21 @@ export class QueueState {
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {
-    return (await (await this.registry.kv).get(this.keyOf(key), QUORUM))?.json<Value>();
+    return (await (await this.registry.kv).get(this.keyOf(key), QUORUM).catch(rethrow))?.json<Value>();
   }
 
   async getLarge(name: string): Promise<string> {
-    return (await (await this.registry.kv).get(this.keyOf(largeKey(name)), QUORUM))?.text() ?? "null";
+    const entry = await this.registry.connection.retry((kv) => kv.get(this.keyOf(largeKey(name)), QUORUM));
+    return entry?.text() ?? "null";
   }
 
   async putLarge(name: string, text: string): Promise<void> {
-    await (await this.registry.kv).put(this.keyOf(largeKey(name)), text, QUORUM);
+    await this.put(largeKey(name), text);
+  }
+
+  /** Writes a key outside any transaction. */
+  async put(key: string, text: string): Promise<void> {
+    await this.registry.connection.retry((kv) => kv.put(this.keyOf(key), text, QUORUM));
   }
 
   async cachedMeta(): Promise<Meta> {
@@ -216,20 +256,42 @@ export class QueueState {
     // A cluster that cannot sort refuses `from`.
     const options = { prefix: this.keyOf(prefix), reverse, from, to, limit, pageKeys };
     const prefixLength = keyPrefix(this.key).length;
-    for await (const key of (await this.registry.kv).scan(options)) yield key.slice(prefixLength);
+    try {
+      for await (const key of (await this.registry.kv).scan(options)) yield key.slice(prefixLength);
+    } catch (error) {
+      rethrow(error);
+    }
+  }
+
+  /** Reads a page of stored events. @param from Such as `ORDER/PROCESS` */
+  async eventPage(from: string): Promise<{ readonly records: readonly StoredEvents[]; readonly isLast: boolean }> {
+    const prefix = this.keyOf("event/");
+    const options = { prefix, from, values: true, pageKeys: PAGE_KEYS };
+    const kv = await this.registry.kv;
+    let page = await kv.scanPage(options).catch(rethrow);
+    while (page.keys.length === 0 && page.cursor !== undefined)
+      page = await kv.scanPage({ ...options, cursor: page.cursor }).catch(rethrow);
+    const records = (page.entries ?? []).map((entry) => ({
+      id: entry.key.slice(prefix.length),
+      events: entry.json<EventRecord | null>()?.events ?? [],
+      ttlMs: entry.ttlMs ?? EVENT_TTL_MS,
+    }));
+    return { records, isLast: page.cursor === undefined };
   }
 
   /** @param keys Without the queue's prefix */
   async deleteAll(keys: readonly string[]): Promise<void> {
     const names = keys.map((key) => this.keyOf(key));
-    await (await this.registry.kv).deleteMany(names, { found: false });
+    for (const result of await (await this.registry.kv).deleteMany(names, DELETE))
+      if (result.status === "rejected") rethrow(result.reason);
   }
 
   /** Deletes a removed job's logs, child records and large values in the background. */
   sweep(id: string, { hasLogs, hasChildren, largeData, largeResult }: Leftovers): void {
+    if (!hasLogs && !hasChildren && largeData === undefined && largeResult === undefined) return;
     const sweep = async (): Promise<void> => {
       const kv = await this.registry.kv;
-      if (largeData !== undefined) await kv.delete(this.keyOf(largeKey(largeData)), { found: false });
+      if (largeData !== undefined) await kv.delete(this.keyOf(largeKey(largeData)), DELETE);
       // Listeners may still want the result.
       if (largeResult !== undefined)
         await kv.expire(this.keyOf(largeKey(largeResult)), { ...QUORUM, ttlMs: EVENT_TTL_MS });
@@ -240,18 +302,21 @@ export class QueueState {
         const copy = child.json<Child>().largeResult;
         keys.push(child.key, ...(copy === undefined ? [] : [this.keyOf(largeKey(copy))]));
       }
-      await kv.deleteMany(keys, { found: false });
+      await kv.deleteMany(keys, DELETE);
     };
     // `removeOrphanedJobs` collects what a failed sweep leaves.
-    const done: Promise<void> = sweep()
-      .catch(() => {})
-      .finally(() => this.#sweeps.delete(done));
-    this.#sweeps.add(done);
+    this.inBackground(sweep());
   }
 
-  /** Waits for the running sweeps. */
+  /** Tracks best-effort work, and ignores its errors. */
+  inBackground(work: Promise<void>): void {
+    const done: Promise<void> = work.catch(() => {}).finally(() => this.#background.delete(done));
+    this.#background.add(done);
+  }
+
+  /** Waits for the running sweeps, and other background work. */
   async swept(): Promise<void> {
-    await Promise.all(this.#sweeps);
+    await Promise.all(this.#background);
   }
 
   oncePerMinute(minute: string, work: () => Promise<void>): void {
@@ -270,48 +335,13 @@ export class QueueState {
   }
 
   async #reserveIds(): Promise<void> {
-    const { value } = await (await this.registry.kv).increment(this.keyOf("id"), ID_BLOCK, QUORUM);
+    // A repeated increment only skips a block.
+    const { value } = await this.registry.connection.retry((kv) => kv.increment(this.keyOf("id"), ID_BLOCK, QUORUM));
     [this.#nextId, this.#lastId] = [value - ID_BLOCK + 1, value];
   }
 
-  /** Subscribes to the queue's events. Reference-counted: pair it with `unsubscribe`. */
-  async subscribe(): Promise<void> {
-    this.#subscribers++;
-    this.#watching ??= this.#startWatch();
-    await this.#watching;
-  }
-
-  unsubscribe(): void {
-    if (--this.#subscribers > 0) return;
-    clearInterval(this.#renewal);
-    this.#watch?.close();
-    this.#watching = undefined;
-    this.countCaches.clear();
-  }
-
-  /** Adds or removes a worker's or listener's name in `clients/PROCESS`, which is a lease. */
-  async register(name: string, isPresent: boolean): Promise<void> {
-    if (isPresent) this.#clients.push(name);
-    else this.#clients.splice(this.#clients.indexOf(name), 1);
-    clearInterval(this.#renewal);
-    this.#renewal = setInterval(() => void this.#writeClients().catch(() => {}), CLIENTS_TTL_MS / 3).unref();
-    await this.#writeClients();
-  }
-
-  async clients(): Promise<string[]> {
-    const lists = await Promise.all((await this.keys("clients/")).map((key) => this.get<string[]>(key)));
-    return lists.flatMap((names) => names ?? []);
-  }
-
-  async #writeClients(): Promise<void> {
-    const key = this.keyOf(`clients/${this.registry.process}`);
-    if (this.#clients.length > 0)
-      await (await this.registry.kv).putJson(key, this.#clients, { ...QUORUM, ttlMs: CLIENTS_TTL_MS });
-    else await (await this.registry.kv).delete(key, { found: false });
-  }
-
   /** Applies a commit, local or remote, to the caches, and wakes the listeners. */
-  apply(id: string, { events, put = [], gone = [] }: EventRecord): void {
+  apply(id: string, { events, put = [], gone = [] }: EventRecord, chars: number): void {
     for (const key of put) {
       if (key.startsWith("wait/")) this.waiting.add(key);
       else if (key.startsWith("delayed/")) this.delayed.add(key);
@@ -320,22 +350,9 @@ export class QueueState {
       if (key.startsWith("wait/")) this.waiting.remove(key);
       else if (key.startsWith("delayed/")) this.delayed.remove(key);
     }
-    for (const key of [...put, ...gone]) this.countCaches.get(stateOf(key))?.changed(key);
-    for (const [index, fields] of events.entries()) this.#events.push({ id: `${id}/${index}`, fields });
-    if (this.#events.length > 2 * EVENTS_MAX) {
-      this.#dropped += EVENTS_MAX;
-      this.#events = this.#events.slice(EVENTS_MAX);
-    }
+    for (const key of [...put, ...gone]) this.#countCaches.get(stateOf(key))?.changed(key);
+    for (const sink of this.sinks) sink.push(id, events, chars);
     for (const listener of this.#listeners) listener();
-  }
-
-  /** The offset of the next event. */
-  get eventCount(): number {
-    return this.#dropped + this.#events.length;
-  }
-
-  eventsFrom(position: number): readonly QueueEvent[] {
-    return this.#events.slice(Math.max(0, position - this.#dropped));
   }
 
   /** Waits for the queue's next commit, or for the timeout. */
@@ -354,42 +371,34 @@ export class QueueState {
     });
   }
 
-  /** Resolves once the watch is established. */
-  async #startWatch(): Promise<void> {
-    const watch = (await this.registry.kv).watch({ prefix: this.keyOf("event/"), since: "now" });
-    this.#watch = watch;
-    void this.#consume(watch);
-    await watch.ready;
-    this.countCaches.clear();
-    this.refresh();
+  #receive({ key, entry }: Change): void {
+    const id = key.slice(this.keyOf("event/").length);
+    if (id.endsWith(`/${this.registry.process}`)) return;
+    // Release 0.3.0 stores null for an aborted transaction.
+    const record = entry?.json<EventRecord | null>();
+    if (!entry || !record) return;
+    const { cache } = this.registry;
+    for (const name of [...(record.put ?? []), ...(record.gone ?? [])])
+      cache.invalidate(this.keyOf(name === "meta" ? name : `job/${idOf(name)}`));
+    // All keys of a transaction have the same version.
+    const { job, events } = record;
+    const chars = entry.text().length;
+    if (job) cache.set(this.keyOf(`job/${idOf(job.place)}`), { version: entry.version, value: job }, chars);
+    if (events.some(({ event }) => event === "active")) this.mayHaveOtherLocks = true;
+    this.apply(id, record, chars);
   }
 
-  async #consume(watch: Watch): Promise<void> {
-    try {
-      for await (const { key, entry } of watch) {
-        const id = key.slice(this.keyOf("event/").length);
-        if (id.endsWith(`/${this.registry.process}`)) continue;
-        // Release 0.3.0 stores null for an aborted transaction.
-        const record = entry?.json<EventRecord | null>();
-        if (!entry || !record) continue;
-        for (const name of [...(record.put ?? []), ...(record.gone ?? [])])
-          this.registry.cache.invalidate(this.keyOf(name === "meta" ? name : `job/${idOf(name)}`));
-        // All keys of a transaction have the same version.
-        const { job } = record;
-        if (job) this.registry.cache.set(this.keyOf(`job/${idOf(job.place)}`), { version: entry.version, value: job });
-        this.apply(id, record);
-      }
-      return; // the last subscriber left, or the client was closed
-    } catch {
-      // The disconnect outlasted the watch's history. Resubscribe, which resets the caches.
-      await sleep(WATCH_PAUSE_MS);
-    }
-    if (this.#watch === watch && this.#subscribers > 0) await this.#startWatch().catch(() => {});
+  /** The watch has started or ended. */
+  #reset(): void {
+    this.mayHaveOtherLocks = true;
+    this.invalidate([]);
+    for (const sink of this.sinks) sink.catchUp();
+    for (const listener of this.#listeners) listener();
   }
 
   invalidate(keys: readonly string[]): void {
     for (const key of keys) this.registry.cache.invalidate(this.keyOf(key));
-    this.countCaches.clear();
+    this.#countCaches.clear();
     this.refresh();
   }
 

@@ -1,12 +1,14 @@
 // The read set and write set of an optimistic transaction (`Tx`), and the cache of versioned values
 // that serves its reads. batcher.ts validates and commits it.
 
-import type { KvClient } from "../../../client.ts";
+import { type Connection, rethrow } from "./connection.ts";
 import type { Fields } from "./schema.ts";
 
 /** Overrides the consistency level of the application's client. */
 export const QUORUM = { consistency: "quorum" } as const;
+/** The size of the cache, in entries and as JSON. */
 const CACHED_MAX = 10_000;
+const CACHED_CHARS_MAX = 16_000_000;
 
 export interface Versioned {
   /** Null: the key is absent. */
@@ -25,22 +27,28 @@ const ABSENT: Versioned = { version: null, value: undefined };
 
 /** An approximate LRU cache with two generations. Entries may be stale. */
 export class ReadCache {
-  readonly kv: Promise<KvClient>;
+  readonly #connection: Connection;
   /** When `#young` is full, it replaces `#old`. */
   #young = new Map<string, Versioned>();
   #old = new Map<string, Versioned>();
+  /** All that was put into `#young`, including what was replaced since. */
+  #youngChars = 0;
 
-  constructor(kv: Promise<KvClient>) {
-    this.kv = kv;
+  constructor(connection: Connection) {
+    this.#connection = connection;
   }
 
   get(key: string): Versioned | undefined {
     return this.#young.get(key) ?? this.#old.get(key);
   }
 
-  set(key: string, entry: Versioned): void {
+  /** @param chars The length of the value as JSON */
+  set(key: string, entry: Versioned, chars: number): void {
     this.#young.set(key, entry);
-    if (this.#young.size < CACHED_MAX / 2) return;
+    this.#old.delete(key);
+    this.#youngChars += chars;
+    if (this.#young.size < CACHED_MAX / 2 && this.#youngChars < CACHED_CHARS_MAX / 2) return;
+    this.#youngChars = 0;
     this.#old = this.#young;
     this.#young = new Map();
   }
@@ -52,10 +60,10 @@ export class ReadCache {
 
   async read(key: string): Promise<Versioned> {
     const before = this.get(key);
-    const entry = await (await this.kv).get(key, QUORUM);
+    const entry = await (await this.#connection.connect()).get(key, QUORUM).catch(rethrow);
     const latest = entry ? { version: entry.version, value: entry.json() } : ABSENT;
     // A commit may have cached a newer version during the read.
-    if (this.get(key) === before) this.set(key, latest);
+    if (this.get(key) === before) this.set(key, latest, entry?.text().length ?? 0);
     return latest;
   }
 
@@ -66,7 +74,10 @@ export class ReadCache {
 
 /** Shared by the mutations of a batch. Values are JSON, and must be treated as immutable. */
 export class Tx {
+  /** The cluster's time */
   readonly nowMs: number;
+  /** The sequence number of its event keys. The commit sets it. */
+  order = "";
   readonly batchSize: number;
   /** The batch has been rerun several times, usually because of conflicts. */
   readonly isContended: boolean;
@@ -166,9 +177,9 @@ export class Tx {
 
   /** A blind increment, which does not conflict with concurrent ones. */
   increment(key: string): void {
-    const before = this.increments.get(key) ?? 0;
-    this.#undoLog.push(() => this.increments.set(key, before));
-    this.increments.set(key, before + 1);
+    const before = this.increments.get(key);
+    this.#undoLog.push(() => (before === undefined ? this.increments.delete(key) : this.increments.set(key, before)));
+    this.increments.set(key, (before ?? 0) + 1);
   }
 
   isDeleted(key: string): boolean {
