@@ -8,7 +8,7 @@ import { short } from "./report/figure-text.ts";
 import { rateOf, type Report, type Row, rowOf } from "./report/figures.ts";
 import type { Flags } from "./flags.ts";
 import type { JobOrder, LoadProcess, RunFigures } from "./load/load-process.ts";
-import { type Plan, WARM_UP_MS } from "./rounds.ts";
+import { orderOfRound, type Plan, WARM_UP_MS } from "./rounds.ts";
 import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
 import { undisturbed } from "./undisturbed.ts";
@@ -17,8 +17,10 @@ const MANY_AT_ONCE = 50;
 
 type Figures = Pick<Report, "rows" | "versions">;
 
-export async function jobs(systems: Systems, { alone }: Flags, plan: Plan): Promise<Figures> {
+export async function jobs(systems: Systems, { alone, against }: Flags, plan: Plan): Promise<Figures> {
   needPackages();
+  if (against !== undefined)
+    return await compare(systems.load(), [await systems.holdfast(), await systems.holdfast(3, against)], plan);
   const peers = alone ? [] : [await systems.redis(plan.note, 0), await systems.postgres(plan.note)];
   const stores = [await systems.holdfast(), ...peers.filter((store) => store !== undefined)];
   return await compare(systems.load(), stores, plan);
@@ -48,7 +50,7 @@ async function compare(load: LoadProcess, stores: readonly Store[], plan: Plan, 
   for (const store of stores) await turn(load, store, MANY_AT_ONCE, WARM_UP_MS);
   for (const atOnce of [MANY_AT_ONCE, 1, ...(isEmpty ? [0] : [])])
     for (let round = 1; round <= rounds; round++)
-      for (const store of stores)
+      for (const store of orderOfRound(stores, round))
         for (const [name, figures] of await undisturbed(() => turn(load, store, atOnce, measureMs))) {
           const row = runs.get(name) ?? {};
           runs.set(name, row);

@@ -51,6 +51,9 @@ import type { Store } from "./systems/store.ts";
 import { Systems } from "./systems/systems.ts";
 import { addedNode, expiredKeys } from "./upkeep.ts";
 
+/** Measurements of `ALONE` that take `--against`. */
+const COMPARES_BUILDS = ["greedy", "jobs"];
+
 const note = (line: string): void => void process.stderr.write(`${line}\n`);
 
 /** @param argv Arguments without the program's name. */
@@ -87,7 +90,7 @@ function save(report: Report, { json }: Flags): void {
 function checkedFlags(argv: string[]): Flags | string {
   const flags = parseFlags(argv);
   if (typeof flags === "string" || flags.against === undefined) return flags;
-  if (flags.only !== "greedy" && workloadsFor(flags.only).length === 0)
+  if (!COMPARES_BUILDS.includes(flags.only) && workloadsFor(flags.only).length === 0)
     return `--against: no workload has "${flags.only}" in its name`;
   return notBuilt(flags.against) ?? flags;
 }
@@ -99,7 +102,7 @@ function print(line: string): void {
 async function run(flags: Flags, systems: Systems): Promise<Report> {
   const { against, only, quick } = flags;
   const bare: Report = { format: 1, machine: machine(), versions: {}, rows: [], singles: [] };
-  if (against !== undefined && only !== "greedy")
+  if (against !== undefined && !COMPARES_BUILDS.includes(only))
     return { ...bare, rows: await compareBuilds(against, only, systems, planOf(flags)) };
   const alone = ALONE[only];
   return quick || alone === undefined ? await compare(flags, systems) : { ...bare, ...(await alone(flags, systems)) };

@@ -50,6 +50,11 @@ export async function measureRow(workload: Workload, contestants: Contestants, p
   return await takeTurns(workload, contestants, plan);
 }
 
+/** Every second round is reversed, so that no store always inherits another's background work. */
+export function orderOfRound(stores: readonly Store[], round: number): readonly Store[] {
+  return round % 2 === 1 ? stores : stores.toReversed();
+}
+
 export async function takeTurns(
   workload: Workload,
   { load, stores }: Contestants,
@@ -57,7 +62,7 @@ export async function takeTurns(
 ): Promise<Row> {
   const runs: Record<string, RunFigures[]> = {};
   for (let round = 1; round <= rounds; round++) {
-    for (const { name, target, roles } of stores) {
+    for (const { name, target, roles } of orderOfRound(stores, round)) {
       const order = { target, workload, warmMs: measureMs * WARM_SHARE, measureMs };
       const figures = await undisturbed(() => load.measure({ ...order, seed: ++seed }, roles));
       (runs[name] ??= []).push(figures);

@@ -1,9 +1,11 @@
 // What the load process does with BullMQ: it adds jobs, or works on them. Jobs do nothing, and
 // stay in the queue when they are finished, as BullMQ's defaults have it.
+import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
 import type * as Package from "bullmq";
-import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
-import { connect } from "../../../shared/client/client.ts";
+import * as ownBackend from "../../../shared/client/adapters/bullmq.ts";
+import * as ownClient from "../../../shared/client/client.ts";
 import type { BullMq, Work } from "../../clients/bullmq.ts";
 import { load } from "../../clients/packages.ts";
 import type { Target } from "../systems/driver.ts";
@@ -36,10 +38,19 @@ interface Side {
   close(): Promise<void>;
 }
 
-async function open({ store, address }: Target): Promise<Side> {
+/** The backend runs in the application, so another build is measured with its own library. */
+async function libraryOf(build: string | undefined): Promise<typeof ownBackend & typeof ownClient> {
+  if (build === undefined) return { ...ownBackend, ...ownClient };
+  const urlOf = (file: string): string => pathToFileURL(path.join(build, "dist/shared/client", file)).href;
+  const backend = (await import(urlOf("adapters/bullmq.js"))) as typeof ownBackend;
+  return { ...backend, ...((await import(urlOf("client.js"))) as typeof ownClient) };
+}
+
+async function open({ store, address, build }: Target): Promise<Side> {
   // This copy is installed beside ioredis and pg, which BullMQ needs for the other stores.
   const bullmq = load<typeof Package>("bullmq");
   if (store === "holdfast") {
+    const { bullmqBackend, connect } = await libraryOf(build);
     const kv = await connect(address, { timeoutMs: 10_000 });
     return { bull: bullmq.withBackend(bullmqBackend(kv)), connection: {}, close: () => kv.close() };
   }

@@ -12,6 +12,8 @@ export interface Target {
    * etcd member.
    */
   readonly address: string;
+  /** Folder of another build of Holdfast. Its BullMQ backend is measured instead of this one. */
+  readonly build?: string | undefined;
   /**
    * The application sends what its callers want in one turn of the event loop as one command. The
    * client of Holdfast does that by itself.

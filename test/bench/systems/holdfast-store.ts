@@ -22,7 +22,7 @@ export async function startHoldfast(nodes: number, build?: string): Promise<Hold
   return {
     name: build === undefined ? OURS : "other build",
     version: `${nodes} nodes, ${Math.min(3, nodes)} copies, level quorum: on disk at a majority`,
-    target: { store: "holdfast", address: cluster.address },
+    target: { store: "holdfast", address: cluster.address, build },
     http: `http://127.0.0.1:${http}`,
     get roles() {
       return roles();
