@@ -6,8 +6,9 @@ import { type Holder } from "./operations/deduplication.ts";
 import { activeCount, countJobs, countPriority, listChildren, listJobs, readJob, readLogs } from "./operations/list.ts";
 import { readMetrics } from "./operations/metrics.ts";
 import { type Child, type JobRecord, stateOf, timeText, type WholeJob } from "./store/schema.ts";
+import { numberOf, rangeOf } from "./options.ts";
 import { parseNode } from "./operations/remove.ts";
-import { type Scheduler } from "./operations/schedulers.ts";
+import { readScheduler, type Scheduler } from "./operations/schedulers.ts";
 import { type RateLimit } from "./operations/claim-and-finish.ts";
 
 type JobState = ReturnType<typeof stateOf> extends infer State ? Exclude<State, "wait"> | "waiting" | "unknown" : never;
@@ -81,14 +82,17 @@ export abstract class BackendQueries extends BackendLifecycle {
   async getCounts(types: readonly string[], delayedBeforeMs?: number): Promise<number[]> {
     return await Promise.all(
       types.map((type) => {
-        const to = type === "delayed" && delayedBeforeMs !== undefined ? timeText(delayedBeforeMs) : undefined;
+        const to =
+          type === "delayed" && delayedBeforeMs !== undefined
+            ? timeText(this.queue.clock.fromLocal(delayedBeforeMs))
+            : undefined;
         return countJobs(this.queue, type, { to, subscribe: () => this.subscribe() });
       }),
     );
   }
 
   async getCountsPerPriority(priorities: readonly number[]): Promise<number[]> {
-    return await Promise.all(priorities.map((priority) => countPriority(this.queue, priority)));
+    return await Promise.all(priorities.map((priority) => countPriority(this.queue, numberOf(priority))));
   }
 
   async getRanges(types: readonly string[], start = 0, end = 1, asc = false): Promise<[string][]> {
@@ -113,7 +117,7 @@ export abstract class BackendQueries extends BackendLifecycle {
   // Flows
 
   async getDependencyCounts(id: string, types: readonly string[]): Promise<number[]> {
-    const children = await listChildren(this.queue, id);
+    const children = await listChildren(this.queue, id, false);
     return types.map((type) => children.filter(([, { state }]) => state === type).length);
   }
 
@@ -174,7 +178,7 @@ export abstract class BackendQueries extends BackendLifecycle {
     const all = (await listChildren(this.queue, id)).filter(
       ([, { state }]) => state === (isProcessed ? "processed" : "unprocessed"),
     );
-    const chosen = all.slice(start, end < 0 ? undefined : end + 1);
+    const chosen = rangeOf(all, start, end);
     const items = chosen.map(([node, { value = "null" }]) =>
       isProcessed ? { id: node, v: JSON.parse(value) as unknown } : { id: node },
     );
@@ -194,7 +198,9 @@ export abstract class BackendQueries extends BackendLifecycle {
 
   async getJobScheduler(id: string): Promise<[string[] | null, string | null]> {
     const scheduler = await this.queue.get<Scheduler>(`scheduler/${id}`);
-    return scheduler ? [Object.entries(texts(scheduler)).flat(), String(scheduler.next)] : [null, null];
+    return scheduler
+      ? [Object.entries(await readScheduler(this.queue, scheduler)).flat(), String(scheduler.next)]
+      : [null, null];
   }
 
   async isJobScheduler(id: string): Promise<boolean> {
@@ -203,7 +209,7 @@ export abstract class BackendQueries extends BackendLifecycle {
 
   async getJobSchedulerData(id: string): Promise<Record<string, string>> {
     const scheduler = await this.queue.get<Scheduler>(`scheduler/${id}`);
-    return scheduler ? texts(scheduler) : {};
+    return scheduler ? await readScheduler(this.queue, scheduler) : {};
   }
 
   async getJobSchedulersRange(start: number, end: number, asc: boolean): Promise<string[]> {
@@ -213,7 +219,7 @@ export abstract class BackendQueries extends BackendLifecycle {
     );
     const ordered = found.toSorted((one, other) => (one.next ?? 0) - (other.next ?? 0));
     if (!asc) ordered.reverse();
-    const chosen = ordered.slice(start, end < 0 ? undefined : end + 1);
+    const chosen = rangeOf(ordered, start, end);
     return chosen.flatMap(({ key, next = 0 }) => [key.slice("scheduler/".length), String(next)]);
   }
 
@@ -242,15 +248,19 @@ export abstract class BackendQueries extends BackendLifecycle {
   }
 
   async getRateLimitTtl(maxJobs?: number): Promise<number> {
+    await this.queue.syncClock();
     const { max } = await this.queue.meta();
-    const most = maxJobs || (max === undefined ? 0 : Number(max));
+    const most = numberOf(maxJobs) || numberOf(max);
     const limit = await this.queue.get<RateLimit>("limit");
-    if (most > 0) return limit && limit.count >= most ? Math.max(0, limit.until - this.queue.clock.nowMs()) : 0;
-    return limit ? Math.max(0, limit.until - this.queue.clock.nowMs()) : NO_LIMIT;
+    const leftMs = (limit?.until ?? 0) - this.queue.clock.nowMs();
+    if (!limit || leftMs <= 0) return most > 0 ? 0 : NO_LIMIT;
+    return limit.count >= most ? leftMs : 0;
   }
 
   async getDeduplicationJobId(name: string): Promise<string | null> {
-    return (await this.queue.get<Holder>(`unique/${name}`))?.jobId ?? null;
+    await this.queue.syncClock();
+    const holder = await this.queue.get<Holder>(`unique/${name}`);
+    return holder && (holder.until ?? Infinity) > this.queue.clock.nowMs() ? holder.jobId : null;
   }
 }
 
@@ -262,8 +272,4 @@ function valuesOf(children: readonly [string, Child][], state: Child["state"]): 
 
 function parsed(values: Record<string, string>): Record<string, unknown> {
   return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, JSON.parse(value) as unknown]));
-}
-
-function texts({ next: _, ...fields }: Scheduler): Record<string, string> {
-  return Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, String(value)]));
 }

@@ -2,7 +2,6 @@
 // writes as mutations: their logic is in operations/, and store/batcher.ts commits them. The
 // read-only methods are in backend-queries.ts, and the life cycle is in backend-lifecycle.ts.
 
-import { utf8Bytes } from "../../../model/record.ts";
 import { addFlow, addJob as add, type FlowJob } from "./operations/add.ts";
 import {
   changeDelay,
@@ -14,23 +13,15 @@ import {
   reprocessJob,
   updateJob,
 } from "./operations/requeue.ts";
-import { type Holder, holderKey } from "./operations/deduplication.ts";
+import { removeHolder } from "./operations/deduplication.ts";
 import { publish, trimEvents } from "./events.ts";
-import { emitDrained } from "./operations/drained.ts";
-import type { NewJob } from "./operations/jobs.ts";
-import { checkJobId, failureFields, shortReason } from "./store/limits.ts";
+import { finishAndClaim, leaveAndClaim } from "./operations/fetch-next.ts";
+import { promoteBacklog } from "./operations/promote.ts";
+import { type NewJob, storeLarge } from "./operations/jobs.ts";
+import { checkDetails, checkJobId, failureFields, shortReason } from "./store/limits.ts";
 import { readJob } from "./operations/list.ts";
 import { addLog, clearLogs } from "./operations/logs.ts";
-import { countFinished } from "./operations/metrics.ts";
-import {
-  type JobJson,
-  type JobOptions,
-  largeKey,
-  largeName,
-  type Progress,
-  timePlace,
-  waitPlace,
-} from "./store/schema.ts";
+import { type JobJson, type JobOptions, largeKey, type Progress, timePlace, waitPlace } from "./store/schema.ts";
 import type { QueueRegistry, QueueState } from "./store/queue-state.ts";
 import {
   clean,
@@ -44,25 +35,31 @@ import {
 } from "./operations/remove.ts";
 import { advanceScheduler, removeScheduler, type SchedulerOptions, upsertScheduler } from "./operations/schedulers.ts";
 import { Trimmer } from "./operations/retention.ts";
-import type { Tx } from "./store/transaction.ts";
-import type { BackendNeeds, BackendOptions, Fields, KeepJobs, MinimalJob, ParentKeyOptions } from "./options.ts";
+import {
+  type BackendNeeds,
+  type BackendOptions,
+  type Fields,
+  type KeepJobs,
+  type MinimalJob,
+  numberOf,
+  type ParentKeyOptions,
+  retentionOf,
+} from "./options.ts";
 import { BackendQueries } from "./backend-queries.ts";
 import {
   activeJob,
   type Claimed,
   type Claimer,
-  claimJob,
+  claimNext,
   extendLock,
-  finishJob,
+  type Finish,
   moveFromActive,
-  promoteDue,
   rateLimitTtl,
+  removeRateLimit,
   setRateLimit,
   waitForChildren,
 } from "./operations/claim-and-finish.ts";
 
-/** Job data and results of this size get a key of their own. */
-const LARGE_BYTES = 16_384;
 /** About one transaction's worth, so that this process's workers can claim between chunks. */
 const ADD_CHUNK_JOBS = 60;
 
@@ -136,25 +133,19 @@ export class BullmqBackend extends BackendQueries {
 
   async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined): Promise<NewJob> {
     if (jobId) checkJobId(queue.key, jobId);
-    const largeData = await this.#storeLarge(queue, job.data);
-    const stored = largeData === undefined ? { job } : { job: { ...job, data: "" }, largeData };
+    checkDetails(job);
+    const largeData = await storeLarge(queue, job.data);
+    const stamped = typeof job.timestamp === "number" ? job : { ...job, timestamp: numberOf(job.timestamp) };
+    const stored = largeData === undefined ? { job: stamped } : { job: { ...stamped, data: "" }, largeData };
     return jobId ? { id: jobId, ...stored } : { id: await queue.newId(), isNumbered: true, ...stored };
-  }
-
-  /** @returns the name under `large/`, or undefined if the text is small enough to inline */
-  async #storeLarge(queue: QueueState, text: string): Promise<string | undefined> {
-    if (text.length < LARGE_BYTES / 3 || utf8Bytes(text) < LARGE_BYTES) return undefined;
-    const name = largeName(this.#registry.process);
-    await queue.putLarge(name, text);
-    return name;
   }
 
   // Processing jobs
 
   async moveToActive(token: string, name?: string): Promise<unknown[]> {
     try {
-      await this.waitUntilReady();
-      return await this.#toNext(await this.queue.run((tx) => claimJob(tx, this.queue, this.#claimer(token, name))));
+      await this.readyToClaim();
+      return await this.#toNext(await claimNext(this.queue, this.#claimer(token, name)));
     } catch (error) {
       await this.pauseAfterFailure();
       throw error;
@@ -162,14 +153,19 @@ export class BullmqBackend extends BackendQueries {
   }
 
   #claimer(token: string, name = this.#options.name): Claimer {
-    const { lockDuration = 30_000, limiter } = this.#options;
-    return { token, name, lockMs: lockDuration, limiter };
+    const { lockDuration, limiter } = this.#options;
+    return { token, name, lockMs: numberOf(lockDuration, 30_000), limiter };
   }
 
   /** What BullMQ calls "next job data" */
   async #toNext({ id, record, limitMs, nextAtMs }: Claimed): Promise<unknown[]> {
-    if (id === undefined || !record) return [null, 0, limitMs, nextAtMs];
-    return [await readJob(this.queue, id, record), id, 0, 0];
+    // The worker compares these times with its own clock, such as to decide when to extend a lock.
+    const { clock } = this.queue;
+    if (id === undefined || !record) return [null, 0, limitMs, nextAtMs && clock.toLocal(nextAtMs)];
+    const job = await readJob(this.queue, id, record);
+    job.timestamp = clock.toLocal(job.timestamp);
+    job.processedOn &&= clock.toLocal(job.processedOn);
+    return [job, id, 0, 0];
   }
 
   async moveToCompleted(
@@ -180,70 +176,65 @@ export class BullmqBackend extends BackendQueries {
     fetchNext: boolean,
   ): Promise<{ result: void | unknown[]; finishedOn: number }> {
     const value = JSON.stringify(returnValue) ?? "null";
-    return await this.#finish(job, "completed", value, keep ?? this.#options.removeOnComplete, token, fetchNext);
+    const ending = { token, state: "completed", value, largeResult: await storeLarge(this.queue, value) } as const;
+    return await this.#finish(job, ending, retentionOf(keep ?? this.#options.removeOnComplete), fetchNext);
   }
 
   async moveToFailed(
     job: MinimalJob,
-    failedReason: string,
+    failedReason: string | undefined,
     keep: boolean | number | KeepJobs | undefined,
     token: string,
     fetchNext: boolean,
     fields?: Fields,
   ): Promise<{ result: void | unknown[]; finishedOn: number }> {
-    const { removeOnFail } = this.#options;
-    return await this.#finish(job, "failed", shortReason(failedReason), keep ?? removeOnFail, token, fetchNext, fields);
+    // A processor can throw anything, also a value without a message.
+    const value = shortReason(String(failedReason ?? null));
+    const ending = { token, state: "failed", value, fields: failureFields(fields) } as const;
+    return await this.#finish(job, ending, retentionOf(keep ?? this.#options.removeOnFail), fetchNext);
   }
 
   async #finish(
     { id = "", opts }: MinimalJob,
-    state: "completed" | "failed",
-    value: string,
-    wanted: boolean | number | KeepJobs | undefined,
-    token: string,
+    ending: Omit<Finish, "id" | "isKept" | "attempts">,
+    keep: KeepJobs,
     fetchNext: boolean,
-    fields?: Fields,
   ): Promise<{ result: unknown[]; finishedOn: number }> {
-    const keep = typeof wanted === "object" ? wanted : { count: typeof wanted === "number" ? wanted : wanted ? 0 : -1 };
-    const largeResult = state === "completed" ? await this.#storeLarge(this.queue, value) : undefined;
-    const finish = {
-      id,
-      token,
-      state,
-      value,
-      largeResult,
-      isKept: keep.count !== 0,
-      attempts: opts.attempts ?? 0,
-      fields: fields && failureFields(fields),
-    };
-    const points = this.#options.metrics?.maxDataPoints;
-    const [claimed, done] = await this.queue.run(async (tx): Promise<[Claimed | undefined, Tx]> => {
-      await finishJob(tx, this.queue, finish);
-      if (points) await countFinished(tx, this.queue, state, points);
-      if (tx.isContended) return [undefined, tx]; // the worker claims its next job separately
-      const next = fetchNext && !this.closing ? await claimJob(tx, this.queue, this.#claimer(token)) : undefined;
-      if (!next?.record && !next?.limitMs && !next?.nextAtMs) await emitDrained(tx, this.queue);
-      return [next, tx];
-    });
-    await this.#trimmer.finished(done, state, keep);
-    return { result: claimed ? await this.#toNext(claimed) : [], finishedOn: done.nowMs };
+    const finish = { ...ending, id, isKept: keep.count !== 0, attempts: numberOf(opts.attempts) };
+    const claimer = fetchNext && !this.closing ? this.#claimer(ending.token) : undefined;
+    const { tx, claimed } = await finishAndClaim(
+      this.queue,
+      finish,
+      claimer,
+      numberOf(this.#options.metrics?.maxDataPoints),
+    );
+    await this.#trimmer.finished(tx, ending.state, keep);
+    return { result: claimed ? await this.#toNext(claimed) : [], finishedOn: this.queue.clock.toLocal(tx.nowMs) };
   }
 
+  /** @param _timestamp The present, by this process's clock */
   async moveToDelayed(
     id: string,
-    timestamp: number,
+    _timestamp: number,
     delay: number,
     token = "0",
     options: { readonly skipAttempt?: boolean; readonly fieldsToUpdate?: Fields; readonly fetchNext?: boolean } = {},
   ): Promise<void | unknown[]> {
-    const claimed = await this.queue.run(async (tx) => {
+    const claimer = options.fetchNext && !this.closing ? this.#claimer(token) : undefined;
+    const delayMs = numberOf(delay);
+    const { claimed } = await leaveAndClaim(this.queue, claimer, async (tx) => {
       const record = await activeJob(tx, this.queue, id, token, "moveToDelayed");
       const attemptsMade = (record.job.attemptsMade ?? 0) + (options.skipAttempt ? 0 : 1);
-      const fields = { ...failureFields(options.fieldsToUpdate), delay, attemptsMade };
-      await moveFromActive(tx, this.queue, id, record, timePlace("delayed", id, timestamp + delay), fields);
-      return options.fetchNext && !this.closing && !tx.isContended
-        ? await claimJob(tx, this.queue, this.#claimer(token))
-        : undefined;
+      const fields = { ...failureFields(options.fieldsToUpdate), delay: delayMs, attemptsMade };
+      await moveFromActive(
+        tx,
+        this.queue,
+        id,
+        record,
+        timePlace("delayed", id, tx.nowMs + Math.max(0, delayMs)),
+        fields,
+      );
+      return record;
     });
     return claimed?.record ? await this.#toNext(claimed) : [];
   }
@@ -271,17 +262,17 @@ export class BullmqBackend extends BackendQueries {
     token = "0",
     { fieldsToUpdate }: { readonly fieldsToUpdate?: Fields } = {},
   ): Promise<void> {
+    await promoteBacklog(this.queue); // due jobs go ahead of the retry
     await this.queue.run(async (tx) => {
-      await promoteDue(tx, this.queue); // due jobs go ahead of the retry
       const record = await activeJob(tx, this.queue, id, token, "retryJob");
-      const { priority = 0, attemptsMade = 0 } = record.job;
+      const [priority, attemptsMade] = [numberOf(record.job.priority), record.job.attemptsMade ?? 0];
       const fields = { ...failureFields(fieldsToUpdate), attemptsMade: attemptsMade + 1 };
       await moveFromActive(tx, this.queue, id, record, waitPlace(id, priority, lifo && priority === 0), fields);
     });
   }
 
   async extendLock(id: string, token: string, duration: number): Promise<number> {
-    return (await this.queue.run((tx) => extendLock(tx, this.queue, id, token, duration))) ? 1 : 0;
+    return (await this.queue.run((tx) => extendLock(tx, this.queue, id, token, numberOf(duration)))) ? 1 : 0;
   }
 
   async extendLocks(ids: string[], tokens: string[], duration: number): Promise<string[]> {
@@ -299,15 +290,18 @@ export class BullmqBackend extends BackendQueries {
     const reset: (keyof JobJson)[] = [];
     if (options.resetAttemptsMade) reset.push("attemptsMade");
     if (options.resetAttemptsStarted) reset.push("attemptsStarted");
-    await this.queue.run((tx) => reprocessJob(tx, this.queue, job.id ?? "", state, reset, job.opts.lifo));
+    await this.queue.run((tx) => reprocessJob(tx, this.queue, job.id ?? "", state, reset, Boolean(job.opts.lifo)));
   }
 
+  /** @param _count The size of a batch on Redis */
   async retryFinishedJobs(
     state: "failed" | "completed" = "failed",
-    count = 1_000,
-    timestamp = this.queue.clock.nowMs(),
+    _count?: number,
+    timestamp?: number,
   ): Promise<number> {
-    await reprocessAll(this.queue, state, count, timestamp);
+    await this.queue.syncClock();
+    const { clock } = this.queue;
+    await reprocessAll(this.queue, state, clock.fromLocal(numberOf(timestamp, clock.toLocal(clock.nowMs()))));
     return 0; // the cursor: no jobs remain
   }
 
@@ -315,22 +309,22 @@ export class BullmqBackend extends BackendQueries {
     await this.queue.run((tx) => promote(tx, this.queue, id));
   }
 
-  async promoteJobs(count = 1_000): Promise<number> {
-    await promoteAll(this.queue, count);
+  async promoteJobs(): Promise<number> {
+    await promoteAll(this.queue);
     return 0; // the cursor: no jobs remain
   }
 
   async changeDelay(id: string, delay: number): Promise<void> {
-    await this.queue.run((tx) => changeDelay(tx, this.queue, id, delay));
+    await this.queue.run((tx) => changeDelay(tx, this.queue, id, numberOf(delay)));
   }
 
   async changePriority(id: string, priority = 0, lifo = false): Promise<void> {
-    await this.queue.run((tx) => changePriority(tx, this.queue, id, priority, lifo));
+    await this.queue.run((tx) => changePriority(tx, this.queue, id, numberOf(priority), lifo));
   }
 
   async updateData(job: MinimalJob, data: unknown): Promise<void> {
-    const text = JSON.stringify(data);
-    const largeData = await this.#storeLarge(this.queue, text);
+    const text = JSON.stringify(data) ?? "{}";
+    const largeData = await storeLarge(this.queue, text);
     await this.queue.run((tx) =>
       updateJob(tx, this.queue, job.id ?? "", "updateData", ({ largeData: before, ...record }) => {
         if (before !== undefined) tx.delete(this.queue.keyOf(largeKey(before)));
@@ -342,20 +336,21 @@ export class BullmqBackend extends BackendQueries {
 
   async updateProgress(id: string, progress: Progress): Promise<void> {
     await this.queue.run(async (tx) => {
-      await updateJob(tx, this.queue, id, "updateProgress", (record) => ({
-        ...record,
-        job: { ...record.job, progress },
-      }));
+      await updateJob(tx, this.queue, id, "updateProgress", (record) => {
+        const job = { ...record.job, progress };
+        checkDetails(job);
+        return { ...record, job };
+      });
       tx.event(this.queue.key, "progress", { jobId: id, data: JSON.stringify(progress) });
     });
   }
 
   async addLog(id: string, row: string, keep?: number): Promise<number> {
-    return await addLog(this.queue, id, row, keep);
+    return await addLog(this.queue, id, String(row), numberOf(keep));
   }
 
   async clearLogs(id: string, keep?: number): Promise<void> {
-    await clearLogs(this.queue, id, keep);
+    await clearLogs(this.queue, id, numberOf(keep));
   }
 
   // Removing jobs
@@ -377,7 +372,8 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async cleanJobsByState(state: string, timestamp: number, limit = 0): Promise<string[]> {
-    return await clean(this.queue, state, timestamp, limit);
+    await this.queue.syncClock();
+    return await clean(this.queue, state, this.queue.clock.fromLocal(timestamp), numberOf(limit));
   }
 
   async obliterate({ force = false }: { readonly force?: boolean } = {}): Promise<number> {
@@ -392,17 +388,11 @@ export class BullmqBackend extends BackendQueries {
   // Deduplication
 
   async removeDeduplicationKey(name: string, jobId: string): Promise<number> {
-    return await this.queue.run(async (tx) => {
-      const key = holderKey(this.queue, name);
-      if ((await tx.get<Holder>(key))?.jobId !== jobId) return 0;
-      tx.delete(key);
-      return 1;
-    });
+    return Number(await this.queue.run((tx) => removeHolder(tx, this.queue, name, jobId)));
   }
 
   async deleteDeduplicationKey(name: string): Promise<number> {
-    const { found } = await (await this.#registry.kv).delete(holderKey(this.queue, name));
-    return found ? 1 : 0;
+    return Number(await this.queue.run((tx) => removeHolder(tx, this.queue, name)));
   }
 
   // Job schedulers
@@ -415,9 +405,7 @@ export class BullmqBackend extends BackendQueries {
     options: SchedulerOptions,
     jobOptions: JobOptions,
   ): Promise<[string, number]> {
-    return await this.queue.run((tx) =>
-      upsertScheduler(tx, this.queue, id, nextMillis, options, { data, opts }, jobOptions),
-    );
+    return await upsertScheduler(this.queue, id, nextMillis, options, { data, opts }, jobOptions);
   }
 
   async updateJobSchedulerNextMillis(
@@ -427,7 +415,7 @@ export class BullmqBackend extends BackendQueries {
     jobOptions: JobOptions,
     producerId?: string,
   ): Promise<string | null> {
-    return await this.queue.run((tx) => advanceScheduler(tx, this.queue, id, nextMillis, jobOptions, producerId));
+    return await advanceScheduler(this.queue, id, nextMillis, jobOptions, producerId);
   }
 
   async removeJobScheduler(id: string): Promise<number> {
@@ -445,8 +433,13 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async setQueueMeta(values: Record<string, string | number>): Promise<number> {
-    await changeMeta(this.queue, (meta) => void Object.assign(meta, values));
-    return Object.keys(values).length;
+    let count = 0;
+    await changeMeta(this.queue, (meta) => {
+      count = Object.keys(values).filter((field) => !(field in meta)).length;
+      Object.assign(meta, values);
+      return undefined;
+    });
+    return count;
   }
 
   async removeQueueMetaFields(fields: string[]): Promise<number> {
@@ -460,16 +453,11 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async setRateLimit(expireTimeMs: number): Promise<void> {
-    await this.queue.run(async (tx) => setRateLimit(tx, this.queue, Number.MAX_SAFE_INTEGER, expireTimeMs));
+    await this.queue.run(async (tx) => setRateLimit(tx, this.queue, Number.MAX_SAFE_INTEGER, numberOf(expireTimeMs)));
   }
 
   async removeRateLimitKey(): Promise<number> {
-    return await this.queue.run(async (tx) => {
-      const key = this.queue.keyOf("limit");
-      if ((await tx.get(key)) === undefined) return 0;
-      tx.delete(key);
-      return 1;
-    });
+    return Number(await this.queue.run((tx) => removeRateLimit(tx, this.queue)));
   }
 
   async removeDeprecatedPriorityKey(): Promise<number> {

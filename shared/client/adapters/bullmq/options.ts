@@ -1,5 +1,8 @@
 // The parts of BullMQ's option and job types that the backend uses. They are declared here so that
 // BullMQ is not a dependency.
+//
+// BullMQ checks few of its options. On Redis, a number may come as text, and null means "not set".
+// The functions at the end give such values the same meaning here.
 
 import type { JobOptions } from "./store/schema.ts";
 
@@ -40,3 +43,37 @@ export interface MinimalJob {
 }
 
 export type Fields = Readonly<Record<string, unknown>>;
+
+/** @returns `otherwise` for anything that is neither a number nor the text of one */
+export function numberOf(value: unknown, otherwise = 0): number {
+  const number = typeof value === "string" && value.trim() !== "" ? Number(value) : value;
+  return typeof number === "number" && !Number.isNaN(number) ? number : otherwise;
+}
+
+/** Drops the options that are null or undefined, also in nested ones such as `backoff`. */
+export function withoutNulls<Options extends object>(options: Options): Options {
+  const kept: Record<string, unknown> = {};
+  for (const [name, value] of Object.entries(options) as [string, unknown][]) {
+    if (value === undefined || value === null) continue;
+    kept[name] = Object.getPrototypeOf(value) === Object.prototype ? withoutNulls(value) : value;
+  }
+  return kept as Options;
+}
+
+/** @param option `removeOnComplete` or `removeOnFail` */
+export function retentionOf(option: boolean | number | KeepJobs | undefined): KeepJobs {
+  if (typeof option === "number") return { count: option };
+  if (typeof option !== "object" || option === null) return { count: option ? 0 : -1 };
+  const { age, count, limit } = withoutNulls(option);
+  return {
+    ...(age !== undefined && { age: numberOf(age, Infinity) }),
+    ...(count !== undefined && { count: numberOf(count, -1) }),
+    ...(limit !== undefined && { limit: numberOf(limit, 1_000) }),
+  };
+}
+
+/** The items from `start` to `end`, inclusive. As in Redis, a negative index counts from the end. */
+export function rangeOf<Item>(items: readonly Item[], start: number, end: number): Item[] {
+  const last = numberOf(end, -1);
+  return items.slice(numberOf(start), last === -1 ? undefined : last + 1);
+}

@@ -9,6 +9,9 @@ import { finishDeduplication } from "./deduplication.ts";
 import { jobError } from "../errors.ts";
 import { childEnded } from "./flows.ts";
 import { deleteJob } from "./jobs.ts";
+import { numberOf } from "../options.ts";
+import { promoteBacklog, promoteFew } from "./promote.ts";
+import { fitted, unlessTooLarge } from "../store/limits.ts";
 import {
   type Child,
   childrenPrefix,
@@ -21,18 +24,17 @@ import {
   stateOf,
   timeOf,
   timePlace,
-  waitPlace,
 } from "../store/schema.ts";
-import { emitState, findJob, jobKey, moveJob } from "../store/job-state.ts";
+import { emitState, findJob, findJobAt, moveJob } from "../store/job-state.ts";
 import { activeCount } from "./list.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
-/** Delayed jobs that one claim promotes. */
-const DUE_MAX = 20;
 const LOCK_STEPS = 8;
 /** Locks per key. The whole key is rewritten whenever one of its jobs starts or ends. */
 const LOCKS_MAX = 64;
+/** The ids and tokens in one key. */
+const LOCKS_CHARS_MAX = 8_192;
 
 export interface Claimer {
   readonly token: string;
@@ -48,28 +50,52 @@ export interface Claimed {
   readonly limitMs: number;
   /** When the next delayed job is due */
   readonly nextAtMs: number;
+  /** No job is waiting or delayed, and nothing blocks claims. */
+  readonly isEmpty?: true;
 }
 
-export async function claimJob(tx: Tx, queue: QueueState, claimer: Claimer): Promise<Claimed> {
+/** Claims a job, in several transactions if the due jobs do not fit into one. */
+export async function claimNext(queue: QueueState, claimer: Claimer): Promise<Claimed> {
+  const claimed = await unlessTooLarge(queue.run((tx) => claimJob(tx, queue, claimer)));
+  if (claimed) return claimed;
+  await promoteBacklog(queue);
+  return await queue.run((tx) => claimWaiting(tx, queue, claimer, false));
+}
+
+/**
+ * @param hasEnqueued The mutation may have enqueued a job, such as a parent.
+ * @returns undefined if too many jobs are due: the caller needs `claimNext`
+ */
+export async function claimJob(
+  tx: Tx,
+  queue: QueueState,
+  claimer: Claimer,
+  hasEnqueued = false,
+): Promise<Claimed | undefined> {
+  const promoted = await promoteFew(tx, queue);
+  return promoted === undefined ? undefined : await claimWaiting(tx, queue, claimer, hasEnqueued || promoted > 0);
+}
+
+async function claimWaiting(tx: Tx, queue: QueueState, claimer: Claimer, hasEnqueued: boolean): Promise<Claimed> {
   await queue.waiting.load(queue.candidateCount(tx));
-  const due = await promoteDue(tx, queue);
   const meta = (await tx.peek<Meta>(queue.keyOf("meta"))) ?? {};
-  const max = meta["max"] === undefined ? claimer.limiter?.max : Number(meta["max"]);
-  const durationMs = Number(meta["duration"] ?? claimer.limiter?.duration ?? 0);
+  const limit = meta["max"] ?? claimer.limiter?.max ?? undefined;
+  const max = limit === undefined ? undefined : numberOf(limit, Infinity);
+  const durationMs = numberOf(meta["duration"] ?? claimer.limiter?.duration);
   const limitMs = await rateLimitTtl(tx, queue, max);
   const none = { limitMs, nextAtMs: 0 };
   if (limitMs > 0 || meta["paused"] !== undefined) return none;
   if (meta["concurrency"] !== undefined && (await isMaxed(tx, queue, Number(meta["concurrency"])))) return none;
 
-  const next = await nextWaiting(tx, queue, due);
+  const next = await nextWaiting(tx, queue, hasEnqueued);
   if (!next) {
-    const first = queue.delayed.first;
-    return { limitMs: 0, nextAtMs: first === undefined ? 0 : timeOf(first) };
+    const nextAtMs = nextDueAt(tx, queue);
+    return nextAtMs === undefined ? { ...none, isEmpty: true } : { ...none, nextAtMs };
   }
   const { id, record } = next;
   const { job } = record;
   if (max !== undefined && job.deferredFailure === undefined) await countStart(tx, queue, durationMs);
-  if ((await ownLocks(tx, queue)) >= LOCKS_MAX) queue.nextActivePlace();
+  if (await isLockKeyFull(tx, queue)) queue.nextActivePlace();
   const place = queue.activePlace;
   await tx.putField(queue.keyOf(place), id, {
     token: claimer.token,
@@ -96,39 +122,31 @@ function lockExpiry(nowMs: number, lockMs: number): number {
   return Math.ceil((nowMs + lockMs) / step) * step;
 }
 
-/** Moves due delayed jobs to wait. @returns their new places */
-export async function promoteDue(tx: Tx, queue: QueueState): Promise<readonly string[]> {
-  await queue.delayed.load();
-  const due: string[] = [];
-  for (const delayed of queue.delayed) {
-    if (timeOf(delayed) > tx.nowMs || due.length === DUE_MAX) break;
-    if (tx.isDeleted(queue.keyOf(delayed))) continue;
-    due.push(delayed);
-  }
-  await tx.prefetch(due.map((place) => jobKey(queue, idOf(place))));
+/** When the first delayed job is due, including those that the transaction has delayed. */
+function nextDueAt(tx: Tx, queue: QueueState): number | undefined {
+  const places = writtenPlaces(tx, queue, "delayed/");
+  for (const place of queue.delayed)
+    if (!tx.isDeleted(queue.keyOf(place))) return Math.min(timeOf(place), ...places.map(timeOf));
+  return places.length === 0 ? undefined : Math.min(...places.map(timeOf));
+}
+
+/** The places that the transaction adds to a list. The head cache gets them after the commit. */
+function writtenPlaces(tx: Tx, queue: QueueState, list: string): string[] {
+  const prefix = queue.keyOf(list);
   const places: string[] = [];
-  for (const delayed of due) {
-    const id = idOf(delayed);
-    const record = await findJob(tx, queue, id);
-    if (record?.place !== delayed) {
-      queue.delayed.remove(delayed);
-      continue;
-    }
-    const place = waitPlace(id, record.job.priority);
-    await moveJob(tx, queue, id, delayed, { ...record, place, job: { ...record.job, delay: 0 } });
-    emitState(tx, queue, id, place, "delayed");
-    places.push(place);
-  }
-  return places.toSorted();
+  for (const [key, { value }] of tx.writes)
+    if (value === "" && key.startsWith(prefix)) places.push(key.slice(prefix.length - list.length));
+  return places;
 }
 
 async function nextWaiting(
   tx: Tx,
   queue: QueueState,
-  due: readonly string[],
+  hasEnqueued: boolean,
 ): Promise<{ readonly id: string; readonly record: JobRecord } | undefined> {
   const places = tx.candidatesOf(queue.key);
-  if (due.length > 0) places.splice(0, Infinity, ...[...queue.nextPlaces(tx), ...due].toSorted());
+  const enqueued = hasEnqueued ? writtenPlaces(tx, queue, "wait/") : [];
+  if (enqueued.length > 0) places.splice(0, Infinity, ...[...queue.nextPlaces(tx), ...enqueued].toSorted());
   for (;;) {
     if (places.length === 0) {
       places.push(...queue.nextPlaces(tx));
@@ -136,13 +154,9 @@ async function nextWaiting(
     }
     const place = places.shift();
     if (place === undefined) return undefined;
-    const id = idOf(place);
-    const record = await findJob(tx, queue, id);
-    if (record?.place === place) return { id, record };
-    // Either the cached record or the head cache is stale.
-    const latest = await tx.reread<JobRecord>(jobKey(queue, id));
-    if (latest?.place === place) return { id, record: latest };
-    queue.waiting.remove(place);
+    const record = await findJobAt(tx, queue, place);
+    if (record) return { id: idOf(place), record };
+    if (!tx.isDeleted(queue.keyOf(place))) queue.waiting.remove(place);
   }
 }
 
@@ -165,6 +179,13 @@ async function countStart(tx: Tx, queue: QueueState, durationMs: number): Promis
   else setRateLimit(tx, queue, 1, Math.floor(Math.abs(durationMs)));
 }
 
+/** @returns whether a window was open */
+export async function removeRateLimit(tx: Tx, queue: QueueState): Promise<boolean> {
+  const limit = await tx.get<RateLimit>(queue.keyOf("limit"));
+  if (limit) tx.delete(queue.keyOf("limit"));
+  return limit !== undefined && limit.until > tx.nowMs;
+}
+
 export function setRateLimit(tx: Tx, queue: QueueState, count: number, durationMs: number): void {
   tx.put(queue.keyOf("limit"), { count, until: tx.nowMs + durationMs }, Math.max(1, Math.ceil(durationMs)));
 }
@@ -181,15 +202,19 @@ async function isMaxed(tx: Tx, queue: QueueState, concurrency: number): Promise<
 async function countActive(tx: Tx, queue: QueueState): Promise<number> {
   const stored = (await queue.keys("active/")).map((place) => queue.keyOf(place));
   const written = [...tx.writes.keys()].filter((key) => key.startsWith(queue.keyOf("active/")));
-  let count = 0;
-  for (const key of new Set([...stored, ...written]))
-    count += Object.keys((tx.writes.get(key) ?? (await queue.registry.cache.read(key))).value ?? {}).length;
-  return count;
+  const keys = [...new Set([...stored, ...written])];
+  const all = await Promise.all(keys.map(async (key) => tx.writes.get(key) ?? (await queue.registry.cache.read(key))));
+  return all.reduce((count, { value }) => count + Object.keys(value ?? {}).length, 0);
 }
 
-/** The number of locks in this process's current lock key. */
-export async function ownLocks(tx: Tx, queue: QueueState): Promise<number> {
-  return Object.keys((await tx.get<Locks>(queue.keyOf(queue.activePlace), "absent")) ?? {}).length;
+async function isLockKeyFull(tx: Tx, queue: QueueState): Promise<boolean> {
+  const locks = (await tx.get<Locks>(queue.keyOf(queue.activePlace), "absent")) ?? {};
+  let [count, chars] = [0, 0];
+  for (const id in locks) {
+    count++;
+    chars += id.length + (locks[id]?.token.length ?? 0);
+  }
+  return count >= LOCKS_MAX || chars >= LOCKS_CHARS_MAX;
 }
 
 /** Returns an active job, after checking the worker's lock. @param token `0` skips the check. */
@@ -224,7 +249,8 @@ export interface Finish {
   readonly fields?: Partial<JobJson> | undefined;
 }
 
-export async function finishJob(tx: Tx, queue: QueueState, finish: Finish): Promise<void> {
+/** @returns the job's record from before */
+export async function finishJob(tx: Tx, queue: QueueState, finish: Finish): Promise<JobRecord> {
   const { id, token, state, value } = finish;
   const command = "moveToFinished";
   const before = await findJob(tx, queue, id);
@@ -240,7 +266,7 @@ export async function finishJob(tx: Tx, queue: QueueState, finish: Finish): Prom
   const withResult = finish.largeResult === undefined ? record : { ...record, largeResult: finish.largeResult };
   if (finish.isKept) {
     const { deferredFailure, ...rest } = { ...record.job, ...finish.fields };
-    await moveJob(tx, queue, id, record.place, {
+    const finished = {
       ...withResult,
       place: timePlace(state, id, tx.nowMs),
       job: {
@@ -250,7 +276,8 @@ export async function finishJob(tx: Tx, queue: QueueState, finish: Finish): Prom
         finishedOn: tx.nowMs,
         attemptsMade,
       },
-    });
+    };
+    await moveJob(tx, queue, id, record.place, fitted(finished));
   } else await deleteJob(tx, queue, id, withResult);
   tx.event(queue.key, state, {
     jobId: id,
@@ -259,6 +286,7 @@ export async function finishJob(tx: Tx, queue: QueueState, finish: Finish): Prom
   });
   if (state === "failed" && attemptsMade >= finish.attempts)
     tx.event(queue.key, "retries-exhausted", { jobId: id, attemptsMade });
+  return record;
 }
 
 export async function moveFromActive(
@@ -269,7 +297,7 @@ export async function moveFromActive(
   place: string,
   fields: Partial<JobJson>,
 ): Promise<void> {
-  await moveJob(tx, queue, id, record.place, { ...record, place, job: { ...record.job, ...fields } });
+  await moveJob(tx, queue, id, record.place, fitted({ ...record, place, job: { ...record.job, ...fields } }));
   emitState(tx, queue, id, place, "active");
 }
 

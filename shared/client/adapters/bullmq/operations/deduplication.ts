@@ -4,8 +4,9 @@
 //   next/ID     the job to add when the holder finishes, with `keepLastIfActive`
 
 import { deleteJob, type NewJob, storeJob } from "./jobs.ts";
+import { numberOf } from "../options.ts";
 import { type Deduplication, type JobRecord, stateOf, timePlace } from "../store/schema.ts";
-import { emitState, findJob } from "../store/job-state.ts";
+import { emitState, findJob, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
@@ -24,7 +25,7 @@ export async function deduplicate(tx: Tx, queue: QueueState, added: NewJob): Pro
   const current = await holderOf(tx, queue, options.id);
   const record = current && (await findJob(tx, queue, current.jobId));
   if (!current || (!record && current.until === undefined)) {
-    if (current) tx.delete(nextKey(queue, options.id));
+    if (current) await dropNext(tx, queue, options.id);
     acquire(tx, key, added.id, options);
     return undefined;
   }
@@ -34,25 +35,27 @@ export async function deduplicate(tx: Tx, queue: QueueState, added: NewJob): Pro
   const fields = { deduplicationId: options.id };
   if (options.replace && record && state === "delayed") {
     await deleteJob(tx, queue, jobId, record);
-    tx.delete(nextKey(queue, options.id));
+    await dropNext(tx, queue, options.id);
     tx.event(queue.key, "removed", { jobId, prev: "delayed" });
     tx.event(queue.key, "deduplicated", { jobId: added.id, ...fields, deduplicatedJobId: jobId });
-    const keepsTime = !options.extend && !options.keepLastIfActive && current.until !== undefined;
-    acquire(tx, key, added.id, options, keepsTime ? current.until : undefined);
+    if (ttlOf(options) > 0 && !options.extend) hold(tx, key, added.id, current.until);
+    else acquire(tx, key, added.id, options);
     return undefined;
   }
   if (options.keepLastIfActive && state === "active") {
+    await dropNext(tx, queue, options.id);
     tx.put(nextKey(queue, options.id), added);
-    tx.put(key, { jobId });
-  } else if (options.replace) return jobId;
-  else if (options.ttl && options.extend) acquire(tx, key, jobId, options);
+    hold(tx, key, jobId, undefined);
+  } else {
+    tx.afterCommit(() => queue.sweep(added.id, { largeData: added.largeData }));
+    if (options.replace) return jobId;
+    if (numberOf(options.ttl) > 0 && options.extend) acquire(tx, key, jobId, options);
+  }
   tx.event(queue.key, "deduplicated", { jobId, ...fields, deduplicatedJobId: added.id });
   if (options.reschedule && record && state === "delayed") {
-    const { delay = 0 } = added.job.opts;
-    const place = timePlace("delayed", jobId, added.job.timestamp + delay);
-    tx.delete(queue.keyOf(record.place));
-    tx.put(queue.keyOf(place), "");
-    tx.put(queue.keyOf(`job/${jobId}`), { ...record, place, job: { ...record.job, delay } });
+    const delay = numberOf(added.job.opts.delay);
+    const place = timePlace("delayed", jobId, added.job.timestamp + Math.max(0, delay));
+    await moveJob(tx, queue, jobId, record.place, { ...record, place, job: { ...record.job, delay } });
     emitState(tx, queue, jobId, place);
   }
   return jobId;
@@ -66,9 +69,12 @@ export async function finishDeduplication(tx: Tx, queue: QueueState, id: string,
   if (current?.jobId === id && current.until === undefined) tx.delete(holderKey(queue, name));
   const next = await tx.get<NewJob>(nextKey(queue, name));
   if (!next) return;
+  // Its own id may have been taken while it waited.
+  if (!next.isNumbered && (await findJob(tx, queue, next.id))) return await dropNext(tx, queue, name);
   tx.delete(nextKey(queue, name));
   acquire(tx, holderKey(queue, name), next.id, next.job.opts.deduplication as Deduplication);
-  await storeJob(tx, queue, { ...next, job: { ...next.job, timestamp: tx.nowMs } });
+  const isDelayed = numberOf(next.job.opts.delay) !== 0;
+  await storeJob(tx, queue, { ...next, job: { ...next.job, timestamp: tx.nowMs } }, isDelayed);
 }
 
 /** Releases the id of a job that is being removed. */
@@ -76,10 +82,25 @@ export async function releaseDeduplication(tx: Tx, queue: QueueState, id: string
   const name = job.deduplicationId;
   if (name === undefined || (await holderOf(tx, queue, name))?.jobId !== id) return;
   tx.delete(holderKey(queue, name));
-  tx.delete(nextKey(queue, name));
+  await dropNext(tx, queue, name);
 }
 
-export function holderKey(queue: QueueState, name: string): string {
+/** @param jobId Only if this job holds the id. @returns whether the id was held */
+export async function removeHolder(tx: Tx, queue: QueueState, name: string, jobId?: string): Promise<boolean> {
+  const current = await holderOf(tx, queue, name);
+  if (!current || (jobId !== undefined && current.jobId !== jobId)) return false;
+  tx.delete(holderKey(queue, name));
+  return true;
+}
+
+async function dropNext(tx: Tx, queue: QueueState, name: string): Promise<void> {
+  const next = await tx.get<NewJob>(nextKey(queue, name), "absent");
+  if (!next) return;
+  tx.delete(nextKey(queue, name));
+  tx.afterCommit(() => queue.sweep(next.id, { largeData: next.largeData }));
+}
+
+function holderKey(queue: QueueState, name: string): string {
   return queue.keyOf(`unique/${name}`);
 }
 
@@ -92,8 +113,16 @@ async function holderOf(tx: Tx, queue: QueueState, name: string): Promise<Holder
   return current?.until !== undefined && current.until <= tx.nowMs ? undefined : current;
 }
 
-function acquire(tx: Tx, key: string, jobId: string, options: Deduplication, untilMs?: number): void {
-  const until = untilMs ?? (options.ttl && !options.keepLastIfActive ? tx.nowMs + options.ttl : undefined);
+/** @returns 0 or less if the id is held until the job finishes */
+function ttlOf({ ttl, keepLastIfActive }: Deduplication): number {
+  return keepLastIfActive ? 0 : numberOf(ttl);
+}
+
+function acquire(tx: Tx, key: string, jobId: string, options: Deduplication): void {
+  hold(tx, key, jobId, ttlOf(options) > 0 ? tx.nowMs + ttlOf(options) : undefined);
+}
+
+function hold(tx: Tx, key: string, jobId: string, until: number | undefined): void {
   if (until === undefined) tx.put(key, { jobId });
   else tx.put(key, { jobId, until }, Math.max(1, Math.ceil(until - tx.nowMs)));
 }

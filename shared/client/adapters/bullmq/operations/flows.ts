@@ -5,12 +5,14 @@
 // The parent's record counts its unfinished children, and the failed ones that fail the parent.
 
 import { jobError } from "../errors.ts";
+import { numberOf } from "../options.ts";
 import {
   type Child,
   childrenPrefix,
   type JobJson,
   type JobRecord,
   largeKey,
+  type Outcome,
   type Parent,
   stateOf,
   timePlace,
@@ -27,7 +29,7 @@ export interface Result {
 }
 
 /** The parent gets a copy of a large result, because the child may be removed before it. */
-async function forParent(queue: QueueState, parents: QueueState, result: Result): Promise<Omit<Child, "state">> {
+async function forParent(queue: QueueState, parents: QueueState, result: Result): Promise<Omit<Outcome, "state">> {
   if (result.largeResult === undefined) return { value: result.value };
   const largeResult = `${result.largeResult}-parent`;
   await parents.putLarge(largeResult, await queue.getLarge(result.largeResult));
@@ -36,6 +38,35 @@ async function forParent(queue: QueueState, parents: QueueState, result: Result)
 
 function childKey(parents: QueueState, parentId: string, node: string): string {
   return parents.keyOf(childrenPrefix(parentId) + node);
+}
+
+export function outcomesOf(child: Child | undefined): Outcome[] {
+  if (!child) return [];
+  const { earlier = [], ...latest } = child;
+  return [latest, ...earlier];
+}
+
+/** Replaces the outcomes in these states. `unprocessed` stays first, where the others look for it. */
+function changeChild(
+  tx: Tx,
+  parents: QueueState,
+  key: string,
+  child: Child | undefined,
+  replaced: readonly Outcome["state"][],
+  added?: Outcome,
+): void {
+  const outcomes = added ? [added] : [];
+  for (const outcome of outcomesOf(child)) {
+    const { state, largeResult } = outcome;
+    if (state === added?.state || replaced.includes(state)) {
+      if (largeResult !== undefined && largeResult !== added?.largeResult)
+        tx.delete(parents.keyOf(largeKey(largeResult)));
+    } else if (state === "unprocessed") outcomes.unshift(outcome);
+    else outcomes.push(outcome);
+  }
+  const [latest, ...earlier] = outcomes;
+  if (latest) tx.put(key, { ...latest, ...(earlier.length > 0 && { earlier }) } satisfies Child);
+  else tx.delete(key);
 }
 
 /**
@@ -62,11 +93,13 @@ export async function attachToParent(
   const key = childKey(parents, parent.id, nodeKey(queue, id));
   const child = await tx.get<Child>(key, "absent");
   const result = { value: record.job.returnvalue ?? "null", largeResult: record.largeResult };
-  tx.put(key, isDone ? { state: "processed", ...(await forParent(queue, parents, result)) } : { state: "unprocessed" });
-  const wasPending = child?.state === "unprocessed" ? 1 : 0;
-  const pending = (found.pending ?? 0) + (isDone ? 0 : 1) - wasPending;
+  const outcome: Outcome = isDone
+    ? { state: "processed", ...(await forParent(queue, parents, result)) }
+    : { state: "unprocessed" };
+  changeChild(tx, parents, key, child, [], outcome);
+  const pending = (found.pending ?? 0) + (isDone || child?.state === "unprocessed" ? 0 : 1);
   tx.put(jobKey(parents, parent.id), { ...found, pending, hasChildren: true });
-  if (record.job.parentKey !== parentKey)
+  if (JSON.stringify(before) !== JSON.stringify(parent))
     tx.put(jobKey(queue, id), { ...record, job: { ...record.job, parent, parentKey } });
 }
 
@@ -103,18 +136,27 @@ export async function childEnded(
   const [child, found] = [await tx.get<Child>(key), await findJob(tx, parents, parent.id)];
   if (child?.state !== "unprocessed" || !found) return;
 
-  if (outcome === "removed") tx.delete(key);
-  else tx.put(key, { state: outcome, ...(await forParent(queue, parents, result)) });
+  // Nothing reads the reason of a child that fails its parent.
+  const details = outcome === "processed" || outcome === "ignored" ? await forParent(queue, parents, result) : {};
+  changeChild(
+    tx,
+    parents,
+    key,
+    child,
+    ["unprocessed"],
+    outcome === "removed" ? undefined : { state: outcome, ...details },
+  );
   const pending = (found.pending ?? 1) - 1;
   const record = { ...found, pending };
   if (outcome === "failed") {
     const deferredFailure = `child ${node} failed`;
     const isFailed = stateOf(found.place) === "failed";
     const job = isFailed ? found.job : { ...found.job, deferredFailure };
-    const failing = { ...record, job, broken: (found.broken ?? 0) + 1 };
+    const hadFailed = outcomesOf(child).some((earlier) => earlier.state === "failed");
+    const failing = { ...record, job, broken: (found.broken ?? 0) + (hadFailed ? 0 : 1) };
     const isDelayed = stateOf(found.place) === "delayed";
     await release(tx, parents, parent.id, isDelayed ? { ...failing, job: { ...job, delay: 0 } } : failing, isDelayed);
-  } else if (pending === 0 || parent.cpof) await release(tx, parents, parent.id, record);
+  } else if (pending === 0 || (state === "failed" && parent.cpof)) await release(tx, parents, parent.id, record);
   else tx.put(jobKey(parents, parent.id), record);
 }
 
@@ -146,39 +188,51 @@ export async function detachFromParent(
   const key = childKey(parents, parent.id, nodeKey(queue, id));
   const [child, found] = [await tx.get<Child>(key), await findJob(tx, parents, parent.id)];
   if (child?.state !== "unprocessed" || !found) return false;
-  tx.delete(key);
+  changeChild(tx, parents, key, child, ["unprocessed"]);
   const record = { ...found, pending: (found.pending ?? 1) - 1 };
   tx.put(jobKey(parents, parent.id), record);
   const isReady = record.pending === 0 && !record.isHeld && stateOf(found.place) === "waiting-children";
   return isReady ? { parents, id: parent.id, record } : true;
 }
 
-/** Makes a reprocessed child a pending dependency again. */
-export async function reattachToParent(tx: Tx, queue: QueueState, id: string, { parent }: JobJson): Promise<void> {
+/**
+ * Enqueues a parent whose last child was removed. As on Redis, it goes first, whatever its delay
+ * and priority.
+ */
+export async function wakeParent(tx: Tx, { parents, id, record }: Ready, isAnnounced = true): Promise<void> {
+  const place = waitPlace(id, 0, true);
+  await moveJob(tx, parents, id, record.place, { ...record, place });
+  if (isAnnounced) emitState(tx, parents, id, place, "waiting-children");
+}
+
+/** Makes a reprocessed child a pending dependency again. @param from The state that it leaves */
+export async function reattachToParent(
+  tx: Tx,
+  queue: QueueState,
+  id: string,
+  { parent }: JobJson,
+  from: "completed" | "failed",
+): Promise<void> {
   if (parent?.id === undefined) return;
   const parents = queue.registry.queue(parent.queueKey);
   const key = childKey(parents, parent.id, nodeKey(queue, id));
   const [child, found] = [await tx.get<Child>(key), await findJob(tx, parents, parent.id)];
-  if (!child || !found || child.state === "unprocessed") return;
-  tx.put(key, { state: "unprocessed" });
-  if (child.largeResult !== undefined) tx.delete(parents.keyOf(largeKey(child.largeResult)));
-  const broken = (found.broken ?? 0) - (child.state === "failed" ? 1 : 0);
-  tx.put(jobKey(parents, parent.id), { ...found, pending: (found.pending ?? 0) + 1, broken });
+  const states = from === "completed" ? (["processed"] as const) : (["failed", "ignored"] as const);
+  const undone = states.find((state) => outcomesOf(child).some((outcome) => outcome.state === state));
+  if (!undone || !found) return;
+  changeChild(tx, parents, key, child, [undone], { state: "unprocessed" });
+  const pending = (found.pending ?? 0) + (child?.state === "unprocessed" ? 0 : 1);
+  const broken = (found.broken ?? 0) - (undone === "failed" ? 1 : 0);
+  tx.put(jobKey(parents, parent.id), { ...found, pending, broken });
 }
 
 /** Writes a parent, and enqueues it if it was waiting for children and is not held. */
-export async function release(
-  tx: Tx,
-  queue: QueueState,
-  id: string,
-  record: JobRecord,
-  isDelayed = false,
-): Promise<void> {
+async function release(tx: Tx, queue: QueueState, id: string, record: JobRecord, isDelayed = false): Promise<void> {
   if ((stateOf(record.place) !== "waiting-children" && !isDelayed) || record.isHeld) {
     tx.put(jobKey(queue, id), record);
     return;
   }
-  const { delay = 0, priority = 0 } = record.job;
+  const [delay, priority] = [numberOf(record.job.delay), numberOf(record.job.priority)];
   const place = delay > 0 ? timePlace("delayed", id, tx.nowMs + delay) : waitPlace(id, priority, priority === 0);
   await moveJob(tx, queue, id, record.place, { ...record, place });
   emitState(tx, queue, id, place, "waiting-children");

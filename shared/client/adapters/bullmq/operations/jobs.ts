@@ -1,12 +1,15 @@
 // Creates and deletes job records within a transaction, for the other operations.
 
-import { attachToParent, detachFromParent, release } from "./flows.ts";
+import { attachToParent, detachFromParent, type Ready, wakeParent } from "./flows.ts";
+import { numberOf, withoutNulls } from "../options.ts";
+import { checkDetails, isLarge } from "../store/limits.ts";
 import {
   EVENT_TTL_MS,
   type EventRecord,
   type JobJson,
   type JobRecord,
   keyPrefix,
+  largeName,
   nextOrder,
   stateOf,
   timeOf,
@@ -26,10 +29,18 @@ export interface NewJob {
   readonly largeData?: string | undefined;
 }
 
-/** The caller has checked that the id is free. */
-export async function storeJob(tx: Tx, queue: QueueState, added: NewJob): Promise<void> {
+/** Stores large data or a large result. @returns its name under `large/`, or undefined */
+export async function storeLarge(queue: QueueState, text: string): Promise<string | undefined> {
+  if (!isLarge(text)) return undefined;
+  const name = largeName(queue.registry.process);
+  await queue.putLarge(name, text);
+  return name;
+}
+
+/** The caller has checked that the id is free. @param isDelayed Default: by the job's options */
+export async function storeJob(tx: Tx, queue: QueueState, added: NewJob, isDelayed?: boolean): Promise<void> {
   const { id, job } = added;
-  const record = newRecord(added);
+  const record = newRecord(added, isDelayed);
   if (job.parentKey !== undefined) await attachToParent(tx, queue, id, record, job); // may throw
   tx.event(queue.key, "added", { jobId: id, name: job.name });
   tx.put(jobKey(queue, id), record);
@@ -43,6 +54,7 @@ export function newJobKeys(
   id: string,
   job: JobJson,
 ): readonly [key: string, value: unknown, ttlMs?: number][] {
+  checkDetails(job);
   const record = newRecord({ id, job });
   const events = [
     { event: "added", jobId: id, name: job.name },
@@ -58,15 +70,18 @@ export function newJobKeys(
   ];
 }
 
-function newRecord({ id, job, hasChildren, largeData }: NewJob): JobRecord {
-  const { delay = 0, priority = 0, lifo = false } = job.opts;
+function newRecord({ id, job, hasChildren, largeData }: NewJob, isDelayed?: boolean): JobRecord {
+  const opts = withoutNulls(job.opts);
+  const [delay, priority, timestamp] = [numberOf(opts.delay), numberOf(opts.priority), job.timestamp];
   const { returnvalue: _1, failedReason: _2, stacktrace: _3, id: _4, ...rest } = job;
-  const fields = Object.fromEntries(Object.entries({ ...rest, delay, priority }).filter(([, value]) => value !== 0));
+  const all = { ...rest, opts, delay, priority };
+  const fields = Object.fromEntries(Object.entries(all).filter(([, value]) => value !== 0));
+  // BullMQ does not delay a new job whose `delay` is text, and `lifo` has no effect with a priority.
   const place = hasChildren
-    ? timePlace("children", id, job.timestamp)
-    : delay > 0
-      ? timePlace("delayed", id, job.timestamp + delay)
-      : waitPlace(id, priority, lifo);
+    ? timePlace("children", id, timestamp)
+    : (isDelayed ?? (typeof opts.delay === "number" && delay > 0))
+      ? timePlace("delayed", id, timestamp + Math.max(0, delay))
+      : waitPlace(id, priority, Boolean(opts.lifo) && priority === 0);
   return {
     job: fields as unknown as JobJson,
     place,
@@ -75,23 +90,20 @@ function newRecord({ id, job, hasChildren, largeData }: NewJob): JobRecord {
   };
 }
 
+/** Deletes a job, and wakes a parent that waited only for it. */
+export async function deleteJob(tx: Tx, queue: QueueState, id: string, record: JobRecord): Promise<void> {
+  const ready = await dropJob(tx, queue, id, record);
+  if (ready) await wakeParent(tx, ready);
+}
+
 /**
  * Deletes a job and its place. Its other keys are swept after the commit.
- * @param withParent If this was the last pending child of a parent in the same queue, delete the
- *   parent instead of releasing it.
+ * @returns its parent, if that waited only for this job
  */
-export async function deleteJob(
-  tx: Tx,
-  queue: QueueState,
-  id: string,
-  record: JobRecord,
-  withParent = false,
-): Promise<void> {
+export async function dropJob(tx: Tx, queue: QueueState, id: string, record: JobRecord): Promise<Ready | undefined> {
   tx.delete(jobKey(queue, id));
   await leavePlace(tx, queue, id, record.place);
   tx.afterCommit(() => queue.sweep(id, record));
   const ready = await detachFromParent(tx, queue, id, record.job);
-  if (typeof ready === "boolean") return;
-  if (withParent && ready.parents === queue) await deleteJob(tx, queue, ready.id, ready.record, true);
-  else await release(tx, ready.parents, ready.id, ready.record);
+  return typeof ready === "boolean" ? undefined : ready;
 }

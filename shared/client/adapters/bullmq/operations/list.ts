@@ -1,6 +1,8 @@
 // Counts, lists and reads jobs, their children and their logs, for the queries of
 // backend-queries.ts.
 
+import { outcomesOf } from "./flows.ts";
+import { numberOf, rangeOf } from "../options.ts";
 import { mapInChunks } from "./remove.ts";
 import {
   type Child,
@@ -9,6 +11,7 @@ import {
   type JobRecord,
   type Locks,
   logPrefix,
+  type Outcome,
   PLACES,
   waitPrefix,
   type WholeJob,
@@ -29,8 +32,8 @@ async function activeIds(queue: QueueState): Promise<string[]> {
   const locks = await Promise.all(places.map((place) => queue.get<Locks>(place)));
   const ids = locks.flatMap((some) => Object.keys(some ?? {}));
   const records = await mapInChunks(ids, (id) => queue.get<JobRecord>(`job/${id}`));
-  const startedAt = (id: string): number => records[ids.indexOf(id)]?.job.processedOn ?? 0;
-  return ids.toSorted((one, other) => startedAt(one) - startedAt(other));
+  const started = ids.map((id, index) => ({ id, atMs: records[index]?.job.processedOn ?? 0 }));
+  return started.toSorted((one, other) => one.atMs - other.atMs).map(({ id }) => id);
 }
 
 export async function activeCount(queue: QueueState): Promise<number> {
@@ -85,20 +88,28 @@ export async function listJobs(
   end: number,
   isAscending: boolean,
 ): Promise<string[]> {
-  const limit = end < 0 ? undefined : end + 1;
   if (state === "active") {
     const ids = await activeIds(queue);
-    return (isAscending ? ids : ids.toReversed()).slice(start, limit);
+    return rangeOf(isAscending ? ids : ids.toReversed(), start, end);
   }
   const list = PLACES[state];
   if (!list) return [];
-  return (await queue.keys(list.prefix, { ...list, limit, reverse: !isAscending }))
-    .slice(start)
-    .map((key) => idOf(key));
+  const last = numberOf(end, -1);
+  const limit = last < 0 || last === Infinity || start < 0 ? undefined : last + 1;
+  const places = await queue.keys(list.prefix, { ...list, limit, reverse: !isAscending });
+  return rangeOf(places, start, end).map((place) => idOf(place));
 }
 
 /** Fields that are 0 are not stored. */
-const DEFAULTS = { progress: 0, delay: 0, priority: 0, attemptsMade: 0, attemptsStarted: 0, stalledCounter: 0 };
+const DEFAULTS = {
+  progress: 0,
+  timestamp: 0,
+  delay: 0,
+  priority: 0,
+  attemptsMade: 0,
+  attemptsStarted: 0,
+  stalledCounter: 0,
+};
 
 /** Converts a record to BullMQ's job, with its defaults and large values. */
 export async function readJob(queue: QueueState, id: string, record: JobRecord): Promise<WholeJob> {
@@ -112,17 +123,23 @@ export async function readJob(queue: QueueState, id: string, record: JobRecord):
   } as WholeJob;
 }
 
-export async function listChildren(queue: QueueState, id: string): Promise<[node: string, child: Child][]> {
+/** @param withValues Also fetch large results */
+export async function listChildren(
+  queue: QueueState,
+  id: string,
+  withValues = true,
+): Promise<[node: string, outcome: Outcome][]> {
   const prefix = childrenPrefix(id);
-  const keys = await queue.keys(prefix);
-  const children = await mapInChunks(keys, async (key) => {
-    const child = await queue.get<Child>(key);
-    return child?.largeResult === undefined ? child : { ...child, value: await queue.getLarge(child.largeResult) };
+  const children = await mapInChunks(await queue.keys(prefix), async (key) => {
+    const outcomes: [string, Outcome][] = [];
+    for (const outcome of outcomesOf(await queue.get<Child>(key))) {
+      const name = withValues ? outcome.largeResult : undefined;
+      const whole = name === undefined ? outcome : { ...outcome, value: await queue.getLarge(name) };
+      outcomes.push([key.slice(prefix.length), whole]);
+    }
+    return outcomes;
   });
-  return keys.flatMap((key, index) => {
-    const child = children[index];
-    return child ? [[key.slice(prefix.length), child] as [string, Child]] : [];
-  });
+  return children.flat();
 }
 
 export async function readLogs(
@@ -134,7 +151,7 @@ export async function readLogs(
 ): Promise<{ logs: string[]; count: number }> {
   const keys = await queue.keys(logPrefix(id));
   const ordered = isAscending ? keys : keys.toReversed();
-  const chosen = ordered.slice(start, end < 0 ? undefined : end + 1);
+  const chosen = rangeOf(ordered, start, end);
   const logs = await mapInChunks(chosen, async (key) => (await queue.get<string>(key)) ?? "");
   return { logs, count: keys.length };
 }

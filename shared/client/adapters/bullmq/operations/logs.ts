@@ -3,26 +3,37 @@
 import { jobError } from "../errors.ts";
 import { type JobRecord, logPrefix, nextOrder } from "../store/schema.ts";
 import { findJob, jobKey } from "../store/job-state.ts";
+import { isLarge } from "../store/limits.ts";
 import type { QueueState } from "../store/queue-state.ts";
+import { QUORUM } from "../store/transaction.ts";
 
-/** @param keep How many lines to retain. Default: all. @returns the number of lines */
-export async function addLog(queue: QueueState, id: string, row: string, keep: number | undefined): Promise<number> {
+/** @param keep How many lines to retain. 0: all. @returns the number of lines */
+export async function addLog(queue: QueueState, id: string, row: string, keep: number): Promise<number> {
+  await queue.syncClock();
+  const line = logPrefix(id) + nextOrder();
+  // A long line might not fit into one transaction with the job's record.
+  const isSeparate = isLarge(row);
+  if (isSeparate) await queue.registry.connection.retry((kv) => kv.putJson(queue.keyOf(line), row, QUORUM));
   const count = await queue.run(async (tx) => {
     const record = await findJob(tx, queue, id);
-    if (!record) throw jobError("jobMissing", id, "addLog");
-    const before = record.logs ?? (record.hasLogs ? (await queue.keys(logPrefix(id))).length : 0);
+    if (!record) return undefined;
+    const before = record.logs ?? (record.hasLogs ? (await queue.keys(logPrefix(id))).length - Number(isSeparate) : 0);
     const logs = Math.min(before + 1, keep || Infinity);
     tx.put(jobKey(queue, id), { ...record, hasLogs: true, logs } satisfies JobRecord);
-    tx.put(queue.keyOf(logPrefix(id) + nextOrder()), row);
+    if (!isSeparate) tx.put(queue.keyOf(line), row);
     return before + 1;
   });
+  if (count === undefined) {
+    if (isSeparate) await queue.deleteAll([line]);
+    throw jobError("jobMissing", id, "addLog");
+  }
   if (!keep || count <= keep) return count;
   await deleteOlder(queue, id, keep);
   return keep;
 }
 
 /** @param keep How many of the latest lines to retain */
-export async function clearLogs(queue: QueueState, id: string, keep = 0): Promise<void> {
+export async function clearLogs(queue: QueueState, id: string, keep: number): Promise<void> {
   await deleteOlder(queue, id, keep);
   await queue.run(async (tx) => {
     const record = await findJob(tx, queue, id);

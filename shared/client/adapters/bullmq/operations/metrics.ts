@@ -3,6 +3,7 @@
 //   metrics/STATE/MINUTE   jobs finished in that minute
 //   metrics/STATE/total    jobs finished overall
 
+import { rangeOf } from "../options.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
@@ -49,7 +50,7 @@ export async function readMetrics(
   for (let minute = last - 1; minute >= since.minute && points.length < since.pointsMax; minute--)
     points.push(String(counts.get(minute) ?? 0));
   const whole = total - (counts.get(last) ?? 0);
-  const chosen = points.slice(start, end < 0 ? undefined : end + 1);
+  const chosen = rangeOf(points, start, end);
   return [[String(total), String(last * MINUTE_MS), String(whole)], chosen, points.length];
 }
 

@@ -4,13 +4,14 @@
 
 import { releaseDeduplication } from "./deduplication.ts";
 import { jobError } from "../errors.ts";
-import { detachFromParent, release } from "./flows.ts";
-import { deleteJob } from "./jobs.ts";
+import { detachFromParent, type Ready, wakeParent } from "./flows.ts";
+import { deleteJob, dropJob } from "./jobs.ts";
 import {
   childrenPrefix,
   idOf,
   type JobRecord,
   largeKey,
+  type ListedPlaces,
   listingKey,
   type Locks,
   orderAt,
@@ -18,12 +19,14 @@ import {
   stateOf,
   timeText,
 } from "../store/schema.ts";
-import { findJob, jobKey } from "../store/job-state.ts";
+import { findJob, findJobAt, jobKey } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { isScheduled } from "./schedulers.ts";
 import type { Tx } from "../store/transaction.ts";
 
 const CHUNK_ITEMS = 500;
+/** Generations of a flow that one transaction removes. Each has up to five keys. */
+const LEVELS_MAX = 16;
 
 /** An async `map` that runs one chunk of items concurrently at a time. */
 export async function mapInChunks<Item, Result>(
@@ -80,13 +83,8 @@ export async function removeJob(queue: QueueState, id: string, withChildren: boo
     const found = await findJob(tx, queue, id);
     if (!found) return true;
     if (await isScheduled(tx, queue, id, found.job)) throw jobError("scheduled", id, "removeJob");
-    if (stateOf(found.place) === "active") {
-      const lock = (await tx.get<Locks>(queue.keyOf(found.place)))?.[id];
-      if (lock && lock.until > tx.nowMs) return false;
-    }
-    await releaseDeduplication(tx, queue, id, found);
-    await deleteJob(tx, queue, id, found);
-    tx.event(queue.key, "removed", { jobId: id, prev: stateOf(found.place) });
+    if (await isLocked(tx, queue, id, found)) return false;
+    await removeOne(tx, queue, id, found);
     return true;
   });
   if (removed) await mapInChunks(children, (child) => removeTree(child));
@@ -98,12 +96,10 @@ async function removeTree({ queue, id }: Node): Promise<void> {
   const children = await childrenOf({ queue, id });
   await queue.run(async (tx) => {
     const found = await findJob(tx, queue, id);
-    if (!found) return;
-    await releaseDeduplication(tx, queue, id, found);
-    await deleteJob(tx, queue, id, found);
-    tx.event(queue.key, "removed", { jobId: id, prev: stateOf(found.place) });
+    if (found) await removeOne(tx, queue, id, found);
   });
   await mapInChunks(children, (child) => removeTree(child));
+  await queue.swept();
 }
 
 async function hasLocked(node: Node): Promise<boolean> {
@@ -118,14 +114,31 @@ async function hasLocked(node: Node): Promise<boolean> {
   return locked.includes(true);
 }
 
-/** Removes the children that are neither finished nor locked. */
+/** Removes the descendants that are neither finished nor locked. */
 export async function removeUnprocessed(queue: QueueState, id: string): Promise<void> {
-  await mapInChunks(await childrenOf({ queue, id }, ["unprocessed"]), async (child) => {
-    const record = await child.queue.get<JobRecord>(`job/${child.id}`);
-    if (!record || stateOf(record.place) === "failed") return;
-    if (record.hasChildren) await removeUnprocessed(child.queue, child.id);
-    if (!(await hasLocked(child))) await removeJob(child.queue, child.id, false).catch(() => false);
+  await mapInChunks(await childrenOf({ queue, id }, ["unprocessed"]), removeUnprocessedTree);
+}
+
+async function removeUnprocessedTree({ queue, id }: Node): Promise<void> {
+  const children = await childrenOf({ queue, id }, ["unprocessed"]);
+  const isRemoved = await queue.run(async (tx) => {
+    const found = await findJob(tx, queue, id);
+    if (!found || stateOf(found.place) === "failed" || (await isLocked(tx, queue, id, found))) return false;
+    await removeOne(tx, queue, id, found);
+    return true;
   });
+  if (isRemoved) await mapInChunks(children, removeUnprocessedTree);
+  await queue.swept();
+}
+
+async function removeOne(tx: Tx, queue: QueueState, id: string, record: JobRecord): Promise<void> {
+  await releaseDeduplication(tx, queue, id, record);
+  await deleteJob(tx, queue, id, record);
+  tx.event(queue.key, "removed", { jobId: id, prev: stateOf(record.place) });
+}
+
+async function isLocked(tx: Tx, queue: QueueState, id: string, { place }: JobRecord): Promise<boolean> {
+  return stateOf(place) === "active" && ((await tx.get<Locks>(queue.keyOf(place)))?.[id]?.until ?? 0) > tx.nowMs;
 }
 
 /** Detaches a job from its parent. @returns false if the parent was not waiting for it */
@@ -139,62 +152,81 @@ export async function removeDependency(tx: Tx, queue: QueueState, id: string, pa
   if (!found) throw jobError("parentMissing", parentKey, command);
   const ready = await detachFromParent(tx, queue, id, record.job);
   if (ready === false) return false;
-  if (ready !== true) await release(tx, ready.parents, ready.id, ready.record);
+  if (ready !== true) await wakeParent(tx, ready);
   tx.put(jobKey(queue, id), { ...record, job });
   return true;
 }
 
 export async function drain(queue: QueueState, withDelayed: boolean): Promise<void> {
-  const places = [...(await queue.keys("wait/")), ...(withDelayed ? await queue.keys("delayed/") : [])];
-  await mapInChunks(places, (place) => removeFrom(queue, place));
+  // In the order of Redis, which decides the order of the parents that this wakes.
+  for (const state of withDelayed ? ["wait", "delayed", "prioritized"] : ["wait", "prioritized"]) {
+    const list = PLACES[state] as ListedPlaces;
+    const places = await queue.keys(list.prefix, { ...list, reverse: state === "wait" });
+    await mapInChunks(places, (place) =>
+      removeFrom(queue, place, (tx, id, { job }) => isScheduled(tx, queue, id, job)),
+    );
+  }
+  await queue.swept();
 }
 
 /** Removes a job if it is still at this place, and parents in its queue that waited only for it. */
 async function removeFrom(
   queue: QueueState,
   place: string,
-  isOld: (record: JobRecord) => boolean = () => true,
+  isSpared: (tx: Tx, id: string, record: JobRecord) => Promise<boolean>,
   id = idOf(place),
 ): Promise<boolean> {
-  return await queue.run(async (tx) => {
-    const record = await findJob(tx, queue, id);
-    if (record?.place !== place || !isOld(record) || (await isScheduled(tx, queue, id, record.job))) return false;
-    if (stateOf(place) === "active" && ((await tx.get<Locks>(queue.keyOf(place)))?.[id]?.until ?? 0) > tx.nowMs)
-      return false;
-    await releaseDeduplication(tx, queue, id, record);
-    await deleteJob(tx, queue, id, record, true);
-    return true;
+  const { isRemoved, next } = await queue.run(async (tx) => {
+    const record = await findJobAt(tx, queue, place, id);
+    if (!record || (await isSpared(tx, id, record))) return { isRemoved: false };
+    return { isRemoved: true, next: await removeUpwards(tx, { parents: queue, id, record }) };
   });
+  if (next !== undefined) await removeFrom(queue, next, async (_tx, _id, { pending = 0 }) => pending > 0);
+  return isRemoved;
 }
 
-/** Removes a state's jobs up to `untilMs`. @param limit 0: no limit. @returns their ids */
-export async function clean(queue: QueueState, state: string, untilMs: number, limit: number): Promise<string[]> {
-  const removed: string[] = [];
-  const most = limit > 0 ? limit : Infinity;
-  if (state === "active") {
-    for (const place of await queue.keys("active/"))
-      for (const id of Object.keys((await queue.get<Locks>(place)) ?? {}))
-        if (removed.length < most && (await removeFrom(queue, place, isOlder(untilMs), id))) removed.push(id);
-  } else {
-    const list = PLACES[state];
-    const isFinished = state === "completed" || state === "failed";
-    const range = isFinished ? { to: timeText(untilMs + 1), limit: limit || undefined } : {};
-    const places = list ? await queue.keys(list.prefix, { ...list, ...range }) : [];
-    for (let at = 0; at < places.length && removed.length < most; at += CHUNK_ITEMS) {
-      const page = places.slice(at, at + Math.min(CHUNK_ITEMS, most - removed.length));
-      const gone = await mapInChunks(page, (place) =>
-        removeFrom(queue, place, isFinished ? undefined : isOlder(untilMs)),
-      );
-      removed.push(...page.filter((_, index) => gone[index]).map((place) => idOf(place)));
-      at += page.length - CHUNK_ITEMS;
-    }
+/** @returns the place of the next ancestor to remove, if there are too many for one transaction */
+async function removeUpwards(tx: Tx, first: Ready): Promise<string | undefined> {
+  const queue = first.parents;
+  let next: Ready | undefined = first;
+  for (let level = 0; next?.parents === queue; level++) {
+    if (level === LEVELS_MAX) return next.record.place;
+    await releaseDeduplication(tx, queue, next.id, next.record);
+    next = await dropJob(tx, queue, next.id, next.record);
   }
-  await queue.run(async (tx) => tx.event(queue.key, "cleaned", { count: removed.length }));
-  return removed;
+  if (next) await wakeParent(tx, next, false);
+  return undefined;
 }
 
-function isOlder(untilMs: number): (record: JobRecord) => boolean {
-  return ({ job }) => (job.finishedOn ?? job.processedOn ?? job.timestamp) <= untilMs;
+/**
+ * Removes a state's jobs up to `untilMs`.
+ * @param limit As on Redis, only so many of the first jobs are examined. 0: all
+ * @returns their ids
+ */
+export async function clean(queue: QueueState, state: string, untilMs: number, limit: number): Promise<string[]> {
+  const isFinished = state === "completed" || state === "failed";
+  const isSpared = async (tx: Tx, id: string, record: JobRecord): Promise<boolean> => {
+    if (isFinished) return false;
+    const { timestamp, processedOn = timestamp } = record.job;
+    if ((state === "prioritized" ? timestamp : processedOn) > untilMs) return true;
+    return (await isScheduled(tx, queue, id, record.job)) || (await isLocked(tx, queue, id, record));
+  };
+  const jobs: [place: string, id: string][] = [];
+  const list = PLACES[state];
+  if (list) {
+    const range = { to: isFinished ? timeText(untilMs + 1) : undefined, limit: limit > 0 ? limit : undefined };
+    for (const place of await queue.keys(list.prefix, { ...list, ...range })) jobs.push([place, idOf(place)]);
+    if (state === "wait") jobs.reverse();
+  } else if (state === "active") {
+    for (const place of await queue.keys("active/"))
+      for (const [id, { until }] of Object.entries((await queue.get<Locks>(place)) ?? {}))
+        if (until <= queue.clock.nowMs() && (limit <= 0 || jobs.length < limit)) jobs.push([place, id]);
+  }
+  const isGone = await mapInChunks(jobs, ([place, id]) => removeFrom(queue, place, isSpared, id));
+  const removed = jobs.filter((_, index) => isGone[index]).map(([, id]) => id);
+  await queue.run(async (tx) => tx.event(queue.key, "cleaned", { count: removed.length }));
+  await queue.swept();
+  return removed;
 }
 
 /** Deletes the queue except for its events and `id`: other processes may still add jobs. */
@@ -206,7 +238,7 @@ export async function obliterate(queue: QueueState, isForced: boolean): Promise<
   await mapInChunks(await queue.keys("job/"), async (key) => {
     const id = key.slice("job/".length);
     const record = await queue.get<JobRecord>(key);
-    if (record?.job.parent) await queue.run(async (tx) => await deleteJob(tx, queue, id, record, true));
+    if (record?.job.parent) await removeFrom(queue, record.place, async () => false, id);
   });
   const keys = (await queue.keys("")).filter((key) => key !== "id" && !key.startsWith("event/"));
   await queue.deleteAll(keys);
@@ -232,8 +264,8 @@ const ORPHAN_AGE_MS = 24 * 3_600_000;
 async function orphanedValues(queue: QueueState): Promise<string[]> {
   const orphans = new Set(await queue.keys("large/", { to: orderAt(queue.clock.nowMs() - ORPHAN_AGE_MS) }));
   if (orphans.size === 0) return [];
-  // In this order, because jobs move from the first two lists to the third.
-  for (const prefix of ["flow/", "next/", "job/", "child/"])
+  // In this order, because values move from the earlier lists to the later ones.
+  for (const prefix of ["flow/", "next/", "scheduler/", "job/", "child/"])
     for await (const entry of (await queue.registry.kv).scan({ prefix: queue.keyOf(prefix), values: true }))
       for (const [, name = ""] of entry.text().matchAll(/"large(?:Data|Result)":"([^"]+)"/g))
         orphans.delete(largeKey(name));

@@ -3,6 +3,9 @@
 
 import { jobError } from "../errors.ts";
 import { reattachToParent } from "./flows.ts";
+import { numberOf } from "../options.ts";
+import { promoteJob } from "./promote.ts";
+import { fitted } from "../store/limits.ts";
 import {
   idOf,
   type JobJson,
@@ -13,10 +16,12 @@ import {
   timeText,
   waitPlace,
 } from "../store/schema.ts";
-import { emitState, findJob, jobKey, moveJob } from "../store/job-state.ts";
+import { emitState, findJob, findJobAt, jobKey, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { mapInChunks } from "./remove.ts";
 import type { Tx } from "../store/transaction.ts";
+
+const PAGE_JOBS = 1_000;
 
 async function jobIn(tx: Tx, queue: QueueState, id: string, state: string, command: string): Promise<JobRecord> {
   const record = await findJob(tx, queue, id);
@@ -31,61 +36,79 @@ export async function reprocessJob(
   queue: QueueState,
   id: string,
   state: "completed" | "failed",
-  reset: readonly (keyof JobJson)[] = [],
-  isFirst = false,
+  reset: readonly (keyof JobJson)[],
+  isLifo: boolean,
 ): Promise<void> {
-  const { largeResult, ...record } = await jobIn(tx, queue, id, state, "reprocessJob");
+  const record = await jobIn(tx, queue, id, state, "reprocessJob");
+  const priority = numberOf(record.job.priority);
+  await requeue(tx, queue, id, record, waitPlace(id, priority, isLifo && priority === 0), reset);
+}
+
+async function requeue(
+  tx: Tx,
+  queue: QueueState,
+  id: string,
+  { largeResult, ...record }: JobRecord,
+  place: string,
+  reset: readonly (keyof JobJson)[] = [],
+): Promise<void> {
+  const state = stateOf(record.place) === "failed" ? "failed" : "completed";
   tx.afterCommit(() => queue.sweep(id, { largeResult }));
   const job = { ...record.job };
-  for (const name of ["finishedOn", "processedOn", "returnvalue", "failedReason", ...reset] as const) delete job[name];
-  const place = waitPlace(id, job.priority, isFirst);
+  const result = state === "failed" ? "failedReason" : "returnvalue";
+  for (const name of ["finishedOn", "processedOn", result, ...reset] as const) delete job[name];
   await moveJob(tx, queue, id, record.place, { ...record, place, job });
-  await reattachToParent(tx, queue, id, job);
+  await reattachToParent(tx, queue, id, job, state);
   emitState(tx, queue, id, place, state);
 }
 
-/** Retries the jobs that finished up to `untilMs`, so one that finishes again is not repeated. */
-export async function reprocessAll(
-  queue: QueueState,
-  state: "completed" | "failed",
-  batchSize: number,
-  untilMs: number,
-): Promise<void> {
-  await moveAll(queue, `${state}/`, batchSize, timeText(untilMs + 1), (tx, id) => reprocessJob(tx, queue, id, state));
+/**
+ * Retries the jobs that finished up to `untilMs`, so one that finishes again is not repeated. As on
+ * Redis, they wait in that order, whatever their priority.
+ */
+export async function reprocessAll(queue: QueueState, state: "completed" | "failed", untilMs: number): Promise<void> {
+  await moveAll(queue, `${state}/`, timeText(untilMs + 1), (tx, id, record) =>
+    requeue(tx, queue, id, record, waitPlace(id)),
+  );
 }
 
 export async function promote(tx: Tx, queue: QueueState, id: string): Promise<void> {
-  const record = await jobIn(tx, queue, id, "delayed", "promote");
-  const place = waitPlace(id, record.job.priority);
-  await moveJob(tx, queue, id, record.place, { ...record, place, job: { ...record.job, delay: 0 } });
-  emitState(tx, queue, id, place, "delayed");
+  const record = await findJob(tx, queue, id);
+  if (!record || stateOf(record.place) !== "delayed") throw jobError("notInState", id, "promote", "delayed");
+  await promoteJob(tx, queue, id, record);
 }
 
-export async function promoteAll(queue: QueueState, batchSize: number): Promise<void> {
-  await moveAll(queue, "delayed/", batchSize, undefined, (tx, id) => promote(tx, queue, id));
+/** As on Redis, the jobs wait in the order of their due times, and keep their `delay` field. */
+export async function promoteAll(queue: QueueState): Promise<void> {
+  await moveAll(queue, "delayed/", undefined, async (tx, id, record) => {
+    const place = waitPlace(id);
+    await moveJob(tx, queue, id, record.place, { ...record, place });
+    emitState(tx, queue, id, place, "delayed");
+  });
 }
 
+/** Each job is a mutation of its own, so the batcher fills transactions by keys and by bytes. */
 async function moveAll(
   queue: QueueState,
   list: string,
-  batchSize: number,
   to: string | undefined,
-  move: (tx: Tx, id: string) => Promise<void>,
+  move: (tx: Tx, id: string, record: JobRecord) => Promise<void>,
 ): Promise<void> {
   let places: string[];
   do {
-    places = await queue.keys(list, { to, limit: batchSize });
+    places = await queue.keys(list, { to, limit: PAGE_JOBS });
     await mapInChunks(places, (place) =>
       queue.run(async (tx) => {
-        if ((await findJob(tx, queue, idOf(place)))?.place === place) await move(tx, idOf(place));
+        const record = await findJobAt(tx, queue, place);
+        if (record) await move(tx, idOf(place), record);
       }),
     );
-  } while (places.length === batchSize);
+  } while (places.length === PAGE_JOBS);
 }
 
 export async function changeDelay(tx: Tx, queue: QueueState, id: string, delay: number): Promise<void> {
   const record = await jobIn(tx, queue, id, "delayed", "changeDelay");
-  const place = timePlace("delayed", id, tx.nowMs + delay);
+  const place = timePlace("delayed", id, tx.nowMs + Math.max(0, delay));
   await moveJob(tx, queue, id, record.place, { ...record, place, job: { ...record.job, delay } });
   emitState(tx, queue, id, place);
 }
@@ -114,7 +137,7 @@ export async function updateJob(
 ): Promise<void> {
   const record = await findJob(tx, queue, id);
   if (!record) throw jobError("jobMissing", id, command);
-  tx.put(jobKey(queue, id), change(record));
+  tx.put(jobKey(queue, id), fitted(change(record)));
 }
 
 export async function changeMeta(

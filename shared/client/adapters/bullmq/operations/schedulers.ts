@@ -4,8 +4,9 @@
 
 import { jobError } from "../errors.ts";
 import { deleteJob, storeJob } from "./jobs.ts";
-import { checkJobId } from "../store/limits.ts";
-import { type JobJson, type JobOptions, stateOf } from "../store/schema.ts";
+import { numberOf, withoutNulls } from "../options.ts";
+import { checkDetails, checkJobId, isLarge, storedBytes } from "../store/limits.ts";
+import { type JobJson, type JobOptions, type JobRecord, largeName, type Meta, stateOf } from "../store/schema.ts";
 import { findJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
@@ -28,12 +29,24 @@ export interface Scheduler {
   readonly data?: string;
   /** As JSON */
   readonly opts?: string;
+  /** The name under `large/`, if the data is not inline */
+  readonly largeData?: string;
 }
 
-export type SchedulerOptions = Partial<Omit<Scheduler, "next" | "ic" | "data" | "opts">> & { readonly name: string };
+interface NextJob {
+  readonly options: JobOptions;
+  /** The name under `large/` for the job's own copy of large data. Reruns overwrite that key. */
+  readonly copy: string;
+}
+
+export type SchedulerOptions = Partial<Omit<Scheduler, "next" | "ic" | "data" | "opts" | "largeData">> & {
+  readonly name: string;
+};
 
 /** How many time slots may be skipped because earlier jobs still have their ids. */
 const SKIPPED_MAX = 32;
+/** Release 0.3.0 reads only inline data, and accepts up to this much. */
+const INLINE_BYTES_MAX = 128 * 1024;
 
 export function schedulerKey(queue: QueueState, id: string): string {
   return queue.keyOf(`scheduler/${id}`);
@@ -45,7 +58,6 @@ function jobIdOf(id: string, atMs: number): string {
 
 /** Upserts a scheduler, and adds its next job. @returns the job's id and delay */
 export async function upsertScheduler(
-  tx: Tx,
   queue: QueueState,
   id: string,
   nextMs: number,
@@ -53,22 +65,46 @@ export async function upsertScheduler(
   template: { readonly data: string; readonly opts: JobOptions },
   jobOptions: JobOptions,
 ): Promise<[string, number]> {
-  checkJobId(queue.key, jobIdOf(id, tx.nowMs));
-  const { every } = options;
+  checkJobId(queue.key, jobIdOf(id, queue.clock.nowMs()));
+  checkDetails({ name: options.name, opts: jobOptions });
+  const { data } = template;
+  const opts = withoutNulls(template.opts);
+  const largeData = storedBytes(data) > INLINE_BYTES_MAX ? largeName(queue.registry.process) : undefined;
+  if (largeData !== undefined) await queue.putLarge(largeData, data);
+  const stored = {
+    ...(largeData === undefined ? data !== "{}" && { data } : { largeData }),
+    ...(Object.keys(opts).length > 0 && { opts: JSON.stringify(opts) }),
+  };
+  const next = { options: jobOptions, copy: largeName(queue.registry.process) };
+  return await queue.run((tx) =>
+    replaceScheduler(tx, queue, id, nextMs, { ...withoutNulls(options), ...stored }, next),
+  );
+}
+
+async function replaceScheduler(
+  tx: Tx,
+  queue: QueueState,
+  id: string,
+  nextMs: number,
+  wanted: Omit<Scheduler, "next" | "ic">,
+  nextJob: NextJob,
+): Promise<[string, number]> {
+  const every = numberOf(wanted.every);
   const before = await tx.get<Scheduler>(schedulerKey(queue, id));
-  let next = nextMs;
-  let offset = options.offset ?? offsetOf(jobOptions);
-  if (every) {
-    const last = before?.every === every ? before.next : undefined;
-    [next, offset] = nextTime(last, every, tx.nowMs, offset, options.startDate);
-  }
+  // As on Redis, an `every` that comes as text restarts the schedule.
+  const last = every && numberOf(before?.every) === wanted.every ? before?.next : undefined;
+  let [next, offset] = [nextMs, numberOf(wanted.offset)];
+  if (every) [next, offset] = nextTime(last, every, tx.nowMs, offset, wanted.startDate);
 
   const current = before && jobIdOf(id, before.next);
   const record = current === undefined ? undefined : await findJob(tx, queue, current);
-  const isReplaced = record !== undefined && ["delayed", "wait", "prioritized"].includes(stateOf(record.place));
+  const state = record && stateOf(record.place);
+  // Redis leaves the waiting job of a paused queue alone.
+  const isPaused = state === "wait" && (await tx.get<Meta>(queue.keyOf("meta")))?.["paused"] !== undefined;
+  const isReplaced = !isPaused && (state === "delayed" || state === "wait" || state === "prioritized");
   if (isReplaced) {
-    await deleteJob(tx, queue, current as string, record, true);
-    if (every && before?.every === every) next = before.next;
+    await deleteJob(tx, queue, current as string, record as JobRecord);
+    next = last ?? next;
   }
 
   for (let skipped = 0; await findJob(tx, queue, jobIdOf(id, next)); skipped++) {
@@ -77,46 +113,53 @@ export async function upsertScheduler(
     next = every ? next + every : (before?.next ?? next); // the id of the job that was replaced is free
   }
 
-  const { opts } = template;
-  const knownOffset = options.offset ?? (isReplaced ? before?.offset : offset);
+  const knownOffset = isReplaced && wanted.offset === undefined ? before?.offset : offset;
   const scheduler: Scheduler = {
-    ...withoutEmpty(options),
+    ...wanted,
+    ...(every && { every }),
     ...(knownOffset !== undefined && { offset: knownOffset }),
     next,
     ic: before?.ic ?? 1,
-    ...(template.data !== "{}" && { data: template.data }),
-    ...(Object.keys(withoutEmpty(opts)).length > 0 && { opts: JSON.stringify(opts) }),
   };
   tx.put(schedulerKey(queue, id), scheduler);
-  const delay = Math.max(0, next - tx.nowMs);
-  await addNext(tx, queue, id, scheduler, jobOptions, delay);
-  return [jobIdOf(id, next), delay];
+  tx.afterCommit(() => queue.sweep(id, { largeData: before?.largeData }));
+  return await addNext(tx, queue, id, scheduler, nextJob);
 }
 
 /** Adds the next job, if `producerId` is the scheduler's latest one. @returns the new id */
 export async function advanceScheduler(
-  tx: Tx,
   queue: QueueState,
   id: string,
   nextMs: number,
   options: JobOptions,
   producerId: string | undefined,
 ): Promise<string | null> {
-  const scheduler = await tx.get<Scheduler>(schedulerKey(queue, id));
-  if (!scheduler || producerId !== jobIdOf(id, scheduler.next)) return null;
-  const every = scheduler.every ?? options.repeat?.every;
-  const next = every
-    ? nextTime(scheduler.next, every, tx.nowMs, scheduler.offset ?? offsetOf(options), scheduler.startDate)[0]
-    : nextMs;
-  const nextId = jobIdOf(id, next);
-  if (await findJob(tx, queue, nextId)) {
-    tx.event(queue.key, "duplicated", { jobId: nextId });
-    return null;
-  }
-  const after = { ...scheduler, next, ic: scheduler.ic + 1 };
-  tx.put(schedulerKey(queue, id), after);
-  await addNext(tx, queue, id, after, options, Math.max(0, next - tx.nowMs));
-  return nextId;
+  const nextJob = { options, copy: largeName(queue.registry.process) };
+  return await queue.run(async (tx) => {
+    const scheduler = await tx.get<Scheduler>(schedulerKey(queue, id));
+    if (!scheduler || producerId !== jobIdOf(id, scheduler.next)) return null;
+    const every = numberOf(scheduler.every ?? options.repeat?.every);
+    const offset = numberOf(scheduler.offset ?? options.repeat?.offset);
+    const next = every ? nextTime(scheduler.next, every, tx.nowMs, offset, scheduler.startDate)[0] : nextMs;
+    const nextId = jobIdOf(id, next);
+    if (await findJob(tx, queue, nextId)) {
+      tx.event(queue.key, "duplicated", { jobId: nextId });
+      return null;
+    }
+    const after = { ...scheduler, next, ic: scheduler.ic + 1 };
+    tx.put(schedulerKey(queue, id), after);
+    await addNext(tx, queue, id, after, nextJob);
+    return nextId;
+  });
+}
+
+/** The fields of a scheduler, as BullMQ reads them. */
+export async function readScheduler(
+  queue: QueueState,
+  { next: _, largeData, ...fields }: Scheduler,
+): Promise<Record<string, string>> {
+  const texts = Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, String(value)]));
+  return largeData === undefined ? texts : { ...texts, data: await queue.getLarge(largeData) };
 }
 
 export async function removeScheduler(tx: Tx, queue: QueueState, id: string): Promise<boolean> {
@@ -129,6 +172,7 @@ export async function removeScheduler(tx: Tx, queue: QueueState, id: string): Pr
     tx.event(queue.key, "removed", { jobId, prev: "delayed" });
   }
   tx.delete(schedulerKey(queue, id));
+  tx.afterCommit(() => queue.sweep(id, { largeData: scheduler.largeData }));
   return true;
 }
 
@@ -139,26 +183,29 @@ export async function isScheduled(tx: Tx, queue: QueueState, id: string, { repea
   return scheduler !== undefined && id === jobIdOf(repeatJobKey, scheduler.next);
 }
 
+/** @returns the job's id and delay */
 async function addNext(
   tx: Tx,
   queue: QueueState,
   schedulerId: string,
-  { name, next, data = "{}" }: Scheduler,
-  options: JobOptions,
-  delay: number,
-): Promise<void> {
+  { name, next, data = "{}", largeData }: Scheduler,
+  { options, copy }: NextJob,
+): Promise<[string, number]> {
   const id = jobIdOf(schedulerId, next);
-  const opts = { ...options, delay, jobId: id };
+  const delay = Math.max(0, next - tx.nowMs);
+  const isSeparate = largeData !== undefined || isLarge(data);
+  if (isSeparate) await queue.putLarge(copy, largeData === undefined ? data : await queue.getLarge(largeData));
   const { deduplication } = options;
   const job: JobJson = {
     name,
-    data,
-    opts,
+    data: isSeparate ? "" : data,
+    opts: { ...options, delay, jobId: id } as JobOptions,
     timestamp: tx.nowMs,
     repeatJobKey: schedulerId,
     ...(deduplication && { deduplicationId: deduplication.id }),
   };
-  await storeJob(tx, queue, { id, job });
+  await storeJob(tx, queue, { id, job, ...(isSeparate && { largeData: copy }) });
+  return [id, delay];
 }
 
 /** The next due time of an `every` scheduler, and its offset from a multiple of `every`. */
@@ -178,14 +225,4 @@ function nextTime(
   else if (offset > 0) next = slot + offset <= nowMs ? slot + offset + every : slot + offset;
   else next = nowMs;
   return [Math.floor(next), Math.floor(offset || next % every)];
-}
-
-function offsetOf(options: JobOptions): number {
-  return options.repeat?.offset ?? 0;
-}
-
-function withoutEmpty<Fields extends object>(fields: Fields): Fields {
-  return Object.fromEntries(
-    Object.entries(fields).filter(([, value]) => value !== undefined && value !== null),
-  ) as Fields;
 }

@@ -1,7 +1,7 @@
 // Moves a job between states: updates its record and its place (schema.ts) in one transaction, and
 // emits the event for the new state.
 
-import { type JobRecord, type State, stateOf, timeOf } from "./schema.ts";
+import { idOf, type JobRecord, type State, stateOf, timeOf } from "./schema.ts";
 import type { QueueState } from "./queue-state.ts";
 import type { Tx } from "./transaction.ts";
 
@@ -16,6 +16,20 @@ export function nodeKey(queue: QueueState, id: string): string {
 
 export async function findJob(tx: Tx, queue: QueueState, id: string): Promise<JobRecord | undefined> {
   return await tx.get<JobRecord>(jobKey(queue, id));
+}
+
+/** The job at a place from a scan or a head cache. @returns undefined if it has moved on */
+export async function findJobAt(
+  tx: Tx,
+  queue: QueueState,
+  place: string,
+  id = idOf(place),
+): Promise<JobRecord | undefined> {
+  const cached = await findJob(tx, queue, id);
+  if (cached?.place === place) return cached;
+  // Either the cached record or the place is stale.
+  const latest = await tx.reread<JobRecord>(jobKey(queue, id));
+  return latest?.place === place ? latest : undefined;
 }
 
 /** Emits `waiting`, `delayed` or `waiting-children`, depending on the place. */

@@ -1,19 +1,30 @@
-// Size limits for queue names, job ids and failure details. What would not fit into a key or a
+// Size limits for queue names, job ids and job records. What would not fit into a key or a
 // transaction is rejected or truncated up front. Otherwise the queue could accept a job that no
 // worker can ever finish.
+//
+// Sizes are bytes as stored: UTF-8, with JSON's escapes. A transaction must hold the records of a
+// job and its parent, so a record may fill a little less than half of one.
 
 import { KvError } from "../../../../errors.ts";
 import { KEY_BYTES_MAX } from "../../../../limits.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
-import { type JobJson, keyPrefix, timePlace } from "./schema.ts";
+import { type JobJson, type JobRecord, keyPrefix, timePlace } from "./schema.ts";
 import type { Fields } from "../options.ts";
 
 const QUEUE_BYTES_MAX = 512;
 /** The longest place, without its job id. */
 const PLACE_BYTES = timePlace("completed", "", 0).length;
-/** A failure is stored in the job, in its event, and in its parent: all in one transaction. */
+/** Job data, results and log lines of this size are written outside the transaction. */
+const LARGE_BYTES = 16 * 1024;
+/** A job's name, options and progress. */
+const DETAILS_BYTES_MAX = 101 * 1024;
+const RECORD_BYTES_MAX = DETAILS_BYTES_MAX + LARGE_BYTES + 2 * 1024;
 const REASON_CHARS_MAX = 10_000;
+/** For a failure that does not fit otherwise: it is stored in the job, its event and its parent. */
+export const REASON_CHARS_MIN = 200;
 const TRACES_CHARS_MAX = 30_000;
+/** A control character takes six bytes in JSON. */
+const GROWTH_MAX = 6;
 
 /** @param queueKey Such as `bull:mail`. @throws KvError BAD_REQUEST */
 export function checkQueue(queueKey: string): void {
@@ -33,23 +44,69 @@ export function checkJobId(queueKey: string, id: string): void {
     );
 }
 
-export function shortReason(text: string): string {
-  return text.length > REASON_CHARS_MAX ? `${text.slice(0, REASON_CHARS_MAX - 1)}…` : text;
+/** @throws KvError TOO_LARGE */
+export function checkDetails({ name, opts, progress }: Pick<JobJson, "name" | "opts" | "progress">): void {
+  const bytes = storedBytes([name, opts, progress]);
+  if (bytes <= DETAILS_BYTES_MAX) return;
+  throw new KvError(
+    "TOO_LARGE",
+    `the name, options and progress of a job have at most ${DETAILS_BYTES_MAX / 1024} KiB together, these have ` +
+      `${Math.ceil(bytes / 1024)}; nothing was changed. Move large values to the job's data`,
+  );
+}
+
+export function storedBytes(value: unknown): number {
+  return utf8Bytes(JSON.stringify(value));
+}
+
+export function isLarge(text: string): boolean {
+  return text.length >= LARGE_BYTES / GROWTH_MAX && storedBytes(text) >= LARGE_BYTES;
+}
+
+/** @returns undefined if the mutation alone exceeds a transaction. It has then changed nothing. */
+export async function unlessTooLarge<Result>(running: Promise<Result>): Promise<Result | undefined> {
+  try {
+    return await running;
+  } catch (error) {
+    if (error instanceof KvError && error.code === "TOO_LARGE") return undefined;
+    throw error;
+  }
+}
+
+export function shortReason(text: string, charsMax = REASON_CHARS_MAX): string {
+  return text.length > charsMax ? `${text.slice(0, charsMax - 1)}…` : text;
 }
 
 /** The fields that a worker may update after a failed attempt, truncated. */
 export function failureFields({ failedReason, stacktrace }: Fields = {}): Partial<JobJson> {
   return {
     ...(typeof failedReason === "string" && { failedReason: shortReason(failedReason) }),
-    ...(typeof stacktrace === "string" && { stacktrace: latestTraces(stacktrace) }),
+    ...(typeof stacktrace === "string" && { stacktrace: latestTraces(stacktrace, TRACES_CHARS_MAX) }),
   };
 }
 
+/** Truncates the failure details until the record is within its limit. */
+export function fitted(record: JobRecord): JobRecord {
+  let { job } = record;
+  if (job.failedReason === undefined && job.stacktrace === undefined) return record;
+  for (let chars = TRACES_CHARS_MAX / 2; storedBytes(job) > RECORD_BYTES_MAX && chars > 50; chars >>= 1) {
+    const { failedReason, stacktrace } = job;
+    job = {
+      ...job,
+      ...(failedReason !== undefined && { failedReason: shortReason(failedReason, chars) }),
+      ...(stacktrace !== undefined && { stacktrace: latestTraces(stacktrace, chars) }),
+    };
+  }
+  return { ...record, job };
+}
+
 /** @param json A list with the stack trace of each attempt */
-function latestTraces(json: string): string {
-  if (json.length <= TRACES_CHARS_MAX) return json;
-  const traces = (JSON.parse(json) as string[]).map((trace) => shortReason(trace));
+function latestTraces(json: string, charsMax: number): string {
+  if (json.length <= charsMax) return json;
+  const traces = (JSON.parse(json) as string[]).map((trace) =>
+    shortReason(trace, Math.min(charsMax, REASON_CHARS_MAX)),
+  );
   let chars = JSON.stringify(traces).length;
-  while (chars > TRACES_CHARS_MAX && traces.length > 1) chars -= JSON.stringify(traces.shift()).length + 1;
+  while (chars > charsMax && traces.length > 1) chars -= JSON.stringify(traces.shift()).length + 1;
   return JSON.stringify(traces);
 }

@@ -14,10 +14,10 @@
 //
 // A job's place is the key that indexes it by state, and it has exactly one. A state change updates
 // `job/ID` and both places atomically. `child/…`, `log/…`, `large/…`, `scheduler/…`, `unique/…`,
-// `next/…`, `metrics/…` and `limit` are described where they are used. `bullmq~bull:mail` lists the
-// queue for the console.
+// `next/…`, `metrics/…`, `flow/…`, `clients/…`, `stalled` and `limit` are described where they are
+// used. `bullmq~bull:mail` lists the queue for the console.
 
-import { processNowMs } from "./clock.ts";
+import { nextMicros } from "./clock.ts";
 
 /** BullMQ's serialized job. Fields that are not named here are stored unchanged. */
 export interface JobJson {
@@ -106,7 +106,12 @@ export interface JobRecord {
 }
 
 /** `child/PARENT/NODE` */
-export interface Child {
+export interface Child extends Outcome {
+  /** A child that is added again keeps its other outcomes, at most one per state. */
+  readonly earlier?: readonly Outcome[];
+}
+
+export interface Outcome {
   readonly state: "unprocessed" | "processed" | "ignored" | "failed";
   /** The result as JSON, or the failure reason */
   readonly value?: string;
@@ -118,7 +123,7 @@ export interface Child {
 export type Locks = Readonly<Record<string, Lock>>;
 export interface Lock {
   readonly token: string;
-  /** The expiry, by the worker's wall clock. */
+  /** The expiry, by the cluster's clock. Release 0.3.0 uses the worker's. */
   readonly until: number;
 }
 
@@ -145,12 +150,13 @@ const DIGITS = 16;
 /** In the year 2255 */
 const ORDER_MAX = 9e15;
 const PRIORITY_DIGITS = 7;
+const PRIORITY_MAX = 10 ** PRIORITY_DIGITS - 1;
+/** Sorts between the priorities 0 and 1. */
+const PRIORITIZED_FROM = "0".repeat(PRIORITY_DIGITS + 1);
 
-let lastOrder = 0;
 /** A sequence number: microseconds since 1970, strictly increasing within this process. */
 export function nextOrder(): string {
-  lastOrder = Math.max(lastOrder + 1, processNowMs() * 1_000);
-  return String(lastOrder).padStart(DIGITS, "0");
+  return String(nextMicros()).padStart(DIGITS, "0");
 }
 
 /** The sequence number for a time in ms since 1970. */
@@ -165,8 +171,12 @@ export function waitPlace(id: string, priority = 0, isFirst = false): string {
   return `${waitPrefix(priority)}${ordered}/${id}`;
 }
 
+/** As on Redis, a negative priority ranks between 0 and 1. */
 export function waitPrefix(priority: number): string {
-  return `wait/${String(priority).padStart(PRIORITY_DIGITS, "0")}/`;
+  // Records of release 0.3.0 can have text or null.
+  const rank = Math.max(-PRIORITY_MAX, Math.min(Math.trunc(priority) || 0, PRIORITY_MAX));
+  const digits = String(rank < 0 ? PRIORITY_MAX + rank : rank).padStart(PRIORITY_DIGITS, "0");
+  return rank < 0 ? `wait/${PRIORITIZED_FROM}${digits}/` : `wait/${digits}/`;
 }
 
 /** @param timeMs Since 1970 */
@@ -175,7 +185,7 @@ export function timePlace(list: "delayed" | "children" | "completed" | "failed",
 }
 
 export function timeText(timeMs: number): string {
-  return String(Math.max(0, Math.floor(timeMs))).padStart(DIGITS, "0");
+  return String(Math.max(0, Math.min(Math.floor(timeMs), Number.MAX_SAFE_INTEGER))).padStart(DIGITS, "0");
 }
 
 /** When a job in `delayed/…`, `completed/…` and the like is due, or was finished. */
@@ -203,7 +213,7 @@ export interface ListedPlaces {
 export const PLACES: Readonly<Record<string, ListedPlaces>> = {
   wait: { prefix: waitPrefix(0) },
   waiting: { prefix: waitPrefix(0) },
-  prioritized: { prefix: "wait/", from: waitPrefix(1).slice("wait/".length) },
+  prioritized: { prefix: "wait/", from: PRIORITIZED_FROM },
   delayed: { prefix: "delayed/" },
   "waiting-children": { prefix: "children/" },
   completed: { prefix: "completed/" },
@@ -220,8 +230,10 @@ export function childrenPrefix(id: string): string {
   return `child/${encodeURIComponent(id)}/`;
 }
 
+let largeCount = 0;
 export function largeName(process: string): string {
-  return `${nextOrder()}-${process}`;
+  // The sequence restarts when the process first learns the cluster's time.
+  return `${nextOrder()}-${process}-${++largeCount}`;
 }
 
 /** `large/NAME`: data or a result that is too large for `job/ID`. */
