@@ -31,7 +31,7 @@ function etcdGone(world: World, gone: boolean): void {
   if (world.etcd) world.etcd.gone = gone;
 }
 
-test("C10: while etcd is down, reads and writes go on, and topology changes and elections wait", () => {
+test("C10: while etcd is down, reads and writes continue, and topology changes and elections wait", () => {
   const world = threeNodes(1);
   const { epoch } = world.ask({ op: "status" });
   world.startCoordinator(SECOND);
@@ -74,7 +74,7 @@ test("C10: a leader pauses only when it has neither its lease nor a majority of 
 
 test("C1: an etcd that has lost its data gets the state back from the leader or from the nodes", () => {
   const world = threeNodes(3);
-  world.etcd?.forget();
+  world.etcd?.wipe();
   expect(world.ask({ op: "setreplica", rf: 2 })).toMatchObject({ phase: "done" });
   const before = world.ask({ op: "status" });
   world.crashCoordinator();

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { simulateSlots } from "../../shared/limits.ts";
 import { addMembers } from "./world/members.ts";
 import { Process } from "./world/process.ts";
-import { Asking, World, type Message } from "./world/world.ts";
+import { RpcConnection, World, type Message } from "./world/world.ts";
 
 const FIRST = "127.0.0.1:7401";
 const SECOND = "127.0.0.1:7402";
@@ -20,9 +20,9 @@ test("C8: a write that was sent to an earlier leadership of the same process is 
 
   const client = new Process("client", world.timers);
   client.start();
-  const asking = new Asking(world.network, client, FIRST);
+  const rpc = new RpcConnection(world.network, client, FIRST);
   let welcome: Message | undefined;
-  asking.ask({ op: "hello", versions: [2, 2] }, (answer) => (welcome = answer));
+  rpc.ask({ op: "hello", versions: [2, 2] }, (answer) => (welcome = answer));
   world.runUntil(() => welcome !== undefined);
   const firstEpoch = Number(welcome?.["epoch"]);
 
@@ -30,7 +30,7 @@ test("C8: a write that was sent to an earlier leadership of the same process is 
   world.network.block("client", FIRST);
   const write = { op: "put", key: "k", value: "first", operation: "client:1" };
   let late: Message | undefined;
-  asking.ask(write, (answer) => (late = answer));
+  rpc.ask(write, (answer) => (late = answer));
 
   handOver(world, FIRST, SECOND);
   expect(world.ask({ ...write, firstEpoch }, 60_000, SECOND)).toMatchObject({ status: "ok" });

@@ -1,4 +1,4 @@
-// The moments that C14 and C15 are about, brought about by hand.
+// Writes that arrive late: on a fenced connection (C14), or after their deadline (C15).
 import { performance } from "node:perf_hooks";
 import { expect, test } from "vitest";
 import { simulateSlots } from "../../shared/limits.ts";
@@ -6,7 +6,7 @@ import { libraryClient } from "./workloads/library-client.ts";
 import { addMembers } from "./world/members.ts";
 import { Process } from "./world/process.ts";
 import { installVirtualTime, replace } from "./world/virtual-time.ts";
-import { Asking, type Message, World } from "./world/world.ts";
+import { RpcConnection, type Message, World } from "./world/world.ts";
 
 const LEADER = "127.0.0.1:7401";
 
@@ -23,10 +23,10 @@ function cluster(): World {
 function connection(world: World, hello: Message): (message: Message) => Message {
   const process = new Process("client", world.timers);
   process.start();
-  const asking = new Asking(world.network, process, LEADER);
+  const rpc = new RpcConnection(world.network, process, LEADER);
   const ask = (message: Message): Message => {
     let answer: Message | undefined;
-    asking.ask(message, (found) => (answer = found));
+    rpc.ask(message, (found) => (answer = found));
     world.runUntil(() => answer !== undefined);
     return answer ?? {};
   };

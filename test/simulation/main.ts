@@ -2,11 +2,10 @@
 // wrong arguments.
 import { Command, Option } from "commander";
 import { grouped, recordResult } from "../support/record-result.ts";
-import { QUICK, SLOW } from "./scenarios/planted-bugs.ts";
+import { hitRateAtLeast, PLANTED_BUGS } from "./scenarios/planted-bugs.ts";
 import { SHAPES, type Shape } from "./scenarios/shapes.ts";
 import { runSeed, type RunOptions, type RunResult } from "./run.ts";
 
-const PLANTED_BUGS = [...QUICK, ...SLOW];
 const RULES = PLANTED_BUGS.flatMap(({ without }) => without);
 /** Events that are shown with a violation. */
 const TRACE_SHOWN = 40;
@@ -20,6 +19,7 @@ interface Flags {
   readonly trace?: boolean;
   readonly json?: boolean;
   readonly etcd?: boolean;
+  readonly hitRate?: boolean;
   readonly record?: boolean;
   readonly without: string[];
   readonly shape: Shape | "all";
@@ -34,7 +34,7 @@ interface Kind {
 /** @param argv Arguments of the process. */
 export async function main(argv: readonly string[]): Promise<void> {
   const program = new Command("simulate")
-    .description("Runs whole clusters on a virtual clock, network and disk, and judges what the clients saw.")
+    .description("Runs whole clusters on a virtual clock, network and disk, and checks what the clients saw.")
     .option("--seeds <count>", "how many seeds", "300")
     .option("--from <seed>", "the first seed", "1")
     .option("--seed <seed>", "only this one")
@@ -47,6 +47,7 @@ export async function main(argv: readonly string[]): Promise<void> {
       ).choices([...Object.keys(SHAPES), "all"]),
     )
     .option("--etcd", "let an etcd elect the leader, which is down at times, and not voters")
+    .option("--hit-rate", "with --without: run all seeds, and count those that find a violation")
     .option("--json", "print one JSON object per seed")
     .option("--record", "write the result into docs/guarantees.md")
     .addHelpText(
@@ -57,6 +58,8 @@ export async function main(argv: readonly string[]): Promise<void> {
   program.parse([...argv], { from: "user" });
   const given = program.opts<Omit<Flags, "shape"> & Partial<Flags>>();
   const flags: Flags = { shape: shapeFor(given.without), ...given };
+  if (flags.hitRate === true && flags.without.length === 0) program.error("error: --hit-rate needs --without");
+  if (flags.hitRate === true) return await measureHitRate(flags);
   process.exitCode = await (flags.seed === undefined ? many(flags) : one(Number(flags.seed), flags));
 }
 
@@ -91,7 +94,7 @@ async function many(flags: Flags): Promise<number> {
   const startedAt = process.hrtime.bigint();
   const seconds = (): number => Number(process.hrtime.bigint() - startedAt) / 1e9;
   const totals = { operations: 0, acknowledged: 0, unknown: 0, changes: 0 };
-  let toldAt = 0;
+  let reportedAt = 0;
   for (let seed = from; seed < from + count; seed++) {
     const kind = kindOf(seed, flags);
     const result = await runSeed(seed, optionsOf(kind, flags));
@@ -104,9 +107,9 @@ async function many(flags: Flags): Promise<number> {
       if (flags.json !== true) await report(result, kind, flags);
       return 1;
     }
-    if (seconds() < toldAt + PROGRESS_SECONDS) continue;
-    toldAt = seconds();
-    process.stderr.write(`${seed - from + 1} of ${count} seeds, ${toldAt.toFixed(0)} s …\n`);
+    if (seconds() < reportedAt + PROGRESS_SECONDS) continue;
+    reportedAt = seconds();
+    process.stderr.write(`${seed - from + 1} of ${count} seeds, ${reportedAt.toFixed(0)} s …\n`);
   }
   const { operations, acknowledged, unknown, changes } = totals;
   process.stderr.write(
@@ -116,6 +119,18 @@ async function many(flags: Flags): Promise<number> {
   const judged = `${grouped(count)} clusters, ${grouped(operations)} operations`;
   if (flags.record === true) recordResult({ test: "Simulation", judged });
   return 0;
+}
+
+async function measureHitRate(flags: Flags): Promise<void> {
+  const from = Number(flags.from);
+  const count = Number(flags.seeds);
+  let hits = 0;
+  for (let seed = from; seed < from + count; seed++) {
+    const { violation } = await runSeed(seed, optionsOf(kindOf(seed, flags), flags));
+    if (violation !== undefined) hits++;
+  }
+  const bound = Math.max(0, Math.floor(1_000 * hitRateAtLeast(hits, count)) / 1_000);
+  process.stdout.write(`${hits} of ${count} seeds find a violation: the hit rate is at least ${bound}\n`);
 }
 
 async function report(result: RunResult, kind: Kind, flags: Flags): Promise<void> {

@@ -1,6 +1,8 @@
-// Plants bugs and expects the simulator to find them. Each test switches one rule of
-// docs/protocol.md off, and runs seeds until one of them violates something. A table of the seeds
-// that it took is printed at the end.
+// Mutation testing: switches each rule of docs/protocol.md off, and expects the simulator to
+// notice, in a scripted scenario or in random runs. scenarios/planted-bugs.ts lists the bugs.
+//
+// Random runs begin at seed 1, at `HOLDFAST_FIRST_SEED`, or under `npm run test:long` at a fresh
+// seed, which is printed.
 //
 // Some rules protect against the same fault. Then a run without one of them is still correct, and
 // only a run without both can fail:
@@ -10,47 +12,60 @@
 // - N7 (a new member empties the slot first) and M3-extra. Before a new member serves a slot, it is
 //   compared with the sealed ones, and keys that only it holds are removed.
 //
-// Other rules need rare moments. Tests bring these about, and switch the rules off there: W1 and W4
-// in watch.test.ts, T2, T3 and T7 to T9 in transactions.test.ts, Q2 in quorum-reads.test.ts, C8-before in
-// core/sequencer/update.test.ts, W7 in timelines.test.ts, and C12 in scan/scan.test.ts.
-import { afterAll, expect, test } from "vitest";
+// Other files switch further rules off: W1 and W4 in watch.test.ts, T2, T3 and T7 to T9 in
+// transactions.test.ts, C8-before in core/sequencer/update.test.ts, W7 in timelines.test.ts, and
+// C12 in scan/scan.test.ts.
+import { randomInt } from "node:crypto";
+import { describe, expect, test } from "vitest";
 import { runSeed } from "./run.ts";
-import { QUICK, SLOW } from "./scenarios/planted-bugs.ts";
+import { PLANTED_BUGS, seedBudget } from "./scenarios/planted-bugs.ts";
 import { SHAPES } from "./scenarios/shapes.ts";
+import { SCRIPTS } from "./scripts/all.ts";
+import { runScript } from "./scripts/script.ts";
 import { LONG } from "../support/long.ts";
 
-const TIMEOUT_MS = LONG ? 1_800_000 : 180_000;
+const FIRST_SEED = Number(process.env["HOLDFAST_FIRST_SEED"] ?? (LONG ? randomInt(1, 2 ** 31) : 1));
+/** Several seeds show that a script does not depend on lucky latencies. */
+const SCRIPT_SEEDS = LONG ? 50 : 1;
+/** Random runs search for a rarer bug only under `npm run test:long`. It needs a script. */
+const QUICK_HIT_RATE_MIN = 0.1;
 
-const found: string[] = [];
+if (LONG) process.stdout.write(`planted bugs: HOLDFAST_FIRST_SEED=${FIRST_SEED}\n`);
 
-for (const { without, meaning, shape, seedsMax, first } of LONG ? [...QUICK, ...SLOW] : QUICK) {
-  const name = without.join(" + ");
-  test(
-    `without ${name}, ${meaning}`,
-    async () => {
-      const startedAt = process.hrtime.bigint();
-      for (let seed = first; seed < first + seedsMax; seed++) {
-        const scenario = SHAPES[shape];
+test("every planted bug has a script or a high hit rate, and every script has a planted bug", () => {
+  expect(PLANTED_BUGS.filter(({ name, hitRate = 0 }) => hitRate < QUICK_HIT_RATE_MIN && !(name in SCRIPTS))).toEqual(
+    [],
+  );
+  expect(PLANTED_BUGS.map(({ name }) => name)).toEqual(expect.arrayContaining(Object.keys(SCRIPTS)));
+});
+
+describe("a scripted scenario", () => {
+  for (const { name, without, meaning } of PLANTED_BUGS) {
+    const script = SCRIPTS[name];
+    if (!script) continue;
+    test(`without ${name}, ${meaning}`, async () => {
+      for (let seed = 1; seed <= SCRIPT_SEEDS; seed++) {
+        expect(await runScript(script, seed, []), `seed ${seed} with the rule`).toEqual(script.withRule);
+        expect(await runScript(script, seed, without), `seed ${seed} without the rule`).toEqual(script.withoutRule);
+      }
+    });
+  }
+});
+
+describe(`random runs from seed ${FIRST_SEED}`, () => {
+  for (const { name, without, meaning, shape, hitRate } of PLANTED_BUGS) {
+    if (hitRate === undefined || (hitRate < QUICK_HIT_RATE_MIN && !LONG)) continue;
+    test(`without ${name}, ${meaning}`, async () => {
+      const scenario = SHAPES[shape];
+      const budget = seedBudget(hitRate);
+      for (let seed = FIRST_SEED; seed < FIRST_SEED + budget; seed++) {
         const planted = await runSeed(seed, { disabledRules: new Set(without), scenario });
         if (planted.violation === undefined) continue;
-        expect((await runSeed(seed, { scenario })).violation, "with the rule").toBeUndefined();
-        const seconds = (Number(process.hrtime.bigint() - startedAt) / 1e9).toFixed(1);
-        found.push(
-          `${name.padEnd(13)} ${shape.padEnd(12)} ${String(seed + 1 - first).padStart(5)} ${seconds.padStart(7)} s  ${meaning}`,
-        );
+        const replay = `with the rule: npm run simulate -- --shape ${shape} --seed ${seed} --trace`;
+        expect((await runSeed(seed, { scenario })).violation, replay).toBeUndefined();
         return;
       }
-      expect.fail(`${name} was not found within ${seedsMax} seeds`);
-    },
-    TIMEOUT_MS,
-  );
-}
-
-const HEAD = `${"rule".padEnd(13)} ${"scenario".padEnd(12)} ${"seeds".padStart(5)} ${"time".padStart(9)}  without it`;
-
-afterAll(
-  () =>
-    void process.stdout.write(
-      `\nplanted bugs, and the seeds that it took to find them:\n  ${[HEAD, ...found].join("\n  ")}\n`,
-    ),
-);
+      expect.fail(`${budget} seeds from ${FIRST_SEED} did not find ${name}: its hit rate is below ${hitRate}`);
+    });
+  }
+});

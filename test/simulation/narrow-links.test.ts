@@ -1,15 +1,15 @@
-// Links of limited speed, and clients that get too few answers because of them.
+// Links of limited bandwidth, and the detection of starved clients.
 import { expect, test } from "vitest";
 import { Timers } from "../../shared/timers.ts";
 import { Network, type Connection } from "./world/network.ts";
 import { Process } from "./world/process.ts";
-import { seeded } from "./world/random.ts";
+import { streamsOf } from "./world/random.ts";
 import { starvedIn } from "./checkers/starvation.ts";
 
 /** A connection with 1,000 bytes per millisecond. `arrivals` has the time of each message. */
 function narrowLink(): { timers: Timers; sender: Process; link: Connection; arrivals: number[] } {
   const timers = new Timers(0);
-  const network = new Network(timers, seeded(1));
+  const network = new Network(timers, streamsOf(1));
   network.bytesPerMs = () => 1_000;
   const [sender, receiver] = [new Process("sender", timers), new Process("receiver", timers)];
   sender.start();

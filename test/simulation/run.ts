@@ -1,10 +1,10 @@
-// Runs one seed, from the first node of its cluster to the verdict.
+// Runs one seed of the deterministic simulation: builds a cluster, injects faults under load, and
+// checks the result.
 //
-// The cluster starts without faults. Then clients, topology changes and faults go on side by side.
-// In the end all faults are undone. From then on everything that has begun must finish in time, and
-// replicas must become equal. Every key is read once more, and the history is checked.
+// The cluster starts without faults. Then clients, topology changes and faults run concurrently. In
+// the end all faults are healed. From then on every open operation must finish in time (liveness),
+// and replicas must converge. Every key is read once more, and the histories are checked.
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { NodeId } from "../../shared/model/record.ts";
 import { simulateParts, simulateSlots } from "../../shared/limits.ts";
 import { ApplicationClients } from "./workloads/applications.ts";
 import { Clients } from "./workloads/clients.ts";
@@ -18,7 +18,7 @@ import { plantBugs } from "./scenarios/replaced-methods.ts";
 import type { Message } from "./world/network.ts";
 import { Scanner } from "./workloads/scanners.ts";
 import { type BeginReading, QuorumReader } from "./workloads/quorum-readers.ts";
-import { between, chance, pick, seeded, type Random } from "./world/random.ts";
+import { between, chance, pick, type Random, streamsOf } from "./world/random.ts";
 import { differenceOf, heldForGood, isEqual, isServed, missingCopy } from "./checkers/replicas.ts";
 import { anyScenario, CLIENT_LATE_MS_WITH_COLLECTION, type Load, type Scenario } from "./scenarios/scenario.ts";
 import { starvedIn } from "./checkers/starvation.ts";
@@ -30,7 +30,7 @@ import { hasZones, zoneAt, Zones } from "./scenarios/zones.ts";
 
 export interface RunResult {
   readonly seed: number;
-  /** What was violated, in words. Undefined: nothing. */
+  /** A description of the violation. Undefined: none. */
   readonly violation: string | undefined;
   readonly operations: number;
   readonly acknowledged: number;
@@ -53,7 +53,7 @@ export interface RunOptions {
 
 const CHANGE_KINDS = ["addnode", "addnode", "removenode", "setreplica"] as const;
 const QUORUM_READER_FIRST = 900;
-/** Faults go on until clients and topology changes have finished, and at most for this long. */
+/** Faults continue until clients and topology changes have finished, and at most for this long. */
 const STORM_MS_MAX = 60_000;
 /** Without faults, the rest must finish within this time. */
 const CALM_MS_MAX = 120_000;
@@ -80,6 +80,8 @@ export async function runSeed(seed: number, options: RunOptions = {}): Promise<R
 class Run {
   readonly #world: World;
   readonly #scenario: Scenario;
+  /** Draws the topology changes. */
+  readonly #random: Random;
   readonly #disabledRules: ReadonlySet<string>;
   readonly #clients: Clients;
   #large: LargeClients | undefined;
@@ -90,7 +92,7 @@ class Run {
   readonly #quorumReaders: readonly QuorumReader[];
   readonly #scanners: readonly Scanner[] = [];
   #keys: readonly string[];
-  /** Those of transactions, too. */
+  /** Includes the keys of transactions and applications. */
   #allKeys: readonly string[];
   readonly #faults: Faults;
   /** Undefined: the nodes have no zones. */
@@ -103,7 +105,7 @@ class Run {
   readonly #addresses = new Map<string, string>();
 
   constructor(seed: number, options: RunOptions) {
-    this.#scenario = (options.scenario ?? anyScenario)(seeded(seed));
+    this.#scenario = (options.scenario ?? anyScenario)(streamsOf(seed)("scenario"));
     simulateSlots(this.#scenario.slots);
     simulateParts(this.#scenario.partKeys);
     const { collectAfterMs, awayAfterMs, replaceAfterMs, readCache, clients } = this.#scenario;
@@ -114,6 +116,7 @@ class Run {
       ...(replaceAfterMs !== undefined && { replaceAfterMs }),
     };
     this.#world = new World(seed, { ...options, maintenance, readCache });
+    this.#random = this.#world.stream("topology changes");
     if (collects) this.#world.network.faults.clientLateMsMax = CLIENT_LATE_MS_WITH_COLLECTION;
     this.#clients = new Clients(this.#world, clients);
     const { load, applications, transactors } = this.#scenario;
@@ -140,7 +143,7 @@ class Run {
         (number) => new Scanner(this.#world, number, scanned, this.#keys, this.#beginReading),
       );
     this.#faults = new Faults(this.#world, this.#scenario);
-    if (this.#scenario.zones ?? hasZones(seed)) this.#zones = new Zones(this.#world, seed);
+    if (this.#scenario.zones ?? hasZones(seed)) this.#zones = new Zones(this.#world);
     this.#changesLeft = this.#scenario.changes;
     this.#world.trace(JSON.stringify(this.#scenario));
   }
@@ -168,17 +171,16 @@ class Run {
     return { operations, acknowledged, unknown, messages, changes: this.#changed, epochs: this.#world.epochs.size };
   }
 
-  /** @returns what was violated */
   async toTheEnd(): Promise<string | undefined> {
     if (!this.#applications) return await this.#toTheEnd();
-    const { timers, random } = this.#world;
-    const undo = installVirtualTime(timers, random);
-    const mend = plantBugs(this.#disabledRules);
+    const { timers, stream } = this.#world;
+    const undo = installVirtualTime(timers, stream("Math.random"));
+    const restore = plantBugs(this.#disabledRules);
     try {
       return await this.#toTheEnd();
     } finally {
       await nextTurn();
-      mend();
+      restore();
       undo();
     }
   }
@@ -269,7 +271,7 @@ class Run {
 
   #changeLater(): void {
     if (this.#changesLeft <= 0) return;
-    this.#world.timers.after(this.#world.random() * 1_500, () => this.#change());
+    this.#world.timers.after(this.#random() * 1_500, () => this.#change());
   }
 
   #change(): void {
@@ -291,12 +293,12 @@ class Run {
       },
       leader.process.name,
     );
-    if (chance(this.#world.random, this.#scenario.cancels)) this.#cancelSoon(leader.process.name);
+    if (chance(this.#random, this.#scenario.cancels)) this.#cancelSoon(leader.process.name);
   }
 
   #drawChange(): Message | undefined {
-    const { random } = this.#world;
-    const members = this.#members();
+    const random = this.#random;
+    const members: readonly string[] = this.#world.leader?.core?.state?.members.map(({ id }) => id) ?? [];
     const kind = pick(random, this.#scenario.changeKinds ?? CHANGE_KINDS);
     if (kind === "setreplica") return { op: "setreplica", rf: between(random, 1, 5) };
     if (kind === "removenode" && members.length > 1) return { op: "removenode", node: pick(random, members) };
@@ -307,18 +309,8 @@ class Run {
     return node === undefined ? undefined : { op: "addnode", node, address: this.#addresses.get(node) };
   }
 
-  #members(): string[] {
-    let ids: string[] = [];
-    // Nobody needs the answer. But messages use random numbers, so without it every seed would mean
-    // another run.
-    this.#world.request({ op: "ring" }, () => undefined);
-    const state = this.#world.leader?.core?.state;
-    if (state) ids = state.members.map(({ id }: { id: NodeId }) => id);
-    return ids;
-  }
-
   #cancelSoon(address: string): void {
-    this.#world.timers.after(this.#world.random() * 400, () => {
+    this.#world.timers.after(this.#random() * 400, () => {
       const [operation] = this.#world.leader?.core?.state?.operations ?? [];
       if (operation) this.#world.request({ op: "cancel", operation: operation.id }, () => undefined, address);
     });
@@ -342,7 +334,7 @@ class Run {
       await this.#runUntil(ended, CALM_MS_MAX);
     } catch {
       const { leader } = world;
-      const open = leader ? world.ask({ op: "ops" }, 1_000, leader.process.name)["operations"] : "nobody leads";
+      const open = leader ? world.ask({ op: "ops" }, 1_000, leader.process.name)["operations"] : "no leader";
       const { voters, members } = leader?.core?.state ?? {};
       throw new Error(
         `not finished ${CALM_MS_MAX / 1_000} s after the last fault: operations ${JSON.stringify(open)}; clients ${this.#clientsDone ? "" : "not "}done; ` +
@@ -370,10 +362,7 @@ class Run {
     }
   }
 
-  /**
-   * Without faults, every watcher must soon know the state of every key, although nobody reads it
-   * (W1).
-   */
+  /** Without faults, every watcher must soon know the state of every key, even unread ones (W1). */
   #watchersKnowAll(): void {
     const until = this.#world.timers.now + WATCH_MS_MAX;
     const wrong = (): string | undefined => {

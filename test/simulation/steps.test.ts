@@ -1,4 +1,4 @@
-// Moving slots, with one message disturbed (M1–M6).
+// Injects a fault at each step of a slot migration (M1–M6).
 //
 // Each kind of message is disturbed once, in every way that matters: it is lost, it arrives very
 // late, its receiver crashes before or after it, or the leader crashes with it. Meanwhile clients

@@ -1,5 +1,5 @@
-// Situations in which transactions need a rule that chance rarely puts to the test. Each is brought
-// about on purpose, with the rule and without it.
+// Scripted scenarios for the rules of transactions that random runs rarely exercise. Each runs with
+// its rule and without it, on six nodes, so that two slots have disjoint quorums.
 import { describe, expect, test } from "vitest";
 import type { Maintenance } from "../../coordinator/core/leader.ts";
 import { slotOf } from "../../shared/model/hash.ts";
@@ -27,7 +27,7 @@ function start(
   for (let port = 5001; port <= 5006; port++) world.addNode(`127.0.0.1:${port}`);
   world.startCoordinator(FIRST);
   addMembers(world, 6);
-  // From the first transaction on, new leaders look for open ones.
+  // From the first transaction on, new leaders recover open ones.
   expect(world.ask({ op: "atomic", changes: [{ op: "put", key: "first", value: "1" }] })).toMatchObject({
     status: "ok",
   });
@@ -40,7 +40,7 @@ function start(
 
 function keysOf(world: World): Keys {
   const state = world.leader?.core?.state;
-  if (!state) throw new Error("nobody leads");
+  if (!state) throw new Error("no leader");
   const nodesOf = (key: string): string[] =>
     (state.slots[slotOf(key, state.seed)]?.members ?? []).map(
       (id) => state.members.find((member) => member.id === id)?.address ?? "",
@@ -98,7 +98,7 @@ function crossing(rules: readonly string[]): boolean {
 
 /**
  * One leader still serves the slot of one key when another has taken over that of the other key.
- * @returns whether "if `other` is absent, put `one`" has happened after `other` was put
+ * @returns whether "if `other` is absent, put `one`" commits after `other` was put
  */
 function checkedElsewhere(rules: readonly string[]): boolean {
   const { world, keys } = start(rules);
@@ -121,7 +121,7 @@ function checkedElsewhere(rules: readonly string[]): boolean {
 /**
  * One node of each slot has the journal when its leader dies. The next leader does not reach these
  * nodes, and the one after it does.
- * @returns whether half of the transaction has happened
+ * @returns whether half of the transaction was applied
  */
 function foundLater(rules: readonly string[]): boolean {
   const { world, keys } = start(rules);
@@ -148,10 +148,10 @@ function foundLater(rules: readonly string[]): boolean {
 }
 
 /**
- * All journals have a transaction, but the leader does not hear of it in time. Then it dies.
- * @returns whether the transaction happens after a later write and a later read
+ * All journals have a transaction, but the leader gets no acknowledgement in time. Then it dies.
+ * @returns whether the transaction commits after a later write and a later read
  */
-function storedUnheard(rules: readonly string[]): boolean {
+function storedUnacknowledged(rules: readonly string[]): boolean {
   const { world, keys } = start(rules);
   const { one, other } = keys;
   const nodes = [...world.nodes.keys()];
@@ -169,11 +169,11 @@ function storedUnheard(rules: readonly string[]): boolean {
 }
 
 /**
- * A key is deleted, and the delete is forgotten before the journal is emptied. Then the leader
+ * A key is deleted, and its tombstone is purged before the journal is emptied. Then the leader
  * dies.
  * @returns whether the key is back
  */
-function forgotten(rules: readonly string[]): boolean {
+function purgedEarly(rules: readonly string[]): boolean {
   const { world, keys } = start(rules, { collectAfterMs: 50 });
   const { one, other } = keys;
   const changes = [one, other].map((key) => ({ op: "put", key, value: "1" }));
@@ -192,8 +192,8 @@ describe.each([
   ["T2: two transactions lock the same keys", "T2-order", crossing],
   ["T3: a key is checked in a slot that has another leader", "T3", checkedElsewhere],
   ["T7: a journal is on a node that one leader did not reach", "T7-settle", foundLater],
-  ["T9: a delete is forgotten while a journal has a transaction", "T9", forgotten],
-  ["T8: the outcome of a transaction is unknown, and its keys are used again", "T8", storedUnheard],
+  ["T9: a tombstone is purged while a journal has a transaction", "T9", purgedEarly],
+  ["T8: the outcome of a transaction is unknown, and its keys are used again", "T8", storedUnacknowledged],
 ])("%s", (_name, rule, goesWrong) => {
   test("ends well", () => expect(goesWrong([])).toBe(false));
   test("goes wrong without the rule", () => expect(goesWrong([rule])).toBe(true));

@@ -1,4 +1,4 @@
-// What one watcher is told, line by line (W1 to W8).
+// The messages that one watcher receives (W1 to W8).
 import { expect, test } from "vitest";
 import { slotOf } from "../../shared/model/hash.ts";
 import { WATCHERS_MAX } from "../../shared/limits.ts";
@@ -10,7 +10,7 @@ import { World } from "./world/world.ts";
 const LEADER = "127.0.0.1:7401";
 const NODE = "127.0.0.1:5001";
 
-/** Three copies of each key. Deletes are forgotten after a minute. */
+/** Three copies of each key. Tombstones are purged after a minute. */
 function cluster({ nodes = ["A", "B", "C"], without = [] as string[] } = {}): World {
   const world = new World(1, { maintenance: { collectAfterMs: 60_000 }, disabledRules: new Set(without) });
   for (const index of nodes.keys()) world.addNode(`127.0.0.1:${5001 + index}`);
@@ -39,7 +39,7 @@ class Listener {
   }
 
   /** "key=value" for each change so far, and "key" for a delete. */
-  get told(): string[] {
+  get received(): string[] {
     const changes = this.lines.flatMap((line) => (line["changes"] ?? []) as { key: string; value: string | null }[]);
     return changes.map(({ key, value }) => (value === null ? key : `${key}=${value}`));
   }
@@ -65,26 +65,26 @@ class Listener {
 const isReset = (line: Message): boolean => line["reset"] === true;
 const put = (world: World, key: string, value: string): unknown => world.ask({ op: "put", key, value })["version"];
 
-test("a watcher hears of the present keys with its prefix, then of every change, and gets cursors", () => {
+test("a watcher receives the present keys with its prefix, then every change, and gets cursors", () => {
   const world = cluster();
   put(world, "a:1", "old");
   put(world, "b:1", "other");
   const watcher = new Listener(world, { prefix: "a:" });
   world.runUntil(() => watcher.cursor !== undefined);
   expect(watcher.lines[0]).toMatchObject({ reset: true });
-  expect(watcher.told).toEqual(["a:1=old"]);
+  expect(watcher.received).toEqual(["a:1=old"]);
   put(world, "a:2", "new");
   world.ask({ op: "delete", key: "a:1" });
   put(world, "b:1", "changed");
   world.runFor(300);
-  expect(watcher.told.slice(1)).toEqual(["a:2=new", "a:1"]);
+  expect(watcher.received.slice(1)).toEqual(["a:2=new", "a:1"]);
   world.runFor(1_000);
   const before = watcher.cursor;
   world.runFor(1_500);
   expect(watcher.lines.at(-1)).toMatchObject({ cursor: before }); // also when nothing changes
 });
 
-test("W3: a watcher that comes back hears only what has changed since its cursor", () => {
+test("W3: a watcher that resumes receives only what has changed since its cursor", () => {
   const world = cluster();
   for (const key of ["a", "b", "c"]) put(world, key, "1");
   const first = new Listener(world);
@@ -94,26 +94,26 @@ test("W3: a watcher that comes back hears only what has changed since its cursor
   world.ask({ op: "delete", key: "c" });
   const again = new Listener(world, { since: first.cursor });
   world.runUntil(() => again.cursor !== undefined);
-  expect(again.told.toSorted()).toEqual(["b=2", "c"]);
+  expect(again.received.toSorted()).toEqual(["b=2", "c"]);
   expect(again.lines.some(isReset)).toBe(false);
 });
 
-test("W3: a watcher that shares a pass with a slow one does not see keys go back", () => {
+test("W3: a watcher that shares a catch-up with a slow one does not see keys go back", () => {
   const world = cluster();
   const keys = Array.from({ length: 200 }, (_, index) => `key ${index}`);
   for (const key of keys) put(world, key, "old".repeat(5_000));
   world.network.bytesPerMs = (_from, to) => (to === "slow" ? 500 : Infinity);
   const [fast, slow] = [new Listener(world), new Listener(world, {}, "slow")];
-  world.runUntil(() => fast.told.length > 0);
+  world.runUntil(() => fast.received.length > 0);
   for (const key of keys) put(world, key, "new");
   world.runUntil(() => fast.cursor !== undefined && slow.cursor !== undefined, 60_000);
-  for (const { told } of [fast, slow]) {
-    const known = new Map(told.map((change) => change.split("=") as [string, string]));
+  for (const { received } of [fast, slow]) {
+    const known = new Map(received.map((change) => change.split("=") as [string, string]));
     expect(keys.filter((key) => known.get(key) !== "new")).toEqual([]);
   }
 });
 
-test("W3: a value that takes ten seconds to read does not replace what was told meanwhile", () => {
+test("W3: a value that takes ten seconds to read does not replace a newer change", () => {
   const world = cluster();
   world.network.bytesPerMs = (_from, to) => (to === LEADER ? 60 : Infinity);
   for (const address of world.nodes.keys()) {
@@ -127,11 +127,11 @@ test("W3: a value that takes ten seconds to read does not replace what was told 
   put(world, "large", "new");
   expect(watcher.cursor).toBeUndefined();
   world.runUntil(() => watcher.cursor !== undefined, 60_000);
-  expect(watcher.told.at(-1)).toBe("large=new");
+  expect(watcher.received.at(-1)).toBe("large=new");
 });
 
 test.each([
-  ["a watcher hears of a write in doubt that nobody asks for", [], true],
+  ["a watcher receives a write in doubt that no client reads", [], true],
   ["without this rule it does not", ["W1"], false],
 ])("W1: %s", (_, without, expected) => {
   const world = cluster({ nodes: ["A", "B", "C", "D", "E"], without });
@@ -159,12 +159,12 @@ test.each([
     for (const address of lastNodes) world.startNode(address);
   }
   world.runFor(10_000);
-  expect(watcher.told.includes(`${key}=1`)).toBe(expected);
+  expect(watcher.received.includes(`${key}=1`)).toBe(expected);
 });
 
 test.each([
-  ["after deletes were forgotten, a watcher with an older cursor begins again", [], true],
-  ["without this rule it goes on", ["W4"], false],
+  ["after a purge, a watcher with an older cursor is reset", [], true],
+  ["without this rule it resumes", ["W4"], false],
 ])("W4: %s", (_, without, expected) => {
   const world = cluster({ without });
   put(world, "a", "1");
@@ -177,17 +177,17 @@ test.each([
   const again = new Listener(world, { since: first.cursor });
   world.runUntil(() => again.cursor !== undefined);
   expect(again.lines.some(isReset)).toBe(expected);
-  expect(again.told).toEqual(expected ? ["a=1"] : []);
+  expect(again.received).toEqual(expected ? ["a=1"] : []);
 });
 
-test("W4: if copies are given up, watchers begin again, because keys may be gone without a delete", () => {
+test("W4: if copies are given up, watchers are reset, because keys may be gone without a delete", () => {
   const world = cluster();
   world.ask({ op: "setreplica", rf: 1 }, 600_000);
   const keys = Array.from({ length: 12 }, (_, index) => `key ${index}`);
   for (const key of keys) put(world, key, "1");
   const watcher = new Listener(world);
   world.runUntil(() => watcher.cursor !== undefined);
-  expect(watcher.told).toHaveLength(keys.length);
+  expect(watcher.received).toHaveLength(keys.length);
   world.crashNode("127.0.0.1:5002");
   world.runFor(10_000);
   expect(world.ask({ op: "removenode", node: "B", force: true }, 600_000)["status"]).toBe("ok");
@@ -196,8 +196,8 @@ test("W4: if copies are given up, watchers begin again, because keys may be gone
   const present = keys.filter((key) => world.ask({ op: "get", key })["status"] === "ok");
   expect(present.length).toBeLessThan(keys.length);
   const since = watcher.lines.slice(watcher.lines.findLastIndex(isReset));
-  const told = since.flatMap((line) => (line["changes"] ?? []) as { key: string }[]).map(({ key }) => key);
-  expect(new Set(told)).toEqual(new Set(present));
+  const received = since.flatMap((line) => (line["changes"] ?? []) as { key: string }[]).map(({ key }) => key);
+  expect(new Set(received)).toEqual(new Set(present));
 });
 
 test.each([
@@ -211,7 +211,7 @@ test.each([
   });
 });
 
-test("W2: the cursor of a newer leader is refused, so that the watcher looks for that leader", () => {
+test("W2: the cursor of a newer leader is refused, so that the watcher finds that leader", () => {
   const world = cluster();
   const own = new Listener(world);
   world.runUntil(() => own.cursor !== undefined);
@@ -274,7 +274,7 @@ test("W7: --accept-old-data expires all cursors once, and the leader drops what 
   old.apply({ type: "accept old data" });
   world.startNode(NODE);
   const after = resumed(before.cursor);
-  expect([after.lines.some(isReset), after.told]).toEqual([true, ["n=1"]]);
+  expect([after.lines.some(isReset), after.received]).toEqual([true, ["n=1"]]);
   world.crashNode(NODE);
   world.startNode(NODE);
   expect(resumed(after.cursor).lines.some(isReset)).toBe(false);

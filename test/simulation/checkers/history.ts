@@ -1,5 +1,5 @@
-// Records what clients asked and what they were answered, with the times of both. The
-// linearizability checker judges nothing else, whether the history comes from the simulator or from
+// Records a history: each client's requests and responses, with the times of both. The
+// linearizability checker sees nothing else, whether the history comes from the simulator or from
 // real processes.
 //
 // There are three outcomes (C8). A timeout is `unknown` and never `failed`, because such a write
@@ -57,9 +57,9 @@ export interface Operation {
    * answer has it.
    */
   readonly result?: Observation;
-  /** False, and the outcome is `failed`: the condition was false. That tells as much as a read. */
+  /** False, and the outcome is `failed`: the condition was false. That counts as a read. */
   readonly conditionMet?: boolean;
-  /** For an ok delete or expire: whether there was a value, if the answer tells it. */
+  /** For an ok delete or expire: whether there was a value, if the answer has that. */
   readonly found?: boolean;
 }
 

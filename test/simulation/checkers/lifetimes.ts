@@ -1,8 +1,8 @@
-// Compares what was read with the lifetimes of the values (E2, E3, E5). Judges by versions, because
-// each of them has one expiry.
+// Checks reads against the TTLs of their values (E2, E3, E5). It matches them by version, because
+// each version has one expiry.
 //
-// That quorum reads never miss a value too early is a matter for the linearizability checker. Reads
-// at level `one` may return old values, so it cannot judge them.
+// The linearizability checker ensures that quorum reads never miss a value too early. It cannot
+// check reads at level `one`, which may be stale.
 import type { Operation } from "./history.ts";
 
 /** A key lives for at least and at most these shares of its lifetime. */

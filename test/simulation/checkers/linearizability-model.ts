@@ -10,7 +10,7 @@ import type { Operation } from "./history.ts";
 
 // States of the register. A number from 0 on means: the value of the step with this number.
 export const ABSENT = -1;
-/** A value that nobody will ask about any more. */
+/** A value that no later step needs. */
 export const SPENT = -2;
 // For steps that need, refuse or leave no particular state.
 const ANY = -3;
@@ -52,7 +52,7 @@ export interface Model {
   readonly optional: Optional;
 }
 
-/** Unknown writes that nobody has seen. */
+/** Unknown writes that no client has observed. */
 interface Optional {
   /** For each layer: how many were sent by then. */
   readonly puts: readonly number[];
@@ -311,7 +311,7 @@ function gatherOptional(
     const layer = layerOf(invoked);
     increaseFrom(supply.deletes, expires);
     if (op === "create") increaseFrom(supply.creates, layer);
-    // `use` skips a condition on a write that nobody has seen.
+    // `use` skips a condition on a write that no client has observed.
     else if ((expected ?? basis) !== undefined)
       use(op === "delete" ? deleted : overwritten, namedBy(operation, bindings), layer);
     else increaseFrom(op === "delete" ? supply.deletes : supply.puts, layer);

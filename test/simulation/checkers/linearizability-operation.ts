@@ -69,12 +69,12 @@ export function describe(operation: Operation): string {
     expectedValue === undefined ? "" : `if value ${quoted(expectedValue)}`,
     lifetime === undefined ? "" : `for ${lifetime}`,
   ];
-  const told = [
+  const answered = [
     outcome === "unknown" ? "unknown" : conditionMet === false ? "refused" : outcome,
     result === undefined || (outcome === "ok" && hidesResult(op)) ? "" : quoted(result.value),
     result?.version === undefined ? "" : `(version ${result.version})`,
     found === undefined ? "" : found ? "(found)" : "(not found)",
   ];
   const join = (words: readonly string[]): string => words.filter((word) => word !== "").join(" ");
-  return `[${invoked}, ${completed ?? "…"}] client ${client}: ${join(asked)} -> ${join(told)}`;
+  return `[${invoked}, ${completed ?? "…"}] client ${client}: ${join(asked)} -> ${join(answered)}`;
 }

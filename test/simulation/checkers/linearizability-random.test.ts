@@ -1,4 +1,4 @@
-// Compares the checker with a judge that tries every order, and runs it on long random histories.
+// Compares the checker with a brute-force search, and runs it on long random histories.
 
 import { describe, expect, test } from "vitest";
 import {

@@ -47,10 +47,7 @@ export function search(model: Model, stepsMax: number): Verdict {
   return { kind: "violation", reason: "no order of the operations explains it" };
 }
 
-/**
- * Puts all reads that fit into the order. The state becomes SPENT if nobody will ask about it any
- * more.
- */
+/** Puts all reads that fit into the order. The state becomes SPENT if no later step needs it. */
 function settle(model: Model, configuration: Configuration): Configuration {
   const { layer, ahead, state } = configuration;
   const fitting = waiting(model, layer, ahead).filter((index) => {

@@ -5,7 +5,7 @@
 //   put "a", append "+b", append "+c", get "a+b+c"
 //   →   append "a+b" if the value is "a", append "a+b+c" if the value is "a+b"
 //
-// Every write adds a text of its own. So a value tells which writes made it and in which order, and
+// Every write adds a text of its own. So a value shows which writes made it and in which order, and
 // one that was applied twice, or to an old value, shows at once. Counters become such texts first.
 
 import { compare, parsePair } from "../../../shared/model/record.ts";
@@ -45,7 +45,7 @@ const isUpdate = ({ op }: Operation): boolean => op === "append" || op === "incr
 function findWholes(operations: readonly Operation[]): ReadonlyMap<string, string> | string {
   const wholes = new Map<string, string>();
   for (const { op, result } of operations) {
-    // An append is not told the whole value.
+    // The response to an append lacks the whole value.
     let whole = op === "append" ? "" : (result?.value ?? "");
     for (let end = whole.lastIndexOf("+"); end >= 0; end = whole.lastIndexOf("+")) {
       const added = whole.slice(end);
@@ -65,7 +65,7 @@ function resolve(operation: Operation, wholes: ReadonlyMap<string, string>): Who
   if (expectedValue !== undefined) return { ...operation, basis: expectedValue };
   if (!isUpdate(operation) || isRefused(operation)) return operation;
   const whole = wholes.get(value);
-  // Nobody has seen what it left: a write of some value.
+  // No client has observed its result: a write of some value.
   if (whole === undefined) return { ...operation, value: `…${value}` };
   return { ...operation, value: whole, basis: whole.slice(0, -value.length) || null };
 }
@@ -92,7 +92,7 @@ function isBefore({ result: first }: Operation, { result: second }: Operation): 
   return a !== undefined && b !== undefined && compare(a, b) < 0;
 }
 
-// Counters. Each increment adds another power of three, so a number tells which of them are in it:
+// Counters. Each increment adds another power of three, so a number shows which of them are in it:
 // 13 is 1 + 3 + 9. Their order follows from the other numbers that were seen: after 4 it is
 // "+1+3+9".
 

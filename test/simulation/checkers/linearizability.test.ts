@@ -91,7 +91,7 @@ describe("histories of one register that are linearizable", () => {
       done("append", [2, 9], { value: "+c" }),
       get([10, 11], "a+c+b"),
     ],
-    "an append to an absent key, and one that nobody saw before a delete": [
+    "an append to an absent key, and one that no client read before a delete": [
       done("append", [0, 1], { value: "+a" }),
       get([2, 3], "+a"),
       done("append", [4, 5], { value: "+b" }),
@@ -236,7 +236,7 @@ describe("histories of one register that are not linearizable", () => {
     ],
     "a delete that found something where nothing was": [remove([0, 1], { found: true })],
     "a delete that found nothing where something was": [put([0, 1], "a"), remove([2, 3], { found: false })],
-    "a value nobody wrote": [get([0, 1], "ghost")],
+    "a value that no client wrote": [get([0, 1], "ghost")],
     "the value of a failed write": [done("put", [0, 1], { value: "a", outcome: "failed" }), get([2, 3], "a")],
     "the value of a refused write": [
       put([0, 1], "a", "1.1"),

@@ -6,24 +6,24 @@
 //
 // - The key is absent at first. `put` sets a value, and `delete` removes it. `create` requires that
 //   the key is absent. `cas` requires a version or a value.
-// - A refused condition tells as much as a read: at some moment the condition was false (C7). Any
+// - A refused condition counts as a read: at some moment the condition was false (C7). Any
 //   other `failed` means that the operation had no effect.
 // - An `unknown` write takes effect at any time after it was sent, or never (C8).
 //
 // Each key is searched by itself, with the algorithm of Wing and Gong and Lowe's just-in-time
-// linearization. No value is written twice, so a value tells which operation wrote it. That keeps
+// linearization. No value is written twice, so a value shows which operation wrote it. That keeps
 // the search small:
 //
-// - If somebody has read the value of an unknown write, the write has happened, and before the
+// - If a client has read the value of an unknown write, the write has happened, and before the
 //   first answer that shows it. So it is a required operation with that deadline.
 // - An overwritten value never returns. So a value can be overwritten only when everything that
-//   needs it is in the order. All values that nobody asks about any more are the same state, SPENT.
-// - Reads are put into the order as soon as they fit. Writes that nobody asks about are
+//   needs it is in the order. All values that no later step needs are the same state, SPENT.
+// - Reads are put into the order as soon as they fit. Writes that no step needs are
 //   interchangeable, so only the one with the earliest deadline is tried.
 // - If an answer shows a value, and a request that was sent later still finds it, the value was
 //   there all the time between them. So nothing else was. Most violations are found like this,
 //   without a search (Gibbons and Korach 1997).
-// - Unknown writes that nobody has seen are optional. A refused condition may need an unknown put,
+// - Unobserved unknown writes are optional. A refused condition may need an unknown put,
 //   and an absent key may need an unknown delete. An optional write is used only if another
 //   operation needs it at once. An order that has used fewer of them is never worse.
 //

@@ -1,10 +1,10 @@
-// Compares the replicas of a key, as they are on the disks of the simulated nodes.
+// Checks convergence: compares the replicas of a key on the disks of the simulated nodes.
 import { effectiveCopies, majority, memberOf, type Placement } from "../../../shared/model/cluster-state.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
 import { format, type NodeId, type StoredRecord, type WireValue, ZERO } from "../../../shared/model/record.ts";
 import type { World } from "../world/world.ts";
 
-/** Whether all members of the key's slot have the same version. False if nobody leads. */
+/** Whether all members of the key's slot have the same version. False without a leader. */
 export function isEqual(world: World, key: string): boolean {
   const replicas = replicasOf(world, key);
   return replicas !== undefined && new Set(replicas.map((record) => format(record?.version ?? ZERO))).size <= 1;
@@ -12,7 +12,7 @@ export function isEqual(world: World, key: string): boolean {
 
 /**
  * Compares everything, not only the version (E1).
- * @returns the difference, in words
+ * @returns a description of the difference
  */
 export function differenceOf(world: World, key: string): string | undefined {
   const texts = new Set((replicasOf(world, key) ?? []).map((record) => JSON.stringify(record ?? null)));
@@ -20,7 +20,7 @@ export function differenceOf(world: World, key: string): string | undefined {
 }
 
 /**
- * The value on the first replica. Null: absent. Undefined: only a read can tell, because it
+ * The value on the first replica. Null: absent. Undefined: only a read can decide, because it
  * expires.
  */
 export function heldForGood(world: World, key: string): WireValue | null | undefined {
@@ -28,7 +28,7 @@ export function heldForGood(world: World, key: string): WireValue | null | undef
   return record && record.expiresAt !== 0 ? undefined : (record?.value ?? null);
 }
 
-/** Whether the key can be read and written, although machines were lost for good. */
+/** Whether the key can be read and written, although machines were lost permanently. */
 export function isServed(world: World, key: string): boolean {
   const state = world.leader?.core?.state;
   const placement = state?.slots[slotOf(key, state.seed)];
@@ -37,11 +37,11 @@ export function isServed(world: World, key: string): boolean {
 
 /**
  * Every slot that has a majority must have all copies that the machines allow.
- * @returns the first that lacks one, in words
+ * @returns a description of the first that lacks one
  */
 export function missingCopy(world: World): string | undefined {
   const state = world.leader?.core?.state;
-  if (!state) return "nobody leads";
+  if (!state) return "no leader";
   const nodes = state.members.filter(({ address }) => !world.lost.has(address)).length;
   const copies = effectiveCopies(state.rf, nodes);
   for (const [slot, placement] of state.slots.entries()) {

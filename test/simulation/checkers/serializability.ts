@@ -1,8 +1,8 @@
-// Checks transactions: one order of all operations has to explain every answer and respect real
-// time (strict serializability).
+// Checks that transactions are strictly serializable: one order of all operations has to explain
+// every response and respect real time.
 //
-// All keys that a transaction writes get the same version, so versions tell who wrote what, and in
-// which order a key was written. That leaves a graph: each operation comes before
+// All keys that a transaction writes get the same version, so versions identify the writer, and in
+// which order a key was written. That gives a dependency graph: each operation comes before
 //
 //   - those that were sent after it had been answered
 //   - the one that wrote the next version of a key that it has read or written
@@ -41,7 +41,7 @@ interface Node {
   readonly after: Set<Node>;
 }
 
-/** @returns the violation, in words */
+/** @returns the violation */
 export function checkAtomic(records: readonly AtomicRecord[]): string | undefined {
   const seen = records.flatMap(({ reads }) => reads);
   const writers = new Map<string, AtomicRecord>();
@@ -89,7 +89,7 @@ function graphOf(
     if (outcome === "failed" || (outcome === "unknown" && version === undefined)) continue;
     nodes.set(record, { name, invoked, completed: completed ?? Infinity, after: new Set() });
   }
-  /** Versions that nobody in the history wrote: the leader has deleted an expired value. */
+  /** Versions that no client wrote: the leader has deleted an expired value. */
   const others = new Map<string, Node>();
   const nodeOf = (version: string): Node => {
     const writer = writers.get(version);
@@ -131,7 +131,7 @@ function versionsOf(records: readonly AtomicRecord[], seen: readonly Seen[]): Re
   return new Map([...versions].map(([key, list]) => [key, [...list].sort(order)]));
 }
 
-/** @returns the operations of a cycle, in words */
+/** @returns a description of a cycle */
 function cycleIn(nodes: readonly Node[]): string | undefined {
   const done = new Set<Node>();
   const path: Node[] = [];

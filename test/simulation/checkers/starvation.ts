@@ -1,9 +1,10 @@
-// Finds clients that got too few answers although the cluster could have served them.
+// Detects starvation: clients that got too few responses although the cluster could have served
+// them.
 import type { Operation } from "./history.ts";
 
 /**
  * @param servedMin Share of its operations that a client must get an answer to
- * @returns the client that was served least, in words, if it got less than that
+ * @returns a description of the least served client, if it got less than that
  */
 export function starvedIn(operations: readonly Operation[], servedMin: number): string | undefined {
   const tallies = new Map<number, { asked: number; served: number }>();

@@ -3,7 +3,7 @@ import type { ApplicationPlan } from "../workloads/applications.ts";
 import { between, pick, type Random } from "../world/random.ts";
 import { type Fault, quiet, type Scenario, SERVED_MIN } from "./scenario.ts";
 
-/** The base of these shapes. Hardly anybody else uses the cluster. */
+/** The base of these shapes. Other clients are nearly idle. */
 function only(random: Random, keys: number, applications: ApplicationPlan): Scenario {
   const scenario = quiet(random, keys);
   return {

@@ -1,9 +1,9 @@
-// Disturbs a running cluster. Faults are drawn one after the other. Each is undone after a while,
-// and all of them at the end.
+// Injects faults into a running cluster: crashes, pauses, partitions, disk failures and wrong
+// clocks. Each fault heals after a while, and all of them at the end.
 import type { Member } from "../../../shared/model/cluster-state.ts";
 import { COORDINATORS, LeaderFaults } from "./leader-faults.ts";
 import type { Message } from "../world/network.ts";
-import { between, chance, pick } from "../world/random.ts";
+import { between, chance, pick, type Random } from "../world/random.ts";
 import type { Fault, Scenario } from "./scenario.ts";
 import type { SimulatedNode } from "../world/simulated-node.ts";
 import type { World } from "../world/world.ts";
@@ -16,7 +16,7 @@ const SLEEP_MS_MIN = 6_000;
 const SLEEP_MS_MAX = 10_000;
 const LOST_MAX = 2;
 const CLOCK_RATES = [0, 0.5, 1, 1, 3];
-/** How often an operator looks whether a node with an empty disk can join again. */
+/** How often an operator checks whether a node with an empty disk can join again. */
 const OPERATOR_MS = 5_000;
 /** After this time without a leader, an operator restarts a coordinator. */
 const LEADERLESS_MS = 3_000;
@@ -25,6 +25,11 @@ export class Faults {
   readonly #world: World;
   readonly #scenario: Scenario;
   readonly #onLeader: LeaderFaults;
+  /** When faults strike, and of which kind they are. */
+  readonly #schedule: Random;
+  /** The stream of the latest fault. How much a fault draws depends on the cluster's state. */
+  #random: Random;
+  #count = 0;
   #on = false;
   /** Whether a node has lost its disk and not joined again yet. */
   emptied = false;
@@ -33,7 +38,13 @@ export class Faults {
   constructor(world: World, scenario: Scenario) {
     this.#world = world;
     this.#scenario = scenario;
-    this.#onLeader = new LeaderFaults(world, (delayMs, undo) => this.#undo(delayMs, undo));
+    this.#schedule = world.stream("fault schedule");
+    this.#random = world.stream("fault 0");
+    this.#onLeader = new LeaderFaults(
+      world,
+      () => this.#random(),
+      (delayMs, undo) => this.#undo(delayMs, undo),
+    );
     const { faults } = scenario;
     if (faults.includes("failed write") || faults.includes("old copy")) world.disks.canBeCopied = true;
   }
@@ -72,9 +83,10 @@ export class Faults {
   #later(): void {
     const { faultEveryMs, faults } = this.#scenario;
     if (faultEveryMs === 0 || faults.length === 0) return;
-    this.#world.timers.after(this.#world.random() * 2 * faultEveryMs, () => {
+    this.#world.timers.after(this.#schedule() * 2 * faultEveryMs, () => {
       if (!this.#on) return;
-      const fault = pick(this.#world.random, faults);
+      const fault = pick(this.#schedule, faults);
+      this.#random = this.#world.stream(`fault ${++this.#count}`);
       if (fault) this.#strike(fault);
       this.#later();
     });
@@ -82,7 +94,8 @@ export class Faults {
 
   #strike(fault: Fault): void {
     const world = this.#world;
-    const { random, network } = world;
+    const { network } = world;
+    const random = this.#random;
     const address = pick(random, [...world.nodes.keys()]) ?? "";
     const node = world.nodes.get(address);
     switch (fault) {
@@ -174,9 +187,9 @@ export class Faults {
     const world = this.#world;
     if (world.nodes.get(address)?.process.up !== true) return;
     world.crashNode(address);
-    const downMs = chance(world.random, 0.5)
-      ? between(world.random, 10, 300)
-      : between(world.random, 300, this.#scenario.downMsMax);
+    const downMs = chance(this.#random, 0.5)
+      ? between(this.#random, 10, 300)
+      : between(this.#random, 300, this.#scenario.downMsMax);
     this.#undo(downMs, () => {
       if (world.nodes.get(address)?.process.up === false) world.startNode(address);
     });
@@ -195,7 +208,7 @@ export class Faults {
     world.crashNode(address);
     world.trace(`disk of ${address} is lost`);
     world.nodes.get(address)?.wipe();
-    world.timers.after(between(world.random, 10, 1_000), () => {
+    world.timers.after(between(this.#random, 10, 1_000), () => {
       if (world.nodes.get(address)?.process.up === false) world.startNode(address);
     });
     this.#joinLater({ op: "join", node: member.id, address });
@@ -221,11 +234,13 @@ export class Faults {
 
   /**
    * A node starts on an old copy of its disk: in its place, or at another address while the real
-   * one runs or is down. The copy is so old that all voters have heard of later writes (N11).
+   * one runs or is down. The copy is so old that all voters have recorded a later log position
+   * (N11).
    */
   #startOldCopy(address: string): void {
     const world = this.#world;
-    const { random, nodes } = world;
+    const { nodes } = world;
+    const random = this.#random;
     const original = nodes.get(address);
     const member = this.#expendable(address);
     const state = world.leader?.core?.state;
@@ -269,7 +284,7 @@ export class Faults {
 
   #joinLater(message: Message): void {
     const world = this.#world;
-    world.timers.after(between(world.random, 300, 1_500), () => {
+    world.timers.after(between(world.stream("operator"), 300, 1_500), () => {
       const { leader } = world;
       if (!leader) return this.#joinLater(message);
       world.request(
@@ -289,44 +304,46 @@ export class Faults {
     const { leader } = world;
     if (!leader) return;
     world.crashCoordinator(leader.process.name);
-    this.#undo(between(world.random, 1, 1_000), () => {
+    this.#undo(between(this.#random, 1, 1_000), () => {
       if (!leader.process.up) world.startCoordinator(leader.process.name);
     });
   }
 
   #pauseCoordinator(): void {
     const world = this.#world;
-    const { process } = pick(world.random, [...world.coordinators.values()]) ?? {};
+    const { process } = pick(this.#random, [...world.coordinators.values()]) ?? {};
     world.trace(`coordinator ${process?.name ?? ""} is paused`);
     process?.pause();
-    this.#undo(between(world.random, 10, 4_000), () => {
-      world.trace(`coordinator ${process?.name ?? ""} goes on`);
+    this.#undo(between(this.#random, 10, 4_000), () => {
+      world.trace(`coordinator ${process?.name ?? ""} resumes`);
       process?.resume();
     });
   }
 
   #partition(address: string, both: boolean): void {
     const world = this.#world;
-    const from = pick(world.random, [...world.nodes.keys(), ...COORDINATORS]) ?? "";
-    const [a, b] = chance(world.random, 0.5) ? [from, address] : [address, from];
+    const from = pick(this.#random, [...world.nodes.keys(), ...COORDINATORS]) ?? "";
+    const [a, b] = chance(this.#random, 0.5) ? [from, address] : [address, from];
     world.trace(`nothing passes from ${a} to ${b}${both ? " and back" : ""}`);
     world.network.block(a, b);
     if (both) world.network.block(b, a);
-    this.#undo(between(world.random, 50, 4_000), () => world.network.heal());
+    this.#undo(between(this.#random, 50, 4_000), () => world.network.heal());
   }
 
   #anyMember(): string {
-    const { random, leader, nodes } = this.#world;
+    const { leader, nodes } = this.#world;
+    const random = this.#random;
     const members = leader?.core?.state?.members.map(({ address }) => address) ?? [...nodes.keys()];
     return pick(random, members) ?? "";
   }
 
   #stall(address: string): void {
-    const { random, nodes } = this.#world;
+    const { nodes } = this.#world;
+    const random = this.#random;
     const node = nodes.get(address);
     if (!node) return;
-    this.#world.trace(`disk of ${address} stands still`);
-    node.stalledUntil = node.process.now + between(random, STALL_MS_MIN, STALL_MS_MAX);
+    this.#world.trace(`disk of ${address} stalls`);
+    node.stallDisk(between(random, STALL_MS_MIN, STALL_MS_MAX));
   }
 
   /** Restarts the leader and the first node, which is the one whose clock may be wrong. */
@@ -336,14 +353,15 @@ export class Faults {
     this.#crashCoordinator();
     if (world.nodes.get(address)?.process.up !== true) return;
     world.crashNode(address);
-    this.#undo(between(world.random, 10, 300), () => world.startNode(address));
+    this.#undo(between(this.#random, 10, 300), () => world.startNode(address));
   }
 
   /**
    * A write of a node fails. It starts again, and soon afterwards its machine loses power (N10).
    */
   #failWrite(address: string): void {
-    const { random, nodes } = this.#world;
+    const { nodes } = this.#world;
+    const random = this.#random;
     const node = nodes.get(address);
     if (node?.process.up !== true) return;
     const restart = (): void => void (node.process.up || this.#world.startNode(address));
@@ -359,11 +377,12 @@ export class Faults {
   }
 
   /**
-   * A storage node is gone for good, with its disk. There are at most two of them. A node that
-   * joins is not one of them, because nobody else can end its `addnode`.
+   * Loses a storage node and its disk permanently, at most twice in a run. It spares a joining
+   * node, because no other node can finish its `addnode`.
    */
   #loseMachine(): void {
-    const { leader, lost, random } = this.#world;
+    const { leader, lost } = this.#world;
+    const random = this.#random;
     const members = leader?.core?.state?.members.filter(({ state }) => state === "up") ?? [];
     const { address } = pick(random, members) ?? {};
     if (address === undefined || lost.size === LOST_MAX) return;
@@ -373,7 +392,8 @@ export class Faults {
 
   /** Restarts every process. */
   #cutPower(): void {
-    const { random, nodes, coordinators } = this.#world;
+    const { nodes, coordinators } = this.#world;
+    const random = this.#random;
     for (const { process } of coordinators.values()) {
       this.#world.crashCoordinator(process.name);
       this.#undo(between(random, 10, 300), () => process.up || this.#world.startCoordinator(process.name));
@@ -389,7 +409,8 @@ export class Faults {
    * node, unless all clocks may be wrong.
    */
   #disturbClock(): void {
-    const { random, nodes } = this.#world;
+    const { nodes } = this.#world;
+    const random = this.#random;
     const [first] = nodes.values();
     const node = this.#scenario.clients.wrongClocks === true ? pick(random, [...nodes.values()]) : first;
     const jumpMs = pick(random, CLOCK_JUMPS_MS) ?? 0;
@@ -400,7 +421,8 @@ export class Faults {
 
   /** All clocks jump by the same: NTP has set them, or all machines have slept. */
   #moveAllClocks(): void {
-    const { random, nodes, coordinators } = this.#world;
+    const { nodes, coordinators } = this.#world;
+    const random = this.#random;
     const jumpMs = pick(random, CLOCK_JUMPS_MS) ?? 0;
     this.#world.trace(`all clocks jump by ${jumpMs} ms`);
     for (const { process } of [...nodes.values(), ...coordinators.values()]) process.disturbClock(jumpMs, 1);
@@ -408,7 +430,8 @@ export class Faults {
 
   /** One machine sleeps. */
   #sleep(): void {
-    const { random, nodes, coordinators } = this.#world;
+    const { nodes, coordinators } = this.#world;
+    const random = this.#random;
     const processes = [...nodes.values(), ...coordinators.values()].map(({ process }) => process);
     const process = pick(random, processes);
     if (process?.up !== true || processes.some(({ paused }) => paused)) return;
@@ -419,7 +442,7 @@ export class Faults {
     this.#undo(ms, () => process.life === life && process.paused && process.wakeUp(ms));
   }
 
-  /** The operator restarts a coordinator if nobody leads for some time. */
+  /** The operator restarts a coordinator if there is no leader for some time. */
   #watch(): void {
     const world = this.#world;
     const { now } = world.timers;

@@ -1,5 +1,5 @@
 // Faults of the leader, and of the network around it. Other coordinators may take over meanwhile.
-import { between, chance } from "../world/random.ts";
+import { between, chance, type Random } from "../world/random.ts";
 import type { World } from "../world/world.ts";
 
 export const COORDINATORS = ["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"] as const;
@@ -14,17 +14,19 @@ const SECLUDED_MS = 20_000;
 
 export class LeaderFaults {
   readonly #world: World;
+  readonly #random: Random;
   readonly #undo: (delayMs: number, undo: () => void) => void;
   #isSecluded = false;
 
   /** @param undo Undoes a fault after a while, unless the end of all faults comes first. */
-  constructor(world: World, undo: (delayMs: number, undo: () => void) => void) {
+  constructor(world: World, random: Random, undo: (delayMs: number, undo: () => void) => void) {
     this.#world = world;
+    this.#random = random;
     this.#undo = undo;
   }
 
   /**
-   * Pauses the leader while another coordinator may take over. Then the old leader goes on, and
+   * Pauses the leader while another coordinator may take over. Then the old leader resumes, and
    * does not know yet that it was replaced.
    */
   rival(): void {
@@ -35,17 +37,18 @@ export class LeaderFaults {
     world.trace(`coordinator ${leader.process.name} is paused`);
     leader.process.pause();
     if (world.coordinators.get(other)?.process.up !== true) world.startCoordinator(other);
-    this.#undo(between(world.random, 10, 6_000), () => {
-      world.trace(`coordinator ${leader.process.name} goes on`);
+    this.#undo(between(this.#random, 10, 6_000), () => {
+      world.trace(`coordinator ${leader.process.name} resumes`);
       leader.process.resume();
     });
   }
 
   /** Pauses the leader for so long that another one takes over. Half of its connections break. */
   freeze(): void {
-    const { leader, random, network } = this.#world;
+    const { leader, network } = this.#world;
+    const random = this.#random;
     if (!leader) return;
-    this.#world.trace(`coordinator ${leader.process.name} stands still`);
+    this.#world.trace(`coordinator ${leader.process.name} stalls`);
     leader.process.pause();
     for (const connection of network.connectionsOf(leader.process.name)) if (chance(random, 0.5)) connection.break();
     this.#undo(between(random, 2_000, FREEZE_MS_MAX), () => leader.process.resume());
@@ -77,10 +80,11 @@ export class LeaderFaults {
 
   /**
    * For a moment the leader reaches one node alone. Then it dies, and the node hangs until another
-   * coordinator leads. Then the node comes back with writes that nobody else has.
+   * coordinator leads. Then the node comes back with writes that no other replica has.
    */
   orphan(address: string): void {
-    const { leader, nodes, network, random } = this.#world;
+    const { leader, nodes, network } = this.#world;
+    const random = this.#random;
     const holder = nodes.get(address)?.process;
     if (!leader || holder?.up !== true || holder.paused) return;
     const { name } = leader.process;
@@ -103,7 +107,8 @@ export class LeaderFaults {
    */
   loseLast(what: "writes" | "answers" | "acknowledgements"): void {
     const world = this.#world;
-    const { leader, network, nodes, random } = world;
+    const { leader, network, nodes } = world;
+    const random = this.#random;
     if (!leader) return;
     const { name } = leader.process;
     const clients = network.connectionsOf(name).map(({ client }) => client.process.name);
@@ -123,7 +128,8 @@ export class LeaderFaults {
 
   /** Answers of the leader arrive late at most of its clients. */
   delayAnswers(): void {
-    const { leader, network, random } = this.#world;
+    const { leader, network } = this.#world;
+    const random = this.#random;
     if (!leader) return;
     const { name } = leader.process;
     this.#world.trace(`most clients get the answers of ${name} late`);
@@ -134,10 +140,11 @@ export class LeaderFaults {
 
   /**
    * The leader reaches no storage node, or gets no answers from them, for a long time. Its standbys
-   * still hear it. This happens to one leader at a time.
+   * still reach it. This happens to one leader at a time.
    */
   seclude(): void {
-    const { leader, nodes, network, random } = this.#world;
+    const { leader, nodes, network } = this.#world;
+    const random = this.#random;
     if (!leader || this.#isSecluded) return;
     const { name } = leader.process;
     const isDeaf = chance(random, 0.5);
@@ -157,7 +164,8 @@ export class LeaderFaults {
    * leaders may each have a quorum of some slots.
    */
   split(): void {
-    const { leader, nodes, random } = this.#world;
+    const { leader, nodes } = this.#world;
+    const random = this.#random;
     if (!leader) return;
     const { name } = leader.process;
     const others = COORDINATORS.filter((address) => address !== name);
@@ -180,7 +188,8 @@ export class LeaderFaults {
   }
 
   #healLater(): void {
-    const { random, network } = this.#world;
+    const { network } = this.#world;
+    const random = this.#random;
     this.#undo(between(random, 1_000, PART_MS_MAX), () => network.heal());
   }
 }

@@ -1,5 +1,5 @@
-// Bugs that can be planted where the code has no switch for its rule, as in the client library.
-// Each of these replaces one method.
+// Plants bugs where the code has no switch for a rule, as in the client library. Each one replaces
+// a method.
 import { Heartbeats } from "../../../coordinator/core/election/heartbeats.ts";
 import { StaleConnectionCheck } from "../../../coordinator/core/requests/stale-connections.ts";
 import { TransitTime } from "../../../coordinator/core/requests/transit-time.ts";
@@ -45,14 +45,14 @@ const BUGS: Readonly<Record<string, () => () => void>> = {
       },
     });
   },
-  /** Nobody looks whether the time of a lock is over when the answer arrives. */
+  /** The client does not check whether the lease has expired when the response arrives. */
   "U4-late": () => replace(LockClaim.prototype, { isHeld: () => true }),
 };
 
-/** @returns a function that mends them again */
+/** @returns a function that restores the methods */
 export function plantBugs(disabledRules: ReadonlySet<string>): () => void {
-  const mend = Object.entries(BUGS).flatMap(([rule, plant]) => (disabledRules.has(rule) ? plant() : []));
+  const restores = Object.entries(BUGS).flatMap(([rule, plant]) => (disabledRules.has(rule) ? plant() : []));
   return () => {
-    for (const each of mend) each();
+    for (const each of restores) each();
   };
 }

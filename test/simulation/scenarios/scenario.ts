@@ -1,13 +1,13 @@
-// Draws what one seed means: the size of the cluster, how clients behave, how many topology changes
-// there are, and which kinds of faults happen.
+// Draws the scenario of a seed: the size of the cluster, the workload, the topology changes, and
+// the kinds of faults.
 //
 // Most runs have only some kinds of faults. Such a run finds bugs that a run with all of them
-// rarely gets to (swarm testing).
+// rarely reaches (swarm testing).
 import type { ApplicationPlan } from "../workloads/applications.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
-import { COUNTER } from "../workloads/questions.ts";
+import { COUNTER } from "../workloads/operations.ts";
 import type { LargePlan } from "../workloads/large-clients.ts";
 import type { TransactorPlan } from "../workloads/transactors.ts";
 
@@ -46,10 +46,10 @@ export interface Scenario {
   readonly readCache: boolean;
   /** Tombstones are removed at this age. Undefined: not within a run. */
   readonly collectAfterMs: number | undefined;
-  /** When slots go on without a dead node, and when it is replaced. Undefined: the defaults. */
+  /** When slots continue without a dead node, and when it is replaced. Undefined: the defaults. */
   readonly awayAfterMs: number | undefined;
   readonly replaceAfterMs: number | undefined;
-  /** Clients scan and watch the keys with this prefix, which has a first part. */
+  /** Clients scan and watch the keys with this prefix, which includes a partition key. */
   readonly scanned?: string;
   /** Mean time between two reads at level `one`. Undefined: none. */
   readonly directReadEveryMs?: number;
@@ -59,13 +59,13 @@ export interface Scenario {
   readonly load?: Load;
   /** Applications on top of the client library. */
   readonly applications?: ApplicationPlan;
-  /** Clients that change several keys at once. */
+  /** Clients that run transactions. */
   readonly transactors?: TransactorPlan | undefined;
 }
 
 export interface Load {
   readonly large: LargePlan;
-  /** Speed of each connection in each direction. */
+  /** Bandwidth of each connection in each direction. */
   readonly bytesPerMs: number;
   /** The same for answers to slow readers. */
   readonly slowBytesPerMs: number;

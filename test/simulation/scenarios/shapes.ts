@@ -1,12 +1,12 @@
-// Scenarios that repeat one kind of trouble. Some protocol rules matter only when several rare
-// events coincide. In a shape made for them, these events are frequent.
+// Shapes: scenarios that repeat one kind of trouble. Some protocol rules matter only when several
+// rare events coincide. In a shape made for them, these events are frequent.
 //
-// A shape sets sizes, rates and kinds of faults. When a fault happens, and to which process, is
-// still random. mutation.test.ts shows which rule each shape is good for.
+// A shape sets sizes, rates and kinds of faults. When a fault strikes, and which process, is still
+// random. planted-bugs.ts lists the rules that each shape exercises.
 import { APPLICATION_SHAPES } from "./application-shapes.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
-import { COUNTER } from "../workloads/questions.ts";
+import { COUNTER } from "../workloads/operations.ts";
 import { anyScenario, type Fault, quiet, type Scenario, SERVED_MIN, withBursts } from "./scenario.ts";
 
 export type Shape = keyof typeof SHAPES;
@@ -43,8 +43,7 @@ function rivals(random: Random): Scenario {
       operations: 60,
       conditional: 0.7,
       timeoutsMs: [15_000],
-      // Few retries: each looks for its first attempt (C8), and plain writes of the key have to
-      // wait.
+      // Few retries: each checks for its first attempt (C8), which blocks writes of the key.
       retryMsMax: 300,
       anyCoordinator: true,
     },
@@ -57,7 +56,7 @@ function rivals(random: Random): Scenario {
 }
 
 /**
- * The leader and one node are cut off from the others (C6). For a moment it may go on serving,
+ * The leader and one node are cut off from the others (C6). For a moment it may keep serving,
  * while the others already have a new leader.
  */
 function stranded(random: Random): Scenario {
@@ -269,7 +268,7 @@ function interrupted(random: Random): Scenario {
 
 /**
  * Disks fail, and the next process reads bytes that only the memory of the machine has (N10). With
- * one copy, nobody else can have them.
+ * one copy, no other node has them.
  */
 function failing(random: Random): Scenario {
   const scenario = quiet(random, 5);
@@ -344,9 +343,9 @@ function transacting(random: Random): Scenario {
 }
 
 /**
- * Links are slow, and many clients send large values while others send small ones. One round of
- * large values takes a link about a second. In half of the runs nothing else is wrong, and then
- * every client must be served.
+ * Links have little bandwidth, and many clients send large values while others send small ones. One
+ * round of large values takes a link about a second. In half of the runs nothing else is wrong, and
+ * then every client must be served.
  */
 function narrow(random: Random): Scenario {
   const scenario = quiet(random, 5);
@@ -369,7 +368,7 @@ function narrow(random: Random): Scenario {
 }
 
 /**
- * Two of six machines are lost for good, and another node joins. Some slots have no majority any
+ * Two of six machines are lost permanently, and another node joins. Some slots have no majority any
  * more. All others get all of their copies back.
  */
 function decimated(random: Random): Scenario {
@@ -385,14 +384,14 @@ function decimated(random: Random): Scenario {
     changes: between(random, 0, 1),
     changeKinds: ["addnode"],
     faults: ["lose machine"],
-    faultEveryMs: pick(random, [500, 2_000]),
+    faultEveryMs: pick(random, [100, 500, 2_000]),
     awayAfterMs: 500,
     replaceAfterMs: pick(random, [1_000, 3_000]),
   };
 }
 
 /**
- * Nearly all keys have the same first part, so they are in one slot (N12). Clients scan them while
+ * Nearly all keys are in one partition, and so in one slot (N12). Clients scan them while
  * others delete, and replicas miss some of that (C12).
  */
 function grouped(random: Random): Scenario {

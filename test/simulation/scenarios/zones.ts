@@ -1,18 +1,17 @@
 // Loses whole zones: while other faults happen, and one after the other at the end (M8).
 import { effectiveCopies } from "../../../shared/model/cluster-state.ts";
-import { seeded, type Random, between } from "../world/random.ts";
+import { type Random, between } from "../world/random.ts";
 import type { World } from "../world/world.ts";
 
 const ZONES = ["eu-1a", "eu-1b", "eu-1c"] as const;
 /** One of so many seeds has zones, unless its shape says something else. */
 const SEEDS_WITH_ZONES = 7;
-const OWN_SEEDS = 2_000_000;
 const LOST_EVERY_MS = 4_000;
 const LOST_MS_MAX = 3_000;
-/** A leader looks for new zones every two seconds, and then it moves copies and votes. */
+/** A leader checks for new zones every two seconds, and then it moves copies and votes. */
 const SPREAD_MS = 10_000;
 const SPREAD_MS_MAX = 60_000;
-/** Nobody needs longer to notice that a zone is gone. */
+/** The longest acceptable failover after the loss of a zone. */
 const FAILOVER_MS_MAX = 4_000;
 const KEYS = 8;
 
@@ -26,13 +25,12 @@ export function zoneAt(index: number): string {
 
 export class Zones {
   readonly #world: World;
-  /** Its own random numbers: everything else happens as without zones. */
   readonly #random: Random;
   #on = true;
 
-  constructor(world: World, seed: number) {
+  constructor(world: World) {
     this.#world = world;
-    this.#random = seeded(seed + OWN_SEEDS);
+    this.#random = world.stream("zones");
   }
 
   /** Kills a whole zone from time to time, until `end`. */
@@ -53,7 +51,7 @@ export class Zones {
 
   /**
    * Without other faults, each zone is killed in turn. Then every key must soon take a write.
-   * @returns the first one that did not, in words
+   * @returns the violation
    */
   loseEach(): string | undefined {
     const world = this.#world;

@@ -1,13 +1,14 @@
-// What an application on top of the client library has to tell the simulator.
+// The interface between the simulator and an application that runs on the real client library.
 import type { KvClient } from "../../../shared/client/client.ts";
 import { pause } from "../../../shared/client/requests/retry.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { HistoryRecorder } from "../checkers/history.ts";
+import type { Random } from "../world/random.ts";
 import type { World } from "../world/world.ts";
 
 export interface ApplicationContext {
   readonly world: World;
-  /** That of all clients. */
+  /** Shared with all other clients. */
   readonly history: HistoryRecorder;
   /** Keys that all clients use. */
   readonly sharedKeys: readonly string[];
@@ -16,12 +17,12 @@ export interface ApplicationContext {
 export interface Application {
   /** Keys that only this application writes. */
   readonly keys: readonly string[];
-  /** What its clients saw that may not happen, in words. */
+  /** A description of the first anomaly that its clients observed. */
   readonly violation: string | undefined;
-  /** Looks at its keys when everything has ended. @returns what is wrong, in words */
+  /** Checks its keys at the end of the run. @returns the violation */
   judge?(valueOf: (key: string) => unknown): string | undefined;
   /** A new client. Returns what it does in each turn. */
-  begin(kv: KvClient, number: number): () => Promise<void>;
+  begin(kv: KvClient, number: number, random: Random): () => Promise<void>;
 }
 
 /** Waits on the virtual clock. Ends sooner if the signal aborts. */

@@ -1,5 +1,5 @@
-// Applications on top of the real client library. Each of their clients does the same thing again
-// and again, while the cluster has faults.
+// Runs applications on top of the real client library. Each of their clients repeats one task while
+// the cluster has faults.
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { LateWriters } from "./late-writers.ts";
 import { libraryClient } from "./library-client.ts";
@@ -42,7 +42,6 @@ export class ApplicationClients {
     return this.#running === 0;
   }
 
-  /** What may not happen, in words. @param valueOf Reads a key */
   violation(valueOf: (key: string) => unknown): string | undefined {
     return this.#crash ?? this.application.violation ?? this.application.judge?.(valueOf);
   }
@@ -59,9 +58,10 @@ export class ApplicationClients {
   async #work(number: number): Promise<void> {
     const { turns, pauseMsMax, timeoutMs } = this.#plan;
     await using kv = libraryClient(this.#world, new Process(`client ${number}`, this.#world.timers), timeoutMs);
-    const turn = this.application.begin(kv, number);
+    const random = this.#world.stream(`client ${number}`);
+    const turn = this.application.begin(kv, number, random);
     for (let left = turns; left > 0; left--) {
-      await sleep(this.#world.random() * pauseMsMax);
+      await sleep(random() * pauseMsMax);
       await turn();
     }
   }

@@ -7,8 +7,8 @@ import { format, highest, parsePair, type Version, ZERO } from "../../../shared/
 import { inTime } from "./connected.ts";
 import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
-import { between, pick } from "../world/random.ts";
-import { Asking, type World } from "../world/world.ts";
+import { between, pick, type Random } from "../world/random.ts";
+import { RpcConnection, type World } from "../world/world.ts";
 
 export type ClientMessage = OperationMessage | AtomicMessage;
 
@@ -18,8 +18,8 @@ export interface Recorded {
 }
 
 export interface ClientHost<Sent extends ClientMessage> {
-  draw(): { readonly message: Sent; readonly pauseMs: number };
-  drawBurst(): readonly Sent[] | undefined;
+  draw(random: Random): { readonly message: Sent; readonly pauseMs: number };
+  drawBurst(random: Random): readonly Sent[] | undefined;
   inOrder(burst: readonly Answered<Sent>[]): void;
   record(client: number, message: Sent): Recorded;
   ended(): void;
@@ -34,7 +34,7 @@ export interface Answered<Sent extends ClientMessage> {
 }
 
 interface Connection {
-  readonly asking: Asking;
+  readonly rpc: RpcConnection;
   readonly address: string;
   /** The latest version that its leader has given out, as far as is known here. */
   latest: Version;
@@ -52,6 +52,7 @@ export class Client<Sent extends ClientMessage> {
   readonly #number: number;
   readonly #host: ClientHost<Sent>;
   readonly #process: Process;
+  readonly #random: Random;
   #left: number;
   #counter = 0;
   #connection: Connection | undefined;
@@ -63,12 +64,15 @@ export class Client<Sent extends ClientMessage> {
     this.#host = host;
     this.#process = new Process(`client ${number}`, world.timers);
     this.#process.start();
+    this.#random = world.stream(this.#process.name);
   }
 
   next(): void {
     if (this.#left-- <= 0) return this.#host.ended();
-    const burst = this.#host.drawBurst();
-    const { message, pauseMs } = this.#host.draw();
+    // Retries draw from the other stream, so they do not shift the operations.
+    const random = this.#world.stream(`operations of ${this.#process.name}`);
+    const burst = this.#host.drawBurst(random);
+    const { message, pauseMs } = this.#host.draw(random);
     this.#world.timers.after(pauseMs, () => (burst ? this.#beginAll(burst) : this.#begin(message)));
   }
 
@@ -123,11 +127,11 @@ export class Client<Sent extends ClientMessage> {
     };
     const settle = inTime(this.#world, message, end, () => this.#leave());
     const compact = this.#number % 2 === 0;
-    connection.asking.ask({ op: "hello", versions: [2, 2], compact }, (answer) => {
+    connection.rpc.ask({ op: "hello", versions: [2, 2], compact }, (answer) => {
       const latest = parsePair(String(answer["latest"])) ?? [Number(answer["epoch"]), 0];
       if (answer["status"] === "ok") after = highest(after, latest);
     });
-    connection.asking.ask(message, settle, compact);
+    connection.rpc.ask(message, settle, compact);
   }
 
   #failed(
@@ -143,21 +147,22 @@ export class Client<Sent extends ClientMessage> {
       return this.next();
     }
     if (decision.kind === "find leader") this.#leave();
-    this.#world.timers.after(between(this.#world.random, 1, 300), () => this.#attempt(sending, recorded, startedAt));
+    this.#world.timers.after(between(this.#random, 1, 300), () => this.#attempt(sending, recorded, startedAt));
   }
 
-  /** Connects to the leader, or to any coordinator if nobody leads. */
+  /** Connects to the leader, or to any coordinator if there is no leader. */
   #connected(): Connection {
-    if (this.#connection?.asking.usable === true) return this.#connection;
-    const { coordinators, network, random } = this.#world;
+    if (this.#connection?.rpc.usable === true) return this.#connection;
+    const { coordinators, network } = this.#world;
+    const random = this.#random;
     const leader = this.#host.anyCoordinator ? undefined : this.#world.leader;
     const address = leader?.process.name ?? pick(random, [...coordinators.keys()]) ?? "";
-    this.#connection = { asking: new Asking(network, this.#process, address), address, latest: ZERO };
+    this.#connection = { rpc: new RpcConnection(network, this.#process, address), address, latest: ZERO };
     return this.#connection;
   }
 
   #leave(): void {
-    this.#connection?.asking.close();
+    this.#connection?.rpc.close();
     this.#connection = undefined;
   }
 }

@@ -1,17 +1,18 @@
-// The clients of a simulated cluster. They read and write a few keys over connections that break,
-// and record every answer in one history. questions.ts draws what they ask.
+// The single-key workload. Clients read and write a few keys over connections that break, and
+// record every response in one history for the linearizability checker. operations.ts generates the
+// requests.
 import type { KvError } from "../../../shared/errors.ts";
 import type { OperationMessage } from "../../../shared/client/requests/retry.ts";
 import type { Level } from "../../../shared/protocol/operations.ts";
 import { compare, format, type Version } from "../../../shared/model/record.ts";
 import { type Answered, Client, type Recorded } from "./client.ts";
 import { HistoryRecorder, type OperationHandle } from "../checkers/history.ts";
-import { invocationOf, Questions, type QuestionPlan } from "./questions.ts";
+import { invocationOf, OperationGenerator, type OperationMix } from "./operations.ts";
 import type { Message } from "../world/network.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import type { World } from "../world/world.ts";
 
-export interface ClientPlan extends QuestionPlan {
+export interface ClientPlan extends OperationMix {
   readonly clients: number;
   /** Operations per client. */
   readonly operations: number;
@@ -39,19 +40,17 @@ export class Clients {
   readonly history: HistoryRecorder;
   readonly #world: World;
   readonly #plan: ClientPlan;
-  readonly #random: Random;
-  readonly #questions: Questions;
+  readonly #generator: OperationGenerator;
   #running = 0;
   acknowledged = 0;
   unknown = 0;
-  /** Operations that were carried out in the wrong order, in words. Undefined: none. */
+  /** A description of the first operations that were executed out of order. */
   disorder: string | undefined;
 
   constructor(world: World, plan: ClientPlan) {
     this.#world = world;
     this.#plan = plan;
-    this.#random = world.random;
-    this.#questions = new Questions(world.random, plan);
+    this.#generator = new OperationGenerator(plan);
     this.history = new HistoryRecorder({ now: () => Math.round(world.timers.now * 1e6) });
   }
 
@@ -59,8 +58,8 @@ export class Clients {
     for (let number = 1; number <= this.#plan.clients; number++) {
       this.#running++;
       new Client<OperationMessage>(this.#world, number, this.#plan.operations, {
-        draw: () => this.#draw(),
-        drawBurst: () => this.#drawBurst(),
+        draw: (random) => this.#draw(random),
+        drawBurst: (random) => this.#drawBurst(random),
         inOrder: (burst) => (this.disorder ??= disorderIn(burst)),
         record: (client, message) => this.#record(client, message),
         ended: () => void this.#running--,
@@ -74,21 +73,20 @@ export class Clients {
     return this.#running === 0;
   }
 
-  #draw(only?: string): { readonly message: OperationMessage; readonly pauseMs: number } {
-    const random = this.#random;
+  #draw(random: Random, only?: string): { readonly message: OperationMessage; readonly pauseMs: number } {
     const { keys, pauseMsMax, levelAll } = this.#plan;
     const key = only ?? pick(random, keys) ?? "k";
     const timeoutMs = pick(random, this.#plan.timeoutsMs ?? TIMEOUTS_MS) ?? 0;
     const level: Level = chance(random, levelAll) ? "all" : "quorum";
-    return { message: this.#questions.draw(key, level, timeoutMs), pauseMs: random() * pauseMsMax };
+    return { message: this.#generator.draw(random, key, level, timeoutMs), pauseMs: random() * pauseMsMax };
   }
 
   /** Several operations on one key, to be sent at once. Undefined: the client sends only one. */
-  #drawBurst(): readonly OperationMessage[] | undefined {
+  #drawBurst(random: Random): readonly OperationMessage[] | undefined {
     const { bursts, keys } = this.#plan;
-    if (bursts === undefined || !chance(this.#random, bursts)) return undefined;
-    const key = pick(this.#random, keys) ?? "k";
-    return Array.from({ length: between(this.#random, 2, BURST_MAX) }, () => this.#draw(key).message);
+    if (bursts === undefined || !chance(random, bursts)) return undefined;
+    const key = pick(random, keys) ?? "k";
+    return Array.from({ length: between(random, 2, BURST_MAX) }, () => this.#draw(random, key).message);
   }
 
   #record(client: number, message: OperationMessage): Recorded {
@@ -110,13 +108,13 @@ export class Clients {
     switch (message.op) {
       case "get":
         if (answer["value"] === null) return handle.ok({ result: { value: null } });
-        this.#questions.show(message.key, version, text(answer["value"]));
+        this.#generator.show(message.key, version, text(answer["value"]));
         return handle.ok({ result: shown(answer["value"]) });
       case "put":
-        this.#questions.show(message.key, version, text(message.value));
+        this.#generator.show(message.key, version, text(message.value));
         return handle.ok({ result: shown(message.value) });
       case "append":
-        this.#questions.show(message.key, version);
+        this.#generator.show(message.key, version);
         return handle.ok({ result: shown(message.value) });
       case "increment":
         // "0" means that the counter is absent: every increment adds at least 1.
@@ -125,7 +123,7 @@ export class Clients {
             conditionMet: false,
             result: answer["value"] === "0" ? { value: null } : { value: text(answer["value"]) },
           });
-        this.#questions.show(message.key, version, text(answer["value"]));
+        this.#generator.show(message.key, version, text(answer["value"]));
         return handle.ok({ result: shown(answer["value"]) });
       case "expire":
         if (message.expiresAt !== undefined) return handle.ok({ found: true, result: deleted });
@@ -153,7 +151,7 @@ export class Clients {
 /**
  * Operations of one connection on one key keep their order (C3), so a later answer never shows an
  * older version.
- * @returns the violation, in words
+ * @returns the violation
  */
 export function disorderIn(burst: readonly Answered<OperationMessage>[]): string | undefined {
   const shown = burst.filter(({ version }) => version);
@@ -164,8 +162,8 @@ export function disorderIn(burst: readonly Answered<OperationMessage>[]): string
       return other.message.op === "get" ? order > 0 : order >= 0;
     });
     if (!later) continue;
-    const told = burst.map((one) => `${one.message.op} -> ${one.version ? format(one.version) : "nothing"}`);
-    return `C3: operations of one connection on one key changed their order: ${told.join(", ")}`;
+    const results = burst.map((one) => `${one.message.op} -> ${one.version ? format(one.version) : "nothing"}`);
+    return `C3: operations of one connection on one key changed their order: ${results.join(", ")}`;
   }
   return undefined;
 }

@@ -2,8 +2,8 @@
 // retries nothing.
 import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
-import { pick } from "../world/random.ts";
-import { Asking, type World } from "../world/world.ts";
+import { pick, type Random } from "../world/random.ts";
+import { RpcConnection, type World } from "../world/world.ts";
 
 /** A client waits a little longer than the coordinator, whose answer is on its way. */
 const GRACE_MS = 500;
@@ -36,13 +36,15 @@ export function inTime(
 export class Connected {
   readonly #world: World;
   readonly #process: Process;
-  #asking: Asking | undefined;
+  readonly random: Random;
+  #rpcs: RpcConnection | undefined;
   #address = "";
 
   constructor(world: World, name: string) {
     this.#world = world;
     this.#process = new Process(name, world.timers);
     this.#process.start();
+    this.random = world.stream(this.#process.name);
   }
 
   /** @param settled Called once. */
@@ -50,13 +52,13 @@ export class Connected {
     this.#connected().ask(message, inTime(this.#world, message, settled));
   }
 
-  /** The connection to the leader, or to any coordinator if nobody leads. */
-  #connected(): Asking {
-    const { network, leader, coordinators, random } = this.#world;
-    if (this.#asking?.usable === true && (leader === undefined || leader.process.name === this.#address))
-      return this.#asking;
-    this.#asking?.close();
-    this.#address = leader?.process.name ?? pick(random, [...coordinators.keys()]) ?? "";
-    return (this.#asking = new Asking(network, this.#process, this.#address));
+  /** The connection to the leader, or to any coordinator if there is no leader. */
+  #connected(): RpcConnection {
+    const { network, leader, coordinators } = this.#world;
+    if (this.#rpcs?.usable === true && (leader === undefined || leader.process.name === this.#address))
+      return this.#rpcs;
+    this.#rpcs?.close();
+    this.#address = leader?.process.name ?? pick(this.random, [...coordinators.keys()]) ?? "";
+    return (this.#rpcs = new RpcConnection(network, this.#process, this.#address));
   }
 }

@@ -1,4 +1,4 @@
-// Reads at level `one`, which storage nodes answer by themselves. They may return old values, so
+// Reads at level `one`, which storage nodes answer by themselves. They may be stale, so
 // they have a history of their own.
 //
 // A node that has hidden an expired value must not show it again (E5). That would mean that its
@@ -6,8 +6,8 @@
 import { format, type Version } from "../../../shared/model/record.ts";
 import { HistoryRecorder } from "../checkers/history.ts";
 import { Process } from "../world/process.ts";
-import { pick } from "../world/random.ts";
-import { Asking, type World } from "../world/world.ts";
+import { pick, type Random } from "../world/random.ts";
+import { RpcConnection, type World } from "../world/world.ts";
 
 /** Asks a random node for a random key, again and again. */
 export class DirectReads {
@@ -15,9 +15,10 @@ export class DirectReads {
   readonly #world: World;
   readonly #keys: readonly string[];
   readonly #process: Process;
+  readonly #random: Random;
   /** Values that a node has hidden, and when it was first known. */
   readonly #hidden = new Map<string, number>();
-  /** A value that came back, in words. Undefined: none. */
+  /** A description of the first expired value that came back. */
   cameBack: string | undefined;
 
   constructor(world: World, keys: readonly string[]) {
@@ -26,11 +27,13 @@ export class DirectReads {
     this.history = new HistoryRecorder({ now: () => Math.round(world.timers.now * 1e6) });
     this.#process = new Process("direct reader", world.timers);
     this.#process.start();
+    this.#random = world.stream(this.#process.name);
   }
 
   /** @param everyMs Mean time between two reads */
   start(everyMs: number): void {
-    const { timers, random } = this.#world;
+    const { timers } = this.#world;
+    const random = this.#random;
     timers.after(random() * 2 * everyMs, () => {
       this.#read();
       this.start(everyMs);
@@ -38,14 +41,15 @@ export class DirectReads {
   }
 
   #read(): void {
-    const { nodes, network, random, timers } = this.#world;
+    const { nodes, network, timers } = this.#world;
+    const random = this.#random;
     const key = pick(random, this.#keys) ?? "";
     const handle = this.history.invoke({ client: 0, op: "get", key });
     const address = pick(random, [...nodes.keys()]) ?? "";
-    const asking = new Asking(network, this.#process, address);
+    const rpc = new RpcConnection(network, this.#process, address);
     const askedAt = timers.now;
-    asking.ask({ op: "read", key }, ({ status, version, origin = version, value }) => {
-      asking.close();
+    rpc.ask({ op: "read", key }, ({ status, version, origin = version, value }) => {
+      rpc.close();
       if (status !== "ok") return;
       handle.ok({ result: { value: value as string | null, version: format(origin as Version) } });
       const read = `${key} at ${format(version as Version)} from ${address} in its life ${nodes.get(address)?.process.life}`;

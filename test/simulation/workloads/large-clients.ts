@@ -55,25 +55,26 @@ export class LargeClients {
     for (let index = 0; index < greedyClients; index++) {
       const client = new Connected(this.#world, `client ${FIRST_LARGE_CLIENT + index}`);
       for (const key of this.keys.slice(index * inFlight, (index + 1) * inFlight))
-        this.#repeat(rounds, (next) => this.#ask(client, FIRST_LARGE_CLIENT + index, key, next));
+        this.#repeat(client, rounds, (next) => this.#ask(client, FIRST_LARGE_CLIENT + index, key, next));
     }
     for (let index = 0; index < slowReaders; index++) {
       const client = new Connected(this.#world, `client ${SLOW_READER} ${index}`);
-      for (let count = 0; count < slowReads; count++) this.#repeat(rounds, (next) => this.#readSlowly(client, next));
+      for (let count = 0; count < slowReads; count++)
+        this.#repeat(client, rounds, (next) => this.#readSlowly(client, next));
     }
   }
 
-  #repeat(times: number, once: (next: () => void) => void): void {
+  #repeat({ random }: Connected, times: number, once: (next: () => void) => void): void {
     this.#running++;
     const next = (left: number): void => {
       if (left === 0) return void this.#running--;
-      this.#world.timers.after(this.#world.random() * PAUSE_MS, () => once(() => next(left - 1)));
+      this.#world.timers.after(random() * PAUSE_MS, () => once(() => next(left - 1)));
     };
     next(times);
   }
 
   #ask(client: Connected, number: number, key: string, next: () => void): void {
-    const { random } = this.#world;
+    const { random } = client;
     const reads = chance(random, 0.2);
     const label = `${key}#${++this.#values}`;
     const bytes = between(random, 0, this.#plan.valueBytesMax);
@@ -97,7 +98,7 @@ export class LargeClients {
   }
 
   #readSlowly(client: Connected, next: () => void): void {
-    const key = pick(this.#world.random, this.keys);
+    const key = pick(client.random, this.keys);
     client.ask({ op: "get", key, timeoutMs: this.#plan.timeoutMs }, next);
   }
 }

@@ -8,7 +8,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { libraryClient } from "./library-client.ts";
 import { Process } from "../world/process.ts";
-import { between, chance, pick } from "../world/random.ts";
+import { between, chance, pick, type Random } from "../world/random.ts";
 import type { World } from "../world/world.ts";
 
 const TIMEOUTS_MS = [500, 2_000, 30_000] as const;
@@ -30,8 +30,8 @@ export class LateWriters implements Application {
   }
 
   /** Each turn has processes of its own, which can be killed. */
-  begin(_kv: KvClient, number: number): () => Promise<void> {
-    const writer = new Writer(this.#world, number);
+  begin(_kv: KvClient, number: number, random: Random): () => Promise<void> {
+    const writer = new Writer(this.#world, number, random);
     this.#writers.push(writer);
     return () => writer.turn();
   }
@@ -46,21 +46,24 @@ export class LateWriters implements Application {
 class Writer {
   violation: string | undefined;
   readonly #world: World;
+  readonly #random: Random;
   readonly #name: string;
   readonly #register: string;
   readonly #counter: string;
   readonly #puts = { sent: 0, confirmed: 0 };
   readonly #increments = { sent: 0, confirmed: 0 };
 
-  constructor(world: World, number: number) {
+  constructor(world: World, number: number, random: Random) {
     this.#world = world;
+    this.#random = random;
     this.#name = `client writer ${number}`;
     this.#register = `register:${number}`;
     this.#counter = `counter:${number}`;
   }
 
   async turn(): Promise<void> {
-    const { random, timers } = this.#world;
+    const { timers } = this.#world;
+    const random = this.#random;
     const process = new Process(this.#name, timers);
     await using kv = libraryClient(this.#world, process, 5_000);
     await this.#checkRegister(kv);
@@ -79,9 +82,10 @@ class Writer {
     this.violation ??= `C14: ${this.#counter} is ${Number(counter)} after ${sent} increments, ${confirmed} confirmed`;
   }
 
-  /** The client gives the connection up by itself, or hears of a reset. */
+  /** The client abandons the connection, or receives a reset. */
   async #writeWhileCutOff(kv: KvClient, process: Process): Promise<void> {
-    const { random, timers, network } = this.#world;
+    const { timers, network } = this.#world;
+    const random = this.#random;
     const reconnect = this.#cutOff();
     const cutMs = between(random, 50, CUT_MS_MAX);
     const aborting = new AbortController();
@@ -95,7 +99,8 @@ class Writer {
   }
 
   async #dieWhileWriting(kv: KvClient, process: Process): Promise<void> {
-    const { random, network } = this.#world;
+    const { network } = this.#world;
+    const random = this.#random;
     const timeoutMs = between(random, 100, 2_000);
     const confirmed = await this.#put(kv, { timeoutMs: MARGIN_MS }); // the leader knows our clock
     if (!confirmed) return;

@@ -71,7 +71,7 @@ class Wire implements SessionConnection {
     this.#connection.break();
   }
 
-  // Lines leave at once, are never large, and nobody reads slowly.
+  // Lines leave at once, are never large, and need no backpressure.
   flush(): void {}
   expectPayloads(): void {}
   pause(): void {}

@@ -1,18 +1,17 @@
-// Clients that take turns with one lock (U4). A client that gets the lock must be alone with it,
-// and gets a higher fencing token than everyone before. If a leader had to guess the time, only the
-// tokens are sure.
+// Clients that contend for one lock (U4). Checks mutual exclusion, and that fencing tokens only
+// rise. If a leader had to guess the time, only the tokens are checked.
 //
-// At times a client cannot renew the lock. Then the next one gets it as soon as the key has
+// At times a client cannot renew its lease. Then the next one gets the lock as soon as the key has
 // expired.
 import type { KvClient } from "../../../shared/client/client.ts";
 import { acquire, type Lock } from "../../../shared/client/lock.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
-import { chance, pick } from "../world/random.ts";
+import { chance, pick, type Random } from "../world/random.ts";
 
 const KEY = "lock";
 const TTLS_MS = [1_000, 2_000];
-/** Nobody holds a lock for so long without renewing it. */
+/** Longer than any lease that is not renewed. */
 const LOST_MS_MAX = 5_000;
 const CUT_OFF = 0.3;
 const WAIT_MS = 3_000;
@@ -29,9 +28,8 @@ export class Locks implements Application {
     this.#world = world;
   }
 
-  begin(kv: KvClient, number: number): () => Promise<void> {
+  begin(kv: KvClient, number: number, random: Random): () => Promise<void> {
     return async () => {
-      const { random } = this.#world;
       let isCutOff = false;
       const store: Parameters<typeof acquire>[0] = {
         put: async (...args) => {

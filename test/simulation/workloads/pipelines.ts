@@ -1,5 +1,5 @@
-// Clients that send several operations on one key without waiting for answers. The library promises
-// that they take effect in this order, also when it has to send some of them again.
+// Clients that pipeline several operations on one key. The library promises that they take effect
+// in order, also when it has to retry some of them.
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { OperationMessage } from "../../../shared/client/requests/retry.ts";
 import { KvError } from "../../../shared/errors.ts";
@@ -8,7 +8,7 @@ import type { Application, ApplicationContext } from "./application.ts";
 import type { Answered } from "./client.ts";
 import { disorderIn } from "./clients.ts";
 import type { Observation } from "../checkers/history.ts";
-import { between, chance, pick } from "../world/random.ts";
+import { between, chance, pick, type Random } from "../world/random.ts";
 
 const LENGTH_MAX = 5;
 
@@ -27,13 +27,13 @@ export class Pipelines implements Application {
     this.#context = context;
   }
 
-  begin(kv: KvClient, number: number): () => Promise<void> {
+  begin(kv: KvClient, number: number, random: Random): () => Promise<void> {
     return async () => {
-      const { world, sharedKeys } = this.#context;
-      const key = pick(world.random, sharedKeys) ?? "";
-      const length = between(world.random, 2, LENGTH_MAX);
+      const { sharedKeys } = this.#context;
+      const key = pick(random, sharedKeys) ?? "";
+      const length = between(random, 2, LENGTH_MAX);
       const sent = Array.from({ length }, () =>
-        chance(world.random, 0.5) ? this.#get(kv, number, key) : this.#put(kv, number, key),
+        chance(random, 0.5) ? this.#get(kv, number, key) : this.#put(kv, number, key),
       );
       this.violation ??= disorderIn(await Promise.all(sent));
     };

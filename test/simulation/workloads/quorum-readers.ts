@@ -1,6 +1,6 @@
-// Clients that read from a quorum of the storage nodes, and ask the leader only who holds the slots
-// (Q1 to Q3). They keep what they have heard for a random time, so it is often out of date. What
-// they read goes into the history of all clients.
+// Clients that read from a quorum of the storage nodes, and ask the leader only for the placement
+// of slots (Q1 to Q3). They cache the placement for a random time, so it is often stale. Their
+// reads go into the history of all clients.
 import { majority, tableOf } from "../../../shared/model/cluster-state.ts";
 import { SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
 import type { HoldersAnswer } from "../../../shared/protocol/client-messages.ts";
@@ -11,11 +11,11 @@ import { textOf } from "../../../shared/model/value.ts";
 import { labelOf } from "./large-clients.ts";
 import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
-import { between, pick } from "../world/random.ts";
-import { Asking, type World } from "../world/world.ts";
+import { between, pick, type Random } from "../world/random.ts";
+import { RpcConnection, type World } from "../world/world.ts";
 
 const EVERY_MS = 30;
-/** Who holds the slots is asked again after one of these times. */
+/** How long the placement is cached: one of these times. */
 const KEPT_MS = [50, 500, 3_000, 20_000];
 /** Above every stamp. */
 const STAMP_MAX = [2 ** 32 - 1, 0];
@@ -33,14 +33,14 @@ type Holders = ReadonlyMap<number, { readonly stamp: readonly number[]; readonly
 type Member = HoldersAnswer["members"][number];
 
 export class QuorumReader {
-  answered = 0;
   readonly #world: World;
   readonly #number: number;
   readonly #keys: readonly string[];
   readonly #begin: BeginReading;
   readonly #disabledRules: ReadonlySet<string>;
   readonly #process: Process;
-  readonly #askings = new Map<string, Asking>();
+  readonly #random: Random;
+  readonly #rpcs = new Map<string, RpcConnection>();
   #holders: Holders = new Map();
   #seed = 0;
   #askAgainAt = 0;
@@ -62,10 +62,12 @@ export class QuorumReader {
     this.#disabledRules = disabledRules;
     this.#process = new Process(`quorum reader ${number}`, world.timers);
     this.#process.start();
+    this.#random = world.stream(this.#process.name);
   }
 
   start(): void {
-    const { timers, random } = this.#world;
+    const { timers } = this.#world;
+    const random = this.#random;
     timers.after(random() * 2 * EVERY_MS, () => {
       if (!this.#isOn) return;
       this.#askLeader();
@@ -85,7 +87,8 @@ export class QuorumReader {
 
   /** Any coordinator that believes to lead may answer, also an old one. */
   #askLeader(): void {
-    const { coordinators, random, timers } = this.#world;
+    const { coordinators, timers } = this.#world;
+    const random = this.#random;
     if (timers.now < this.#askAgainAt) return;
     this.#askAgainAt = timers.now + (pick(random, KEPT_MS) ?? 0);
     this.#to(pick(random, [...coordinators.keys()]) ?? "").ask({ op: "holders" }, (answer) => {
@@ -104,16 +107,16 @@ export class QuorumReader {
     this.#seed = seed;
   }
 
-  #to(address: string): Asking {
-    const known = this.#askings.get(address);
+  #to(address: string): RpcConnection {
+    const known = this.#rpcs.get(address);
     if (known?.usable === true) return known;
-    const asking = new Asking(this.#world.network, this.#process, address);
-    this.#askings.set(address, asking);
-    return asking;
+    const rpc = new RpcConnection(this.#world.network, this.#process, address);
+    this.#rpcs.set(address, rpc);
+    return rpc;
   }
 
   #read(key: string): void {
-    const { random } = this.#world;
+    const random = this.#random;
     const slot = slotOf(key, this.#isOlder ? this.#seed % SORTED_SEEDS : this.#seed);
     const holders = this.#holders.get(slot);
     if (!holders) return;
@@ -124,10 +127,10 @@ export class QuorumReader {
     const [epoch, number] = this.#disabledRules.has("Q2-stamp") ? STAMP_MAX : holders.stamp;
     const found: (ReadResult | undefined)[] = [];
     for (const { address, incarnation } of members) {
-      const asking = this.#to(address);
+      const rpc = this.#to(address);
       let isRight = false;
-      asking.ask({ op: "hello", versions: [2, 2] }, (answer) => (isRight = answer["incarnation"] === incarnation));
-      asking.ask({ op: "reads", reads: [slot, epoch, number, key, 0] }, (answer) => {
+      rpc.ask({ op: "hello", versions: [2, 2] }, (answer) => (isRight = answer["incarnation"] === incarnation));
+      rpc.ask({ op: "reads", reads: [slot, epoch, number, key, 0] }, (answer) => {
         found.push(isRight ? foundIn(answer) : undefined);
         if (found.length === needed) this.#compare(found, end);
       });
@@ -139,7 +142,6 @@ export class QuorumReader {
     const doesAgree = (one: ReadResult | undefined): boolean =>
       one !== undefined && first !== undefined && (equal(one.version, first.version) || this.#disabledRules.has("Q1"));
     if (!first || !found.every(doesAgree)) return; // a real client asks the leader
-    this.answered++;
     const value = first.value === null ? null : labelOf(textOf(first.value) ?? "");
     end({ value, version: format(originOf(first)) });
   }

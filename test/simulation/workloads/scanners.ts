@@ -1,6 +1,6 @@
-// A client that scans keys with the same first part, page by page and in both directions. For every
-// key, a page says what a read would have said (C12). So each page goes into the history of all
-// clients as one read of each key that it covers.
+// A client that scans a partition, page by page and in both directions. For every key, a page must
+// be as linearizable as a read (C12). So each page goes into the history of all clients as one read
+// of each key that it covers.
 import { compareKeys } from "../../../shared/model/record.ts";
 import { textOf } from "../../../shared/model/value.ts";
 import type { WireValue } from "../../../shared/model/record.ts";
@@ -8,8 +8,8 @@ import { labelOf } from "./large-clients.ts";
 import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
 import type { BeginReading } from "./quorum-readers.ts";
-import { between, chance, pick } from "../world/random.ts";
-import { Asking, type World } from "../world/world.ts";
+import { between, chance, pick, type Random } from "../world/random.ts";
+import { RpcConnection, type World } from "../world/world.ts";
 
 const EVERY_MS = 150;
 const TIMEOUTS_MS = [300, 1_000];
@@ -20,9 +20,6 @@ interface Page {
 }
 
 export class Scanner {
-  /** Pages that were answered. */
-  answered = 0;
-  /** What is wrong with a page, in words. */
   violation: string | undefined;
   readonly #world: World;
   readonly #number: number;
@@ -31,6 +28,7 @@ export class Scanner {
   readonly #keys: readonly string[];
   readonly #begin: BeginReading;
   readonly #process: Process;
+  readonly #random: Random;
   #isOn = true;
 
   constructor(world: World, number: number, prefix: string, keys: readonly string[], begin: BeginReading) {
@@ -41,6 +39,7 @@ export class Scanner {
     this.#begin = begin;
     this.#process = new Process(`scanner ${number}`, world.timers);
     this.#process.start();
+    this.#random = world.stream(this.#process.name);
   }
 
   stop(): void {
@@ -49,7 +48,8 @@ export class Scanner {
 
   /** Scans again and again. */
   start(): void {
-    const { timers, random } = this.#world;
+    const { timers } = this.#world;
+    const random = this.#random;
     timers.after(random() * 2 * EVERY_MS, () => {
       if (!this.#isOn) return;
       const reverse = chance(random, 0.5);
@@ -62,15 +62,15 @@ export class Scanner {
 
   /** @param left The keys that the scan has not come to, in its order. */
   #next(options: Message, left: readonly string[]): void {
-    const { coordinators, leader, network, random } = this.#world;
+    const { coordinators, leader, network } = this.#world;
+    const random = this.#random;
     const address = leader?.process.name ?? pick(random, [...coordinators.keys()]) ?? "";
-    const asking = new Asking(network, this.#process, address);
+    const rpc = new RpcConnection(network, this.#process, address);
     const reads = left.map((key) => this.#begin(key, this.#number));
     const timeoutMs = pick(random, TIMEOUTS_MS);
-    asking.ask({ op: "scan", prefix: this.#prefix, values: true, timeoutMs, ...options }, (answer) => {
-      asking.close();
+    rpc.ask({ op: "scan", prefix: this.#prefix, values: true, timeoutMs, ...options }, (answer) => {
+      rpc.close();
       if (answer["status"] !== "ok") return this.start();
-      this.answered++;
       const { entries, cursor } = answer as unknown as Page;
       const last = cursor?.split(".").slice(2).join(".");
       const covered = last === undefined ? left.length : left.indexOf(last) + 1;

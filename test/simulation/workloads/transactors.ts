@@ -1,5 +1,5 @@
-// Clients that change several keys at once (T1 to T10), beside the other clients and with keys of
-// their own. There are three kinds of keys:
+// The transactional workload (T1 to T11). It runs beside the other clients, and has keys of
+// its own. There are three kinds of keys:
 //
 //   left, right    get the same value, or are deleted together
 //   debit, credit  counters that go up together
@@ -14,7 +14,7 @@ import { Process } from "../world/process.ts";
 import type { Reading } from "./quorum-readers.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import { type AtomicRecord, checkAtomic, type Seen } from "../checkers/serializability.ts";
-import { Asking, type World } from "../world/world.ts";
+import { RpcConnection, type World } from "../world/world.ts";
 
 export interface TransactorPlan {
   readonly clients: number;
@@ -31,7 +31,7 @@ const COUNTERS = ["debit", "credit"] as const;
 const SEATS = Array.from({ length: 5 }, (_, index) => `seat ${index + 1}`);
 const TTLS_MS = [100, 500];
 const READ_MS_MAX = 20_000;
-/** Their numbers, so that they are no one else's. Even ones use compact messages. */
+/** Client numbers start here, apart from all others. Even ones use compact messages. */
 const CLIENT_FIRST = 1_000;
 
 type Sent = AtomicMessage | OperationMessage;
@@ -39,7 +39,6 @@ type Sent = AtomicMessage | OperationMessage;
 export class Transactors {
   readonly keys: readonly string[] = [...PAIR, ...COUNTERS, ...SEATS];
   readonly #world: World;
-  readonly #random: Random;
   readonly #plan: TransactorPlan;
   readonly #records: AtomicRecord[] = [];
   /** The latest version that was seen of each key. Null: absent. */
@@ -53,7 +52,6 @@ export class Transactors {
 
   constructor(world: World, plan: TransactorPlan) {
     this.#world = world;
-    this.#random = world.random;
     this.#plan = plan;
   }
 
@@ -66,7 +64,7 @@ export class Transactors {
     for (let index = 0; index < clients; index++) {
       this.#running++;
       new Client<Sent>(this.#world, CLIENT_FIRST + 2 * index, operations, {
-        draw: () => ({ message: this.#draw(), pauseMs: this.#random() * pauseMsMax }),
+        draw: (random) => ({ message: this.#draw(random), pauseMs: random() * pauseMsMax }),
         drawBurst: () => undefined,
         inOrder: () => undefined,
         record: (client, message) => this.#record(`client ${client}`, message),
@@ -77,8 +75,7 @@ export class Transactors {
     }
   }
 
-  #draw(): Sent {
-    const random = this.#random;
+  #draw(random: Random): Sent {
     const timeoutMs = pick(random, this.#plan.timeoutsMs) ?? 1_000;
     const dice = random();
     if (dice < 0.35) return { op: "get", key: pick(random, this.keys) ?? "", timeoutMs };
@@ -91,7 +88,7 @@ export class Transactors {
     const shuffled = <T>(items: readonly T[]): readonly T[] => (chance(random, 0.5) ? items : items.toReversed());
     if (dice < 0.6)
       return { op: "atomic", changes: shuffled(COUNTERS).map((key) => ({ op: "increment", key })), timeoutMs };
-    if (dice < 0.8) return { op: "atomic", ...this.#drawPair(shuffled(PAIR), value), timeoutMs };
+    if (dice < 0.8) return { op: "atomic", ...this.#drawPair(random, shuffled(PAIR), value), timeoutMs };
     const free = between(random, 0, SEATS.length - 1);
     const taken = SEATS[(free + between(random, 1, SEATS.length - 1)) % SEATS.length] ?? "";
     const checks = [{ key: dice < 0.85 ? (pick(random, PAIR) ?? "") : (SEATS[free] ?? ""), version: null }];
@@ -99,10 +96,10 @@ export class Transactors {
   }
 
   #drawPair(
+    random: Random,
     pair: readonly string[],
     value: string,
   ): { readonly checks?: readonly AtomicCheck[]; readonly changes: readonly AtomicChange[] } {
-    const random = this.#random;
     const ttlMs = pick(random, TTLS_MS) ?? 100;
     const expires = chance(random, 0.2);
     const deletes = chance(random, 0.15);
@@ -146,7 +143,7 @@ export class Transactors {
     this.#world.trace(`${record.name}: ${version} ${message.op === "get" ? String(answer["value"]) : ""}`);
     if (message.op === "get") {
       const value = answer["value"] === null ? null : (textOf(answer["value"] as string) ?? "");
-      record.reads = this.#isForgotten(message.key, version) ? [] : [{ key: message.key, version, value }];
+      record.reads = this.#mayBePurged(message.key, version) ? [] : [{ key: message.key, version, value }];
       this.#known.set(message.key, value === null ? null : version);
       if (value === null) record.absent = [message.key];
       return;
@@ -159,7 +156,7 @@ export class Transactors {
   }
 
   /** Whether the key's tombstone may have been purged, so that its version says nothing. */
-  #isForgotten(key: string, version: string): boolean {
+  #mayBePurged(key: string, version: string): boolean {
     return version === "0.0" && !SEATS.includes(key);
   }
 
@@ -184,14 +181,14 @@ export class Transactors {
     else if (message.op === "get" || error.outcome === "failed") this.#end(record, "failed");
   }
 
-  /** Somebody else reads one of the keys. */
+  /** Records a read that bypasses the leader. */
   beginReading(key: string, reader: number): (found: Reading) => void {
     const recorded = this.#record(`quorum reader ${reader}`, { op: "get", key });
     this.#directReads.add(this.#records.at(-1) as AtomicRecord);
     return (found) => recorded.ok({ status: "ok", ...found });
   }
 
-  /** What a watcher knows at a cursor. W6: as if it had read all keys at one moment. */
+  /** Records a watcher's state at a cursor, which must be a consistent snapshot (W6). */
   readonly marked = (watcher: string, state: readonly Seen[]): void => {
     const reads = state.filter(({ key }) => this.keys.includes(key));
     const text = `${watcher} ${JSON.stringify(reads)}`;
@@ -222,18 +219,17 @@ export class Transactors {
         if (timers.now > until)
           throw new Error(`get ${key} still failed long after the last fault: ${JSON.stringify(answer)}`);
         answer = undefined;
-        const asking = new Asking(network, reader, this.#world.leader?.process.name ?? "");
-        asking.ask({ op: "hello", versions: [2, 2], compact: true }, () => undefined);
-        asking.ask(message, (found) => (answer = found), true);
+        const rpc = new RpcConnection(network, reader, this.#world.leader?.process.name ?? "");
+        rpc.ask({ op: "hello", versions: [2, 2], compact: true }, () => undefined);
+        rpc.ask(message, (found) => (answer = found), true);
         this.#world.runUntil(() => answer !== undefined);
-        asking.close();
+        rpc.close();
         if (answer?.["status"] !== "ok") this.#world.runFor(100);
       }
       recorded.ok(answer);
     }
   }
 
-  /** What was violated, in words. */
   violation(): string | undefined {
     const [debit, credit] = COUNTERS.map((counter) => this.#countAtTheEnd(counter));
     if (debit !== credit) return `debit is ${debit}, and credit is ${credit}`;

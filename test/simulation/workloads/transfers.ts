@@ -1,11 +1,11 @@
 // Clients of the Redis port that move money between accounts, with MULTI and EXEC. Whatever fails,
-// the sum of all accounts stays 0, and nobody sees another one.
+// the sum of all accounts stays 0, and no client reads another sum.
 import { createContext } from "../../../coordinator/redis/context.ts";
 import { isFailure, type Reply } from "../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../coordinator/redis/session.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { Application, ApplicationContext } from "./application.ts";
-import { between, chance } from "../world/random.ts";
+import { between, chance, type Random } from "../world/random.ts";
 
 const ACCOUNTS = ["alice", "bob", "carol", "dave"];
 const READS = 0.3;
@@ -20,12 +20,14 @@ export class Transfers implements Application {
     this.#world = world;
   }
 
-  begin(kv: KvClient, number: number): () => Promise<void> {
+  begin(kv: KvClient, number: number, random: Random): () => Promise<void> {
     const session = new RedisSession(createContext({ kv }), { id: number, peer: "simulated" });
     return async () => {
-      const { random } = this.#world;
       const reads = chance(random, READS);
-      const replies = await this.#exec(session, reads ? ACCOUNTS.map((key) => ["GET", key]) : this.#drawTransfer());
+      const replies = await this.#exec(
+        session,
+        reads ? ACCOUNTS.map((key) => ["GET", key]) : this.#drawTransfer(random),
+      );
       const isAnswered = Array.isArray(replies) && !replies.some(isFailure);
       if (reads && isAnswered) this.violation ??= wrongSumOf(replies);
     };
@@ -35,8 +37,7 @@ export class Transfers implements Application {
     return wrongSumOf(ACCOUNTS.map(valueOf));
   }
 
-  #drawTransfer(): string[][] {
-    const { random } = this.#world;
+  #drawTransfer(random: Random): string[][] {
     const from = between(random, 0, ACCOUNTS.length - 1);
     const to = from + between(random, 1, ACCOUNTS.length - 1);
     const amount = String(between(random, 1, AMOUNT_MAX));
@@ -50,13 +51,15 @@ export class Transfers implements Application {
     for (const command of [["MULTI"], ...commands]) await session.execute(command);
     const reply = await session.execute(["EXEC"]);
     const asked = commands.map((words) => words.join(" ")).join(", ");
-    const told = JSON.stringify(reply, (_name, value: unknown) => (typeof value === "bigint" ? String(value) : value));
-    this.#world.trace(`client ${session.id}: ${asked} -> ${told}`);
+    const replied = JSON.stringify(reply, (_name, value: unknown) =>
+      typeof value === "bigint" ? String(value) : value,
+    );
+    this.#world.trace(`client ${session.id}: ${asked} -> ${replied}`);
     return reply;
   }
 }
 
-/** @param balances Of all accounts. @returns the violation, in words */
+/** @param balances Of all accounts. @returns the violation */
 function wrongSumOf(balances: readonly unknown[]): string | undefined {
   const sum = balances.reduce<number>((all, balance) => all + Number(balance ?? 0), 0);
   return sum === 0 ? undefined : `the sum of all accounts is ${sum}: ${balances.join(", ")}`;

@@ -1,23 +1,21 @@
-// Clients that watch keys (W1 to W7), through every fault. No watcher may see a key go back, and at
-// the end each of them must know the state of every key. What it knows at each cursor has to be a
-// state that the cluster had.
+// Clients that watch keys (W1 to W7) through every fault. No watcher may see a key go back, and at
+// the end each must know the state of every key. Its state at each cursor must be a consistent
+// snapshot.
 import { resumeFields, withTimeline } from "../../../shared/protocol/cursor.ts";
 import { compare, format, parsePair, type Version } from "../../../shared/model/record.ts";
 import type { Connection, Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
-import { pick } from "../world/random.ts";
+import { pick, type Random } from "../world/random.ts";
 import type { Seen } from "../checkers/serializability.ts";
 import type { World } from "../world/world.ts";
 
-/**
- * The leader sends something every second. A watcher that hears nothing for this long looks again.
- */
+/** The leader sends a message every second. After this much silence, a watcher reconnects. */
 const SILENT_MS_MAX = 3_000;
 const CHECK_MS = 500;
 const RECONNECT_MS_MAX = 300;
 
 export class Watchers {
-  /** What a watcher saw that may not happen, in words. */
+  /** A description of the first anomaly that a watcher observed. */
   violation: string | undefined;
   readonly #watchers: readonly Watcher[];
 
@@ -33,7 +31,7 @@ export class Watchers {
     for (const watcher of this.#watchers) watcher.connect();
   }
 
-  /** The first watcher that does not know this state of the key, in words. */
+  /** Describes the first watcher that has another value for the key. */
   wrongAbout(key: string, value: unknown): string | undefined {
     const wrong = this.#watchers.find((watcher) => key.startsWith(watcher.prefix) && watcher.valueOf(key) !== value);
     if (!wrong) return undefined;
@@ -63,16 +61,17 @@ class Watcher {
   readonly prefix: string;
   readonly #world: World;
   readonly #process: Process;
+  readonly #random: Random;
   readonly #listener: Listener;
   readonly #values = new Map<string, unknown>();
   readonly #newest = new Map<string, Version>();
-  /** What it was told since it had to forget everything. */
+  /** The changes that it has received since the last reset. */
   readonly #seen = new Map<string, Seen>();
   #cursor: string | undefined;
   #connection: Connection | undefined;
   /** Rises with every connection. Events of earlier ones do not count. */
   #attempt = 0;
-  #heardAt = 0;
+  #receivedAt = 0;
 
   constructor(world: World, name: string, prefix: string, listener: Listener) {
     this.#world = world;
@@ -81,6 +80,7 @@ class Watcher {
     this.#listener = listener;
     this.#process = new Process(name, world.timers);
     this.#process.start();
+    this.#random = world.stream(this.#process.name);
   }
 
   valueOf(key: string): unknown {
@@ -88,11 +88,12 @@ class Watcher {
   }
 
   connect(): void {
-    const { network, leader, coordinators, random, timers } = this.#world;
+    const { network, leader, coordinators, timers } = this.#world;
+    const random = this.#random;
     const attempt = ++this.#attempt;
     const isCurrent = (): boolean => attempt === this.#attempt;
     const address = leader?.process.name ?? pick(random, [...coordinators.keys()]) ?? "";
-    this.#heardAt = timers.now;
+    this.#receivedAt = timers.now;
     network.connect(this.#process, address, {
       up: (connection) => {
         if (!isCurrent()) return connection.break();
@@ -101,7 +102,7 @@ class Watcher {
         connection.send(this.#process, { id: 1, op: "watch", prefix: this.prefix, ...since });
       },
       line: (_connection, message) => {
-        if (isCurrent()) this.#heard(message);
+        if (isCurrent()) this.#received(message);
       },
       down: () => {
         if (isCurrent()) this.#reconnect();
@@ -114,7 +115,7 @@ class Watcher {
     const { timers } = this.#world;
     timers.after(CHECK_MS, () => {
       if (attempt !== this.#attempt) return;
-      if (timers.now - this.#heardAt > SILENT_MS_MAX) this.#reconnect();
+      if (timers.now - this.#receivedAt > SILENT_MS_MAX) this.#reconnect();
       else this.#checkLater(attempt);
     });
   }
@@ -123,11 +124,11 @@ class Watcher {
     this.#attempt++;
     this.#connection?.break();
     this.#connection = undefined;
-    this.#world.timers.after(this.#world.random() * RECONNECT_MS_MAX, () => this.connect());
+    this.#world.timers.after(this.#random() * RECONNECT_MS_MAX, () => this.connect());
   }
 
-  #heard(message: Message): void {
-    this.#heardAt = this.#world.timers.now;
+  #received(message: Message): void {
+    this.#receivedAt = this.#world.timers.now;
     if (message["status"] !== "ok") return this.#reconnect();
     if (message["rewound"] === true) this.#listener.violated(`W7: ${this.name} was reset, and no history was lost`);
     if (message["reset"] === true) for (const known of [this.#values, this.#seen]) known.clear();
@@ -139,11 +140,11 @@ class Watcher {
 
   #changed({ key, value, version }: Change): void {
     this.#world.trace(`${this.name}: ${key} is ${shown(value)} ${version}`);
-    const told = parsePair(version) as Version;
-    const newest = this.#newest.get(key) ?? told;
-    if (compare(told, newest) < 0 && value !== null)
+    const received = parsePair(version) as Version;
+    const newest = this.#newest.get(key) ?? received;
+    if (compare(received, newest) < 0 && value !== null)
       this.#listener.violated(`W3: ${this.name} saw version ${version} of ${key} after ${format(newest)}`);
-    else this.#newest.set(key, told);
+    else this.#newest.set(key, received);
     this.#values.set(key, value);
     this.#seen.set(key, { key, version, value: value as string | null });
   }

@@ -1,15 +1,15 @@
-// Connections between simulated processes. They behave like TCP: each direction keeps its order,
-// and every message has a random delay.
+// The simulated network. Connections behave like TCP: each direction keeps its order, and every
+// message has a random delay.
 //
-// A connection that breaks has delivered the first few messages that were on their way. These may
-// arrive very late, when the sender has forgotten them and a new connection carries newer ones.
-// That is what the protocol's versions, stamps and fences are for.
+// A connection that breaks still delivers a prefix of the messages in flight. These may arrive very
+// late, when the sender has abandoned them and a new connection carries newer ones. That is what
+// the protocol's versions, stamps and fences are for.
 //
-// Links can have a limited speed. Then messages wait in the sender's buffer, and a sender with too
-// much in that buffer loses the connection.
+// Links can have limited bandwidth. Then messages wait in the sender's buffer, and a sender whose
+// buffer overflows loses the connection.
 import type { Timers } from "../../../shared/timers.ts";
 import type { Process } from "./process.ts";
-import { chance, type Random } from "./random.ts";
+import { chance, type Random, type Streams } from "./random.ts";
 import { wireBytes, wireCopy } from "./wire-copy.ts";
 
 /** Unsent bytes at which a sender closes the connection. The real processes have the same limit. */
@@ -60,13 +60,15 @@ interface End {
   readonly process: Process;
   readonly life: number;
   readonly side: Side;
-  /** Messages on their way to this end. */
+  /** Messages in flight to this end. */
   incoming: Transmission[];
   /** When the last of them leaves the sender's buffer, and when it arrives. */
   leavesAt: number;
   busyUntil: number;
-  /** Speed of the link in this direction. */
+  /** Bandwidth of the link in this direction. */
   readonly bytesPerMs: number;
+  /** The stream of the link in this direction. */
+  readonly random: Random;
   closed: boolean;
 }
 
@@ -99,7 +101,7 @@ export class Connection {
     return this.#network.unsentBytes(from === this.client.process ? this.server : this.client);
   }
 
-  /** Breaks the connection. Each side hears of it after the messages that still arrive. */
+  /** Breaks the connection. Each side is notified after the messages that still arrive. */
   break(): void {
     if (this.#broken) return;
     this.#broken = true;
@@ -117,7 +119,7 @@ export class Network {
     lateHeartbeats: 0,
   };
   readonly #timers: Timers;
-  readonly #random: Random;
+  readonly #stream: Streams;
   readonly #ports = new Map<string, { readonly process: Process; readonly side: Side }>();
   readonly #connections = new Set<Connection>();
   /** Partitions: "from>to". */
@@ -125,7 +127,7 @@ export class Network {
   #held: { readonly direction: string; readonly resume: () => void }[] = [];
   #ids = 0;
   messages = 0;
-  /** Speed of new connections from one process to another; unlimited by default. */
+  /** Bandwidth of new connections from one process to another; unlimited by default. */
   bytesPerMs: (from: string, to: string) => number = () => Number.POSITIVE_INFINITY;
   /**
    * Sees every message before it is sent. "lost": do not deliver it. A number: deliver it so many
@@ -133,9 +135,9 @@ export class Network {
    */
   intercept: ((passing: Passing) => "lost" | number | undefined) | undefined;
 
-  constructor(timers: Timers, random: Random) {
+  constructor(timers: Timers, stream: Streams) {
     this.#timers = timers;
-    this.#random = random;
+    this.#stream = stream;
   }
 
   listen(process: Process, side: Side): void {
@@ -144,22 +146,23 @@ export class Network {
 
   /** Connects, and then calls `side.up` or `side.down`. */
   connect(from: Process, address: string, side: Side): void {
-    from.after(this.#delay(), () => {
+    const outbound = this.#stream(`link ${from.name}>${address}`);
+    const inbound = this.#stream(`link ${address}>${from.name}`);
+    from.after(this.#delay(outbound), () => {
       const port = this.#ports.get(address);
       const blocked = this.#isBlocked(from.name, address) || this.#isBlocked(address, from.name);
       if (!port?.process.up || blocked) {
-        const refused = new Connection(0, this, end(from, side), end(from, side));
-        return from.after(blocked ? 1_000 : this.#delay(), () => side.down(refused));
+        const refused = new Connection(0, this, end(from, side, inbound), end(from, side, outbound));
+        return from.after(blocked ? 1_000 : this.#delay(inbound), () => side.down(refused));
       }
-      const client = end(from, side, this.bytesPerMs(address, from.name));
-      const server = end(port.process, port.side, this.bytesPerMs(from.name, address));
+      const client = end(from, side, inbound, this.bytesPerMs(address, from.name));
+      const server = end(port.process, port.side, outbound, this.bytesPerMs(from.name, address));
       const connection = new Connection(++this.#ids, this, client, server);
       this.#connections.add(connection);
       side.up?.(connection);
     });
   }
 
-  /** Breaks all connections of a process. */
   breakAll(process: Process): void {
     for (const connection of this.#connections) {
       if (connection.client.process === process || connection.server.process === process) connection.break();
@@ -198,17 +201,18 @@ export class Network {
     return this.#blocked.size > 0 && this.#blocked.has(`${from}>${to}`);
   }
 
-  #delay(): number {
-    return 0.1 + this.#random() * this.faults.delayMsMax;
+  #delay(random: Random): number {
+    return 0.1 + random() * this.faults.delayMsMax;
   }
 
   transmit(connection: Connection, sender: End, receiver: End, message: Message): void {
+    const { random } = receiver;
     this.messages++;
-    if (this.faults.breakage > 0 && chance(this.#random, this.faults.breakage)) {
-      this.#timers.after(this.#random() * this.faults.delayMsMax, () => connection.break());
+    if (this.faults.breakage > 0 && chance(random, this.faults.breakage)) {
+      this.#timers.after(random() * this.faults.delayMsMax, () => connection.break());
     }
     const passing = { from: sender.process.name, to: receiver.process.name, message, connection };
-    const fate = this.intercept?.(passing) ?? this.#lateHeartbeat(message);
+    const fate = this.intercept?.(passing) ?? this.#lateHeartbeat(message, random);
     if (fate === "lost") return;
     const { now } = this.#timers;
     if (fate !== undefined) {
@@ -222,16 +226,22 @@ export class Network {
       receiver.leavesAt += wireBytes(message) / receiver.bytesPerMs;
       if (this.unsentBytes(receiver) > UNSENT_BYTES_MAX) this.#timers.after(0, () => connection.break());
     }
-    receiver.busyUntil = Math.max(receiver.busyUntil, receiver.leavesAt + this.#delay());
+    receiver.busyUntil = Math.max(receiver.busyUntil, receiver.leavesAt + this.#delay(random));
     const transmission = { message, leavesAt: receiver.leavesAt, arrivesAt: receiver.busyUntil, cancelled: false };
     receiver.incoming.push(transmission);
     this.#timers.after(receiver.busyUntil - now, () => this.#arrive(connection, sender, receiver, transmission));
   }
 
-  #lateHeartbeat({ op }: Message): number | undefined {
+  /** Delivers a message that `intercept` has held back, even if its connection has broken since. */
+  deliver({ to, message, connection }: Passing): void {
+    const { process, life, side } = connection.server.process.name === to ? connection.server : connection.client;
+    process.inLife(life, () => side.line(connection, message));
+  }
+
+  #lateHeartbeat({ op }: Message, random: Random): number | undefined {
     const { lateHeartbeats } = this.faults;
-    if (lateHeartbeats === 0 || op !== "heartbeat" || !chance(this.#random, lateHeartbeats)) return undefined;
-    return this.#random() * HEARTBEAT_LATE_MS_MAX;
+    if (lateHeartbeats === 0 || op !== "heartbeat" || !chance(random, lateHeartbeats)) return undefined;
+    return random() * HEARTBEAT_LATE_MS_MAX;
   }
 
   /** Bytes on their way to this end that are still in the sender's buffer. */
@@ -260,16 +270,14 @@ export class Network {
     this.#leave(connection, connection.server, connection.client);
   }
 
-  /**
-   * Delivers the first few messages that were on their way, perhaps very late, and then reports the
-   * break.
-   */
+  /** Delivers a prefix of the messages in flight, perhaps very late, and then reports the break. */
   #leave(connection: Connection, receiver: End, sender: End): void {
     const { now } = this.#timers;
+    const { random } = receiver;
     // What still waits in the sender's buffer is lost.
     const sent = receiver.incoming.filter(({ leavesAt }) => leavesAt <= now);
     const busyUntil = sent.at(-1)?.arrivesAt ?? now;
-    const kept = Math.floor(this.#random() * (sent.length + 1));
+    const kept = Math.floor(random() * (sent.length + 1));
     receiver.incoming.forEach((transmission, index) => {
       if (index >= kept) transmission.cancelled = true;
     });
@@ -280,7 +288,7 @@ export class Network {
         receiver.side.down(connection);
       });
     };
-    const late = kept > 0 && chance(this.#random, this.faults.lateness);
+    const late = kept > 0 && chance(random, this.faults.lateness);
     // Only servers get very late messages: a client closes a broken connection, and reads nothing
     // more.
     if (!late || receiver === connection.client) {
@@ -291,7 +299,7 @@ export class Network {
     for (const transmission of delayed) transmission.cancelled = true;
     const { lateMsMax, clientLateMsMax } = this.faults;
     const fromClient = sender.process.name.startsWith("client");
-    this.#timers.after(this.#random() * (fromClient ? clientLateMsMax : lateMsMax), () => {
+    this.#timers.after(random() * (fromClient ? clientLateMsMax : lateMsMax), () => {
       for (const transmission of delayed)
         this.#arrive(connection, sender, receiver, { ...transmission, cancelled: false });
       close();
@@ -299,6 +307,16 @@ export class Network {
   }
 }
 
-function end(process: Process, side: Side, bytesPerMs = Number.POSITIVE_INFINITY): End {
-  return { process, life: process.life, side, incoming: [], leavesAt: 0, busyUntil: 0, bytesPerMs, closed: false };
+function end(process: Process, side: Side, random: Random, bytesPerMs = Number.POSITIVE_INFINITY): End {
+  return {
+    process,
+    life: process.life,
+    side,
+    incoming: [],
+    leavesAt: 0,
+    busyUntil: 0,
+    bytesPerMs,
+    random,
+    closed: false,
+  };
 }

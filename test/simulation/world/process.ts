@@ -26,7 +26,7 @@ export class Process {
     this.#timers = timers;
   }
 
-  /** The process's monotonic clock, ms. It stands still while the machine sleeps. */
+  /** The process's monotonic clock, ms. It stops while the machine sleeps. */
   get now(): number {
     return this.#timers.now - this.#sleptMs;
   }

@@ -1,5 +1,8 @@
-// The random numbers of a simulation. Everything that happens by chance is drawn from one seed, in
-// a fixed order, so that a run can be repeated.
+// Seeded pseudo-random numbers, so that a simulation can be replayed.
+//
+// Each link, disk, client and fault has a stream of its own, derived from the seed and its name. So
+// one more message shifts only the delays of its link, and not the rest of the run.
+import { hash } from "node:crypto";
 
 export type Random = () => number;
 
@@ -16,6 +19,18 @@ export function seeded(seed: number): Random {
   };
   for (let count = 0; count < 8; count++) next();
   return next;
+}
+
+/** Returns the stream of a name. A later call with the same name continues that stream. */
+export type Streams = (name: string) => Random;
+
+export function streamsOf(seed: number): Streams {
+  const streams = new Map<string, Random>();
+  return (name) => {
+    const stream = streams.get(name) ?? seeded(hash("sha256", `${seed}:${name}`, "buffer").readUInt32LE());
+    streams.set(name, stream);
+    return stream;
+  };
 }
 
 export function chance(random: Random, probability: number): boolean {

@@ -13,29 +13,25 @@ import type { Connection, Network } from "./network.ts";
 import { asSent } from "../../support/compact-line.ts";
 import type { Process } from "./process.ts";
 import type { SimulatedEtcd } from "./simulated-etcd.ts";
-import { uuid, type Random } from "./random.ts";
+import { uuid, type Streams } from "./random.ts";
 import { SealCheck } from "../checkers/seal-check.ts";
 
 const REDIAL_MS_MAX = 200;
 const FILE_MS_MAX = 3;
-/**
- * A client that has more than this to read gets further answers later. The real server does the
- * same.
- */
+/** Backpressure: responses wait while a client has this much unread, as in the real server. */
 const CLIENT_OUTPUT_BYTES = 1024 * 1024;
 const CATCH_UP_MS = 20;
 
 export interface CoordinatorHost {
   readonly timers: Timers;
   readonly network: Network;
-  readonly random: Random;
+  readonly stream: Streams;
   /** Protocol rules that are switched off. */
   readonly disabledRules: ReadonlySet<string>;
   readonly maintenance: Partial<Maintenance>;
   readonly readCache: boolean;
   /** Undefined: voters elect the leader. */
   readonly etcd: SimulatedEtcd | undefined;
-  /** Called when its role changes. */
   readonly role: (coordinator: SimulatedCoordinator, role: CoordinatorRole) => void;
   readonly notice: (coordinator: SimulatedCoordinator, text: string) => void;
 }
@@ -62,18 +58,19 @@ export class SimulatedCoordinator {
     host.network.listen(process, {
       line: (connection, message) => {
         this.#clients.set(connection.id, connection);
-        this.#happened({ type: "line", client: connection.id, line: message });
+        this.#handle({ type: "line", client: connection.id, line: message });
       },
       down: ({ id }) => {
         this.#clients.delete(id);
         this.#delayed.delete(id);
-        this.#happened({ type: "clientGone", client: id });
+        this.#handle({ type: "clientGone", client: id });
       },
     });
   }
 
   start(): void {
-    const { random, disabledRules, maintenance, readCache, etcd } = this.#host;
+    const { stream, disabledRules, maintenance, readCache, etcd } = this.#host;
+    const random = stream(`coordinator ${this.process.name}`);
     this.process.start();
     this.#clients.clear();
     this.#delayed.clear();
@@ -101,7 +98,7 @@ export class SimulatedCoordinator {
       },
       this.process.now,
     );
-    this.#happened({ type: "start" });
+    this.#handle({ type: "start" });
   }
 
   crash(): void {
@@ -111,10 +108,10 @@ export class SimulatedCoordinator {
     this.#host.network.breakAll(this.process);
   }
 
-  #happened(event: CoordinatorEvent): void {
+  #handle(event: CoordinatorEvent): void {
     const { core } = this;
     if (!core) return;
-    for (const effect of core.handle([event], this.process.now)) this.#carryOut(effect);
+    for (const effect of core.handle([event], this.process.now)) this.#execute(effect);
     this.#wake(core.wakeAt);
   }
 
@@ -125,11 +122,11 @@ export class SimulatedCoordinator {
     this.process.after(at - now, () => {
       if (this.#wakeAt !== at) return;
       this.#wakeAt = undefined;
-      this.#happened({ type: "tick" });
+      this.#handle({ type: "tick" });
     });
   }
 
-  #carryOut(effect: CoordinatorEffect): void {
+  #execute(effect: CoordinatorEffect): void {
     switch (effect.type) {
       case "answer":
         return this.#answer(effect.client, effect.message);
@@ -146,17 +143,17 @@ export class SimulatedCoordinator {
         for (const connection of this.#links.get(effect.address)?.values() ?? []) connection?.break();
         return;
       case "saveVoter":
-        return this.process.after(this.#host.random() * FILE_MS_MAX, () => {
+        return this.process.after(this.#host.stream(`disk ${this.process.name}`)() * FILE_MS_MAX, () => {
           const durable = !this.diskFull;
           if (durable) this.#voterFile = effect.file;
-          this.#happened({ type: "voterSaved", token: effect.token, durable });
+          this.#handle({ type: "voterSaved", token: effect.token, durable });
         });
       case "saveCluster":
         if (!this.diskFull || !this.clusterFile) this.clusterFile = effect.file; // the real coordinator tries again
         return;
       case "etcdRequest":
         return this.#host.etcd?.call(this.process, effect.request, (answer) =>
-          this.#happened({ type: "etcdAnswer", call: effect.call, answer }),
+          this.#handle({ type: "etcdAnswer", call: effect.call, answer }),
         );
       case "role":
         return this.#host.role(this, effect.role);
@@ -177,7 +174,7 @@ export class SimulatedCoordinator {
     if (delayed) return void delayed.push(message);
     if (connection.unsentBytes(this.process) <= CLIENT_OUTPUT_BYTES) return connection.send(this.process, message);
     this.#delayed.set(client, [message]);
-    this.process.after(0, () => this.#happened({ type: "clientBehind", client, behind: true }));
+    this.process.after(0, () => this.#handle({ type: "clientBehind", client, behind: true }));
     this.#sendDelayed(client, connection);
   }
 
@@ -189,7 +186,7 @@ export class SimulatedCoordinator {
         connection.send(this.process, delayed.shift() as object);
       if (delayed.length > 0) return this.#sendDelayed(client, connection);
       this.#delayed.delete(client);
-      this.#happened({ type: "clientBehind", client, behind: false });
+      this.#handle({ type: "clientBehind", client, behind: false });
     });
   }
 
@@ -201,19 +198,19 @@ export class SimulatedCoordinator {
       up: (connection) => {
         if (!wanted()) return connection.break();
         channels.set(channel, connection);
-        this.#happened({ type: "linkUp", address, channel });
+        this.#handle({ type: "linkUp", address, channel });
       },
       line: (_connection, message) => {
-        if (wanted()) this.#happened({ type: "linkLine", address, line: message });
+        if (wanted()) this.#handle({ type: "linkLine", address, line: message });
       },
       down: (connection) => {
         if (!wanted()) return;
         if (channels.get(channel) === connection) {
           channels.set(channel, undefined);
-          this.#happened({ type: "linkDown", address, channel });
+          this.#handle({ type: "linkDown", address, channel });
         }
-        if (wanted())
-          this.process.after(this.#host.random() * REDIAL_MS_MAX, () => this.#redial(address, channel, channels));
+        const random = this.#host.stream(`redial ${this.process.name}>${address}`);
+        if (wanted()) this.process.after(random() * REDIAL_MS_MAX, () => this.#redial(address, channel, channels));
       },
     });
   }

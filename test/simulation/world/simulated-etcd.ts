@@ -1,11 +1,11 @@
 // An etcd in the simulator: keys with revisions, transactions, and leases on the virtual clock.
 //
-// Calls and answers take time and get lost. A call may be carried out twice, because its sender has
-// tried two members. All of etcd may be unreachable for a while, but it keeps its data.
+// Requests and responses take time and get lost. A request may be executed twice, because its
+// sender has tried two members. All of etcd may be unreachable for a while, but it keeps its data.
 import type { EtcdAnswer, EtcdRequest, Entry } from "../../../coordinator/core/election/etcd-calls.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Process } from "./process.ts";
-import { between, chance, type Random } from "./random.ts";
+import { between, chance, type Random, type Streams } from "./random.ts";
 
 /** How long a caller waits for an answer. */
 const SILENCE_MS = 1_500;
@@ -19,18 +19,20 @@ interface Lease {
 export class SimulatedEtcd {
   readonly #timers: Timers;
   readonly #random: Random;
+  readonly #outages: Random;
   readonly #entries = new Map<string, Entry & { readonly lease: string | undefined }>();
   readonly #leases = new Map<string, Lease>();
   #revision = 1;
   #leaseCount = 0;
   #gone = false;
   #storm = false;
-  /** Chance that a call, or its answer, is lost, or that it is carried out twice. */
+  /** Chance that a call, or its answer, is lost, or that it is executed twice. */
   loss = 0;
 
-  constructor(timers: Timers, random: Random) {
+  constructor(timers: Timers, stream: Streams) {
     this.#timers = timers;
-    this.#random = random;
+    this.#random = stream("etcd calls");
+    this.#outages = stream("etcd outages");
   }
 
   /**
@@ -47,7 +49,7 @@ export class SimulatedEtcd {
   }
 
   /** Loses all keys. */
-  forget(): void {
+  wipe(): void {
     this.#entries.clear();
   }
 
@@ -55,12 +57,12 @@ export class SimulatedEtcd {
   storm(on: boolean): void {
     this.#storm = on;
     this.gone = false;
-    this.loss = on && chance(this.#random, 0.5) ? 0.1 : 0;
+    this.loss = on && chance(this.#outages, 0.5) ? 0.1 : 0;
     if (on) this.#outageLater();
   }
 
   #outageLater(): void {
-    this.#timers.after(between(this.#random, 300, 6_000), () => {
+    this.#timers.after(between(this.#outages, 300, 6_000), () => {
       if (!this.#storm) return;
       this.gone = !this.#gone;
       this.#outageLater();
@@ -76,8 +78,8 @@ export class SimulatedEtcd {
     if (lost) return done(SILENCE_MS, { type: "silent", message: "lost" });
     this.#timers.after(this.#random() * DELAY_MS_MAX, () => {
       const answer = this.#reach(request);
-      const forgotten = chance(this.#random, this.loss);
-      if (answer && !forgotten) done(this.#random() * DELAY_MS_MAX, answer);
+      const isResponseLost = chance(this.#random, this.loss);
+      if (answer && !isResponseLost) done(this.#random() * DELAY_MS_MAX, answer);
       else done(SILENCE_MS, { type: "silent", message: "no member answers" });
     });
   }
@@ -85,10 +87,10 @@ export class SimulatedEtcd {
   #reach(request: EtcdRequest): EtcdAnswer | undefined {
     if (this.#gone) return undefined;
     this.#expire();
-    return this.#carryOut(request);
+    return this.#execute(request);
   }
 
-  #carryOut(request: EtcdRequest): EtcdAnswer {
+  #execute(request: EtcdRequest): EtcdAnswer {
     switch (request.op) {
       case "read":
         return this.#read(request.keys);

@@ -12,6 +12,8 @@ import { uuid, type Random } from "./random.ts";
 
 /** How long a node waits for another one that it copies from. The real server does the same. */
 const CALL_TIMEOUT_MS = 3_000;
+/** How soon a stalled sync notices that the stall was cut short. */
+const STALL_POLL_MS = 50;
 
 /** A disk on which versions and fences only rise. */
 class CheckedDisk extends MemoryDisk {
@@ -19,7 +21,7 @@ class CheckedDisk extends MemoryDisk {
   readonly #records: WalRecord[] = [];
   /** Whether it was a copy when it was made. */
   isCopy = false;
-  /** The node was told to start empty. */
+  /** The leader has ordered the node to start empty. */
   isEmptied = false;
 
   constructor(incarnation: Incarnation, faults: DiskFaults) {
@@ -27,7 +29,7 @@ class CheckedDisk extends MemoryDisk {
     this.#faults = faults;
   }
 
-  /** What a backup has that was made when the disk had this many records. Default: now. */
+  /** A backup from the time when the disk had this many records. Default: now. */
   copy(position = this.position): CheckedDisk {
     assert(this.#records.length === this.position, "copies can be made");
     const copy = new CheckedDisk(this.control.identity.incarnation, this.#faults);
@@ -79,10 +81,8 @@ export class SimulatedNode {
   readonly disks: DiskFaults;
   /** The leader has found that the disk is an old copy (N11). */
   onStartEmpty = (): void => undefined;
-  /** Where it stands. Undefined: it does not say. */
   zone: string | undefined;
-  /** Until when the disk finishes no sync. */
-  stalledUntil = 0;
+  #stalledUntil = 0;
   readonly #network: Network;
   readonly #random: Random;
   readonly #disabledRules: ReadonlySet<string>;
@@ -110,7 +110,7 @@ export class SimulatedNode {
       line: (connection, message) => this.#line(connection, message),
       down: ({ id }) => {
         this.#connections.delete(id);
-        this.#happened({ type: "gone", peer: id });
+        this.#handle({ type: "gone", peer: id });
       },
     });
   }
@@ -122,7 +122,7 @@ export class SimulatedNode {
     this.#connections.clear();
     this.#syncing = false;
     this.#engine = new MemoryEngine(this.disk, {
-      durable: (position) => this.#happened({ type: "durable", position }),
+      durable: (position) => this.#handle({ type: "durable", position }),
       failed: (error) => {
         throw error;
       },
@@ -154,6 +154,11 @@ export class SimulatedNode {
     this.#notOnDisk = undefined;
   }
 
+  /** The disk finishes no sync for this long. 0 ends a stall. */
+  stallDisk(durationMs: number): void {
+    this.#stalledUntil = this.process.now + durationMs;
+  }
+
   /** Replaces the disk by an empty one, with another incarnation. */
   wipe(): void {
     this.disk = new CheckedDisk(uuid(this.#random) as Incarnation, this.disks);
@@ -161,10 +166,10 @@ export class SimulatedNode {
 
   #line(connection: Connection, message: Message): void {
     this.#connections.set(connection.id, connection);
-    this.#happened({ type: "lines", peer: connection.id, lines: [message] });
+    this.#handle({ type: "lines", peer: connection.id, lines: [message] });
   }
 
-  #happened(event: NodeEvent): void {
+  #handle(event: NodeEvent): void {
     this.#effects(this.#core?.handle(event, this.process.now) ?? []);
   }
 
@@ -184,7 +189,7 @@ export class SimulatedNode {
     const settle = (answer: Message | null): void => {
       if (settled || this.process.life !== life) return;
       settled = true;
-      this.#happened({ type: "answer", call, answer });
+      this.#handle({ type: "answer", call, answer });
     };
     this.#network.connect(this.process, address, {
       up: (connection) => connection.send(this.process, { id: 1, ...request }),
@@ -205,8 +210,8 @@ export class SimulatedNode {
   }
 
   #synced(engine: MemoryEngine): void {
-    const stalledMs = this.stalledUntil - this.process.now;
-    if (stalledMs > 0) return this.process.after(stalledMs, () => this.#synced(engine));
+    const stalledMs = this.#stalledUntil - this.process.now;
+    if (stalledMs > 0) return this.process.after(Math.min(stalledMs, STALL_POLL_MS), () => this.#synced(engine));
     this.#syncing = false;
     engine.sync();
     this.#syncLater();

@@ -10,7 +10,7 @@ import type { Random } from "./random.ts";
 /** Node.js would take a longer delay for 1 ms. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
-/** Above 0, so that everything that waits for a promise goes on first. */
+/** Above 0, so that pending promise callbacks run first. */
 const IMMEDIATE_MS = 0.001;
 
 type Callback = (...args: unknown[]) => void;
@@ -43,7 +43,7 @@ class VirtualTimer {
   }
 }
 
-/** @returns a function that brings the real ones back */
+/** @returns a function that restores the real ones */
 export function installVirtualTime(timers: Timers, random: Random): () => void {
   const timer =
     (repeats: boolean) =>
@@ -71,7 +71,7 @@ export function installVirtualTime(timers: Timers, random: Random): () => void {
   };
 }
 
-/** Gives an object other fields. @returns a function that brings the old ones back */
+/** Overrides fields of an object. @returns a function that restores them */
 export function replace(target: object, fields: Readonly<Record<string, unknown>>): () => void {
   const before = Object.keys(fields).map((name) => [name, Object.getOwnPropertyDescriptor(target, name)] as const);
   for (const [name, value] of Object.entries(fields))

@@ -31,7 +31,7 @@ function fieldsOf(source: object): object {
 }
 
 /**
- * Estimated size of a message as a line of JSON. It does not look into texts, so a megabyte costs
+ * Estimated size of a message as a line of JSON. It does not scan strings, so a megabyte costs
  * no more than a byte.
  */
 export function wireBytes(value: unknown): number {

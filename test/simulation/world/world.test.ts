@@ -31,7 +31,7 @@ test("M1–M5: after three nodes were added there are three copies of every key"
   expect(world.ask({ op: "stats" })).toMatchObject({ nodes: 3, totalKeys: 90, distinctKeys: 30 });
 });
 
-test("C4, C6: reads and writes go on when one of three nodes is down", () => {
+test("C4, C6: reads and writes continue when one of three nodes is down", () => {
   const world = threeNodes(2);
   put(world, 20, "before");
   world.crashNode("127.0.0.1:5002");

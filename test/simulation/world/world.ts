@@ -1,6 +1,6 @@
 // A whole cluster in one process: storage nodes, coordinators and clients run their real code on a
-// virtual clock, network and disk. One seed decides everything that happens by chance, so a run can
-// be repeated exactly. This file only connects the parts. Faults are in faults.ts.
+// virtual clock, network and disk. One seed determines every random choice, so a run can be
+// replayed exactly. This file only connects the parts. Faults are in scenarios/faults.ts.
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { TIME_UNSURE } from "../../../shared/model/cluster-time.ts";
 import { answersIn } from "../../../shared/protocol/compact.ts";
@@ -10,16 +10,14 @@ import type { Maintenance } from "../../../coordinator/core/leader.ts";
 import { Timers } from "../../../shared/timers.ts";
 import { Network, type Connection, type Message } from "./network.ts";
 import { Process } from "./process.ts";
-import { seeded, type Random } from "./random.ts";
+import { type Random, type Streams, streamsOf } from "./random.ts";
 import { SimulatedCoordinator, type CoordinatorHost } from "./simulated-coordinator.ts";
 import { SimulatedEtcd } from "./simulated-etcd.ts";
 import { SimulatedNode, type DiskFaults } from "./simulated-node.ts";
 
 export type { Message } from "./network.ts";
-export { seeded } from "./random.ts";
 
 const FIRST_COORDINATOR = "127.0.0.1:7401";
-const ETCD_SEEDS = 1_000_000;
 /** Pause before a node asks to join. */
 const JOIN_MS = 300;
 
@@ -40,6 +38,8 @@ export class World {
   /** Whether a leader had to guess the time (E2). */
   isTimeUnsure = false;
   readonly timers = new Timers(0);
+  readonly stream: Streams;
+  /** For tests. No part of the simulator draws from it. */
   readonly random: Random;
   readonly network: Network;
   readonly nodes = new Map<string, SimulatedNode>();
@@ -48,23 +48,23 @@ export class World {
   readonly etcd: SimulatedEtcd | undefined;
   /** Addresses of nodes that ask to join by themselves. */
   readonly rejoining = new Set<string>();
-  /** Addresses of nodes that are gone for good. */
+  /** Addresses of nodes that are permanently lost. */
   readonly lost = new Set<string>();
   /** The coordinator that has won each epoch. */
   readonly epochs = new Map<number, string>();
   readonly #options: WorldOptions;
   readonly #observer: Process;
   /** The connection over which `request` asks each coordinator. */
-  readonly #asking = new Map<string, Asking>();
+  readonly #rpcs = new Map<string, RpcConnection>();
 
   constructor(seed: number, options: WorldOptions = {}) {
-    this.random = seeded(seed);
+    this.stream = streamsOf(seed);
+    this.random = this.stream("test");
     this.#options = options;
-    this.network = new Network(this.timers, this.random);
+    this.network = new Network(this.timers, this.stream);
     this.#observer = new Process("observer", this.timers);
     this.#observer.start();
-    // Its own random numbers: a seed means the same cluster with and without etcd.
-    if (options.etcd === true) this.etcd = new SimulatedEtcd(this.timers, seeded(seed + ETCD_SEEDS));
+    if (options.etcd === true) this.etcd = new SimulatedEtcd(this.timers, this.stream);
   }
 
   trace(text: string): void {
@@ -73,13 +73,12 @@ export class World {
 
   // Storage nodes.
 
-  /** @param zone Where the node stands, if it says that. */
   addNode(address: string, zone?: string): void {
     const process = new Process(address, this.timers);
     const node = new SimulatedNode(
       process,
       this.network,
-      this.random,
+      this.stream(`disk ${address}`),
       this.disks,
       this.#options.disabledRules ?? new Set(),
     );
@@ -161,7 +160,6 @@ export class World {
     this.coordinators.get(address)?.crash();
   }
 
-  /** The coordinator that leads. */
   get leader(): SimulatedCoordinator | undefined {
     // An old leader may not know yet that it is deposed. The highest epoch counts.
     return [...this.coordinators.values()]
@@ -173,7 +171,7 @@ export class World {
     return {
       timers: this.timers,
       network: this.network,
-      random: this.random,
+      stream: this.stream,
       disabledRules: this.#options.disabledRules ?? new Set(),
       maintenance: this.#options.maintenance ?? {},
       readCache: this.#options.readCache ?? true,
@@ -204,10 +202,10 @@ export class World {
 
   /** Sends a request to a coordinator. `done` gets the last line of the answer. */
   request(message: Message, done: (answer: Message) => void, address = FIRST_COORDINATOR): void {
-    const known = this.#asking.get(address);
-    const asking = known?.usable === true ? known : new Asking(this.network, this.#observer, address);
-    this.#asking.set(address, asking);
-    asking.ask(message, done);
+    const known = this.#rpcs.get(address);
+    const rpc = known?.usable === true ? known : new RpcConnection(this.network, this.#observer, address);
+    this.#rpcs.set(address, rpc);
+    rpc.ask(message, done);
   }
 
   /** Sends a request, and runs the clock until it is answered. */
@@ -230,7 +228,7 @@ export class World {
     while (!condition()) this.#step(limit);
   }
 
-  /** The same with asynchronous code: after each event, all of it goes on until it has to wait. */
+  /** The same with asynchronous code, which runs after each event until it blocks. */
   async runAsyncUntil(condition: () => boolean, limitMs = 60_000): Promise<void> {
     const limit = this.timers.now + limitMs;
     while (!condition()) {
@@ -245,7 +243,6 @@ export class World {
     this.timers.advance(next);
   }
 
-  /** Runs the clock for a while. */
   runFor(durationMs: number): void {
     const until = this.timers.now + durationMs;
     for (let next = this.timers.nextAt; next !== undefined && next <= until; next = this.timers.nextAt)
@@ -254,8 +251,8 @@ export class World {
   }
 }
 
-/** A client's connection to a coordinator. Matches answers with requests. */
-export class Asking {
+/** A client's connection to a coordinator or a node. Matches responses with requests. */
+export class RpcConnection {
   readonly #process: Process;
   readonly #open = new Map<number, (answer: Message) => void>();
   readonly #unsent: Message[] = [];

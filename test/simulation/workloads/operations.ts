@@ -1,12 +1,12 @@
-// Draws the operations of simulated clients. Conditions use versions and values from earlier
-// answers. No value is written twice, so each value tells which operation wrote it.
+// Generates the operations of simulated clients. Conditions use versions and values from earlier
+// responses. No value is written twice, so each value identifies the operation that wrote it.
 import type { OperationMessage } from "../../../shared/client/requests/retry.ts";
 import type { Level } from "../../../shared/protocol/operations.ts";
 import type { WireValue } from "../../../shared/model/record.ts";
 import type { Invocation } from "../checkers/history.ts";
 import { chance, pick, type Random } from "../world/random.ts";
 
-export interface QuestionPlan {
+export interface OperationMix {
   /** Keys that begin with "counter" are incremented. The others have text. */
   readonly keys: readonly string[];
   /** Chance that an operation is a delete, in addition to the usual deletes. */
@@ -38,16 +38,14 @@ interface Shown {
   readonly value: string | undefined;
 }
 
-export class Questions {
-  readonly #random: Random;
-  readonly #plan: QuestionPlan;
+export class OperationGenerator {
+  readonly #plan: OperationMix;
   /** Versions and values that answers have shown, by key. */
   readonly #seen = new Map<string, Shown[]>();
   readonly #increments = new Map<string, number>();
   #values = 0;
 
-  constructor(random: Random, plan: QuestionPlan) {
-    this.#random = random;
+  constructor(plan: OperationMix) {
     this.#plan = plan;
   }
 
@@ -58,17 +56,16 @@ export class Questions {
     this.#seen.set(key, seen);
   }
 
-  draw(key: string, consistency: Level, timeoutMs: number): OperationMessage {
+  draw(random: Random, key: string, consistency: Level, timeoutMs: number): OperationMessage {
     const common = { key, consistency, timeoutMs };
     const { updates } = this.#plan;
-    if (key.startsWith(COUNTER)) return this.#onCounter(common);
-    if (updates !== undefined && chance(this.#random, updates)) return this.#update(common);
-    const message = this.#plain(common);
-    return message.op === "put" ? { ...message, ...this.#lifetime() } : message;
+    if (key.startsWith(COUNTER)) return this.#onCounter(random, common);
+    if (updates !== undefined && chance(random, updates)) return this.#update(random, common);
+    const message = this.#plain(random, common);
+    return message.op === "put" ? { ...message, ...this.#lifetime(random) } : message;
   }
 
-  #plain(common: Common): OperationMessage {
-    const random = this.#random;
+  #plain(random: Random, common: Common): OperationMessage {
     const seen = (this.#seen.get(common.key) ?? []).filter(({ version }) => version !== undefined);
     const { version } = pick(random, seen.slice(-3)) ?? {};
     const { conditional, deletes, gets } = this.#plan;
@@ -87,48 +84,47 @@ export class Questions {
     return { op: "put", ...common, value: this.#value(), ifVersion: version };
   }
 
-  #update(common: Common): OperationMessage {
-    const dice = this.#random();
-    const ifValue = this.#shownValue(common.key);
+  #update(random: Random, common: Common): OperationMessage {
+    const dice = random();
+    const ifValue = this.#shownValue(random, common.key);
     if (dice < 0.5 || ifValue === undefined) return { op: "append", ...common, value: `+${this.#value()}` };
-    if (dice < 0.65) return this.#expire(common);
+    if (dice < 0.65) return this.#expire(random, common);
     if (dice < 0.75) return { op: "delete", ...common, ifValue };
-    return { op: "put", ...common, value: this.#value(), ifValue, ...this.#lifetime() };
+    return { op: "put", ...common, value: this.#value(), ifValue, ...this.#lifetime(random) };
   }
 
-  #onCounter(common: Common): OperationMessage {
-    const random = this.#random;
+  #onCounter(random: Random, common: Common): OperationMessage {
     const dice = random();
     const count = this.#increments.get(common.key) ?? 0;
-    const ifValue = this.#shownValue(common.key);
+    const ifValue = this.#shownValue(random, common.key);
     if (dice < 0.3) return { op: "get", ...common };
     if (dice < 0.35) return { op: "delete", ...common };
-    if (dice < 0.4) return this.#expire(common);
+    if (dice < 0.4) return this.#expire(random, common);
     if (dice < 0.45 && ifValue !== undefined) return { op: "delete", ...common, ifValue };
     if (count === INCREMENTS_MAX) return { op: "get", ...common };
     this.#increments.set(common.key, count + 1);
     const by = 3n ** BigInt(count);
     // This maximum refuses the increment unless the counter is absent.
     const max = chance(random, 0.3) ? { max: String(by) } : {};
-    return { op: "increment", ...common, by: String(by), ...max, ...this.#lifetime() };
+    return { op: "increment", ...common, by: String(by), ...max, ...this.#lifetime(random) };
   }
 
   /** Some set a time in the past, which deletes the value. */
-  #expire(common: Common): OperationMessage {
-    if (chance(this.#random, 0.3)) return { op: "expire", ...common, expiresAt: 1 };
-    const ttlMs = chance(this.#random, 0.2) ? null : (pick(this.#random, TTLS_MS) ?? null);
-    return { op: "expire", ...common, ttlMs, ...(chance(this.#random, 0.5) && { previous: true }) };
+  #expire(random: Random, common: Common): OperationMessage {
+    if (chance(random, 0.3)) return { op: "expire", ...common, expiresAt: 1 };
+    const ttlMs = chance(random, 0.2) ? null : (pick(random, TTLS_MS) ?? null);
+    return { op: "expire", ...common, ttlMs, ...(chance(random, 0.5) && { previous: true }) };
   }
 
-  #lifetime(): { readonly ttlMs?: number } {
+  #lifetime(random: Random): { readonly ttlMs?: number } {
     const { expiring } = this.#plan;
-    if (expiring === undefined || !chance(this.#random, expiring)) return {};
-    return { ttlMs: pick(this.#random, this.#plan.ttlsMs ?? TTLS_MS) ?? 0 };
+    if (expiring === undefined || !chance(random, expiring)) return {};
+    return { ttlMs: pick(random, this.#plan.ttlsMs ?? TTLS_MS) ?? 0 };
   }
 
-  #shownValue(key: string): string | undefined {
+  #shownValue(random: Random, key: string): string | undefined {
     const seen = (this.#seen.get(key) ?? []).flatMap(({ value }) => value ?? []);
-    return pick(this.#random, seen.slice(-2));
+    return pick(random, seen.slice(-2));
   }
 
   #value(): string {
@@ -137,7 +133,7 @@ export class Questions {
 }
 
 /** Translates a request into the form that histories have. */
-export function invocationOf(message: OperationMessage, { wrongClocks }: QuestionPlan): Omit<Invocation, "client"> {
+export function invocationOf(message: OperationMessage, { wrongClocks }: OperationMix): Omit<Invocation, "client"> {
   if (message.op === "scan") throw new Error("a history has operations on one key");
   const { key } = message;
   const ttlMs = ("ttlMs" in message && message.ttlMs) || undefined;

@@ -1,0 +1,19 @@
+// All scripted scenarios, by the name of their planted bug.
+import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
+import { EXPIRY_SCRIPTS } from "./expiry.ts";
+import { LEADER_SCRIPTS } from "./leader.ts";
+import { MOVE_SCRIPTS } from "./moves.ts";
+import type { Scripts } from "./script.ts";
+import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
+import { TRANSACTION_SCRIPTS } from "./transactions.ts";
+import { WATCH_SCRIPTS } from "./watches.ts";
+
+export const SCRIPTS: Scripts = {
+  ...STORAGE_NODE_SCRIPTS,
+  ...LEADER_SCRIPTS,
+  ...CLIENT_LIBRARY_SCRIPTS,
+  ...EXPIRY_SCRIPTS,
+  ...MOVE_SCRIPTS,
+  ...TRANSACTION_SCRIPTS,
+  ...WATCH_SCRIPTS,
+};

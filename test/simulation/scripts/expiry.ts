@@ -1,0 +1,191 @@
+// Scripted scenarios for expiry and the cluster's time (E), and for retries that meet them (U2).
+import { Process } from "../world/process.ts";
+import { RpcConnection, type Message } from "../world/world.ts";
+import { retryOf } from "./leader.ts";
+import {
+  A,
+  B,
+  C,
+  expirySweep,
+  FIRST,
+  KEY,
+  resultOf,
+  type ScriptedCluster,
+  type Scripts,
+  sentBy,
+  writes,
+} from "./script.ts";
+
+const HOUR_MS = 3_600_000;
+
+/** Reads `KEY` from A at level `one`. */
+function readFromA({ world }: ScriptedCluster): unknown {
+  const process = new Process("direct reader", world.timers);
+  process.start();
+  const rpc = new RpcConnection(world.network, process, A);
+  let response: Message | undefined;
+  rpc.ask({ op: "read", key: KEY }, (received) => (response = received));
+  world.runUntil(() => response !== undefined);
+  rpc.close();
+  return response?.["code"] ?? response?.["value"];
+}
+
+/** Leaves `KEY` expired and not deleted. @returns a function that lets the leader sweep again */
+function putExpired(cluster: ScriptedCluster, value: string): () => void {
+  const end = cluster.drop(expirySweep);
+  cluster.put(value, { ttlMs: 1 });
+  return end;
+}
+
+export const EXPIRY_SCRIPTS: Scripts = {
+  E1: {
+    run(cluster) {
+      const { world } = cluster;
+      world.crashNode(C);
+      cluster.put("1", { ttlMs: HOUR_MS });
+      world.startNode(C);
+      world.runUntil(() => cluster.stored(C) !== undefined);
+      return cluster.stored(C)?.expiresAt === cluster.stored(A)?.expiresAt ? "same expiry" : "other expiry";
+    },
+    withRule: "same expiry",
+    withoutRule: "other expiry",
+  },
+
+  // A's clock is ahead, and A is in the first majority that the new leader reaches.
+  E2: {
+    run(cluster) {
+      cluster.put("1", { ttlMs: 60_000 });
+      cluster.node(A).process.disturbClock(HOUR_MS, 1);
+      cluster.world.runFor(1_000);
+      cluster.delay(50, sentBy(C));
+      cluster.failOver();
+      return cluster.get();
+    },
+    withRule: "1",
+    withoutRule: "NOT_FOUND",
+  },
+
+  // No two of the three clocks agree.
+  "E2-step": {
+    run(cluster) {
+      cluster.put("1", { ttlMs: 60_000 });
+      cluster.node(A).process.disturbClock(HOUR_MS, 1);
+      cluster.node(B).process.disturbClock(2 * HOUR_MS, 1);
+      cluster.world.runFor(2_000);
+      return cluster.get();
+    },
+    withRule: "1",
+    withoutRule: "NOT_FOUND",
+  },
+
+  // A heartbeat from before the expiry arrives after it.
+  "E2-late": {
+    run(cluster) {
+      cluster.drop(expirySweep);
+      cluster.put("1", { ttlMs: 1_000 });
+      const heartbeat = ({ to, message }: { to: string; message: Message }): boolean =>
+        to === A && message["op"] === "heartbeat";
+      let count = 0;
+      const release = cluster.hold((passing) => heartbeat(passing) && count++ === 0);
+      cluster.world.runFor(1_200);
+      cluster.drop(heartbeat);
+      cluster.world.runFor(10);
+      const before = readFromA(cluster);
+      release();
+      return [before, readFromA(cluster)];
+    },
+    withRule: [null, null],
+    withoutRule: [null, "1"],
+  },
+
+  E3: {
+    run(cluster) {
+      putExpired(cluster, "1");
+      const get = cluster.get();
+      const tombstones = [A, B, C].filter((node) => cluster.stored(node)?.value === null);
+      return { get, isDeleted: tombstones.length >= 2 };
+    },
+    withRule: { get: "NOT_FOUND", isDeleted: true },
+    withoutRule: { get: "NOT_FOUND", isDeleted: false },
+  },
+
+  E4: {
+    run(cluster) {
+      putExpired(cluster, "10");
+      return cluster.increment();
+    },
+    withRule: "1",
+    withoutRule: "11",
+  },
+
+  // The expire and the increment wait for the put, and so they share a turn.
+  "E4-batch": {
+    run(cluster) {
+      cluster.delay(20, writes());
+      cluster.send({ op: "put", key: KEY, value: "10" });
+      cluster.send({ op: "expire", key: KEY, expiresAt: 1 });
+      return cluster.increment();
+    },
+    withRule: "1",
+    withoutRule: "11",
+  },
+
+  E5: {
+    run(cluster) {
+      cluster.put("1", { ttlMs: 60_000 });
+      cluster.node(A).process.disturbClock(HOUR_MS, 1);
+      cluster.world.runFor(2_000);
+      return readFromA(cluster);
+    },
+    withRule: "1",
+    withoutRule: null,
+  },
+
+  // A put begins while the lists of expired keys are on their way to the leader.
+  E6: {
+    run(cluster) {
+      putExpired(cluster, "old")();
+      cluster.runUntilSent(expirySweep);
+      cluster.delay(50, ({ to, message }) => to === FIRST && JSON.stringify(message).includes("entries"));
+      cluster.put("new");
+      cluster.world.runFor(200);
+      return cluster.get();
+    },
+    withRule: "new",
+    withoutRule: "NOT_FOUND",
+  },
+
+  // A put begins before the sweep, reaches the replicas after they have listed the key, and ends
+  // before the lists arrive.
+  "E6-in-flight": {
+    run(cluster) {
+      const { world } = cluster;
+      const allowSweep = putExpired(cluster, "old");
+      const release = cluster.hold(writes({ value: "new" }));
+      const response = cluster.send({ op: "put", key: KEY, value: "new", timeoutMs: 20_000 });
+      world.runFor(10);
+      allowSweep();
+      cluster.runUntilSent(expirySweep);
+      cluster.delay(50, ({ to, message }) => to === FIRST && JSON.stringify(message).includes("entries"));
+      world.runFor(10);
+      release();
+      world.runFor(200);
+      return [resultOf(response()), cluster.get()];
+    },
+    withRule: ["ok", "new"],
+    withoutRule: ["ok", "NOT_FOUND"],
+  },
+
+  U2: {
+    run(cluster) {
+      cluster.drop(expirySweep);
+      const increment = { op: "increment", key: KEY, ttlMs: 1, operation: "client:1" };
+      const retry = retryOf(cluster, increment);
+      const { version } = cluster.must(increment);
+      cluster.failOver();
+      return cluster.must(retry)["version"] === version ? "applied once" : "applied twice";
+    },
+    withRule: "applied once",
+    withoutRule: "applied twice",
+  },
+};

@@ -1,0 +1,110 @@
+// Scripted scenarios for moving slots (M), and for clients that read from the nodes meanwhile (Q2).
+// Each slot has one copy.
+import { type BeginReading, QuorumReader } from "../workloads/quorum-readers.ts";
+import type { Passing } from "../world/network.ts";
+import { B, FIRST, type ScriptedCluster, type Scripts, sentBy, step } from "./script.ts";
+
+/** Adds B, and writes "old" to a key that stays on A. @returns the key */
+function putOnA(cluster: ScriptedCluster): string {
+  cluster.must({ op: "addnode", node: "B", address: B });
+  const key = cluster.keyOn("A");
+  cluster.put("old", { key });
+  return key;
+}
+
+/**
+ * Starts a client that fetches the placement, and then reaches only the nodes. A will miss the
+ * request to drop its slots.
+ * @returns a function that writes "new", and returns the values that the client reads afterwards
+ */
+function startIsolatedReader(cluster: ScriptedCluster, key: string): () => unknown[] {
+  const { world, disabledRules } = cluster;
+  const values = new Set<unknown>();
+  const begin: BeginReading = () => (found) => void values.add(found.value);
+  new QuorumReader(world, 1, { keys: [key], begin, disabledRules }).start();
+  world.runFor(100);
+  world.network.block("quorum reader 1", FIRST);
+  cluster.drop(step("drop"));
+  return () => {
+    cluster.put("new", { key });
+    values.clear();
+    world.runFor(300);
+    return [...values];
+  };
+}
+
+const REMOVE_A = { op: "removenode", node: "A" };
+
+/** Matches a proposal of a cluster state, such as the commit of a move (M4). */
+const isAccept = ({ message }: Passing): boolean => message["op"] === "accept";
+
+export const MOVE_SCRIPTS: Scripts = {
+  // A put arrives between the reconciliation and the commit, and its copy for B is lost.
+  M2: {
+    members: 1,
+    copies: 1,
+    run(cluster) {
+      const key = putOnA(cluster);
+      const moved = cluster.send(REMOVE_A);
+      cluster.delay(100, isAccept);
+      cluster.drop(step("copy"));
+      cluster.runUntilSent(step("seal"));
+      cluster.runUntilSent(isAccept);
+      cluster.put("new", { key });
+      moved();
+      return cluster.get(key);
+    },
+    withRule: "new",
+    withoutRule: "old",
+  },
+
+  // A put arrives after B has fetched the slot, and its copy for B is lost.
+  M3: {
+    members: 1,
+    copies: 1,
+    run(cluster) {
+      const key = putOnA(cluster);
+      const moved = cluster.send(REMOVE_A);
+      cluster.delay(50, sentBy(B));
+      cluster.world.runUntil(() => cluster.stored(B, key) !== undefined);
+      const end = cluster.drop(step("copy"));
+      cluster.put("new", { key });
+      end();
+      moved();
+      return cluster.get(key);
+    },
+    withRule: "new",
+    withoutRule: "old",
+  },
+
+  // The client fetches the placement between the seal and the commit.
+  Q2: {
+    members: 1,
+    copies: 1,
+    run(cluster) {
+      const key = putOnA(cluster);
+      const moved = cluster.send(REMOVE_A);
+      cluster.delay(300, isAccept);
+      cluster.runUntilSent(step("seal"));
+      cluster.runUntilSent(isAccept);
+      const readsAfterPut = startIsolatedReader(cluster, key);
+      moved();
+      return readsAfterPut();
+    },
+    withRule: [],
+    withoutRule: ["old"],
+  },
+
+  // The client fetches the placement before the move.
+  "Q2-stamp": {
+    members: 1,
+    copies: 1,
+    run(cluster) {
+      const readsAfterPut = startIsolatedReader(cluster, putOnA(cluster));
+      cluster.must(REMOVE_A);
+      return readsAfterPut();
+    },
+    withRule: [],
+    withoutRule: ["old"],
+  },
+};

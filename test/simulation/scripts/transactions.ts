@@ -1,0 +1,137 @@
+// Scripted scenarios for transactions (T). With one copy, the journal of each key is on another
+// node. transactions.test.ts has the scenarios that need two disjoint quorums.
+import type { Message } from "../world/network.ts";
+import { retryOf } from "./leader.ts";
+import { B, C, FIRST, KEY, resultOf, type Scripts, SECOND, step, writes } from "./script.ts";
+
+function putAll(keys: readonly string[], value: string): Message {
+  return { op: "atomic", changes: keys.map((key) => ({ op: "put", key, value })) };
+}
+
+export const TRANSACTION_SCRIPTS: Scripts = {
+  // One of two journals misses the transaction.
+  T1: {
+    copies: 1,
+    run(cluster) {
+      const keys = [cluster.keyOn("A"), cluster.keyOn("B")];
+      cluster.drop(writes({ from: FIRST, to: [B] }));
+      const { status } = cluster.ask({ ...putAll(keys, "1"), timeoutMs: 300 });
+      cluster.failOver();
+      return { status, other: cluster.get(keys[1]) };
+    },
+    withRule: { status: "error", other: "NOT_FOUND" },
+    withoutRule: { status: "ok", other: "NOT_FOUND" },
+  },
+
+  // The second put gets its version while the transaction waits for the lock behind it.
+  "T2-version": {
+    run(cluster) {
+      cluster.delay(20, writes());
+      for (const value of ["1", "2"]) cluster.send({ op: "put", key: KEY, value });
+      cluster.must(putAll([KEY], "3"));
+      return cluster.get();
+    },
+    withRule: "3",
+    withoutRule: "2",
+  },
+
+  T4: {
+    run(cluster) {
+      cluster.put("old");
+      cluster.delay(100, writes({ key: KEY }));
+      cluster.must(putAll([KEY], "new"));
+      return cluster.get();
+    },
+    withRule: "new",
+    withoutRule: "old",
+  },
+
+  // The slot moves before the key is written. C lacks the old value, so the move writes it again,
+  // under a version above the transaction's (M3).
+  "T5-fresh": {
+    run(cluster) {
+      const ends = [cluster.drop(writes({ to: [C], key: KEY })), cluster.drop(writes({ key: KEY, value: "new" }))];
+      cluster.put("old");
+      cluster.must(putAll([KEY], "new"));
+      const moved = cluster.send({ op: "setreplica", rf: 2 });
+      cluster.runUntilSent(step("seal"));
+      for (const end of ends) end();
+      moved();
+      return cluster.get();
+    },
+    withRule: "new",
+    withoutRule: "old",
+  },
+
+  // The leader dies before it has emptied the journal.
+  "T5-origin": {
+    run(cluster) {
+      cluster.must(putAll([KEY], "old"));
+      cluster.put("new");
+      cluster.failOver();
+      return cluster.get();
+    },
+    withRule: "new",
+    withoutRule: "old",
+  },
+
+  // The leader dies when it has written one of two keys.
+  T6: {
+    copies: 1,
+    run(cluster) {
+      const keys = [cluster.keyOn("A"), cluster.keyOn("B")];
+      cluster.drop(writes({ from: FIRST, to: [B], value: "1" }));
+      cluster.must(putAll(keys, "1"));
+      cluster.world.runFor(100);
+      cluster.failOver();
+      return keys.map((key) => cluster.get(key));
+    },
+    withRule: ["1", "1"],
+    withoutRule: ["1", "NOT_FOUND"],
+  },
+
+  // The leader dies before it writes the keys. The next one gets an increment when it has read one
+  // of two journals.
+  "T7-lock": {
+    copies: 1,
+    run(cluster) {
+      const keys = [cluster.keyOn("A"), cluster.keyOn("B")];
+      cluster.drop(writes({ from: FIRST, value: "10" }));
+      cluster.must(putAll(keys, "10"));
+      cluster.delay(500, (passing) => passing.from === SECOND && passing.to === B && step("list")(passing));
+      cluster.failOver();
+      return resultOf(cluster.ask({ op: "increment", key: keys[0] }));
+    },
+    withRule: "11",
+    withoutRule: "1",
+  },
+
+  T10: {
+    run(cluster) {
+      const create = { ...putAll([KEY], "1"), checks: [{ key: KEY, version: null }], operation: "client:1" };
+      const retry = retryOf(cluster, create);
+      cluster.must(create);
+      cluster.failOver();
+      return resultOf(cluster.ask(retry));
+    },
+    withRule: "ok",
+    withoutRule: "CONDITION_FAILED",
+  },
+
+  // Two transactions are committed, and the slot moves before the first one has written the key.
+  T11: {
+    run(cluster) {
+      const end = cluster.drop(writes({ key: KEY, value: "1" }));
+      cluster.must(putAll([KEY], "1"));
+      cluster.world.runFor(20); // or the next journal would share a batch with the dropped write
+      cluster.must(putAll([KEY], "2"));
+      const moved = cluster.send({ op: "setreplica", rf: 2 });
+      cluster.runUntilSent(step("seal"));
+      end();
+      moved();
+      return cluster.get();
+    },
+    withRule: "2",
+    withoutRule: "1",
+  },
+};
