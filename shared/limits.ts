@@ -1,4 +1,4 @@
-// All limits and timeouts. The assertions at the end check that they are consistent.
+// The limits and timeouts that modules share. The assertions at the end check them.
 
 import { assert } from "./assert.ts";
 

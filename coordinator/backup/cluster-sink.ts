@@ -1,8 +1,8 @@
 // Replicates all keys into another cluster. It needs no files: its checkpoint is a key there, which
 // also identifies that cluster as a copy of this one.
 //
-// Each mark reads that key. So the follower notices a cluster that is down, emptied or rolled back,
-// and a switchover (switchover.ts).
+// Each checkpoint first reads that key back. So the follower notices a cluster that is down,
+// emptied or rolled back, and a switchover (switchover.ts).
 import type { KvClient } from "../../shared/client/client.ts";
 import { Entry } from "../../shared/client/entry.ts";
 import { retryTransient } from "../../shared/client/requests/retry-transient.ts";

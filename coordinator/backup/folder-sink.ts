@@ -1,8 +1,8 @@
 // Writes a backup into a folder: a full backup, then one file of incremental changes per hour.
 //
-// A mark only succeeds if the folder can be restored up to it. After any error, the caller opens
-// the sink again. That verifies the latest chain (chain.ts), and resumes from its last mark. A
-// damaged chain is left as it is, and a new full backup begins another one.
+// A restore point, called a mark, is written only if the folder can be restored up to it. After any
+// error, the caller reopens the sink. That verifies the latest chain (chain.ts), and resumes from
+// its last mark. A damaged chain is left as it is, and a new full backup begins another one.
 import { appendFile, constants, mkdir, readFile } from "node:fs/promises";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -13,7 +13,7 @@ import { durationText } from "../shell/text.ts";
 import { type Chain, timeOf, verifyChain } from "./folder/chain.ts";
 import { ChainGuard } from "./folder/chain-guard.ts";
 import { FileWriter, replaceFile, syncDirectory } from "./folder/file-writer.ts";
-import { fileName, type HistoryFile, TRAILER } from "./folder/format.ts";
+import { fileName, type BackupFile, TRAILER } from "./folder/format.ts";
 import { FolderLock } from "./folder/lock.ts";
 import { FolderReader, isMissing, isSystemError } from "./folder/reader.ts";
 import type { Sink } from "./follower.ts";
@@ -200,7 +200,7 @@ export class FolderSink implements Sink {
   }
 
   /** Undefined if there is none that can be restored. Reads no unchanged file a second time. */
-  async #latestChain(reader: FolderReader, files: readonly HistoryFile[]): Promise<Chain | undefined> {
+  async #latestChain(reader: FolderReader, files: readonly BackupFile[]): Promise<Chain | undefined> {
     if (files.length === 0) return undefined;
     // Fingerprints are taken first, so that a change during the verification is noticed later.
     const guard = new ChainGuard(this.#folder);
@@ -221,7 +221,7 @@ export class FolderSink implements Sink {
     }
   }
 
-  async #resume({ links, end }: Chain, files: readonly HistoryFile[]): Promise<void> {
+  async #resume({ links, end }: Chain, files: readonly BackupFile[]): Promise<void> {
     // A file may be named after the last mark and have no mark itself. It is replaced.
     const next = fileName(end.mark.at, "changes");
     const needsFile = end.file.kind === "whole" || (end.file.name !== next && files.some(({ name }) => name === next));

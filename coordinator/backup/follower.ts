@@ -20,8 +20,8 @@ const RETRY_MS = 5_000;
 /** A little less than the time between the cursors of an idle cluster. */
 const MARK_MS = 900;
 /**
- * `asOfMs` is early by the one-way latency of the link. A mark that is dated early would restore
- * writes from after the time that was asked for, so this much of its age is not counted.
+ * `asOfMs` is early by the one-way latency of the link. A mark's time is moved later by up to
+ * this much, so that a restore includes no write from after its target time.
  */
 const LATENCY_MS_MAX = 250;
 

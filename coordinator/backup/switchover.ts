@@ -1,6 +1,6 @@
 // Promotes the copy that `follow --to` keeps in a second cluster.
 //
-// The proof is a cursor. The follower stores one in the target only after everything up to it is
+// The follower checkpoints a cursor in the target only after everything up to that cursor is
 // stored there. So the target is complete once that cursor has reached the source's latest write.
 // Then the follower is asked to end, so that nothing overwrites what applications write next.
 import { setTimeout as sleep } from "node:timers/promises";

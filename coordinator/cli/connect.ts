@@ -1,12 +1,17 @@
 // Connects a shell or a single command to the leader, and explains connection errors.
 //
 // Any coordinator or node works as a seed, because each names the leader. Without `--connect`, the
-// seeds come from connection/default-cluster.ts. If the cluster files of a directory lead to two
+// seeds come from the client's default-cluster.ts. If the cluster files of a directory lead to two
 // running clusters, the user has to choose.
 
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { checkOwner, DEFAULT_PORT, findHome, UP_CLUSTER_FILE } from "../../shared/client/connection/default-cluster.ts";
+import {
+  checkOwner,
+  DEFAULT_PORT,
+  findDefaultSeeds,
+  UP_CLUSTER_FILE,
+} from "../../shared/client/connection/default-cluster.ts";
 import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { openSession, type Session } from "../../shared/client/connection/session.ts";
 import type { Watch } from "../../shared/client/watch.ts";
@@ -43,7 +48,7 @@ interface Candidate {
   readonly addresses: readonly string[];
   /** Undefined if any cluster will do. */
   readonly cluster?: string;
-  /** From `findHome`. */
+  /** From `findDefaultSeeds`. */
   readonly isGuess?: boolean;
   /** The cluster file with these addresses. */
   readonly file?: string;
@@ -118,7 +123,7 @@ async function clusterFilesOf(flags: Flags, connectHome: () => Promise<Session>)
     if (error instanceof KvError && error.code === "NODE_UNREACHABLE") return undefined;
     throw error;
   });
-  const { files } = findHome();
+  const { files } = findDefaultSeeds();
   if (session === undefined) return files;
   const { cluster } = session.hello;
   await session.close();
@@ -141,9 +146,9 @@ function logTail(
   return found && { path: file, lines: found.flatMap((line) => readableLine(line).split("\n")) };
 }
 
-/** The clusters in the cluster files, or else the addresses from `findHome`. */
+/** The clusters in the cluster files, or else the addresses from `findDefaultSeeds`. */
 async function candidates(flags: Flags): Promise<readonly Candidate[]> {
-  const home = findHome();
+  const home = findDefaultSeeds();
   const files = flags.clusterFileGiven ? [flags.clusterFile] : home.files;
   const found = new Map<string, Candidate>();
   for (const file of files) {

@@ -1,5 +1,5 @@
-// The state machine of one coordinator process: it leads the cluster, follows the leader as a
-// standby, or searches for the cluster. As the leader it serves clients (leader.ts). Otherwise it
+// The state machine of one coordinator process: it leads the cluster, stands by for the leader,
+// or searches for the cluster. As the leader it serves clients (leader.ts). Otherwise it
 // redirects them to the leader.
 //
 // This is the pure core of the process. `handle` gets events and the time, and returns effects.

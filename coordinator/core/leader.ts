@@ -45,7 +45,7 @@ import { hasZones } from "./ring/zone-report.ts";
 import { Peers } from "./replicas/peers.ts";
 import { Slot } from "./sequencer/slot.ts";
 import { Epoch } from "./sequencer/epoch.ts";
-import { DoubtTotals } from "./sequencer/in-doubt.ts";
+import { InDoubtTotals } from "./sequencer/in-doubt.ts";
 import type { DedupTable } from "./sequencer/dedup.ts";
 import type { ClientNumber } from "./sequencer/operation.ts";
 import { type Paused, Sequencer } from "./sequencer/sequencer.ts";
@@ -162,8 +162,8 @@ export class Leader {
       confirmed: (at) => this.heartbeats.confirmed(at),
     };
     const stateLog = new StateLog(host.agreement, leading, won, (state) => this.#accepted(state));
-    voters.logs.follow(won.state);
-    const doubts = new DoubtTotals();
+    voters.logs.onStateChange(won.state);
+    const doubts = new InDoubtTotals();
     const hasJournal = won.state.journals === true;
     const options = { epoch: won.epoch, changes: this.slotChanges, hasJournal, doubts, disabledRules };
     const slots = won.state.slots.map(({ members, stamp }, slot) => new Slot(slot, members, stamp, options));
@@ -304,10 +304,10 @@ export class Leader {
   }
 
   #accepted(state: ClusterState): void {
-    this.#host.voters.logs.follow(state);
+    this.#host.voters.logs.onStateChange(state);
     this.epoch.peers.refresh();
     this.heartbeats.sendAll();
-    this.epoch.hints.follow(state);
+    this.epoch.hints.onStateChange(state);
     this.#host.accepted(state);
   }
 

@@ -1,8 +1,8 @@
 // Tracks the clients of a coordinator (TCP connections and the in-process REST API), and does
 // admission control for their large requests.
 //
-// The core knows a client only by its number. To avoid head-of-line blocking, each turn admits at
-// most one large request, and the others queue here. The requests of one client keep their order.
+// The core knows a client only by its number. To avoid head-of-line blocking, each event loop
+// iteration admits at most one large request, and the others queue here, in each client's order.
 
 import { LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import type { ConnectionHandlers, NdjsonConnection } from "../../shared/net/connection.ts";

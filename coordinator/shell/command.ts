@@ -150,7 +150,7 @@ export interface SavedEntry {
 }
 
 /** The content of a backup at a point in time. */
-export interface PastState {
+export interface Snapshot {
   /** The last mark before the requested time. `gapMs` is the distance between the two. */
   readonly mark: Mark;
   readonly gapMs: number;
@@ -163,7 +163,7 @@ export interface PastState {
 
 /** Its files stay readable until it is closed, also if retention deletes them. */
 export interface OpenBackup {
-  readonly state: PastState;
+  readonly state: Snapshot;
   /** How the time was interpreted, if it is ambiguous. */
   readonly note: string | undefined;
   /** How far the requested time is in the future, or 0. */

@@ -44,7 +44,7 @@ export class Transaction {
   /** Reads a value. If another client changes it before the commit, the transaction runs again. */
   async get(key: string): Promise<Entry | null> {
     if (this.#written.has(key))
-      throw new KvError("BAD_REQUEST", `read "${key}" before you write it: a change takes effect at the end`);
+      throw new KvError("BAD_REQUEST", `read "${key}" before you write it: writes are buffered until the commit`);
     // At level `one`, every run might read the same stale value.
     const known = this.#read.get(key) ?? this.#store.get(key, { ...this.#options, consistency: "quorum" });
     this.#read.set(key, known);
@@ -109,7 +109,7 @@ export async function runTransaction<Result>(
       await transaction.commit(ended.status === "rejected");
     } catch (error) {
       if (!(error instanceof KvError) || error.code !== "CONDITION_FAILED") throw error;
-      const text = `others changed "${String(error.details["key"])}" in each of ${RUNS_MAX} runs; nothing was changed`;
+      const text = `conflict on "${String(error.details["key"])}" in all ${RUNS_MAX} attempts; nothing was changed`;
       if (run === RUNS_MAX) throw new KvError("CONDITION_FAILED", text, error.details);
       const endedAtMs = monotonicMs();
       const delayMs = Math.random() * Math.min(PAUSE_MS_MAX, PAUSE_RUNS * run * (endedAtMs - startedAtMs));

@@ -3,7 +3,7 @@
 // Each check compares size and modification time of a few finished files, in turn. If the directory
 // itself has changed, which happens about once an hour, it also lists the names. So a deleted,
 // compressed or foreign file is noticed at once, however long the chain is.
-import type { HistoryFile } from "./format.ts";
+import type { BackupFile } from "./format.ts";
 import { fingerprintOf, FolderReader } from "./reader.ts";
 
 const FILES_PER_CHECK = 64;
@@ -57,7 +57,7 @@ export class ChainGuard {
   }
 
   /** A restore would begin at a later full backup, and would take a later file for a hole. */
-  #checkNoneIsForeign(files: readonly HistoryFile[], lastAt: number): void {
+  #checkNoneIsForeign(files: readonly BackupFile[], lastAt: number): void {
     const start = files.find(({ name }) => this.has(name))?.from ?? Infinity;
     const foreign = files
       .filter(({ name }) => !this.has(name) && name !== this.#expected)

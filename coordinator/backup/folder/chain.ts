@@ -7,7 +7,7 @@
 // incremental file means that changes are lost. A missing last file is detected by the trailer of
 // its predecessor (format.ts). A truncated last file is not.
 import { UsageError } from "../../shell/failure.ts";
-import { fileName, type HistoryFile, TRAILER } from "./format.ts";
+import { fileName, type BackupFile, TRAILER } from "./format.ts";
 import type { FolderReader } from "./reader.ts";
 import { DamageError, damaged, type VerifiedFile, verifyFile } from "./verify-file.ts";
 
@@ -28,14 +28,14 @@ export interface Chain {
  */
 export async function verifyChain(
   reader: FolderReader,
-  files: readonly HistoryFile[],
+  files: readonly BackupFile[],
   at: number,
   known: ReadonlyMap<string, VerifiedFile> = new Map(),
 ): Promise<Chain> {
   const full = files.findLast(({ kind, from }) => kind === "whole" && from <= at);
   if (!full) throw noFullBackup(reader.folder, files, at);
   const incremental = new Map(files.filter(({ kind }) => kind === "changes").map((file) => [file.from, file]));
-  const verify = async (file: HistoryFile, before?: VerifiedFile): Promise<VerifiedFile | undefined> => {
+  const verify = async (file: BackupFile, before?: VerifiedFile): Promise<VerifiedFile | undefined> => {
     const cached = known.get(file.name);
     const endsAt = (time: number): boolean => time === at || (time > file.from && incremental.has(time));
     if (cached && (!before || known.get(before.file.name) === before)) return cached;
@@ -62,7 +62,7 @@ export function timeOf({ mark }: VerifiedFile): number {
   return Date.parse(mark.at);
 }
 
-function checkNothingIsLost(files: readonly HistoryFile[], end: VerifiedFile): void {
+function checkNothingIsLost(files: readonly BackupFile[], end: VerifiedFile): void {
   const time = timeOf(end);
   const next = files.find(({ from }) => from > time);
   if (!next || files.some(({ kind, from }) => kind === "whole" && from === next.from)) return;
@@ -80,7 +80,7 @@ async function checkHasNoTrailer(reader: FolderReader, { file, bytes, mark }: Ve
   throw new DamageError(`the changes after ${mark.at} are missing: ${next} is deleted or truncated`, { intact: mark });
 }
 
-function noFullBackup(folder: string, files: readonly HistoryFile[], at: number): UsageError {
+function noFullBackup(folder: string, files: readonly BackupFile[], at: number): UsageError {
   const orphan = files.find(({ from }) => from <= at);
   if (orphan)
     return new DamageError(`the full backup (…-whole.ndjson) before ${orphan.name} is missing`, {

@@ -7,14 +7,14 @@ import { constants } from "node:fs";
 import { type FileHandle, open, readdir, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import type { Mark } from "../../shell/command.ts";
-import { type Change, changeLine, fileName, type HistoryFile, markLine } from "./format.ts";
+import { type Change, changeLine, fileName, type BackupFile, markLine } from "./format.ts";
 import { isMissing } from "./reader.ts";
 import type { VerifiedFile } from "./verify-file.ts";
 
 const PART = ".part";
 
 export class FileWriter {
-  readonly kind: HistoryFile["kind"];
+  readonly kind: BackupFile["kind"];
   readonly #folder: string;
   readonly #handle: FileHandle;
   #name: string;
@@ -22,14 +22,14 @@ export class FileWriter {
   #bytes = 0;
   #markedBytes = 0;
 
-  private constructor(folder: string, name: string, kind: HistoryFile["kind"], handle: FileHandle) {
+  private constructor(folder: string, name: string, kind: BackupFile["kind"], handle: FileHandle) {
     this.#folder = folder;
     this.#name = name;
     this.kind = kind;
     this.#handle = handle;
   }
 
-  static async create(folder: string, kind: HistoryFile["kind"]): Promise<FileWriter> {
+  static async create(folder: string, kind: BackupFile["kind"]): Promise<FileWriter> {
     const name = temporaryName(kind);
     return new FileWriter(folder, name, kind, await open(path.join(folder, name), "ax", 0o600));
   }

@@ -13,7 +13,7 @@ import type { Hash } from "node:crypto";
 import { isWireValue, type WireValue } from "../../../shared/model/record.ts";
 import type { Mark } from "../../shell/command.ts";
 
-export interface HistoryFile {
+export interface BackupFile {
   readonly name: string;
   readonly kind: "whole" | "changes";
   /** The time of its first mark, in ms since 1970. */
@@ -37,16 +37,16 @@ export interface Change {
 
 const NAME = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)-(whole|changes)\.ndjson(\.(?:gz|zst|xz|bz2|lz4|zip))?$/;
 
-export function fileName(at: string, kind: HistoryFile["kind"]): string {
+export function fileName(at: string, kind: BackupFile["kind"]): string {
   return `${at.replaceAll(":", "-")}-${kind}.ndjson`;
 }
 
 /** Undefined if it is not the name of a backup file. */
-export function fileNamed(name: string): HistoryFile | undefined {
+export function fileNamed(name: string): BackupFile | undefined {
   const [, hour, minute, rest, kind, suffix] = NAME.exec(name) ?? [];
   const from = hour === undefined ? Number.NaN : Date.parse(`${hour}:${minute}:${rest}`);
   if (Number.isNaN(from)) return undefined;
-  return { name, kind: kind as HistoryFile["kind"], from, isCompressed: suffix !== undefined };
+  return { name, kind: kind as BackupFile["kind"], from, isCompressed: suffix !== undefined };
 }
 
 export function changeLine({ key, value, expiresAt }: Change): string {

@@ -4,10 +4,10 @@
 // One pass records the number of that change for each key, and a second yields the entries. So
 // memory holds hashes of the keys, and neither keys nor values.
 import { KeyTable } from "../../../shared/model/key-hash-table.ts";
-import type { PastState, SavedEntry } from "../../shell/command.ts";
+import type { Snapshot, SavedEntry } from "../../shell/command.ts";
 import { UsageError } from "../../shell/failure.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
-import type { Change, HistoryFile } from "./format.ts";
+import type { Change, BackupFile } from "./format.ts";
 import { FolderReader, isSystemError } from "./reader.ts";
 import { changesIn } from "./verify-file.ts";
 
@@ -16,7 +16,7 @@ const CHANGES_MAX = 2 ** 32 - 1;
 const ATTEMPTS_MAX = 5;
 
 /** Sorted by time. @throws UsageError if there is no such folder */
-export async function historyFiles(folder: string): Promise<readonly HistoryFile[]> {
+export async function backupFiles(folder: string): Promise<readonly BackupFile[]> {
   return await new FolderReader(folder).files();
 }
 
@@ -25,7 +25,7 @@ export async function historyFiles(folder: string): Promise<readonly HistoryFile
  * @param now Entries that have expired by then are left out.
  * @throws UsageError if the folder is damaged, or does not go back so far
  */
-export async function stateAt(folder: string | FolderReader, at: number, now: number): Promise<PastState> {
+export async function stateAt(folder: string | FolderReader, at: number, now: number): Promise<Snapshot> {
   const reader = typeof folder === "string" ? new FolderReader(folder) : folder;
   let files = await reader.files();
   for (let attempt = 1; ; attempt++) {
@@ -49,7 +49,7 @@ export async function contentOf(
   reader: FolderReader,
   chain: Chain,
   now: number,
-): Promise<Pick<PastState, "has" | "entries">> {
+): Promise<Pick<Snapshot, "has" | "entries">> {
   const latest = new KeyTable();
   let count = 0;
   for await (const changes of changesOf(reader, chain)) {

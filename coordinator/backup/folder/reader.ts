@@ -5,7 +5,7 @@
 import { type FileHandle, open, readdir, stat } from "node:fs/promises";
 import path from "node:path";
 import { UsageError } from "../../shell/failure.ts";
-import { fileNamed, type HistoryFile } from "./format.ts";
+import { fileNamed, type BackupFile } from "./format.ts";
 
 /** Well below the usual limit of 1,024 descriptors. Retention deletes the first files of a chain. */
 const OPEN_FILES_MAX = 512;
@@ -29,7 +29,7 @@ export class FolderReader {
   }
 
   /** Sorted by time. @throws UsageError if there is no such folder */
-  async files(): Promise<readonly HistoryFile[]> {
+  async files(): Promise<readonly BackupFile[]> {
     const names = await readdir(this.folder).catch((error: Error) => {
       throw new UsageError(`cannot read the folder ${this.folder}: ${error.message}`);
     });

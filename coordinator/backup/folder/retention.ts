@@ -8,7 +8,7 @@ import { batchesOf } from "../../shell/batches.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
 import type { ChainGuard } from "./chain-guard.ts";
 import { FileWriter, syncDirectory } from "./file-writer.ts";
-import { fileName, fileNamed, type HistoryFile } from "./format.ts";
+import { fileName, fileNamed, type BackupFile } from "./format.ts";
 import type { FolderLock } from "./lock.ts";
 import { FolderReader } from "./reader.ts";
 import { contentOf } from "./point-in-time.ts";
@@ -32,7 +32,7 @@ export async function mergeOldFiles({ folder, lock, guard, signal }: Retention, 
   const files = await reader.files();
   const chainStart = files.find(({ name }) => guard.has(name))?.from ?? -Infinity;
   // A file that was copied in from another folder must not decide what the current chain loses.
-  const isOwn = ({ name, from }: HistoryFile): boolean => from < chainStart || guard.has(name);
+  const isOwn = ({ name, from }: BackupFile): boolean => from < chainStart || guard.has(name);
   const next = files.findLast((file) => file.kind === "changes" && file.from <= before && isOwn(file));
   const old = files.filter(({ from, isCompressed }) => from < (next?.from ?? -Infinity) && !isCompressed);
   if (!next || old.length <= MERGED_FILES_MIN) return;
@@ -58,7 +58,7 @@ async function writeFullBackup(reader: FolderReader, chain: Chain, name: string)
   try {
     for await (const batch of batchesOf(entries(), { keys: BATCH_KEYS, bytes: BATCH_BYTES })) await writer.write(batch);
     await writer.mark(chain.end.mark);
-    await verifyChain(reader, [fileNamed(name) as HistoryFile], timeOf(chain.end));
+    await verifyChain(reader, [fileNamed(name) as BackupFile], timeOf(chain.end));
   } catch (error) {
     await rm(path.join(reader.folder, name), { force: true }); // a restore would prefer it
     throw error;

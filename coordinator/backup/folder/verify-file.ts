@@ -12,7 +12,7 @@ import { UsageError } from "../../shell/failure.ts";
 import {
   type Change,
   checksumOf,
-  type HistoryFile,
+  type BackupFile,
   MARK_BYTES_MAX,
   MARK_START,
   parseChange,
@@ -36,7 +36,7 @@ export class DamageError extends UsageError {
 
 /** A file from its start to the end of a mark. */
 export interface VerifiedFile {
-  readonly file: HistoryFile;
+  readonly file: BackupFile;
   readonly mark: Mark;
   readonly bytes: number;
   /** The SHA-256 of those bytes. Copy it before use. */
@@ -67,7 +67,7 @@ export interface FileBounds {
  */
 export async function verifyFile(
   reader: FolderReader,
-  file: HistoryFile,
+  file: BackupFile,
   { first, at, endsAt }: FileBounds,
 ): Promise<VerifiedFile | undefined> {
   if (file.isCompressed) throw compressed(file);
@@ -105,7 +105,7 @@ interface FoundMark {
 }
 
 /** Entries are hashed but not parsed. @param blocks Gets the digests. */
-async function* marksIn(reader: FolderReader, file: HistoryFile, blocks: Block[]): AsyncGenerator<FoundMark> {
+async function* marksIn(reader: FolderReader, file: BackupFile, blocks: Block[]): AsyncGenerator<FoundMark> {
   const hash = createHash("sha256");
   let offset = 0;
   for (let isEnd = false; !isEnd;) {
@@ -136,12 +136,12 @@ async function* marksIn(reader: FolderReader, file: HistoryFile, blocks: Block[]
 }
 
 /** A file that was compressed under its own name would otherwise look like one without marks. */
-function checkIsText(file: HistoryFile, start: Buffer): void {
+function checkIsText(file: BackupFile, start: Buffer): void {
   if (start[0] === 0x1f && start[1] === 0x8b) throw compressed(file);
   if (start.length > 0 && start[0] !== 0 && start[0] !== 0x7b) throw damaged(file, "it is not JSON lines");
 }
 
-function problemOf(found: FoundMark, file: HistoryFile, previous?: Mark, first?: Mark): string | undefined {
+function problemOf(found: FoundMark, file: BackupFile, previous?: Mark, first?: Mark): string | undefined {
   const { mark } = found;
   if (found.checksum === "wrong") return `the checksum at byte ${found.start} does not match`;
   if (previous) return mark.at > previous.at ? undefined : `the mark at byte ${found.start} is out of order`;
@@ -191,10 +191,10 @@ function digestOf(hash: Hash): string {
   return hash.copy().digest("base64");
 }
 
-function compressed({ name }: HistoryFile): DamageError {
+function compressed({ name }: BackupFile): DamageError {
   return new DamageError(`${name} is compressed`, { hint: "unpack it first" });
 }
 
-export function damaged({ name }: HistoryFile, problem: string, intact?: Mark): DamageError {
+export function damaged({ name }: BackupFile, problem: string, intact?: Mark): DamageError {
   return new DamageError(`${name} is damaged: ${problem}`, { intact });
 }

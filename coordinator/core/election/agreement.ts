@@ -6,7 +6,7 @@
 //   - The winner gets the newest accepted state. After that, no change of an earlier epoch is
 //     accepted.
 //   - If the answer to a change is lost, the same change is sent again until its outcome is known.
-//   - A leader that is alive is left alone. One that falls silent is replaced.
+//   - A live leader is not disrupted. One that stops sending heartbeats is replaced.
 //
 // Data would be safe even without this, because storage nodes refuse old epochs (N2).
 

@@ -1,5 +1,5 @@
 // Bootstraps a cluster (C0). The first `addnode` does this, on a node without data. That node
-// becomes the only member, the only voter, and gets every slot. This coordinator leads epoch 1.
+// becomes the only voter, and gets every slot. This coordinator leads epoch 1.
 // Later nodes are added by rebalance/topology.ts.
 //
 // `handshake` is used for every joining node, the first one and later ones.

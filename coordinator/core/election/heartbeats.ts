@@ -2,7 +2,7 @@
 //
 //   - They show voters that the leader is alive, so that they elect no other (V4).
 //   - They renew the leader's lease. After 800 ms without a majority's confirmation, it holds new
-//     operations. After 2 s it refuses them, and sends its standbys to the voters (C10).
+//     operations. After 2 s it refuses them, and lets its standbys campaign (C10).
 //   - They bring the newest cluster state to nodes that missed it.
 //
 // If etcd elects the leader, a majority of the nodes confirms it instead of voters, or a live lease
@@ -100,7 +100,7 @@ export class Heartbeats {
     const { stateLog, timers, notice } = this.#host;
     const sentAt = timers.now;
     const stepMs = this.#updateTime((time, clocks) => time.adjust(sentAt, clocks));
-    if (stepMs !== 0) notice(`most clocks were ${aheadText(stepMs)}, and keys expire by them now`);
+    if (stepMs !== 0) notice(`most clocks were ${aheadText(stepMs)}, so the cluster's time was stepped to match them`);
     for (const target of targetsOf(stateLog.state)) {
       this.#send(target).whenDone((answer) => this.#onAnswer(target, sentAt, answer));
     }

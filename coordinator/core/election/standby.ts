@@ -1,8 +1,8 @@
 // Runs a coordinator as a standby, ready for failover (`Standby`), and tracks a leader's standbys
 // (`StandbyList`).
 //
-// A standby discovers the cluster and tries to win an epoch. If a leader is alive, it follows that
-// leader: it long-polls with `follow`, and the answer comes with the next heartbeat, or at once if
+// A standby discovers the cluster and tries to win an epoch. If a leader is alive, it stands by: it
+// long-polls that leader with `follow`, and the answer comes with the next heartbeat, or at once if
 // the state has changed. When the leader stops answering for 1 to 2 s, closes the connection, hands
 // over, or has lost its majority (C10), the standby tries to win again. It needs no data for that,
 // only addresses, because voters or etcd keep the cluster state.

@@ -1,12 +1,12 @@
-// Chooses the voters, and plans changes of their set (V5). One node votes alone. Two nodes vote
-// together with a record that the coordinator keeps beside its cluster file, so that any one of the
+// Chooses the voters, and plans changes of their set (V5). One node votes alone. With two nodes,
+// the coordinator has a tie-breaking vote, stored beside its cluster file, so that any one of the
 // three may fail. With three or four nodes, three of them vote. With five or more, five.
 //
 // If nodes have zones, the voters are in different ones, as far as possible (M8).
 //
 // The set changes by one voter at a time, so that majorities of the old and the new set always
-// overlap. Example: node C joins A and B. The set first grows to A, B, C and the record, and then
-// shrinks to A, B and C.
+// overlap. Example: node C joins A and B. The set first grows to A, B, C and the coordinator, and
+// then shrinks to A, B and C.
 
 import { type ClusterState, type Member, type Voter, votesNeeded } from "../../../shared/model/cluster-state.ts";
 import { VOTERS_MAX } from "../../../shared/limits.ts";

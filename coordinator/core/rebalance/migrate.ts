@@ -65,7 +65,7 @@ export function* migrate(
   try {
     checkKeptMembers(migration);
     yield* precopy(migration, observer);
-    epoch.copiedForLong.clear();
+    epoch.inLongPrecopy.clear();
     while (left.length > 0) {
       if (observer.cancelled()) throw new Abort("cancelled");
       const part = migrationPart(
@@ -81,7 +81,7 @@ export function* migrate(
   } catch (error) {
     if (!(error instanceof Abort)) throw error;
     if (!epoch.active()) return { type: "ended" };
-    epoch.copiedForLong.clear();
+    epoch.inLongPrecopy.clear();
     undo(migrationPart(migration, left));
     return { type: "aborted", reason: error.message };
   }

@@ -146,7 +146,7 @@ function* pullSlots(migration: Migration, pull: Pull, observer: CopyObserver): C
     observer.copied(page.keys, page.bytes);
     // This takes a while. Members that miss writes meanwhile are repaired now, and not while the
     // slots are held.
-    if (hasParts(copied)) for (const slot of pull.slots) epoch.copiedForLong.add(slot);
+    if (hasParts(copied)) for (const slot of pull.slots) epoch.inLongPrecopy.add(slot);
     if (!page.next) return undefined;
     after = page.next;
   }

@@ -32,9 +32,9 @@ export interface Comparison {
  * The members that can be compared now. Undefined if they are too few, or if the slot is moving.
  */
 export function comparableMembers(epoch: Epoch, slot: number): readonly NodeId[] | undefined {
-  const { slots, peers, moving, copiedForLong } = epoch;
+  const { slots, peers, moving, inLongPrecopy } = epoch;
   const { held, members, quorum } = slots[slot] as Slot;
-  if (held || (moving.has(slot) && !copiedForLong.has(slot))) return undefined;
+  if (held || (moving.has(slot) && !inLongPrecopy.has(slot))) return undefined;
   const present = members.filter((id) => {
     const peer = peers.get(id);
     return peer?.up === true && peer.confirmed[slot] === 1;

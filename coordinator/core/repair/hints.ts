@@ -1,5 +1,5 @@
-// Remembers in which slots a node may have missed something, so that anti-entropy.ts repairs those
-// first. A hint is one byte for each node and slot. It holds no keys and no values.
+// Dirty flags for the slots in which a node may have missed writes, so that anti-entropy.ts repairs
+// those first. A hint is one byte per node and slot. Unlike hinted handoff, it stores no writes.
 //
 //   - MISSED: a write was not confirmed by the node.
 //   - UNCHECKED: nothing is known, because this leader has not compared the slot yet.
@@ -121,7 +121,7 @@ export class Hints {
   }
 
   /** Drops the hints of slots that a node no longer has. */
-  follow(state: ClusterState): void {
+  onStateChange(state: ClusterState): void {
     for (const [id, known] of this.#nodes) {
       if (!state.members.some((member) => member.id === id)) this.#nodes.delete(id);
       else if (known.since !== undefined) this.#clearMovedSlots(id, known, state);

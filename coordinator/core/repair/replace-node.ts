@@ -1,4 +1,4 @@
-// Replaces dead nodes automatically. An example with the default times, in which node B stops:
+// Replaces dead nodes automatically. An example with the default times, after B is declared down:
 //
 //   - After 6 seconds B is `away`: slots that cannot be written without B drop it as a member.
 //   - After 10 minutes (`--replace-after`) B is `replaced`: other nodes get copies of its slots. If

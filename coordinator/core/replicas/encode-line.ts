@@ -1,7 +1,7 @@
 // Serializes a message to a storage node as one line of the protocol.
 //
 // Each write goes to several nodes. The operation is the same object in each of their lines, so its
-// text is made once per turn. If whole lists of writes are equal, as with three copies on three
+// text is made only once. If whole lists of writes are equal, as with three copies on three
 // nodes, they are turned into bytes once, too: the lines then differ only in their beginning. Large
 // values are forwarded as the bytes in which they arrived.
 import { type CompactForm, compactForm } from "../../../shared/protocol/compact.ts";

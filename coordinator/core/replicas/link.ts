@@ -21,7 +21,8 @@ import type {
   VersionResult,
 } from "../../../shared/protocol/node-messages.ts";
 import { type NodeId, weightOf } from "../../../shared/model/record.ts";
-import { type Timers, TransientMap } from "../../../shared/timers.ts";
+import { GenerationalMap } from "../../../shared/generational-map.ts";
+import type { Timers } from "../../../shared/timers.ts";
 
 export const CHANNELS = ["data", "bulk", "control"] as const;
 export type Channel = (typeof CHANNELS)[number];
@@ -50,7 +51,7 @@ interface LinkHost {
  * memory.
  */
 const LINES_UNANSWERED_MAX = 8_192;
-/** See `TransientMap`. Small, because each entry refers to all operations of a line. */
+/** See `GenerationalMap`. Small, because each entry refers to all operations of a line. */
 const WAITERS_PER_GENERATION = 64;
 /** How long a node that owes an answer may be silent. */
 const SILENT_MS_MAX = 1_000;
@@ -80,7 +81,7 @@ export class Link {
   #writes = new Operations();
   #bulkWrites = new Operations();
   /** The waiter of each unanswered line, by its id. */
-  readonly #waiters = new TransientMap<number, Waiter>(WAITERS_PER_GENERATION);
+  readonly #waiters = new GenerationalMap<number, Waiter>(WAITERS_PER_GENERATION);
   #nextId = 1;
   #unansweredBytes = 0;
   /**

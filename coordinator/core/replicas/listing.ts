@@ -1,5 +1,5 @@
-// Lists slots at several members, and puts what they have side by side. So it shows where copies
-// differ. Everything that compares copies key by key begins with such a listing.
+// Merge-joins the key listings of a slot's replicas, which shows where their copies differ.
+// Everything that compares copies key by key begins with such a listing.
 //
 // It lists page by page. All members are asked for a page concurrently, so they work and pause
 // together.

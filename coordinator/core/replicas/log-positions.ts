@@ -69,7 +69,7 @@ export class LogPositions {
   }
 
   /** Follows the cluster state: drops nodes that have left, and picks the voters to send to. */
-  follow(state: ClusterState): void {
+  onStateChange(state: ClusterState): void {
     const logs = new Set<string>([
       ...state.members.map(({ incarnation }) => incarnation),
       ...state.voters.map(({ id }) => id),

@@ -1,4 +1,4 @@
-// Decides what happens to a member that runs on an old copy of its data, such as a backup (N11). It
+// Decides what happens to a node with a stale data directory, such as a restored one (N11). It
 // has lost writes and votes that it had confirmed. So it is ordered to start empty, and then copies
 // everything from the other replicas. It moves the old files aside and deletes nothing. If it has
 // the only copy of something, the operator has to decide.

@@ -1,5 +1,5 @@
 // Sends operations to storage nodes by id, and tracks which nodes are reachable. Messages leave at
-// the end of the current turn, one line for each node.
+// the end of the event loop iteration, one line for each node.
 import type { DataOp, ReadOp } from "../../../shared/protocol/node-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";

@@ -1,9 +1,9 @@
 // Moves slots between members until each holds exactly its target number, and copies as little as
 // possible.
 //
-// It searches for the cheapest chain of steps from a member above its target to one below. Mostly
+// It searches for the cheapest augmenting path from a member above its target to one below. Mostly
 // that is a single step. With very uneven weights, A may have to give slot 1 to B, so that B can
-// give slot 2 to C. Every chain takes one slot from a surplus, so this ends.
+// give slot 2 to C. Each path reduces a surplus by one slot, so the search terminates.
 
 import { assert } from "../../../shared/assert.ts";
 import { hash32 } from "../../../shared/model/hash.ts";

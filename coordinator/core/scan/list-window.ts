@@ -154,7 +154,7 @@ function planWindow(leader: Leader, request: WindowRequest): readonly WindowSlot
   for (const slot of leader.epoch.slots.slice(request.from.slot, end)) {
     const { held, members, quorum, stamp } = slot;
     const readers = held ? [] : readersOf(leader, slot, request);
-    if (held || !slot.takenOver || readers.length < quorum) {
+    if (held || !slot.isRecovered || readers.length < quorum) {
       if (planned.length > 0) break;
       if (held) return { type: "held" };
       if (readers.length >= quorum) return { type: "undecided" };

@@ -12,7 +12,7 @@ import { FIRST_STAMP, type Peers } from "../replicas/peers.ts";
 import { Replicas } from "../replicas/replicas.ts";
 import type { DedupTable } from "./dedup.ts";
 import type { Slot } from "./slot.ts";
-import type { DoubtTotals } from "./in-doubt.ts";
+import type { InDoubtTotals } from "./in-doubt.ts";
 import { KeyQueues, type KeyTask } from "./key-queue.ts";
 import { type ClientNumber, RECOVERY, tooFewReplicas } from "./operation.ts";
 import { ReadCache } from "./read-cache.ts";
@@ -29,7 +29,7 @@ export interface EpochOptions {
   readonly slots: readonly Slot[];
   readonly peers: Peers;
   readonly hints: Hints;
-  readonly doubts: DoubtTotals;
+  readonly doubts: InDoubtTotals;
   /** Also has the outcomes of earlier leaderships of this process (C8). */
   readonly dedup: DedupTable;
   /** Protocol rules that a test has switched off, such as "C5". Always empty in production. */
@@ -53,11 +53,11 @@ export class Epoch {
   /** The slots that are being moved right now. */
   readonly moving = new Set<number>();
   /** The moving slots that are in a long copy. They are repaired meanwhile. */
-  readonly copiedForLong = new Set<number>();
+  readonly inLongPrecopy = new Set<number>();
   readonly peers: Peers;
   readonly replicas: Replicas;
   readonly hints: Hints;
-  readonly doubts: DoubtTotals;
+  readonly doubts: InDoubtTotals;
   readonly dedup: DedupTable;
   readonly disabledRules: ReadonlySet<string>;
   readonly valueBytesMax: number;
@@ -136,7 +136,7 @@ export class Epoch {
 
   /** The next version of this epoch (C2). */
   nextVersion(): Version {
-    if (this.doubts.overfull) this.leading.startNewEpoch();
+    if (this.doubts.isOverLimit) this.leading.startNewEpoch();
     return [this.number, ++this.#versions];
   }
 
@@ -167,7 +167,7 @@ export class Epoch {
    * while its own connection is still reading the key (C3).
    */
   #mayBegin({ operation: { slot, client } }: KeyTask, reading: readonly KeyTask[]): boolean {
-    if (client !== RECOVERY && !this.slot(slot).takenOver) return false;
+    if (client !== RECOVERY && !this.slot(slot).isRecovered) return false;
     if (reading.length === 0 || this.disabledRules.has("C3-order")) return true;
     return reading.every(({ operation }) => operation.client !== client);
   }

@@ -10,7 +10,7 @@ import { compare, equal, type Version, weightOf } from "../../../shared/model/re
 import { SettledVersions, type WriteGroup } from "./settled-versions.ts";
 
 /** The writes in doubt of all slots together. */
-export class DoubtTotals {
+export class InDoubtTotals {
   readonly versions = new SettledVersions();
   #count = 0;
   #bytes = 0;
@@ -19,7 +19,7 @@ export class DoubtTotals {
     return this.#count;
   }
 
-  get overfull(): boolean {
+  get isOverLimit(): boolean {
     return this.#count > IN_DOUBT_MAX || this.#bytes > IN_DOUBT_BYTES_MAX;
   }
 
@@ -41,11 +41,11 @@ interface Doubt {
 }
 
 export class InDoubt {
-  readonly #totals: DoubtTotals;
+  readonly #totals: InDoubtTotals;
   /** By key. Most slots never have any. */
   #doubts: Map<string, Doubt> | undefined;
 
-  constructor(totals: DoubtTotals) {
+  constructor(totals: InDoubtTotals) {
     this.#totals = totals;
   }
 

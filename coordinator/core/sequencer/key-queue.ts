@@ -3,7 +3,7 @@
 //
 // A read-only turn releases the lock when it begins. Only requests of its own connections wait for
 // its end, so that each connection keeps its order.
-import { TransientMap } from "../../../shared/timers.ts";
+import { GenerationalMap } from "../../../shared/generational-map.ts";
 import { type ClientNumber, type ReadOperation, RECOVERY, type WriteOperation } from "./operation.ts";
 
 /** Something that needs the lock of a key. */
@@ -11,10 +11,10 @@ export interface KeyTask {
   readonly operation: Pick<ReadOperation | WriteOperation, "type" | "key" | "slot" | "client">;
   readonly answered: boolean;
   /** Whether it can be batched with its neighbours in the queue. */
-  readonly joins: boolean;
+  readonly isBatchable: boolean;
   /**
    * Called when its turn comes. At the end, `release` has to be called once.
-   * @param together The tasks of this turn, in order
+   * @param batch The tasks of this turn, in order
    */
   start(batch: readonly KeyTask[]): void;
   /**
@@ -36,7 +36,7 @@ const BATCH_TASKS_MAX = 256;
 
 export class KeyQueues {
   /** The lock holder of each key. An uncontended key needs no queue. */
-  readonly #holders = new TransientMap<string, KeyTask | KeyQueue>();
+  readonly #holders = new GenerationalMap<string, KeyTask | KeyQueue>();
   readonly #mayBegin: (task: KeyTask, reading: readonly KeyTask[]) => boolean;
 
   /**
@@ -156,7 +156,7 @@ export class KeyQueues {
     }
     if (!first) return void (reading.length === 0 && this.#holders.delete(key));
     const mayJoin = (task: KeyTask): boolean =>
-      (task === first || (task.joins && first.joins)) && this.#mayBegin(task, reading);
+      (task === first || (task.isBatchable && first.isBatchable)) && this.#mayBegin(task, reading);
     const end = waiting.slice(0, BATCH_TASKS_MAX).findIndex((task) => !mayJoin(task));
     if (end === 0) return;
     queue.active = waiting.splice(0, end < 0 ? BATCH_TASKS_MAX : end);

@@ -1,8 +1,7 @@
 // The operations that the sequencer executes, their outcomes and their errors.
 //
-// There are three kinds of outcome (C8): ok; an error that certainly had no effect; and an error
-// that leaves open whether the write happened. If a write was sent and not enough replicas have
-// acknowledged it in time, it is of the third kind, unless every replica has refused it.
+// An outcome is ok, failed without effect, or unknown (C8). If a write was sent and too few
+// replicas have acknowledged it in time, it is unknown, unless every replica has refused it.
 import { KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
 import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";

@@ -1,4 +1,4 @@
-// The fast path of a quorum read, which clients also use for direct reads (Q1). One replica sends
+// The fast path of a quorum read (Q1), like the client's in quorum-read.ts. One replica sends
 // the value, and the rest of a quorum sends only its version. If all versions match, that is the
 // answer. Otherwise the turn falls back to reading all replicas (turn.ts).
 import type { OpResult, ReadOp, ReadResult, VersionResult } from "../../../shared/protocol/node-messages.ts";

@@ -106,7 +106,10 @@ export class ReplicaIo implements Timing {
    * The newest value of the key. Settles what is in doubt (C5) and reads the replicas. If too few
    * of them agree, read repair writes the newest value again under a new version (C6).
    */
-  *agree({ type, level }: Pick<ReadOperation | WriteOperation, "type" | "level">): Coroutine<ReadResult | KvError> {
+  *quorumRead({
+    type,
+    level,
+  }: Pick<ReadOperation | WriteOperation, "type" | "level">): Coroutine<ReadResult | KvError> {
     if (!(yield* this.settleInDoubt())) return notSettled();
     const epoch = this.#epoch;
     const slot = this.#slot;

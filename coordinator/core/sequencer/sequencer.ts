@@ -229,9 +229,9 @@ export class Sequencer {
     });
   };
 
-  /** Refuses an operation on a slot that cannot be taken over now (T7, C11). */
+  /** Refuses an operation on a slot that cannot be recovered now (T7, C11). */
   #unknownSlot(slot: number, type: "read" | "write"): KvError | undefined {
-    return this.epoch.slot(slot).takenOver ? undefined : this.epoch.missingQuorum(slot, type);
+    return this.epoch.slot(slot).isRecovered ? undefined : this.epoch.missingQuorum(slot, type);
   }
 
   /**

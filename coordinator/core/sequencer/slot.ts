@@ -9,7 +9,7 @@ import { assert } from "../../../shared/assert.ts";
 import { majority } from "../../../shared/model/cluster-state.ts";
 import { Future, resolved } from "../coroutine.ts";
 import { highest, type NodeId, type Stamp } from "../../../shared/model/record.ts";
-import { type DoubtTotals, InDoubt } from "./in-doubt.ts";
+import { type InDoubtTotals, InDoubt } from "./in-doubt.ts";
 
 /**
  * Nodes that are about to join a slot. They get a copy of every write, which does not count (M1).
@@ -36,7 +36,7 @@ export class Slot {
   changedAt = 1;
   readonly #changes: { latest: number };
   #state: SlotState = "open";
-  #takenOver: boolean;
+  #isRecovered: boolean;
   #members: readonly NodeId[];
   #memberKey: string;
   #quorum: number;
@@ -58,7 +58,7 @@ export class Slot {
     this.#stamp = highest(committed, [options.epoch, 0]);
     this.#waits = !options.disabledRules.has("M2");
     this.#hidesStamp = !options.disabledRules.has("Q2");
-    this.#takenOver = !options.hasJournal;
+    this.#isRecovered = !options.hasJournal;
     this.#changes = options.changes;
     this.inDoubt = new InDoubt(options.doubts);
   }
@@ -73,12 +73,12 @@ export class Slot {
   }
 
   /** Whether this leader knows the slot's open transactions (T7). Nothing is locked before. */
-  get takenOver(): boolean {
-    return this.#takenOver;
+  get isRecovered(): boolean {
+    return this.#isRecovered;
   }
 
   takeOver(): void {
-    this.#takenOver = true;
+    this.#isRecovered = true;
     this.#hasChanged();
   }
 
@@ -91,7 +91,7 @@ export class Slot {
    * the commit of a move has the stamp of its seal (Q2).
    */
   get readStamp(): Stamp | undefined {
-    const mayRead = (this.#state === "open" || !this.#hidesStamp) && this.#takenOver;
+    const mayRead = (this.#state === "open" || !this.#hidesStamp) && this.#isRecovered;
     return mayRead ? this.#stamp : undefined;
   }
 
@@ -238,7 +238,7 @@ interface SlotOptions {
   readonly changes: { latest: number };
   /** Whether an earlier leader may have left transactions open. */
   readonly hasJournal: boolean;
-  readonly doubts: DoubtTotals;
+  readonly doubts: InDoubtTotals;
   /** Protocol rules that the simulator has switched off. */
   readonly disabledRules: ReadonlySet<string>;
 }

@@ -79,7 +79,7 @@ export class KeyRequest implements KeyTask, Ticking {
    * Retries run alone, because they search for their first attempt. So do reads that need every
    * replica.
    */
-  get joins(): boolean {
+  get isBatchable(): boolean {
     const { operation } = this;
     return operation.type === "write" ? !isRetry(operation) : operation.level !== "all";
   }
@@ -294,7 +294,7 @@ class Turn implements ReplicationListener, Timing {
   *#agree(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
     const { readCache, disabledRules } = this.#epoch;
     const retry = isRetry(next) ? next : undefined;
-    const agreed = yield* io.agree(next);
+    const agreed = yield* io.quorumRead(next);
     if (agreed instanceof KvError || io.interrupted) return agreed;
     // U2: search for the first attempt before checking the expiry. Its own value may have expired.
     const earlier = retry && firstAttempt(this.#epoch, retry, agreed);

@@ -60,7 +60,7 @@ export class Journals {
 
   /** Whether a quorum is known to have an empty journal. */
   isEmpty(slot: number): boolean {
-    return this.#epoch.slot(slot).takenOver && !this.#journals.has(slot);
+    return this.#epoch.slot(slot).isRecovered && !this.#journals.has(slot);
   }
 
   /** Slots in which the journal counts as a key. */

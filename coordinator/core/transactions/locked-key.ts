@@ -19,7 +19,7 @@ export class LockedKey implements KeyTask, Ticking {
   readonly key: string;
   readonly slot: number;
   readonly operation: KeyTask["operation"] & { readonly level: "quorum" };
-  readonly joins = false;
+  readonly isBatchable = false;
   answered = false;
   isCommitted = false;
   onContention: (() => void) | undefined;
@@ -120,13 +120,13 @@ export class LockedKey implements KeyTask, Ticking {
   }
 
   /** The value that a quorum agrees on (C5, C6). */
-  *agree(): Coroutine<ReadResult | KvError> {
+  *quorumRead(): Coroutine<ReadResult | KvError> {
     const { timers, readCache } = this.#epoch;
     const predecessor = this.#predecessor;
     predecessor?.onContention?.();
     if (predecessor) yield* wait(gather(timers, [predecessor.#written], this.#deadline - timers.now, () => false));
     if (this.#predecessor) return notSettled();
-    const agreed = yield* this.#ask(this.#deadline, (io) => io.agree(this.operation));
+    const agreed = yield* this.#ask(this.#deadline, (io) => io.quorumRead(this.operation));
     if (!(agreed instanceof Error)) readCache.found(this.key, agreed, this.#slot);
     return agreed;
   }

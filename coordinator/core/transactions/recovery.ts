@@ -5,7 +5,7 @@
 //   in all of its journals  →  committed: write its keys, unless they are newer
 //   missing from a journal  →  aborted, for good
 //
-// A slot without a quorum is taken over when it has one again. Until then, transactions that need
+// A slot without a quorum is recovered when it has one again. Until then, transactions that need
 // its journal stay undecided, and their other keys stay locked.
 import { all, type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
@@ -67,10 +67,10 @@ export class TransactionRecovery {
   constructor(epoch: Epoch, journals: Journals, slots: readonly Slot[]) {
     this.#epoch = epoch;
     this.#journals = journals;
-    this.#slots = slots.filter(({ takenOver }) => !takenOver);
+    this.#slots = slots.filter(({ isRecovered }) => !isRecovered);
   }
 
-  /** Runs until every slot is taken over and every transaction is decided. */
+  /** Runs until every slot is recovered and every transaction is decided. */
   *run(): Coroutine<void> {
     const { timers, ticks, queues } = this.#epoch;
     const isOpen = ({ isDecided }: OpenTransaction): boolean => !isDecided;
@@ -78,7 +78,7 @@ export class TransactionRecovery {
       this.#answerArrived = new Future<void>();
       this.#ask();
       for (const slot of this.#slots) this.#settleJournal(slot, this.#readingOf(slot));
-      this.#slots = this.#slots.filter(({ takenOver }) => !takenOver);
+      this.#slots = this.#slots.filter(({ isRecovered }) => !isRecovered);
       for (const found of this.#transactions.values()) if (!found.isDecided) this.#decide(found);
       queues.proceedAll();
       yield* wait(gather(timers, [this.#answerArrived], POLL_MS, () => false));
@@ -199,7 +199,7 @@ export class TransactionRecovery {
 
   #decide(found: OpenTransaction): void {
     const { record, slots, keys } = found;
-    const isTaken = (slot: number): boolean => this.#epoch.slot(slot).takenOver;
+    const isTaken = (slot: number): boolean => this.#epoch.slot(slot).isRecovered;
     const isMissing = record.slots.some((slot) => isTaken(slot) && !slots.has(slot));
     if (!isMissing && !record.slots.every(isTaken)) return;
     found.isDecided = true;
@@ -222,7 +222,7 @@ export class TransactionRecovery {
     const { ticks, timers, disabledRules } = this.#epoch;
     yield* wait(locked.acquired);
     while (write && !ticks.ended) {
-      const agreed = yield* locked.agree();
+      const agreed = yield* locked.quorumRead();
       if (agreed instanceof Error) {
         yield* wait(sleep(timers, RETRY_MS));
         continue;

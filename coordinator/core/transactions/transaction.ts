@@ -182,7 +182,7 @@ export class Transaction implements Ticking {
     const keys = this.#readKeys;
     if (keys.length === 0) return NOTHING;
     const found = new Map<string, ReadResult>();
-    const results = yield* wait(all(keys.map((key) => run(key.agree()))));
+    const results = yield* wait(all(keys.map((key) => run(key.quorumRead()))));
     for (const [index, { key }] of keys.entries()) {
       const result = results[index] as ReadResult | KvError;
       if (result instanceof KvError) return result;

@@ -1,5 +1,5 @@
-// Commands that change the topology or the leader: addnode, removenode, setreplica, repair,
-// stepdown.
+// Commands that change the topology or the leader: addnode, removenode, setreplica, plan, ops,
+// cancel, repair, recover and stepdown.
 //
 // The shell shows the progress of such a change, but the leader runs it, so it continues if the
 // shell exits.

@@ -4,7 +4,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { KeyTable } from "../../../shared/model/key-hash-table.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
 import { valueBytes } from "../../../shared/model/record.ts";
-import type { PastState, SavedEntry, ShellContext } from "../command.ts";
+import type { Snapshot, SavedEntry, ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { countOf, safeText, truncate } from "../text.ts";
@@ -35,7 +35,7 @@ export interface RestorePlan {
 }
 
 /** @throws UsageError if the cluster would refuse an entry */
-export async function planRestore(context: ShellContext, state: PastState, scope: RestoreScope): Promise<RestorePlan> {
+export async function planRestore(context: ShellContext, state: Snapshot, scope: RestoreScope): Promise<RestorePlan> {
   const { prefix, ifAbsent } = scope;
   const valueBytesMax = await context.valueBytesMax();
   const identityOf = ifAbsent ? ({ key }: SavedEntry): string => key : contentOf;

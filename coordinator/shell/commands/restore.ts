@@ -6,7 +6,7 @@
 import { KvError } from "../../../shared/errors.ts";
 import { cursorCluster, parseCursor } from "../../../shared/protocol/cursor.ts";
 import { batchesOf } from "../batches.ts";
-import type { CommandSpec, PastState, Reply, ShellContext } from "../command.ts";
+import type { CommandSpec, Snapshot, Reply, ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";
 import { storeEntry } from "./import-export.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
@@ -71,7 +71,7 @@ export const RESTORE: CommandSpec = {
   },
 };
 
-async function isOtherCluster(context: ShellContext, { mark }: PastState): Promise<boolean> {
+async function isOtherCluster(context: ShellContext, { mark }: Snapshot): Promise<boolean> {
   const { cluster } = await context.call<"status">({ op: "status" });
   return cluster !== null && parseCursor(mark.cursor)?.cluster !== cursorCluster(cluster);
 }
@@ -87,7 +87,7 @@ async function confirmOtherCluster(context: ShellContext, plan: RestorePlan, isD
   throw new KvError("CANCELLED", "Nothing was restored.");
 }
 
-async function apply(context: ShellContext, state: PastState, plan: RestorePlan, scope: RestoreScope): Promise<Reply> {
+async function apply(context: ShellContext, state: Snapshot, plan: RestorePlan, scope: RestoreScope): Promise<Reply> {
   let restored = 0;
   let { unchanged } = plan;
   try {
@@ -112,7 +112,7 @@ async function apply(context: ShellContext, state: PastState, plan: RestorePlan,
 }
 
 /** @returns how many keys were deleted */
-async function deleteOthers(context: ShellContext, state: PastState, prefix: string): Promise<number> {
+async function deleteOthers(context: ShellContext, state: Snapshot, prefix: string): Promise<number> {
   let deleted = 0;
   for await (const { keys } of pagesOf(context, { prefix, values: false })) {
     throwIfCancelled(context);
@@ -145,7 +145,7 @@ function dryRunReply({ isTerminal }: ShellContext, { writes, deletes, unchanged 
   };
 }
 
-function markNotes({ mark, gapMs, isLast }: PastState, futureMs: number): readonly string[] {
+function markNotes({ mark, gapMs, isLast }: Snapshot, futureMs: number): readonly string[] {
   const state = `This is the state of ${mark.at}.`;
   if (gapMs - futureMs <= (isLast ? LAST_MARK_GAP_MS : GAP_MS)) return [state];
   if (futureMs > 0) return [state, `It is ${durationText(gapMs - futureMs)} old.`];

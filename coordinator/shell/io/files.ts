@@ -14,7 +14,7 @@ import type { OpenBackup, ShellFiles } from "../command.ts";
 import { STANDARD_OUTPUT } from "../commands/import-export.ts";
 import type { Completion } from "../complete.ts";
 import { UsageError } from "../failure.ts";
-import { parseMoment } from "./moment.ts";
+import { parseRestoreTime } from "./moment.ts";
 
 interface StandardStreams {
   readonly input: Readable;
@@ -80,7 +80,7 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
 
 async function openBackup(folder: string, moment: string, onRead: (bytes: number) => void): Promise<OpenBackup> {
   const now = Date.now();
-  const { at, note } = parseMoment(moment, now);
+  const { at, note } = parseRestoreTime(moment, now);
   const futureMs = at === Infinity ? 0 : Math.max(0, at - now);
   const reader = new FolderReader(withHome(folder), { keepsOpen: true, onRead });
   try {

@@ -10,7 +10,7 @@ import { UsageError } from "../failure.ts";
 import { parseDuration } from "../parse.ts";
 import { safeText, truncate } from "../text.ts";
 
-export interface Moment {
+export interface RestoreTime {
   /** In ms since 1970. Infinity: the latest mark. */
   readonly at: number;
   /** Says which reading was chosen, if the time is ambiguous. */
@@ -72,7 +72,7 @@ const ZONES: readonly (readonly [hours: number, names: string])[] = [
 ];
 
 /** A time without a zone is local time. @throws UsageError */
-export function parseMoment(typed: string, now: number): Moment {
+export function parseRestoreTime(typed: string, now: number): RestoreTime {
   const text = typed.length > TEXT_CHARS_MAX ? "?" : typed.trim().replaceAll(/\s+/g, " ").toLowerCase();
   const shown = safeText(truncate(typed, 50));
   if (text === "") throw new UsageError("the time is missing", { hint: HINT });
@@ -112,7 +112,7 @@ function localOffsets(wall: number): readonly number[] {
   return [...nearby].filter((offset) => offsetAt(wall - offset) === offset);
 }
 
-function localMoment(wall: number, shown: string): Moment {
+function localMoment(wall: number, shown: string): RestoreTime {
   const [first, second] = localOffsets(wall);
   if (first === undefined)
     throw new UsageError(`${shown} does not exist in this time zone: the clocks were set forward`, {

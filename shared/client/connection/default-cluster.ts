@@ -18,7 +18,7 @@ export const CLUSTER_FILE = path.join("data", "cluster.json");
 export const UP_DIRECTORY = path.join("data", "up");
 export const UP_CLUSTER_FILE = path.join(UP_DIRECTORY, "cluster.json");
 
-export interface Home {
+export interface DefaultSeeds {
   /** The cluster files of the directory. */
   readonly files: readonly string[];
   /** The fallback if there are no cluster files. */
@@ -28,7 +28,10 @@ export interface Home {
 }
 
 /** @throws KvError if HOLDFAST_CONNECT is no list of addresses */
-export function findHome(directory = process.cwd(), environment: NodeJS.ProcessEnv = process.env): Home {
+export function findDefaultSeeds(
+  directory = process.cwd(),
+  environment: NodeJS.ProcessEnv = process.env,
+): DefaultSeeds {
   const files = clusterFiles(directory);
   const named = environment["HOLDFAST_CONNECT"] ?? "";
   if (named === "") return { files, addresses: [`127.0.0.1:${DEFAULT_PORT}`], isGuess: true };
@@ -82,8 +85,8 @@ export interface HomeCluster {
 }
 
 /** @throws KvError if two clusters belong to this directory, or a file is damaged */
-export function homeCluster(): HomeCluster {
-  const { files, addresses, isGuess } = findHome();
+export function defaultCluster(): HomeCluster {
+  const { files, addresses, isGuess } = findDefaultSeeds();
   const found = files.flatMap((file) => readClusterFile(file) ?? []);
   const [first, other] = new Set(found.map(({ cluster }) => cluster));
   if (first === undefined) {

@@ -3,7 +3,7 @@
 
 import { KvError } from "../../errors.ts";
 import { parseAddress } from "../../net/sockets.ts";
-import { homeCluster } from "./default-cluster.ts";
+import { defaultCluster } from "./default-cluster.ts";
 import { LeaderFinder } from "./leader-finder.ts";
 import { type ConnectOptions, credentialsOf } from "../options.ts";
 import { openSession } from "./session.ts";
@@ -17,7 +17,7 @@ export function finderAt(addresses: string | readonly string[], options: Connect
 
 /** @throws KvError BAD_REQUEST if it is not clear which cluster is meant */
 export function finderAtHome(options: ConnectOptions): LeaderFinder {
-  const { addresses, check } = homeCluster();
+  const { addresses, check } = defaultCluster();
   return new LeaderFinder(addresses, credentialsOf(options), async (address, sessionOptions) => {
     const session = await openSession(address, sessionOptions);
     try {

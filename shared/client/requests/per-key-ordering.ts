@@ -9,12 +9,12 @@
 //
 // Two reads never conflict.
 
-import { TransientMap } from "../../timers.ts";
+import { GenerationalMap } from "../../generational-map.ts";
 import type { AtomicRequest } from "../atomic.ts";
 
 export class KeyOrder {
   /** The last place in the queue of each key. A key without running operations has no entry. */
-  readonly #last = new TransientMap<string, KeyPlace>();
+  readonly #last = new GenerationalMap<string, KeyPlace>();
 
   /** Queues an operation behind the earlier ones on its key. The caller must `leave` the place. */
   enter(key: string, writes: boolean, isJoint = false): Place {
@@ -114,13 +114,13 @@ class KeyPlace implements Place {
   connection: object | null = null;
   /** Null as long as the operation is the only one on its key. */
   queue: KeyQueue | null = null;
-  readonly #lastOfKey: TransientMap<string, KeyPlace>;
+  readonly #lastOfKey: GenerationalMap<string, KeyPlace>;
   readonly #key: string;
   #lastEnd: FailedEnd | undefined;
   #onChange: (() => void) | null = null;
 
   /** Use `KeyOrder.enter`. */
-  constructor(lastOfKey: TransientMap<string, KeyPlace>, key: string, writes: boolean, isJoint: boolean) {
+  constructor(lastOfKey: GenerationalMap<string, KeyPlace>, key: string, writes: boolean, isJoint: boolean) {
     this.#isJoint = isJoint;
     this.#lastOfKey = lastOfKey;
     this.#key = key;

@@ -232,7 +232,7 @@ export class Wal {
     if (!segment) return false;
     const startedAt = performance.now();
     try {
-      segment.file.writeBlocking(this.#sealed(batch, segment), this.#offset);
+      segment.file.writeBlocking(this.#framed(batch, segment), this.#offset);
     } catch (error) {
       if (isNoSpace(error)) return false;
       throw error;
@@ -261,12 +261,12 @@ export class Wal {
     if (!segment) return undefined;
     const startedAt = performance.now();
     this.#options.counters?.syncStarted(startedAt);
-    await this.#writeDurably(segment, this.#sealed(batch, segment));
+    await this.#writeDurably(segment, this.#framed(batch, segment));
     return this.#written(batch, segment, performance.now() - startedAt);
   }
 
   /** The bytes of a batch, followed by an end mark. */
-  #sealed({ writer, records }: Batch, segment: Segment): Buffer {
+  #framed({ writer, records }: Batch, segment: Segment): Buffer {
     const end = writer.length;
     writer.reserve(HEADER_BYTES);
     const header = {

@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { afterAll, expect, test } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { Follower } from "../../../coordinator/backup/follower.ts";
-import { historyFiles } from "../../../coordinator/backup/folder/point-in-time.ts";
+import { backupFiles } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { connect, type KvClient, type KvError } from "../../../shared/client/client.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
@@ -45,7 +45,7 @@ interface Line {
 
 /** The sum of all accounts at each mark of the folder. */
 async function sumsIn(folder: string): Promise<readonly number[]> {
-  const files = await historyFiles(folder);
+  const files = await backupFiles(folder);
   const texts = files.toSorted((a, b) => a.from - b.from || (a.kind === "whole" ? -1 : 1));
   const balances = new Map<string, number>();
   const sums: number[] = [];
@@ -73,7 +73,7 @@ test("deleted keys return as they were, every mark has whole transactions, and t
   await cluster.killCoordinator(await cluster.leader());
   await kv.put("order:late", "paid after the leader died");
   const isSaved = async (text: string): Promise<true | undefined> => {
-    const last = (await historyFiles(folder)).findLast(({ kind }) => kind === "changes");
+    const last = (await backupFiles(folder)).findLast(({ kind }) => kind === "changes");
     const saved = readFileSync(path.join(folder, last?.name ?? ""), "utf8");
     return saved.slice(saved.indexOf(text)).includes('{"at"') && saved.includes(text) ? true : undefined;
   };
@@ -108,6 +108,6 @@ test("deleted keys return as they were, every mark has whole transactions, and t
   const sums = await sumsIn(folder);
   expect(sums.length).toBeGreaterThan(2);
   expect(sums.filter((sum) => sum !== 0)).toEqual([]);
-  for (const { name } of await historyFiles(folder)) expect(statSync(path.join(folder, name)).mode & 0o077).toBe(0);
+  for (const { name } of await backupFiles(folder)) expect(statSync(path.join(folder, name)).mode & 0o077).toBe(0);
   await Promise.all([kv.close(), finder.close()]);
 });

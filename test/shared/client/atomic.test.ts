@@ -182,7 +182,7 @@ describe("kv.transaction", () => {
     });
     await expect(work).rejects.toMatchObject({
       code: "CONDITION_FAILED",
-      message: expect.stringContaining('others changed "busy" in each of 20 runs') as string,
+      message: expect.stringContaining('conflict on "busy" in all 20 attempts') as string,
     });
     expect([runs, await kv.get("quiet")]).toEqual([20, null]);
   });

@@ -5,7 +5,7 @@ import { Hints } from "../../../../coordinator/core/repair/hints.ts";
 import { Slot } from "../../../../coordinator/core/sequencer/slot.ts";
 import { Epoch, type EpochOptions } from "../../../../coordinator/core/sequencer/epoch.ts";
 import { DedupTable } from "../../../../coordinator/core/sequencer/dedup.ts";
-import { DoubtTotals } from "../../../../coordinator/core/sequencer/in-doubt.ts";
+import { InDoubtTotals } from "../../../../coordinator/core/sequencer/in-doubt.ts";
 import type { NodeId, Stamp } from "../../../../shared/model/record.ts";
 import type { DataOp, ReadOp } from "../../../../shared/protocol/node-messages.ts";
 import type { Leadership, StateLog } from "../../../../coordinator/core/election/agreement.ts";
@@ -33,7 +33,7 @@ export function oneSlot(
   timers = new Timers(0),
   change: Partial<EpochOptions> & { readonly number?: number; readonly members?: readonly NodeId[] } = {},
 ): OneSlot {
-  const doubts = new DoubtTotals();
+  const doubts = new InDoubtTotals();
   const { number = 1, members = MEMBERS, ...others } = change;
   const slot = new Slot(SLOT, members, [1, 1], {
     epoch: 1,

@@ -1,14 +1,14 @@
 // When operations on a slot run, wait, and run again.
 import { expect, test } from "vitest";
 import { Slot } from "../../../../coordinator/core/sequencer/slot.ts";
-import { DoubtTotals } from "../../../../coordinator/core/sequencer/in-doubt.ts";
+import { InDoubtTotals } from "../../../../coordinator/core/sequencer/in-doubt.ts";
 import type { NodeId } from "../../../../shared/model/record.ts";
 
 const [A, B, C] = ["A", "B", "C"] as NodeId[] as [NodeId, NodeId, NodeId];
 
 /** Members A and B, committed by an earlier leader. */
 function slotOf(...disabledRules: string[]): Slot {
-  const options = { epoch: 3, changes: { latest: 1 }, hasJournal: false, doubts: new DoubtTotals() };
+  const options = { epoch: 3, changes: { latest: 1 }, hasJournal: false, doubts: new InDoubtTotals() };
   return new Slot(7, [A, B], [2, 5], { ...options, disabledRules: new Set(disabledRules) });
 }
 

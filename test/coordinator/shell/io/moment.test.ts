@@ -1,6 +1,6 @@
 // The time after `restore --at`, and durations.
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { parseMoment } from "../../../../coordinator/shell/io/moment.ts";
+import { parseRestoreTime } from "../../../../coordinator/shell/io/moment.ts";
 import { parseDuration } from "../../../../coordinator/shell/parse.ts";
 
 const NOW = Date.parse("2026-12-22T13:15:30Z");
@@ -8,7 +8,7 @@ const NOW = Date.parse("2026-12-22T13:15:30Z");
 beforeAll(() => void vi.stubEnv("TZ", "Europe/Berlin"));
 afterAll(() => void vi.unstubAllEnvs());
 
-const utc = (text: string) => new Date(parseMoment(text, NOW).at).toISOString();
+const utc = (text: string) => new Date(parseRestoreTime(text, NOW).at).toISOString();
 
 test.each([
   "10m ago",
@@ -41,7 +41,7 @@ test("the edges of days, and now", () => {
   expect(utc("Tue Dec  1 12:00:00 AM UTC 2026")).toBe("2026-12-01T00:00:00.000Z");
   expect(utc("Tue Dec  1 12:00:00 PM UTC 2026")).toBe("2026-12-01T12:00:00.000Z");
   expect(utc("2028-02-29T24:00Z")).toBe("2028-03-01T00:00:00.000Z");
-  expect(parseMoment("now", NOW)).toEqual({ at: Infinity });
+  expect(parseRestoreTime("now", NOW)).toEqual({ at: Infinity });
 });
 
 test.each([
@@ -61,14 +61,14 @@ test.each([
   ["10M ago", "not a duration"],
   ["", "the time is missing"],
 ])("%s is refused", (text, reason) => {
-  expect(() => parseMoment(text, NOW)).toThrow(reason);
+  expect(() => parseRestoreTime(text, NOW)).toThrow(reason);
 });
 
 test("of an hour that occurs twice, the first is taken, and the note says how to get the second", () => {
   expect(utc("2026-10-25 02:30")).toBe("2026-10-25T00:30:00.000Z");
-  expect(parseMoment("2026-10-25 02:30", NOW).note).toContain("first (+02:00). For the second, add +01:00");
-  expect(parseMoment("2026-10-25 02:30 +01:00", NOW)).toEqual({ at: Date.parse("2026-10-25T01:30Z") });
-  expect(parseMoment("2026-10-25 03:00", NOW).note).toBeUndefined();
+  expect(parseRestoreTime("2026-10-25 02:30", NOW).note).toContain("first (+02:00). For the second, add +01:00");
+  expect(parseRestoreTime("2026-10-25 02:30 +01:00", NOW)).toEqual({ at: Date.parse("2026-10-25T01:30Z") });
+  expect(parseRestoreTime("2026-10-25 03:00", NOW).note).toBeUndefined();
 });
 
 test.each([

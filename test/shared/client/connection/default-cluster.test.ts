@@ -4,7 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { connect } from "../../../../shared/client/client.ts";
-import { checkOwner, findHome } from "../../../../shared/client/connection/default-cluster.ts";
+import { checkOwner, findDefaultSeeds } from "../../../../shared/client/connection/default-cluster.ts";
 import type { ClientHelloAnswer } from "../../../../shared/protocol/client-messages.ts";
 import { CLUSTER, FakeServer } from "../fake-server.ts";
 
@@ -26,15 +26,17 @@ test("the cluster files of a directory count in all folders below it, up to the 
   const outer = write("data/up/cluster.json");
   const inner = write("packages/shop/data/cluster.json");
   write("packages/shop/src/main.ts");
-  expect(findHome(path.join(folder, "packages"), {}).files).toEqual([outer]);
-  expect(findHome(path.join(folder, "packages/shop/src"), {}).files).toEqual([inner]);
+  expect(findDefaultSeeds(path.join(folder, "packages"), {}).files).toEqual([outer]);
+  expect(findDefaultSeeds(path.join(folder, "packages/shop/src"), {}).files).toEqual([inner]);
 });
 
 test("without a cluster file, HOLDFAST_CONNECT names the cluster in the way of --connect", () => {
-  const named = findHome(folder, { HOLDFAST_CONNECT: "db1:7401,7402" });
+  const named = findDefaultSeeds(folder, { HOLDFAST_CONNECT: "db1:7401,7402" });
   expect(named).toEqual({ files: [], addresses: ["db1:7401", "127.0.0.1:7402"], isGuess: false });
-  expect(findHome(folder, {})).toEqual({ files: [], addresses: ["127.0.0.1:7401"], isGuess: true });
-  expect(() => findHome(folder, { HOLDFAST_CONNECT: "db1" })).toThrow('HOLDFAST_CONNECT: "db1" is not an address');
+  expect(findDefaultSeeds(folder, {})).toEqual({ files: [], addresses: ["127.0.0.1:7401"], isGuess: true });
+  expect(() => findDefaultSeeds(folder, { HOLDFAST_CONNECT: "db1" })).toThrow(
+    'HOLDFAST_CONNECT: "db1" is not an address',
+  );
 });
 
 test("a coordinator of another project is refused, and one of the machine is not", () => {

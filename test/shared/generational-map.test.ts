@@ -1,6 +1,6 @@
-// TransientMap behaves like a Map, even after many insertions and deletions.
+// GenerationalMap behaves like a Map, even after many insertions and deletions.
 import { expect, test } from "vitest";
-import { TransientMap } from "../../shared/timers.ts";
+import { GenerationalMap } from "../../shared/generational-map.ts";
 import { seededRandom } from "../support/random.ts";
 
 const byNumber = (a: number, b: number): number => a - b;
@@ -8,7 +8,7 @@ const byNumber = (a: number, b: number): number => a - b;
 test("after random insertions and deletions it has the same entries as a Map", () => {
   const random = seededRandom(7);
   const model = new Map<number, number>();
-  const map = new TransientMap<number, number>();
+  const map = new GenerationalMap<number, number>();
   for (let step = 0; step < 60_000; step++) {
     const key = Math.floor(random() * 300);
     if (random() < 0.55) {
@@ -23,7 +23,7 @@ test("after random insertions and deletions it has the same entries as a Map", (
 });
 
 test("an entry survives the insertion and deletion of many others", () => {
-  const map = new TransientMap<string, string>();
+  const map = new GenerationalMap<string, string>();
   map.set("stays", "here");
   for (let n = 0; n < 50_000; n++) {
     map.set(`k${n}`, "x");
