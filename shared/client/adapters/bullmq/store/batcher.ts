@@ -38,6 +38,8 @@ const KEYS_MAX = ATOMIC_KEYS_MAX - 4;
 const RUNS_MAX = 100;
 /** After this many runs, mutations skip optional work, such as claiming the next job. */
 const CONTENDED_RUNS = 3;
+/** At this interval of runs, a conflict refreshes the whole read set. */
+const REREAD_RUNS = 8;
 const PAUSE_MS = 20;
 /** A longer job is not inlined in the event record. */
 const INLINE_CHARS_MAX = 2_000;
@@ -145,6 +147,7 @@ export class Batcher {
       const isContended = run > CONTENDED_RUNS;
       const replies: (() => void)[] = [];
       let hadDoubt = true;
+      let readKeys: Iterable<string> = [];
       try {
         if (this.#doubt) await this.#resolveDoubt(this.#doubt);
         hadDoubt = false;
@@ -167,7 +170,10 @@ export class Batcher {
             skipsCache = true;
             continue;
           }
-        } else await this.#commit(tx);
+        } else {
+          readKeys = tx.reads.keys();
+          await this.#commit(tx);
+        }
         this.#tryingSinceMs = undefined;
         tx.committed();
         for (const reply of replies) reply();
@@ -190,8 +196,10 @@ export class Batcher {
             continue;
           }
           this.#onConflict(key, isContended);
-          this.#cache.invalidate(key);
-          await this.#cache.read(key).catch(() => {}); // the next run tries again
+          // A conflict names one key. If many are stale, each would cost another run.
+          const stale = run % REREAD_RUNS === 0 ? [key, ...readKeys] : [key];
+          for (const name of stale) this.#cache.invalidate(name);
+          await this.#cache.readMissing(stale).catch(() => {}); // the next run tries again
           if (run > 2) await sleep(Math.random() * PAUSE_MS);
         } else if (batchSize > 1) {
           batchSize = Math.ceil(batchSize / 2); // one mutation is at fault, or the batch is too large
@@ -219,12 +227,12 @@ export class Batcher {
     const kv = await this.#connection.connectOnce();
     const fence = this.#fences.keyOf(this.#queueKey);
     for (;;) {
-      await this.#fences.version(fence);
       const askedAtMs = monotonicMs();
-      const entry = await kv.get(fence, QUORUM);
+      // A cluster that cannot sort refuses `from`, before anything is written to it.
+      const { entries: [entry] = [] } = await kv.scanPage({ prefix: fence, from: "", pageKeys: 1, values: true });
       if (entry) return this.#clock.sample(entry, askedAtMs);
-      this.#fences.invalidate(fence);
       this.#listed.clear(); // another process may have obliterated the queue
+      await this.#fences.raise(fence);
     }
   }
 
