@@ -13,7 +13,7 @@ import { nextClaimAt } from "./operations/claim-and-finish.ts";
 import { resumeFlows } from "./operations/flow-steps.ts";
 import { recoverStalled } from "./operations/stalled.ts";
 import type { BackendNeeds, BackendOptions } from "./options.ts";
-import { RETRY_MS, rethrow, unreachable } from "./store/connection.ts";
+import { isOutage, RETRY_MS, rethrow, unreachable } from "./store/connection.ts";
 import type { QueueState } from "./store/queue-state.ts";
 
 const FAILED_PAUSE_MS = 1_000;
@@ -33,6 +33,8 @@ export abstract class BackendLifecycle extends EventEmitter {
   #registered: { readonly name: string; readonly done: Promise<void> } | undefined;
   #wasReady = false;
   #listener: Listener | undefined;
+  /** By BullMQ's job: the outage that kept its result from being stored. */
+  readonly #unstored = new WeakMap<object, Error>();
   /** Aborts blocking calls. */
   #interruption = new AbortController();
 
@@ -128,6 +130,25 @@ export abstract class BackendLifecycle extends EventEmitter {
   /** The worker retries at once. Failing without I/O would starve the event loop. */
   protected async pauseAfterFailure(): Promise<void> {
     await this.queue.waitForChange(FAILED_PAUSE_MS, this.#interruption.signal);
+  }
+
+  /** Stores a job's result, and remembers an outage for `checkFailure`. */
+  protected async completing<Result>(job: object, complete: () => Promise<Result>): Promise<Result> {
+    try {
+      return await complete();
+    } catch (error) {
+      if (isOutage(error)) this.#unstored.set(job, error);
+      throw error;
+    }
+  }
+
+  /**
+   * A closing worker does not retry a completion. It fails the job with the connection error, which
+   * succeeds if the outage has just ended. Such a job must stall instead, and run again.
+   */
+  protected checkFailure(job: object, reason: string | undefined): void {
+    const outage = this.#unstored.get(job);
+    if (outage && outage.message === reason) throw outage;
   }
 
   async moveStalledJobsToWait(): Promise<string[]> {

@@ -106,7 +106,8 @@ export class Listener implements EventSink {
       this.#buffer.delete(id);
       this.#scanned.add(id);
       if (this.#scanned.size > SCANNED_MAX) this.#scanned.delete(this.#scanned.values().next().value as string);
-      if (monotonicMs() - (EVENT_TTL_MS - ttlMs) < this.#sinceMs) continue;
+      // The cluster's clock may run 1 % fast.
+      if (monotonicMs() - 0.99 * (EVENT_TTL_MS - ttlMs - 1) < this.#sinceMs) continue;
       this.#take(id, events, id === first ? Number(index) + 1 : 0);
     }
     if (isLast && this.#resumeAfter === undefined) return;

@@ -1,9 +1,7 @@
 // Adds jobs and flows. A flow is one transaction if it fits, and otherwise a series of steps
 // (flow-steps.ts). No parent starts before all its children are added.
 
-import { KvError } from "../../../../errors.ts";
-import { ATOMIC_BYTES_MAX } from "../../../../limits.ts";
-import { utf8Bytes } from "../../../../model/record.ts";
+import { unlessTooLarge } from "../store/limits.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 import { type Added, applyStep, endHold, type FlowJob, insertJob } from "./apply-step.ts";
@@ -11,9 +9,6 @@ import { addInSteps, STEP_ITEMS } from "./flow-steps.ts";
 import type { NewJob } from "./jobs.ts";
 
 export type { FlowJob };
-
-/** A job and its parent share a transaction with their keys and events. */
-const PAIR_BYTES_MAX = ATOMIC_BYTES_MAX - 32 * 1024;
 
 /** @returns the job's id, or that of the existing job if it is deduplicated */
 export async function addJob(tx: Tx, queue: QueueState, added: NewJob): Promise<string> {
@@ -34,13 +29,9 @@ export async function addFlow(queue: QueueState, jobs: readonly FlowJob[]): Prom
   const outer = parentOf(jobs[0]);
   if (outer !== undefined) parents.push(outer);
   if (jobs.length <= STEP_ITEMS) {
-    try {
-      return await root.run((tx) => addAtOnce(tx, root, jobs, parents));
-    } catch (error) {
-      if (!(error instanceof KvError) || error.code !== "TOO_LARGE") throw error;
-    }
+    const ids = await unlessTooLarge(root.run((tx) => addAtOnce(tx, root, jobs, parents)));
+    if (ids) return ids;
   }
-  checkSizes(jobs);
   await root.syncClock();
   const stamped = jobs.map((job) => inClusterTime(root, job));
   return await addInSteps(root, stamped, parents);
@@ -62,21 +53,4 @@ async function addAtOnce(
 
 function parentOf({ job: { parent } }: FlowJob): string | undefined {
   return parent?.id === undefined ? undefined : `${parent.queueKey}~${parent.id}`;
-}
-
-/** Refuses a flow before its first write, if one of its jobs fits into no transaction. */
-function checkSizes(jobs: readonly FlowJob[]): void {
-  const sizes = new Map<string | undefined, number>();
-  for (const added of jobs) {
-    const bytes = utf8Bytes(JSON.stringify(added));
-    if (added.hasChildren) sizes.set(`${added.queueKey}~${added.id}`, bytes);
-    // The `added` event repeats the name.
-    const total = bytes + utf8Bytes(JSON.stringify([added.job.name])) + (sizes.get(parentOf(added)) ?? 0);
-    if (total > PAIR_BYTES_MAX)
-      throw new KvError(
-        "TOO_LARGE",
-        `the job ${added.id} and its parent have ${Math.ceil(total / 1024)} KiB of names and options, and a flow ` +
-          `allows ${PAIR_BYTES_MAX / 1024} KiB; nothing was added. Move large values to the job's data`,
-      );
-  }
 }

@@ -13,7 +13,7 @@ import { utf8Bytes } from "../../../../model/record.ts";
 import { isTransient } from "../../../requests/retry-transient.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { nextOrder } from "../store/schema.ts";
-import { QUORUM, type Tx } from "../store/transaction.ts";
+import type { Tx } from "../store/transaction.ts";
 import { type Added, applyStep, type FlowJob, type Step } from "./apply-step.ts";
 
 /** A step ends before it exceeds either limit. */
@@ -57,8 +57,12 @@ function homeOf(queue: QueueState): QueueState {
   return queue.registry.queue(queue.key.slice(0, queue.key.lastIndexOf(":") + 1));
 }
 
-function stepKey({ home, name }: Flow, step: number): string {
-  return home.keyOf(name + String(step).padStart(6, "0"));
+function stepName({ name }: Flow, step: number): string {
+  return name + String(step).padStart(6, "0");
+}
+
+function stepKey(flow: Flow, step: number): string {
+  return flow.home.keyOf(stepName(flow, step));
 }
 
 /** @param parents As in `Step` */
@@ -106,7 +110,7 @@ function splitJobs(jobs: readonly FlowJob[]): FlowJob[][] {
 async function storeSteps(flow: Flow, steps: readonly Step[]): Promise<void> {
   const store = async (step: Step, number: number): Promise<void> => {
     const text = JSON.stringify({ ...step, isStaged: true } satisfies StoredStep);
-    await flow.home.registry.connection.retry((kv) => kv.put(stepKey(flow, number), text, QUORUM));
+    await flow.home.put(stepName(flow, number), text);
   };
   // Step 0 comes first: a worker discards the flow by deleting it.
   await store(steps[0] as Step, 0);
@@ -165,8 +169,15 @@ async function advance(tx: Tx, flow: Flow, from: Cursor, most: number): Promise<
   return { from, ids, isDone };
 }
 
-/** Finishes or discards the flows of producers that have died. */
-export async function resumeFlows(queue: QueueState, isClosed: () => boolean): Promise<void> {
+/**
+ * Finishes or discards the flows of producers that have died.
+ * @param isOverdue Decides by a flow's age and its limit. Tests need not wait for that age.
+ */
+export async function resumeFlows(
+  queue: QueueState,
+  isClosed: () => boolean,
+  isOverdue = (ageMs: number, limitMs: number): boolean => ageMs > limitMs,
+): Promise<void> {
   const home = homeOf(queue);
   const flows = new Map<string, number[]>();
   for (const key of await home.keys("flow/").catch(noneIfForbidden)) {
@@ -177,7 +188,7 @@ export async function resumeFlows(queue: QueueState, isClosed: () => boolean): P
   }
   const failures: unknown[] = [];
   for (const [name, steps] of flows)
-    await resume({ home, name }, steps, isClosed).catch((error: unknown) => {
+    await resume({ home, name }, steps, isClosed, isOverdue).catch((error: unknown) => {
       if (!(error instanceof KvError) || isTransient(error)) throw error;
       failures.push(error); // it must not block the other flows
     });
@@ -191,13 +202,18 @@ function noneIfForbidden(error: unknown): string[] {
 }
 
 /** @param steps The numbers of the stored steps, in order */
-async function resume(flow: Flow, steps: readonly number[], isClosed: () => boolean): Promise<void> {
+async function resume(
+  flow: Flow,
+  steps: readonly number[],
+  isClosed: () => boolean,
+  isOverdue: (ageMs: number, limitMs: number) => boolean,
+): Promise<void> {
   const { home, name } = flow;
   const [first = 0] = steps;
   const action = await home.run(async (tx) => {
     const cursor = await tx.reread<Cursor>(home.keyOf(name + CURSOR));
-    if (cursor) return Math.abs(tx.nowMs - cursor.movedAtMs) > STALLED_MS ? "continue" : "leave";
-    if (tx.nowMs - Number(name.split("/")[1]) / 1_000 < ABANDONED_MS) return "leave";
+    if (cursor) return isOverdue(tx.nowMs - cursor.movedAtMs, STALLED_MS) ? "continue" : "leave";
+    if (!isOverdue(tx.nowMs - Number(name.split("/")[1]) / 1_000, ABANDONED_MS)) return "leave";
     const step = await tx.get<StoredStep>(stepKey(flow, first));
     if (!step) return "leave";
     if (step.isStaged) {
@@ -208,6 +224,6 @@ async function resume(flow: Flow, steps: readonly number[], isClosed: () => bool
     tx.put(home.keyOf(name + CURSOR), adopted satisfies Cursor);
     return "continue";
   });
-  if (action === "discard") await home.deleteAll(await home.keys(name));
+  if (action === "discard") await home.deleteAll(steps.slice(1).map((step) => stepName(flow, step)));
   else if (action === "continue") for await (const _ of applySteps(flow)) if (isClosed()) return;
 }

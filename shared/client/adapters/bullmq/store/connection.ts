@@ -65,6 +65,10 @@ export function unreachable(cause: Error): Error {
   return Object.assign(new Error(marked(cause.message), { cause }), { code: "ECONNREFUSED" });
 }
 
+export function isOutage(error: unknown): error is Error {
+  return error instanceof Error && error.message.startsWith(UNREACHABLE);
+}
+
 function marked(message: string): string {
   return message.startsWith(UNREACHABLE) ? message : UNREACHABLE + message;
 }
