@@ -1,72 +1,171 @@
-// No job is lost when processes die, and none runs twice unless BullMQ has marked it as stalled.
-import { type ChildProcess, fork } from "node:child_process";
-import fs from "node:fs";
-import path from "node:path";
+// BullMQ's producers and workers as real processes. They start during outages, live for two seconds,
+// die before or after any write, and have clocks that are an hour wrong, while nodes and the leader
+// are killed. In the end, every accepted job is finished, no flow is half added, no job has run
+// twice without a stall, and every `close()` has returned.
+//
+// `npm test` injects each fault once. `npm run test:long` repeats them for 20 minutes, with a new
+// seed. Set BULLMQ_FAULT_SECONDS and HOLDFAST_SEED to override these. The seed repeats the plans of
+// the processes and the order of the faults, not their timing.
+import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
 import { withBackend } from "bullmq";
-import { afterAll, expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
-import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { LONG } from "../support/long.ts";
+import { type ClusterOptions, ClusterProcess } from "../support/processes/cluster-process.ts";
+import { buildRelease, hasReleases, RELEASES } from "../support/processes/release.ts";
+import { seededRandom } from "../support/random.ts";
+import { Fleet, type Member, PATIENCE_MS, type Plan } from "./bullmq-fleet.ts";
 
-const JOBS = 10_000;
-const BUILD = new URL("../../dist/", import.meta.url).href;
-const WORKER = new URL("bullmq-worker.mjs", import.meta.url);
-const PATIENT = { timeout: 240_000, interval: 100 };
+const DURATION_MS = 1_000 * Number(process.env["BULLMQ_FAULT_SECONDS"] ?? (LONG ? 1_200 : 0));
+const SEED = Number(process.env["HOLDFAST_SEED"] ?? (LONG ? Date.now() % 2 ** 31 : 1));
+/** An hour, or more if a delay of nearly that would end during the run. */
+const SKEW_MS = Math.max(3_600_000, 3 * DURATION_MS);
+const KINDS = ["plain", "delayed", "retried", "large", "distant", "unique", "bulk", "smallFlow", "wideFlow"];
+const ALL_KINDS = [...KINDS, "heavyFlow"];
+/** It ends before its second check for stalled jobs. */
+const SHORT_LIVED = { role: "worker", lifeMs: 2_000, stalledInterval: 2_500 } as const;
+/** Longer than the backend retries a call. */
+const LONG_OUTAGE_MS = 35_000;
 
-const workers: ChildProcess[] = [];
-afterAll(async () => {
-  for (const worker of workers) worker.kill("SIGKILL");
-  await closeClusters();
-});
+async function startAll(options: ClusterOptions) {
+  const cluster = await ClusterProcess.start(options);
+  const kv = await connect(cluster.addresses, { timeoutMs: 60_000 });
+  const fleet = new Fleet(cluster, kv, 0.8 * SKEW_MS);
+  onTestFinished(async () => {
+    fleet.killAll();
+    await kv.close();
+    await cluster.close();
+  });
+  return { cluster, kv, fleet };
+}
 
-test("10,000 jobs run while workers, nodes and the leader are killed", async () => {
-  const cluster = await ClusterProcess.start({ coordinators: 2 });
-  const kv = await connect(cluster.addresses, { timeoutMs: 10_000 });
-  const queue = new (withBackend(bullmqBackend(kv)).Queue)("mail", { connection: {} });
-  const file = path.join(cluster.folder, "started");
-  fs.writeFileSync(file, "");
-  const starts = (): string[] => fs.readFileSync(file, "utf8").split("\n").slice(0, -1);
-  const startWorker = (): number =>
-    workers.push(fork(WORKER, [BUILD, cluster.addresses.join(), file], { execArgv: [] }));
+function chooser(seed: number) {
+  const random = seededRandom(seed);
+  const below = (count: number): number => Math.floor(random() * count);
+  const oneOf = <Item>(items: readonly Item[]): Item => items[below(items.length)] as Item;
+  const clock = (): Partial<Plan> => ({
+    skewMs: oneOf([-SKEW_MS, 0, SKEW_MS]),
+    stepAfterMs: oneOf([undefined, undefined, below(2_000)]),
+  });
+  return { below, oneOf, clock };
+}
 
-  const killWorker = async (): Promise<void> => {
-    workers.shift()?.kill("SIGKILL");
-    startWorker();
+/** The faults by name. Each calls `meanwhile` when it is in effect, and then repairs the cluster. */
+function faultsOf(cluster: ClusterProcess, node: () => string) {
+  const nodes = (count: number, outageMs: number) => async (meanwhile: () => Promise<void>) => {
+    const spared = node();
+    const ids = cluster.nodeIds.filter((id) => (id === spared) === (count === 1));
+    for (const id of ids) await cluster.kill(id);
+    await Promise.all([meanwhile(), sleep(outageMs)]);
+    await Promise.all(ids.map((id) => cluster.startNode(id)));
   };
-  const killNode = (id: string) => async (): Promise<void> => {
-    await cluster.healthy();
-    await cluster.kill(id);
-    await cluster.startNode(id);
+  const leader = async (meanwhile: () => Promise<void>) => {
+    const name = await cluster.leader();
+    await cluster.killCoordinator(name);
+    await meanwhile();
+    await cluster.startCoordinator(name);
   };
-  const killLeader = async (): Promise<void> => {
-    await cluster.standbys(1);
-    const leader = await cluster.leader();
-    await cluster.killCoordinator(leader);
-    await cluster.startCoordinator(leader);
+  const everything = async (meanwhile: () => Promise<void>) => {
+    await cluster.killAll();
+    await meanwhile();
+    await cluster.startAll();
   };
-  const kills = [killWorker, killNode("A"), killLeader, killWorker];
-  if (LONG) kills.push(killNode("B"), killLeader, killWorker, killNode("C"));
+  return {
+    leader,
+    node: nodes(1, 0),
+    everything,
+    majority: nodes(2, 3_000),
+    longOutage: nodes(2, LONG_OUTAGE_MS),
+  };
+}
 
-  startWorker();
-  if (LONG) startWorker(); // workers that compete take twice the processor time
-  const ids: (string | undefined)[] = [];
-  const share = JOBS / kills.length;
-  for (const kill of kills) {
-    const adding = queue.addBulk(Array.from({ length: share }, () => ({ name: "welcome", data: {} })));
-    // Jobs are being added, and worked on, when the process dies.
-    await expect.poll(() => starts().length, { ...PATIENT, interval: 10 }).toBeGreaterThan(ids.length + 100);
-    await kill();
-    ids.push(...(await adding).map(({ id }) => id));
-  }
-  const open = (): Promise<object> => queue.getJobCounts("waiting", "active");
-  await expect.poll(open, PATIENT).toEqual({ waiting: 0, active: 0 });
+test(
+  `every accepted job is finished, whatever happens to processes, clocks and the cluster (seed ${SEED})`,
+  { timeout: DURATION_MS + 900_000 },
+  async () => {
+    const { cluster, kv, fleet } = await startAll({ coordinators: 2 });
+    const { below, oneOf, clock } = chooser(SEED);
+    const faults = faultsOf(cluster, () => oneOf(cluster.nodeIds));
+    const producer = (): Member => {
+      const adds = Array.from({ length: 10 }, () => oneOf(ALL_KINDS));
+      return fleet.start({ role: "producer", adds, ...clock(), diesAt: oneOf([undefined, 1 + below(60)]) });
+    };
+    const worker = (): Member =>
+      fleet.start({ ...SHORT_LIVED, ...clock(), diesAt: oneOf([undefined, 1 + below(100)]) });
 
-  expect(await queue.getJobCounts("completed", "failed")).toEqual({ completed: JOBS, failed: 0 });
-  expect(new Set(ids).size).toBe(JOBS);
-  expect(new Set(starts().map((line) => line.split(" ")[0]))).toEqual(new Set(ids));
-  // A line has the id of the job, and how often it had stalled before.
-  expect(new Set(starts()).size).toBe(starts().length);
-  await queue.close();
-  await kv.close();
+    // These start without a cluster. One of them also has to close without it.
+    let steady: readonly Member[] = [];
+    let ahead: readonly Member[] = [];
+    await faults.everything(async () => {
+      steady = [fleet.start({ role: "worker", skewMs: -SKEW_MS }), fleet.start({ role: "listener" })];
+      ahead = [fleet.start({ role: "producer", adds: ALL_KINDS, skewMs: SKEW_MS })];
+      await fleet.ended(fleet.start({ ...SHORT_LIVED, lifeMs: 200, isImpatient: true }));
+      for (const member of [...steady, ...ahead]) await fleet.logged(member, "created");
+    });
+    await fleet.ended(...ahead);
+    await fleet.ended(fleet.start({ role: "producer", adds: ["unique", "distant", "delayed"], skewMs: -SKEW_MS }));
+
+    const endAtMs = performance.now() + DURATION_MS;
+    const injected: Record<string, number> = {};
+    const round = async (name: keyof typeof faults): Promise<void> => {
+      injected[name] = (injected[name] ?? 0) + 1;
+      await cluster.healthy();
+      await cluster.standbys(1);
+      const members = [producer(), worker()];
+      await fleet.logged(members[0] as Member, "accepted");
+      await faults[name](async () => {
+        if (DURATION_MS === 0) return;
+        members.push(producer(), worker());
+        await fleet.ended(fleet.start({ ...SHORT_LIVED, ...clock(), lifeMs: below(2_000), isImpatient: true }));
+      });
+      await fleet.ended(...members);
+    };
+    await round("leader");
+    await round("node");
+    while (performance.now() < endAtMs)
+      await round(
+        below(20) === 0 ? "longOutage" : oneOf(["leader", "leader", "node", "node", "everything", "majority"] as const),
+      );
+
+    // The worker and the listener from the first outage still do their work.
+    const [steadyWorker, listener] = steady as [Member, Member];
+    const queue = new (withBackend(bullmqBackend(kv)).Queue)("mail", { connection: {} });
+    await queue.add("job", { tag: "last" }, { jobId: "last" });
+    await fleet.logged(listener, "heard");
+    await queue.close();
+    await fleet.close(steadyWorker, listener);
+
+    // A producer dies within a flow and a worker with its jobs. Only short-lived workers follow.
+    await fleet.ended(fleet.start({ role: "producer", adds: ["wideFlow"], diesAfterCommit: 3, skewMs: SKEW_MS }));
+    await fleet.ended(fleet.start({ role: "worker", skewMs: SKEW_MS, diesInJob: 10 }));
+    const workOnce = async (): Promise<string[]> => {
+      await fleet.ended(fleet.start({ ...SHORT_LIVED, ...clock() }));
+      return await fleet.unfinished();
+    };
+    await expect.poll(workOnce, { timeout: PATIENCE_MS }).toEqual([]);
+    const figures = await fleet.check();
+    console.log(`seed ${SEED}: ${JSON.stringify({ ...figures, injected })}`);
+    expect(figures["flowsOfDeadProducers"]).toBeGreaterThan(0);
+  },
+);
+
+test.skipIf(!hasReleases())("processes of the last release and new ones share a queue on its cluster", async () => {
+  const release = buildRelease(RELEASES.fourth);
+  const build = pathToFileURL(`${release}/dist/`).href;
+  const { fleet } = await startAll({ build: release });
+  await fleet.ended(fleet.start({ role: "producer", adds: KINDS, build }));
+  // Each kind of worker dies with jobs, which the other kind or its own may recover.
+  await fleet.ended(
+    fleet.start({ role: "worker", diesInJob: 10, build }),
+    fleet.start({ role: "worker", diesInJob: 10, skewMs: SKEW_MS }),
+    fleet.start({ role: "producer", adds: ALL_KINDS, skewMs: SKEW_MS }),
+  );
+  const workers = [fleet.start({ role: "worker", build }), fleet.start({ role: "worker", skewMs: -SKEW_MS })];
+  for (const worker of workers) await fleet.logged(worker, "created");
+  await fleet.ended(fleet.start({ role: "producer", adds: KINDS, build }));
+  await expect.poll(() => fleet.unfinished(), { timeout: PATIENCE_MS, interval: 250 }).toEqual([]);
+  await fleet.close(...workers);
+  expect(await fleet.check()).toMatchObject({ killed: 2 });
 });

@@ -36,7 +36,7 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/cluster/node-server.test.ts": 7,
   "test/simulation/mutation.test.ts": 25,
   "test/simulation/simulation.test.ts": 25,
-  "test/clients/bullmq-kills.test.ts": 25,
+  "test/clients/bullmq-kills.test.ts": 40,
   "test/simulation/steps.test.ts": 18,
   "test/storage-node/engine/power-cut.test.ts": 16,
   "test/coordinator/core/ring/placement.test.ts": 15,
