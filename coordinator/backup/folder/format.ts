@@ -23,10 +23,10 @@ export interface BackupFile {
 }
 
 /**
- * An empty line, which all readers skip. It is appended to a finished file once the next file is
- * durable, so a chain that ends with it has lost its last file.
+ * Appended to a finished file once the next file is durable, so a chain that ends with it has lost
+ * its last file. It is no line, because older releases refuse lines that they do not know.
  */
-export const TRAILER = "\n";
+export const TRAILER = " ";
 
 /** A null value is a delete. */
 export interface Change {

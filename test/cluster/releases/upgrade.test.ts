@@ -1,11 +1,13 @@
 // Yesterday's programs and data work with today's cluster. Earlier releases are built from the
 // history of the repository.
-import { spawnSync } from "node:child_process";
+import { execFile, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect as connectToday } from "../../../shared/client/client.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
@@ -192,6 +194,36 @@ test.skipIf(!canBuild)("clients of earlier releases find partitioned keys, and o
   );
   await cluster.kill("A", "SIGTERM");
   await expect(cluster.startNode("A")).rejects.toThrow("has format 3");
+});
+
+test.skipIf(!canBuild)("the last release restores and imports a backup that this version has written", async () => {
+  const cluster = await ClusterProcess.start({ nodes: 1 });
+  const kv = await connectToday(cluster.address, { timeoutMs: 10_000 });
+  onTestFinished(() => kv.close());
+  const folder = path.join(cluster.folder, "backup");
+  const sink = new FolderSink(folder, Infinity, () => {});
+  await sink.open();
+  await sink.begin();
+  for (const key of ["full", "incremental"]) {
+    await sink.write([{ key, value: "1", version: "" }]);
+    await sink.mark("1.1-5f0c2a91");
+  }
+  await sink.close();
+
+  const runtime = path.join(buildRelease(RELEASES.fourth), "runtime");
+  const run = (...args: string[]) =>
+    promisify(execFile)(process.execPath, [runtime, ...args, "--connect", cluster.address]);
+  await run("restore", folder, "--at", new Date(Date.now() + 1_000).toISOString());
+  expect(await kv.delete("full")).toMatchObject({ found: true });
+  expect((await kv.get("incremental"))?.text()).toBe("1");
+  await run(
+    "import",
+    path.join(
+      folder,
+      fs.readdirSync(folder).find((name) => name.includes("whole"))!,
+    ),
+  );
+  expect((await kv.get("full"))?.text()).toBe("1");
 });
 
 longTest("a cluster is upgraded step by step, and no operation of an old client fails", async ({ skip }) => {
