@@ -91,7 +91,7 @@ export async function openSession(address: string, options: SessionOptions = {})
     const text =
       tls === undefined && error instanceof KvError && error.code === "LOST"
         ? `${address} closed the connection instead of answering hello without TLS. Does the port need TLS? If not, is it a Holdfast port?`
-        : `${address} accepts connections but did not answer hello ${how}. Does its process run, and is it a Holdfast port?`;
+        : `${address} accepts connections but did not answer hello ${how}. Does its process run, and is it a Holdfast port?${tls?.cert === undefined ? "" : " Does it trust the CA of our certificate?"}`;
     throw new KvError("NODE_UNREACHABLE", text, { address });
   }
 }
