@@ -6,7 +6,7 @@
 
 import { assert } from "../assert.ts";
 import { KvError } from "../errors.ts";
-import { SORTED_SEEDS } from "./hash.ts";
+import { PARTITIONED_SEED_MIN } from "./hash.ts";
 import { NODES_MAX, REPLICAS_MAX, SLOTS, VOTERS_MAX } from "../limits.ts";
 import type { OperationChange } from "../protocol/client-messages.ts";
 import type { ClusterId, Incarnation, NodeId, OwnerId, Stamp, Version } from "./record.ts";
@@ -67,7 +67,7 @@ export interface ClusterFile {
 
 export interface ClusterState {
   readonly cluster: ClusterId;
-  /** Seed of the hash that maps keys to slots. From `SORTED_SEEDS` on, it hashes partition keys. */
+  /** Seed of the hash that maps keys to slots. From `PARTITIONED_SEED_MIN` on, it hashes partition keys. */
   readonly seed: number;
   /** Replication factor. With fewer nodes, every node holds a copy. */
   readonly rf: number;
@@ -132,7 +132,7 @@ export const STATE_FORMAT = 5;
 function formatOf({ seed, members, operations, journals, purged }: Omit<ClusterState, "slots">): number {
   const hasZones =
     members.some(({ zone }) => zone !== undefined) || operations.some(({ change }) => change.op === "zones");
-  if (seed >= SORTED_SEEDS || hasZones) return STATE_FORMAT;
+  if (seed >= PARTITIONED_SEED_MIN || hasZones) return STATE_FORMAT;
   return journals || purged ? FORMAT_PURGED : FORMAT_FIRST;
 }
 

@@ -175,12 +175,12 @@ export function isPartBoundary(key: string): boolean {
  * A cluster with a seed from here on hashes the partition key. Older clusters always hash the whole
  * key. The hash function itself uses only the low 32 bits of the seed.
  */
-export const SORTED_SEEDS = 2 ** 32;
-export const SEED_MAX = 2 * SORTED_SEEDS - 1;
+export const PARTITIONED_SEED_MIN = 2 ** 32;
+export const SEED_MAX = 2 * PARTITIONED_SEED_MIN - 1;
 
 /** The slot of a key. @param seed From the cluster state. */
 export function slotOf(key: string, seed: number): number {
-  const hashed = seed < SORTED_SEEDS ? key : (partitionKeyOf(key) ?? key);
+  const hashed = seed < PARTITIONED_SEED_MIN ? key : (partitionKeyOf(key) ?? key);
   return hash32(hashed, seed) % SLOTS;
 }
 

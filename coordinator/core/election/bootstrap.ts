@@ -7,7 +7,7 @@
 import { type ClusterState, encodeState } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { allSlots, SORTED_SEEDS } from "../../../shared/model/hash.ts";
+import { allSlots, PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
 import type { LogPosition } from "../../../shared/model/log-positions.ts";
 import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
@@ -77,7 +77,7 @@ function firstState(
 ): ClusterState {
   return {
     cluster: uuid() as ClusterId,
-    seed: SORTED_SEEDS + Math.floor(random() * SORTED_SEEDS),
+    seed: PARTITIONED_SEED_MIN + Math.floor(random() * PARTITIONED_SEED_MIN),
     rf: DEFAULT_RF,
     leader: { owner, address: own },
     members: [{ id: node, incarnation, address, weight: weight ?? 1, state: "up" }],

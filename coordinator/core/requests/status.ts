@@ -8,7 +8,7 @@ import { type ClusterState, effectiveCopies, memberOf, withPlacements } from "..
 import { aheadText, type LeaderTime } from "../../../shared/model/cluster-time.ts";
 import { all, type Coroutine, gather, run, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { hash32, SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
+import { hash32, PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
 import type {
   FollowerStatus,
@@ -61,7 +61,7 @@ export function* status(leader: Leader, followers: readonly FollowerStatus[]): C
     standbys: leader.standbys.addresses,
     voters: state.voters.map(({ id, address }) => ({ id, address, answers: leader.heartbeats.answers(id) })),
     ...(leader.agreementLocation && { stateAt: leader.agreementLocation }),
-    sortsKeys: state.seed >= SORTED_SEEDS,
+    sortsKeys: state.seed >= PARTITIONED_SEED_MIN,
     rf: state.rf,
     copies,
     underReplicatedSlots: state.slots.filter(({ members }) => members.length < state.rf).length,

@@ -16,7 +16,7 @@
 
 import { all, type Coroutine, Future, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { partitionKeyOf, SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
+import { partitionKeyOf, PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 import {
   BATCH_LINE_BYTES,
   DEADLINE_MS_DEFAULT,
@@ -62,12 +62,12 @@ export function scan(leader: Leader, client: ClientNumber, request: ScanRequest)
 function rangeOf(request: ScanRequest, seed: number): SortedRange | undefined {
   const { prefix = "", from = "", to, reverse = false, values = false } = request;
   checkSortedScan(request, prefix);
-  if (seed < SORTED_SEEDS && needsOrder(request))
+  if (seed < PARTITIONED_SEED_MIN && needsOrder(request))
     throw new KvError(
       "BAD_REQUEST",
       "reverse, from and to: an older version has created this cluster, and it does not sort keys. Use export, and import into a new cluster",
     );
-  if (seed < SORTED_SEEDS || partitionKeyOf(prefix) === undefined) return undefined;
+  if (seed < PARTITIONED_SEED_MIN || partitionKeyOf(prefix) === undefined) return undefined;
   const end = to === undefined ? endOfPrefix(prefix) : prefix + to;
   return { from: prefix + from, to: end as string, reverse, values };
 }

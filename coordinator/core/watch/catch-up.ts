@@ -4,7 +4,7 @@
 //
 // A slot that cannot be listed does not block the others: it is retried at the end.
 import { all, type Coroutine, Future, sleep, wait } from "../coroutine.ts";
-import { partitionKeyOf, SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
+import { partitionKeyOf, PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
 import type { NodeId, Version } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
@@ -55,7 +55,7 @@ interface Round {
 
 /** A prefix that contains the whole partition key lies in one slot. */
 function slotsOf(prefix: string, seed: number): Range {
-  if (seed < SORTED_SEEDS || partitionKeyOf(prefix) === undefined) return { from: { slot: 0 }, end: SLOTS };
+  if (seed < PARTITIONED_SEED_MIN || partitionKeyOf(prefix) === undefined) return { from: { slot: 0 }, end: SLOTS };
   const slot = slotOf(prefix, seed);
   return { from: { slot }, end: slot + 1 };
 }

@@ -10,7 +10,7 @@ import { randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
 import { chmod, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { SORTED_SEEDS } from "../../../shared/model/hash.ts";
+import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
 import { type Incarnation, type NodeId, ZERO } from "../../../shared/model/record.ts";
 import { RecordCursor } from "../codec.ts";
@@ -196,7 +196,7 @@ const DATA_FORMAT = 3;
 const FORMAT_UNPARTITIONED = 2;
 
 function formatOf({ cluster, seed = 0 }: ControlState["identity"]): number {
-  return cluster === undefined || seed >= SORTED_SEEDS ? DATA_FORMAT : FORMAT_UNPARTITIONED;
+  return cluster === undefined || seed >= PARTITIONED_SEED_MIN ? DATA_FORMAT : FORMAT_UNPARTITIONED;
 }
 
 export const FORMAT_FILE = "format.json";

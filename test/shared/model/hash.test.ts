@@ -1,7 +1,7 @@
 // The hash decides in which slot a key is, so it must never change. The expected values come from
 // the reference implementation of xxHash.
 import { describe, expect, test } from "vitest";
-import { entryDigest, partitionKeyOf, hash32, SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
+import { entryDigest, partitionKeyOf, hash32, PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 
 describe("hash32", () => {
   test.each([
@@ -53,7 +53,7 @@ test.each([
 });
 
 describe("partition keys", () => {
-  const SEED = SORTED_SEEDS + 7;
+  const SEED = PARTITIONED_SEED_MIN + 7;
 
   test.each([
     ["orders:ann~2026-12-22", "orders:ann"],

@@ -67,7 +67,7 @@ export class Faults {
     world.disks.syncMsMax = 2;
     world.network.heal();
     for (const [address, node] of world.nodes) {
-      node.disk.room = "puts";
+      node.disk.admission = "puts";
       if (world.lost.has(address)) continue;
       if (!node.process.up) world.startNode(address);
       else node.process.resume();
@@ -123,10 +123,10 @@ export class Faults {
       case "disk full":
         if (!node) return;
         world.trace(`disk of ${address} is full`);
-        node.disk.room = pick(random, ["deletes", "nothing"] as const) ?? "nothing";
+        node.disk.admission = pick(random, ["deletes", "nothing"] as const) ?? "nothing";
         for (const coordinator of world.coordinators.values()) coordinator.diskFull = true;
         return this.#undo(between(random, 50, 3_000), () => {
-          node.disk.room = "puts";
+          node.disk.admission = "puts";
           for (const coordinator of world.coordinators.values()) coordinator.diskFull = false;
         });
       case "wipe disk":

@@ -2,7 +2,7 @@
 // of slots (Q1 to Q3). They cache the placement for a random time, so it is often stale. Their
 // reads go into the history of all clients.
 import { majority, tableOf } from "../../../shared/model/cluster-state.ts";
-import { SORTED_SEEDS, slotOf } from "../../../shared/model/hash.ts";
+import { PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 import type { HoldersAnswer } from "../../../shared/protocol/client-messages.ts";
 import { FOUND_FIELDS, foundAt } from "../../../shared/protocol/compact.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
@@ -117,7 +117,7 @@ export class QuorumReader {
 
   #read(key: string): void {
     const random = this.#random;
-    const slot = slotOf(key, this.#isOlder ? this.#seed % SORTED_SEEDS : this.#seed);
+    const slot = slotOf(key, this.#isOlder ? this.#seed % PARTITIONED_SEED_MIN : this.#seed);
     const holders = this.#holders.get(slot);
     if (!holders) return;
     const members = [...holders.members];

@@ -115,7 +115,7 @@ class MemorySlot {
 
 /** What a node has on disk. */
 export class MemoryDisk {
-  room: Admission = "puts";
+  admission: Admission = "puts";
   /** What the next engine reports as `tailCut`. */
   tailCut = false;
   /** Do not change it. Engines hand out copies. */
@@ -188,7 +188,7 @@ export class MemoryEngine implements Engine {
   }
 
   get admission(): Admission {
-    return this.#disk.room;
+    return this.#disk.admission;
   }
 
   /** Number of records that were appended and are not durable yet. */

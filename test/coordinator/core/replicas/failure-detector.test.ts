@@ -21,22 +21,22 @@ function stateOf(world: World, id: string): unknown {
   return nodes.find((node) => node.id === id)?.state;
 }
 
-test("a node that hangs is suspect, then down, and up again when it resumes", () => {
-  const notices: string[] = [];
-  const world = threeNodes(1, notices);
-  world.nodes.get(B)?.process.pause();
-  const states = new Set<unknown>();
-  for (let step = 0; step < 43; step++) {
-    states.add(stateOf(world, "B"));
-    world.runFor(100);
-  }
-  expect([...states]).toEqual(["up", "suspect", "down"]);
-  expect(stateOf(world, "B")).toBe("down");
-  world.nodes.get(B)?.process.resume();
-  world.runFor(1_500);
-  expect(stateOf(world, "B")).toBe("up");
-  expect(notices.filter((text) => text.includes(": node B"))).toHaveLength(2);
-});
+test.each([1, 2, 3, 4, 5, 6])(
+  "a node that hangs is suspect, then down, and up again when it resumes (seed %d)",
+  (seed) => {
+    const notices: string[] = [];
+    const world = threeNodes(seed, notices);
+    world.runFor(5_000); // so that no earlier poll of the nodes is reused
+    world.nodes.get(B)?.process.pause();
+    expect(stateOf(world, "B")).toBe("suspect"); // the answer waits two seconds for B
+    world.runFor(2_300);
+    expect(stateOf(world, "B")).toBe("down");
+    world.nodes.get(B)?.process.resume();
+    world.runFor(1_500);
+    expect(stateOf(world, "B")).toBe("up");
+    expect(notices.filter((text) => text.includes(": node B"))).toHaveLength(2);
+  },
+);
 
 test("a node that other nodes reach is suspect, but never down", () => {
   const world = threeNodes(2, []);
