@@ -25,7 +25,7 @@ import {
   timeOf,
   timePlace,
 } from "../store/schema.ts";
-import { emitState, findJob, findJobAt, moveJob } from "../store/job-state.ts";
+import { emitState, findJob, findJobAt, moveJob, writtenPlaces } from "../store/job-state.ts";
 import { activeCount } from "./list.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
@@ -72,7 +72,7 @@ export async function claimJob(
   claimer: Claimer,
   hasEnqueued = false,
 ): Promise<Claimed | undefined> {
-  const promoted = await promoteFew(tx, queue);
+  const promoted = await promoteFew(tx, queue, hasEnqueued);
   return promoted === undefined ? undefined : await claimWaiting(tx, queue, claimer, hasEnqueued || promoted > 0);
 }
 
@@ -128,15 +128,6 @@ function nextDueAt(tx: Tx, queue: QueueState): number | undefined {
   for (const place of queue.delayed)
     if (!tx.isDeleted(queue.keyOf(place))) return Math.min(timeOf(place), ...places.map(timeOf));
   return places.length === 0 ? undefined : Math.min(...places.map(timeOf));
-}
-
-/** The places that the transaction adds to a list. The head cache gets them after the commit. */
-function writtenPlaces(tx: Tx, queue: QueueState, list: string): string[] {
-  const prefix = queue.keyOf(list);
-  const places: string[] = [];
-  for (const [key, { value }] of tx.writes)
-    if (value === "" && key.startsWith(prefix)) places.push(key.slice(prefix.length - list.length));
-  return places;
 }
 
 async function nextWaiting(

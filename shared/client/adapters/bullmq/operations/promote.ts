@@ -4,7 +4,7 @@
 // transaction together, are promoted before the claim, each by a mutation of its own.
 
 import { idOf, type JobRecord, timeOf, waitPlace } from "../store/schema.ts";
-import { emitState, findJobAt, jobKey, moveJob } from "../store/job-state.ts";
+import { emitState, findJobAt, jobKey, moveJob, writtenPlaces } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
@@ -21,10 +21,14 @@ export async function promoteJob(tx: Tx, queue: QueueState, id: string, record: 
   emitState(tx, queue, id, place, "delayed");
 }
 
-/** @returns how many jobs were due, or undefined if they are left to `promoteBacklog` */
-export async function promoteFew(tx: Tx, queue: QueueState): Promise<number | undefined> {
+/**
+ * @param hasEnqueued The mutation may have added a job that is due at once.
+ * @returns how many jobs were due, or undefined if they are left to `promoteBacklog`
+ */
+export async function promoteFew(tx: Tx, queue: QueueState, hasEnqueued: boolean): Promise<number | undefined> {
   await queue.delayed.load();
   const due = duePlaces(queue, tx.nowMs, FEW_JOBS + 1, tx);
+  if (hasEnqueued) due.push(...writtenPlaces(tx, queue, "delayed/").filter((place) => timeOf(place) <= tx.nowMs));
   if (due.length > FEW_JOBS) return undefined;
   await tx.prefetch(due.map((place) => jobKey(queue, idOf(place))));
   for (const place of due) await promoteFrom(tx, queue, place);

@@ -56,3 +56,12 @@ export async function leavePlace(tx: Tx, queue: QueueState, id: string, place: s
   }
   await tx.putField(queue.keyOf(place), id, undefined);
 }
+
+/** The places that the transaction adds to a list. The head cache gets them after the commit. */
+export function writtenPlaces(tx: Tx, queue: QueueState, list: string): string[] {
+  const prefix = queue.keyOf(list);
+  const places: string[] = [];
+  for (const [key, { value }] of tx.writes)
+    if (value === "" && key.startsWith(prefix)) places.push(key.slice(prefix.length - list.length));
+  return places;
+}

@@ -1,0 +1,146 @@
+// BullMQ at the size limits, and with options on which Redis's scripts fail. The comparison with
+// Redis (bullmq-differential.test.ts) stays within both.
+import { type FlowJob, type FlowProducer, type Job, type Queue, withBackend, type Worker } from "bullmq";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import type { KvClient } from "../../shared/client/client.ts";
+import type { BullMq, Closable } from "./bullmq.ts";
+
+const OPTIONS = { connection: {} };
+const TOKEN = "token";
+const KIB = 1024;
+const HOUR_MS = 3_600_000;
+/** A delay that is over already. */
+const DUE = { delay: 1, timestamp: 1 };
+
+let cluster: TestCluster;
+let kv: KvClient;
+let bull: BullMq;
+let flows: FlowProducer;
+const open: Closable[] = [];
+
+beforeAll(async () => {
+  cluster = await startCluster();
+  kv = await cluster.connect({ timeoutMs: 30_000 });
+  bull = withBackend(bullmqBackend(kv));
+  flows = new bull.FlowProducer(OPTIONS) as FlowProducer;
+});
+afterAll(async () => {
+  await Promise.all([flows, ...open].map((part) => part.close(true)));
+  await cluster.close();
+});
+
+function start(name: string): { queue: Queue; take: () => Promise<Job> } {
+  const queue = new bull.Queue(name, OPTIONS) as Queue;
+  const worker = new bull.Worker(name, null, { ...OPTIONS, lockDuration: HOUR_MS }) as Worker;
+  open.push(queue, worker);
+  return { queue, take: async () => (await worker.getNextJob(TOKEN, { block: false })) as Job };
+}
+
+async function largeKeys(name: string): Promise<readonly string[]> {
+  return (await kv.scanPage({ prefix: `bull:${name}~large/` })).keys;
+}
+
+test.each([20, 25])("%i due jobs start although they exceed a transaction together", async (count) => {
+  const { queue, take } = start(`due${count}`);
+  await queue.add("running", {});
+  const running = await take();
+  await queue.addBulk(Array.from({ length: count }, () => ({ name: "due", data: "x".repeat(14_000), opts: DUE })));
+  expect(await running.moveToCompleted("done", TOKEN)).toMatchObject([{ name: "due" }, expect.any(String), 0, 0]);
+  expect(await queue.getJobCounts("waiting", "delayed")).toEqual({ waiting: count - 1, delayed: 0 });
+});
+
+test("a child and its parent at every limit can fail, be retried and complete", async () => {
+  const { queue, take } = start("full");
+  const node = { queueName: "full", data: "x".repeat(16_000) };
+  const opts = { attempts: 2, ignoreDependencyOnFailure: true };
+  const { job, children } = await flows.add({ ...node, name: "parent", children: [{ ...node, name: "child", opts }] });
+  const child = children?.[0]?.job as Job;
+  for (const each of [job, child]) await each.updateProgress("x".repeat(100 * KIB));
+  await child.log("x".repeat(1_000 * KIB));
+
+  const error = new Error("\u0001".repeat(10_000));
+  await (await take()).moveToFailed(error, TOKEN, true);
+  expect(await (await take()).moveToFailed(error, TOKEN, true)).toMatchObject([{ name: "parent" }, job.id, 0, 0]);
+  expect((await queue.getJob(child.id as string))?.failedReason).toMatch(/^.{100,}…$/);
+  await child.retry();
+  await (await take()).moveToCompleted("y".repeat(16_000), TOKEN);
+  expect(Object.values(await job.getChildrenValues())).toEqual(["y".repeat(16_000)]);
+  await (await queue.getJob(job.id as string))?.moveToCompleted("z".repeat(16_000), TOKEN, false);
+  expect(await Promise.all([job.getState(), child.getState()])).toEqual(["completed", "completed"]);
+});
+
+test("a name, options or progress beyond the limit are refused, and change nothing", async () => {
+  const { queue } = start("refused");
+  const long = "日".repeat(34 * KIB);
+  const message = "at most 101 KiB together";
+  const job = await queue.add("job", {});
+  await expect(queue.add(long, {})).rejects.toThrow(message);
+  await expect(queue.upsertJobScheduler("s", { every: HOUR_MS }, { name: long })).rejects.toThrow(message);
+  await expect(job.updateProgress(long)).rejects.toThrow(message);
+  expect(() => addJob(kv.atomic(), queue, long, {})).toThrow(message);
+  expect(await queue.getJobs()).toMatchObject([{ name: "job", progress: 0 }]);
+});
+
+test.each([100, 200, 1_000])("each job of a scheduler gets its %i KiB of data, and none stays behind", async (kib) => {
+  const { queue, take } = start(`scheduled${kib}`);
+  const data = "x".repeat(kib * KIB);
+  const template = { data, opts: { removeOnComplete: true } };
+  await queue.upsertJobScheduler("s", { every: HOUR_MS }, { ...template, data: `${data}old` });
+  await queue.upsertJobScheduler("s", { every: HOUR_MS }, template);
+  for (let run = 0; run < 2; run++) {
+    await queue.promoteJobs();
+    const job = await take();
+    expect(job.data).toBe(data);
+    await job.moveToCompleted(1, TOKEN, false);
+  }
+  expect((await queue.getJobScheduler("s"))?.template?.data).toBe(data);
+  await queue.removeJobScheduler("s");
+  await expect.poll(() => largeKeys(queue.name)).toEqual([]);
+});
+
+test("drain removes a chain of parents that is longer than a transaction", async () => {
+  const { queue } = start("chain");
+  let chain: FlowJob = { name: "leaf", queueName: "chain" };
+  for (let level = 0; level < 50; level++) chain = { name: "parent", queueName: "chain", children: [chain] };
+  await flows.add(chain);
+  await queue.drain();
+  expect(await queue.count()).toBe(0);
+});
+
+test("the large data of a deduplicated job does not stay behind", async () => {
+  const { queue } = start("twice");
+  for (const data of ["small", "x".repeat(20_000)]) await queue.add("job", data, { deduplication: { id: "same" } });
+  await expect.poll(() => largeKeys("twice")).toEqual([]);
+});
+
+test("a negative priority ranks between 0 and 1", async () => {
+  const { queue, take } = start("negative");
+  for (const priority of [1, -1, -2, 0]) await queue.add("job", {}, { priority });
+  expect(await queue.getJobCounts("waiting", "prioritized")).toEqual({ waiting: 1, prioritized: 3 });
+  for (const priority of [0, -2, -1, 1]) expect(await take()).toMatchObject({ priority });
+});
+
+test("text and null have their plain meaning, also where Redis fails on them", async () => {
+  const { queue, take } = start("text");
+  const deduplication = { id: "same", ttl: String(HOUR_MS) };
+  const all = [{ removeOnComplete: null, deduplication }, { removeOnComplete: { count: "1" } }];
+  const ids = [];
+  for (const opts of all) {
+    ids.push((await queue.add("job", {}, opts as never)).id);
+    await (await take()).moveToCompleted(1, TOKEN, false);
+  }
+  expect(await queue.getRanges(["completed"], 0, -1)).toEqual([ids[1]]);
+  expect(await queue.getDeduplicationJobId("same")).toBe(ids[0]);
+});
+
+test("a child with continueParentOnFailure releases its parent early only if it fails", async () => {
+  const { take } = start("early");
+  const child = { name: "child", queueName: "early", opts: { continueParentOnFailure: true } };
+  const { job } = await flows.add({ name: "parent", queueName: "early", children: [child, child, child] });
+  await (await take()).moveToCompleted(1, TOKEN, false);
+  expect(await job.getState()).toBe("waiting-children");
+  await (await take()).moveToFailed(new Error("no"), TOKEN);
+  expect(await job.getState()).toBe("waiting");
+});
