@@ -45,6 +45,7 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/clients/keyv.test.ts": 7,
   "test/simulation/etcd.test.ts": 6,
   "test/simulation/checkers/linearizability-random.test.ts": 5,
+  "test/clients/bullmq-differential.test.ts": 8,
   "test/clients/failover.test.ts": 5,
   "test/clients/bullmq.test.ts": 3,
   "test/simulation/world/world.test.ts": 5,
