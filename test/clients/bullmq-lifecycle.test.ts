@@ -8,6 +8,7 @@ import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { resumeFlows } from "../../shared/client/adapters/bullmq/operations/flow-steps.ts";
+import { unreachable } from "../../shared/client/adapters/bullmq/store/connection.ts";
 import { QueueRegistry } from "../../shared/client/adapters/bullmq/store/queue-state.ts";
 import { orderAt } from "../../shared/client/adapters/bullmq/store/schema.ts";
 import { Tx } from "../../shared/client/adapters/bullmq/store/transaction.ts";
@@ -242,6 +243,26 @@ test("a worker and a listener work although their first writes and connects have
   expect(await (await queue.add("job", {})).waitUntilFinished(events)).toHaveLength(20_000);
   const address = expect.stringMatching(new RegExp(`.:${process.pid}$`));
   await expect.poll(() => queue.getWorkers()).toMatchObject([{ name: "late", addr: address }]);
+});
+
+test("a job that has succeeded does not fail because its worker closes during an outage", async () => {
+  const client = await newClient();
+  const bull = withBackend(bullmqBackend(client));
+  const job = await closedLater(new bull.Queue("closing", OPTIONS)).add("job", {});
+  let closing: Promise<void> | undefined;
+  const worker = new bull.Worker(
+    "closing",
+    async () => {
+      closing = worker.close();
+      // The last error after 15 s of retries
+      vi.spyOn(client, "put").mockRejectedValueOnce(unreachable(new Error("no leader found")));
+      return "x".repeat(20_000);
+    },
+    { ...OPTIONS, skipStalledCheck: true },
+  );
+  await expect.poll(() => closing !== undefined).toBe(true);
+  await closing;
+  expect(await job.getState()).toBe("active");
 });
 
 test("close returns although there has never been a leader", async () => {

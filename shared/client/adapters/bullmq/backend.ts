@@ -176,8 +176,10 @@ export class BullmqBackend extends BackendQueries {
     fetchNext: boolean,
   ): Promise<{ result: void | unknown[]; finishedOn: number }> {
     const value = JSON.stringify(returnValue) ?? "null";
-    const ending = { token, state: "completed", value, largeResult: await storeLarge(this.queue, value) } as const;
-    return await this.#finish(job, ending, retentionOf(keep ?? this.#options.removeOnComplete), fetchNext);
+    return await this.completing(job, async () => {
+      const ending = { token, state: "completed", value, largeResult: await storeLarge(this.queue, value) } as const;
+      return await this.#finish(job, ending, retentionOf(keep ?? this.#options.removeOnComplete), fetchNext);
+    });
   }
 
   async moveToFailed(
@@ -188,6 +190,7 @@ export class BullmqBackend extends BackendQueries {
     fetchNext: boolean,
     fields?: Fields,
   ): Promise<{ result: void | unknown[]; finishedOn: number }> {
+    this.checkFailure(job, failedReason);
     // A processor can throw anything, also a value without a message.
     const value = shortReason(String(failedReason ?? null));
     const ending = { token, state: "failed", value, fields: failureFields(fields) } as const;
