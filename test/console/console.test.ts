@@ -309,6 +309,30 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await kv.close();
   });
 
+  test("the queues of clients with a prefix are shown, also those that appear later", async () => {
+    const kv = await connect(nodes.get("A")?.address ?? "", { timeoutMs: WAIT_MS });
+    const job = { name: "welcome", data: "{}", opts: {}, timestamp: Date.now() };
+    // The keys of this queue contain `bullmq~`, as those that list queues do.
+    const worker = bullmqBackend(kv.prefix("shop:"))("bullmq", { name: "a" }, { withBlockingConnection: true });
+    await worker.waitUntilReady();
+    await worker.addJob(job, "a:b:c");
+
+    const { page, problems } = await opened(standby.http, sizes[0]);
+    await page.getByRole("link", { name: "Queues" }).click();
+    const cells = (): Promise<string[]> => page.locator("#queues :is(.chip > *, td)").allTextContents();
+    const shopRow = ["shop:", "bullmq", "1", expect.any(String), "0", "0", "0", "1"];
+    await expect.poll(cells).toEqual(shopRow);
+    const producer = bullmqBackend(kv.prefix("blog~"))("mail", {});
+    await producer.addJob(job, undefined);
+    const blogRow = ["blog~", "mail", "no worker", "1", expect.any(String), "0", "0", "0", "0"];
+    await expect.poll(cells).toEqual([...blogRow, ...shopRow]);
+    expect(await accessibilityComplaints(page)).toEqual([]);
+    expect(problems).toEqual([]);
+    await Promise.all([worker.close(), producer.close()]);
+    await kv.deleteMany(["shop:bullmq~bull:bullmq", "blog~bullmq~bull:mail"]);
+    await kv.close();
+  });
+
   test("adding a node shows the plan first, then the operation and the new ring", async () => {
     const operations = Array.from({ length: 500 }, (_, index) => ({ op: "put", key: `k${index}`, value: "x" }));
     await rest("/batch", { operations });

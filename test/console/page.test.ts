@@ -270,6 +270,23 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     expect(counted.size).toBe(20);
   });
 
+  test("in a large cluster, a search for a client's prefix finds its queues, also after a reload", async () => {
+    const { status } = answers;
+    answers["status"] = (message) => ({ ...status?.(message), sortsKeys: true });
+    answers["scan"] = ({ prefix }) => ({
+      keys: prefix === "shop:bullmq~" ? [`${prefix}bull:mail`] : [],
+      entries: [],
+      sorted: true,
+    });
+    const page = await opened();
+    const name = (): Promise<string[]> => page.locator("#queues .chip > *").allTextContents();
+    await page.getByLabel("Prefix").fill("shop:");
+    await page.getByRole("button", { name: "Search" }).click();
+    await expect.poll(name).toEqual(["shop:", "mail"]);
+    await page.reload();
+    await expect.poll(name).toEqual(["shop:", "mail"]);
+  });
+
   test("while clients write a lot, the page does not ask for every change", async () => {
     values.set("apple", "one");
     let writes = 0;

@@ -1,14 +1,18 @@
 // The job queues of the BullMQ adapter, counted from their keys (see
 // shared/client/adapters/bullmq/store/schema.ts). Each queue has a key such as `bullmq~bull:mail`.
+// All of its keys begin with its client's prefix, if there is one (see queue-prefixes.js).
 //
 // Counting means listing keys. So each count stops after one page, only the first queues are
 // counted, and only while the card is visible. Numbers that could not be refreshed disappear.
 import { call, wordsOf } from "./api.js";
 import { byId, clock, count, duration, el, keyText, plural, setText } from "./format.js";
+import { clientPrefixOf, dropPrefix, hasReportedPrefixes, storePrefixes, takePrefixes } from "./queue-prefixes.js";
 
 const INDEX = "bullmq~";
 const QUEUES_MAX = 20;
 const COUNT_MAX = 1_000;
+/** As in limits.ts. The user may search for a prefix of this length. */
+const KEY_BYTES_MAX = 1_024;
 /** After this time, a round of reads begins no further queue. */
 const ROUND_MS = 10_000;
 /** The pause after a round is this many times as long as the round. */
@@ -28,7 +32,7 @@ let hasNumbers = false;
 let nextAt = 0;
 /** The latest state of the cluster, and when it came. */
 let cluster;
-/** The keys of the queues that are shown, such as `bull:mail`, and whether there are more. */
+/** The queues that are shown, as `{ prefix: "shop:", key: "bull:mail" }`, and if there are more. */
 let queues = [];
 let isPart = false;
 /** The number of keys in the cluster when the queues were listed. */
@@ -47,9 +51,10 @@ export function knowQueues({ at, keys, sortsKeys }) {
 async function poll() {
   const begin = performance.now();
   if (hasNumbers && begin > nextAt + ROUND_MS) show("Reading…");
-  if (isReading || begin < nextAt || document.hidden || cluster?.sortsKeys !== true) return;
+  const hasNewPrefix = hasReportedPrefixes();
+  if (isReading || (begin < nextAt && !hasNewPrefix) || document.hidden || cluster?.sortsKeys !== true) return;
   // A first queue adds keys. So without a card, the page leaves an idle cluster alone.
-  if (card.hidden ? cluster.keys === listedWith : !isOnScreen) return;
+  if (card.hidden ? cluster.keys === listedWith && !hasNewPrefix : !isOnScreen) return;
   isReading = true;
   try {
     await listQueues();
@@ -65,10 +70,31 @@ async function poll() {
 
 async function listQueues() {
   const total = cluster.keys;
-  const { keys, cursor } = await scan(INDEX, { limit: QUEUES_MAX + 1 });
-  queues = keys.slice(0, QUEUES_MAX).map((key) => key.slice(INDEX.length));
-  isPart = keys.length > QUEUES_MAX || cursor !== undefined;
+  listedWith = undefined; // so that a failed read is repeated
+  const found = [];
+  let hasMore = false;
+  for (const prefix of takePrefixes()) {
+    const page = await queuesUnder(prefix);
+    if (page.queues.length === 0) dropPrefix(prefix);
+    found.push(...page.queues);
+    hasMore = found.length > QUEUES_MAX || page.hasMore;
+    if (hasMore) break;
+  }
+  queues = found.slice(0, QUEUES_MAX);
+  isPart = hasMore;
   listedWith = total;
+  storePrefixes(queues.map(({ prefix }) => prefix));
+}
+
+async function queuesUnder(prefix) {
+  const index = prefix + INDEX;
+  if (new TextEncoder().encode(index).length > KEY_BYTES_MAX) return { queues: [], hasMore: false };
+  const { keys, cursor } = await scan(index, { limit: QUEUES_MAX + 1 });
+  const listings = keys.filter((key) => prefix === "" || clientPrefixOf(key) === prefix);
+  return {
+    queues: listings.map((key) => ({ prefix, key: key.slice(index.length) })),
+    hasMore: listings.length > 0 && cursor !== undefined,
+  };
 }
 
 async function countQueues(until) {
@@ -92,7 +118,8 @@ async function scan(prefix, options) {
   return await call("GET", `/keys?${new URLSearchParams({ prefix, from: "", limit: COUNT_MAX, ...options })}`);
 }
 
-async function readQueue(queue) {
+async function readQueue({ prefix, key }) {
+  const queue = prefix + key;
   const now = cluster.at + performance.now() - cluster.receivedAt; // the browser's clock may be wrong
   const [waiting, delayed, failed, active, clients, meta] = await Promise.all([
     ...["wait/", "delayed/", "failed/"].map((list) => scan(`${queue}~${list}`)),
@@ -103,7 +130,7 @@ async function readQueue(queue) {
   const locks = valuesOf(active).flatMap((byJob) => Object.values(byJob));
   // The locks of a dead process stay until another worker takes its jobs back.
   const running = locks.filter(({ until }) => until > now).length;
-  const workers = valuesOf(clients).flatMap((names) => names.filter((name) => isWorker(name, queue))).length;
+  const workers = valuesOf(clients).flatMap((names) => names.filter((name) => isWorker(name, key))).length;
   // It also takes a worker to move a delayed job whose time has come.
   const hasWork = waiting.keys.length > 0 || locks.length > running || Number(firstOf(delayed)[1]) <= now;
   return {
@@ -154,10 +181,11 @@ function show(note, found = new Map()) {
 }
 
 /** Has roles and the names of its columns for narrow screens, as in nodes.js. */
-function rowOf(queue, { isPaused = false, needsWorker = false, stalled = false, cells = [] } = {}) {
+function rowOf({ prefix, key }, { isPaused = false, needsWorker = false, stalled = false, cells = [] } = {}) {
   const name = el(
     "span.chip",
-    el("span.mono", keyText(queue.replace(/^bull:(?=[^:]+$)/, ""))),
+    prefix !== "" && el("span.mono.muted", { title: "The prefix of its clients" }, keyText(prefix)),
+    el("span.mono", keyText(key.replace(/^bull:(?=[^:]+$)/, ""))),
     isPaused && el("span.badge.paused", "paused"),
     stalled && el("span.badge.suspect", { title: "Jobs whose worker has not renewed their lock" }, stalled),
     needsWorker && el("span.badge.down", "no worker"),

@@ -7,6 +7,7 @@
 // shared/model/hash.ts).
 import { call, wordsOf } from "../api.js";
 import { byId, clock, count, el, focusOn, keyText, plural, setText } from "../format.js";
+import { reportKey, reportPrefix } from "../queue-prefixes.js";
 
 /** Clusters with at most this many keys are read in full. No list gets longer. */
 const READ_MAX = 20_000;
@@ -58,6 +59,7 @@ export function startList(on) {
       reverse.checked = false;
     }
     prefix = prefixInput.value;
+    reportPrefix(prefix);
     on.onSearch();
     void list();
   };
@@ -71,6 +73,7 @@ export function startList(on) {
 
 export function showChange(change) {
   const { key, hasValue } = change;
+  if (hasValue) reportKey(key);
   if (!isLoaded || !key.startsWith(prefix)) return;
   onChange(change);
   if (hasValue && (isPart || listed.size >= READ_MAX)) isPart = true;
@@ -140,7 +143,10 @@ async function readMore() {
     do {
       const page = await pageAt(cursor, Math.min(wanted - listed.size, PAGE_MAX));
       if (own !== attempt) return; // there is a newer search
-      for (const key of page.keys) listed.set(key, orderOf(key));
+      for (const key of page.keys) {
+        listed.set(key, orderOf(key));
+        reportKey(key);
+      }
       cursor = page.cursor;
       isPart = cursor !== undefined;
       byId("newest").hidden = page.sorted !== true;
