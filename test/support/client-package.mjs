@@ -53,7 +53,7 @@ export async function buildClientPackage(root, compile) {
   return true;
 }
 
-function clientManifest({ version, license, engines }, entries) {
+function clientManifest({ version, license, engines, peerDependencies, peerDependenciesMeta }, entries) {
   const target = (/** @type {string} */ form, /** @type {string} */ module) => ({
     types: `./${form}/${module}.d.ts`,
     default: `./${form}/${module}.js`,
@@ -72,6 +72,8 @@ function clientManifest({ version, license, engines }, entries) {
     description: "The client library of Holdfast, a distributed key-value store. It has no dependencies.",
     license,
     engines,
+    peerDependencies,
+    peerDependenciesMeta,
     sideEffects: false,
     main: "./cjs/client/client.js",
     typesVersions: { "*": Object.fromEntries(types) },

@@ -148,6 +148,16 @@ test("an application in CommonJS loads all entries with require, without the lib
 
 const CLIENTS = ["holdfast", "holdfast-client"];
 
+// npm refuses to install a package beside a peer that is out of range, even an optional one. The
+// backend needs BullMQ 6, but an application may use an earlier one with Redis.
+test.each(CLIENTS)("%s installs without BullMQ, and beside every version up to 6", (name) => {
+  const text = readFileSync(path.join(project, "node_modules", name, "package.json"), "utf8");
+  expect(JSON.parse(text)).toMatchObject({
+    peerDependencies: { bullmq: "<6 || ^6.0.0" },
+    peerDependenciesMeta: { bullmq: { optional: true } },
+  });
+});
+
 test.each(CLIENTS)("the client library of %s is also CommonJS, for Jest and old compilers", (name) => {
   const said = script(
     `${name}.cjs`,
