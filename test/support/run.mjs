@@ -8,7 +8,8 @@
 //   check [--long] [...]   build, lint, format, types and vitest. With a filter: vitest only
 //   fast [...]             vitest, with the test files that start no processes
 //   versions [...]         runs some tests on other versions of Node.js. Default: 26 and 24
-//   simulation | chaos | bench [...]   also compiles the tests, and runs test/<name>/main.ts
+//   simulation | chaos | bench | bullmq-suite [...]
+//                          also compiles the tests, and runs test/<name>/main.ts
 
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, rmSync } from "node:fs";
@@ -19,7 +20,7 @@ import { installStampOf, isInstalled, PROGRAM, WITH_TESTS } from "../../shared/b
 import { prepare, requireNode, runMain, tryPrepare } from "../../shared/bootstrap/start.mjs";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
-const RUNNERS = ["simulation", "chaos", "bench"];
+const RUNNERS = ["simulation", "chaos", "bench", "bullmq-suite"];
 
 /** The default of `versions`. */
 const VERSIONS = ["26", "24"];
