@@ -213,7 +213,10 @@ test.each([HOUR_MS, -HOUR_MS])("a clock that is off by %i ms changes no stored t
   const [lockKey = ""] = await keysOf(`bull:${name}~active/`);
   expectIn((await kv.get(lockKey))?.json<{ now: { until: number } }>().now.until, 0);
 
+  const adding = queue.add("during the jump", {}, { delay: 8 * HOUR_MS });
   skewed.mockImplementation(() => now() - skewMs); // the clock is set
+  await adding;
+  expectIn((await dueTimes())[1], 8 * HOUR_MS);
   await job.moveToDelayed(Date.now() + 5 * HOUR_MS, "token");
   expectIn((await dueTimes())[1], 5 * HOUR_MS);
   expect(await queue.clean(HOUR_MS / 2, 0, "delayed")).toEqual([]);

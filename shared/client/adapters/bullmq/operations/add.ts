@@ -17,8 +17,11 @@ export async function addJob(tx: Tx, queue: QueueState, added: NewJob): Promise<
 
 /** BullMQ stamps a job by the local clock, and its delay counts from that timestamp. */
 function inClusterTime<Job extends NewJob>({ clock }: QueueState, added: Job): Job {
-  if (clock.fromLocal(0) === 0) return added;
-  return { ...added, job: { ...added.job, timestamp: clock.fromLocal(added.job.timestamp) } };
+  const { job } = added;
+  // The clock may have jumped while the job waited for its transaction.
+  const isStale = clock.hasLocalJumped && !("timestamp" in job.opts);
+  const timestamp = isStale ? clock.nowMs() : clock.fromLocal(job.timestamp);
+  return timestamp === job.timestamp ? added : { ...added, job: { ...job, timestamp } };
 }
 
 /** @param jobs Parents first */

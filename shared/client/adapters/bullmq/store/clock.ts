@@ -21,7 +21,8 @@ export class Clock {
   /** The cluster's time at which the monotonic clock was 0. Undefined before the first sample. */
   #originMs: number | undefined;
   /** The same for the local wall clock. It moves if that clock is set, or the machine sleeps. */
-  #localOriginMs = 0;
+  #localOriginMs = Date.now() - monotonicMs();
+  #hasMoved = false;
   #nextSampleAtMs = 0;
 
   /** In ms since 1970 */
@@ -48,9 +49,16 @@ export class Clock {
   }
 
   get needsSample(): boolean {
-    const nowMs = monotonicMs();
-    if (isFaked()) return false;
-    return nowMs >= this.#nextSampleAtMs || Math.abs(Date.now() - nowMs - this.#localOriginMs) > TOLERANCE_MS;
+    return !isFaked() && (monotonicMs() >= this.#nextSampleAtMs || this.#hasMovedSinceSample());
+  }
+
+  /** Whether the local clock has ever jumped. A local time may then be from before the jump. */
+  get hasLocalJumped(): boolean {
+    return !isFaked() && (this.#hasMoved || this.#hasMovedSinceSample());
+  }
+
+  #hasMovedSinceSample(): boolean {
+    return Math.abs(Date.now() - monotonicMs() - this.#localOriginMs) > TOLERANCE_MS;
   }
 
   /**
@@ -62,6 +70,7 @@ export class Clock {
     if (expiresAt === undefined || ttlMs === undefined) return;
     const nowMs = monotonicMs();
     const readAtMs = expiresAt.getTime() - ttlMs;
+    this.#hasMoved ||= this.#hasMovedSinceSample();
     this.#localOriginMs = Date.now() - nowMs;
     const estimateMs = this.#originMs ?? this.#localOriginMs;
     this.#originMs = Math.min(Math.max(estimateMs, readAtMs - nowMs), readAtMs - askedAtMs);
