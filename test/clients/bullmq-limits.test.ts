@@ -135,6 +135,20 @@ test("text and null have their plain meaning, also where Redis fails on them", a
   expect(await queue.getDeduplicationJobId("same")).toBe(ids[0]);
 });
 
+test("a log line from another process does not change the order of jobs", async () => {
+  const { queue, take } = start("ordered");
+  const other = new (withBackend(bullmqBackend(await cluster.connect({ timeoutMs: 30_000 }))).Queue)(
+    "ordered",
+    OPTIONS,
+  );
+  open.push(other);
+  const jobs = await queue.addBulk(Array.from({ length: 12 }, () => ({ name: "job", data: {} })));
+  for (const { id = "" } of jobs) {
+    await other.addJobLog(id, "seen");
+    expect(await take()).toMatchObject({ id });
+  }
+});
+
 test("a child with continueParentOnFailure releases its parent early only if it fails", async () => {
   const { take } = start("early");
   const child = { name: "child", queueName: "early", opts: { continueParentOnFailure: true } };

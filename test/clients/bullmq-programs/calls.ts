@@ -163,7 +163,7 @@ export const CALLS = {
   ),
   /** The steps that follow it let the lock expire, and check for stalled jobs. */
   abandon: call({ topic: "jobs", weight: 2, states: active }, none, async ({ job }) =>
-    (await job()).extendLock(TOKEN, STRIDE_MS / 2),
+    (await job()).extendLock(TOKEN, 1.5 * STRIDE_MS),
   ),
   checkStalled: call({ topic: "jobs", weight: 1 }, none, ({ worker }) => worker().getBackend().moveStalledJobsToWait()),
   promoteJobs: call({ topic: "jobs", weight: 3 }, count, ({ queue }, most) => queue.promoteJobs({ count: most })),

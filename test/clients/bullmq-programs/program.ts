@@ -44,7 +44,7 @@ function steps(topics: readonly Topic[]): fc.Arbitrary<Step[]> {
   return fc.array(fc.oneof(...choices), { maxLength: STEPS_MAX, size: "max" }).map((all) => all.flatMap(expanded));
 }
 
-/** A stalled job is found by the second check after its lock has expired. */
+/** The first check sees the lock, and the second one finds it expired. */
 function expanded(step: Step): Step[] {
   const [wait, check] = [
     { ...step, call: "wait", args: 1 },

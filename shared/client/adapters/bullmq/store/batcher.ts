@@ -27,7 +27,7 @@ import {
 import type { Clock } from "./clock.ts";
 import { type Connection, RETRY_MS, unreachable } from "./connection.ts";
 import type { Fences } from "./fences.ts";
-import { QUORUM, type ReadCache, Tx } from "./transaction.ts";
+import { QUORUM, type ReadCache, Tx, type Versioned } from "./transaction.ts";
 
 /** Other processes cache these keys, so the event record lists changes to them. */
 const ANNOUNCED = /^(?:wait|delayed)\/|^meta$/;
@@ -71,6 +71,14 @@ export interface Commit {
   readonly chars: number;
 }
 
+/** A failed version check. */
+export interface Conflict {
+  readonly key: string;
+  /** The value that the transaction had read */
+  readonly read: unknown;
+  readonly isRepeated: boolean;
+}
+
 /** What the batchers of one client share. */
 interface Shared {
   readonly cache: ReadCache;
@@ -88,7 +96,7 @@ export class Batcher {
   readonly #fences: Fences;
   readonly #process: string;
   readonly #onCommit: (commit: Commit) => void;
-  readonly #onConflict: (key: string, isRepeated: boolean) => void;
+  readonly #onConflict: (conflict: Conflict) => void;
   /** Queues whose listing key is known to exist. */
   readonly #listed = new Set<string>();
   #pending: Pending[] = [];
@@ -100,13 +108,13 @@ export class Batcher {
 
   /**
    * @param onCommit Called before the callers get their results
-   * @param onConflict Called with the key whose version check failed
+   * @param onConflict Called when the cache has the key's latest value
    */
   constructor(
     { cache, clock, connection, fences, process }: Shared,
     queueKey: string,
     onCommit: (commit: Commit) => void,
-    onConflict: (key: string, isRepeated: boolean) => void,
+    onConflict: (conflict: Conflict) => void,
   ) {
     this.#onConflict = onConflict;
     this.#cache = cache;
@@ -147,7 +155,7 @@ export class Batcher {
       const isContended = run > CONTENDED_RUNS;
       const replies: (() => void)[] = [];
       let hadDoubt = true;
-      let readKeys: Iterable<string> = [];
+      let reads: ReadonlyMap<string, Versioned> = new Map();
       try {
         if (this.#doubt) await this.#resolveDoubt(this.#doubt);
         hadDoubt = false;
@@ -171,7 +179,7 @@ export class Batcher {
             continue;
           }
         } else {
-          readKeys = tx.reads.keys();
+          ({ reads } = tx);
           await this.#commit(tx);
         }
         this.#tryingSinceMs = undefined;
@@ -195,11 +203,11 @@ export class Batcher {
             this.#listed.clear(); // another process may have obliterated the queue
             continue;
           }
-          this.#onConflict(key, isContended);
           // A conflict names one key. If many are stale, each would cost another run.
-          const stale = run % REREAD_RUNS === 0 ? [key, ...readKeys] : [key];
+          const stale = run % REREAD_RUNS === 0 ? [key, ...reads.keys()] : [key];
           for (const name of stale) this.#cache.invalidate(name);
           await this.#cache.readMissing(stale).catch(() => {}); // the next run tries again
+          this.#onConflict({ key, read: reads.get(key)?.value, isRepeated: isContended });
           if (run > 2) await sleep(Math.random() * PAUSE_MS);
         } else if (batchSize > 1) {
           batchSize = Math.ceil(batchSize / 2); // one mutation is at fault, or the batch is too large

@@ -26,7 +26,7 @@ import {
   stateOf,
 } from "./schema.ts";
 import type { CountCache } from "./count-cache.ts";
-import { Batcher, type Commit, type Mutation } from "./batcher.ts";
+import { Batcher, type Commit, type Conflict, type Mutation } from "./batcher.ts";
 import { Presence } from "./presence.ts";
 import { Subscription } from "./subscription.ts";
 import { QUORUM, ReadCache, type Tx } from "./transaction.ts";
@@ -145,8 +145,8 @@ export class QueueState {
         this.#spread = Math.max(1, this.#spread * SPREAD_DECAY);
         registry.committed(commit);
       },
-      (conflict, isRepeated) => {
-        if (conflict.startsWith(this.keyOf("job/"))) this.#onContention(isRepeated);
+      (conflict) => {
+        if (conflict.key.startsWith(this.keyOf("job/"))) this.#onContention(conflict);
       },
     );
   }
@@ -177,11 +177,15 @@ export class QueueState {
   }
 
   /**
-   * Another process claimed a job first. Its events normally update the head cache soon. If the
+   * Another process changed a job first. Its events normally update the head cache soon. If the
    * conflicts repeat, those events are probably late, so the cache is reloaded.
    */
-  #onContention(isRepeated: boolean): void {
-    this.#spread = Math.min(2 * this.#spread, SPREAD_MAX);
+  #onContention({ key, read, isRepeated }: Conflict): void {
+    const { place = "" } = (read ?? {}) as Partial<JobRecord>;
+    const latest = this.registry.cache.get(key)?.value as JobRecord | undefined;
+    // Spreading gives up the exact order, so it takes a lost claim, and not just a new log line.
+    if (/^(?:wait|delayed)\//.test(place) && latest?.place !== place)
+      this.#spread = Math.min(2 * this.#spread, SPREAD_MAX);
     this.mayHaveOtherLocks = true;
     if (isRepeated) this.refresh();
   }
