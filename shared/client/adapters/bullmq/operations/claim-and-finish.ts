@@ -190,12 +190,20 @@ async function isMaxed(tx: Tx, queue: QueueState, concurrency: number): Promise<
   return false;
 }
 
+/** The number of locks in each stored key. The claims of a transaction share one scan. */
+const storedLocks = new WeakMap<Tx, ReadonlyMap<string, number>>();
+
 async function countActive(tx: Tx, queue: QueueState): Promise<number> {
-  const stored = (await queue.keys("active/")).map((place) => queue.keyOf(place));
-  const written = [...tx.writes.keys()].filter((key) => key.startsWith(queue.keyOf("active/")));
-  const keys = [...new Set([...stored, ...written])];
-  const all = await Promise.all(keys.map(async (key) => tx.writes.get(key) ?? (await queue.registry.cache.read(key))));
-  return all.reduce((count, { value }) => count + Object.keys(value ?? {}).length, 0);
+  const count = async (place: string): Promise<[string, number]> => {
+    const key = queue.keyOf(place);
+    return [key, Object.keys((await queue.registry.cache.read(key)).value ?? {}).length];
+  };
+  const stored = storedLocks.get(tx) ?? new Map(await Promise.all((await queue.keys("active/")).map(count)));
+  storedLocks.set(tx, stored);
+  const counts = new Map(stored);
+  for (const [key, { value }] of tx.writes)
+    if (key.startsWith(queue.keyOf("active/"))) counts.set(key, Object.keys(value ?? {}).length);
+  return [...counts.values()].reduce((sum, locks) => sum + locks, 0);
 }
 
 async function isLockKeyFull(tx: Tx, queue: QueueState): Promise<boolean> {
