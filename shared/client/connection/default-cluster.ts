@@ -78,14 +78,14 @@ export function checkOwner(
 }
 
 /** The default addresses, and a check that they lead to the intended cluster. */
-export interface HomeCluster {
+export interface DefaultCluster {
   readonly addresses: readonly string[];
   /** @throws KvError if this process belongs to another cluster */
   readonly check: (hello: ClientHelloAnswer, address: string) => void;
 }
 
 /** @throws KvError if two clusters belong to this directory, or a file is damaged */
-export function defaultCluster(): HomeCluster {
+export function defaultCluster(): DefaultCluster {
   const { files, addresses, isGuess } = findDefaultSeeds();
   const found = files.flatMap((file) => readClusterFile(file) ?? []);
   const [first, other] = new Set(found.map(({ cluster }) => cluster));
