@@ -73,14 +73,46 @@ test("a child and its parent at every limit can fail, be retried and complete", 
 
 test("a name, options or progress beyond the limit are refused, and change nothing", async () => {
   const { queue } = start("refused");
-  const long = "日".repeat(34 * KIB);
-  const message = "at most 101 KiB together";
+  const long = "日".repeat(67 * KIB);
+  const message = "at most 200 KiB together";
   const job = await queue.add("job", {});
   await expect(queue.add(long, {})).rejects.toThrow(message);
   await expect(queue.upsertJobScheduler("s", { every: HOUR_MS }, { name: long })).rejects.toThrow(message);
   await expect(job.updateProgress(long)).rejects.toThrow(message);
   expect(() => addJob(kv.atomic(), queue, long, {})).toThrow(message);
   expect(await queue.getJobs()).toMatchObject([{ name: "job", progress: 0 }]);
+});
+
+test("a job outside of flows can fail and complete with twice as large options", async () => {
+  const { queue, take } = start("wide");
+  const opts = { attempts: 2, note: "x".repeat(199 * KIB) };
+  await queue.add("job", "x".repeat(16_000), opts);
+  await (await take()).moveToFailed(new Error("\u0001".repeat(10_000)), TOKEN, false);
+  const job = await take();
+  await job.updateProgress(50);
+  await job.moveToCompleted("y".repeat(16_000), TOKEN);
+  expect(await job.getState()).toBe("completed");
+});
+
+test.each([
+  ["long ids", { jobId: "p".repeat(600) }, { jobId: "c".repeat(600) }, "its parent's is 201 bytes too long"],
+  ["an id that grows when it is escaped", { jobId: "日".repeat(120) }, {}, "bytes too long"],
+  ["a long deduplication id", { deduplication: { id: "d".repeat(1_100) } }, {}, "the deduplication id is"],
+  ["a large parent", { note: "x".repeat(102 * KIB) }, {}, "in a flow have at most 101 KiB"],
+  ["a large child", {}, { note: "x".repeat(102 * KIB) }, "in a flow have at most 101 KiB"],
+])("a flow with %s is refused, and leaves nothing", async (_what, opts: object, childOpts: object, message) => {
+  const { queue } = start("ids");
+  const node = { name: "job", queueName: "ids" };
+  await expect(flows.add({ ...node, opts, children: [{ ...node, opts: childOpts }] })).rejects.toThrow(message);
+  expect(await queue.getJobs()).toEqual([]);
+  expect((await kv.scanPage({ prefix: "bull:~flow/" })).keys).toEqual([]);
+});
+
+test("a deduplication id can be held for longer than any key lives", async () => {
+  const { queue } = start("forever");
+  const opts = { deduplication: { id: "once", ttl: 200_000 * HOUR_MS } };
+  const { id } = await queue.add("job", {}, opts);
+  expect(await queue.add("job", {}, opts)).toMatchObject({ id });
 });
 
 test.each([100, 200, 1_000])("each job of a scheduler gets its %i KiB of data, and none stays behind", async (kib) => {

@@ -18,7 +18,7 @@ import { publish, trimEvents } from "./events.ts";
 import { finishAndClaim, leaveAndClaim } from "./operations/fetch-next.ts";
 import { promoteBacklog } from "./operations/promote.ts";
 import { type NewJob, storeLarge } from "./operations/jobs.ts";
-import { checkDetails, checkJobId, failureFields, shortReason } from "./store/limits.ts";
+import { checkDetails, checkJobId, checkRelatedKeys, failureFields, shortReason } from "./store/limits.ts";
 import { readJob } from "./operations/list.ts";
 import { addLog, clearLogs } from "./operations/logs.ts";
 import { type JobJson, type JobOptions, largeKey, type Progress, timePlace, waitPlace } from "./store/schema.ts";
@@ -62,6 +62,8 @@ import {
 
 /** About one transaction's worth, so that this process's workers can claim between chunks. */
 const ADD_CHUNK_JOBS = 60;
+/** Stands for the id of a job that gets a number. */
+const LONGEST_NUMBER = String(Number.MAX_SAFE_INTEGER);
 
 export class BullmqBackend extends BackendQueries {
   readonly keys: Record<string, string> = {};
@@ -124,6 +126,7 @@ export class BullmqBackend extends BackendQueries {
   ): Promise<[Error | null, string | number][]> {
     const jobs = entries.map(async ({ jobData, jobId, parentKeyOpts, prefix, queueName }): Promise<FlowJob> => {
       const queue = this.#registry.queue(`${prefix}:${queueName}`);
+      checkDetails(jobData, Boolean(parentKeyOpts.addToWaitingChildren));
       const job = await this.#newJob(queue, jobData, jobId);
       return { ...job, queueKey: queue.key, ...(parentKeyOpts.addToWaitingChildren && { hasChildren: true }) };
     });
@@ -133,6 +136,7 @@ export class BullmqBackend extends BackendQueries {
 
   async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined): Promise<NewJob> {
     if (jobId) checkJobId(queue.key, jobId);
+    checkRelatedKeys(queue.key, jobId || LONGEST_NUMBER, job);
     checkDetails(job);
     const largeData = await storeLarge(queue, job.data);
     const stamped = typeof job.timestamp === "number" ? job : { ...job, timestamp: numberOf(job.timestamp) };
@@ -341,7 +345,7 @@ export class BullmqBackend extends BackendQueries {
     await this.queue.run(async (tx) => {
       await updateJob(tx, this.queue, id, "updateProgress", (record) => {
         const job = { ...record.job, progress };
-        checkDetails(job);
+        checkDetails(job, record.hasChildren);
         return { ...record, job };
       });
       tx.event(this.queue.key, "progress", { jobId: id, data: JSON.stringify(progress) });

@@ -8,6 +8,7 @@ import { numberOf } from "../options.ts";
 import { type Deduplication, type JobRecord, stateOf, timePlace } from "../store/schema.ts";
 import { emitState, findJob, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
+import { TTL_MS_MAX } from "../../../../limits.ts";
 import type { Tx } from "../store/transaction.ts";
 
 /** `unique/ID` */
@@ -115,7 +116,7 @@ async function holderOf(tx: Tx, queue: QueueState, name: string): Promise<Holder
 
 /** @returns 0 or less if the id is held until the job finishes */
 function ttlOf({ ttl, keepLastIfActive }: Deduplication): number {
-  return keepLastIfActive ? 0 : numberOf(ttl);
+  return keepLastIfActive ? 0 : Math.min(numberOf(ttl), TTL_MS_MAX);
 }
 
 function acquire(tx: Tx, key: string, jobId: string, options: Deduplication): void {

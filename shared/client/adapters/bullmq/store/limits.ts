@@ -3,12 +3,12 @@
 // worker can ever finish.
 //
 // Sizes are bytes as stored: UTF-8, with JSON's escapes. A transaction must hold the records of a
-// job and its parent, so a record may fill a little less than half of one.
+// job and its parent, so a record in a flow may fill a little less than half of one.
 
 import { KvError } from "../../../../errors.ts";
 import { KEY_BYTES_MAX } from "../../../../limits.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
-import { type JobJson, type JobRecord, keyPrefix, timePlace } from "./schema.ts";
+import { childrenPrefix, type JobJson, type JobRecord, keyPrefix, timePlace } from "./schema.ts";
 import type { Fields } from "../options.ts";
 
 const QUEUE_BYTES_MAX = 512;
@@ -17,8 +17,9 @@ const PLACE_BYTES = timePlace("completed", "", 0).length;
 /** Job data, results and log lines of this size are written outside the transaction. */
 const LARGE_BYTES = 16 * 1024;
 /** A job's name, options and progress. */
-const DETAILS_BYTES_MAX = 101 * 1024;
-const RECORD_BYTES_MAX = DETAILS_BYTES_MAX + LARGE_BYTES + 2 * 1024;
+const DETAILS_BYTES_MAX = 200 * 1024;
+const FLOW_DETAILS_BYTES_MAX = 101 * 1024;
+const RECORD_BYTES_MAX = FLOW_DETAILS_BYTES_MAX + LARGE_BYTES + 2 * 1024;
 const REASON_CHARS_MAX = 10_000;
 /** For a failure that does not fit otherwise: it is stored in the job, its event and its parent. */
 export const REASON_CHARS_MIN = 200;
@@ -34,23 +35,39 @@ export function checkQueue(queueKey: string): void {
     throw new KvError("BAD_REQUEST", `the prefix and name of a queue have at most ${QUEUE_BYTES_MAX} bytes together`);
 }
 
-/** @throws KvError BAD_REQUEST */
-export function checkJobId(queueKey: string, id: string): void {
-  const most = KEY_BYTES_MAX - utf8Bytes(keyPrefix(queueKey)) - PLACE_BYTES;
-  if (utf8Bytes(id) > most)
-    throw new KvError(
-      "BAD_REQUEST",
-      `the id of a job in this queue has at most ${most} bytes, this one has ${utf8Bytes(id)}; nothing was added`,
-    );
+/** @param what For the message. @throws KvError BAD_REQUEST */
+export function checkJobId(queueKey: string, id: string, what = "the id of a job"): void {
+  checkKeyBytes(what, keyPrefix(queueKey) + id, PLACE_BYTES);
+}
+
+/**
+ * Checks the other keys that adding a job writes. A flow in steps could not roll back a refusal.
+ * @throws KvError BAD_REQUEST
+ */
+export function checkRelatedKeys(queueKey: string, id: string, { parent, opts }: JobJson): void {
+  const { deduplication } = opts;
+  if (deduplication) checkKeyBytes("the deduplication id", `${keyPrefix(queueKey)}unique/${deduplication.id}`);
+  if (parent?.id === undefined) return;
+  const childKey = `${keyPrefix(parent.queueKey)}${childrenPrefix(parent.id)}${queueKey}:${id}`;
+  checkKeyBytes("the id of a child together with its parent's", childKey);
+}
+
+function checkKeyBytes(what: string, key: string, moreBytes = 0): void {
+  const excess = utf8Bytes(key) + moreBytes - KEY_BYTES_MAX;
+  if (excess > 0) throw new KvError("BAD_REQUEST", `${what} is ${excess} bytes too long; nothing was added`);
 }
 
 /** @throws KvError TOO_LARGE */
-export function checkDetails({ name, opts, progress }: Pick<JobJson, "name" | "opts" | "progress">): void {
+export function checkDetails(
+  { name, opts, progress, parent }: Pick<JobJson, "name" | "opts" | "progress" | "parent">,
+  hasChildren = false,
+): void {
   const bytes = storedBytes([name, opts, progress]);
-  if (bytes <= DETAILS_BYTES_MAX) return;
+  const [job, most] = parent || hasChildren ? ["job in a flow", FLOW_DETAILS_BYTES_MAX] : ["job", DETAILS_BYTES_MAX];
+  if (bytes <= most) return;
   throw new KvError(
     "TOO_LARGE",
-    `the name, options and progress of a job have at most ${DETAILS_BYTES_MAX / 1024} KiB together, these have ` +
+    `the name, options and progress of a ${job} have at most ${most / 1024} KiB together, these have ` +
       `${Math.ceil(bytes / 1024)}; nothing was changed. Move large values to the job's data`,
   );
 }
