@@ -97,7 +97,6 @@ test("a job outside of flows can fail and complete with twice as large options",
 test.each([
   ["long ids", { jobId: "p".repeat(600) }, { jobId: "c".repeat(600) }, "its parent's is 201 bytes too long"],
   ["an id that grows when it is escaped", { jobId: "日".repeat(120) }, {}, "bytes too long"],
-  ["a long deduplication id", { deduplication: { id: "d".repeat(1_100) } }, {}, "the deduplication id is"],
   ["a large parent", { note: "x".repeat(102 * KIB) }, {}, "in a flow have at most 101 KiB"],
   ["a large child", {}, { note: "x".repeat(102 * KIB) }, "in a flow have at most 101 KiB"],
 ])("a flow with %s is refused, and leaves nothing", async (_what, opts: object, childOpts: object, message) => {
@@ -106,6 +105,20 @@ test.each([
   await expect(flows.add({ ...node, opts, children: [{ ...node, opts: childOpts }] })).rejects.toThrow(message);
   expect(await queue.getJobs()).toEqual([]);
   expect((await kv.scanPage({ prefix: "bull:~flow/" })).keys).toEqual([]);
+});
+
+test("ids of a deduplication and of a scheduler that are too long are named", async () => {
+  const { queue } = start("named");
+  const id = "x".repeat(1_100);
+  await expect(queue.add("job", {}, { deduplication: { id } })).rejects.toThrow("the deduplication id is");
+  await expect(queue.upsertJobScheduler(id, { every: HOUR_MS })).rejects.toThrow("the id of a scheduler is");
+});
+
+test("lifo does not overtake jobs of the same priority", async () => {
+  const { queue, take } = start("lifo");
+  await queue.add("first", {}, { priority: 1 });
+  await queue.add("second", {}, { priority: 1, lifo: true });
+  expect((await take()).name).toBe("first");
 });
 
 test("a deduplication id can be held for longer than any key lives", async () => {
