@@ -57,7 +57,12 @@ test.each([
   ],
   ["too many bytes", { changes: [put("a", "x".repeat(ATOMIC_BYTES_MAX + 1024))] }, 413, "at most 256 KiB"],
   ["two versions of a key", { checks: [ABSENT, { key: "a", version: "1.1" }], changes: [put("a")] }, 400, '"a"'],
-  ["a malformed version", { checks: [{ key: "a", version: "new" }], changes: [put("a")] }, 400, '"new" is no version'],
+  [
+    "a malformed version",
+    { checks: [{ key: "a", version: "new" }], changes: [put("a")] },
+    400,
+    '"new" is not a version',
+  ],
   ["an empty key", { changes: [put("a"), put("")] }, 400, "changes/1/key"],
   ["a key that is no text", { changes: [put("a"), put("\ud800")] }, 400, "unpaired surrogate"],
   ["a level", { changes: [{ op: "put", key: "a", value: "1", consistency: "one" }] }, 400, "consistency"],

@@ -79,7 +79,7 @@ describe("bad input gets one clear sentence, and nothing changes", () => {
       "BAD_REQUEST",
       '"c" cannot have two versions at once',
     ],
-    ["a malformed version", () => base().check("c", "latest"), "BAD_REQUEST", '"latest" is no version'],
+    ["a malformed version", () => base().check("c", "latest"), "BAD_REQUEST", '"latest" is not a version'],
   ])("%s", async (_name, build, code, words) => {
     await expect(build().commit()).rejects.toMatchObject({ code, outcome: "failed", message: sentence(words) });
     expect(await kv.get("a")).toBeNull();

@@ -145,7 +145,7 @@ test.each(["a~b", "mail/", "x".repeat(600)])(
 
 test("every id that is accepted can be finished", async () => {
   const backend = bullmqBackend(kv)("ids", {});
-  await expect(backend.addJob(JOB, "x".repeat(972))).rejects.toThrow("at most 971 bytes, this one has 972");
+  await expect(backend.addJob(JOB, "x".repeat(972))).rejects.toThrow("the id of a job is 1 byte too long");
   for (const id of ["x".repeat(971), "__proto__", "a/b~wait/c"]) {
     await backend.addJob(JOB, id);
     expect((await backend.moveToActive("token"))[1]).toBe(id);

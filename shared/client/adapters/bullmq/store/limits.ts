@@ -54,7 +54,11 @@ export function checkRelatedKeys(queueKey: string, id: string, { parent, opts }:
 
 function checkKeyBytes(what: string, key: string, moreBytes = 0): void {
   const excess = utf8Bytes(key) + moreBytes - KEY_BYTES_MAX;
-  if (excess > 0) throw new KvError("BAD_REQUEST", `${what} is ${excess} bytes too long; nothing was added`);
+  if (excess <= 0) return;
+  throw new KvError(
+    "BAD_REQUEST",
+    `${what} is ${excess} ${excess === 1 ? "byte" : "bytes"} too long; nothing was added`,
+  );
 }
 
 /** @throws KvError TOO_LARGE */
