@@ -18,7 +18,14 @@ export function isLeftOut(call: CallName, args: unknown, before: Lists, earlier:
     const jobs = Object.values(before)
       .flat()
       .filter((jobId) => jobId.startsWith(`repeat:${id}:`));
-    return "pattern" in repeat && jobs.filter((jobId) => Number(jobId.split(":")[2]) >= Date.now()).length > 1;
+    const pending = [...before.waiting, ...before.prioritized, ...before.delayed];
+    const isInvolved = (jobId: string) => pending.includes(jobId) || Number(jobId.split(":")[2]) >= Date.now();
+    return "pattern" in repeat && jobs.filter((jobId) => isInvolved(jobId)).length > 1;
+  }
+  // Retention may remove a failed child, which wakes its parent. Redis does so before `fetchNext`.
+  if (call === "fail" || call === "takeAndFail") {
+    const { fetchNext } = [args].flat()[0] as { readonly fetchNext: boolean };
+    return fetchNext && before.failed.length > 0 && before["waiting-children"].length > 0;
   }
   // Redis orders the jobs that were put first within a priority by id.
   return putsFirst(call) && before.prioritized.length > 0 && earlier.some(putsFirst);
