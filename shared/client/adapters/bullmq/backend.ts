@@ -126,18 +126,17 @@ export class BullmqBackend extends BackendQueries {
   ): Promise<[Error | null, string | number][]> {
     const jobs = entries.map(async ({ jobData, jobId, parentKeyOpts, prefix, queueName }): Promise<FlowJob> => {
       const queue = this.#registry.queue(`${prefix}:${queueName}`);
-      checkDetails(jobData, Boolean(parentKeyOpts.addToWaitingChildren));
-      const job = await this.#newJob(queue, jobData, jobId);
+      const job = await this.#newJob(queue, jobData, jobId, Boolean(parentKeyOpts.addToWaitingChildren));
       return { ...job, queueKey: queue.key, ...(parentKeyOpts.addToWaitingChildren && { hasChildren: true }) };
     });
     const ids = await addFlow(this.queue, await Promise.all(jobs));
     return ids.map((id) => [null, id]);
   }
 
-  async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined): Promise<NewJob> {
+  async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined, hasChildren = false): Promise<NewJob> {
     if (jobId) checkJobId(queue.key, jobId);
     checkRelatedKeys(queue.key, jobId || LONGEST_NUMBER, job);
-    checkDetails(job);
+    checkDetails(job, hasChildren);
     const largeData = await storeLarge(queue, job.data);
     const stamped = typeof job.timestamp === "number" ? job : { ...job, timestamp: numberOf(job.timestamp) };
     const stored = largeData === undefined ? { job: stamped } : { job: { ...stamped, data: "" }, largeData };

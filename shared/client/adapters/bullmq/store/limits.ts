@@ -6,7 +6,7 @@
 // job and its parent, so a record in a flow may fill a little less than half of one.
 
 import { KvError } from "../../../../errors.ts";
-import { KEY_BYTES_MAX } from "../../../../limits.ts";
+import { JSON_GROWTH_MAX, KEY_BYTES_MAX } from "../../../../limits.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
 import { childrenPrefix, type JobJson, type JobRecord, keyPrefix, timePlace } from "./schema.ts";
 import type { Fields } from "../options.ts";
@@ -24,8 +24,6 @@ const REASON_CHARS_MAX = 10_000;
 /** For a failure that does not fit otherwise: it is stored in the job, its event and its parent. */
 export const REASON_CHARS_MIN = 200;
 const TRACES_CHARS_MAX = 30_000;
-/** A control character takes six bytes in JSON. */
-const GROWTH_MAX = 6;
 
 /** @param queueKey Such as `bull:mail`. @throws KvError BAD_REQUEST */
 export function checkQueue(queueKey: string): void {
@@ -81,7 +79,7 @@ export function storedBytes(value: unknown): number {
 }
 
 export function isLarge(text: string): boolean {
-  return text.length >= LARGE_BYTES / GROWTH_MAX && storedBytes(text) >= LARGE_BYTES;
+  return text.length >= LARGE_BYTES / JSON_GROWTH_MAX && storedBytes(text) >= LARGE_BYTES;
 }
 
 /** @returns undefined if the mutation alone exceeds a transaction. It has then changed nothing. */
