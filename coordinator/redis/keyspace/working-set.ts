@@ -7,6 +7,7 @@ import { checkKey } from "../../../shared/client/options.ts";
 import type { Arg, Args } from "../arguments.ts";
 import { keyIn } from "./databases.ts";
 import { legacyCollection } from "./legacy-encodings.ts";
+import { Outbox } from "../pubsub/outbox.ts";
 import { RedisError } from "../resp.ts";
 import { type Expiry, type Item, type Type, typeOf, type Types, type Value } from "./values.ts";
 
@@ -24,6 +25,7 @@ export class WorkingSet {
   readonly items: Items;
   /** The read set, which the commit validates. Reads of own writes are not in it. */
   readonly read = new Set<string>();
+  readonly outbox = new Outbox();
   readonly #changed = new Set<string>();
 
   constructor(items: Items, database: number) {
