@@ -5,22 +5,20 @@
 // Reads are not from a snapshot. So the function's result or exception only counts once its read
 // set has been validated.
 import { type ErrorCode, KvError } from "../errors.ts";
-import { monotonicMs } from "../process/clock.ts";
 import type { Atomic, Committed } from "./atomic.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
 import { type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
-import { pause } from "./requests/retry.ts";
+import { retryConflicts, UNBATCHED } from "./requests/retry-conflicts.ts";
 
 const RUNS_MAX = 20;
-/**
- * With each conflict, the backoff limit grows by the duration of this many runs. That lets a few
- * hundred transactions on one key commit, even on a slow network.
- */
-const PAUSE_RUNS = 4;
-const PAUSE_MS_MAX = 10_000;
 /** The read set cannot be validated: too many keys, a read-only token, an older coordinator. */
-const NOT_CHECKABLE: ReadonlySet<ErrorCode> = new Set(["TOO_LARGE", "FORBIDDEN", "UNSUPPORTED_PROTOCOL"]);
+const NOT_CHECKABLE: ReadonlySet<ErrorCode> = new Set([
+  "BAD_REQUEST",
+  "TOO_LARGE",
+  "FORBIDDEN",
+  "UNSUPPORTED_PROTOCOL",
+]);
 
 interface Store {
   get(key: string, options: OperationOptions): Promise<Entry | null>;
@@ -101,26 +99,14 @@ export async function runTransaction<Result>(
   work: (transaction: Transaction) => Promise<Result> | Result,
   options: CommitOptions = NO_OPTIONS,
 ): Promise<Result> {
-  for (let run = 1; ; run++) {
-    const startedAtMs = monotonicMs();
+  const run = async (): Promise<PromiseSettledResult<Result>> => {
     const transaction = new Transaction(store, options);
     const [ended] = await Promise.allSettled([(async () => await work(transaction))()]);
-    try {
-      await transaction.commit(ended.status === "rejected");
-    } catch (error) {
-      if (!(error instanceof KvError) || error.code !== "CONDITION_FAILED") throw error;
-      const text = `conflict on "${String(error.details["key"])}" in all ${RUNS_MAX} attempts; nothing was changed`;
-      if (run === RUNS_MAX) throw new KvError("CONDITION_FAILED", text, error.details);
-      const endedAtMs = monotonicMs();
-      const delayMs = Math.random() * Math.min(PAUSE_MS_MAX, PAUSE_RUNS * run * (endedAtMs - startedAtMs));
-      const waited = await pause({ deadlineAtMs: endedAtMs + PAUSE_MS_MAX, signal: options.signal }, delayMs);
-      if (waited === "aborted")
-        throw new KvError("CANCELLED", "the transaction was aborted by the caller; nothing was changed", {
-          aborted: true,
-        });
-      continue;
-    }
-    if (ended.status === "rejected") throw ended.reason;
-    return ended.value;
-  }
+    await transaction.commit(ended.status === "rejected");
+    return ended;
+  };
+  // Thrown outside the loop: a CONDITION_FAILED from the function itself is no conflict.
+  const ended = await retryConflicts(run, { runsMax: RUNS_MAX, backoff: UNBATCHED, signal: options.signal });
+  if (ended.status === "rejected") throw ended.reason;
+  return ended.value;
 }

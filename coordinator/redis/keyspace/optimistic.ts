@@ -5,6 +5,12 @@
 // atomically, on condition that the keys it read still have their versions. On a conflict,
 // `runOptimistically` runs it again.
 import type { Entry, Level } from "../../../shared/client/client.ts";
+import {
+  type Backoff,
+  conflictingKey,
+  retryConflicts,
+  UNBATCHED,
+} from "../../../shared/client/requests/retry-conflicts.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
@@ -139,7 +145,7 @@ function nothingChanged(error: unknown): unknown {
   return new KvError(code, `nothing was changed: ${error.message}`, error.details);
 }
 
-const ATTEMPTS_MAX = 64;
+const RUNS_MAX = 64;
 const CONTENDED = "TRYAGAIN too much contention on this key; nothing was done";
 
 /**
@@ -151,17 +157,23 @@ export async function runOptimistically<Result>(
   target: Target,
   action: (tx: Transaction) => Promise<Result>,
   watched: Versions = new Map(),
+  backoff: Backoff = UNBATCHED,
 ): Promise<Result | null> {
-  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+  const run = async (): Promise<Result | null> => {
     const tx = new Transaction(target);
+    const result = await action(tx).finally(() => tx.check());
     try {
-      const result = await action(tx).finally(() => tx.check());
       await tx.commit(watched);
       return result;
     } catch (error) {
-      if (!(error instanceof KvError && error.code === "CONDITION_FAILED")) throw error;
-      if (watched.has(String(error.details["key"]))) return null;
+      const key = conflictingKey(error);
+      if (key !== undefined && watched.has(key)) return null;
+      throw error;
     }
+  };
+  try {
+    return await retryConflicts(run, { runsMax: RUNS_MAX, backoff });
+  } catch (error) {
+    throw conflictingKey(error) === undefined ? error : new RedisError(CONTENDED);
   }
-  throw new RedisError(CONTENDED);
 }

@@ -1,5 +1,5 @@
 // Implements BullMQ's backend interface. It converts BullMQ's arguments and results, and runs the
-// writes as mutations: their logic is in operations/, and store/batcher.ts commits them. The
+// writes as mutations: their logic is in operations/, and store/queue-writer.ts commits them. The
 // read-only methods are in backend-queries.ts, and the life cycle is in backend-lifecycle.ts.
 
 import { addFlow, addJob as add, type FlowJob } from "./operations/add.ts";

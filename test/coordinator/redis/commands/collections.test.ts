@@ -77,5 +77,5 @@ test("concurrent writes to the same key are batched", async () => {
     }),
   );
   expect(replies).toEqual(Array.from({ length: 100 }, () => ":1\r\n"));
-  expect(writes).toBe(2);
+  expect(writes).toBe(1);
 });

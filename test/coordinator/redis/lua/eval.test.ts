@@ -32,7 +32,7 @@ test("concurrent scripts on the same key are batched, and each counts once", asy
   const hundred = Array.from({ length: 100 }, (_, index) => index);
   const replies = await Promise.all(hundred.map((id) => port(id)("EVAL", LIMITER, "1", "hits", "60000")));
   expect(replies).toEqual(hundred.map((index) => `*2 :${index + 1} :1`));
-  expect(writes).toBe(2);
+  expect(writes).toBe(1);
 });
 
 test("a script that fails is rolled back, and the others commit", async () => {

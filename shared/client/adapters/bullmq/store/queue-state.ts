@@ -1,5 +1,5 @@
 // The in-memory state of a queue, shared by all workers, producers and listeners of one client: the
-// batcher, the caches and the block of job ids.
+// writer, the caches and the block of job ids.
 //
 // A watch on the queue's `event/` keys applies the commits of other processes to the caches.
 
@@ -26,7 +26,7 @@ import {
   stateOf,
 } from "./schema.ts";
 import type { CountCache } from "./count-cache.ts";
-import { Batcher, type Commit, type Conflict, type Mutation } from "./batcher.ts";
+import { type Commit, type Conflict, type Mutation, QueueWriter } from "./queue-writer.ts";
 import { Presence } from "./presence.ts";
 import { Subscription } from "./subscription.ts";
 import { QUORUM, ReadCache, type Tx } from "./transaction.ts";
@@ -113,7 +113,7 @@ export class QueueState {
   /** The key that gets the lock of the next job that this process claims. */
   activePlace: string;
   #activePlaces = 0;
-  readonly #batcher: Batcher;
+  readonly #writer: QueueWriter;
   /** Candidates per claim. It grows under contention, so that processes pick different jobs. */
   #spread = 1;
   readonly #background = new Set<Promise<void>>();
@@ -138,7 +138,7 @@ export class QueueState {
       receive: (change) => this.#receive(change),
       reset: () => this.#reset(),
     });
-    this.#batcher = new Batcher(
+    this.#writer = new QueueWriter(
       registry,
       key,
       (commit) => {
@@ -157,7 +157,7 @@ export class QueueState {
   }
 
   run<Result>(mutation: Mutation<Result>): Promise<Result> {
-    return this.#batcher.run(mutation);
+    return this.#writer.run(mutation);
   }
 
   /** Brings the clock up to date, as every mutation does. */

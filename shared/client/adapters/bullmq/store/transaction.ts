@@ -1,5 +1,5 @@
 // The read set and write set of an optimistic transaction (`Tx`), and the cache of versioned values
-// that serves its reads. batcher.ts validates and commits it.
+// that serves its reads. queue-writer.ts validates and commits it.
 
 import { type Connection, rethrow } from "./connection.ts";
 import type { Fields } from "./schema.ts";

@@ -1,4 +1,4 @@
-// Batches queue mutations into one optimistic transaction, and commits it.
+// Runs a batch of queue mutations as one optimistic transaction, and commits it.
 //
 // A mutation is a function that reads keys of a queue and buffers writes in a `Tx`. Concurrent
 // mutations share a commit: thirty workers finish their jobs and claim the next ones in one round
@@ -13,6 +13,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../../../errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../../limits.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
+import { Batcher, rejected } from "../../../requests/batcher.ts";
+import { BATCHED, retryConflicts } from "../../../requests/retry-conflicts.ts";
 import { isTransient, retryTransient } from "../../../requests/retry-transient.ts";
 import {
   EVENT_TTL_MS,
@@ -49,10 +51,25 @@ export type Mutation<Result> = (tx: Tx) => Promise<Result>;
 
 interface Pending {
   readonly mutation: Mutation<unknown>;
-  readonly resolve: (result: unknown) => void;
-  readonly reject: (error: unknown) => void;
   /** On the monotonic clock */
   readonly queuedAtMs: number;
+}
+
+type Outcomes = readonly PromiseSettledResult<unknown>[];
+
+/** What the runs of one batch share. */
+interface Batch {
+  readonly mutations: readonly Pending[];
+  skipsCache: boolean;
+  /** The read set of the last run that tried to commit */
+  reads: ReadonlyMap<string, Versioned>;
+}
+
+/** Consecutive batches have failed with transient errors. */
+interface Outage {
+  /** When the first of them began. On the monotonic clock */
+  readonly sinceMs: number;
+  readonly cause: KvError;
 }
 
 /** A transaction whose reply was lost. */
@@ -79,7 +96,7 @@ export interface Conflict {
   readonly isRepeated: boolean;
 }
 
-/** What the batchers of one client share. */
+/** What the writers of one client share. */
 interface Shared {
   readonly cache: ReadCache;
   readonly clock: Clock;
@@ -88,7 +105,7 @@ interface Shared {
   readonly process: string;
 }
 
-export class Batcher {
+export class QueueWriter {
   readonly #cache: ReadCache;
   readonly #clock: Clock;
   readonly #connection: Connection;
@@ -99,10 +116,8 @@ export class Batcher {
   readonly #onConflict: (conflict: Conflict) => void;
   /** Queues whose listing key is known to exist. */
   readonly #listed = new Set<string>();
-  #pending: Pending[] = [];
-  #isRunning = false;
-  /** When the first batch began that has not got through yet. On the monotonic clock. */
-  #tryingSinceMs: number | undefined;
+  readonly #batcher = new Batcher<Pending, unknown>((mutations) => this.#runBatch(mutations));
+  #outage: Outage | undefined;
   /** An outage has outlasted the attempts to resolve it. The next batch tries again. */
   #doubt: Doubt | undefined;
 
@@ -127,107 +142,73 @@ export class Batcher {
   }
 
   run<Result>(mutation: Mutation<Result>): Promise<Result> {
-    return new Promise((resolve, reject) => {
-      const queuedAtMs = monotonicMs();
-      this.#pending.push({ mutation, resolve: resolve as (result: unknown) => void, reject, queuedAtMs });
-      if (!this.#isRunning) void this.#runAll();
-    });
+    return this.#batcher.submit({ mutation, queuedAtMs: monotonicMs() }) as Promise<Result>;
   }
 
-  async #runAll(): Promise<void> {
-    this.#isRunning = true;
-    await Promise.resolve(); // batch the mutations of the same tick
-    while (this.#pending.length > 0) {
-      const batch = this.#pending;
-      this.#pending = [];
-      const left = await this.#runBatch(batch);
-      this.#pending = left.concat(this.#pending);
-    }
-    this.#isRunning = false;
-  }
-
-  /** @returns the mutations that did not fit, for the next batch */
-  async #runBatch(batch: readonly Pending[]): Promise<readonly Pending[]> {
-    this.#tryingSinceMs ??= monotonicMs();
-    let skipsCache = false;
-    let batchSize = batch.length;
-    for (let run = 1; ; run++) {
-      const isContended = run > CONTENDED_RUNS;
-      const replies: (() => void)[] = [];
-      let hadDoubt = true;
-      let reads: ReadonlyMap<string, Versioned> = new Map();
-      try {
-        if (this.#doubt) await this.#resolveDoubt(this.#doubt);
-        hadDoubt = false;
-        if (this.#clock.needsSample) await this.#sampleClock();
-        const tx = new Tx(this.#cache, skipsCache, batchSize, isContended, this.#clock.nowMs());
-        for (const { mutation, resolve, reject } of batch.slice(0, batchSize)) {
-          tx.savepoint();
-          const [outcome] = await Promise.allSettled([mutation(tx)]);
-          if (outcome.status === "rejected") {
-            if (outcome.reason instanceof KvError) throw outcome.reason; // a read has failed
-            tx.rollback(false);
-            replies.push(() => reject(outcome.reason));
-          } else if (tx.hasMoreKeysThan(KEYS_MAX) && replies.length > 0) {
-            tx.rollback(true);
-            break;
-          } else replies.push(() => resolve(outcome.value));
-        }
-        if (tx.writes.size === 0 && tx.events.length === 0) {
-          if (tx.mayBeStale && !skipsCache) {
-            skipsCache = true;
-            continue;
-          }
-        } else {
-          ({ reads } = tx);
-          await this.#commit(tx);
-        }
-        this.#tryingSinceMs = undefined;
-        tx.committed();
-        for (const reply of replies) reply();
-        return batch.slice(replies.length);
-      } catch (error) {
-        // The outcome is unknown, so these mutations must not run again.
-        if (this.#doubt && !hadDoubt) {
-          for (const { reject } of batch.slice(0, replies.length)) reject(unreachable(error as Error));
-          return this.#failOverdue(batch.slice(replies.length), notSent());
-        }
-        if (isTransient(error)) {
-          const left = this.#failOverdue(batch, error.outcome === "unknown" ? notSent() : error);
-          await sleep(PAUSE_MS + Math.random() * PAUSE_MS);
-          return left;
-        }
-        if (error instanceof KvError && error.code === "CONDITION_FAILED" && run < RUNS_MAX) {
-          const key = String(error.details["key"]);
-          if (this.#fences.invalidate(key)) {
-            this.#listed.clear(); // another process may have obliterated the queue
-            continue;
-          }
-          // A conflict names one key. If many are stale, each would cost another run.
-          const stale = run % REREAD_RUNS === 0 ? [key, ...reads.keys()] : [key];
-          for (const name of stale) this.#cache.invalidate(name);
-          await this.#cache.readMissing(stale).catch(() => {}); // the next run tries again
-          this.#onConflict({ key, read: reads.get(key)?.value, isRepeated: isContended });
-          if (run > 2) await sleep(Math.random() * PAUSE_MS);
-        } else if (batchSize > 1) {
-          batchSize = Math.ceil(batchSize / 2); // one mutation is at fault, or the batch is too large
-        } else {
-          this.#tryingSinceMs = undefined;
-          batch[0]?.reject(error);
-          return batch.slice(1);
-        }
-      }
+  /** During an outage it settles no mutation, so the batch runs again, until they are overdue. */
+  async #runBatch(mutations: readonly Pending[]): Promise<Outcomes> {
+    const overdue = this.#rejectOverdue(mutations);
+    if (overdue.length > 0) return overdue;
+    const batch: Batch = { mutations, skipsCache: false, reads: new Map() };
+    const sinceMs = this.#outage?.sinceMs ?? monotonicMs();
+    this.#outage = undefined;
+    try {
+      const outcomes = await retryConflicts((run) => this.#runOnce(batch, run), {
+        runsMax: RUNS_MAX,
+        backoff: BATCHED,
+        onConflict: (key, run) => this.#refresh(batch, key, run),
+      });
+      if (this.#doubt) this.#outage = { sinceMs, cause: notSent() };
+      return outcomes;
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      this.#outage = { sinceMs, cause: error.outcome === "unknown" ? notSent() : error };
+      await sleep(PAUSE_MS + Math.random() * PAUSE_MS);
+      return [];
     }
   }
 
-  /** Rejects the mutations, queued ones too, that an outage has held up for `RETRY_MS`. */
-  #failOverdue(batch: readonly Pending[], cause: KvError): readonly Pending[] {
+  /** Rejects the mutations that an outage has held up for `RETRY_MS`. They lead the batch. */
+  #rejectOverdue(mutations: readonly Pending[]): Outcomes {
+    if (this.#outage === undefined) return [];
+    const { sinceMs, cause } = this.#outage;
     const borderMs = monotonicMs() - RETRY_MS;
-    if ((this.#tryingSinceMs ?? Infinity) > borderMs) return batch;
-    const all = batch.concat(this.#pending);
-    this.#pending = [];
-    for (const { reject, queuedAtMs } of all) if (queuedAtMs <= borderMs) reject(unreachable(cause));
-    return all.filter(({ queuedAtMs }) => queuedAtMs > borderMs);
+    const overdue = mutations.filter(({ queuedAtMs }) => Math.max(sinceMs, queuedAtMs) <= borderMs);
+    return overdue.map(() => rejected(unreachable(cause)));
+  }
+
+  async #runOnce(batch: Batch, run: number): Promise<Outcomes> {
+    if (this.#doubt) await this.#resolveDoubt(this.#doubt);
+    if (this.#clock.needsSample) await this.#sampleClock();
+    const { mutations, skipsCache } = batch;
+    const tx = new Tx(this.#cache, skipsCache, mutations.length, run > CONTENDED_RUNS, this.#clock.nowMs());
+    const outcomes = await applyAll(mutations, tx);
+    if (tx.writes.size > 0 || tx.events.length > 0) {
+      batch.reads = tx.reads;
+      try {
+        await this.#commit(tx);
+      } catch (error) {
+        if (!this.#doubt) throw error;
+        // The outcome is unknown, so these mutations must not run again.
+        return outcomes.map(() => rejected(unreachable(error as Error)));
+      }
+    } else if (tx.mayBeStale && !skipsCache) {
+      // Without a commit, nothing validates the cached reads.
+      batch.skipsCache = true;
+      return await this.#runOnce(batch, run);
+    }
+    tx.committed();
+    return outcomes;
+  }
+
+  /** Rereads what a conflict has shown to be stale. */
+  async #refresh({ reads }: Batch, key: string, run: number): Promise<void> {
+    if (this.#fences.invalidate(key)) return this.#listed.clear(); // the queue may be obliterated
+    // A conflict names one key. If many are stale, each would cost another run.
+    const stale = run % REREAD_RUNS === 0 ? [key, ...reads.keys()] : [key];
+    for (const name of stale) this.#cache.invalidate(name);
+    await this.#cache.readMissing(stale).catch(() => {}); // the next run tries again
+    this.#onConflict({ key, read: reads.get(key)?.value, isRepeated: run > CONTENDED_RUNS });
   }
 
   /** Reads the cluster's time from the expiry of this process's fence. */
@@ -304,7 +285,7 @@ export class Batcher {
       this.#doubt = doubt;
       const retry = { pauseMs: PAUSE_MS, deadlineAtMs: monotonicMs() + RETRY_MS };
       const isCommitted = await retryTransient(() => this.#resolveDoubt(doubt), retry).catch(() => undefined);
-      if (isCommitted === undefined) throw error;
+      if (isCommitted === undefined) throw error; // the doubt remains
       if (!isCommitted) throw new KvError("NO_LEADER", "the transaction was aborted; nothing was changed");
       return;
     }
@@ -338,6 +319,27 @@ export class Batcher {
     if (isCommitted) for (const commit of commits) this.#onCommit(commit);
     return isCommitted;
   }
+}
+
+/**
+ * Applies mutations until the transaction is full. One that throws is rolled back.
+ * @throws KvError if a read has failed
+ */
+async function applyAll(mutations: readonly Pending[], tx: Tx): Promise<Outcomes> {
+  const outcomes: PromiseSettledResult<unknown>[] = [];
+  for (const { mutation } of mutations) {
+    tx.savepoint();
+    const [outcome] = await Promise.allSettled([mutation(tx)]);
+    if (outcome.status === "rejected") {
+      if (outcome.reason instanceof KvError) throw outcome.reason;
+      tx.rollback(false);
+    } else if (tx.hasMoreKeysThan(KEYS_MAX) && outcomes.length > 0) {
+      tx.rollback(true);
+      break;
+    }
+    outcomes.push(outcome);
+  }
+  return outcomes;
 }
 
 /** The job that the transaction enqueues at this place, if it is small enough to inline. */

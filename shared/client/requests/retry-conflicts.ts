@@ -1,0 +1,70 @@
+// The loop of an optimistic transaction: run it, and after a conflict back off and run it again.
+// `kv.transaction`, the Redis port and the BullMQ backend share it. Each has a read set and a write
+// set of its own.
+import { KvError } from "../../errors.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { pause } from "./retry.ts";
+
+const PAUSE_MS_MAX = 10_000;
+
+/**
+ * @param run The number of the run that had a conflict, from 1
+ * @returns the longest pause before the next run. The pause is a random part of it
+ */
+export type Backoff = (run: number, runMs: number) => number;
+
+/**
+ * For transactions that compete with any number of others. Each conflict widens the window by four
+ * runs, so a few hundred transactions on one key commit within 20 runs, even on a slow network.
+ */
+export const UNBATCHED: Backoff = (run, runMs) => Math.min(PAUSE_MS_MAX, 4 * run * runMs);
+
+/**
+ * For batches, which compete with one batch per other process. The first conflicts usually come
+ * from a write that has finished. A growing pause would let the last winner starve the others.
+ */
+export const BATCHED: Backoff = (run) => (run > 2 ? 20 : 0);
+
+export interface ConflictOptions {
+  readonly runsMax: number;
+  readonly backoff: Backoff;
+  /** Ends a pause. It does not interrupt a run. */
+  readonly signal?: AbortSignal | undefined;
+  /** Called before each pause, with the key whose check has failed. */
+  readonly onConflict?: (key: string, run: number) => Promise<void>;
+}
+
+/** The key whose version check has failed, or undefined for any other error. */
+export function conflictingKey(error: unknown): string | undefined {
+  return error instanceof KvError && error.code === "CONDITION_FAILED" ? String(error.details["key"]) : undefined;
+}
+
+/**
+ * @param transaction Reads and commits. It gets the number of the run, from 1.
+ * @throws KvError CONDITION_FAILED if every run had a conflict, or CANCELLED; or its other errors
+ */
+export async function retryConflicts<Result>(
+  transaction: (run: number) => Promise<Result>,
+  { runsMax, backoff, signal, onConflict }: ConflictOptions,
+): Promise<Result> {
+  for (let run = 1; ; run++) {
+    const startedAtMs = monotonicMs();
+    try {
+      return await transaction(run);
+    } catch (error) {
+      const key = conflictingKey(error);
+      if (key === undefined) throw error;
+      if (run === runsMax) {
+        const text = `conflict on "${key}" in all ${runsMax} attempts; nothing was changed`;
+        throw new KvError("CONDITION_FAILED", text, (error as KvError).details);
+      }
+      await onConflict?.(key, run);
+    }
+    const endedAtMs = monotonicMs();
+    const delayMs = Math.random() * backoff(run, endedAtMs - startedAtMs);
+    if ((await pause({ deadlineAtMs: endedAtMs + PAUSE_MS_MAX, signal }, delayMs)) === "aborted")
+      throw new KvError("CANCELLED", "the transaction was aborted by the caller; nothing was changed", {
+        aborted: true,
+      });
+  }
+}
