@@ -1,6 +1,6 @@
 // Implements Redis's databases 0 to 15 as key prefixes. The keys of databases 1 to 15 begin with
-// `~db1:` to `~db15:`. Loaded scripts begin with `~lua:` and belong to no database. All other keys
-// belong to database 0.
+// `~db1:` to `~db15:`. A loaded script is `~lua:` with 40 hex digits, and belongs to no database.
+// All other keys belong to database 0.
 import type { ScanPage } from "../../../shared/client/client.ts";
 import type { ScanPageOptions } from "../../../shared/client/options.ts";
 import { SCAN_LIMIT_MAX, SLOTS } from "../../../shared/limits.ts";
@@ -12,7 +12,7 @@ import type { Store } from "../store.ts";
 export const DATABASES = 16;
 /** Up to this number of keys, counts are exact. Beyond, they are estimated. */
 const COUNTED_MAX = 10_000;
-const PREFIX = /^~(?:db([1-9]|1[0-5])|lua):/;
+const PREFIX = /^~(?:db([1-9]|1[0-5]):|lua:[\da-f]{40}$)/;
 /** Followed by the script's SHA-1. */
 export const SCRIPT_PREFIX = "~lua:";
 const NO_DATABASE = -1;

@@ -55,7 +55,7 @@ describe("EXEC", () => {
   test("does nothing if a command is refused that works in Redis", async () => {
     const { send } = unstable(() => false);
     const key = "x".repeat(1_025);
-    for (const refused of ["INCR ~db1:b", `INCR ${key}`, `SET ${key} 1`, "INCR \xff", "GET ~lua:b"])
+    for (const refused of ["INCR ~db1:b", `INCR ${key}`, `SET ${key} 1`, "INCR \xff", `GET ~lua:${"b".repeat(40)}`])
       expect(await send("MULTI", "INCR a", refused, "EXEC")).toEqual(["+OK", "+QUEUED", "+QUEUED", ABORTED]);
     expect(await send("GET a")).toEqual(["$-1"]);
   });
