@@ -5,15 +5,22 @@
 import { setImmediate } from "node:timers/promises";
 import { type ErrorCode, KvError } from "../../shared/errors.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
-import { binaryOf, type Failure, isFailure, RedisError, type Reply } from "./resp.ts";
+import {
+  binaryOf,
+  type Failure,
+  isFailure,
+  RedisError,
+  type Reply,
+  REPLY_BYTES_MAX,
+  REPLY_TOO_LARGE,
+  replyBytes,
+} from "./resp.ts";
 
 export const OK = { status: "OK" } as const;
 /** How many keys, or commands of a transaction, are processed at a time. */
 export const BATCH = 256;
 /** Most commands in a transaction do no I/O, so yield to other clients after this time. */
 const SLICE_MS = 10;
-const REPLY_BYTES_MAX = 64 * 1024 * 1024;
-const REPLY_TOO_LARGE = { error: `TOO_LARGE all replies together have more than ${REPLY_BYTES_MAX} bytes` };
 
 /** Returns the result of an action, or an error reply if it throws. */
 export function catchErrors(action: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
@@ -49,7 +56,7 @@ export async function inBatches<Item>(
   for (let at = 0; at < items.length && !hasFailed; at += size) {
     const batch = items.slice(at, at + size).map(async (item) => await catchErrors(() => each(item)));
     for (const reply of await Promise.all(batch)) {
-      if (typeof reply === "string") bytes += reply.length;
+      bytes += replyBytes(reply);
       const shown = bytes > REPLY_BYTES_MAX ? REPLY_TOO_LARGE : reply;
       replies.push(shown);
       hasFailed ||= isFatal(shown);

@@ -210,21 +210,54 @@ export function doubleText(value: number): string {
   return Object.is(value, -0) ? "-0" : String(value);
 }
 
+/** Nil in place of an array, as when BLPOP times out. It is recognized by identity. */
+export const NULL_ARRAY: readonly Reply[] = Object.freeze([]);
+
+/** A small request can ask for gigabytes, for example for the same large member many times. */
+export const REPLY_BYTES_MAX = 64 * 1024 * 1024;
+export const REPLY_TOO_LARGE: Failure = {
+  error: `TOO_LARGE a reply has at most ${REPLY_BYTES_MAX} bytes: ask for less at a time`,
+};
+
+/** The size that counts against `REPLY_BYTES_MAX`. Short elements count with their overhead. */
+export function replyBytes(reply: Reply): number {
+  if (typeof reply === "string") return Math.max(reply.length, STRING_OVERHEAD_BYTES);
+  if (reply === null || typeof reply !== "object" || "double" in reply) return STRING_OVERHEAD_BYTES;
+  if ("status" in reply) return replyBytes(reply.status);
+  if ("error" in reply) return replyBytes(reply.error);
+  if ("text" in reply) return replyBytes(reply.text);
+  let bytes = 0;
+  for (const item of "pairs" in reply ? reply.pairs : reply) bytes += replyBytes(item);
+  return Math.max(bytes, STRING_OVERHEAD_BYTES);
+}
+
+/** Returns the reply. @throws RedisError if it is too large */
+export function checkReply(reply: Reply): Reply {
+  if (replyBytes(reply) > REPLY_BYTES_MAX) throw new RedisError(REPLY_TOO_LARGE.error);
+  return reply;
+}
+
 export type ProtocolVersion = 2 | 3;
 
+/** A reply that is too large becomes an error. So whatever writes must check before it commits. */
 export function encode(reply: Reply, version: ProtocolVersion): string {
+  return encoded(replyBytes(reply) > REPLY_BYTES_MAX ? REPLY_TOO_LARGE : reply, version);
+}
+
+function encoded(reply: Reply, version: ProtocolVersion): string {
   if (typeof reply === "string") return `$${reply.length}\r\n${reply}\r\n`;
   if (reply === null) return version === 3 ? "_\r\n" : "$-1\r\n";
+  if (reply === NULL_ARRAY) return version === 3 ? "_\r\n" : "*-1\r\n";
   if (typeof reply !== "object") return `:${reply}\r\n`;
   if ("status" in reply) return `+${reply.status}\r\n`;
   if ("error" in reply) return `-${reply.error.replace(/[\r\n]/g, " ")}\r\n`;
   if ("text" in reply)
-    return version === 3 ? `=${reply.text.length + 4}\r\ntxt:${reply.text}\r\n` : encode(reply.text, version);
+    return version === 3 ? `=${reply.text.length + 4}\r\ntxt:${reply.text}\r\n` : encoded(reply.text, version);
   if ("double" in reply)
-    return version === 3 ? `,${doubleText(reply.double)}\r\n` : encode(doubleText(reply.double), version);
-  if ("pairs" in reply) return encode(version === 3 ? reply.pairs : reply.pairs.flat(), version);
+    return version === 3 ? `,${doubleText(reply.double)}\r\n` : encoded(doubleText(reply.double), version);
+  if ("pairs" in reply) return encoded(version === 3 ? reply.pairs : reply.pairs.flat(), version);
   const items = reply instanceof Map ? [...reply].flat() : [...(reply as Iterable<Reply>)];
   const mark = version === 2 || Array.isArray(reply) ? "*" : reply instanceof Map ? "%" : "~";
   const count = mark === "%" ? items.length / 2 : items.length;
-  return `${mark}${count}\r\n${items.map((item: Reply) => encode(item, version)).join("")}`;
+  return `${mark}${count}\r\n${items.map((item: Reply) => encoded(item, version)).join("")}`;
 }
