@@ -37,7 +37,7 @@ const COMMAND_ERROR = /^(?:ERR|WRONGTYPE|NOT_A_NUMBER|NOSCRIPT|NOPROTO|NOAUTH|WR
 
 /** Whether this is an error that Redis would not return, such as a missing leader. */
 function isFatal(reply: Reply): reply is Failure {
-  return isFailure(reply) && !COMMAND_ERROR.test(reply.error);
+  return isFailure(reply) && reply.isFromScript !== true && !COMMAND_ERROR.test(reply.error);
 }
 
 /**

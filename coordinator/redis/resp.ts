@@ -199,6 +199,8 @@ export type Reply =
 /** An error, as a binary string. Its first word is the error code. */
 export interface Failure {
   readonly error: string;
+  /** A script has chosen the text, so it says nothing about the cluster. */
+  readonly isFromScript?: boolean;
 }
 
 export function isFailure(reply: Reply): reply is Failure {
