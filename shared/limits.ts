@@ -41,9 +41,13 @@ export const STORED_LINE_BYTES_MAX = JSON_GROWTH_MAX * (VALUE_BYTES_MAX_CEILING 
 /** Operations in one line. */
 export const BATCH_OPS_MAX = 4096;
 
-/** Per transaction: distinct keys, changes, and the total size of keys and values. */
+/** Distinct keys that a transaction changes. */
 export const ATOMIC_KEYS_MAX = 128;
+/** Distinct keys that a transaction checks, whether or not it also changes them. */
+export const ATOMIC_CHECKED_KEYS_MAX = 1_000;
+/** Entries in a transaction's list of changes, and in its list of checks. Keys may repeat. */
 export const ATOMIC_CHANGES_MAX = 1_024;
+/** Total size of a transaction's keys and values, including the keys of its checks. */
 export const ATOMIC_BYTES_MAX = 256 * 1024;
 /**
  * Transactions wait while the journal of one of their slots is larger. A journal is one value with
@@ -162,6 +166,7 @@ export const WRITE_STUCK_MS = 10_000;
 assert(LEASE_MS < LEADER_TIMEOUT_MS, "a lease expires before voters support a rival");
 assert(OPERATIONS_REMEMBERED_MS + DEADLINE_MS_MAX < TOMBSTONE_GC_AFTER_MS, "tombstones outlive retries");
 assert(IN_FLIGHT_MAX < OPERATIONS_REMEMBERED_MAX / 2, "operations in flight fit into one generation of outcomes");
+assert(ATOMIC_CHECKED_KEYS_MAX <= ATOMIC_CHANGES_MAX, "the list of checks has room for every checked key");
 assert(PAGE_BYTES < BATCH_LINE_BYTES, "a page fits in a line");
 assert(SETTLE_MS_MAX < HOLD_MS_MAX, "settling ends before the hold does");
 assert(BATCH_LINE_BYTES <= lineBytesMax(VALUE_BYTES_MAX_DEFAULT), "a batch line is a legal line");

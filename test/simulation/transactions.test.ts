@@ -3,9 +3,11 @@
 import { describe, expect, test } from "vitest";
 import type { Maintenance } from "../../coordinator/core/leader.ts";
 import { slotOf } from "../../shared/model/hash.ts";
-import { simulateSlots } from "../../shared/limits.ts";
+import { EPOCH_MAX, simulateSlots } from "../../shared/limits.ts";
+import { foundIn } from "./workloads/quorum-readers.ts";
 import { addMembers } from "./world/members.ts";
-import { type Message, World } from "./world/world.ts";
+import { Process } from "./world/process.ts";
+import { type Message, RpcConnection, World } from "./world/world.ts";
 
 const [FIRST, SECOND, THIRD] = ["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"] as const;
 
@@ -74,6 +76,19 @@ function send(world: World, message: Message, address: string): { answer?: Messa
   return sent;
 }
 
+/** Whether a node tells a client that reads from it directly (Q1) that the key is absent. */
+function findsAbsent(world: World, node: string, key: string): boolean {
+  const { seed = 0 } = world.leader?.core?.state ?? {};
+  const client = new Process("direct reader", world.timers);
+  client.start();
+  const rpc = new RpcConnection(world.network, client, node);
+  let answer: Message | undefined;
+  rpc.ask({ op: "hello", versions: [2, 2] }, () => undefined);
+  rpc.ask({ op: "reads", reads: [slotOf(key, seed), EPOCH_MAX, 0, key, 0] }, (found) => (answer = found));
+  world.runUntil(() => answer !== undefined);
+  return foundIn(answer as Message)?.value === null;
+}
+
 /** Tombstones are removed within this time. */
 const PURGING_MS = 10_000;
 
@@ -117,6 +132,41 @@ function checkedElsewhere(rules: readonly string[]): boolean {
   world.runUntil(() => sent.answer !== undefined);
   return sent.answer?.["status"] === "ok";
 }
+
+/**
+ * The same for a transaction that checks many slots. A client reads `one` from the nodes after it
+ * has put `other`.
+ * @param isSlow Which of the leader's journal writes are delayed
+ * @returns whether the transaction commits although the client has found `one` absent
+ */
+function checkedWidely(rules: readonly string[], isSlow: (line: string) => boolean): boolean {
+  const { world, keys } = start(rules);
+  const { one, other, nodesOfOne, nodesOfOther } = keys;
+  world.runFor(2_000); // all journals are empty
+  world.network.intercept = ({ from, message }) =>
+    from === FIRST && isJournal(message) && isSlow(JSON.stringify(message)) ? 500 : undefined;
+  const checks = [other, ...Array.from({ length: 50 }, (_, index) => `spare ${index}`)].map((key) => ({
+    key,
+    version: null,
+  }));
+  const changes = [{ op: "put", key: one, value: "1" }];
+  const sent = send(world, { op: "atomic", checks, changes, timeoutMs: 3_000 }, FIRST);
+  world.runFor(50);
+  cut(world, FIRST, [...nodesOfOther, SECOND, THIRD]);
+  for (const standby of [SECOND, THIRD]) cut(world, standby, nodesOfOne);
+  world.runUntil(() => world.leader !== undefined && world.leader.process.name !== FIRST);
+  const leader = world.leader?.process.name ?? "";
+  expect(world.ask({ op: "put", key: other, value: "2" }, 2_000, leader)).toMatchObject({ status: "ok" });
+  const wasAbsent = nodesOfOne.every((node) => findsAbsent(world, node, one));
+  expect(sent.answer).toBeUndefined();
+  world.runUntil(() => sent.answer !== undefined);
+  world.network.heal();
+  return wasAbsent && valueOf(world.ask({ op: "get", key: one }, 10_000, world.leader?.process.name)) === "1";
+}
+
+const slowIntent = (rules: readonly string[]): boolean => checkedWidely(rules, () => true);
+/** The record names one slot, and the intent two. */
+const slowRecord = (rules: readonly string[]): boolean => checkedWidely(rules, (line) => /slots\\":\[\d+\]/.test(line));
 
 /**
  * One node of each slot has the journal when its leader dies. The next leader does not reach these
@@ -191,6 +241,8 @@ function purgedEarly(rules: readonly string[]): boolean {
 describe.each([
   ["T2: two transactions lock the same keys", "T2-order", crossing],
   ["T3: a key is checked in a slot that has another leader", "T3", checkedElsewhere],
+  ["T12: many slots are checked, and the intent is slow", "T12-confirm", slowIntent],
+  ["T12: many slots are checked, and the record is slow", "T12-intent", slowRecord],
   ["T7: a journal is on a node that one leader did not reach", "T7-settle", foundLater],
   ["T9: a tombstone is purged while a journal has a transaction", "T9", purgedEarly],
   ["T8: the outcome of a transaction is unknown, and its keys are used again", "T8", storedUnacknowledged],

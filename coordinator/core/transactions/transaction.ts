@@ -1,4 +1,4 @@
-// Commits a transaction: updates several keys atomically (T1 to T10). The commit point is in
+// Commits a transaction: updates several keys atomically (T1 to T12). The commit point is in
 // `#commit`, when a quorum has stored the record in the journal of every slot involved.
 //
 // Transactions are serializable and optimistic. A client reads without locks, and then sends its
@@ -12,10 +12,13 @@
 //   apply     write a = 1 and b = 2 like any other write, and unlock them
 //
 // If the leader dies in between, the next one recovers from the journals (recovery.ts).
+//
+// A transaction that only checks keys in many slots leaves their journals alone. It takes a
+// `#prepare` step before its commit instead.
 import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { JournalRecord } from "../../../shared/model/journal.ts";
-import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
+import { DEADLINE_MS_DEFAULT, SLOTS } from "../../../shared/limits.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { originOf, type Version } from "../../../shared/model/record.ts";
 import { type Content, type Current, isExpired } from "../sequencer/apply-update.ts";
@@ -40,7 +43,16 @@ const RETRY_MS = 50;
  * size, that costs more than an fsync of its own.
  */
 const DEFERRED_BYTES_MAX = 8 * 1024;
+/**
+ * Slots that take part in a commit although they are only checked (T3). Each record lists all
+ * slots, so their cost is quadratic. Beyond this number, two more round trips cost less (T12).
+ */
+const CHECKED_SLOTS_MAX = 16;
+/** Admission control counts a transaction as one operation, so it must not flood the nodes. */
+const CONCURRENT_READS_MAX = 128;
 const NOTHING: ReadonlyMap<string, Current> = new Map();
+
+type KeysBySlot = ReadonlyMap<number, readonly string[]>;
 
 export class Transaction implements Ticking {
   readonly operation: AtomicOperation;
@@ -140,7 +152,37 @@ export class Transaction implements Ticking {
     if (refusal) return this.#failure(refusal);
     const { slots, deadline } = this.operation;
     if (!(yield* this.#journals.capacity([...slots.values()], deadline))) return this.#failure(journalFull());
-    return yield* this.#commit(early ?? this.#epoch.nextVersion(), after);
+    const involved = bySlot([...this.#keys.values()].filter(({ key }) => after.has(key) || !this.#isOff("T3")));
+    const changed = new Map([...involved].filter(([, keys]) => keys.some((key) => after.has(key))));
+    // The simulator has few slots, and must take both paths.
+    if (involved.size - changed.size <= Math.min(CHECKED_SLOTS_MAX, SLOTS / 4))
+      return yield* this.#commit(early ?? this.#epoch.nextVersion(), involved, after);
+    const intent = yield* this.#prepare(changed, after);
+    if (intent instanceof KvError) return this.#failure(intent);
+    return yield* this.#commit(early ?? this.#epoch.nextVersion(), changed, after, intent);
+  }
+
+  /**
+   * T12: stores an intent in the changed slots, and then confirms that no newer leader has any of
+   * the checked ones. So there was a moment at which all checks held, and from which no client
+   * could read a changed key.
+   * @returns the id of the intent
+   */
+  *#prepare(changed: KeysBySlot, after: ReadonlyMap<string, Content>): Coroutine<Version | KvError> {
+    const id = this.#epoch.nextVersion();
+    const slots = [...changed.keys()];
+    const checked = new Map(
+      [...this.#keys.values()].flatMap((key) => (changed.has(key.slot) ? [] : [[key.slot, key]])),
+    );
+    // The intent names a slot whose journal never gets it, so a new leader drops it (T7).
+    const named = [...slots, ...[...checked.keys()].slice(0, 1)];
+    for (const [slot, keys] of changed) this.#journals.add(slot, this.#recordOf(id, named, keys, after));
+    const stored = yield* wait(all(this.#isOff("T12-intent") ? [] : slots.map((slot) => run(this.#store(slot)))));
+    const read = stored.find(Boolean) ?? (yield* readAll(this.#isOff("T12-confirm") ? [] : [...checked.values()]));
+    const error = read instanceof KvError ? read : undefined;
+    if (!error && !this.#epoch.ticks.ended) return id;
+    this.#journals.remove(slots, id);
+    return error?.outcome === "failed" ? error : notStored();
   }
 
   /** For a retry the outcome is unknown: its first attempt may have committed. */
@@ -181,13 +223,8 @@ export class Transaction implements Ticking {
     const { earliest } = this.operation;
     const keys = this.#readKeys;
     if (keys.length === 0) return NOTHING;
-    const found = new Map<string, ReadResult>();
-    const results = yield* wait(all(keys.map((key) => run(key.quorumRead()))));
-    for (const [index, { key }] of keys.entries()) {
-      const result = results[index] as ReadResult | KvError;
-      if (result instanceof KvError) return result;
-      found.set(key, result);
-    }
+    const found = yield* readAll(keys);
+    if (found instanceof KvError) return found;
     const earlier = earliest && this.#firstAttempt(found, earliest);
     if (earlier) return earlier;
     // E3, E4: an expired value is absent, once a quorum has its tombstone.
@@ -212,15 +249,21 @@ export class Transaction implements Ticking {
     return failed(new KvError("TIMEOUT", text));
   }
 
-  *#commit(version: Version, after: ReadonlyMap<string, Content>): Coroutine<WriteOutcome | undefined> {
+  /** @param intent The record that this one replaces (T12). */
+  *#commit(
+    version: Version,
+    involved: KeysBySlot,
+    after: ReadonlyMap<string, Content>,
+    intent?: Version,
+  ): Coroutine<WriteOutcome | undefined> {
     const epoch = this.#epoch;
     const { versions } = epoch.doubts;
     const group = versions.began();
-    const involved = [...this.#keys.values()].filter(({ key }) => after.has(key) || !this.#isOff("T3"));
-    const slots = [...new Set(involved.map(({ slot }) => slot))];
+    const slots = [...involved.keys()];
     const owned = new Map(slots.map((slot) => [slot, this.#ownVersion(version, slot)]));
-    for (const slot of slots) this.#journals.add(slot, this.#recordOf(version, slots, slot, after));
+    for (const [slot, keys] of involved) this.#journals.add(slot, this.#recordOf(version, slots, keys, after));
     this.#isSent = true;
+    if (intent) this.#journals.remove(slots, intent);
     const stored = slots.map((slot) => run(this.#store(slot)));
     const errors = yield* wait(firstOf([all(this.#isOff("T1") ? stored.slice(0, 1) : stored), this.#quorumLost]));
     const error = errors.find((one) => one !== undefined);
@@ -256,13 +299,17 @@ export class Transaction implements Ticking {
     return held && !this.#isOff("T5-fresh") ? undefined : { version, stamp };
   }
 
-  #recordOf(id: Version, slots: readonly number[], slot: number, after: ReadonlyMap<string, Content>): JournalRecord {
-    const here = [...this.#keys.values()].filter((key) => key.slot === slot);
-    const writes = here.flatMap(({ key }) => {
+  #recordOf(
+    id: Version,
+    slots: readonly number[],
+    keys: readonly string[],
+    after: ReadonlyMap<string, Content>,
+  ): JournalRecord {
+    const writes = keys.flatMap((key) => {
       const content = after.get(key);
       return content ? [[key, content.value, content.expiresAt] as const] : [];
     });
-    const checked = here.filter(({ key }) => !after.has(key)).map(({ key }) => key);
+    const checked = keys.filter((key) => !after.has(key));
     return { id, operation: this.operation.operation, slots, writes, checked };
   }
 
@@ -309,6 +356,31 @@ export class Transaction implements Ticking {
     this.#journals.remove([locked.slot], origin);
     yield* wait(this.#journals.store(locked.slot, this.operation.deadline));
   }
+}
+
+function bySlot(keys: readonly LockedKey[]): KeysBySlot {
+  const slots = new Map<number, string[]>();
+  for (const { key, slot } of keys) {
+    const others = slots.get(slot);
+    if (others) others.push(key);
+    else slots.set(slot, [key]);
+  }
+  return slots;
+}
+
+/** The value that a quorum agrees on, for each key. */
+function* readAll(keys: readonly LockedKey[]): Coroutine<Map<string, ReadResult> | KvError> {
+  const found = new Map<string, ReadResult>();
+  for (let start = 0; start < keys.length; start += CONCURRENT_READS_MAX) {
+    const batch = keys.slice(start, start + CONCURRENT_READS_MAX);
+    const results = yield* wait(all(batch.map((key) => run(key.quorumRead()))));
+    for (const [index, { key }] of batch.entries()) {
+      const result = results[index] as ReadResult | KvError;
+      if (result instanceof KvError) return result;
+      found.set(key, result);
+    }
+  }
+  return found;
 }
 
 function firstOf<T>(futures: readonly Future<T>[]): Future<T> {

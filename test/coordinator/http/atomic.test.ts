@@ -1,6 +1,6 @@
 // POST /atomic, against a real coordinator and a real storage node.
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_BYTES_MAX, ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import { always, closeAll, type HttpAnswer, RestCluster, serveFake } from "./rest.ts";
 
 let cluster: RestCluster;
@@ -46,6 +46,12 @@ test("a check that fails names the key and its version, and nothing changes", as
 
 const put = (key: string, value = "1"): object => ({ op: "put", key, value });
 const ABSENT = { key: "a", version: null };
+const absent = (length: number): object[] => Array.from({ length }, (_, index) => ({ ...ABSENT, key: `a${index}` }));
+
+test("a transaction can check 1,000 keys", async () => {
+  const { status } = await atomic({ checks: absent(ATOMIC_CHECKED_KEYS_MAX), changes: [put("all absent")] });
+  expect([status, await valueOf("all absent")]).toEqual([200, "1"]);
+});
 
 test.each([
   ["no change and no check", {}, 400, "at least one check or change"],
@@ -54,6 +60,12 @@ test.each([
     { changes: Array.from({ length: ATOMIC_KEYS_MAX + 1 }, (_, index) => put(`a${index}`)) },
     400,
     `at most ${ATOMIC_KEYS_MAX} keys`,
+  ],
+  [
+    "too many checked keys",
+    { checks: absent(ATOMIC_CHECKED_KEYS_MAX + 1), changes: [put("a")] },
+    400,
+    `at most ${ATOMIC_CHECKED_KEYS_MAX} keys`,
   ],
   ["too many bytes", { changes: [put("a", "x".repeat(ATOMIC_BYTES_MAX + 1024))] }, 413, "at most 256 KiB"],
   ["two versions of a key", { checks: [ABSENT, { key: "a", version: "1.1" }], changes: [put("a")] }, 400, '"a"'],

@@ -6,7 +6,7 @@ import type { KvClient } from "../../../shared/client/client.ts";
 import type { OperationOptions } from "../../../shared/client/options.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { runTransaction } from "../../../shared/client/transaction.ts";
-import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_BYTES_MAX, ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import { soon } from "../../support/soon.ts";
 
 let cluster: TestCluster;
@@ -40,6 +40,22 @@ describe("kv.atomic", () => {
     expect([await textOf("counter"), await textOf("old")]).toEqual(["7", undefined]);
   });
 
+  test("checks 1,000 keys and changes 128 others, unless the last check fails", async () => {
+    const checked = numbers(ATOMIC_CHECKED_KEYS_MAX).map((index) => `checked "${index}"`.padEnd(110, "é"));
+    const changed = numbers(ATOMIC_KEYS_MAX).map((index) => `changed ${index}`);
+    const putAll = (value: string): Atomic => {
+      const atomic = kv.atomic();
+      for (const key of checked) atomic.check(key, null);
+      for (const key of changed) atomic.put(key, value);
+      return atomic;
+    };
+    await putAll("first").commit();
+    const key = checked.at(-1) ?? "";
+    await kv.put(key, "taken");
+    await expect(putAll("second").commit()).rejects.toMatchObject({ code: "CONDITION_FAILED", details: { key } });
+    expect(new Set(await Promise.all(changed.map(textOf)))).toEqual(new Set(["first"]));
+  });
+
   test("only one of many can take a name", async () => {
     const taking = numbers(20).map((user) =>
       kv.atomic().check("name:ann", null).put("name:ann", String(user)).put(`user:${user}`, "ann").commit(),
@@ -61,10 +77,28 @@ describe("bad input gets one clear sentence, and nothing changes", () => {
   test.each([
     ["no change and no check", () => kv.atomic(), "BAD_REQUEST", "at least one check or change"],
     [
-      "129 keys",
+      "129 changed keys",
       () => numbers(ATOMIC_KEYS_MAX).reduce((atomic, index) => atomic.put(`a${index}`, "1"), base()),
       "BAD_REQUEST",
-      "at most 128 keys, this one has 129",
+      "can change at most 128 keys, this one changes 129",
+    ],
+    [
+      "1,001 checked keys",
+      () => numbers(ATOMIC_CHECKED_KEYS_MAX + 1).reduce((atomic, index) => atomic.check(`a${index}`, null), base()),
+      "BAD_REQUEST",
+      "can check at most 1000 keys, this one checks 1001",
+    ],
+    [
+      "1,000 checked keys of 1,024 bytes",
+      () => numbers(1_000).reduce((atomic, index) => atomic.check(String(index).padEnd(1_024, "k"), null), base()),
+      "TOO_LARGE",
+      "at most 256 KiB .* has 1001",
+    ],
+    [
+      "checked keys that grow beyond a line when they are escaped",
+      () => numbers(1_000).reduce((atomic, index) => atomic.check(String(index).padEnd(260, "\u0001"), null), base()),
+      "TOO_LARGE",
+      "when it is encoded",
     ],
     ["257 KiB", () => base().put("b", "x".repeat(ATOMIC_BYTES_MAX + 1_000)), "TOO_LARGE", "at most 256 KiB .* has 257"],
     [
@@ -133,6 +167,17 @@ describe("kv.transaction", () => {
       });
     const balances = await Promise.all(numbers(6).map((index) => add(index + 1)));
     expect([Math.max(...balances), await textOf("balance")]).toEqual([21, "21"]);
+  });
+
+  test("of several that read 200 places and take the first free one, each gets its own", async () => {
+    const places = numbers(200).map((index) => `place ${index}`);
+    const take = (): Promise<number> =>
+      kv.transaction(async (tx) => {
+        const free = (await Promise.all(places.map((place) => tx.get(place)))).indexOf(null);
+        tx.put(`place ${free}`, "taken");
+        return free;
+      });
+    expect(new Set(await Promise.all(numbers(3).map(take)))).toEqual(new Set(numbers(3)));
   });
 
   test("what the function throws ends it, and nothing changes", async () => {

@@ -148,7 +148,7 @@ export class QuorumReader {
 }
 
 /** Undefined if the node refuses, or if the value may have expired. */
-function foundIn(answer: Message): ReadResult | undefined {
+export function foundIn(answer: Message): ReadResult | undefined {
   const { status, found, results, time } = answer;
   if (status !== "ok") return undefined;
   const isCompact = Array.isArray(found) && found.length === FOUND_FIELDS;

@@ -1,11 +1,13 @@
-// The transactional workload (T1 to T11). It runs beside the other clients, and has keys of
-// its own. There are three kinds of keys:
+// The transactional workload (T1 to T12). It runs beside the other clients, and has keys of
+// its own. There are four kinds of keys:
 //
 //   left, right    get the same value, or are deleted together
 //   debit, credit  counters that go up together
 //   seat 1, …      are never deleted: one is taken if another one is free
+//   spare 1, …     are never written: some transactions check all of them
 import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retry.ts";
 import type { KvError } from "../../../shared/errors.ts";
+import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import { textOf } from "../../../shared/model/value.ts";
 import { Client, type Recorded } from "./client.ts";
@@ -29,6 +31,11 @@ export interface TransactorPlan {
 const PAIR = ["left", "right"] as const;
 const COUNTERS = ["debit", "credit"] as const;
 const SEATS = Array.from({ length: 5 }, (_, index) => `seat ${index + 1}`);
+/** With them, a transaction checks more keys than it could change, in most slots. */
+const SPARE_CHECKS = Array.from({ length: ATOMIC_KEYS_MAX }, (_, index) => ({
+  key: `spare ${index + 1}`,
+  version: null,
+}));
 const TTLS_MS = [100, 500];
 const READ_MS_MAX = 20_000;
 /** Client numbers start here, apart from all others. Even ones use compact messages. */
@@ -91,7 +98,8 @@ export class Transactors {
     if (dice < 0.8) return { op: "atomic", ...this.#drawPair(random, shuffled(PAIR), value), timeoutMs };
     const free = between(random, 0, SEATS.length - 1);
     const taken = SEATS[(free + between(random, 1, SEATS.length - 1)) % SEATS.length] ?? "";
-    const checks = [{ key: dice < 0.85 ? (pick(random, PAIR) ?? "") : (SEATS[free] ?? ""), version: null }];
+    const check = { key: dice < 0.85 ? (pick(random, PAIR) ?? "") : (SEATS[free] ?? ""), version: null };
+    const checks = dice < 0.97 ? [check] : [...SPARE_CHECKS, check];
     return { op: "atomic", checks, changes: [{ op: "put", key: taken, value }], timeoutMs };
   }
 
@@ -251,6 +259,7 @@ function describe(message: Sent): string {
   if (message.op !== "atomic")
     return `${message.op} ${"key" in message ? message.key : ""}${"value" in message ? `=${textOf(message.value)}` : ""}`;
   const checks = (message.checks ?? []).map(({ key, version }) => `check ${key}=${version}`);
+  if (checks.length > SPARE_CHECKS.length) checks.splice(0, SPARE_CHECKS.length, "check all spares");
   const changes = (message.changes ?? []).map((change) =>
     change.op === "put" ? `${change.key}=${textOf(change.value)}` : `${change.op} ${change.key}`,
   );
