@@ -15,6 +15,7 @@ import type {
 import type { Level } from "../../shared/protocol/operations.ts";
 import type { WireValue } from "../../shared/model/record.ts";
 import type { ExitStatus } from "./failure.ts";
+import type { RedisSource, RedisSourceOptions } from "./import/redis-source.ts";
 import type { Style } from "./text.ts";
 
 /** Decides how an argument is checked, and what Tab offers for it. */
@@ -222,6 +223,8 @@ export interface ShellContext {
   /** Whether the user has pressed Ctrl-C, or the output pipe is closed. */
   readonly isCancelled: boolean;
   readonly files: ShellFiles;
+  /** Connects to a Redis to read its keys. @throws KvError, UsageError */
+  openRedis(options: RedisSourceOptions): Promise<RedisSource>;
   /** Reports the progress of a long command, rate-limited. */
   progress(text: string): void;
   /** Prints to standard error at once, also with `--json`. */

@@ -25,7 +25,7 @@ import {
 import { nearest } from "./complete.ts";
 import { UsageError } from "./failure.ts";
 import { commandMeant, optionMeant } from "./foreign-commands.ts";
-import { safeText, truncate } from "./text.ts";
+import { safeText, truncate, withoutLogin } from "./text.ts";
 
 export interface ParsedCommand {
   readonly command: CommandSpec;
@@ -67,7 +67,7 @@ export function findCommand(typed: string, commands: readonly CommandSpec[]): Co
   const meant = commandMeant(name);
   const isHere = meant !== undefined && ["./runtime", ...names].includes(meant.split(" ")[0] ?? "");
   const near = isHere ? meant : nearest(name, names);
-  const shown = safeText(truncate(typed, 40));
+  const shown = safeText(truncate(withoutLogin(typed), 40));
   if (typed.startsWith("./")) throw new UsageError(`${shown} is a program`, { hint: "start it in another terminal" });
   throw new UsageError(`unknown command: ${shown}`, {
     hint: near === undefined ? listHint(commands) : `did you mean ${near}?`,
@@ -174,7 +174,7 @@ function findOption(
   const names = ["connect", ...known.map((option) => option.name)].filter((other) => other !== name);
   const meant = optionMeant(name);
   const near = meant !== undefined && names.includes(meant) ? meant : nearest(name, names);
-  const shown = safeText(truncate(typed, 40));
+  const shown = safeText(truncate(withoutLogin(typed), 40));
   throw new UsageError(`${command.name} has no option ${shown}`, {
     hint:
       near === undefined
@@ -210,7 +210,7 @@ function tooMany(command: CommandSpec, words: readonly string[]): UsageError {
     });
   const key = args.find((spec) => spec.kind === "key" || spec.kind === "prefix");
   if (key === undefined) {
-    const shown = safeText(truncate(words[args.length] as string, 40));
+    const shown = safeText(truncate(withoutLogin(words[args.length] as string), 40));
     return new UsageError(`unexpected word: ${shown}`, { hint: `usage: ${usageLine(command)}` });
   }
   const level = args.some((spec) => spec.kind === "level") ? ` and an optional level (${LEVELS.join(", ")})` : "";

@@ -25,6 +25,12 @@ export function escaped(text: string): string {
   return text.replace(UNSAFE, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
+/** Masks the user and the password of a URL, also of a mistyped one. */
+export function withoutLogin(word: string): string {
+  const [start, end] = [word.indexOf(":/"), word.lastIndexOf("@")];
+  return start < 0 || end < start ? word : `${word.slice(0, start)}://***${word.slice(end)}`;
+}
+
 export function truncate(text: string, charsMax: number): string {
   if (text.length <= charsMax) return text;
   const end = /[\ud800-\udbff]/.test(text[charsMax - 2] ?? "") ? charsMax - 2 : charsMax - 1;

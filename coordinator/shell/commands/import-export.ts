@@ -8,14 +8,14 @@
 // An export is not a snapshot: each value is as of the time when it was read. A key that exists
 // throughout appears exactly once. An import is idempotent, so an interrupted one can be rerun.
 
-import { KvError } from "../../../shared/errors.ts";
-import type { WireValue } from "../../../shared/model/record.ts";
-import { sameValue } from "../../../shared/model/value.ts";
 import { type CommandSpec, type ShellContext, PREFIX } from "../command.ts";
 import { pagesOf } from "./data.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { required } from "../parse.ts";
-import { type Entry, LIFETIMES, type PlacedEntry, readEntries } from "../import/read-entries.ts";
+import { importRedis, REDIS_OPTIONS } from "./import-redis.ts";
+import { LIFETIMES, type PlacedEntry, readEntries } from "../import/read-entries.ts";
+import { isUrl } from "../import/redis-url.ts";
+import { storeEntry } from "../import/store-entry.ts";
 import { countOf, safeText, truncate } from "../text.ts";
 
 /** /dev/stdout must not be renamed either: with root's rights, that would replace the device. */
@@ -55,29 +55,39 @@ export const IMPORT: CommandSpec = {
   name: "import",
   group: "data",
   args: [{ name: "file", kind: "file" }],
-  options: [{ name: "if-absent", help: "keep the values of existing keys" }],
-  help: "store keys and values from a file",
+  options: [
+    { name: "if-absent", help: "keep the values of existing keys" },
+    { name: "dry-run", help: "validate everything, and store nothing" },
+    ...REDIS_OPTIONS,
+  ],
+  help: "store keys from a file or from Redis",
   details: [
     "Reads what export writes, JSON, CSV with the columns key and value,",
     "and the JSON of etcdctl and consul kv export.",
     "Validates the whole file first. Overwrites existing keys.",
     "If it was interrupted, run it again.",
     "- is standard input: zcat backup.gz | ./runtime import -",
+    "A URL copies from Redis: redis[s]://[user:password@]host[:port][/database]",
+    "Without a database, it copies all. See docs/move-from-redis.md.",
   ],
-  examples: ["import backup.ndjson"],
+  examples: ["import backup.ndjson", "import redis://old-host:6379 --dry-run"],
   writes: true,
   repeatable: true,
   run: async (context, args) => {
     const file = required(args, "file");
+    if (isUrl(file)) return await importRedis(context, file, args.options);
+    const misplaced = REDIS_OPTIONS.find(({ name }) => name in args.options);
+    if (misplaced) throw new UsageError(`--${misplaced.name} only works with a URL, such as redis://host:6379`);
     const ifAbsent = args.options["if-absent"] !== undefined;
+    const dryRun = args.options["dry-run"] !== undefined;
     const ignored = new Set<string>();
-    const { keys, kept } = await readAll(context, { file, ifAbsent, ignored });
-    const others = ifAbsent ? ` Kept ${countOf(kept, "key")} that had a value.` : "";
+    const { keys, kept } = await readAll(context, { file, ifAbsent, dryRun, ignored });
+    const others = ifAbsent && !dryRun ? ` Kept ${countOf(kept, "key")} that had a value.` : "";
     const names = [...ignored].slice(0, 5).map((name) => safeText(truncate(name, 40)));
     return {
-      lines: [`Imported ${countOf(keys, "key")} from ${nameOf(file)}.${others}`],
+      lines: [`${dryRun ? "Would import" : "Imported"} ${countOf(keys, "key")} from ${nameOf(file)}.${others}`],
       notes: names.length === 0 ? [] : [`Not used: ${names.join(", ")}. To let keys expire, name it ${LIFETIMES}.`],
-      json: { status: "ok", file, keys, ...(ifAbsent && { kept }) },
+      json: { status: "ok", file, keys, ...(dryRun ? { dryRun } : ifAbsent && { kept }) },
     };
   },
 };
@@ -101,13 +111,20 @@ function nameOf(file: string): string {
   return file === "-" ? "standard input" : safeText(file);
 }
 
+interface FileImport {
+  readonly file: string;
+  readonly ifAbsent: boolean;
+  readonly dryRun: boolean;
+  readonly ignored: Set<string>;
+}
+
 /**
  * Validates a file before the first write, except for pipes, which can only be read once.
  * @returns how many keys were stored, and how many kept their value because of `ifAbsent`
  */
 async function readAll(
   context: ShellContext,
-  { file, ifAbsent, ignored }: { readonly file: string; readonly ifAbsent: boolean; readonly ignored: Set<string> },
+  { file, ifAbsent, dryRun, ignored }: FileImport,
 ): Promise<{ readonly keys: number; readonly kept: number }> {
   const valueBytesMax = await context.valueBytesMax();
   const name = nameOf(file);
@@ -117,6 +134,7 @@ async function readAll(
   let kept = 0;
   let line = 0;
   try {
+    if (dryRun) return { keys: await check(context, read()), kept };
     const total = (await context.files.isRepeatable(file)) ? ` of ${await check(context, read())}` : "";
     for await (const group of read()) {
       throwIfCancelled(context);
@@ -157,28 +175,4 @@ async function* groupsOf(entries: AsyncIterable<PlacedEntry>): AsyncGenerator<re
     group.set(placed.entry.key, placed);
   }
   if (group.size > 0) yield [...group.values()];
-}
-
-/** @returns false if the key has a value, and keeps it */
-export async function storeEntry(context: ShellContext, entry: Entry, ifAbsent: boolean): Promise<boolean> {
-  const { key, value } = entry;
-  if (value === null && ifAbsent) return false;
-  return await context.retry(async (attempt) => {
-    if (value === null) {
-      await context.call<"delete">({ op: "delete", key, consistency: "quorum" });
-      return true;
-    }
-    try {
-      await context.call<"put">({ op: "put", ...entry, value, consistency: "quorum", ...(ifAbsent && { ifAbsent }) });
-      return true;
-    } catch (error) {
-      if (!ifAbsent || !(error instanceof KvError) || error.code !== "CONDITION_FAILED") throw error;
-      return attempt > 1 && (await holds(context, key, value)); // an earlier attempt may have stored it
-    }
-  });
-}
-
-async function holds(context: ShellContext, key: string, value: WireValue): Promise<boolean> {
-  const found = await context.call<"get">({ op: "get", key });
-  return sameValue(found.value, value);
 }

@@ -8,7 +8,7 @@ import { cursorCluster, parseCursor } from "../../../shared/protocol/cursor.ts";
 import { batchesOf } from "../batches.ts";
 import type { CommandSpec, Snapshot, Reply, ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";
-import { storeEntry } from "./import-export.ts";
+import { storeEntry } from "../import/store-entry.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { required } from "../parse.ts";
 import { planRestore, type RestorePlan, type RestoreScope, type KeySample } from "./restore-plan.ts";

@@ -24,7 +24,14 @@ const NOT_TEXT: readonly (readonly [start: readonly number[], what: string, hint
     "save it as CSV (UTF-8) in the spreadsheet, or unpack it",
   ],
 ];
-const MARK_BYTES_MAX = 4;
+/** The first bytes of the files of Redis and Valkey. The last one is a manifest. */
+const REDIS_FILES: readonly (readonly [start: RegExp, what: string])[] = [
+  [/^(?:REDIS0|VALKEY)\d{3}/, "the file is a snapshot (RDB) of Redis"],
+  [/^(?:\*\d+|#TS:\d+)\r\n|^file \S+ seq \d+ type /, "the file is an append-only file of Redis"],
+];
+export const SERVE_REDIS_FILE =
+  "start a redis-server on a copy, as docs/move-from-redis.md shows, and import its URL: ./runtime import redis://127.0.0.1:6390";
+const MARK_BYTES_MAX = 128;
 
 const CONVERT =
   "save it as UTF-8, or convert it from its encoding, such as WINDOWS-1252 or GBK: iconv -f <encoding> -t UTF-8 old > new";
@@ -82,6 +89,9 @@ async function* textsOf(chunks: AsyncIterable<Uint8Array>, line: () => number): 
 function decoderFor(start: Uint8Array): InstanceType<typeof TextDecoder> {
   for (const [mark, what, hint] of NOT_TEXT)
     if (mark.every((byte, index) => start[index] === byte)) throw new UsageError(`: ${what}`, { hint });
+  const text = String.fromCharCode(...start.subarray(0, MARK_BYTES_MAX));
+  for (const [pattern, what] of REDIS_FILES)
+    if (pattern.test(text)) throw new UsageError(`: ${what}`, { hint: SERVE_REDIS_FILE });
   const mark = (start[0] ?? 0) * 256 + (start[1] ?? 0);
   const encoding = mark === 0xfffe ? "utf-16le" : mark === 0xfeff ? "utf-16be" : "utf-8";
   return new TextDecoder(encoding, { fatal: true }); // it removes the byte-order mark

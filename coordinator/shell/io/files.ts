@@ -14,6 +14,8 @@ import type { OpenBackup, ShellFiles } from "../command.ts";
 import { STANDARD_OUTPUT } from "../commands/import-export.ts";
 import type { Completion } from "../complete.ts";
 import { UsageError } from "../failure.ts";
+import { SERVE_REDIS_FILE } from "../import/decode-lines.ts";
+import { withoutLogin } from "../text.ts";
 import { parseRestoreTime } from "./moment.ts";
 
 interface StandardStreams {
@@ -121,7 +123,9 @@ async function writeTo(file: string, output: Writable, texts: AsyncIterable<stri
 
 function unusable(file: string, error: unknown): UsageError {
   const { code, message } = error as NodeJS.ErrnoException;
-  if (code === "ENOENT") return new UsageError(`there is no file or directory ${file}`);
+  if (code === "ENOENT") return new UsageError(`there is no file or directory ${withoutLogin(file)}`);
+  if (code === "EISDIR" && /appendonlydir\/?$/.test(file))
+    return new UsageError(`${file} has the append-only files of Redis`, { hint: SERVE_REDIS_FILE });
   if (code === "EISDIR") return new UsageError(`${file} is a directory`, { hint: "name a file" });
   return new UsageError(`cannot use ${file}: ${message}`);
 }

@@ -133,7 +133,7 @@ export class Runner {
   #fail(error: unknown, parsed: ParsedCommand | undefined, json: boolean, advice?: string): ExitStatus {
     const { style } = this.#streams;
     const failure = describeFailure(error, {
-      writes: parsed?.command.writes ?? false,
+      writes: parsed?.command.writes === true && !("dry-run" in parsed.args.options),
       checkWith: parsed?.command.checkWith?.(parsed.args),
       repeatable: parsed?.command.repeatable,
       advice,
@@ -199,6 +199,8 @@ export class Runner {
         return isCancelled();
       },
       files: this.#files,
+      // Loaded lazily, so that other commands start faster.
+      openRedis: async (source) => await (await import("./redis/source.ts")).openRedis(source),
       progress,
       warn: (text) => {
         if (!turn.over) streams.printError(streams.style.yellow(streams.shown(text, "error")));

@@ -272,7 +272,10 @@ const HISTORY_LINE_CHARS_MAX = 4_096;
 export interface History {
   /** Lines of earlier sessions, newest first. This is the order of readline. */
   readonly lines: readonly string[];
-  /** Adds a line, unless it begins with a space, is too long, or is the same as the last one. */
+  /**
+   * Adds a line, unless it begins with a space, is too long, is the same as the last one, or has a
+   * Redis URL with a password.
+   */
   add(line: string): void;
 }
 
@@ -285,6 +288,7 @@ export function openHistory(file: string | undefined): History {
     add: (typed) => {
       const line = typed.trimEnd();
       if (line === "" || /^\s/.test(line) || line.length > HISTORY_LINE_CHARS_MAX || line === last) return;
+      if (/(?:redis|valkey)s?:\/.*@/i.test(line)) return;
       last = line;
       if (file !== undefined) ignoringErrors(() => appendFileSync(file, `${line}\n`, { mode: 0o600 }));
     },

@@ -324,6 +324,8 @@ describe("import reads files as people save them", () => {
     [Buffer.from(GOOD, "utf16le"), ":1: there is a NUL character"],
     [Buffer.from(`\uFEFF${GOOD}\ud800\n`, "utf16le"), ":2: the text is not valid UTF-16"],
     [gzipSync(GOOD), ": the file is compressed with gzip"],
+    ["#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n", ": the file is an append-only file of Redis"],
+    [Buffer.from("VALKEY080\xfa\x0a", "latin1"), ": the file is a snapshot (RDB) of Redis"],
   ])("refuses %j and stores nothing", async (content, message) => {
     fs.writeFileSync(file, content);
     const cluster = clusterOf({});
@@ -331,6 +333,16 @@ describe("import reads files as people save them", () => {
     expect(errors).toContain(`Error: ${file}${message}`);
     expect(errors).toContain(" (nothing was stored)");
     expect(status).toBe(2);
+    expect(cluster.values.size).toBe(0);
+  });
+
+  test("--dry-run validates a file, and stores nothing", async () => {
+    const cluster = clusterOf({});
+    fs.writeFileSync(file, GOOD);
+    const { status, output } = await run(cluster, "import", file, "--dry-run");
+    expect([status, output]).toEqual([0, `Would import 1 key from ${file}.\n`]);
+    fs.appendFileSync(file, "{");
+    expect((await run(cluster, "import", file, "--dry-run")).status).toBe(2);
     expect(cluster.values.size).toBe(0);
   });
 
