@@ -149,6 +149,32 @@ export const PAGE_BYTES = 192 * 1024;
 /** Pages are smaller under load, because listing blocks client requests. */
 export const PAGE_KEYS_UNDER_LOAD = 250;
 
+/** The name of a pub/sub channel or pattern. A message has the cluster's limit for values. */
+export const CHANNEL_BYTES_MAX = 1024;
+/** A subscription is one client with one channel or pattern. */
+export const PORT_SUBSCRIPTIONS_MAX = 100_000;
+export const SUBSCRIPTIONS_MAX = 500_000;
+/** The distinct subscribed names of a cluster, together. */
+export const SUBSCRIBED_BYTES_MAX = 64 * 1024 * 1024;
+/** The distinct patterns of a cluster, and their total length from the first wildcard on. */
+export const PATTERNS_MAX = 10_000;
+export const PATTERN_WILDCARD_BYTES_MAX = 64 * 1024;
+/** The names in one answer to PUBSUB CHANNELS. */
+export const CHANNEL_LIST_BYTES_MAX = 4 * 1024 * 1024;
+/** Messages or channels in one line. */
+export const PUBSUB_BATCH_MAX = 64;
+/** Pub/sub requests that wait at a port, or at the leader. */
+export const PUBSUB_QUEUED_BYTES_MAX = 64 * 1024 * 1024;
+/** A pub/sub call waits this long for a leader, or for the timeout of its client if longer. */
+export const PUBSUB_WAIT_MS_MIN = 10_000;
+/** Redis ports that use pub/sub. */
+export const PORTS_MAX = 1_000;
+/** The leader cuts a port off that is sent this much before it has caught up (P3). */
+export const PORT_UNREAD_BYTES_MAX = 32 * 1024 * 1024;
+/** A port gives up a silent leader, and the leader a silent port (P4). */
+export const LEADER_SILENT_MS_MAX = 4_000;
+export const PORT_SILENT_MS_MAX = 10_000;
+
 /** Younger tombstones are kept (N9). Clients never retry for so long (C8). */
 export const TOMBSTONE_GC_AFTER_MS = 600_000;
 

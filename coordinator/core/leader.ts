@@ -4,6 +4,7 @@
 //   - replicas/ has the connections to the nodes and knows which of them answer.
 //   - rebalance/ moves slots when nodes join or leave.
 //   - repair/ runs anti-entropy and replaces dead nodes.
+//   - pubsub/ relays messages between Redis ports.
 //   - election/ sends heartbeats and changes the cluster state.
 //
 // If any node or voter reports a higher epoch, all of it ends, and open requests are answered (C4,
@@ -31,6 +32,7 @@ import {
 import { Heartbeats, LOST_AFTER_MS } from "./election/heartbeats.ts";
 import { StandbyList } from "./election/standby.ts";
 import type { Voters } from "./election/voters.ts";
+import { RelayLease } from "./pubsub/lease.ts";
 import type { NewNode } from "./rebalance/change.ts";
 import { checkZone, followZones } from "./rebalance/spread-zones.ts";
 import { Topology } from "./rebalance/topology.ts";
@@ -134,6 +136,7 @@ export class Leader {
   readonly sequencer: Sequencer;
   readonly topology: Topology;
   readonly heartbeats: Heartbeats;
+  readonly relayLease: RelayLease;
   readonly standbys: StandbyList;
   readonly time: LeaderTime;
   readonly antiEntropy: AntiEntropy;
@@ -209,6 +212,7 @@ export class Leader {
         if (peer) peer.clientReads = values;
       },
     });
+    this.relayLease = new RelayLease(this.epoch, this.heartbeats);
     this.journals = new Journals(this.epoch, won.state.seed, () => run(this.#announceJournals()));
     this.sequencer = new Sequencer(this.epoch, this.journals, () => this.#paused());
     this.topology = new Topology(this.epoch, {
@@ -250,6 +254,7 @@ export class Leader {
   start(): void {
     const { epoch, topology } = this;
     run(this.heartbeats.run());
+    run(this.relayLease.run());
     run(this.#host.agreement.announceLeader(epoch.leading));
     run(new TransactionRecovery(epoch, this.journals, epoch.slots).run());
     run(detectFailures(epoch, (text) => this.#host.notice("node", text)));

@@ -18,6 +18,7 @@ import { checkIsSorted } from "../protocol/sorted-scan.ts";
 import { Atomic } from "./atomic.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
+import { CLIENT_INTERNALS } from "./connection/client-internals.ts";
 import { finderAt, finderAtHome } from "./connection/discovery.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
 import { LiveMap } from "./live.ts";
@@ -155,6 +156,7 @@ export class KvClient implements AsyncDisposable {
     this.#level = options.consistency;
     this.#parent = parent;
     this.#prefix = parent ? wholeKey(parent.#prefix, prefix) : "";
+    if (!parent) CLIENT_INTERNALS.set(this, { finder, timeoutMs: options.timeoutMs ?? DEADLINE_MS_DEFAULT });
   }
 
   /**
@@ -275,7 +277,7 @@ export class KvClient implements AsyncDisposable {
    *   .commit();
    * ```
    *
-   * A transaction has at most 128 keys, and 256 KiB of keys and values.
+   * A transaction can check 1,000 keys and change 128, with at most 256 KiB of keys and values.
    */
   atomic(): Atomic {
     return new Atomic({

@@ -1,6 +1,7 @@
 // The wire protocol between clients and coordinators. Each line is one JSON object, and an answer
 // has the `id` of its request. Topology operations stream answers: the last one has `done: true`.
 
+import type { WireMessage } from "./channels.ts";
 import type { CertificateStatus } from "../model/certificates.ts";
 import type { ErrorCode } from "../errors.ts";
 import type { Ballot, ClusterId, Incarnation, NodeId, OwnerId, WireValue } from "../model/record.ts";
@@ -106,6 +107,8 @@ export interface ClientHelloAnswer extends Ok {
   readonly anyText?: boolean;
   /** It supports transactions. */
   readonly atomic?: boolean;
+  /** It supports pub/sub. */
+  readonly relays?: boolean;
 }
 
 /** The state of a key after a change. */
@@ -500,6 +503,11 @@ interface Answers {
   get: GetAnswer;
   scan: ScanAnswer;
   watch: WatchAnswer;
+  /** The first answer has no messages. It says that the leader relays. */
+  listen: Ok & { readonly messages?: readonly WireMessage[] };
+  publish: Ok & { readonly receivers: readonly number[] };
+  channels: Ok & { readonly channels: readonly string[] };
+  subscribers: Ok & { readonly counts: readonly number[]; readonly patterns: number };
   where: WhereAnswer;
   status: StatusAnswer;
   nodes: Ok & Pick<StatusAnswer, "nodes">;

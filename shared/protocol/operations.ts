@@ -10,6 +10,7 @@
 //   shell            coordinator/shell/commands/updates.ts, and the list in catalogue.ts
 //   REST             coordinator/http/keys.ts, with the schema of its body in schemas.ts
 import {
+  CHANNEL_BYTES_MAX,
   DEADLINE_MS_MAX,
   EPOCH_MAX,
   OPERATION_ID_CHARS_MAX,
@@ -20,6 +21,7 @@ import {
   WEIGHT_MAX,
 } from "../limits.ts";
 import type { AtomicChange, AtomicCheck } from "./atomic.ts";
+import type { WireMessage } from "./channels.ts";
 import type { Ballot, NodeId, OwnerId, WireValue } from "../model/record.ts";
 
 export const LEVELS = ["one", "quorum", "all"] as const;
@@ -45,6 +47,8 @@ interface FieldTypes {
   readonly ballot: Ballot;
   readonly checks: readonly AtomicCheck[];
   readonly changes: readonly AtomicChange[];
+  readonly messages: readonly WireMessage[];
+  readonly channels: readonly string[];
   /** Any JSON. The receiver ignores what it cannot read. */
   readonly report: unknown;
 }
@@ -64,9 +68,10 @@ export interface FieldSpec {
 /**
  * Decides how an operation is executed. `read`: reads from replicas. `update`: writes one key,
  * perhaps conditionally. `atomic`: a multi-key transaction. `topology`: changes the cluster.
- * `view`: reports something. `peer`: between the cluster's own processes.
+ * `view`: reports something. `relay`: pub/sub, for Redis ports. `peer`: between the cluster's own
+ * processes.
  */
-export type OperationKind = "read" | "update" | "atomic" | "topology" | "view" | "peer";
+export type OperationKind = "read" | "update" | "atomic" | "topology" | "view" | "relay" | "peer";
 
 export interface OperationSpec {
   readonly kind: OperationKind;
@@ -142,6 +147,11 @@ const CONDITIONS = {
 const PREVIOUS = { type: "flag", optional: true, about: "also return the previous value" } as const;
 
 const VIEW = { kind: "view", access: "read", fields: {} } as const;
+
+const RELAY = { kind: "relay", access: "read" } as const;
+const CHANNEL = { type: "text", charsMax: CHANNEL_BYTES_MAX } as const;
+/** The port numbers its subscribers. */
+const SUBSCRIPTION = { subscriber: { type: "integer" }, name: CHANNEL, pattern: FLAG } as const;
 
 export const OPERATIONS = {
   get: { kind: "read", access: "read", fields: { key: KEY, consistency: CONSISTENCY, timeoutMs: TIMEOUT } },
@@ -243,6 +253,20 @@ export const OPERATIONS = {
     fields: { stored: { type: "integer", optional: true } },
   },
 
+  /**
+   * Precedes the other pub/sub requests of a connection. Its answers carry the messages. It ends the
+   * earlier `listen` of the same `port`.
+   */
+  listen: { ...RELAY, fields: { port: { type: "text", charsMax: 64 } } },
+  publish: { kind: "relay", access: "admin", fields: { messages: { type: "messages" } } },
+  subscribe: { ...RELAY, fields: SUBSCRIPTION },
+  /** Without a name: from everything. */
+  unsubscribe: { ...RELAY, fields: { ...SUBSCRIPTION, name: { ...CHANNEL, optional: true } } },
+  /** Lists the channels that have subscribers. */
+  channels: { ...RELAY, fields: { pattern: { ...CHANNEL, optional: true } } },
+  /** Counts the subscribers of each channel, and all patterns. */
+  subscribers: { ...RELAY, fields: { channels: { type: "channels" } } },
+
   addnode: { kind: "topology", access: "admin", fields: { node: NODE, address: ADDRESS, weight: WEIGHT } },
   removenode: {
     kind: "topology",
@@ -279,6 +303,7 @@ type NamesOf<Kind extends OperationKind> = {
   [Name in OperationName]: (typeof OPERATIONS)[Name]["kind"] extends Kind ? Name : never;
 }[OperationName];
 export type UpdateName = NamesOf<"update">;
+export type RelayName = NamesOf<"relay">;
 /** Operations on one key. They may be batched in one line. */
 export type DataName = NamesOf<"update" | "read">;
 

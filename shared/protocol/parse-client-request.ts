@@ -1,9 +1,16 @@
 // Parses and validates requests to a coordinator. A line becomes a request, or a KvError that says
 // what is wrong with it. operations.ts lists the fields of each operation.
 import { KvError } from "../errors.ts";
-import { ATOMIC_CHANGES_MAX, BATCH_OPS_MAX, DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX } from "../limits.ts";
-import { parsePair } from "../model/record.ts";
+import {
+  ATOMIC_CHANGES_MAX,
+  BATCH_OPS_MAX,
+  DEADLINE_MS_DEFAULT,
+  DEADLINE_MS_MAX,
+  PUBSUB_BATCH_MAX,
+} from "../limits.ts";
+import { isWireValue, parsePair, valueBytes } from "../model/record.ts";
 import { ATOMIC_FIELDS } from "./atomic.ts";
+import { checkMessageBytes, checkName } from "./channels.ts";
 import type { CoordinatorRequest, BatchableRequest, TopologyChange } from "./client-messages.ts";
 import { parseRows } from "./compact.ts";
 import * as field from "./fields.ts";
@@ -42,7 +49,23 @@ const CHECKS: {
   checks: (fields, name) => field.list(fields, name, ATOMIC_CHANGES_MAX, checkOfKey),
   changes: (fields, name, _spec, bytesMax) =>
     field.list(fields, name, ATOMIC_CHANGES_MAX, (item) => changeOfKey(item, bytesMax)),
+  messages: (fields, name, _spec, bytesMax) =>
+    field.list(fields, name, PUBSUB_BATCH_MAX, (item) => checkMessage(item, bytesMax)),
+  channels: (fields, name) => field.list(fields, name, PUBSUB_BATCH_MAX, checkChannel),
 };
+
+function checkMessage(item: unknown, bytesMax: number): void {
+  if (!Array.isArray(item) || item.length !== 2) field.malformed("", "a pair [channel, base64]");
+  checkChannel(item[0]);
+  const message = { base64: item[1] as unknown };
+  if (!isWireValue(message)) field.malformed("", "a message as base64 with padding");
+  checkMessageBytes(valueBytes(message), bytesMax);
+}
+
+function checkChannel(item: unknown): void {
+  if (typeof item !== "string") field.malformed("", "a channel");
+  checkName(item);
+}
 
 function checkOfKey(item: unknown): void {
   const fields = field.object(item, "");

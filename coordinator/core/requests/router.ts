@@ -3,6 +3,7 @@
 //   get, put, delete, increment, …    data.ts
 //   addnode, removenode, setreplica   topology.ts
 //   status, nodes, ring, …            status.ts
+//   publish, subscribe, …             ../pubsub/relay.ts
 //   prepare, accept, …                the coordinator's own vote, see election/local-voter.ts
 //
 // A coordinator that does not lead answers most requests with the leader's address.
@@ -29,6 +30,7 @@ import { CompactAnswers } from "./compact-answers.ts";
 import { DataRequests, type DataRequestsHost, type Replies } from "./data.ts";
 import type { Leader, RoleChange } from "../leader.ts";
 import { Metrics } from "./metrics.ts";
+import { Relay } from "../pubsub/relay.ts";
 import { noSuchNode } from "../rebalance/change.ts";
 import type { Answer } from "../replicas/link.ts";
 import { scan } from "../scan/scan.ts";
@@ -68,6 +70,7 @@ export class Requests {
   /** Clients that do not read their answers fast enough. */
   readonly #backlogged = new Set<ClientNumber>();
   #watches: Watches | undefined;
+  #relay: Relay | undefined;
   #runningScans = 0;
   readonly #waitingScans: Future<void>[] = [];
 
@@ -111,12 +114,14 @@ export class Requests {
 
   /** Sends the answers that were collected in this turn. */
   flush(): void {
+    this.#relay?.turnEnded();
     this.#compact.flush();
     this.#staleConnections.leaderChanged(this.#host.leader());
   }
 
   disconnected(client: ClientNumber): void {
     this.#watches?.disconnected(client);
+    this.#relay?.disconnected(client);
     this.#host.voters.local.connectionGone(client, this.#host.timers.now);
     this.#topology.disconnected(client);
     this.#compact.disconnected(client);
@@ -169,6 +174,7 @@ export class Requests {
         return this.#hello(client, request);
       case "ping":
         this.#watches?.pinged(client, request);
+        this.#relay?.heard(client);
         return this.#answer(client, id, {});
       case "batch":
         for (const item of request.ops) data.handle(client, item);
@@ -199,6 +205,13 @@ export class Requests {
         return this.#answerWith(client, id, stats(this.#leader()));
       case "watch":
         return this.#watchesOf(this.#leader()).add(client, request);
+      case "listen":
+      case "publish":
+      case "subscribe":
+      case "unsubscribe":
+      case "channels":
+      case "subscribers":
+        return this.#relayOf(this.#leader()).handle(client, request);
       case "where":
         return this.#answerWith(client, id, where(this.#leader(), request.key));
       case "nodes":
@@ -235,7 +248,7 @@ export class Requests {
     this.#answer(client, id, {
       protocol,
       ...this.#host.hello(),
-      ...(knowsExpiry && { compact: true, encodedText: true, atomic: true }),
+      ...(knowsExpiry && { compact: true, encodedText: true, atomic: true, relays: true }),
     });
     this.#staleConnections.connected(client, clientId);
     if (compact === true && knowsExpiry) this.#compact.enable(client);
@@ -250,6 +263,13 @@ export class Requests {
       clockOf: (client) => this.#transitTimes.get(client)?.clientClock(this.#host.timers.now),
     });
     return this.#watches;
+  }
+
+  #relayOf(leader: Leader): Relay {
+    if (this.#relay?.leader === leader) return this.#relay;
+    this.#relay?.turnEnded(); // ends the streams of the earlier leadership
+    this.#relay = new Relay(leader, { ...this.#replies, canReceive: (client) => this.canReceive(client) });
+    return this.#relay;
   }
 
   #leader(): Leader {

@@ -216,6 +216,12 @@ export class FakeCluster {
       case "nodes":
       case "ping":
       case "watch":
+      case "listen":
+      case "publish":
+      case "subscribe":
+      case "unsubscribe":
+      case "channels":
+      case "subscribers":
         return ok;
       case "stepdown":
         return { ...ok, leader: "127.0.0.1:7402" };

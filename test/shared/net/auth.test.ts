@@ -154,8 +154,14 @@ describe("with a valid token", () => {
       "plan",
       "stats",
       "ping",
+      "listen",
+      "subscribe",
+      "unsubscribe",
+      "channels",
+      "subscribers",
     ];
     const changes = [
+      "publish",
       "put",
       "delete",
       "expire",

@@ -1,0 +1,48 @@
+// Decides when a leader may relay messages: only while no other leader can (P1, P2).
+//
+// Storage nodes fence the writes of a deposed leader, but messages never reach a node. A quorum
+// round for each message would cost more than relaying it. So pub/sub relies on time: a leader
+// stops when its lease runs out, and its successor waits for that.
+import { LEASE_MS } from "../../../shared/limits.ts";
+import { votesNeeded } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, sleep, wait } from "../coroutine.ts";
+import type { Heartbeats } from "../election/heartbeats.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
+
+/** Allows for monotonic clocks whose rates differ by 12 %. */
+const DRIFT_MS = 100;
+const POLL_MS = 50;
+
+export class RelayLease {
+  readonly #epoch: Epoch;
+  readonly #heartbeats: Heartbeats;
+  #hasOutwaitedPredecessor: boolean;
+
+  constructor(epoch: Epoch, heartbeats: Heartbeats) {
+    this.#epoch = epoch;
+    this.#heartbeats = heartbeats;
+    this.#hasOutwaitedPredecessor = epoch.number === 1 || epoch.disabledRules.has("P2");
+  }
+
+  get isHeld(): boolean {
+    const isConfirmed = this.#heartbeats.unconfirmedMs <= LEASE_MS || this.#epoch.disabledRules.has("P1");
+    return this.#hasOutwaitedPredecessor && isConfirmed;
+  }
+
+  *run(): Coroutine<void> {
+    const { timers, leading } = this.#epoch;
+    if (this.#hasOutwaitedPredecessor) return;
+    while (leading.active() && !this.#isPredecessorFenced()) yield* wait(sleep(timers, POLL_MS));
+    yield* wait(sleep(timers, LEASE_MS + DRIFT_MS));
+    this.#hasOutwaitedPredecessor = true;
+  }
+
+  /**
+   * Whether no earlier leader can renew its lease. Voters refuse it from their promise on. If etcd
+   * elects the leader, the storage nodes renew leases, until the handshake raises their fence.
+   */
+  #isPredecessorFenced(): boolean {
+    const { state, peers } = this.#epoch;
+    return state.voters.length > 0 || peers.all().filter(({ up }) => up).length >= votesNeeded(state.members);
+  }
+}
