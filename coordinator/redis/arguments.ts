@@ -23,6 +23,14 @@ export function parseInteger(arg: Arg = "", error = NOT_AN_INTEGER): bigint {
   throw new RedisError(error);
 }
 
+const FLOAT = /^[+-]?(?:inf(?:inity)?|(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?)$/i;
+
+/** A decimal number, or `inf`. @throws RedisError */
+export function parseDouble(arg: Arg = "", error = "ERR value is not a valid float"): number {
+  if (!FLOAT.test(arg)) throw new RedisError(error);
+  return Number(arg.replace(/inf(?:inity)?/i, "Infinity"));
+}
+
 /** Matches a keyword, ignoring case. @throws RedisError */
 export function parseChoice<Choice extends string>(arg: Arg, ...choices: readonly Choice[]): Choice {
   const choice = choices.find((each) => each === arg?.toLowerCase());
@@ -66,12 +74,12 @@ export type Lifetime = { readonly ttlMs: number } | { readonly expiresAt: Date }
 /** @param command Its name, for the error. @throws RedisError if the time is invalid */
 export function parseLifetime(unit: TimeUnit, arg: Arg, command: string): Lifetime {
   const { ms, isPointInTime } = UNITS[unit];
-  const time = Number(parseInteger(arg) * ms);
-  if (time > 0 && time <= TTL_MS_MAX && !isPointInTime) return { ttlMs: time };
+  const time = parseInteger(arg) * ms;
+  if (time > 0n && time <= TTL_MS_MAX && !isPointInTime) return { ttlMs: Number(time) };
   // A TTL above the cluster's limit still fits as an absolute time.
-  const expiresAt = isPointInTime ? time : Date.now() + time;
-  if (time > 0 && expiresAt <= TIME_MS_MAX) return { expiresAt: new Date(expiresAt) };
-  throw new RedisError(`ERR invalid expire time in '${command}' command`);
+  const expiresAt = isPointInTime ? time : BigInt(Date.now()) + time;
+  if (time <= 0n || expiresAt >= 2n ** 63n) throw new RedisError(`ERR invalid expire time in '${command}' command`);
+  return { expiresAt: new Date(Math.min(Number(expiresAt), TIME_MS_MAX)) };
 }
 
 /**
@@ -84,13 +92,18 @@ export function parseExpire(unit: TimeUnit, arg: Arg, command: string): Lifetime
   return isPast ? { expiresAt: new Date(1) } : parseLifetime(unit, arg, command);
 }
 
+/** @throws RedisError if there is more than one of these options */
+export function checkExclusive(options: Readonly<Record<string, Args | undefined>>): void {
+  if (Object.values(options).filter((each) => each !== undefined).length > 1) throw new RedisError("ERR syntax error");
+}
+
 /**
  * Parses `EX s`, `PX ms`, `EXAT s` or `PXAT ms`, if present.
  * @param options Mutually exclusive options, such as these and KEEPTTL.
  */
 export function parseLifetimeOption(options: Readonly<Record<string, Args>>, command: string): Lifetime | undefined {
-  const [[unit, [time]] = ["", []], ...others] = Object.entries(options);
-  if (others.length > 0) throw new RedisError("ERR syntax error");
+  checkExclusive(options);
+  const [[unit, [time]] = ["", []]] = Object.entries(options);
   return Object.hasOwn(TIMES, unit) ? parseLifetime(unit as TimeUnit, time, command) : undefined;
 }
 
@@ -102,7 +115,7 @@ const SET_OPTIONS = { nx: 0, xx: 0, ifeq: 1, get: 0, keepttl: 0, ...TIMES };
  */
 export function parseSetOptions(args: Args, command = "set"): PutOptions {
   const { nx, xx, ifeq, get, ...lifetime } = parseOptions(args, SET_OPTIONS);
-  if ([nx, xx, ifeq].filter((each) => each !== undefined).length > 1) throw new RedisError("ERR syntax error");
+  checkExclusive({ nx, xx, ifeq });
   return {
     ...(nx && { ifAbsent: true }),
     ...(xx && { ifPresent: true }),

@@ -17,12 +17,20 @@ const NOT_A_FLOAT = "ERR value is not a valid float";
 /** @param error The reply if `left` is not a number. @throws RedisError */
 export function addDecimals(left: string, right: string, error = NOT_A_FLOAT): string {
   const [b, a] = [parse(right, NOT_A_FLOAT), parse(left, error)];
+  if (a === undefined || b === undefined) throw new RedisError("ERR increment would produce NaN or Infinity");
   const places = Math.max(a.places, b.places);
   return format({ digits: scaled(a, places) + scaled(b, places), places });
 }
 
-function parse(text: string, error: string): Decimal {
-  if (/^[+-]?inf(?:inity)?$/i.test(text)) throw new RedisError("ERR increment would produce NaN or Infinity");
+/** Returns the text. @throws RedisError unless it is a finite number */
+export function checkDecimal(text: string): string {
+  if (parse(text, NOT_A_FLOAT) === undefined) throw new RedisError("ERR value is NaN or Infinity");
+  return text;
+}
+
+/** Undefined for an infinity. */
+function parse(text: string, error: string): Decimal | undefined {
+  if (/^[+-]?inf(?:inity)?$/i.test(text)) return undefined;
   const match = /^([+-]?)(\d*)(?:\.(\d*))?(?:e([+-]?\d{1,4}))?$/i.exec(text);
   const [, sign = "", whole = "", fraction = "", exponent = "0"] = match ?? [];
   const digits = whole + fraction;

@@ -33,7 +33,7 @@ export function catchErrors(action: () => Reply | Promise<Reply>): Reply | Promi
 }
 
 /** Errors that Redis has, too. They affect one command, and the others continue. */
-const COMMAND_ERROR = /^(?:ERR|WRONGTYPE|NOT_A_NUMBER|NOSCRIPT|NOPROTO|NOAUTH|WRONGPASS) /;
+const COMMAND_ERROR = /^(?:ERR|WRONGTYPE|NOT_A_NUMBER|NOSCRIPT|NOTBUSY|NOPROTO|NOAUTH|WRONGPASS) /;
 
 /** Whether this is an error that Redis would not return, such as a missing leader. */
 function isFatal(reply: Reply): reply is Failure {

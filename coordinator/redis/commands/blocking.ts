@@ -3,9 +3,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Entry } from "../../../shared/client/client.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import type { Args } from "../arguments.ts";
+import { type Args, parseDouble } from "../arguments.ts";
 import { type DataCommand, FIRST_TWO, keysIn } from "./data-command.ts";
-import { RedisError, type Reply } from "../resp.ts";
+import { NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import type { Store } from "../store.ts";
 
 const POLL_MS = 50;
@@ -50,14 +50,18 @@ export async function block(
   client: Client,
 ): Promise<Reply> {
   let reply = await attempt();
-  if (reply !== null) return reply; // also if the arguments are wrong
+  if (!isNil(reply)) return reply; // also if the arguments are wrong
   const untilMs = monotonicMs() + parseTimeoutMs(args);
   const names = client.keysOf(keysIn(args, keys)).slice(0, blocksOn === "first" ? 1 : undefined);
-  while (reply === null && monotonicMs() < untilMs && !client.isDisconnected()) {
+  while (isNil(reply) && monotonicMs() < untilMs && !client.isDisconnected()) {
     const entries = await Promise.all(names.map((name) => nextPoll(name, client.port)));
     if (entries.some((entry) => entry !== null) && !client.isDisconnected()) reply = await attempt();
   }
-  return reply;
+  return isNil(reply) ? NULL_ARRAY : reply;
+}
+
+function isNil(reply: Reply): boolean {
+  return reply === null || reply === NULL_ARRAY;
 }
 
 /** Clients that are blocked on the same key share one poll, and resume in FIFO order. */
@@ -69,8 +73,7 @@ function nextPoll(key: string, { kv, polls }: Client["port"]): Promise<Entry | n
 
 /** @throws RedisError */
 function parseTimeoutMs(args: Args): number {
-  const seconds = /^[+-]?(?:\d+\.?\d*|\.\d+)$/.test(args.at(-1) ?? "") ? Number(args.at(-1)) : Number.NaN;
-  if (Number.isNaN(seconds)) throw new RedisError("ERR timeout is not a float or out of range");
+  const seconds = parseDouble(args.at(-1), "ERR timeout is not a float or out of range");
   if (seconds < 0) throw new RedisError("ERR timeout is negative");
   return seconds * 1_000 || Infinity;
 }

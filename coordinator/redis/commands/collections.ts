@@ -1,5 +1,5 @@
 // Helpers shared by the hash, set, sorted set and list commands.
-import { parseInteger, parseOptions, type Args } from "../arguments.ts";
+import { parseInteger, parseOptions, type Arg, type Args } from "../arguments.ts";
 import type { WorkingSet } from "../keyspace/working-set.ts";
 import { compileGlob } from "../glob.ts";
 import { doubleText, RedisError, type Reply } from "../resp.ts";
@@ -21,9 +21,13 @@ export function remove(type: "hash" | "set" | "zset", [key, ...members]: Args, d
 
 const SCAN_OPTIONS: Readonly<Record<string, number>> = { match: 1, count: 1 };
 
+function checkCursor(cursor = ""): void {
+  if (!/^\d{1,20}$/.test(cursor) || BigInt(cursor) >= 2n ** 64n) throw new RedisError("ERR invalid cursor");
+}
+
 /** `cursor [MATCH pattern] [COUNT count]`, and the options in `more`. @throws RedisError */
 export function scanOptions([cursor = "", ...args]: Args, more: Readonly<Record<string, number>> = {}) {
-  if (!/^\d{1,20}$/.test(cursor) || BigInt(cursor) >= 2n ** 64n) throw new RedisError("ERR invalid cursor");
+  checkCursor(cursor);
   const { match, count, type } = parseOptions(args, { ...SCAN_OPTIONS, ...more });
   const [pattern = "*", number = "10"] = [match?.[0], count?.[0]];
   if (parseInteger(number) < 1n) throw new RedisError("ERR syntax error");
@@ -31,17 +35,23 @@ export function scanOptions([cursor = "", ...args]: Args, more: Readonly<Record<
 }
 
 /** HSCAN, SSCAN and ZSCAN. All members come in one reply, as in Redis for small collections. */
-export function scanned(args: Args, items: Iterable<string | readonly [string, string | number]>): Reply {
+export function scanned(args: Args, read: () => Iterable<string | readonly [string, string | number]>): Reply {
+  checkCursor(args[0]);
+  const items = [...read()];
+  if (items.length === 0) return ["0", []];
   const { matches } = scanOptions(args);
-  const found = [...items].filter((item) => matches(typeof item === "string" ? item : item[0])).flat();
+  const found = items.filter((item) => matches(typeof item === "string" ? item : item[0])).flat();
   return ["0", found.map((each) => (typeof each === "number" ? doubleText(each) : each))];
 }
 
-/** Both ends are inclusive. Negative indexes count from the end. */
-export function slice<Item>(items: readonly Item[], from: string | undefined, to: string | undefined): Item[] {
-  const [first, last] = [from, to].map((arg) => {
-    const index = Number(parseInteger(arg));
-    return index < 0 ? items.length + index : index;
-  });
-  return items.slice(Math.max(0, first ?? 0), Math.max(0, (last ?? 0) + 1));
+/**
+ * Parses a range of indexes, and returns a function that selects it. Both ends are inclusive, and
+ * negative indexes count from the end. @throws RedisError
+ */
+export function sliceOf(from: Arg, to: Arg): <Item>(items: readonly Item[]) => Item[] {
+  const indexes = [from, to].map((arg) => Number(parseInteger(arg)));
+  return (items) => {
+    const [first = 0, last = 0] = indexes.map((index) => (index < 0 ? items.length + index : index));
+    return items.slice(Math.max(0, first), Math.max(0, last + 1));
+  };
 }

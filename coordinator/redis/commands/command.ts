@@ -1,7 +1,7 @@
 // COMMAND: introspection of the command table. DOCS is left out, so that redis-cli falls back to
 // its built-in help.
 import type { Args } from "../arguments.ts";
-import { keysIn } from "./data-command.ts";
+import { hasArity, keysIn } from "./data-command.ts";
 import { compileGlob } from "../glob.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { Command, RedisSession } from "../session.ts";
@@ -44,5 +44,7 @@ function getkeys(args: Args, { port }: RedisSession): Reply {
   const known = port.commands.get((args[0] ?? "").toLowerCase());
   if (known === undefined) throw new RedisError("ERR Invalid command specified");
   if (known.keys === undefined) throw new RedisError("ERR The command has no key arguments");
+  if (!hasArity(known.arity, args.length))
+    throw new RedisError("ERR Invalid number of arguments specified for command");
   return keysIn(args.slice(1), known.keys);
 }

@@ -2,6 +2,7 @@
 // transaction. Within EXEC and in scripts, they run on the working set like all others.
 import { attempt } from "../../../shared/client/attempt.ts";
 import type { Entry } from "../../../shared/client/client.ts";
+import { checkKey } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import {
@@ -109,7 +110,8 @@ export function needsFallback(error: unknown): boolean {
 
 async function del(args: Args, session: RedisSession): Promise<Reply> {
   const { kv, consistency } = session.target;
-  const keys = session.keysOf(args); // refuses invalid ones before it begins
+  const keys = session.keysOf(args);
+  for (const key of keys) checkKey(key); // before the first is deleted
   const replies = await inBatches(keys, async (key) => ((await kv.delete(key, { consistency })).found ? 1 : 0));
   return writeFailureOf(replies, keys.length) ?? replies.filter((reply) => reply === 1).length;
 }

@@ -1,7 +1,7 @@
 // Hash commands.
 import { parseInteger, type Arg, type Args } from "../arguments.ts";
 import { remove, scanned } from "./collections.ts";
-import { addDecimals } from "../decimal.ts";
+import { addDecimals, checkDecimal } from "../decimal.ts";
 import type { DataCommand, DataCommands } from "./data-command.ts";
 import type { WorkingSet } from "../keyspace/working-set.ts";
 import { OK } from "../replies.ts";
@@ -10,14 +10,14 @@ import { pairsOf, addIntegers } from "./string.ts";
 
 export const HASH_COMMANDS: DataCommands = {
   hget: { arity: 3, run: ([key, field = ""], data) => fieldsOf(key, data, [field]).get(field) ?? null },
-  hmget: { arity: -3, run: ([key, ...names], data) => names.map((name) => fieldsOf(key, data).get(name) ?? null) },
+  hmget: { arity: -3, run: hmget },
   hgetall: { arity: 2, run: ([key], data) => new Map(fieldsOf(key, data)) },
   hkeys: { arity: 2, run: ([key], data) => [...fieldsOf(key, data).keys()] },
   hvals: { arity: 2, run: ([key], data) => [...fieldsOf(key, data).values()] },
   hlen: { arity: 2, run: ([key], data) => fieldsOf(key, data).size },
   hexists: { arity: 3, run: ([key, field = ""], data) => (fieldsOf(key, data).has(field) ? 1 : 0) },
   hstrlen: { arity: 3, run: ([key, field = ""], data) => fieldsOf(key, data).get(field)?.length ?? 0 },
-  hscan: { arity: -3, run: ([key, ...args], data) => scanned(args, fieldsOf(key, data)) },
+  hscan: { arity: -3, run: ([key, ...args], data) => scanned(args, () => fieldsOf(key, data)) },
   hset: { arity: -4, writes: true, run: (args, data) => put(args, "hset", data) },
   hmset: { arity: -4, writes: true, run: hmset },
   hsetnx: { arity: 4, writes: true, run: hsetnx },
@@ -25,18 +25,23 @@ export const HASH_COMMANDS: DataCommands = {
   hincrby: {
     arity: 4,
     writes: true,
-    run: add((value, by) => addIntegers(value, parseInteger(by), "ERR hash value is not an integer")),
+    run: add(parseInteger, (value, by) => addIntegers(value, by, "ERR hash value is not an integer")),
   },
   hincrbyfloat: {
     arity: 4,
     writes: true,
-    run: add((value, by) => addDecimals(value, by, "ERR hash value is not a float")),
+    run: add(checkDecimal, (value, by) => addDecimals(value, by, "ERR hash value is not a float")),
   },
 };
 
 /** @param names The fields that the command asks for, if it names them. */
 function fieldsOf(key: Arg, data: WorkingSet, names: Args = []): Map<string, string> {
   return data.value(key, "hash", names) ?? new Map<string, string>();
+}
+
+function hmget([key, ...names]: Args, data: WorkingSet): Reply {
+  const fields = fieldsOf(key, data);
+  return names.map((name) => fields.get(name) ?? null);
 }
 
 /** Returns how many fields are new. */
@@ -59,8 +64,9 @@ function hsetnx([key = "", field = "", value = ""]: Args, data: WorkingSet): Rep
   return fieldsOf(key, data).has(field) ? 0 : put([key, field, value], "hsetnx", data);
 }
 
-function add(sum: (value: string, by: string) => bigint | string): DataCommand["run"] {
-  return ([key, field = "", by = ""], data) => {
+function add<By>(parse: (arg: string) => By, sum: (value: string, by: By) => bigint | string): DataCommand["run"] {
+  return ([key, field = "", arg = ""], data) => {
+    const by = parse(arg);
     const fields = fieldsOf(key, data, [field]);
     const result = sum(fields.get(field) ?? "0", by);
     data.replace(key, fields.set(field, String(result)));

@@ -52,8 +52,9 @@ function delex([key = "", ...args]: Args, data: WorkingSet): Reply {
 function rename([from, to]: Args, data: WorkingSet): Reply {
   const item = data.get(from);
   if (item === undefined) throw new RedisError("ERR no such key");
-  data.put(from, undefined);
+  if (from === to) return OK;
   data.put(to, item);
+  data.put(from, undefined);
   return OK;
 }
 

@@ -1,6 +1,6 @@
 // List commands.
 import { parseChoice, parseInteger, type Arg, type Args } from "../arguments.ts";
-import { countOf, slice } from "./collections.ts";
+import { countOf, sliceOf } from "./collections.ts";
 import { FIRST_TWO, type DataCommand, type DataCommands } from "./data-command.ts";
 import type { WorkingSet } from "../keyspace/working-set.ts";
 import { OK } from "../replies.ts";
@@ -9,8 +9,8 @@ import { popAny, blocking } from "./blocking.ts";
 
 export const LIST_COMMANDS: DataCommands = {
   llen: { arity: 2, run: ([key], data) => itemsOf(key, data).length },
-  lindex: { arity: 3, run: ([key, index], data) => itemsOf(key, data).at(Number(parseInteger(index))) ?? null },
-  lrange: { arity: 4, run: ([key, from, to], data) => slice(itemsOf(key, data), from, to) },
+  lindex: { arity: 3, run: lindex },
+  lrange: { arity: 4, run: ([key, from, to], data) => sliceOf(from, to)(itemsOf(key, data)) },
   lpush: { arity: -3, writes: true, run: push("left") },
   rpush: { arity: -3, writes: true, run: push("right") },
   lpushx: { arity: -3, writes: true, run: push("left", true) },
@@ -61,10 +61,14 @@ function pop(side: Side): DataCommand["run"] {
   };
 }
 
+function lindex([key, index]: Args, data: WorkingSet): Reply {
+  return data.value(key, "list")?.at(Number(parseInteger(index))) ?? null;
+}
+
 function lset([key, arg, value = ""]: Args, data: WorkingSet): Reply {
   const items = itemsOf(key, data);
-  const index = Number(parseInteger(arg));
   if (items.length === 0) throw new RedisError("ERR no such key");
+  const index = Number(parseInteger(arg));
   if (items.at(index) === undefined) throw new RedisError("ERR index out of range");
   data.replace(key, items.with(index, value));
   return OK;
@@ -91,16 +95,19 @@ function lrem([key, arg, value]: Args, data: WorkingSet): Reply {
 }
 
 function ltrim([key, from, to]: Args, data: WorkingSet): Reply {
+  const slice = sliceOf(from, to);
   const items = itemsOf(key, data);
-  const kept = slice(items, from, to);
+  const kept = slice(items);
   if (kept.length < items.length) data.replace(key, kept);
   return OK;
 }
 
 function move([from = "", to = ""]: Args, sides: Args, data: WorkingSet): Reply {
   const [out = "left", into = "left"] = sides.map((side) => parseChoice(side, "left", "right"));
-  itemsOf(to, data); // throws if it is not a list
-  const item = pop(out)([from], data);
-  if (typeof item === "string") push(into)([to, item], data);
-  return item;
+  const item = itemsOf(from, data).at(out === "left" ? 0 : -1);
+  if (item === undefined) return null;
+  if (from === to && out === into) return item;
+  // The push comes first: it checks the type, and a list that is never empty keeps its expiry.
+  push(into)([to, item], data);
+  return pop(out)([from], data);
 }

@@ -114,10 +114,15 @@ async function flush(kv: Store, tx?: Transaction, database?: number): Promise<Re
   const options = { prefix: prefixOf(database ?? 0), pageKeys: SCAN_LIMIT_MAX };
   const pages = pagesOf((cursor) => kv.scanPage({ ...options, cursor }));
   const first = await pages.next();
+  const isFlushed = (key: string): boolean => (database ?? Math.max(databaseOf(key), 0)) === databaseOf(key);
+  const deleteInTransaction = (keys: readonly string[]): void =>
+    tx?.workingSet.add({ changes: new Map(keys.map((key) => [key, null])), read: [] });
+  // The cluster does not list the keys that the transaction itself has created.
+  deleteInTransaction([...(tx?.workingSet.changes().keys() ?? [])].filter(isFlushed));
   const remove = async (): Promise<void> => {
     for (let { value: page } = first; page; { value: page } = await pages.next()) {
-      const keys = page.keys.filter((key) => (database ?? Math.max(databaseOf(key), 0)) === databaseOf(key));
-      tx?.workingSet.add({ changes: new Map(keys.map((key) => [key, null])), read: [] });
+      const keys = page.keys.filter(isFlushed);
+      deleteInTransaction(keys);
       const results = tx === undefined ? await kv.deleteMany(keys, { found: false }) : [];
       const failed = results.find(({ status }) => status === "rejected");
       if (failed?.status === "rejected") throw failed.reason;

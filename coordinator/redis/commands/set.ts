@@ -9,11 +9,18 @@ import { RedisError, type Reply } from "../resp.ts";
 /** The limit for SRANDMEMBER with a negative count. */
 const REPEATED_MAX = 100_000;
 
-type Combine = (members: Set<string>, others: Set<string>) => Set<string>;
+/** Changes `members`. Each takes time in proportion to `others`, over all sets of a command. */
+type Combine = (members: Set<string>, others: ReadonlySet<string>) => void;
 
-const intersection: Combine = (members, others) => new Set([...members].filter((member) => others.has(member)));
-const union: Combine = (members, others) => new Set([...members, ...others]);
-const difference: Combine = (members, others) => new Set([...members].filter((member) => !others.has(member)));
+const intersection: Combine = (members, others) => {
+  for (const member of members) if (!others.has(member)) members.delete(member);
+};
+const union: Combine = (members, others) => {
+  for (const member of others) members.add(member);
+};
+const difference: Combine = (members, others) => {
+  for (const member of others) members.delete(member);
+};
 
 export const SET_COMMANDS: DataCommands = {
   smembers: { arity: 2, run: ([key], data) => new Set(membersOf(key, data)) },
@@ -21,7 +28,7 @@ export const SET_COMMANDS: DataCommands = {
   sismember: { arity: 3, run: ([key, member = ""], data) => (membersOf(key, data).has(member) ? 1 : 0) },
   smismember: { arity: -3, run: smismember },
   srandmember: { arity: -2, run: pick(false) },
-  sscan: { arity: -3, run: ([key, ...args], data) => scanned(args, membersOf(key, data)) },
+  sscan: { arity: -3, run: ([key, ...args], data) => scanned(args, () => membersOf(key, data)) },
   sinter: { arity: -2, keys: ALL, run: combined(intersection) },
   sunion: { arity: -2, keys: ALL, run: combined(union) },
   sdiff: { arity: -2, keys: ALL, run: combined(difference) },
@@ -68,23 +75,28 @@ function randomOf<Item>(items: readonly Item[], count: number): Item[] {
 function pick(removes: boolean): DataCommand["run"] {
   return ([key = "", arg, ...more], data) => {
     if (more.length > 0) throw new RedisError("ERR syntax error");
-    const all = [...membersOf(key, data)];
-    const members = randomOf(all, arg === undefined ? 1 : removes ? countOf(arg) : Number(parseInteger(arg)));
+    const count = arg === undefined ? 1 : removes ? countOf(arg) : Number(parseInteger(arg));
+    const members = randomOf([...membersOf(key, data)], count);
     if (removes) remove("set", [key, ...members], data);
     return arg === undefined ? (members[0] ?? null) : removes ? new Set(members) : members;
   };
 }
 
 function smove([from = "", to = "", member = ""]: Args, data: WorkingSet): Reply {
-  membersOf(to, data); // throws if it is not a set
+  if (membersOf(from, data).size === 0) return 0;
+  const target = membersOf(to, data); // throws if it is not a set
+  if (from === to) return target.has(member) ? 1 : 0;
   if (remove("set", [from, member], data) === 0) return 0;
   sadd([to, member], data);
   return 1;
 }
 
 function combined(combine: Combine) {
-  return (keys: Args, data: WorkingSet): Set<string> =>
-    new Set(keys.map((key) => membersOf(key, data)).reduce(combine));
+  return ([first, ...keys]: Args, data: WorkingSet): Set<string> => {
+    const members = new Set(membersOf(first, data));
+    for (const key of new Set(keys)) combine(members, membersOf(key, data));
+    return members;
+  };
 }
 
 function stored(combine: Combine): DataCommand["run"] {

@@ -1,6 +1,6 @@
 // Sorted set commands. Members with the same score are ordered by their bytes.
-import { parseInteger, parseOptions, type Arg, type Args } from "../arguments.ts";
-import { countOf, remove, scanned, slice } from "./collections.ts";
+import { parseDouble, parseInteger, parseOptions, type Arg, type Args } from "../arguments.ts";
+import { countOf, remove, scanned, sliceOf } from "./collections.ts";
 import type { DataCommand, DataCommands } from "./data-command.ts";
 import type { WorkingSet } from "../keyspace/working-set.ts";
 import { RedisError, type Reply } from "../resp.ts";
@@ -16,11 +16,11 @@ export const SORTED_SET_COMMANDS: DataCommands = {
   zrank: { arity: 3, run: rank("asc") },
   zrevrank: { arity: 3, run: rank("desc") },
   zcount: { arity: 4, run: (args, data) => inRange(args, { by: "score" }, data).length },
-  zrange: { arity: -4, run: range({}, { ...RANGE_OPTIONS, byscore: 0, rev: 0 }) },
+  zrange: { arity: -4, run: range({}, { ...RANGE_OPTIONS, byscore: 0, bylex: 0, rev: 0 }) },
   zrevrange: { arity: -4, run: range({ order: "desc" }) },
   zrangebyscore: { arity: -4, run: range({ by: "score" }) },
   zrevrangebyscore: { arity: -4, run: range({ by: "score", order: "desc" }) },
-  zscan: { arity: -3, run: ([key, ...args], data) => scanned(args, sorted(key, data)) },
+  zscan: { arity: -3, run: ([key, ...args], data) => scanned(args, () => sorted(key, data)) },
   zadd: { arity: -4, writes: true, run: zadd },
   zincrby: { arity: 4, writes: true, run: ([key = "", ...args], data) => zadd([key, "incr", ...args], data) },
   zrem: { arity: -3, writes: true, run: (args, data) => remove("zset", args, data) },
@@ -48,12 +48,18 @@ function scoreReply(score: number | undefined): Reply {
   return score === undefined ? null : { double: score };
 }
 
-const FLOAT = /^[+-]?(?:inf(?:inity)?|(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?)$/i;
+/** @throws RedisError also for a number that would become infinite or 0, such as 1e999 */
+function scoreOf(arg: string): number {
+  const score = parseDouble(arg);
+  const isOutOfRange = (score === 0 || !Number.isFinite(score)) && /^[+-]?[0.]*[1-9]/.test(arg);
+  if (isOutOfRange) throw new RedisError("ERR value is not a valid float");
+  return score === 0 ? 0 : score; // JSON has no -0
+}
 
-/** @throws RedisError */
-function scoreOf(arg: string, error = "ERR value is not a valid float"): number {
-  if (!FLOAT.test(arg)) throw new RedisError(error);
-  return /inf/i.test(arg) ? (arg.startsWith("-") ? -Infinity : Infinity) : Number(arg);
+/** As in Redis, an empty bound is 0, and spaces may precede a number. @throws RedisError */
+function boundOf(arg: string): number {
+  const number = arg.replace(/^\(/, "");
+  return number === "" ? 0 : parseDouble(number.trimStart(), "ERR min or max is not a float");
 }
 
 function zmscore([key, ...members]: Args, data: WorkingSet): Reply {
@@ -78,7 +84,7 @@ interface Range {
 
 /** `key from to` */
 function inRange([key, from = "", to = ""]: Args, { by, order, limit = [0, -1] }: Range, data: WorkingSet): Entry[] {
-  if (by !== "score") return slice(sorted(key, data, order), from, to);
+  if (by !== "score") return sliceOf(from, to)(sorted(key, data, order));
   const isInside = order === "desc" ? betweenScores(to, from) : betweenScores(from, to);
   const [offset = 0, count = 0] = limit;
   const found = sorted(key, data, order).filter(isInside);
@@ -86,7 +92,7 @@ function inRange([key, from = "", to = ""]: Args, { by, order, limit = [0, -1] }
 }
 
 function betweenScores(low: string, high: string): (entry: Entry) => boolean {
-  const [min = 0, max = 0] = [low, high].map((arg) => scoreOf(arg.replace(/^\(/, ""), "ERR min or max is not a float"));
+  const [min = 0, max = 0] = [low, high].map(boundOf);
   const [isAbove, isBelow] = [low, high].map((arg) => arg.startsWith("("));
   return ([, score]) => (isAbove ? score > min : score >= min) && (isBelow ? score < max : score <= max);
 }
@@ -97,7 +103,8 @@ function range(kind: Range, known: Readonly<Record<string, number>> = RANGE_OPTI
     const options = parseOptions(args, known);
     const limit = options["limit"]?.map((arg) => Number(parseInteger(arg)));
     const { by = options["byscore"] && "score", order = options["rev"] && "desc" } = kind;
-    if (limit && by === undefined)
+    if (options["bylex"]) throw new RedisError("NOPERM BYLEX is not offered: read the sorted set, and filter it");
+    if (limit && limit[1] !== -1 && by === undefined)
       throw new RedisError("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX");
     const entries = inRange([key, from, to], { by, order, limit }, data);
     return options["withscores"] ? pairs(entries) : entries.map(([member]) => member);
@@ -132,11 +139,10 @@ function zadd([key, ...args]: Args, data: WorkingSet): Reply {
   for (const [member, wanted] of changes) {
     const before = scores.get(member);
     const score = incr ? (before ?? 0) + wanted : wanted;
+    const isSkipped = before === undefined ? xx : nx || (gt && score <= before) || (lt && score >= before);
+    if (isSkipped && incr) return null;
+    if (isSkipped || score === before) continue;
     if (Number.isNaN(score)) throw new RedisError("ERR resulting score is not a number (NaN)");
-    const isKept =
-      before === undefined ? xx : nx || score === before || (gt && score < before) || (lt && score > before);
-    if (incr && isKept && score !== before) return null;
-    if (isKept) continue;
     scores.set(member, score);
     if (before === undefined) added++;
     else updated++;

@@ -1,6 +1,7 @@
 // String commands, including counters.
 import { VALUE_BYTES_MAX_CEILING } from "../../../shared/limits.ts";
 import {
+  checkExclusive,
   parseInteger,
   parseLifetimeOption,
   parseOptions,
@@ -11,7 +12,7 @@ import {
 } from "../arguments.ts";
 import { addDecimals } from "../decimal.ts";
 import { ALL, EVERY_SECOND, type DataCommands } from "./data-command.ts";
-import type { WorkingSet } from "../keyspace/working-set.ts";
+import { remainingMs, type WorkingSet } from "../keyspace/working-set.ts";
 import { OK } from "../replies.ts";
 import { binaryOf, RedisError, type Reply } from "../resp.ts";
 
@@ -77,10 +78,14 @@ function getdel([key]: Args, data: WorkingSet): Reply {
 
 /** `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]` */
 function getex([key, ...args]: Args, data: WorkingSet): Reply {
-  const lifetime = parseLifetimeOption(parseOptions(args, { persist: 0, ...TIMES }), "getex");
+  const options = parseOptions(args, { persist: 0, ...TIMES });
+  checkExclusive(options);
   const value = data.value(key, "string");
-  if (value !== undefined && args.length > 0) data.put(key, { value, ...lifetime });
-  return value ?? null;
+  if (value === undefined) return null;
+  const lifetime = parseLifetimeOption(options, "getex");
+  const losesExpiry = options.persist !== undefined && remainingMs(data.get(key) ?? {}) < Infinity;
+  if (lifetime !== undefined || losesExpiry) data.put(key, { value, ...lifetime });
+  return value;
 }
 
 function mset(args: Args, data: WorkingSet): Reply {
@@ -111,10 +116,10 @@ function append([key, more = ""]: Args, data: WorkingSet): Reply {
 function setrange([key, from, part = ""]: Args, data: WorkingSet): Reply {
   const offset = Number(parseInteger(from));
   if (offset < 0) throw new RedisError("ERR offset is out of range");
-  if (offset + part.length > VALUE_BYTES_MAX_CEILING)
-    throw new RedisError("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
   const before = data.value(key, "string") ?? "";
   if (part === "") return before.length;
+  if (offset + part.length > VALUE_BYTES_MAX_CEILING)
+    throw new RedisError("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
   const value = before.slice(0, offset).padEnd(offset, "\0") + part + before.slice(offset + part.length);
   data.replace(key, value);
   return value.length;
