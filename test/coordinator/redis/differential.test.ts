@@ -1,0 +1,44 @@
+// Runs random programs on Debian's redis-server and on the Redis port, and compares the replies and
+// the keys after each step. programs/ has the generator.
+//
+// Each program has a seed of its own. SEED is the first one, and PROGRAMS says how many run.
+import fc from "fast-check";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { createContext } from "../../../coordinator/redis/context.ts";
+import { LONG } from "../../support/long.ts";
+import { memoryStore } from "./memory-store.ts";
+import { ARGUMENTS_OF } from "./programs/commands.ts";
+import { compare } from "./programs/compare.ts";
+import { NOT_COMPARED } from "./programs/differences.ts";
+import { programsOf } from "./programs/program.ts";
+import { HAS_REDIS, type Servers, startServers } from "./servers.ts";
+
+const FIRST_SEED = Number(process.env["SEED"] ?? 1);
+const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 40));
+/** Programs per test. */
+const GROUP = 100;
+const SHRINK_MS = 60_000;
+const NAMES = [...createContext({ kv: memoryStore(), devCommands: true }).commands.keys()];
+
+test("each command of the port has a generator, or a reason why it has none", () => {
+  const excused = Object.values(NOT_COMPARED).flatMap((names) => names.split(" "));
+  expect(NAMES.filter((name) => !ARGUMENTS_OF.has(name) && !excused.includes(name))).toEqual([]);
+});
+
+describe.skipIf(!HAS_REDIS)("the Redis port (needs redis-server)", () => {
+  let servers: Servers;
+  beforeAll(async () => void (servers = await startServers()));
+  afterAll(() => servers.stop());
+
+  const property = fc.asyncProperty(programsOf(NAMES), (program) => compare(program, servers));
+  const groups = Array.from({ length: Math.ceil(PROGRAMS / GROUP) }, (_, index) => [
+    FIRST_SEED + index * GROUP,
+    FIRST_SEED + Math.min(PROGRAMS, (index + 1) * GROUP) - 1,
+  ]);
+  test.each(groups)("the programs with the seeds %i to %i do the same as on Redis", async (first, last) => {
+    for (let seed = first; seed <= last; seed++) {
+      const options = { seed, numRuns: 1, unbiased: true, includeErrorInReport: true };
+      await expect(fc.assert(property, { ...options, skipAllAfterTimeLimit: SHRINK_MS })).resolves.toBeUndefined();
+    }
+  });
+});

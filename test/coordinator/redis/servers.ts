@@ -1,0 +1,48 @@
+// Starts Debian's redis-server, and a Redis port on a real cluster, for tests that compare them.
+import { spawn, spawnSync } from "node:child_process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { RedisServer } from "../../../coordinator/redis/server.ts";
+import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import type { KvClient } from "../../../shared/client/client.ts";
+import { NO_SECURITY } from "../../../shared/net/security.ts";
+import { freePort } from "../../support/processes/cluster-process.ts";
+import { ask } from "./talk.ts";
+
+export const HAS_REDIS = spawnSync("redis-server", ["--version"]).status === 0;
+
+export interface Servers {
+  readonly realPort: number;
+  readonly ourPort: number;
+  /** A client of the port's cluster. */
+  readonly kv: KvClient;
+  stop(): Promise<void>;
+}
+
+/** Blocked clients time out without delay, and hashes of any size keep the order of their fields. */
+const SETTINGS = {
+  bind: "127.0.0.1",
+  save: "",
+  hz: 500,
+  "hash-max-listpack-entries": 1e6,
+  "hash-max-listpack-value": 1e7,
+};
+
+export async function startServers(): Promise<Servers> {
+  const realPort = await freePort();
+  const flags = Object.entries({ ...SETTINGS, port: realPort }).flatMap(([name, value]) => [
+    `--${name}`,
+    String(value),
+  ]);
+  const redis = spawn("redis-server", flags, { stdio: "ignore" });
+  const cluster = await startCluster();
+  const kv = await cluster.connect({ timeoutMs: 60_000 });
+  const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, devCommands: true, log: () => {} };
+  const server = await RedisServer.start(options);
+  while ((await ask(realPort, "PING").catch(() => []))[0] !== "+PONG") await sleep(20);
+  const stop = async (): Promise<void> => {
+    redis.kill();
+    await server.stop();
+    await cluster.close();
+  };
+  return { realPort, ourPort: Number(server.address.split(":")[1]), kv, stop };
+}
