@@ -1,13 +1,16 @@
 // EVAL, EVALSHA and SCRIPT.
 //
 // A script is one optimistic transaction. It runs in a worker thread (thread.ts) on a copy of the
-// working set. If it reads an undeclared key, that key is loaded and the script runs again.
-// Concurrent scripts with the same keys are batched into one commit.
+// working set. Concurrent scripts with the same keys are batched into one commit.
+//
+// A script may read undeclared keys. It then continues as if they were absent, they are all loaded
+// at once, and it runs again. That would take quadratic time if each key leads to the next one, so
+// after a few runs it moves to a thread that waits for each key.
 import { parseInteger, type Args } from "../arguments.ts";
-import { keyIn } from "../keyspace/databases.ts";
 import { countedKeys } from "../commands/data-command.ts";
-import { LUA } from "./thread.ts";
-import type { ScriptCall } from "./worker.ts";
+import { validKeys } from "./script-commands.ts";
+import { LuaThread } from "./thread.ts";
+import type { ScriptAnswer, ScriptCall, ScriptRequest } from "./worker.ts";
 import { OK } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { ScriptCache } from "./script-cache.ts";
@@ -72,20 +75,38 @@ function evaluate({ bySha, isReadOnly }: { readonly bySha: boolean; readonly isR
   };
 }
 
-/** Runs a batch of scripts in order, and again whenever they need more keys. */
+/** How often a batch runs with guessed keys. Each run finds the keys that depend on the last ones. */
+const GUESSING_RUNS = 4;
+
+const GUESSING_THREAD = new LuaThread();
+/** Another thread, so that its reads do not delay the scripts that have their keys. */
+const WAITING_THREAD = new LuaThread();
+
+/** Runs a batch of scripts in order. @throws KvError, RedisError */
 export async function runScripts(
   calls: readonly ScriptCall[],
   tx: Transaction,
   cache: ScriptCache,
 ): Promise<readonly Reply[]> {
   const scripts = await Promise.all(calls.map(async (call) => ({ ...call, text: await cache.textOf(call.sha) })));
-  await tx.load(scripts.flatMap(({ keys, database }) => keys.map((key) => keyIn(database, key))));
-  for (;;) {
-    const answer = await LUA.run({ scripts, items: tx.workingSet.items });
-    if (answer.missing.size === 0) {
-      tx.workingSet.add(answer);
-      return answer.replies;
-    }
+  await tx.load(scripts.flatMap(({ keys, database }) => validKeys(database, keys)));
+  const answer = await runLoading(scripts, tx);
+  // The batcher then runs each script alone.
+  if (answer.replies.length < scripts.length) throw new RedisError("TOO_LARGE the scripts do not fit into one batch");
+  tx.workingSet.add(answer);
+  return answer.replies;
+}
+
+/** Runs the scripts until they have all keys that they read. */
+async function runLoading(scripts: ScriptRequest["scripts"], tx: Transaction): Promise<ScriptAnswer> {
+  const { items } = tx.workingSet;
+  for (let run = 0; run < GUESSING_RUNS; run++) {
+    const answer = await GUESSING_THREAD.run({ scripts, items });
+    if (answer.missing.size === 0) return answer;
     await tx.load([...answer.missing]);
   }
+  return await WAITING_THREAD.run({ scripts, items }, async (keys) => {
+    await tx.load(keys);
+    return new Map(keys.map((key) => [key, items.get(key) ?? null]));
+  });
 }

@@ -1,9 +1,9 @@
-// Lua scripts, with a store in memory. reference.test.ts compares what they answer with Redis.
+// Lua scripts, with a store in memory. differential.test.ts compares what they answer with Redis.
 import { expect, test } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
-import { LuaThread } from "../../../../coordinator/redis/lua/thread.ts";
-import { encode, type Reply } from "../../../../coordinator/redis/resp.ts";
+import { encode } from "../../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
+import { KvError } from "../../../../shared/errors.ts";
 import { type Fault, memoryStore } from "../memory-store.ts";
 
 type Send = (...words: readonly string[]) => Promise<string>;
@@ -60,23 +60,73 @@ test("all ports know a loaded script", async () => {
   expect(await portOf(kv)(1)("EVALSHA", sha, "0", "a", "b")).toBe(":2");
 });
 
-test("a script that never ends is killed, and the others run", async () => {
-  const thread = new LuaThread(300);
-  const run = async (text: string): Promise<Reply> => {
-    const script = { sha: text, text, keys: [], argv: [], isReadOnly: false, database: 0, database0For: [] };
-    return (await thread.run({ scripts: [script], items: new Map() })).replies[0] ?? null;
+test("a read that fails while a script waits for it fails that script, even within pcall", async () => {
+  const lost: Fault = (call, key) => (call === "get" && key === "9" ? new KvError("NO_QUORUM", "lost") : undefined);
+  const kv = memoryStore(lost);
+  for (let at = 1; at < 9; at++) await kv.put(String(at), String(at + 1));
+  const send = portOf(kv)(1);
+  const follow =
+    "local at = 1 for i = 1, ARGV[1] do at = redis.pcall('GET', at) end return redis.call('SET', 'end', at)";
+  expect(await send("EVAL", follow, "0", "9")).toMatch(/^-CLUSTERDOWN nothing was changed/);
+  expect(await send("EXISTS", "end")).toBe(":0");
+  expect(await send("EVAL", follow, "0", "8")).toBe("+OK");
+});
+
+test("an invalid key only fails the command that uses it", async () => {
+  const send = portOf()(1);
+  expect(await send("EVAL", "return #KEYS", "2", "", "k".repeat(2_000))).toBe(":2");
+  expect(await send("EVAL", "return redis.pcall('GET', KEYS[1])", "1", "")).toMatch(/^-BAD_REQUEST a key must have/);
+  expect(await send("EVAL", "redis.call('SET', string.rep('k', 2000), 1)", "0")).toMatch(/^-TOO_LARGE the key has/);
+});
+
+test("a script's own error does not abort EXEC, but a refused command does", async () => {
+  const send = portOf()(1);
+  const exec = async (script: string): Promise<string> => {
+    await send("MULTI");
+    await send("EVAL", script, "0");
+    await send("INCR", "n");
+    return await send("EXEC");
   };
-  const endless = "while true do pcall(function() while true do end end) end";
-  const [first, second] = await Promise.allSettled([run(endless), run("return 7")]);
-  expect(first).toMatchObject({ reason: { message: "ERR Script killed by user with SCRIPT KILL." } });
-  expect(second).toEqual({ status: "fulfilled", value: 7 });
+  expect(await exec("return redis.error_reply('sold out')")).toBe("*2 -sold out :1");
+  expect(await exec("error({err = 'LIMIT reached'})")).toMatch(/^\*2 -LIMIT reached script: .* :2$/);
+  expect(await exec("redis.call('XADD', 's', '*', 'a', 1)")).toMatch(/^-EXECABORT /);
+});
+
+test("a script leaves no Lua state for the next one", async () => {
+  const send = portOf()(1);
+  const change = `cjson.encode_number_precision(2) collectgarbage('setpause', 5000) math.randomseed(1) redis.setresp(3)
+    ARGV[1] = 'left' error('also if it fails')`;
+  const look = `return {cjson.encode(1.2345), collectgarbage('setpause', 200), #ARGV,
+    tostring(redis.call('GET', 'none')), math.random() .. math.random()}`;
+  const seen = new Set<string>();
+  for (let round = 0; round < 2; round++) {
+    await send("EVAL", change, "0");
+    const reply = await send("EVAL", look, "0");
+    expect(reply).toMatch(/^\*5 \$6 1.2345 :200 :0 \$5 false /);
+    seen.add(reply);
+  }
+  expect(seen.size).toBe(2);
+});
+
+test.each([
+  ["return redis.call('ECHO', 1700000000123456)", "$16 1700000000123456"],
+  ["return redis.call('ECHO', 1700000000123 * 0x1000 + bit.band(4097, 0xfff))", "$16 6963200000503809"],
+  ["return string.format('%d %x', 1700000000123, 2 ^ 40)", "$25 1700000000123 10000000000"],
+  ["return (struct.unpack('>I8', struct.pack('>I8', 1700000000123)))", ":1700000000123"],
+  ["return tonumber('ffffffffff', 16)", ":1099511627775"],
+  ["return tostring(cmsgpack.unpack(cmsgpack.pack(1e25)))", "$5 1e+25"],
+  ["return cjson.decode('[1, null]')", "*2 :1 $-1"],
+  ["return {{ok = 'a\\r\\n+b'}}", "*1 +a  +b"],
+  ["return redis.call('ECHO', 'a-b'):match('(.)-(b)'), 'return redis.call(' -- )", "$1 a"],
+])("%s", async (script, reply) => {
+  expect(await portOf()(1)("EVAL", script, "0")).toBe(reply);
 });
 
 test("nested replies and functions never harm the next script", async () => {
   const send = portOf()(1);
   const nested = (levels: number): string => `local t = {} for i = 2, ${levels} do t = {t} end return t`;
-  expect(await send("EVAL", nested(32), "0")).toBe(`${"*1 ".repeat(31)}*0`);
-  expect(await send("EVAL", nested(60), "0")).toMatch(/^-ERR the reply has more than 32 levels/);
+  expect(await send("EVAL", nested(100), "0")).toBe(`${"*1 ".repeat(99)}*0`);
+  expect(await send("EVAL", nested(101), "0")).toMatch(/^-ERR the reply has more than 100 levels/);
   const functions = `return ${"(function() return ".repeat(150)}1${" end)()".repeat(150)}`;
   expect(await send("EVAL", functions, "0")).toMatch(/^-ERR Error compiling script/);
   const json = "return #cjson.encode(cjson.decode(string.rep('[', 900) .. string.rep(']', 900)))";
