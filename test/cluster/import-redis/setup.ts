@@ -52,6 +52,8 @@ export async function startRedis(...options: string[]): Promise<Server & { reado
 }
 
 export interface Target extends Server {
+  /** Of the coordinator. */
+  readonly address: string;
   readonly shell: Required<Pick<RunOptions, "connect">>;
   /** Runs `./runtime import`. */
   readonly run: (...words: string[]) => Promise<Printed>;
@@ -62,10 +64,12 @@ export async function startTarget(valueBytesMax?: number): Promise<Target> {
   const kv = await cluster.connect({ timeoutMs: 60_000 });
   const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, devCommands: true, log: () => {} };
   const server = await RedisServer.start(options);
-  const shell = { connect: () => openSession(cluster.addresses[0] ?? "", { timeoutMs: 60_000 }) };
+  const [address = ""] = cluster.addresses;
+  const shell = { connect: () => openSession(address, { timeoutMs: 60_000 }) };
   return {
     port: Number(server.address.split(":")[1]),
     url: `redis://${server.address}`,
+    address,
     shell,
     run: (...words) => runWords(["import", ...words], shell),
     [Symbol.asyncDispose]: async () => {

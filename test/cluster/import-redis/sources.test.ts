@@ -1,7 +1,10 @@
 // `import redis://…` with sources that are guarded, unusual, changing or broken.
+import { execFile } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { PassThrough } from "node:stream";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { parseRedisUrl } from "../../../coordinator/shell/import/redis-url.ts";
 import { OVERSIZED, RedisConnection } from "../../../coordinator/shell/io/redis/connection.ts";
@@ -11,6 +14,7 @@ import { Authority } from "../../support/certificates.ts";
 import { longTest } from "../../support/long.ts";
 import { freePort } from "../../support/processes/cluster-process.ts";
 import { MachineClock } from "../../support/processes/machine-clock.ts";
+import { buildProgram } from "../../support/processes/node-process.ts";
 import { soon } from "../../support/soon.ts";
 import {
   type Command,
@@ -24,6 +28,7 @@ import {
   type Target,
 } from "./setup.ts";
 
+const RUNTIME = fileURLToPath(new URL("../../../runtime", import.meta.url));
 const MEBIBYTE = 1024 * 1024;
 const STREAM: Command = ["XADD", "events", "*", "a", "b"];
 
@@ -316,10 +321,14 @@ describe.skipIf(!HAS_REDIS)("an import from Redis", () => {
       if i % 3 == 0 then redis.call('expire', key, 86400) end
     end`;
     await send(redis, ["FLUSHALL"], ["EVAL", fill, 0]);
+    buildProgram();
     const clock = await MachineClock.start();
     onTestFinished(() => clock.stop());
     const startedAt = clock.now;
-    expect((await target.run(redis.url)).output).toBe(`Imported 100000 keys from ${redis.url}.\n`);
+    // In its own process, because the cluster needs this one's thread.
+    const words = [RUNTIME, "import", redis.url, "--connect", target.address];
+    const { stdout } = await promisify(execFile)(process.execPath, words, { cwd: redis.folder });
+    expect(stdout).toBe(`Imported 100000 keys from ${redis.url}.\n`);
     expect(clock.now - startedAt).toBeLessThan(30_000);
   });
 
