@@ -6,13 +6,17 @@
 // Reading pauses while a client has too many requests in flight, or does not read its replies. The
 // window starts small and grows with each small reply, because a pipeline of GETs might ask for
 // hundreds of large values.
+//
+// Messages for a subscriber queue up with its replies. They cannot be paused without slowing down
+// other subscribers, so a subscriber that falls too far behind is disconnected.
 import type { Socket } from "node:net";
 import { type Backpressure, LARGE_REQUEST_BYTES, type PausableConnection } from "../../shared/net/backpressure.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { keysIn } from "./commands/data-command.ts";
 import type { RedisMetrics } from "./metrics.ts";
+import type { Frame } from "./pubsub/frames.ts";
 import { encode, ProtocolError, RedisError, type Reply, type RequestLimits, RequestReader } from "./resp.ts";
-import type { RedisSession } from "./session.ts";
+import { NO_REPLY, type RedisSession } from "./session.ts";
 
 export const REQUEST_LIMITS: RequestLimits = { requestBytesMax: 8 * 1024 * 1024, argsMax: 128 * 1024 };
 /** The same as in Redis. */
@@ -26,6 +30,8 @@ const WINDOW_AFTER_LARGE = 8;
 const LARGE_REPLY_BYTES = 64 * 1024;
 /** No further request starts while the client has this much output to read. */
 const UNREAD_BYTES_MAX = 1024 * 1024;
+/** A subscriber with more output to read is disconnected. The same as in Redis. */
+const SUBSCRIBER_UNREAD_BYTES_MAX = 32 * 1024 * 1024;
 /** How long a client may take to read the last reply and close the connection. */
 const LINGER_MS_MAX = 1_000;
 /** Idle time before TCP keepalive probes start. */
@@ -34,12 +40,16 @@ const KEEP_ALIVE_MS = 30_000;
 export interface ConnectionHost {
   readonly backpressure: Backpressure;
   readonly metrics: RedisMetrics;
+  /** The connection is being closed, because it does not read its messages. */
+  fellBehind(): void;
   closed(): void;
 }
 
 interface PendingReply {
   /** The encoded reply, or undefined while the request runs. */
   text: string | undefined;
+  /** Set for a message or another push. If its data is a buffer, `text` is empty. */
+  readonly frame?: Frame;
 }
 
 export class RedisConnection implements PausableConnection {
@@ -50,6 +60,12 @@ export class RedisConnection implements PausableConnection {
   readonly #reader: RequestReader;
   /** In the order of the requests. */
   readonly #replies: PendingReply[] = [];
+  /** The reply to the latest blocking command. Messages do not wait for it. */
+  #blocked: PendingReply | undefined;
+  /** The size of the messages in `#replies`. */
+  #pushedBytes = 0;
+  /** The part of the socket's unsent output that is charged to other receivers of the same buffers. */
+  #sharedBytes = 0;
   #running = 0;
   runningBytes = 0;
   #window = WINDOW_INITIAL;
@@ -76,6 +92,7 @@ export class RedisConnection implements PausableConnection {
     this.session = session;
     session.isDisconnected = () => this.#hasPeerEnded || this.#state !== "open";
     session.close = () => this.end();
+    session.push = (frame) => this.#push(frame);
     this.#host = host;
     this.#reader = new RequestReader(session.isAuthenticated ? REQUEST_LIMITS : UNAUTHENTICATED_LIMITS);
     if (!session.isAuthenticated) this.#timer = setTimeout(() => this.destroy(), AUTH_MS_MAX);
@@ -103,6 +120,7 @@ export class RedisConnection implements PausableConnection {
   /** Accepts no more requests, sends the outstanding replies, and closes the connection. */
   end(): void {
     if (this.#state === "open") this.#state = "ending";
+    this.session.subscriptions.leave();
     this.#scheduleFlush();
   }
 
@@ -173,7 +191,8 @@ export class RedisConnection implements PausableConnection {
     const isExclusive = excludes === "all";
     const needsKeys = excludes === "keys" || this.#keyLocks.size > 0;
     const keys = needsKeys && command?.keys !== undefined ? keysIn(args, command.keys) : [];
-    const batchKey = excludes === "keys" ? keys.join("\n") : undefined;
+    // Scripts have a batcher of their own.
+    const batchKey = excludes === "keys" ? [name.startsWith("eval"), ...keys].join("\n") : undefined;
     const isBlocked = [...this.#keyLocks].some(
       (lock) => lock.batchKey !== batchKey && keys.some((key) => lock.keys.has(key)),
     );
@@ -183,12 +202,15 @@ export class RedisConnection implements PausableConnection {
     const beganAtMs = monotonicMs();
     const pending: PendingReply = { text: undefined };
     this.#replies.push(pending);
+    if (command?.blocksOn !== undefined) this.#blocked = pending;
+    const turn = session.publisher.order.begin();
     const reply = session.execute(request);
     const { version } = session;
     const isSilent = session.skipsReply();
     const ended = (result: Reply): void => {
       // EXEC may contain HELLO.
-      pending.text = isSilent ? "" : encode(result, isExclusive ? session.version : version);
+      pending.text = isSilent || result === NO_REPLY ? "" : encode(result, isExclusive ? session.version : version);
+      session.publisher.order.end(turn);
       if (command) this.#host.metrics.record(name, result, monotonicMs() - beganAtMs);
       this.#scheduleFlush();
     };
@@ -218,6 +240,21 @@ export class RedisConnection implements PausableConnection {
     this.#reader.limits = REQUEST_LIMITS;
   }
 
+  #push(frame: Frame): void {
+    if (this.#socket.destroyed) return;
+    const { data } = frame;
+    this.#pushedBytes += data.length;
+    if (this.#pushedBytes + this.#socket.writableLength > SUBSCRIBER_UNREAD_BYTES_MAX) {
+      this.#host.fellBehind();
+      return this.destroy();
+    }
+    const push = { text: typeof data === "string" ? data : "", frame };
+    const last = this.#replies.at(-1);
+    if (last === this.#blocked && last !== undefined && last.text === undefined) this.#replies.splice(-1, 0, push);
+    else this.#replies.push(push);
+    this.#scheduleFlush();
+  }
+
   /** Coalesces the replies of one event loop turn into one write. */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
@@ -232,17 +269,38 @@ export class RedisConnection implements PausableConnection {
     if (this.#state === "ended") return;
     const unfinished = this.#replies.findIndex(({ text }) => text === undefined);
     const count = unfinished < 0 ? this.#replies.length : unfinished;
-    const replies = this.#replies.splice(0, count).map(({ text = "" }) => text);
-    if (count > 0) this.#socket.write(replies.join(""), "latin1");
-    const hasLarge = replies.some(({ length }) => length >= LARGE_REPLY_BYTES);
+    const replies = this.#replies.splice(0, count);
+    this.#write(replies);
+    const hasLarge = replies.some(({ text = "" }) => text.length >= LARGE_REPLY_BYTES);
     this.#window = hasLarge ? WINDOW_AFTER_LARGE : Math.min(this.#window + count, WINDOW_MAX);
     this.#reportUnread();
     if (this.#state === "ending" && this.#replies.length === 0) this.#close();
     else if (this.#isFull || this.#hasPeerEnded) this.#proceed();
   }
 
+  #write(replies: readonly PendingReply[]): void {
+    let output = "";
+    for (const { text = "", frame } of replies) {
+      output += text;
+      if (frame === undefined) continue;
+      this.#pushedBytes -= frame.data.length;
+      if (typeof frame.data === "string") continue;
+      if (output !== "") this.#socket.write(output, "latin1");
+      output = "";
+      this.#writeShared(frame.data, frame.receivers);
+    }
+    if (output !== "") this.#socket.write(output, "latin1");
+  }
+
+  /** The port's memory budget counts a shared buffer once, not once for each receiver. */
+  #writeShared(buffer: Buffer, receivers: number): void {
+    const othersBytes = buffer.length - Math.ceil(buffer.length / receivers);
+    this.#sharedBytes += othersBytes;
+    this.#socket.write(buffer, () => (this.#sharedBytes -= othersBytes));
+  }
+
   #reportUnread(): void {
-    const unread = this.#socket.writableNeedDrain ? this.#socket.writableLength : 0;
+    const unread = this.#socket.writableNeedDrain ? Math.max(0, this.#socket.writableLength - this.#sharedBytes) : 0;
     if (unread > 0 || this.#isBehind) this.#host.backpressure.unread(this, unread, false);
     this.#isBehind = unread > 0;
   }
@@ -262,6 +320,7 @@ export class RedisConnection implements PausableConnection {
   #closed(): void {
     this.#state = "ended";
     clearTimeout(this.#timer);
+    this.session.subscriptions.leave();
     this.#host.backpressure.closed(this);
     this.#host.closed();
   }

@@ -1,5 +1,7 @@
 // Builds the state that all clients of a Redis port share: command table, batchers and caches. It
 // needs no sockets, so tests can run a `RedisSession` against any store.
+import { KvClient } from "../../shared/client/client.ts";
+import { openChannels } from "../../shared/client/connection/channels.ts";
 import { refusalLog, type TokenSet } from "../../shared/net/auth.ts";
 import { CLIENT_COMMANDS } from "./commands/connection.ts";
 import { databaseCheck } from "./keyspace/database-numbers.ts";
@@ -13,8 +15,17 @@ import { runScripts, SCRIPT_COMMANDS } from "./lua/eval.ts";
 import type { PortContext, RedisSession } from "./session.ts";
 import type { Store } from "./store.ts";
 import { TRANSACTION_COMMANDS } from "./commands/multi.ts";
+import { PUBSUB_COMMANDS } from "./commands/pubsub.ts";
+import { Hub } from "./pubsub/hub.ts";
 
-const TABLES = [CLIENT_DATA_COMMANDS, SCAN_COMMANDS, SCRIPT_COMMANDS, CLIENT_COMMANDS, TRANSACTION_COMMANDS];
+const TABLES = [
+  CLIENT_DATA_COMMANDS,
+  SCAN_COMMANDS,
+  SCRIPT_COMMANDS,
+  CLIENT_COMMANDS,
+  TRANSACTION_COMMANDS,
+  PUBSUB_COMMANDS,
+];
 
 export interface ContextOptions {
   readonly kv: Store;
@@ -36,6 +47,7 @@ export function createContext(options: ContextOptions): PortContext {
   const { stats = () => NO_STATS, clients = () => [] } = options;
   const commands = TABLES.flatMap((table) => Object.entries(table));
   const scriptCache = new ScriptCache(kv);
+  const hub = new Hub(kv instanceof KvClient ? openChannels(kv) : undefined, log);
   return {
     kv,
     tokens,
@@ -46,10 +58,11 @@ export function createContext(options: ContextOptions): PortContext {
     checkDatabase: databaseCheck({ kv, database0For, log }),
     cursors: new ScanCursors(),
     changes: new WriteBatcher(applyAll),
-    scripts: new WriteBatcher((calls, tx) => runScripts(calls, tx, scriptCache)),
+    scripts: new WriteBatcher((jobs, tx) => runScripts(jobs, tx, scriptCache)),
     scriptCache,
-    info: new Info(kv, stats),
+    info: new Info(kv, stats, hub),
     polls: new Map(),
+    hub,
     clients,
   };
 }

@@ -4,6 +4,13 @@ import { processMetricsText } from "../../shared/process/metrics.ts";
 import { counter, prometheusText, gauge, histogram, histogramSamples } from "../../shared/metrics/prometheus-text.ts";
 import { isFailure, type Reply } from "./resp.ts";
 
+export interface ClientCounts {
+  readonly connected: number;
+  readonly subscribed: number;
+  /** Since the start: clients that were disconnected because they used too much memory. */
+  readonly dropped: number;
+}
+
 const newSeries = () => ({ outcomes: { ok: 0, failed: 0, unknown: 0 }, durations: new LatencyHistogram() });
 
 export class RedisMetrics {
@@ -22,11 +29,12 @@ export class RedisMetrics {
     series.durations.record(durationMs);
   }
 
-  async text(clients: { readonly connected: number; readonly dropped: number }, version: string): Promise<string> {
+  async text(clients: ClientCounts, version: string): Promise<string> {
     const all = [...this.#series];
     const families = [
       gauge("kv_build_info", "Always 1; the label has the software version", { labels: { version }, value: 1 }),
       gauge("kv_clients", "Connections of Redis clients", { value: clients.connected }),
+      gauge("kv_redis_subscribers", "Redis clients with at least one subscription", { value: clients.subscribed }),
       counter("kv_clients_dropped_total", "Clients disconnected because their buffers grew too large", {
         value: clients.dropped,
       }),

@@ -10,7 +10,7 @@ import { formatAddress, peerOf, serve } from "../../shared/net/sockets.ts";
 import type { Security } from "../../shared/net/security.ts";
 import { type ContextOptions, createContext } from "./context.ts";
 import { RedisConnection, REQUEST_LIMITS } from "./connection.ts";
-import { RedisMetrics } from "./metrics.ts";
+import { type ClientCounts, RedisMetrics } from "./metrics.ts";
 import { encode } from "./resp.ts";
 import { type PortContext, RedisSession } from "./session.ts";
 
@@ -34,11 +34,14 @@ export class RedisServer {
   readonly #context: PortContext;
   readonly #backpressure: Backpressure;
   readonly #connections = new Set<RedisConnection>();
+  readonly #log: (text: string) => void;
   #sessions = 0;
+  #slowSubscribers = 0;
   #whenEmpty: () => void = () => {};
 
   private constructor(options: RedisServerOptions) {
     const { security, log } = options;
+    this.#log = log;
     // Clients that have a token need no certificate.
     this.#server = serve(security.credentials.tls, (socket) => this.#accept(socket), security.tokens === undefined);
     this.#server.maxConnections = CONNECTIONS_MAX + HANDSHAKES_MAX;
@@ -74,9 +77,9 @@ export class RedisServer {
     return formatAddress({ host: address, port });
   }
 
-  /** Open connections, and how many were closed because they used too much memory. */
-  get clients(): { readonly connected: number; readonly dropped: number } {
-    return { connected: this.#connections.size, dropped: this.#backpressure.dropped };
+  get clients(): ClientCounts {
+    const dropped = this.#backpressure.dropped + this.#slowSubscribers;
+    return { connected: this.#connections.size, subscribed: this.#context.hub.subscribers, dropped };
   }
 
   /** Accepts no more commands, answers the running ones, and closes all connections. */
@@ -84,6 +87,7 @@ export class RedisServer {
     this.#server.close();
     for (const connection of this.#connections) connection.end();
     if (this.#connections.size > 0) await new Promise<void>((resolve) => (this.#whenEmpty = resolve));
+    await this.#context.hub.close();
   }
 
   #accept(socket: Socket): void {
@@ -96,6 +100,10 @@ export class RedisServer {
     const connection = new RedisConnection(socket, session, {
       backpressure: this.#backpressure,
       metrics: this.metrics,
+      fellBehind: () => {
+        this.#slowSubscribers++;
+        this.#log(`client ${session.peer} was closed: it reads its messages too slowly`);
+      },
       closed: () => {
         this.#connections.delete(connection);
         if (this.#connections.size === 0) this.#whenEmpty();

@@ -1,5 +1,6 @@
-// The state of one Redis client (role, protocol version, database, MULTI queue), and the entry
-// point of its commands: `execute` finds the command, checks permissions, and runs or queues it.
+// The state of one Redis client (role, protocol version, database, MULTI queue, subscriptions), and
+// the entry point of its commands: `execute` finds the command, checks permissions, and runs or
+// queues it.
 import type { Role } from "../../shared/protocol/roles.ts";
 import type { Level } from "../../shared/client/client.ts";
 import type { RefusalLog, TokenSet } from "../../shared/net/auth.ts";
@@ -19,6 +20,10 @@ import type { Store } from "./store.ts";
 import { MultiQueue } from "./multi-queue.ts";
 import type { Target, Transaction } from "./keyspace/optimistic.ts";
 import { type Polls, block } from "./commands/blocking.ts";
+import type { Frame } from "./pubsub/frames.ts";
+import type { Hub } from "./pubsub/hub.ts";
+import { Publisher, type Stage } from "./pubsub/publisher.ts";
+import { Subscriptions } from "./pubsub/subscriptions.ts";
 
 /** Unlike a data command, it has no keys by default. */
 export interface Command extends Omit<DataCommand, "run"> {
@@ -48,6 +53,12 @@ export interface Request {
 /** Runs a command within a transaction. */
 export type Change = (tx: Transaction) => Promise<Reply>;
 
+/** A script in a batch, which can have those of many clients. */
+export interface ScriptJob {
+  readonly call: ScriptCall;
+  readonly stage: Stage;
+}
+
 /** Shared by all clients of a port. */
 export interface PortContext {
   readonly kv: Store;
@@ -63,15 +74,24 @@ export interface PortContext {
   readonly checkDatabase: (arg: Arg) => Promise<void>;
   readonly cursors: ScanCursors;
   readonly changes: WriteBatcher<Change>;
-  readonly scripts: WriteBatcher<ScriptCall>;
+  readonly scripts: WriteBatcher<ScriptJob>;
   readonly scriptCache: ScriptCache;
   readonly info: Info;
   readonly polls: Polls;
+  readonly hub: Hub;
   readonly clients: () => readonly RedisSession[];
 }
 
 /** The client has selected a database that does not exist. */
 const NO_DATABASE = -1;
+
+/** The result of a command that answers with pushes. The connection sends nothing for it. */
+export const NO_REPLY: Reply = [];
+
+/** RESP2 cannot tell a reply from a message, so a subscriber may only send these. */
+const SUBSCRIBER_COMMANDS = /^(?:p?(?:un)?subscribe|ping|quit|reset)$/;
+/** Errors name these together with their subcommand. */
+const CONTAINERS = /^(?:client|command|config|function|pubsub|script)$/;
 
 export class RedisSession {
   readonly port: PortContext;
@@ -87,6 +107,10 @@ export class RedisSession {
   isDisconnected: () => boolean = () => false;
   /** Closes the connection after the outstanding replies. Set by the connection. */
   close: () => void = () => {};
+  /** Sends a frame that is not a reply. Set by the connection. */
+  push: (frame: Frame) => void = () => {};
+  readonly publisher: Publisher;
+  readonly subscriptions: Subscriptions;
   multi = new MultiQueue<Request>();
   /** Undefined until the client has authenticated. */
   #role: Role | undefined;
@@ -97,11 +121,17 @@ export class RedisSession {
     this.port = port;
     this.id = client.id;
     this.peer = client.peer;
+    this.publisher = new Publisher(port.hub);
+    this.subscriptions = new Subscriptions(port.hub, this);
     this.#role = port.tokens === undefined ? "admin" : undefined;
   }
 
   get isAuthenticated(): boolean {
     return this.#role !== undefined;
+  }
+
+  get isInSubscribedMode(): boolean {
+    return this.version === 2 && this.subscriptions.size > 0;
   }
 
   get mayWrite(): boolean {
@@ -183,6 +213,7 @@ export class RedisSession {
 
   /** As after connecting, but the client keeps its id. */
   reset(): void {
+    this.subscriptions.leave();
     this.version = 2;
     this.name = "";
     this.skippedReplies = 0;
@@ -210,8 +241,14 @@ export class RedisSession {
     if (writes === true && !this.mayWrite) return `NOPERM this token may only read, and ${name} writes`;
     if (writes === true && this.port.info.isMemoryFull)
       return "OOM command not allowed when used memory > 'maxmemory'.";
+    if (this.isInSubscribedMode && !SUBSCRIBER_COMMANDS.test(name)) return refusalForSubscriber(name, request[1]);
     return undefined;
   }
+}
+
+function refusalForSubscriber(name: string, subcommand: string | undefined): string {
+  const shown = CONTAINERS.test(name) && subcommand ? `${name}|${subcommand.slice(0, 128).toLowerCase()}` : name;
+  return `ERR Can't execute '${shown}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`;
 }
 
 /** Runs a command. Only rejects if we have a bug. */

@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { HAS_PACKAGES, load } from "./packages.ts";
 import { type RedisPort, startPort } from "./port.ts";
+import { type Express, serve } from "./web.ts";
 
 let port: RedisPort;
 let url = "";
@@ -52,6 +53,10 @@ interface Storage {
   getKeys(): Promise<string[]>;
   clear(): Promise<void>;
   dispose(): Promise<void>;
+}
+
+interface Koa extends Pick<Express, "listen"> {
+  use(middleware: unknown): void;
 }
 
 const hundred = Array.from({ length: 100 }, (_, index) => index);
@@ -122,6 +127,18 @@ describe.skipIf(!HAS_PACKAGES)("clients from other projects (test/clients/instal
     await cache.set("short", 1, 50);
     await expect.poll(() => cache.get("short")).toBeUndefined();
     await cache.disconnect();
+  });
+
+  test("koa-ratelimit lets exactly its limit pass", async () => {
+    const { Redis } = load<{ readonly Redis: new (url: string) => IoRedis }>("ioredis");
+    const db = new Redis(url);
+    const app = new (load<new () => Koa>("koa"))();
+    app.use(load<(options: object) => unknown>("koa-ratelimit")({ driver: "redis", db, max: 10 }));
+    app.use((context: { body: string }) => (context.body = "passed"));
+    await using site = await serve(app);
+    const statuses = await Promise.all(hundred.slice(0, 40).map(async () => (await fetch(site.url)).status));
+    expect([200, 429].map((wanted) => statuses.filter((status) => status === wanted).length)).toEqual([10, 30]);
+    await db.quit();
   });
 
   test("unstorage reads, writes and lists", async () => {

@@ -7,7 +7,18 @@ import { expect, test } from "vitest";
 import { REDIS_SOURCE } from "./packages.ts";
 import { type RedisPort, startPort } from "./port.ts";
 
-const UNITS = ["protocol", "keyspace", "scan", "type/string", "type/incr", "expire", "multi", "quit", "other"];
+const UNITS = [
+  "protocol",
+  "keyspace",
+  "scan",
+  "type/string",
+  "type/incr",
+  "expire",
+  "multi",
+  "quit",
+  "other",
+  "pubsub",
+];
 /** Afterwards, all commands on keys fail. So it runs alone. */
 const OUT_OF_RANGE = "SELECT an out of range DB";
 /** These take too long with one command at a time, or leave the test's connection unusable. */
@@ -19,6 +30,7 @@ const SKIPPED = [
   "/fuzzing$",
   "/stresser",
   "/^raw protocol",
+  "/^Keyspace notifications",
   "/^RESP3 attributes",
   "/^Regression for a crash with blocking",
   "/^ZSCAN scores: regression",

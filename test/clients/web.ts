@@ -47,7 +47,7 @@ export interface Site extends AsyncDisposable {
   readonly url: string;
 }
 
-export async function serve(app: Express): Promise<Site> {
+export async function serve(app: Pick<Express, "listen">): Promise<Site> {
   const server = app.listen(0, "127.0.0.1");
   await once(server, "listening");
   return {

@@ -17,7 +17,7 @@ const NO_PAUSE = {
 export const client = withSubcommands("client", {
   id: { arity: 2, help: "- the number of this connection.", run: (_args, { id }) => id },
   info: { arity: 2, help: "- about this connection.", run: (_args, session) => linesOf([session]) },
-  list: { arity: -2, help: "[TYPE NORMAL | ID <id> ...] - about the clients of this port.", run: list },
+  list: { arity: -2, help: "[TYPE (NORMAL|PUBSUB) | ID <id> ...] - about the clients of this port.", run: list },
   kill: {
     arity: -3,
     help: "<ip:port> | [ID <id>] [ADDR <ip:port>] [SKIPME (YES|NO)] - closes connections.",
@@ -42,17 +42,32 @@ export const client = withSubcommands("client", {
 function list([option, ...args]: Args, { port }: RedisSession): Reply {
   const clients = port.clients();
   if (option === undefined) return linesOf(clients);
-  if (parseChoice(option, "type", "id") === "type") return linesOf(args[0]?.toLowerCase() === "normal" ? clients : []);
+  if (parseChoice(option, "type", "id") === "type")
+    return linesOf(clients.filter((each) => typeOf(each) === args[0]?.toLowerCase()));
   const ids = new Set(args.map((arg) => Number(parseInteger(arg))));
   return linesOf(clients.filter(({ id }) => ids.has(id)));
+}
+
+function typeOf({ subscriptions }: RedisSession): "normal" | "pubsub" {
+  return subscriptions.size > 0 ? "pubsub" : "normal";
 }
 
 function linesOf(clients: readonly RedisSession[]): Reply {
   return { text: clients.map((each) => `${lineOf(each)}\n`).join("") };
 }
 
-function lineOf({ id, peer, name, selected, multi, version }: RedisSession): string {
-  const fields = { id, addr: peer, name, flags: "N", db: selected, multi: multi.isOpen ? 0 : -1, resp: version };
+function lineOf({ id, peer, name, selected, multi, version, subscriptions }: RedisSession): string {
+  const fields = {
+    id,
+    addr: peer,
+    name,
+    flags: subscriptions.size > 0 ? "P" : "N",
+    db: selected,
+    sub: subscriptions.sizeOf("channel"),
+    psub: subscriptions.sizeOf("pattern"),
+    multi: multi.isOpen ? 0 : -1,
+    resp: version,
+  };
   const texts = Object.entries(fields).map(([field, value]) => `${field}=${value}`);
   return texts.join(" ");
 }

@@ -16,6 +16,7 @@ export const CLIENT_COMMANDS: Readonly<Record<string, Command>> = {
   select: { arity: 2, excludes: () => "all", run: select },
   client: { arity: -2, run: client },
   ...KEYLESS_COMMANDS,
+  ping: { ...KEYLESS_COMMANDS.ping, run: ping },
   info: { arity: -1, run: (args, { port }) => port.info.text(args) },
   command: { arity: -1, run: command },
   // Redis's own test suite needs these two.
@@ -68,6 +69,11 @@ function auth(args: Args, session: RedisSession): Reply {
   const [user = "default", password = ""] = args.length === 2 ? args : [undefined, args[0]];
   session.authenticate(user, password);
   return OK;
+}
+
+function ping(args: Args, { isInSubscribedMode }: RedisSession): Reply {
+  const reply = KEYLESS_COMMANDS.ping.run(args); // throws if there are too many arguments
+  return isInSubscribedMode ? ["pong", args[0] ?? ""] : reply;
 }
 
 function quit(_args: Args, session: RedisSession): Reply {

@@ -1,6 +1,7 @@
 // INFO, with the fields that clients and monitoring tools read.
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { countKeys } from "../keyspace/databases.ts";
+import type { Hub } from "../pubsub/hub.ts";
 import type { Reply } from "../resp.ts";
 import type { Store } from "../store.ts";
 
@@ -23,12 +24,14 @@ export class Info {
   memoryMax = 0;
   readonly #kv: Store;
   readonly #stats: () => PortStats;
+  readonly #hub: Hub;
   #keyspace: Promise<Section> | undefined;
   #freshUntilMs = 0;
 
-  constructor(kv: Store, stats: () => PortStats) {
+  constructor(kv: Store, stats: () => PortStats, hub: Hub) {
     this.#kv = kv;
     this.#stats = stats;
+    this.#hub = hub;
   }
 
   /** @param names The wanted sections. Default: all. */
@@ -63,7 +66,7 @@ export class Info {
         uptime_in_seconds: seconds,
         uptime_in_days: Math.floor(seconds / 86_400),
       },
-      Clients: { connected_clients: clients, blocked_clients: 0 },
+      Clients: { connected_clients: clients, blocked_clients: 0, pubsub_clients: this.#hub.subscribers },
       Memory: {
         used_memory: rss,
         used_memory_human: `${(rss / MEBIBYTE).toFixed(2)}M`,
@@ -72,7 +75,12 @@ export class Info {
         maxmemory_policy: "noeviction",
       },
       Persistence: { loading: 0, rdb_bgsave_in_progress: 0, aof_enabled: 0, aof_rewrite_in_progress: 0 },
-      Stats: { total_connections_received: connections, total_commands_processed: commands },
+      Stats: {
+        total_connections_received: connections,
+        total_commands_processed: commands,
+        pubsub_channels: this.#hub.distinct("channel"),
+        pubsub_patterns: this.#hub.distinct("pattern"),
+      },
       Replication: { role: "master", connected_slaves: 0 },
       Cluster: { cluster_enabled: 0 },
     };

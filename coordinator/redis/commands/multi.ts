@@ -7,11 +7,15 @@ import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
 import { ALL, keysIn } from "./data-command.ts";
 import { BATCH, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
-import { RedisError, type Reply } from "../resp.ts";
+import { NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import { type Command, type RedisSession, type Request, run } from "../session.ts";
 import { needsFallback } from "./fast-paths.ts";
 import { MultiQueue } from "../multi-queue.ts";
-import { runOptimistically, type Transaction } from "../keyspace/optimistic.ts";
+import { runOptimistically, type Transaction, type Versions } from "../keyspace/optimistic.ts";
+import { WorkingSet } from "../keyspace/working-set.ts";
+import type { Stage } from "../pubsub/publisher.ts";
+import { PUBLISH } from "./publish.ts";
+import { PUBSUB_COMMANDS } from "./pubsub.ts";
 
 export const TRANSACTION_COMMANDS: Readonly<Record<string, Command>> = {
   multi: { arity: 1, immediate: true, run: (_args, { multi }) => multi.begin() },
@@ -26,7 +30,7 @@ async function watch(args: Args, session: RedisSession): Promise<Reply> {
   if (multi.isOpen) throw new RedisError("ERR WATCH inside MULTI is not allowed");
   return await multi.watch(async () => {
     const versionOf = async (key: string) => [key, (await port.kv.get(key))?.version ?? null] as const;
-    return new Map(await Promise.all(session.keysOf(args).map(versionOf)));
+    return new Map(await Promise.all([...new Set(session.keysOf(args))].map(versionOf)));
   });
 }
 
@@ -38,25 +42,54 @@ function unwatch(_args: Args, session: RedisSession): Reply {
 async function exec(_args: Args, session: RedisSession): Promise<Reply> {
   const { requests, watched } = session.endMulti("EXEC").end();
   if (keysOf(requests).size + watched.size <= ATOMIC_KEYS_MAX) {
-    const { selected, target } = session;
-    let replies: Reply = null;
-    const attempt = async (tx: Transaction): Promise<Reply> => {
-      session.selected = selected;
-      return await runAll(requests, session, tx);
-    };
     try {
-      return (replies = await runOptimistically(target, attempt, watched));
+      return await session.publisher.afterCommit((stage) => runAtomically(requests, watched, session, stage));
     } catch (error) {
       if (!needsFallback(error) || watched.size > 0) throw error;
-    } finally {
-      // An aborted transaction also rolls back its SELECT.
-      if (replies === null) session.selected = selected;
     }
   } else if (watched.size > 0)
     throw new RedisError(`TOO_LARGE with WATCH, a transaction can have ${ATOMIC_KEYS_MAX} keys; nothing was done`);
+  return await session.publisher.afterCommit((stage) => runAsBatch(requests, session, stage));
+}
+
+async function runAtomically(
+  requests: readonly Request[],
+  watched: Versions,
+  session: RedisSession,
+  stage: Stage,
+): Promise<Reply> {
+  const { selected, target } = session;
+  const attempt = async (tx: Transaction): Promise<Reply> => {
+    session.selected = selected;
+    const replies = await runAll(requests, session, tx);
+    stage(tx.workingSet.outbox.messages);
+    return replies;
+  };
+  let replies: Reply = null;
+  try {
+    replies = await runOptimistically(target, attempt, watched);
+    return replies ?? NULL_ARRAY;
+  } finally {
+    // An aborted transaction also rolls back its SELECT and its messages.
+    if (replies === null) {
+      session.selected = selected;
+      stage([]);
+    }
+  }
+}
+
+/** Its PUBLISH commands are checked first, and take effect last. @throws RedisError, KvError */
+async function runAsBatch(requests: readonly Request[], session: RedisSession, stage: Stage): Promise<Reply> {
+  const isPublish = ({ command }: Request): boolean => command === PUBSUB_COMMANDS["publish"];
+  const published = new WorkingSet(new Map(), 0);
+  for (const { args } of requests.filter(isPublish)) PUBLISH.run(args, published);
+  stage(published.outbox.messages);
   const isSequential = requests.some(({ command, args }) => Boolean(command.excludes?.(args)));
-  const replies = await inBatches(requests, (request) => run(request, session), isSequential ? 1 : BATCH);
-  return writeFailureOf(replies, requests.length) ?? replies;
+  const each = (request: Request): Reply | Promise<Reply> => (isPublish(request) ? 0 : run(request, session));
+  const replies = await inBatches(requests, each, isSequential ? 1 : BATCH);
+  const failure = writeFailureOf(replies, requests.length);
+  if (failure !== undefined) throw new RedisError(failure.error);
+  return replies;
 }
 
 /**

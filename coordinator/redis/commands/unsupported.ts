@@ -12,8 +12,7 @@ const MISSING: Readonly<Record<string, string>> = {
     "fields that expire. Instead, store a key for each field",
   "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim":
     "streams. Instead, keep this data in Redis, or follow keys with `watch` of the package holdfast",
-  "psubscribe publish pubsub punsubscribe spublish ssubscribe subscribe sunsubscribe unsubscribe":
-    "publish and subscribe. Instead, keep messages in Redis, or follow keys with `watch` of the package holdfast",
+  "spublish ssubscribe sunsubscribe": "sharded channels. Instead, use PUBLISH and SUBSCRIBE",
   "bitcount bitfield bitfield_ro bitop bitpos getbit setbit":
     "bitmaps. Instead, store a key for each bit, or the bits as JSON with SET",
   "geoadd geodist geohash geopos georadius georadiusbymember geosearch geosearchstore pfadd pfcount pfmerge":

@@ -10,11 +10,12 @@ import { parseInteger, type Args } from "../arguments.ts";
 import { countedKeys } from "../commands/data-command.ts";
 import { validKeys } from "./script-commands.ts";
 import { LuaThread } from "./thread.ts";
-import type { ScriptAnswer, ScriptCall, ScriptRequest } from "./worker.ts";
+import type { ScriptAnswer, ScriptRequest } from "./worker.ts";
 import { OK } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { ScriptCache } from "./script-cache.ts";
-import type { Command, RedisSession } from "../session.ts";
+import type { Stage } from "../pubsub/publisher.ts";
+import type { Command, RedisSession, ScriptJob } from "../session.ts";
 import { withSubcommands } from "../commands/subcommands.ts";
 import type { Transaction } from "../keyspace/optimistic.ts";
 
@@ -70,7 +71,9 @@ function evaluate({ bySha, isReadOnly }: { readonly bySha: boolean; readonly isR
       const keys = keysOf(args);
       const argv = args.slice(keys.length + 1);
       const call = { sha, keys, argv, isReadOnly, database, database0For: port.database0For };
-      return port.scripts.submit(call, session.keysOf(keys), target, tx);
+      const names = session.keysOf(keys);
+      const submit = (stage: Stage): Promise<Reply> => port.scripts.submit({ call, stage }, names, target, tx);
+      return session.publisher.afterCommit(submit, tx?.workingSet.outbox);
     },
   };
 }
@@ -84,15 +87,16 @@ const WAITING_THREAD = new LuaThread();
 
 /** Runs a batch of scripts in order. @throws KvError, RedisError */
 export async function runScripts(
-  calls: readonly ScriptCall[],
+  jobs: readonly ScriptJob[],
   tx: Transaction,
   cache: ScriptCache,
 ): Promise<readonly Reply[]> {
-  const scripts = await Promise.all(calls.map(async (call) => ({ ...call, text: await cache.textOf(call.sha) })));
+  const scripts = await Promise.all(jobs.map(async ({ call }) => ({ ...call, text: await cache.textOf(call.sha) })));
   await tx.load(scripts.flatMap(({ keys, database }) => validKeys(database, keys)));
   const answer = await runLoading(scripts, tx);
   // The batcher then runs each script alone.
   if (answer.replies.length < scripts.length) throw new RedisError("TOO_LARGE the scripts do not fit into one batch");
+  for (const [index, { stage }] of jobs.entries()) stage(answer.messages[index] ?? []);
   tx.workingSet.add(answer);
   return answer.replies;
 }

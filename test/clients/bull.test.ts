@@ -1,0 +1,73 @@
+// Bull 4 on the Redis port, with its default settings. Its scripts publish the events of jobs.
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { HAS_PACKAGES, load } from "./packages.ts";
+import { type RedisPort, startPort } from "./port.ts";
+
+interface Job {
+  readonly id: string;
+  readonly data: { readonly number: number };
+  readonly attemptsMade: number;
+  progress(percent: number): Promise<void>;
+  finished(): Promise<unknown>;
+}
+
+interface Queue {
+  readonly client: { pubsub(...args: readonly string[]): Promise<unknown[]> };
+  add(data: object, options?: object): Promise<Job>;
+  process(concurrency: number, handler: (job: Job) => Promise<unknown>): Promise<void>;
+  on(event: string, listener: (...args: never[]) => void): Queue;
+  getJobCounts(): Promise<Record<string, number>>;
+  close(): Promise<void>;
+}
+
+describe.skipIf(!HAS_PACKAGES)("Bull 4 (test/clients/install installs it)", () => {
+  let port: RedisPort;
+  const queues: Queue[] = [];
+  const errors: string[] = [];
+
+  function open(name: string): Queue {
+    const queue = new (load<new (name: string, url: string) => Queue>("bull"))(name, port.url);
+    queues.push(queue.on("error", (error: Error) => errors.push(error.message)));
+    return queue;
+  }
+
+  beforeAll(async () => {
+    port = await startPort();
+  });
+  afterEach(async () => {
+    const seen = [...errors];
+    await Promise.all(queues.splice(0).map((queue) => queue.close()));
+    errors.length = 0;
+    if (seen.length > 0) throw new Error(seen.join("\n"));
+  });
+  afterAll(() => port[Symbol.asyncDispose]());
+
+  test("runs plain, delayed and retried jobs, and another client gets their results and events", async () => {
+    const [producer, worker] = [open("jobs"), open("jobs")];
+    const events: string[] = [];
+    for (const event of ["completed", "failed", "progress"])
+      producer.on(`global:${event}`, (id: string, detail: unknown) => events.push(`${event} ${id} ${String(detail)}`));
+    const jobs = [
+      await producer.add({ number: 1 }),
+      await producer.add({ number: 2 }, { delay: 100 }),
+      await producer.add({ number: 3 }, { attempts: 3, backoff: 10 }),
+      await producer.add({ number: 4 }),
+    ];
+    // Bull subscribes in the background.
+    const subscribers = () =>
+      producer.client.pubsub("NUMSUB", ...["completed", "failed", "progress"].map((event) => `bull:jobs:${event}`));
+    await expect.poll(async () => (await subscribers()).includes(0)).toBe(false);
+    const results = Promise.allSettled(jobs.map((job) => job.finished()));
+    void worker.process(2, async (job) => {
+      const { number } = job.data;
+      if (number === 1) await job.progress(50);
+      if (number === 4 || (number === 3 && job.attemptsMade < 2)) throw new Error("broken");
+      return number * 10;
+    });
+    const outcomes = (await results).map((each) => (each.status === "fulfilled" ? each.value : String(each.reason)));
+    expect(outcomes).toEqual([10, 20, 30, "Error: broken"]);
+    const expected = ["progress 1 50", "completed 1 10", "completed 2 20", "completed 3 30", "failed 4 broken"];
+    await expect.poll(() => events).toEqual(expect.arrayContaining(expected));
+    expect(await producer.getJobCounts()).toMatchObject({ completed: 3, failed: 1, waiting: 0, active: 0, delayed: 0 });
+  });
+});
