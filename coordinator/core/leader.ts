@@ -212,7 +212,7 @@ export class Leader {
         if (peer) peer.clientReads = values;
       },
     });
-    this.relayLease = new RelayLease(this.epoch, this.heartbeats);
+    this.relayLease = new RelayLease(this.epoch, this.heartbeats, this.time);
     this.journals = new Journals(this.epoch, won.state.seed, () => run(this.#announceJournals()));
     this.sequencer = new Sequencer(this.epoch, this.journals, () => this.#paused());
     this.topology = new Topology(this.epoch, {

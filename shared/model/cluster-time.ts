@@ -183,7 +183,7 @@ export class LeaderTime {
 
   /** The time fields for a heartbeat. */
   heartbeatTime(now: number): Omit<HeartbeatTime, "epoch"> {
-    this.#noticeSleep(now);
+    this.noticeSleep(now);
     return this.known ? { time: this.at(now), timeStep: this.#step } : {};
   }
 
@@ -206,7 +206,7 @@ export class LeaderTime {
     for (const from of this.#clocks.keys()) if (!clocks.asked.includes(from)) this.#clocks.delete(from);
     this.#startIfKnown(now, clocks);
     if (!this.#started) return 0;
-    this.#noticeSleep(now);
+    this.noticeSleep(now);
     if (this.#freshClocks(now).length >= (clocks.optional ? 1 : clocks.needed)) this.#mayHaveSlept = false;
     const passedMs = now - this.#countedAt;
     this.#time = this.at(now);
@@ -226,7 +226,7 @@ export class LeaderTime {
   }
 
   /** Detects a suspend and discards earlier readings, which cannot show how long it lasted. */
-  #noticeSleep(now: number): void {
+  noticeSleep(now: number): void {
     const wallAhead = this.#wallClock() - now;
     if (Math.abs(wallAhead - this.#wallAhead) > CLOCKS_AGREE_MS) {
       this.#mayHaveSlept = true;

@@ -16,6 +16,7 @@ import { checkHistory } from "./checkers/linearizability.ts";
 import { COORDINATORS } from "./scenarios/leader-faults.ts";
 import { plantBugs } from "./scenarios/replaced-methods.ts";
 import type { Message } from "./world/network.ts";
+import { hasPubSub, PubSub } from "./workloads/pubsub.ts";
 import { Scanner } from "./workloads/scanners.ts";
 import { type BeginReading, QuorumReader } from "./workloads/quorum-readers.ts";
 import { between, chance, pick, type Random, streamsOf } from "./world/random.ts";
@@ -87,6 +88,7 @@ class Run {
   #large: LargeClients | undefined;
   readonly #applications: ApplicationClients | undefined;
   readonly #transactors: Transactors | undefined;
+  readonly #pubsub: PubSub | undefined;
   readonly #directReads: DirectReads;
   readonly #watchers: Watchers;
   readonly #quorumReaders: readonly QuorumReader[];
@@ -129,6 +131,7 @@ class Run {
         { world: this.#world, history: this.#clients.history, sharedKeys: clients.keys },
         applications,
       );
+    if (hasPubSub(this.#scenario, this.#world.stream("pub/sub"))) this.#pubsub = new PubSub(this.#world);
     this.#keys = [...clients.keys, ...(this.#large?.keys ?? [])];
     const readKeys = [...this.#keys, ...(this.#transactors?.keys ?? [])];
     this.#allKeys = [...readKeys, ...(this.#applications?.application.keys ?? [])];
@@ -172,7 +175,7 @@ class Run {
   }
 
   async toTheEnd(): Promise<string | undefined> {
-    if (!this.#applications) return await this.#toTheEnd();
+    if (!this.#isAsync) return await this.#toTheEnd();
     const { timers, stream } = this.#world;
     const undo = installVirtualTime(timers, stream("Math.random"));
     const restore = plantBugs(this.#disabledRules);
@@ -196,6 +199,7 @@ class Run {
     this.#applications?.start();
     this.#transactors?.start();
     this.#watchers.start();
+    this.#pubsub?.start();
     if (this.#scenario.directReadEveryMs !== undefined) this.#directReads.start(this.#scenario.directReadEveryMs);
     for (const reader of [...this.#quorumReaders, ...this.#scanners]) reader.start();
     this.#changeLater();
@@ -207,6 +211,8 @@ class Run {
     this.#faults.end();
     this.#world.etcd?.storm(false);
     await this.#calm();
+    const missed = await this.#pubsub?.finish();
+    if (missed !== undefined) return missed;
     for (const reader of [...this.#quorumReaders, ...this.#scanners]) reader.stop();
     this.#becomeEqual();
     this.#watchersKnowAll();
@@ -239,9 +245,13 @@ class Run {
     );
   }
 
-  /** Only applications are asynchronous. */
+  /** Only what runs on the client library is asynchronous. */
+  get #isAsync(): boolean {
+    return this.#applications !== undefined || this.#pubsub !== undefined;
+  }
+
   async #runUntil(condition: () => boolean, limitMs: number): Promise<void> {
-    if (this.#applications) await this.#world.runAsyncUntil(condition, limitMs);
+    if (this.#isAsync) await this.#world.runAsyncUntil(condition, limitMs);
     else this.#world.runUntil(condition, limitMs);
   }
 

@@ -5,6 +5,7 @@
 // stops when its lease runs out, and its successor waits for that.
 import { LEASE_MS } from "../../../shared/limits.ts";
 import { votesNeeded } from "../../../shared/model/cluster-state.ts";
+import type { LeaderTime } from "../../../shared/model/cluster-time.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { Heartbeats } from "../election/heartbeats.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
@@ -16,17 +17,23 @@ const POLL_MS = 50;
 export class RelayLease {
   readonly #epoch: Epoch;
   readonly #heartbeats: Heartbeats;
+  readonly #time: LeaderTime;
   #hasOutwaitedPredecessor: boolean;
 
-  constructor(epoch: Epoch, heartbeats: Heartbeats) {
+  constructor(epoch: Epoch, heartbeats: Heartbeats, time: LeaderTime) {
     this.#epoch = epoch;
     this.#heartbeats = heartbeats;
+    this.#time = time;
     this.#hasOutwaitedPredecessor = epoch.number === 1 || epoch.disabledRules.has("P2");
   }
 
   get isHeld(): boolean {
-    const isConfirmed = this.#heartbeats.unconfirmedMs <= LEASE_MS || this.#epoch.disabledRules.has("P1");
-    return this.#hasOutwaitedPredecessor && isConfirmed;
+    const { timers, disabledRules } = this.#epoch;
+    const { unconfirmedMs } = this.#heartbeats;
+    // The monotonic clock stops while the machine sleeps, so only a later confirmation counts.
+    this.#time.noticeSleep(timers.now);
+    const isAwake = unconfirmedMs <= timers.now - this.#time.sleptAt || disabledRules.has("P1-sleep");
+    return this.#hasOutwaitedPredecessor && isAwake && (unconfirmedMs <= LEASE_MS || disabledRules.has("P1"));
   }
 
   *run(): Coroutine<void> {

@@ -188,7 +188,7 @@ export class Relay {
     port.unreadBytes = this.#host.canReceive(port.client) ? 0 : port.unreadBytes + messageBytes(messages);
     if (port.unreadBytes <= PORT_UNREAD_BYTES_MAX)
       return this.#host.answer(port.client, port.listenId, { done: false, messages });
-    if (!this.leader.epoch.disabledRules.has("P3")) this.#end(port, "the port reads its messages too slowly");
+    if (!this.leader.epoch.disabledRules.has("P3-slow")) this.#end(port, "the port reads its messages too slowly");
   }
 
   /** Frees the subscriptions of ports whose connection has died without being closed. */

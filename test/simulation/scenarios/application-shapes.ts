@@ -101,4 +101,28 @@ function retransmitting(random: Random): Scenario {
   };
 }
 
-export const APPLICATION_SHAPES = { locking, transferring, pipelining, secluded, retransmitting } as const;
+/** Redis ports publish and subscribe while leaders die, hang, or are deposed unawares (P1–P6). */
+function publishing(random: Random): Scenario {
+  const scenario = quiet(random, 1);
+  return {
+    ...scenario,
+    clients: { ...scenario.clients, clients: 1, operations: 15, pauseMsMax: 1_500 },
+    transactors: undefined,
+    pubsub: true,
+    spareNodes: 0,
+    standbys: between(random, 1, 2),
+    faults: pick<readonly Fault[]>(random, [
+      ["strand leader", "split nodes"],
+      ["seclude leader", "break connections"],
+      ["freeze leader", "rival coordinator", "sleep"],
+      ["lose answers", "delay answers"],
+      ["hand over", "crash coordinator", "partition", "one-way partition"],
+    ]),
+    faultEveryMs: pick(random, [1_500, 4_000]),
+    breakage: pick(random, [0, 0.005]),
+    lateness: 1,
+    delayMsMax: pick(random, [3, 20]),
+  };
+}
+
+export const APPLICATION_SHAPES = { locking, transferring, pipelining, secluded, retransmitting, publishing } as const;

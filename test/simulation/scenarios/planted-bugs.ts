@@ -83,6 +83,15 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("W2", "narrow", "a watcher's cursor passes writes that are in flight or in doubt"),
   bug("W3", "any", "a catch-up read ends after a newer change was published", 0.005),
   bug("W6", "transacting", "a transaction is published only when its keys are written", 0.22),
+  bug("P1", "publishing", "a leader relays messages after its lease has run out"),
+  bug("P1-sleep", "publishing", "a leader trusts its lease after its machine has slept"),
+  bug("P2", "publishing", "a new leader relays messages while the old one still may"),
+  bug("P3", "publishing", "a port keeps its subscribers when it connects again"),
+  bug("P3-slow", "publishing", "the leader skips messages for a slow port"),
+  bug("P4-leader", "publishing", "a leader without a majority keeps its ports"),
+  bug("P4-port", "publishing", "a port waits for a silent leader for ever"),
+  bug("P5", "publishing", "a message with an unknown outcome is sent again"),
+  bug("P6", "publishing", "a message arrives on a connection that its port has replaced"),
 ];
 
 function bug(name: string, shape: Shape, meaning: string, hitRate?: number): PlantedBug {

@@ -3,8 +3,11 @@
 import { Heartbeats } from "../../../coordinator/core/election/heartbeats.ts";
 import { StaleConnectionCheck } from "../../../coordinator/core/requests/stale-connections.ts";
 import { TransitTime } from "../../../coordinator/core/requests/transit-time.ts";
+import { RelayedChannels } from "../../../shared/client/connection/channels.ts";
+import { RelayLink } from "../../../shared/client/connection/relay-link.ts";
 import { KeyOrder } from "../../../shared/client/requests/per-key-ordering.ts";
 import { LockClaim } from "../../../shared/client/lock.ts";
+import { KvError } from "../../../shared/errors.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { replace } from "../world/virtual-time.ts";
 
@@ -36,6 +39,22 @@ const BUGS: Readonly<Record<string, () => () => void>> = {
   },
   /** No request counts as late. */
   C15: () => replace(TransitTime.prototype, { measure: () => 0 }),
+  /** Subscribers are not told that the link has ended. */
+  P3: () => replace(RelayedChannels.prototype, { loseSubscribers: () => {} }),
+  /** A port never gives a link up. */
+  "P4-port": () => replace(RelayLink.prototype, { abandon: () => {} }),
+  /** Every publish that was not answered counts as not sent. */
+  P5: () => {
+    const failed = Reflect.get(RelayedChannels.prototype, "publishFailed") as Method<
+      RelayedChannels,
+      [unknown, KvError]
+    >;
+    return replace(RelayedChannels.prototype, {
+      publishFailed(this: RelayedChannels, batch: unknown) {
+        failed.call(this, batch, new KvError("NO_LEADER", "nothing was sent"));
+      },
+    });
+  },
   /** The TTL of a lock counts from the answer. */
   U4: () => {
     const succeeded = Reflect.get(LockClaim.prototype, "succeeded") as Method<LockClaim, [number]>;

@@ -59,6 +59,8 @@ export interface Scenario {
   readonly load?: Load;
   /** Applications on top of the client library. */
   readonly applications?: ApplicationPlan;
+  /** Whether Redis ports publish and subscribe. Default: in some runs with leader faults. */
+  readonly pubsub?: boolean;
   /** Clients that run transactions. */
   readonly transactors?: TransactorPlan | undefined;
 }

@@ -3,6 +3,7 @@ import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
+import { PUBSUB_SCRIPTS } from "./pubsub.ts";
 import type { Scripts } from "./script.ts";
 import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
 import { TRANSACTION_SCRIPTS } from "./transactions.ts";
@@ -16,4 +17,5 @@ export const SCRIPTS: Scripts = {
   ...MOVE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
   ...WATCH_SCRIPTS,
+  ...PUBSUB_SCRIPTS,
 };
