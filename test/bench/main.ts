@@ -18,6 +18,7 @@
 // alone, each in fresh clusters:
 //
 //   --only redis-benchmark  the load tool of Redis, against Redis and against `./runtime redis`
+//   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts
 //   --only addnode   puts while a fourth node joins
 //   --only expiry    puts while many expired keys are deleted
 //   --only growth    cost of puts and gets as keys, nodes and value sizes grow, one at a time.
@@ -44,6 +45,7 @@ import { growth } from "./growth.ts";
 import { largestNodeMiB } from "./systems/holdfast-store.ts";
 import { hasWrk, measureHttp } from "./http-rounds.ts";
 import { backlog, jobs } from "./jobs.ts";
+import { pubsub } from "./pubsub.ts";
 import { besideRedis } from "./systems/redis-tool.ts";
 import { tableOf } from "./report/report-text.ts";
 import type { Plan } from "./rounds.ts";
@@ -119,6 +121,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   failover: async ({ kills }) => ({ singles: await failover(kills, note) }),
   jobs: async (flags, systems) => await jobs(systems, flags, planOf(flags)),
   backlog: async (flags, systems) => await backlog(systems, planOf(flags)),
+  pubsub: async (flags, systems) => await pubsub(systems, planOf(flags)),
   addnode: ADDNODE,
   expiry: upkeep(expiredKeys),
   "redis-benchmark": async (flags, systems) => await besideRedis(systems, planOf(flags)),

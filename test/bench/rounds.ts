@@ -51,7 +51,7 @@ export async function measureRow(workload: Workload, contestants: Contestants, p
 }
 
 /** Every second round is reversed, so that no store always inherits another's background work. */
-export function orderOfRound(stores: readonly Store[], round: number): readonly Store[] {
+export function orderOfRound<Item>(stores: readonly Item[], round: number): readonly Item[] {
   return round % 2 === 1 ? stores : stores.toReversed();
 }
 

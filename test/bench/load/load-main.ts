@@ -6,6 +6,7 @@ import { ClosedLoop, type LoadRun } from "./closed-loop.ts";
 import { openDriver, type Target } from "../systems/driver.ts";
 import { measureJobs } from "./jobs-load.ts";
 import type { FromLoad, Measured, ToLoad } from "./load-process.ts";
+import { measureMessages } from "./messages-load.ts";
 import { OpenLoop } from "./open-loop.ts";
 import { keyOf, valueOf, workload } from "./workload.ts";
 
@@ -24,6 +25,8 @@ async function carryOut(order: ToLoad): Promise<void> {
   try {
     if (order.type === "jobs")
       return notify({ type: "measured", ...(await measureJobs(order, (type) => notify({ type }))) });
+    if (order.type === "messages")
+      return notify({ type: "measured", ...(await measureMessages(order, (type) => notify({ type }))) });
     if (order.type === "fill") await fill(order.target, order.keys, order.valueBytes);
     else return notify({ type: "measured", ...(await measure(order)) });
     notify({ type: "filled" });

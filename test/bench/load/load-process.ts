@@ -9,6 +9,7 @@ import type { Workload } from "./workload.ts";
 
 export type ToLoad =
   | ({ readonly type: "jobs" } & JobOrder)
+  | ({ readonly type: "messages" } & MessageOrder)
   | { readonly type: "fill"; readonly target: Target; readonly keys: number; readonly valueBytes: number }
   | {
       readonly type: "measure";
@@ -32,6 +33,16 @@ export interface JobOrder {
   /** It ends after so many jobs, or after this time. */
   readonly jobs?: number;
   readonly ms?: number;
+}
+
+export interface MessageOrder {
+  /** Of a server that speaks the Redis protocol, on this machine. */
+  readonly port: number;
+  readonly publishers: number;
+  readonly subscribers: number;
+  readonly ms: number;
+  /** `flood`: each publisher waits for its reply. `single`: also for all subscribers. */
+  readonly pace: "flood" | "single" | { readonly perSecond: number };
 }
 
 export type FromLoad =
@@ -84,6 +95,10 @@ export class LoadProcess {
 
   async measureJobs(order: JobOrder, store: Pick<Store, "roles">): Promise<RunFigures> {
     return await this.#measure({ type: "jobs", ...order }, store);
+  }
+
+  async measureMessages(order: MessageOrder, roles: Roles): Promise<RunFigures> {
+    return await this.#measure({ type: "messages", ...order }, { roles });
   }
 
   /** @param store Is asked twice, because PostgreSQL starts a process for each connection. */

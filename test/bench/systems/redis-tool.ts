@@ -2,13 +2,12 @@
 //
 // The tool does not send WAIT. So Redis has no replicas here: it confirms a write when it is on one
 // disk, and Holdfast when it is on two.
-import { freePort } from "../../support/processes/cluster-process.ts";
-import { killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { short } from "../report/figure-text.ts";
-import { OURS, rateOf, type Report, type Row, rowOf } from "../report/figures.ts";
+import { rateOf, type Report, type Row, rowOf } from "../report/figures.ts";
 import { outputOf } from "../http-rounds.ts";
 import type { RunFigures } from "../load/load-process.ts";
-import { cpuByRole, cpuMicros, type Roles } from "./process-figures.ts";
+import { cpuByRole, cpuMicros } from "./process-figures.ts";
+import { type Server, startRedisPair } from "./redis-pair.ts";
 import type { Plan } from "../rounds.ts";
 import { versionOf } from "./store.ts";
 import type { Systems } from "./systems.ts";
@@ -23,37 +22,17 @@ const PIPELINES = { 1: 20_000, 16: 80_000 };
 /** Before the first turn, so that the keys exist and the processes have compiled their code. */
 const WARM_UP = 300_000;
 
-interface Server {
-  readonly name: string;
-  readonly port: number;
-  readonly roles: Roles;
-}
-
 /** Nothing, with a note, if Redis or its tool is not installed. */
 export async function besideRedis(systems: Systems, plan: Plan): Promise<Pick<Report, "rows" | "versions">> {
   if (versionOf("redis-benchmark", "--version") === undefined) {
     plan.note("redis-benchmark is not installed (apt-get install redis-tools): it is left out");
     return { rows: [], versions: {} };
   }
-  const redis = await systems.redis(plan.note, 0);
-  if (redis === undefined) return { rows: [], versions: {} };
-  const holdfast = await systems.holdfast();
-  const port = await freePort();
-  const args = ["redis", "--port", String(port), "--connect", holdfast.cluster.address];
-  const portProcess = startProgram("runtime", args, holdfast.cluster.folder);
-  await portProcess.ready;
-  const roles = [...holdfast.roles, { role: "port", pid: portProcess.child.pid ?? 0 }];
-  const redisPort = Number(redis.target.address.split(":")[1]);
-  const rows = await measure(
-    [
-      { name: OURS, port, roles },
-      { name: redis.name, port: redisPort, roles: redis.roles },
-    ],
-    plan,
-  );
-  await killProcess(portProcess);
-  await Promise.all([systems.stop(redis), systems.stop(holdfast)]);
-  return { rows, versions: { [OURS]: holdfast.version, [redis.name]: redis.version } };
+  const pair = await startRedisPair(systems, plan.note);
+  if (pair === undefined) return { rows: [], versions: {} };
+  const rows = await measure(pair.servers, plan);
+  await pair.stop();
+  return { rows, versions: pair.versions };
 }
 
 async function measure(servers: readonly Server[], { rounds, measureMs, note }: Plan): Promise<Row[]> {
