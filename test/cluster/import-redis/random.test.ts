@@ -1,7 +1,13 @@
 // Imports random keyspaces from redis-server, and reads them through the Redis port. Each key must
 // either be equal there, or have been named. SEED chooses the keyspaces.
+import { execFile } from "node:child_process";
+import { isUtf8 } from "node:buffer";
+import fs from "node:fs";
+import { promisify } from "node:util";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { HAS_PACKAGES, PACKAGES } from "../../clients/packages.ts";
+import { codeBlocks } from "../../docs/markdown.ts";
 import { LONG } from "../../support/long.ts";
 import { type Command, contentOf, differences, HAS_REDIS, idOf, send, startRedis, startTarget } from "./setup.ts";
 
@@ -126,5 +132,31 @@ describe.skipIf(!HAS_REDIS)(`random keyspaces of seed ${SEED}`, () => {
       }
     });
     await fc.assert(property, { seed: SEED, numRuns: RUNS, includeErrorInReport: true });
+  });
+
+  test("the port of another cluster is a source, and the script in the manual copies back to Redis", async ({
+    skip,
+  }) => {
+    if (!HAS_PACKAGES) skip("test/clients/install brings ioredis");
+    await using redis = await startRedis();
+    await using back = await startRedis();
+    await using first = await startTarget();
+    await using second = await startTarget();
+    const entries = fc.sample(keyspace, { seed: SEED, numRuns: LONG ? 10 : 2 }).flat();
+    const fitting = entries.filter(({ database, key }) => database < 16 && isUtf8(Buffer.from(key, "latin1")));
+    await send(redis, ...fitting.flatMap(commandsOf));
+    const startedAt = performance.now();
+    expect((await first.run(redis.url, "--skip-unsupported")).status).toBe(0);
+    expect((await second.run(first.url)).status).toBe(0);
+
+    const page = fs.readFileSync(new URL("../../../docs/move-from-redis.md", import.meta.url), "utf8");
+    const script = codeBlocks({ path: "", text: page }).find(({ language }) => language === "js")?.text ?? "";
+    const env = { NODE_PATH: PACKAGES, FROM: second.url, TO: back.url };
+    await promisify(execFile)(process.execPath, ["-e", script], { env });
+
+    const slackMs = performance.now() - startedAt + CLOCK_SLACK_MS;
+    const expected = await contentOf(first, DATABASES);
+    expect(new Set(Array.from(expected.values(), ({ type }) => type)).size).toBe(5);
+    expect(differences(expected, await contentOf(back, DATABASES), slackMs)).toEqual([]);
   });
 });
