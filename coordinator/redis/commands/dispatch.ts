@@ -1,7 +1,7 @@
 // Routes a client's data command to one of three paths: a native operation of the cluster
 // (fast-paths.ts), a plain read into a working set, or a batched optimistic transaction
 // (keyspace/write-batcher.ts).
-import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
 import { DATA_COMMANDS } from "./table.ts";
 import { type DataCommand, FIRST, keysIn } from "./data-command.ts";
@@ -35,8 +35,10 @@ function forClients(name: string, command: DataCommand): Command {
       const { database, port, level, target } = session;
       if (tx === undefined && fastPath !== undefined && hasFastPath(args)) return fastPath.run(args, session);
       const names = session.keysOf(keysIn(args, keys));
-      if (names.length > ATOMIC_KEYS_MAX)
-        throw new RedisError(`TOO_LARGE this command takes at most ${ATOMIC_KEYS_MAX} keys here; nothing was done`);
+      if (names.length > ATOMIC_CHECKED_KEYS_MAX)
+        throw new RedisError(
+          `TOO_LARGE this command takes at most ${ATOMIC_CHECKED_KEYS_MAX} keys here; nothing was done`,
+        );
       const run: Change = async (each) => await each.run(command, args, database);
       if (tx !== undefined || writes) return port.changes.submit(run, names, target, tx);
       return run(new Transaction({ kv: port.kv, consistency: level }));

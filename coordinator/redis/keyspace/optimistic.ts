@@ -12,7 +12,7 @@ import {
   UNBATCHED,
 } from "../../../shared/client/requests/retry-conflicts.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
 import { keyIn } from "./databases.ts";
 import { type DataCommand, keysIn } from "../commands/data-command.ts";
@@ -31,11 +31,15 @@ export interface Target {
 }
 
 const CHANGED = "a key has changed; nothing was done";
+/** Keys are read in groups of this size, so that large values stop the load early. */
+const LOAD_GROUP_KEYS = 128;
+const LOADED_BYTES_MAX = 128 * 1024 * 1024;
 
 export class Transaction {
   readonly workingSet = new WorkingSet(new Map(), 0);
   readonly #target: Target;
   readonly #versions = new Map<string, string | null>();
+  #loadedBytes = 0;
   /** The first failed read. It prevents the commit. */
   #failure: unknown;
 
@@ -45,15 +49,21 @@ export class Transaction {
 
   /** Reads keys, by their names in the cluster. @throws KvError, RedisError */
   async load(keys: readonly string[]): Promise<void> {
-    const { kv, consistency } = this.#target;
     const missing = [...new Set(keys)].filter((key) => !this.#versions.has(key));
-    if (this.#versions.size + missing.length > ATOMIC_KEYS_MAX)
-      throw new KvError("TOO_LARGE", `a transaction has at most ${ATOMIC_KEYS_MAX} keys`);
+    for (let at = 0; at < missing.length; at += LOAD_GROUP_KEYS) {
+      if (this.#loadedBytes > LOADED_BYTES_MAX) throw tooLarge(`read ${LOADED_BYTES_MAX / 1024 / 1024} MiB`);
+      await this.#loadGroup(missing.slice(at, at + LOAD_GROUP_KEYS));
+    }
+  }
+
+  async #loadGroup(keys: readonly string[]): Promise<void> {
+    const { kv, consistency } = this.#target;
     try {
-      const entries = await Promise.all(missing.map((key) => kv.get(key, { consistency })));
-      for (const [index, key] of missing.entries()) {
+      const entries = await Promise.all(keys.map((key) => kv.get(key, { consistency })));
+      for (const [index, key] of keys.entries()) {
         const entry = entries[index] ?? null;
         this.#versions.set(key, entry?.version ?? null);
+        if (entry !== null) this.#loadedBytes += storedValue(entry).length;
         // Keep the result of a blind write.
         if (!this.workingSet.items.has(key)) this.workingSet.items.set(key, itemOf(entry));
       }
@@ -80,7 +90,7 @@ export class Transaction {
     if (this.#failure !== undefined) throw nothingChanged(this.#failure);
   }
 
-  /** @throws KvError CONDITION_FAILED if a key that was watched or read has changed */
+  /** @throws KvError CONDITION_FAILED if a key that was watched or read has changed; TOO_LARGE */
   async commit(watched: Versions = new Map()): Promise<void> {
     const versions = this.#versions;
     for (const [key, version] of watched)
@@ -95,6 +105,8 @@ export class Transaction {
       if (item !== undefined) await commitSingleKey(this.#target, key, item, checks.get(key));
       return;
     }
+    if (checks.size > ATOMIC_CHECKED_KEYS_MAX || changes.size > ATOMIC_KEYS_MAX)
+      throw tooLarge(`read ${ATOMIC_CHECKED_KEYS_MAX} keys and change ${ATOMIC_KEYS_MAX}`);
     const atomic = this.#target.kv.atomic();
     for (const [name, version] of checks) atomic.check(name, version ?? null);
     for (const [name, item] of changes) {
@@ -135,7 +147,15 @@ function itemOf(entry: Entry | null): Item | null {
 }
 
 export function valueOf(entry: Entry): Value {
-  return decodeValue(entry.isText ? entry.text() : entry.bytes);
+  return decodeValue(storedValue(entry));
+}
+
+function storedValue(entry: Entry): string | Uint8Array {
+  return entry.isText ? entry.text() : entry.bytes;
+}
+
+function tooLarge(limit: string): KvError {
+  return new KvError("TOO_LARGE", `a transaction can ${limit}; nothing was done`);
 }
 
 /** A lost read reports an unknown outcome, but the transaction has certainly written nothing. */
