@@ -115,15 +115,17 @@ export class ScriptCommands {
 
 /** The cluster's keys for these arguments. Invalid ones only fail the command that uses them. */
 export function validKeys(database: number, args: Args): string[] {
-  return args.flatMap((arg) => {
+  const keys: string[] = [];
+  for (const arg of args) {
     try {
       const key = keyIn(database, arg);
       checkKey(key);
-      return key;
+      keys.push(key);
     } catch {
-      return [];
+      // The command reports it.
     }
-  });
+  }
+  return keys;
 }
 
 function refusalOf(name: string): string {

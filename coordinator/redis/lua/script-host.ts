@@ -39,7 +39,7 @@ export class ScriptHost implements Host {
     return this.failure ?? this.#builder.reply;
   }
 
-  /** At least the size of the script's writes, messages and reply. */
+  /** The size of the script's reply, and of the arguments that its writes and messages come from. */
   get bytes(): number {
     return this.#passedBytes + (this.failure?.error.length ?? this.#builder.bytes);
   }

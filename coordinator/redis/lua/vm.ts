@@ -39,7 +39,7 @@ export interface Host {
 /** Redis's error for a script that was stopped. Clients know it. */
 export const KILLED = "ERR Script killed by user with SCRIPT KILL.";
 
-/** About a second. */
+/** Less than a second. */
 const INSTRUCTIONS_MAX = 100_000_000;
 const PAGE_BYTES = 64 * 1024;
 const INITIAL_BYTES = 64 * 1024 * 1024;

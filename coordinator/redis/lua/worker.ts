@@ -3,10 +3,12 @@
 // `redis.call` runs commands on the keys that came with the batch. For any other key, the thread
 // either guesses that it is absent and reports it as missing, or waits for it (see eval.ts).
 import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
+import type { Item } from "../keyspace/values.ts";
 import { type Items, WorkingSet } from "../keyspace/working-set.ts";
 import type { Message } from "../pubsub/outbox.ts";
-import { RedisError, type Reply } from "../resp.ts";
+import { RedisError, type Reply, replyBytes } from "../resp.ts";
 import { type BatchKeys, type CommandOptions, ScriptCommands } from "./script-commands.ts";
 import { PASSED_BYTES_MAX, ScriptHost } from "./script-host.ts";
 import { parseShebang } from "./source.ts";
@@ -78,16 +80,36 @@ function runBatch({ scripts, items, waits = false }: ScriptRequest): ScriptAnswe
   const load = (keys: readonly string[]): void => (waits ? waitFor(keys, items) : guess(keys, items, missing));
   const replies: Reply[] = [];
   const messages: (readonly Message[])[] = [];
+  const changed = new Set<string>();
   let bytes = 0;
   for (const script of scripts) {
-    if (missing.size > GUESSES_MAX || bytes > PASSED_BYTES_MAX) break;
+    const isFull =
+      bytes > PASSED_BYTES_MAX || changed.size > ATOMIC_KEYS_MAX || batch.read.size > ATOMIC_CHECKED_KEYS_MAX;
+    if (isFull || missing.size > GUESSES_MAX) break;
     const outcome = run(script, { items, load });
     batch.add(outcome);
     replies.push(outcome.reply);
     messages.push(outcome.messages);
     bytes += outcome.bytes;
+    for (const [key, item] of outcome.changes) {
+      if (!changed.has(key)) bytes += bytesOf(item);
+      changed.add(key);
+    }
   }
   return { replies, messages, changes: batch.changes(), read: batch.read, missing };
+}
+
+function bytesOf(item: Item | null): number {
+  return replyBytes(item?.value ?? null);
+}
+
+/** A few bytes of SETRANGE or COPY make megabytes. @throws RedisError before they leave the thread */
+function checkChanges(changes: Items): Items {
+  if (changes.size <= 1) return changes;
+  let bytes = 0;
+  for (const item of changes.values()) bytes += bytesOf(item);
+  if (bytes <= PASSED_BYTES_MAX) return changes;
+  throw new RedisError("TOO_LARGE the values that the script writes exceed a transaction; nothing was done");
 }
 
 function guess(keys: readonly string[], items: Items, missing: Set<string>): void {
@@ -121,7 +143,8 @@ function run(script: Script, keys: BatchKeys): Outcome {
     vm.run(host, script.keys, script.argv);
     const { reply, bytes } = host;
     if (host.failure !== undefined) return { ...failed, reply, bytes };
-    return { reply, bytes, read: workingSet.read, changes: workingSet.changes(), messages: workingSet.outbox.messages };
+    const changes = checkChanges(workingSet.changes());
+    return { reply, bytes, read: workingSet.read, changes, messages: workingSet.outbox.messages };
   } catch (error) {
     // Other errors come from the VM, such as a pattern that overflows the stack.
     const text = error instanceof RedisError ? error.message : `ERR the script has crashed: ${String(error)}`;

@@ -21,12 +21,17 @@ local function withNils(reply)
   return reply
 end
 
+-- "%d" is several times faster, but has 32 bits, and no -0.
+local function numberText(number)
+  return format(number > 0 and number < 2 ^ 31 and number % 1 == 0 and "%d" or "%.17g", number)
+end
+
 local function command(...)
   local args, count = { ... }, select("#", ...)
   for at = 1, count do
     local kind = type(args[at])
     if kind == "number" then
-      args[at] = format("%.17g", args[at])
+      args[at] = numberText(args[at])
     elseif kind ~= "string" then
       return { err = "ERR Lua redis lib command arguments must be strings or integers" }
     end

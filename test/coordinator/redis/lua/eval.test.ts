@@ -1,6 +1,7 @@
 // Lua scripts, with a store in memory. differential.test.ts compares what they answer with Redis.
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
+import { LuaThread } from "../../../../coordinator/redis/lua/thread.ts";
 import { encode } from "../../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
 import { KvError } from "../../../../shared/errors.ts";
@@ -58,6 +59,42 @@ test("all ports know a loaded script", async () => {
   const kv = memoryStore();
   const sha = (await portOf(kv)(1)("SCRIPT", "LOAD", "return #ARGV")).slice(4);
   expect(await portOf(kv)(1)("EVALSHA", sha, "0", "a", "b")).toBe(":2");
+});
+
+test("scripts that are too large for one batch all commit, once", async () => {
+  const port = portOf();
+  const fill = "for i = 1, 100 do redis.call('SET', ARGV[1] .. i, 1) end return redis.call('INCR', KEYS[1])";
+  const replies = await Promise.all(["a", "b", "c", "d"].map((word, id) => port(id)("EVAL", fill, "1", "n", word)));
+  expect(replies).toEqual([":1", ":2", ":3", ":4"]);
+});
+
+test("a script that finds its keys one by one runs at most five times", async () => {
+  const kv = memoryStore();
+  for (let at = 1; at < 999; at++) await kv.put(`node:${at}`, String(at + 1));
+  const send = portOf(kv)(1);
+  const runs = vi.spyOn(LuaThread.prototype, "run");
+  onTestFinished(() => runs.mockRestore());
+  const follow = `local at, last = 1
+    while at do last, at = at, redis.call('GET', 'node:' .. at) end
+    return redis.call('INCRBY', 'last', last)`;
+  expect(await send("EVAL", follow, "0")).toBe(":999");
+  expect(runs).toHaveBeenCalledTimes(5);
+
+  runs.mockClear();
+  const count = "local n = 0 for i = 1, 200 do n = n + redis.call('EXISTS', 'node:' .. i) end return n";
+  expect(await send("EVAL", count, "0")).toBe(":200");
+  expect(runs).toHaveBeenCalledTimes(2);
+});
+
+test("a wrong guess does not count against a script's keys", async () => {
+  const send = portOf()(1);
+  await send("MSET", "a", "1", "b", "1");
+  const script = `for _, flag in ipairs({'a', 'b'}) do
+      if not redis.call('GET', flag) then for i = 1, 5000 do redis.call('GET', flag .. i) end end
+    end
+    local keys = {} for i = 1, 998 do keys[i] = 'key:' .. i end
+    return #redis.call('MGET', unpack(keys))`;
+  expect(await send("EVAL", script, "0")).toBe(":998");
 });
 
 test("a read that fails while a script waits for it fails that script, even within pcall", async () => {

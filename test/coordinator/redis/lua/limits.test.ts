@@ -1,8 +1,8 @@
 // The limits of scripts, at the figures of docs/redis-scripts.md.
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import type { Items } from "../../../../coordinator/redis/keyspace/working-set.ts";
 import { LuaThread } from "../../../../coordinator/redis/lua/thread.ts";
-import { LONG } from "../../../support/long.ts";
+import { LONG, longTest } from "../../../support/long.ts";
 
 const MIB = 1024 * 1024;
 const KILLED = "ERR Script killed by user with SCRIPT KILL.";
@@ -48,10 +48,14 @@ test.each(LONG ? RUNAWAYS : RUNAWAYS.slice(0, 1))("the instruction limit stops o
 });
 
 test("the time limit stops a loop in a C function, and the next batch runs", async () => {
-  const impatient = new LuaThread(300);
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const impatient = new LuaThread();
+  await impatient.run({ scripts: [], items: new Map() });
   const endless = "return string.find(string.rep('a', 100), string.rep('a*', 50) .. 'b')";
   const first = impatient.run({ scripts: [scriptOf(endless)], items: new Map() });
   const second = impatient.run({ scripts: [], items: new Map() });
+  vi.advanceTimersByTime(5_000);
   await expect(first).rejects.toThrow(KILLED);
   expect((await second).replies).toEqual([]);
 });
@@ -59,7 +63,9 @@ test("the time limit stops a loop in a C function, and the next batch runs", asy
 test("a script can hold 64 MiB, and a string of 40 MiB, whatever ran before it", async () => {
   const hold = (mebibytes: number) =>
     `local t, s = {}, string.rep(string.rep('x', 1024), 1024) for i = 1, ${mebibytes} do t[i] = s .. i end return #t`;
-  const oneString = "return #string.rep(string.rep('x', 64), 40 * 1024 * 16)";
+  const oneString = LONG
+    ? "return #string.rep('x', 40 * 1024 * 1024)"
+    : "local s = string.rep('x', 40) for i = 1, 20 do s = s .. s end return #s";
   const { replies } = await run([hold(30), oneString, hold(300), "return 1", `collectgarbage('stop') ${hold(64)}`]);
   expect(replies).toEqual([30, 40 * MIB, { error: "ERR not enough memory" }, 1, 64]);
 });
@@ -74,11 +80,23 @@ test("a script can pass 64 MiB to its commands", async () => {
   expect(changes.size).toBe(0);
 });
 
-test("a script can get 64 MiB from one command, and 256 MiB from all", async () => {
-  const items: Items = new Map([["s", { value: new Set(["x".repeat(MIB)]) }]]);
+test("large values from small arguments do not leave the thread", async () => {
+  const { replies, changes } = await run(["for i = 1, 100 do redis.call('setrange', i, 4000000, 'x') end"]);
+  expect(replies).toEqual([refusal(/^TOO_LARGE the values /)]);
+  expect(changes.size).toBe(0);
+});
+
+const LARGE_SET: Items = new Map([["s", { value: new Set(["x".repeat(MIB)]) }]]);
+
+test("a command with a reply above 64 MiB fails", async () => {
+  const { replies } = await run(["return redis.call('srandmember', 's', -65)"], LARGE_SET);
+  expect(replies).toEqual([refusal(/^TOO_LARGE a reply /)]);
+});
+
+longTest("a script can get 256 MiB from its commands", async () => {
   const get = (count: number) => `for i = 1, ${count} do redis.pcall('smembers', 's') end return 1`;
-  const { replies } = await run([get(256), get(257), "return redis.call('srandmember', 's', -1000)"], items);
-  expect(replies).toEqual([1, refusal(/^TOO_LARGE a script can get /), refusal(/^TOO_LARGE /)]);
+  const { replies } = await run([get(256), get(257)], LARGE_SET);
+  expect(replies).toEqual([1, refusal(/^TOO_LARGE a script can get /)]);
 });
 
 test("a reply of 64 MiB fails the script, and large replies end their batch", async () => {
@@ -94,15 +112,10 @@ test("a reply of 64 MiB fails the script, and large replies end their batch", as
 
 test("a script can read 1,000 keys and change 128", async () => {
   const each = (count: number, command: string) => `for i = 1, ${count} do redis.pcall(${command}) end return 1`;
-  const scripts = [
-    each(1_000, "'get', i"),
-    each(1_001, "'get', i"),
-    each(128, "'set', i, 1"),
-    each(129, "'set', i, 2"),
-  ];
-  const { replies, changes } = await run(scripts);
   const refused = refusal(/^TOO_LARGE a script can read 1000 keys and change 128/);
-  expect(replies).toEqual([1, refused, 1, refused]);
+  expect((await run([each(1_000, "'get', i"), each(1_001, "'get', i")])).replies).toEqual([1, refused]);
+  const { replies, changes } = await run([each(128, "'set', i, 1"), each(129, "'set', i, 2")]);
+  expect(replies).toEqual([1, refused]);
   expect([...changes.values()]).toEqual(Array.from({ length: 128 }, () => ({ value: "1" })));
 });
 
