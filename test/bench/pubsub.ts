@@ -28,9 +28,9 @@ export async function pubsub(systems: Systems, plan: Plan): Promise<Partial<Repo
   const pair = await startRedisPair(systems, plan.note);
   if (pair === undefined) return {};
   const load = systems.load();
-  for (const { port, roles } of pair.servers) await load.measureMessages({ port, ...FLOOD, ms: WARM_UP_MS }, roles);
   const rows: Row[] = [];
   for (const [name, traffic] of Object.entries(ROWS)) {
+    for (const { port } of pair.servers) await load.measureMessages({ port, ...traffic, ms: WARM_UP_MS }, []);
     const measure = ({ port, roles }: Server): Promise<RunFigures> =>
       load.measureMessages({ port, ...traffic, ms: plan.measureMs }, roles);
     rows.push(rowOf(name, await inTurns(name, pair.servers, measure, plan)));
