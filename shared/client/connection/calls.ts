@@ -177,7 +177,9 @@ export class Calls {
     if (this.#endReason !== null) return;
     this.#endReason = reason;
     clearTimeout(this.#timer);
-    for (const call of [...this.#inFlight.all(), ...this.#waiting]) this.#reject(call, this.#lost(call, reason));
+    // Empties the queue first: removing 100,000 calls one by one would take seconds.
+    const calls = [...this.#inFlight.all(), ...this.#waiting.splice(0)];
+    for (const call of calls) this.#reject(call, this.#lost(call, reason));
   }
 
   /** Adds a call to a line, with the time that it has left. Returns the id of the line. */
