@@ -45,7 +45,7 @@ import {
   type WatchOptions,
   wireValue,
 } from "./options.ts";
-import { runWithPrefix, wholeKey } from "./prefix.ts";
+import { rememberPrefix, runWithPrefix, wholeKey } from "./prefix.ts";
 import {
   type Appended,
   type Counter,
@@ -157,6 +157,7 @@ export class KvClient implements AsyncDisposable {
     this.#parent = parent;
     this.#prefix = parent ? wholeKey(parent.#prefix, prefix) : "";
     if (!parent) CLIENT_INTERNALS.set(this, { finder, timeoutMs: options.timeoutMs ?? DEADLINE_MS_DEFAULT });
+    rememberPrefix(this, this.#prefix);
   }
 
   /**
