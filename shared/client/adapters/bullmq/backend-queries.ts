@@ -5,7 +5,7 @@ import { BackendLifecycle } from "./backend-lifecycle.ts";
 import { type Holder } from "./operations/deduplication.ts";
 import { activeCount, countJobs, countPriority, listChildren, listJobs, readJob, readLogs } from "./operations/list.ts";
 import { readMetrics } from "./operations/metrics.ts";
-import { type Child, type JobRecord, stateOf, timeText, type WholeJob } from "./store/schema.ts";
+import { type Child, type JobRecord, stateOf, timeText, type WholeJob, holderName } from "./store/schema.ts";
 import { numberOf, rangeOf } from "./options.ts";
 import { parseNode } from "./operations/remove.ts";
 import { readScheduler, type Scheduler } from "./operations/schedulers.ts";
@@ -259,7 +259,7 @@ export abstract class BackendQueries extends BackendLifecycle {
 
   async getDeduplicationJobId(name: string): Promise<string | null> {
     await this.queue.syncClock();
-    const holder = await this.queue.get<Holder>(`unique/${name}`);
+    const holder = await this.queue.get<Holder>(holderName(name));
     return holder && (holder.until ?? Infinity) > this.queue.clock.nowMs() ? holder.jobId : null;
   }
 }

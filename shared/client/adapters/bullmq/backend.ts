@@ -134,8 +134,8 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined, hasChildren = false): Promise<NewJob> {
-    if (jobId) checkJobId(queue.key, jobId);
-    checkRelatedKeys(queue.key, jobId || LONGEST_NUMBER, job);
+    if (jobId) checkJobId(queue, jobId);
+    checkRelatedKeys(queue, jobId || LONGEST_NUMBER, job);
     checkDetails(job, hasChildren);
     const largeData = await storeLarge(queue, job.data);
     const stamped = typeof job.timestamp === "number" ? job : { ...job, timestamp: numberOf(job.timestamp) };

@@ -5,7 +5,7 @@
 
 import { deleteJob, type NewJob, storeJob } from "./jobs.ts";
 import { numberOf } from "../options.ts";
-import { type Deduplication, type JobRecord, stateOf, timePlace } from "../store/schema.ts";
+import { type Deduplication, holderName, type JobRecord, stateOf, timePlace } from "../store/schema.ts";
 import { emitState, findJob, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { TTL_MS_MAX } from "../../../../limits.ts";
@@ -102,7 +102,7 @@ async function dropNext(tx: Tx, queue: QueueState, name: string): Promise<void> 
 }
 
 function holderKey(queue: QueueState, name: string): string {
-  return queue.keyOf(`unique/${name}`);
+  return queue.keyOf(holderName(name));
 }
 
 function nextKey(queue: QueueState, name: string): string {

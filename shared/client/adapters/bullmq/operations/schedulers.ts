@@ -65,7 +65,7 @@ export async function upsertScheduler(
   template: { readonly data: string; readonly opts: JobOptions },
   jobOptions: JobOptions,
 ): Promise<[string, number]> {
-  checkJobId(queue.key, jobIdOf(id, queue.clock.nowMs()), "the id of a scheduler");
+  checkJobId(queue, jobIdOf(id, queue.clock.nowMs()), "the id of a scheduler");
   checkDetails({ name: options.name, opts: jobOptions });
   const { data } = template;
   const opts = withoutNulls(template.opts);

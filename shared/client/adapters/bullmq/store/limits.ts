@@ -8,7 +8,7 @@
 import { KvError } from "../../../../errors.ts";
 import { JSON_GROWTH_MAX, KEY_BYTES_MAX } from "../../../../limits.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
-import { childrenPrefix, type JobJson, type JobRecord, keyPrefix, timePlace } from "./schema.ts";
+import { childrenPrefix, holderName, type JobJson, type JobRecord, keyPrefix, timePlace } from "./schema.ts";
 import type { Fields } from "../options.ts";
 
 const QUEUE_BYTES_MAX = 512;
@@ -25,6 +25,12 @@ const REASON_CHARS_MAX = 10_000;
 export const REASON_CHARS_MIN = 200;
 const TRACES_CHARS_MAX = 30_000;
 
+/** The part of `QueueState` that counts towards the size of a key. */
+interface Namespace {
+  readonly key: string;
+  readonly clientPrefix: string;
+}
+
 /** @param queueKey Such as `bull:mail`. @throws KvError BAD_REQUEST */
 export function checkQueue(queueKey: string): void {
   if (queueKey.includes("~") || queueKey.endsWith("/"))
@@ -34,20 +40,21 @@ export function checkQueue(queueKey: string): void {
 }
 
 /** @param what For the message. @throws KvError BAD_REQUEST */
-export function checkJobId(queueKey: string, id: string, what = "the id of a job"): void {
-  checkKeyBytes(what, keyPrefix(queueKey) + id, PLACE_BYTES);
+export function checkJobId({ key, clientPrefix }: Namespace, id: string, what = "the id of a job"): void {
+  checkKeyBytes(what, clientPrefix + keyPrefix(key) + id, PLACE_BYTES);
 }
 
 /**
  * Checks the other keys that adding a job writes. A flow in steps could not roll back a refusal.
  * @throws KvError BAD_REQUEST
  */
-export function checkRelatedKeys(queueKey: string, id: string, { parent, opts }: JobJson): void {
+export function checkRelatedKeys({ key, clientPrefix }: Namespace, id: string, { parent, opts }: JobJson): void {
   const { deduplication } = opts;
-  if (deduplication) checkKeyBytes("the deduplication id", `${keyPrefix(queueKey)}unique/${deduplication.id}`);
+  if (deduplication)
+    checkKeyBytes("the deduplication id", clientPrefix + keyPrefix(key) + holderName(deduplication.id));
   if (parent?.id === undefined) return;
-  const childKey = `${keyPrefix(parent.queueKey)}${childrenPrefix(parent.id)}${queueKey}:${id}`;
-  checkKeyBytes("the id of a child together with its parent's", childKey);
+  const childKey = `${keyPrefix(parent.queueKey)}${childrenPrefix(parent.id)}${key}:${id}`;
+  checkKeyBytes("the id of a child together with its parent's", clientPrefix + childKey);
 }
 
 function checkKeyBytes(what: string, key: string, moreBytes = 0): void {

@@ -9,6 +9,7 @@ import type { Change } from "../../../watch.ts";
 import { Clock } from "./clock.ts";
 import { type ClientSource, Connection, rethrow } from "./connection.ts";
 import { Fences } from "./fences.ts";
+import { prefixOf } from "../../../prefix.ts";
 import { checkQueue } from "./limits.ts";
 import { HeadCache } from "./head-cache.ts";
 import {
@@ -149,6 +150,12 @@ export class QueueState {
         if (conflict.key.startsWith(this.keyOf("job/"))) this.#onContention(conflict);
       },
     );
+  }
+
+  /** What `kv.prefix` adds to every key. Empty until the client has connected. */
+  get clientPrefix(): string {
+    const { client } = this.registry.connection;
+    return client ? prefixOf(client) : "";
   }
 
   /** Adds the queue's key prefix. */

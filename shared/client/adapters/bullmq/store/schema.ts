@@ -230,6 +230,11 @@ export function childrenPrefix(id: string): string {
   return `child/${encodeURIComponent(id)}/`;
 }
 
+/** `unique/ID`: the job that holds a deduplication id (deduplication.ts). */
+export function holderName(id: string): string {
+  return `unique/${id}`;
+}
+
 let largeCount = 0;
 export function largeName(process: string): string {
   // The sequence restarts when the process first learns the cluster's time.
