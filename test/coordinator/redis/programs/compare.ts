@@ -45,7 +45,7 @@ const READ: Readonly<Record<string, (key: string) => string[]>> = {
 
 /** Both servers are empty before and after. @throws Error on the first difference */
 export async function compare(program: Program, servers: Servers): Promise<void> {
-  const run = new Run(servers);
+  const run = new Run(servers, new Speller(program.hasOneKey));
   try {
     await run.all(program);
   } finally {
@@ -58,14 +58,15 @@ class Run {
   readonly #clients: readonly Pair[];
   /** For each database that the program has used. */
   readonly #observers = new Map<number, Pair>();
-  readonly #speller = new Speller();
+  readonly #speller: Speller;
   #bytes = 0;
   /** What Redis holds, by the names in the cluster. */
   readonly #states = new Map<string, unknown>();
   #stored: readonly string[] | undefined;
 
-  constructor(servers: Servers) {
+  constructor(servers: Servers, speller: Speller) {
     this.#servers = servers;
+    this.#speller = speller;
     this.#clients = [new Pair(servers), new Pair(servers)];
   }
 

@@ -12,7 +12,7 @@ import { STRING_COMMANDS } from "../../../../coordinator/redis/commands/string.t
 import { DATA_COMMANDS } from "../../../../coordinator/redis/commands/table.ts";
 import { commandOf, FILLED } from "./commands.ts";
 import { followUpOf, isForScripts, isValidKey, type Request } from "./differences.ts";
-import { all, COMMON_KEYS, DATABASES, keys, one, Speller, ttl, weighted, type Word, type Words } from "./words.ts";
+import { all, COMMON_KEYS, DATABASES, keys, one, type Speller, ttl, weighted, type Word, type Words } from "./words.ts";
 
 interface Script {
   readonly calls: readonly (readonly Word[])[];
@@ -34,6 +34,7 @@ export type Step =
 
 export interface Program {
   readonly database: number;
+  readonly hasOneKey: boolean;
   /** Of each client. */
   readonly protocols: readonly number[];
   /** The steps of one group shrink together. */
@@ -85,6 +86,7 @@ function programsFor(type: string, names: readonly string[], others: Words): fc.
   );
   return record({
     database: fc.constantFrom(0, ...DATABASES),
+    hasOneKey: fc.constantFrom(false, false, true),
     protocols: fc.tuple(fc.constantFrom(2, 3), fc.constantFrom(2, 3)),
     groups: fc
       .tuple(setup(type), fc.array(group, { minLength: 1, maxLength: 8 }))
@@ -131,10 +133,10 @@ const FAILING_CALL = "return redis.call('incrby', 'a', 'x')";
 /** The script gets its calls in ARGV, and returns the list of their replies. */
 function scriptRequests(script: Script, speller: Speller): Request[] {
   const calls = script.calls
-    .filter((call) => keysOf(call).every(isValidKey))
+    .filter((call) => speller.keysOf(call).every(isValidKey))
     .flatMap((call) => spelled(call, speller))
     .filter(isForScripts);
-  const declared = script.declaresKeys ? [...new Set(script.calls.flatMap(keysOf))].filter(isValidKey) : [];
+  const declared = script.declaresKeys ? [...new Set(script.calls.flatMap((call) => speller.keysOf(call)))].filter(isValidKey) : [];
   const args = [String(declared.length), ...declared, ...calls.flat()];
   const lines = ["local replies = {}", "local words = {unpack(ARGV)}"];
   if (script.hasNumbers)
@@ -150,10 +152,4 @@ function scriptRequests(script: Script, speller: Speller): Request[] {
   if (!script.command.startsWith("evalsha")) return [{ words: [script.command, text, ...args], calls }];
   const sha = createHash("sha1").update(text).digest("hex");
   return [{ words: ["script", "load", text] }, { words: [script.command, sha, ...args], calls }];
-}
-
-function keysOf(command: readonly Word[]): string[] {
-  const speller = new Speller();
-  for (const word of command) speller.spell(word);
-  return [...speller.keys];
 }

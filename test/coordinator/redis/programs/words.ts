@@ -25,7 +25,19 @@ export const DATABASES = [0, 1, 15];
 /** Turns symbolic words into strings, and remembers the keys among them. One for each program. */
 export class Speller {
   readonly keys = new Set<string>();
+  readonly #hasOneKey: boolean;
   #ttls = 0;
+
+  /** @param hasOneKey Whether all common keys are the same key. */
+  constructor(hasOneKey: boolean) {
+    this.#hasOneKey = hasOneKey;
+  }
+
+  keysOf(command: readonly Word[]): string[] {
+    const speller = new Speller(this.#hasOneKey);
+    for (const word of command) speller.spell(word);
+    return [...speller.keys];
+  }
 
   spell(word: Word): string[] {
     if (typeof word === "string") return [word];
@@ -35,7 +47,7 @@ export class Speller {
       return Array.from({ length: word.times }, (_, at) => word.each.map((each) => numbered(each, at)))
         .flat()
         .flatMap((each) => this.spell(each));
-    const keys = this.spell(word.key);
+    const keys = this.#hasOneKey && (word.key === "b" || word.key === "c") ? ["a"] : this.spell(word.key);
     for (const name of keys) this.keys.add(name);
     return keys;
   }
