@@ -22,6 +22,22 @@ export const BATCH = 256;
 /** Most commands in a transaction do no I/O, so yield to other clients after this time. */
 const SLICE_MS = 10;
 
+/** Less than the unread output at which backpressure closes a connection. */
+const UNSENT_BYTES_MAX = 80 * 1024 * 1024;
+/** Shorter replies are always sent: the window of requests in flight limits their sum. */
+const BUDGETED_BYTES_MIN = 64 * 1024;
+const UNSENT = `the unread replies of a client have at most ${UNSENT_BYTES_MAX} bytes: pipeline fewer large replies`;
+
+/**
+ * Replaces a large reply with an error while too many others wait for the client. Backpressure
+ * cannot prevent that, because the size of a reply is unknown when its request starts.
+ */
+export function withinBudget(reply: Reply, unsentBytes: () => number, mayHaveWritten: boolean): Reply {
+  const bytes = replyBytes(reply);
+  if (bytes < BUDGETED_BYTES_MIN || bytes > REPLY_BYTES_MAX || bytes + unsentBytes() <= UNSENT_BYTES_MAX) return reply;
+  return { error: mayHaveWritten ? `UNKNOWN it has run, but its reply is lost: ${UNSENT}` : `TOO_LARGE ${UNSENT}` };
+}
+
 /** Returns the result of an action, or an error reply if it throws. */
 export function catchErrors(action: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
   try {

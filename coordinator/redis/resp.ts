@@ -26,6 +26,8 @@ const LINE_BYTES_MAX = 64 * 1024;
 const STRING_BYTES_MAX = 512 * 1024 * 1024;
 /** The memory that a string needs in addition to its bytes. */
 const STRING_OVERHEAD_BYTES = 32;
+/** A rope costs little beside a string of this length. */
+const SHARED_BYTES_MIN = 512;
 /** V8 stores concatenated input as a rope with 32 bytes per chunk. Flatten it this often. */
 const PIECES_MAX = 1_024;
 
@@ -261,5 +263,14 @@ function encoded(reply: Reply, version: ProtocolVersion): string {
   const items = reply instanceof Map ? [...reply].flat() : [...(reply as Iterable<Reply>)];
   const mark = version === 2 || Array.isArray(reply) ? "*" : reply instanceof Map ? "%" : "~";
   const count = mark === "%" ? items.length / 2 : items.length;
-  return `${mark}${count}\r\n${items.map((item: Reply) => encoded(item, version)).join("")}`;
+  return `${mark}${count}\r\n${joined(items.map((item: Reply) => encoded(item, version)))}`;
+}
+
+/**
+ * `join` copies its parts, and `+` shares them until the socket writes them. So the replies of many
+ * clients that have all asked for gigabytes are not in memory at once.
+ */
+function joined(parts: readonly string[]): string {
+  const hasLong = parts.some(({ length }) => length >= SHARED_BYTES_MIN);
+  return hasLong ? parts.reduce((text, part) => text + part) : parts.join("");
 }
