@@ -27,22 +27,31 @@ const SETTINGS = {
   "hash-max-listpack-value": 1e7,
 };
 
-export async function startServers(): Promise<Servers> {
-  const realPort = await freePort();
-  const flags = Object.entries({ ...SETTINGS, port: realPort }).flatMap(([name, value]) => [
-    `--${name}`,
-    String(value),
-  ]);
+export async function startRedis(): Promise<{ readonly port: number } & Disposable> {
+  const port = await freePort();
+  const flags = Object.entries({ ...SETTINGS, port }).flatMap(([name, value]) => [`--${name}`, String(value)]);
   const redis = spawn("redis-server", flags, { stdio: "ignore" });
+  while ((await ask(port, "PING").catch(() => []))[0] !== "+PONG") await sleep(20);
+  return { port, [Symbol.dispose]: () => void redis.kill() };
+}
+
+export async function startPort(): Promise<Omit<Servers, "realPort">> {
   const cluster = await startCluster();
   const kv = await cluster.connect({ timeoutMs: 60_000 });
   const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, devCommands: true, log: () => {} };
   const server = await RedisServer.start(options);
-  while ((await ask(realPort, "PING").catch(() => []))[0] !== "+PONG") await sleep(20);
   const stop = async (): Promise<void> => {
-    redis.kill();
     await server.stop();
     await cluster.close();
   };
-  return { realPort, ourPort: Number(server.address.split(":")[1]), kv, stop };
+  return { ourPort: Number(server.address.split(":")[1]), kv, stop };
+}
+
+export async function startServers(): Promise<Servers> {
+  const [redis, ours] = await Promise.all([startRedis(), startPort()]);
+  const stop = async (): Promise<void> => {
+    redis[Symbol.dispose]();
+    await ours.stop();
+  };
+  return { ...ours, realPort: redis.port, stop };
 }
