@@ -15,8 +15,9 @@ export type Matcher = (text: string, budget: StepBudget) => boolean;
 type Part = Uint8Array;
 const STAR: Part = new Uint8Array();
 
-const PARTS = /\*+|\?|\\[^]|\[(\^?)((?:\\[^]|[^\]])*)\]?|[^]/g;
-const MEMBERS = /([^])-([^])|\\?([^])/g;
+/** As in Redis, a range can end with `]`, and the set then continues. */
+const PARTS = /\*+|\?|\\[^]|\[(\^?)((?:\\[^]|[^\]](?:-[^])?)*)\]?|[^]/g;
+const MEMBERS = /\\([^])|([^])(?:-([^]))?/g;
 
 /** Compiles a pattern. Pattern and texts are binary strings. */
 export function globMatcher(pattern: string): Matcher {
@@ -57,8 +58,8 @@ function partOf([text, not, members]: RegExpExecArray): Part {
   if (text === "?") return part.fill(1);
   if (members === undefined)
     return part.fill(1, text.charCodeAt(text.length - 1), text.charCodeAt(text.length - 1) + 1);
-  for (const [, from, to, one = ""] of members.matchAll(MEMBERS)) {
-    const ends = [from ?? one, to ?? one].map((char) => char.charCodeAt(0));
+  for (const [, escaped = "", from = escaped, to = from] of members.matchAll(MEMBERS)) {
+    const ends = [from, to].map((char) => char.charCodeAt(0));
     part.fill(1, Math.min(...ends), Math.max(...ends) + 1);
   }
   return not === "^" ? part.map((matches) => 1 - matches) : part;

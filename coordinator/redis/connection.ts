@@ -15,6 +15,7 @@ import { monotonicMs } from "../../shared/process/clock.ts";
 import { keysIn } from "./commands/data-command.ts";
 import type { RedisMetrics } from "./metrics.ts";
 import type { Frame } from "./pubsub/frames.ts";
+import { withinBudget } from "./replies.ts";
 import { encode, ProtocolError, RedisError, type Reply, type RequestLimits, RequestReader } from "./resp.ts";
 import { NO_REPLY, type RedisSession } from "./session.ts";
 
@@ -153,6 +154,10 @@ export class RedisConnection implements PausableConnection {
     return this.#socket.writableLength < UNREAD_BYTES_MAX;
   }
 
+  get #unsentBytes(): number {
+    return this.#replies.reduce((sum, { text = "" }) => sum + text.length, this.#socket.writableLength);
+  }
+
   #read(): readonly string[] | undefined {
     while (this.#state === "open") {
       try {
@@ -208,10 +213,11 @@ export class RedisConnection implements PausableConnection {
     const { version } = session;
     const isSilent = session.skipsReply();
     const ended = (result: Reply): void => {
+      const sent = withinBudget(result, () => this.#unsentBytes, command?.writes === true || name === "exec");
       // EXEC may contain HELLO.
-      pending.text = isSilent || result === NO_REPLY ? "" : encode(result, isExclusive ? session.version : version);
+      pending.text = isSilent || result === NO_REPLY ? "" : encode(sent, isExclusive ? session.version : version);
       session.publisher.order.end(turn);
-      if (command) this.#host.metrics.record(name, result, monotonicMs() - beganAtMs);
+      if (command) this.#host.metrics.record(name, sent, monotonicMs() - beganAtMs);
       this.#scheduleFlush();
     };
     if (reply instanceof Promise) {

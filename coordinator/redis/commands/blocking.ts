@@ -29,7 +29,7 @@ export function popAny(pop: DataCommand["run"]): DataCommand["run"] {
       const popped = [pop([key], data)].flat() as readonly Reply[];
       if ((popped[0] ?? null) !== null) return [key, ...popped];
     }
-    return null;
+    return NULL_ARRAY;
   };
 }
 

@@ -4,7 +4,7 @@ import { attempt } from "../../../shared/client/attempt.ts";
 import type { Entry } from "../../../shared/client/client.ts";
 import { checkKey } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import {
   parseInteger,
   parseExpire,
@@ -62,15 +62,25 @@ function stringIn(entry: Entry | null): string | null {
   throw new RedisError(WRONG_TYPE);
 }
 
+/** A short request can name one large key thousands of times. */
+function eachKeyOnce(keys: Args, each: (key: string) => Promise<Reply>): Promise<Reply[]> {
+  const replies = new Map<string, Promise<Reply>>();
+  return inBatches(keys, (key) => {
+    const reply = replies.get(key) ?? each(key);
+    replies.set(key, reply);
+    return reply;
+  });
+}
+
 async function mget(args: Args, session: RedisSession): Promise<Reply> {
-  const values = await inBatches(args, (key) =>
+  const values = await eachKeyOnce(args, (key) =>
     read(key, session).then((entry) => stringOrNull(entry && valueOf(entry))),
   );
   return firstFatal(values) ?? values;
 }
 
 async function exists(args: Args, session: RedisSession): Promise<Reply> {
-  const replies = await inBatches(args, async (key) => ((await read(key, session)) === null ? 0 : 1));
+  const replies = await eachKeyOnce(args, async (key) => ((await read(key, session)) === null ? 0 : 1));
   return firstFatal(replies) ?? replies.filter((reply) => reply === 1).length;
 }
 
@@ -91,7 +101,9 @@ async function mset(args: Args, session: RedisSession): Promise<Reply> {
   const atomic = session.port.kv.atomic();
   const pairs = pairsOf(args, "mset");
   for (const [key, value] of pairs) atomic.put(session.keyOf(key), encodeValue(value)); // refuses invalid ones
-  if (pairs.length <= ATOMIC_KEYS_MAX) {
+  // Decide before the first await, or the client's next request would overtake the batch.
+  const bytes = pairs.reduce((sum, [key, value]) => sum + Buffer.byteLength(session.keyOf(key)) + value.length, 0);
+  if (pairs.length <= ATOMIC_KEYS_MAX && bytes <= ATOMIC_BYTES_MAX) {
     try {
       await atomic.commit();
       return OK;

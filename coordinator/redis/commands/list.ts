@@ -4,7 +4,7 @@ import { countOf, sliceOf } from "./collections.ts";
 import { FIRST_TWO, type DataCommand, type DataCommands } from "./data-command.ts";
 import type { WorkingSet } from "../keyspace/working-set.ts";
 import { OK } from "../replies.ts";
-import { RedisError, type Reply } from "../resp.ts";
+import { NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import { popAny, blocking } from "./blocking.ts";
 
 export const LIST_COMMANDS: DataCommands = {
@@ -54,7 +54,7 @@ function pop(side: Side): DataCommand["run"] {
     if (more.length > 0) throw new RedisError(`ERR wrong number of arguments for '${side.charAt(0)}pop' command`);
     const count = arg === undefined ? 1 : countOf(arg);
     const items = [...itemsOf(key, data)];
-    if (items.length === 0) return null;
+    if (items.length === 0) return arg === undefined ? null : NULL_ARRAY;
     const taken = side === "left" ? items.splice(0, count) : items.splice(Math.max(0, items.length - count)).reverse();
     if (taken.length > 0) data.replace(key, items);
     return arg === undefined ? (taken[0] ?? null) : taken;

@@ -1,6 +1,7 @@
 // Commands that scan the keyspace: SCAN, KEYS, DBSIZE, FLUSHDB and FLUSHALL.
 import type { ScanPage } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { literalPrefix } from "../../../shared/glob.ts";
 import { SCAN_LIMIT_MAX } from "../../../shared/limits.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { parseChoice, type Args } from "../arguments.ts";
@@ -33,7 +34,7 @@ const PAGE_MS = 500;
 async function scan(args: Args, session: RedisSession): Promise<Reply> {
   const { port, database } = session;
   const { cursor, pattern, matches, count, type } = scanOptions(args, { type: 1 });
-  const prefix = literalPrefix(pattern);
+  const prefix = prefixIn(pattern);
   if (prefix === undefined) return ["0", []];
   const { text, isExact } = port.cursors.textOf(cursor, prefixOf(database) + prefix);
   const until = monotonicMs() + PAGE_MS;
@@ -62,14 +63,14 @@ async function ofType(type: string, keys: readonly string[], session: RedisSessi
 }
 
 /** The literal prefix of a pattern. Undefined if it is not UTF-8, so that no key can match. */
-function literalPrefix(pattern: string): string | undefined {
-  return textOf(/^[^*?[\\]*/.exec(pattern)?.[0] ?? "");
+function prefixIn(pattern: string): string | undefined {
+  return textOf(literalPrefix(pattern));
 }
 
 /** Refuses to read more keys than `KEYS_MAX`, because it would keep the cluster busy for long. */
 async function keys([pattern = ""]: Args, { port, database }: RedisSession): Promise<Reply> {
   const matches = compileGlob(pattern);
-  const prefix = literalPrefix(pattern);
+  const prefix = prefixIn(pattern);
   if (prefix === undefined) return [];
   const found: string[] = [];
   let count = 0;

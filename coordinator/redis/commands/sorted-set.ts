@@ -124,9 +124,11 @@ function removeAll(key = "", entries: readonly Entry[], data: WorkingSet): numbe
 }
 
 /** `ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member …` */
-function zadd([key, ...args]: Args, data: WorkingSet): Reply {
+function zadd([key, ...words]: Args, data: WorkingSet): Reply {
   const flags = new Set<string>();
-  while (/^(?:nx|xx|gt|lt|ch|incr)$/i.test(args[0] ?? "")) flags.add((args.shift() ?? "").toLowerCase());
+  let at = 0;
+  while (/^(?:nx|xx|gt|lt|ch|incr)$/i.test(words[at] ?? "")) flags.add((words[at++] ?? "").toLowerCase());
+  const args = words.slice(at);
   const [nx, xx, gt, lt, ch, incr] = ["nx", "xx", "gt", "lt", "ch", "incr"].map((name) => flags.has(name));
   if (args.length === 0 || args.length % 2 !== 0) throw new RedisError("ERR syntax error");
   if (nx && xx) throw new RedisError("ERR XX and NX options at the same time are not compatible");

@@ -79,7 +79,7 @@ export async function countKeys(
     counted += page.keys.length;
     for (const database of page.keys.map(databaseOf)) counts.set(database, (counts.get(database) ?? 0) + 1);
     seen = page.cursor === undefined ? SLOTS : Math.max(slotIn(page.cursor), 1);
-    if (counted >= COUNTED_MAX || monotonicMs() >= untilMs) break;
+    if (counted > COUNTED_MAX || monotonicMs() >= untilMs) break;
   }
   return new Map([...counts].map(([database, count]) => [database, Math.round((count * SLOTS) / seen)]));
 }

@@ -7,7 +7,16 @@ import { databaseOf, prefixOf } from "../../../../coordinator/redis/keyspace/dat
 import { binaryOf } from "../../../../coordinator/redis/resp.ts";
 import type { Servers } from "../servers.ts";
 import { Connection, itemsOf, textOf, type Typed } from "./connection.ts";
-import { isPartial, isRefusal, isValidKey, judge, nameOf, type Request, storedBytes } from "./differences.ts";
+import {
+  isOvertaken,
+  isPartial,
+  isRefusal,
+  isValidKey,
+  judge,
+  nameOf,
+  type Request,
+  storedBytes,
+} from "./differences.ts";
 import { type Command, type Program, requestsOf } from "./program.ts";
 import { DATABASES, Speller } from "./words.ts";
 
@@ -120,7 +129,8 @@ class Run {
       if (isPartial(ourReply, usage) || (name === "watch" && refused[at] === true)) return false;
       // WATCH does not notice a write that leaves a key as it was.
       if (name === "exec" && isNil(realReply) && !isNil(ourReply) && this.#isUnchanged(client)) return false;
-      const verdict = refused[at] === true ? "same" : judge(request, realReply, ourReply, client.queued);
+      const isExcused = refused[at] === true || (at < requests.length - 1 && isOvertaken(request, realReply, ourReply));
+      const verdict = isExcused ? "same" : judge(request, realReply, ourReply, client.queued);
       if (verdict === "diverged") return false;
       if (verdict === "wrong") throw difference(request.words, realReply, ourReply);
       if (realReply === "+QUEUED") client.queued.push(request);

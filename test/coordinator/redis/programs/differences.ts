@@ -82,6 +82,13 @@ export function isPartial(reply: Typed, { keys, bytes }: Usage): boolean {
   return isRefused && (keys.size > 128 || 3 * bytes > limits.ATOMIC_BYTES_MAX);
 }
 
+/** INCR reads a key again to learn why it failed. A later request of its pipeline may change it. */
+export function isOvertaken({ words }: Request, real: Typed, ours: Typed): boolean {
+  return (
+    /^(?:in|de)cr(?:by)?$/.test(nameOf(words)) && [real, ours].every((reply) => NOT_A_COUNTER.test(reply as string))
+  );
+}
+
 /** After `diverged`, the servers rightly have different data, so the program ends. */
 export type Verdict = "same" | "diverged" | "wrong";
 
@@ -109,21 +116,20 @@ function hasDiverged(words: readonly string[], real: Typed, ours: Typed): boolea
   if (/^p?expire(?:at)?$/.test(name))
     return words.length > 3 && Number(words[2]) > limits.TIME_MS_MAX && textOf(real) === "1";
   if (!name.endsWith("incrbyfloat")) return false;
-  // Redis computes with long doubles, and also reads them in hexadecimal.
+  // Redis computes with long doubles, which have a larger range.
+  if (/e-?(?:999|324)$/.test(words.at(-1) ?? "")) return ours === "-ERR value is not a valid float";
   if (typeof real !== "string" || typeof ours !== "string" || !real.startsWith("$")) return false;
   if (ours.startsWith("-")) return /is not a (?:valid )?float/.test(ours);
   return Math.abs(Number(textOf(real)) - Number(textOf(ours))) <= 1e-15 * Math.max(1, Math.abs(Number(textOf(real))));
 }
 
+const NOT_A_COUNTER = /^-(?:WRONGTYPE|ERR value is not an integer|ERR increment or decrement would overflow)/;
+
 function isEquivalent(words: readonly string[], real: Typed, ours: Typed): boolean {
   const name = nameOf(words);
   const agreeOn = (view: (reply: Typed) => unknown): boolean => isDeepStrictEqual(view(real), view(ours));
-  if (real === "_*" && ours === "_$") return true; // nil in place of an array
   // Of two invalid options, the port names an unknown one first.
   if (/scan$|^z.*range/.test(name) && ours === "-ERR syntax error") return textOf(real).startsWith("ERR value is not");
-  if (name === "select") return agreeOn((reply) => textOf(reply).slice(0, 3));
-  if (typeof real === "string" && /^:-?922337203685477/.test(real) && textOf(ours).includes("922337203685477"))
-    return true;
   if (/^p?(?:ttl|expiretime)$/.test(name)) return isSameTime(name, real, ours);
   if (/^(?:smembers|sinter|sunion|sdiff|keys|hkeys|hvals)$/.test(name)) return agreeOn((reply) => unordered(reply, 1));
   // Fields that are whole numbers come first.

@@ -136,13 +136,13 @@ function scriptRequests(script: Script, speller: Speller): Request[] {
     .filter((call) => speller.keysOf(call).every(isValidKey))
     .flatMap((call) => spelled(call, speller))
     .filter(isForScripts);
-  const declared = script.declaresKeys ? [...new Set(script.calls.flatMap((call) => speller.keysOf(call)))].filter(isValidKey) : [];
+  const declared = script.declaresKeys
+    ? [...new Set(script.calls.flatMap((call) => speller.keysOf(call)))].filter(isValidKey)
+    : [];
   const args = [String(declared.length), ...declared, ...calls.flat()];
   const lines = ["local replies = {}", "local words = {unpack(ARGV)}"];
   if (script.hasNumbers)
-    lines.push(
-      "for i, word in ipairs(words) do if #word < 14 and word:find('^%-?%d+%.?%d*$') then words[i] = tonumber(word) end end",
-    );
+    lines.push("for i, word in ipairs(words) do if word:find('^%-?%d+%.?%d*$') then words[i] = tonumber(word) end end");
   let at = 0;
   for (const [index, { length }] of calls.entries())
     lines.push(`replies[${index + 1}] = redis.pcall(unpack(words, ${at + 1}, ${(at += length)}))`);

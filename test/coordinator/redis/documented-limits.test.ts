@@ -1,0 +1,128 @@
+// Reaches the limits that docs/redis.md states, on a real cluster, and goes one step beyond them.
+import { connect } from "node:net";
+import { text as readAll } from "node:stream/consumers";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { longTest } from "../../support/long.ts";
+import { Connection, itemsOf, type Typed } from "./programs/connection.ts";
+import { startPort } from "./servers.ts";
+
+const KIB = 1_024;
+const MIB = 1_024 * KIB;
+const TOO_LARGE = expect.stringMatching(/^-(?:EXECABORT .*)?TOO_LARGE /) as unknown;
+
+let port: Awaited<ReturnType<typeof startPort>>;
+let client: Connection;
+
+beforeAll(async () => {
+  port = await startPort();
+  client = new Connection(port.ourPort);
+});
+beforeEach(async () => void (await ask("FLUSHALL")));
+afterAll(async () => {
+  client.close();
+  await port.stop();
+});
+
+/** The reply to the last command. */
+async function last(...commands: readonly (readonly string[])[]): Promise<Typed | undefined> {
+  return (await client.send(...commands)).at(-1);
+}
+const ask = (...words: readonly string[]) => last(words);
+const exec = (commands: readonly (readonly string[])[]) => last(["MULTI"], ...commands, ["EXEC"]);
+const times = <Item>(count: number, each: Item): Item[] => Array.from({ length: count }, () => each);
+const names = (count: number): string[] => Array.from({ length: count }, (_, at) => `k${at}`);
+const text = (bytes: number): string => "x".repeat(bytes);
+
+describe("a reply has at most 64 MiB", () => {
+  beforeEach(async () => {
+    const large = text(900_000);
+    await client.send(["SET", "string", large], ["SADD", "set", large], ["HSET", "hash", "f", large]);
+  });
+
+  test.each([
+    ["SRANDMEMBER", "set", "-1000"],
+    ["MGET", ...times(10_000, "string")],
+    ["HMGET", "hash", ...times(10_000, "f")],
+    ["EVAL", "return redis.call('srandmember', 'set', -1000)", "0"],
+  ])("%s", async (...words) => {
+    expect(await ask(...words)).toEqual(TOO_LARGE);
+  });
+
+  test.each([
+    [times(100, ["SMEMBERS", "set"])],
+    [times(100, ["HGETALL", "hash"])],
+    [[["SADD", "small", ""], ...times(1_000, ["SRANDMEMBER", "small", "-100000"])]],
+    [[["EVAL", "local s, t = redis.call('get', 'string'), {} for i = 1, 100 do t[i] = s end return t", "0"]]],
+  ])("and a transaction with a larger one changes nothing (%#)", async (commands) => {
+    expect(await exec([["SET", "written", "1"], ...commands])).toEqual(TOO_LARGE);
+    expect(await ask("EXISTS", "written")).toBe(":0");
+  });
+
+  test("and a pipeline of large replies is answered in part", async () => {
+    const socket = connect({ host: "127.0.0.1", port: port.ourPort }).setEncoding("latin1");
+    socket.end(`${"SRANDMEMBER set -10\r\n".repeat(14)}SADD set last\r\n`);
+    await expect.poll(() => ask("SCARD", "set")).toBe(":2");
+    const kinds = (await readAll(socket)).match(/^(?:\*10|-TOO_LARGE the unread replies|:1)/gm);
+    expect(kinds).toHaveLength(15);
+    expect(new Set(kinds)).toEqual(new Set(["*10", "-TOO_LARGE the unread replies", ":1"]));
+  });
+
+  longTest("and can have exactly that size", async () => {
+    await ask("SET", "string", text(MIB));
+    expect(itemsOf(await ask("MGET", ...times(64, "string")))).toHaveLength(64);
+    expect(await ask("MGET", ...times(64, "string"), "none")).toEqual(TOO_LARGE);
+  });
+});
+
+test("a queue that changes together with another key, as Laravel's does, holds 360 jobs of 700 bytes", async () => {
+  const push = ["EVAL", "redis.call('rpush', KEYS[2], 1) return redis.call('rpush', KEYS[1], ARGV[1])", "2"];
+  const pushes = (count: number) => times(count, [...push, "queues:default", "queues:default:notify", text(700)]);
+  expect(await last(...pushes(360))).toBe(":360");
+  expect(await last(...pushes(15))).toEqual(TOO_LARGE);
+  expect(await ask("LLEN", "queues:default")).toBe(await ask("LLEN", "queues:default:notify"));
+});
+
+test("a queue that changes alone holds 1,000 jobs of 1,000 bytes, and at most 1 MiB", async () => {
+  expect(await ask("RPUSH", "queue", ...times(1_000, text(1_000)))).toBe(":1000");
+  expect(await ask("RPUSH", "queue", ...times(50, text(1_000)))).toEqual(TOO_LARGE);
+  expect(await ask("LLEN", "queue")).toBe(":1000");
+});
+
+test("a value has 1 MiB, and a key 1,024 bytes with the prefix of its database", async () => {
+  expect(await ask("SET", text(1_024), text(MIB))).toBe("+OK");
+  expect(await ask("SET", "k", text(MIB + 1))).toEqual(TOO_LARGE);
+  expect(await ask("SET", text(1_025), "v")).toEqual(TOO_LARGE);
+  const sets = [1_018, 1_019].map((bytes) => ["SET", text(bytes), "v"]);
+  expect(await client.send(["SELECT", "15"], ...sets, ["SELECT", "0"])).toEqual(["+OK", "+OK", TOO_LARGE, "+OK"]);
+});
+
+test.each(["RENAME", "COPY"])("%s takes 250 KiB, but not 256", async (command) => {
+  expect(await last(["SET", "a", text(250 * KIB)], [command, "a", "b"], ["STRLEN", "b"])).toBe(`:${250 * KIB}`);
+  expect(await last(["SET", "a", text(256 * KIB)], [command, "a", "c"])).toEqual(TOO_LARGE);
+});
+
+test("a transaction with WATCH changes at most 128 keys, and so does MSETNX", async () => {
+  const watched = (count: number) =>
+    last(["WATCH", "k0"], ["MULTI"], ...names(count).map((key) => ["INCR", key]), ["EXEC"]);
+  const pairs = (count: number) => names(count).flatMap((key) => [key, "0"]);
+  expect(await ask("MSETNX", ...pairs(129))).toEqual(TOO_LARGE);
+  expect(await ask("MSETNX", ...pairs(128))).toBe(":1");
+  expect(await watched(129)).toEqual(TOO_LARGE);
+  expect(itemsOf(await watched(127))).toEqual(times(127, ":1"));
+});
+
+test("a request has at most 8 MiB, and MULTI queues 10,000 commands", async () => {
+  expect(await ask("EXISTS", text(8 * MIB))).toMatch(/^-TOO_LARGE a request has at most 8388608 bytes/);
+  expect(await ask("ECHO", text(8 * MIB - 100))).toHaveLength(8 * MIB - 99);
+  expect(itemsOf(await exec(times(10_000, ["PING"])))).toHaveLength(10_000);
+  expect(await exec(times(10_001, ["PING"]))).toMatch(/^-EXECABORT /);
+});
+
+longTest("DBSIZE counts 10,000 keys exactly, and KEYS reads 50,000", async () => {
+  const fill = (count: number) => ask("MSET", ...names(count).flatMap((key) => [key, "v"]));
+  await fill(10_000);
+  expect(await ask("DBSIZE")).toBe(":10000");
+  await fill(50_000);
+  expect(itemsOf(await ask("KEYS", "*"))).toHaveLength(50_000);
+  expect(await last(["SET", "one more", "v"], ["KEYS", "*"])).toMatch(/^-NOPERM KEYS reads at most 50000 keys/);
+});
