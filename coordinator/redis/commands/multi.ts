@@ -3,7 +3,7 @@
 // If that exceeds the limits of the cluster's transactions, or the leader is too old to have them,
 // EXEC falls back to running the commands non-atomically. With WATCH it fails instead, because the
 // watched keys could change in between.
-import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
 import { ALL, keysIn } from "./data-command.ts";
 import { BATCH, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
@@ -41,14 +41,13 @@ function unwatch(_args: Args, session: RedisSession): Reply {
 
 async function exec(_args: Args, session: RedisSession): Promise<Reply> {
   const { requests, watched } = session.endMulti("EXEC").end();
-  if (keysOf(requests).size + watched.size <= ATOMIC_KEYS_MAX) {
+  if (watched.size > 0 || mayFit(requests)) {
     try {
       return await session.publisher.afterCommit((stage) => runAtomically(requests, watched, session, stage));
     } catch (error) {
       if (!needsFallback(error) || watched.size > 0) throw error;
     }
-  } else if (watched.size > 0)
-    throw new RedisError(`TOO_LARGE with WATCH, a transaction can have ${ATOMIC_KEYS_MAX} keys; nothing was done`);
+  }
   return await session.publisher.afterCommit((stage) => runAsBatch(requests, session, stage));
 }
 
@@ -101,6 +100,12 @@ async function runAll(requests: readonly Request[], session: RedisSession, tx: T
   const failure = firstFatal(replies);
   if (failure === undefined) return replies;
   throw new RedisError(`EXECABORT Transaction discarded because of: ${failure.error}`);
+}
+
+/** An estimate that spares a bulk load a futile attempt. A script may only read its keys. */
+function mayFit(requests: readonly Request[]): boolean {
+  const writes = requests.filter(({ command }) => command.writes === true && typeof command.keys !== "function");
+  return keysOf(writes).size <= ATOMIC_KEYS_MAX && keysOf(requests).size <= ATOMIC_CHECKED_KEYS_MAX + ATOMIC_KEYS_MAX;
 }
 
 function keysOf(requests: readonly Request[]): ReadonlySet<string> {
