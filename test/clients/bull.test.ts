@@ -1,5 +1,6 @@
 // Bull 4 on the Redis port, with its default settings. Its scripts publish the events of jobs.
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { longTest } from "../support/long.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 import { type RedisPort, startPort } from "./port.ts";
 
@@ -9,10 +10,14 @@ interface Job {
   readonly attemptsMade: number;
   progress(percent: number): Promise<void>;
   finished(): Promise<unknown>;
+  moveToCompleted(result: string, ignoresLock: boolean, fetchesNoJob: boolean): Promise<unknown>;
 }
 
 interface Queue {
-  readonly client: { pubsub(...args: readonly string[]): Promise<unknown[]> };
+  readonly client: { call(...args: readonly (string | number)[]): Promise<unknown[]> };
+  toKey(name: string): string;
+  getNextJob(): Promise<Job>;
+  removeJobs(pattern: string): Promise<void>;
   add(data: object, options?: object): Promise<Job>;
   process(concurrency: number, handler: (job: Job) => Promise<unknown>): Promise<void>;
   on(event: string, listener: (...args: never[]) => void): Queue;
@@ -55,7 +60,11 @@ describe.skipIf(!HAS_PACKAGES)("Bull 4 (test/clients/install installs it)", () =
     ];
     // Bull subscribes in the background.
     const subscribers = () =>
-      producer.client.pubsub("NUMSUB", ...["completed", "failed", "progress"].map((event) => `bull:jobs:${event}`));
+      producer.client.call(
+        "PUBSUB",
+        "NUMSUB",
+        ...["completed", "failed", "progress"].map((event) => `bull:jobs:${event}`),
+      );
     await expect.poll(async () => (await subscribers()).includes(0)).toBe(false);
     const results = Promise.allSettled(jobs.map((job) => job.finished()));
     void worker.process(2, async (job) => {
@@ -69,5 +78,40 @@ describe.skipIf(!HAS_PACKAGES)("Bull 4 (test/clients/install installs it)", () =
     const expected = ["progress 1 50", "completed 1 10", "completed 2 20", "completed 3 30", "failed 4 broken"];
     await expect.poll(() => events).toEqual(expect.arrayContaining(expected));
     expect(await producer.getJobCounts()).toMatchObject({ completed: 3, failed: 1, waiting: 0, active: 0, delayed: 0 });
+  });
+
+  longTest("has the limits that docs/redis.md states", async () => {
+    const outcome = (step: Promise<unknown>): Promise<string> =>
+      step.then(
+        () => "ok",
+        (error: Error) => error.message.split(" ")[0] ?? "",
+      );
+    const ids = (count: number): number[] => Array.from({ length: count }, (_, index) => 100_000 + index);
+    const { updateDelaySet } = load<{ updateDelaySet: (queue: Queue, nowMs: number) => Promise<unknown> }>(
+      "bull/lib/scripts",
+    );
+    async function check(
+      name: string,
+      counts: readonly number[],
+      step: (queue: Queue, count: number) => Promise<unknown>,
+    ) {
+      const outcomes = await Promise.all(counts.map((count) => outcome(step(open(`${name}${count}`), count))));
+      expect([name, ...outcomes]).toEqual([name, "ok", "TOO_LARGE"]);
+    }
+    await check("due", [126, 127], async (queue, count) => {
+      await Promise.all(ids(count).map(() => queue.add({}, { delay: 60_000 })));
+      await updateDelaySet(queue, Date.now() + 120_000);
+    });
+    await check("data", [255 * 1024, 256 * 1024], (queue, count) => queue.add({ text: "x".repeat(count) }));
+    await check("waiting", [29_000, 30_000], async (queue, count) => {
+      await queue.client.call("RPUSH", queue.toKey("wait"), ...ids(count));
+      await queue.add({});
+    });
+    await check("completed", [11_000, 12_000], async (queue, count) => {
+      await queue.client.call("ZADD", queue.toKey("completed"), ...ids(count).flatMap((id) => [Date.now(), id]));
+      await queue.add({});
+      await (await queue.getNextJob()).moveToCompleted("result", true, true);
+    });
+    await expect(open("scanned").removeJobs("*")).rejects.toThrow(/not allowed from script/);
   });
 });
