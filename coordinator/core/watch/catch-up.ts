@@ -2,7 +2,8 @@
 // since a version (W3). A majority of each slot's members lists its keys. Each key then gets a
 // quorum read, which also does read repair (C6).
 //
-// A slot that cannot be listed does not block the others: it is retried at the end.
+// A slot that cannot be listed does not block the others: it is retried in the next round,
+// together with its neighbours that failed too.
 import { all, type Coroutine, Future, sleep, wait } from "../coroutine.ts";
 import { partitionKeyOf, PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
@@ -51,6 +52,8 @@ interface Round {
   readonly range: Range;
   /** How long the read of a key may take. */
   readonly timeoutMs: number;
+  /** Nodes that have failed to list in this round. Each try would cost another timeout. */
+  readonly avoid: Set<NodeId>;
 }
 
 /** A prefix that contains the whole partition key lies in one slot. */
@@ -67,22 +70,30 @@ export function* catchUp(leader: Leader, timers: Timers, request: CatchUpRequest
   // it might never arrive, and the retries would saturate the network.
   for (let timeoutMs = DEADLINE_MS_DEFAULT; ranges.length > 0; timeoutMs = Math.min(2 * timeoutMs, DEADLINE_MS_MAX)) {
     const later: Range[] = [];
+    const avoid = new Set<NodeId>();
     for (let range = ranges.shift(); range; range = ranges.shift()) {
-      const { left, failed } = yield* listRange(leader, timers, { ...request, range, timeoutMs });
+      const { left, failed } = yield* listRange(leader, timers, { ...request, range, timeoutMs, avoid });
       if (!leader.active || !request.wanted()) return;
       if (left) ranges.unshift(left);
-      later.push(...failed);
+      for (const next of failed) append(later, next);
     }
     ranges = later;
     if (ranges.length > 0) yield* wait(sleep(timers, RETRY_MS));
   }
 }
 
+/** Extends the last range if the next one is adjacent, so that one window lists both. */
+function append(ranges: Range[], next: Range): void {
+  const last = ranges.at(-1);
+  if (last?.end === next.from.slot) ranges[ranges.length - 1] = { from: last.from, end: next.end };
+  else ranges.push(next);
+}
+
 /** Lists one window at the beginning of the range. Returns what is left of it, and what failed. */
 function* listRange(
   leader: Leader,
   timers: Timers,
-  { range: { from, end }, timeoutMs, prefix, since, inBackground, progress, send }: CatchUpRequest & Round,
+  { range: { from, end }, timeoutMs, avoid, prefix, since, inBackground, progress, send }: CatchUpRequest & Round,
 ): Coroutine<{ readonly left: Range | undefined; readonly failed: readonly Range[] }> {
   const window = yield* listWindow(leader, {
     from,
@@ -90,8 +101,9 @@ function* listRange(
     prefix,
     ...(since && { since }),
     limit: PAGE_KEYS_UNDER_LOAD,
-    avoid: NONE,
+    avoid,
   });
+  if (window.type === "refused") for (const node of window.refusals.keys()) avoid.add(node);
   if (window.type !== "listed")
     return { left: rangeFrom({ slot: from.slot + 1 }, end), failed: [{ from, end: from.slot + 1 }] };
   const failed = new Set<number>();
@@ -129,5 +141,3 @@ function read({ sequencer }: Leader, listed: ListedKey, timeoutMs: number): Futu
   sequencer.read(operation, (found) => outcome.resolve(found));
   return outcome;
 }
-
-const NONE: ReadonlySet<NodeId> = new Set();

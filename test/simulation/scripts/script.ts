@@ -23,6 +23,8 @@ interface Setup {
   readonly members?: number;
   /** Default: 3. */
   readonly copies?: number;
+  /** Default: 16. */
+  readonly slots?: number;
   /** Default: false. */
   readonly readCache?: boolean;
   /** The grace period of tombstones. */
@@ -66,8 +68,8 @@ export class ScriptedCluster {
   readonly #interferences = new Set<Interference>();
 
   constructor(seed: number, disabledRules: ReadonlySet<string>, setup: Setup) {
-    const { members = 3, copies = 3, readCache = false, collectAfterMs, partKeys } = setup;
-    simulateSlots(16);
+    const { members = 3, copies = 3, slots = 16, readCache = false, collectAfterMs, partKeys } = setup;
+    simulateSlots(slots);
     simulateParts(partKeys);
     const maintenance = collectAfterMs === undefined ? {} : { collectAfterMs };
     this.disabledRules = disabledRules;
