@@ -165,6 +165,7 @@ class Page {
         yield* wait(this.#released(this.#position.slot));
         return { error: moving() };
       case "undecided":
+        this.#leader.epoch.slot(this.#position.slot).isAwaited = true;
         yield* wait(sleep(this.#leader.epoch.timers, RETRY_MS));
         return { error: noQuorum("a transaction is not decided yet, because too few replicas of its keys answer") };
       case "unreachable": {

@@ -14,7 +14,7 @@ import type { DedupTable } from "./dedup.ts";
 import type { Slot } from "./slot.ts";
 import type { InDoubtTotals } from "./in-doubt.ts";
 import { KeyQueues, type KeyTask } from "./key-queue.ts";
-import { type ClientNumber, RECOVERY, tooFewReplicas } from "./operation.ts";
+import { type ClientNumber, MAINTENANCE, RECOVERY, tooFewReplicas } from "./operation.ts";
 import { ReadCache } from "./read-cache.ts";
 import { type ClientLoad, Throttle } from "./throttle.ts";
 import { Ticks } from "./ticks.ts";
@@ -167,7 +167,10 @@ export class Epoch {
    * while its own connection is still reading the key (C3).
    */
   #mayBegin({ operation: { slot, client } }: KeyTask, reading: readonly KeyTask[]): boolean {
-    if (client !== RECOVERY && !this.slot(slot).isRecovered) return false;
+    if (client !== RECOVERY && !this.slot(slot).isRecovered) {
+      if (client !== MAINTENANCE) this.slot(slot).isAwaited = true;
+      return false;
+    }
     if (reading.length === 0 || this.disabledRules.has("C3-order")) return true;
     return reading.every(({ operation }) => operation.client !== client);
   }

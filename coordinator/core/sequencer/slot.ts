@@ -34,6 +34,8 @@ export class Slot {
   readonly #hidesStamp: boolean;
   /** Number of the latest change of its state, members or stamp. */
   changedAt = 1;
+  /** Whether a client has asked for it, so that a new leader takes it over first (T13). */
+  isAwaited = false;
   readonly #changes: { latest: number };
   #state: SlotState = "open";
   #isRecovered: boolean;

@@ -5,12 +5,16 @@
 //   in all of its journals  →  committed: write its keys, unless they are newer
 //   missing from a journal  →  aborted, for good
 //
+// If a member of a slot is silent or differs, the leader first rewrites the journal. With one dead
+// node that can be every journal, so the slots that clients wait for go first, and the others
+// follow a few at a time (T13).
+//
 // A slot without a quorum is recovered when it has one again. Until then, transactions that need
 // its journal stay undecided, and their other keys stay locked.
 import { all, type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
 import { JOURNAL_PREFIX, type JournalRecord, type JournalWrite } from "../../../shared/model/journal.ts";
-import { DEADLINE_MS_DEFAULT, PAGE_KEYS_MAX } from "../../../shared/limits.ts";
+import { DEADLINE_MS_DEFAULT, PAGE_KEYS_MAX, SLOTS } from "../../../shared/limits.ts";
 import type { ListedRow, ListResult, OpResult, ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { compare, equal, format, type NodeId, originOf, type Stamp, ZERO } from "../../../shared/model/record.ts";
 import type { Epoch, StoredWrite } from "../sequencer/epoch.ts";
@@ -27,10 +31,15 @@ const DEBOUNCE_MS = 2;
 /**
  * When a quorum has answered, how long the new leader waits for a member to connect, and for the
  * answer of one that is connected. After that it has to write every journal, which is far more
- * work.
+ * work. A slot that a client waits for is written at once.
  */
 const CONNECT_MS_MAX = 50;
 const ANSWER_MS_MAX = 500;
+/**
+ * The share of all journals that are rewritten concurrently while no client waits for them. A
+ * client's write may have to queue behind so many.
+ */
+const BACKGROUND_SHARE = 1 / 32;
 const RETRY_MS = 50;
 /** Why a node refuses to list a slot. */
 const SLOT_REFUSALS: ReadonlySet<ErrorCode> = new Set(["NOT_OWNER", "STALE_SLOT"]);
@@ -58,7 +67,10 @@ interface OpenTransaction {
 export class TransactionRecovery {
   readonly #epoch: Epoch;
   readonly #journals: Journals;
-  #slots: readonly Slot[];
+  /** The slots that are not taken over yet, in the order of their turns. */
+  readonly #slots: Set<Slot>;
+  /** Rewrites in flight. */
+  #writing = 0;
   readonly #readings = new Map<number, JournalRead>();
   readonly #transactions = new Map<string, OpenTransaction>();
   /** Resolves when an answer has arrived since the last check. */
@@ -67,23 +79,40 @@ export class TransactionRecovery {
   constructor(epoch: Epoch, journals: Journals, slots: readonly Slot[]) {
     this.#epoch = epoch;
     this.#journals = journals;
-    this.#slots = slots.filter(({ isRecovered }) => !isRecovered);
+    this.#slots = new Set(slots.filter(({ isRecovered }) => !isRecovered));
   }
 
   /** Runs until every slot is recovered and every transaction is decided. */
   *run(): Coroutine<void> {
     const { timers, ticks, queues } = this.#epoch;
     const isOpen = ({ isDecided }: OpenTransaction): boolean => !isDecided;
-    while (!ticks.ended && (this.#slots.length > 0 || [...this.#transactions.values()].some(isOpen))) {
+    while (!ticks.ended) {
       this.#answerArrived = new Future<void>();
       this.#ask();
-      for (const slot of this.#slots) this.#settleJournal(slot, this.#readingOf(slot));
-      this.#slots = this.#slots.filter(({ isRecovered }) => !isRecovered);
+      const urgent = this.#urgentSlots();
+      for (const slot of Array.from(this.#slots))
+        this.#settleJournal(slot, this.#readingOf(slot), urgent.has(slot.slot));
       for (const found of this.#transactions.values()) if (!found.isDecided) this.#decide(found);
       queues.proceedAll();
+      if (this.#slots.size === 0 && ![...this.#transactions.values()].some(isOpen)) return;
       yield* wait(gather(timers, [this.#answerArrived], POLL_MS, () => false));
       yield* wait(sleep(timers, DEBOUNCE_MS));
     }
+  }
+
+  /** T13: the slots that clients wait for, directly or behind an undecided transaction. */
+  #urgentSlots(): ReadonlySet<number> {
+    const { queues, disabledRules } = this.#epoch;
+    const urgent = new Set<number>();
+    if (disabledRules.has("T13")) return urgent;
+    for (const { slot, isAwaited } of this.#slots) if (isAwaited) urgent.add(slot);
+    if (disabledRules.has("T13-undecided")) return urgent;
+    const isInTheWay = ({ key, slot }: LockedKey): boolean =>
+      queues.isContended(key) || this.#epoch.slot(slot).isAwaited;
+    for (const { isDecided, keys, record } of this.#transactions.values())
+      if (!isDecided && keys.some(({ locked }) => isInTheWay(locked)))
+        for (const slot of record.slots) urgent.add(slot);
+    return urgent;
   }
 
   /** Asks each node for all the journals that it stores, in one message. */
@@ -147,8 +176,8 @@ export class TransactionRecovery {
     return reading;
   }
 
-  #settleJournal(slot: Slot, reading: JournalRead): void {
-    const { timers, disabledRules, replicas } = this.#epoch;
+  #settleJournal(slot: Slot, reading: JournalRead, isUrgent: boolean): void {
+    const { timers, disabledRules } = this.#epoch;
     if (slot.held || reading.isWriting || reading.answers.size < slot.quorum) return;
     const answers = [...reading.answers.values()];
     reading.quorumAt ??= timers.now;
@@ -158,17 +187,31 @@ export class TransactionRecovery {
       ? agreedAmong(answers, slot.quorum) !== undefined
       : isComplete && answers.every(({ version }) => equal(version, newest.version));
     if (isSettled) return this.#adopt(slot, newest);
-    const owesAnswer = (node: NodeId): boolean => !reading.answers.has(node) && replicas.reaches(node);
-    const patienceMs = reading.members.some(owesAnswer) ? ANSWER_MS_MAX : CONNECT_MS_MAX;
-    if (!isComplete && timers.now - reading.quorumAt < patienceMs) return;
-    // A member that did not answer may have a different journal. Writing this one to a quorum under
-    // a new version supersedes it.
+    if (isUrgent) return this.#rewrite(slot, reading, newest);
+    if (this.#writing >= SLOTS * BACKGROUND_SHARE) return;
+    if (isComplete || timers.now - reading.quorumAt >= this.#patienceMs(reading)) this.#rewrite(slot, reading, newest);
+  }
+
+  #patienceMs({ members, answers }: JournalRead): number {
+    const owesAnswer = (node: NodeId): boolean => !answers.has(node) && this.#epoch.replicas.reaches(node);
+    return members.some(owesAnswer) ? ANSWER_MS_MAX : CONNECT_MS_MAX;
+  }
+
+  /**
+   * A member that did not answer may have a different journal. Writing this one to a quorum under a
+   * new version supersedes it.
+   */
+  #rewrite(slot: Slot, reading: JournalRead, newest: ReadResult): void {
+    const deadline = this.#epoch.timers.now + DEADLINE_MS_DEFAULT;
     reading.isWriting = true;
-    const written = this.#journals.write(slot.slot, newest.value, timers.now + DEADLINE_MS_DEFAULT, RECOVERY);
-    written.whenDone(({ type }) => {
+    this.#writing++;
+    this.#journals.write(slot.slot, newest.value, deadline, RECOVERY).whenDone(({ type }) => {
+      this.#writing--;
       this.#answerArrived.resolve();
-      if (type === "written") this.#adopt(slot, newest);
-      else this.#readings.delete(slot.slot);
+      if (type === "written") return this.#adopt(slot, newest);
+      this.#readings.delete(slot.slot);
+      // Slots that keep failing must not take every turn from the others.
+      if (this.#slots.delete(slot)) this.#slots.add(slot);
     });
   }
 
@@ -176,6 +219,7 @@ export class TransactionRecovery {
     const records = typeof value === "string" ? (JSON.parse(value) as readonly JournalRecord[]) : [];
     this.#readings.delete(slot.slot);
     for (const record of records) this.#lockKeys(slot.slot, record);
+    this.#slots.delete(slot);
     slot.takeOver();
   }
 

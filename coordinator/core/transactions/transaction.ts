@@ -153,6 +153,7 @@ export class Transaction implements Ticking {
     const { slots, deadline } = this.operation;
     if (!(yield* this.#journals.capacity([...slots.values()], deadline))) return this.#failure(journalFull());
     const involved = bySlot([...this.#keys.values()].filter(({ key }) => after.has(key) || !this.#isOff("T3")));
+    if (involved.size === 1 && this.#isOff("T1-single")) return yield* this.#commitWithoutJournal(after);
     const changed = new Map([...involved].filter(([, keys]) => keys.some((key) => after.has(key))));
     // The simulator has few slots, and must take both paths.
     if (involved.size - changed.size <= Math.min(CHECKED_SLOTS_MAX, SLOTS / 4))
@@ -286,6 +287,17 @@ export class Transaction implements Ticking {
     this.#release();
     if (this.#isOff("W6")) this.#publish(after, version);
     versions.settled(group);
+    return undefined;
+  }
+
+  /** The planted bug "T1-single": answers when a quorum has every key. */
+  *#commitWithoutJournal(after: ReadonlyMap<string, Content>): Coroutine<undefined> {
+    const version = this.#epoch.nextVersion();
+    const owned = new Map([...this.operation.slots.values()].map((slot) => [slot, this.#ownVersion(version, slot)]));
+    this.#isSent = true;
+    yield* wait(all([...after].map(([key, content]) => run(this.#apply(key, content, version, owned)))));
+    this.#answer({ type: "written", version });
+    this.#release();
     return undefined;
   }
 

@@ -52,7 +52,7 @@ interface Round {
   readonly range: Range;
   /** How long the read of a key may take. */
   readonly timeoutMs: number;
-  /** Nodes that have failed to list in this round. Each try would cost another timeout. */
+  /** Nodes that have failed to list. Each try would cost another timeout. */
   readonly avoid: Set<NodeId>;
 }
 
@@ -65,12 +65,14 @@ function slotsOf(prefix: string, seed: number): Range {
 
 /** Returns when every slot was listed, or when no watcher is left. */
 export function* catchUp(leader: Leader, timers: Timers, request: CatchUpRequest): Coroutine<void> {
-  let ranges: Range[] = [slotsOf(request.prefix, leader.state.seed)];
+  const whole = slotsOf(request.prefix, leader.state.seed);
+  if (whole.end === whole.from.slot + 1) leader.epoch.slot(whole.from.slot).isAwaited = true;
+  let ranges: Range[] = [whole];
+  const avoid = new Set<NodeId>();
   // The timeout doubles, because a large value can take longer on a slow network. With a fixed one
   // it might never arrive, and the retries would saturate the network.
   for (let timeoutMs = DEADLINE_MS_DEFAULT; ranges.length > 0; timeoutMs = Math.min(2 * timeoutMs, DEADLINE_MS_MAX)) {
     const later: Range[] = [];
-    const avoid = new Set<NodeId>();
     for (let range = ranges.shift(); range; range = ranges.shift()) {
       const { left, failed } = yield* listRange(leader, timers, { ...request, range, timeoutMs, avoid });
       if (!leader.active || !request.wanted()) return;

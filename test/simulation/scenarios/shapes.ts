@@ -342,6 +342,12 @@ function transacting(random: Random): Scenario {
   };
 }
 
+/** The same with all transactions in one partition, as job queues have them. */
+function queueing(random: Random): Scenario {
+  const { transactors, ...scenario } = transacting(random);
+  return { ...scenario, nodes: pick(random, [3, 6]), transactors: transactors && { ...transactors, prefix: "queue~" } };
+}
+
 /**
  * Links have little bandwidth, and many clients send large values while others send small ones. One
  * round of large values takes a link about a second. In half of the runs nothing else is wrong, and
@@ -469,6 +475,7 @@ export const SHAPES = {
   narrow,
   restored,
   transacting,
+  queueing,
   decimated,
   grouped,
   divided,

@@ -197,6 +197,14 @@ export class ScriptedCluster {
     return key;
   }
 
+  /** A key in this slot. */
+  keyIn(slot: number): string {
+    const keys = Array.from({ length: 500 }, (_, index) => `key ${index}`);
+    const key = keys.find((candidate) => slotOf(candidate, this.#state.seed) === slot);
+    assert(key !== undefined, `slot ${slot} has a key`);
+    return key;
+  }
+
   get #state() {
     const state = this.world.leader?.core?.state;
     assert(state !== undefined, "there is a leader");

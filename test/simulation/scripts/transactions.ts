@@ -2,10 +2,33 @@
 // node. transactions.test.ts has the scenarios that need two disjoint quorums.
 import type { Message } from "../world/network.ts";
 import { retryOf } from "./leader.ts";
-import { B, C, FIRST, KEY, resultOf, type Scripts, SECOND, step, writes } from "./script.ts";
+import { A, B, C, FIRST, KEY, resultOf, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
 
 function putAll(keys: readonly string[], value: string): Message {
   return { op: "atomic", changes: keys.map((key) => ({ op: "put", key, value })) };
+}
+
+function transfer(from: string, to: string): Message {
+  const changes = [
+    { op: "increment", key: `bank~${from}`, by: "-10" },
+    { op: "increment", key: `bank~${to}`, by: "10" },
+  ];
+  return { op: "atomic", changes };
+}
+
+/**
+ * The leader dies and C falls silent, so that the next leader has to rewrite all 16 journals. Each
+ * write takes 100 ms.
+ * @returns how soon a put succeeds
+ */
+function putAfterFailover(cluster: ScriptedCluster, key: string): string {
+  const { timers } = cluster.world;
+  cluster.drop(({ from, to }) => from === SECOND && to === C);
+  cluster.delay(100, writes({ from: SECOND }));
+  cluster.failOver();
+  const startedAt = timers.now;
+  cluster.must({ op: "put", key, value: "new", timeoutMs: 10_000 });
+  return timers.now - startedAt < 1_000 ? "after its own journals" : "after all journals";
 }
 
 export const TRANSACTION_SCRIPTS: Scripts = {
@@ -21,6 +44,27 @@ export const TRANSACTION_SCRIPTS: Scripts = {
     },
     withRule: { status: "error", other: "NOT_FOUND" },
     withoutRule: { status: "ok", other: "NOT_FOUND" },
+  },
+
+  // A transfer within one partition reaches only A. The next leader makes another one without A,
+  // and then repairs A.
+  "T1-single": {
+    run(cluster) {
+      const accounts = ["bank~ann", "bank~bob", "bank~cy"];
+      cluster.must(putAll(accounts, "100"));
+      cluster.world.runFor(100);
+      cluster.drop(writes({ from: FIRST, to: [B, C] }));
+      cluster.send(transfer("ann", "bob"));
+      cluster.world.runFor(100);
+      const end = cluster.drop(({ from, to }) => from === SECOND && to === A);
+      cluster.failOver();
+      cluster.must(transfer("ann", "cy"));
+      end();
+      cluster.world.runFor(10_000);
+      return accounts.reduce((sum, key) => sum + Number(cluster.get(key)), 0);
+    },
+    withRule: 300,
+    withoutRule: 310,
   },
 
   // The second put gets its version while the transaction waits for the lock behind it.
@@ -133,5 +177,25 @@ export const TRANSACTION_SCRIPTS: Scripts = {
     },
     withRule: "2",
     withoutRule: "1",
+  },
+
+  T13: {
+    run(cluster) {
+      cluster.must(putAll([cluster.keyIn(0)], "1"));
+      return putAfterFailover(cluster, cluster.keyIn(15));
+    },
+    withRule: "after its own journals",
+    withoutRule: "after all journals",
+  },
+
+  // The key is in the first slot, and its open transaction also needs the last one.
+  "T13-undecided": {
+    run(cluster) {
+      const [first, last] = [cluster.keyIn(0), cluster.keyIn(15)];
+      cluster.must(putAll([first, last], "1"));
+      return putAfterFailover(cluster, first);
+    },
+    withRule: "after its own journals",
+    withoutRule: "after all journals",
   },
 };

@@ -1,4 +1,4 @@
-// The transactional workload (T1 to T12). It runs beside the other clients, and has keys of
+// The transactional workload (T1 to T13). It runs beside the other clients, and has keys of
 // its own. There are four kinds of keys:
 //
 //   left, right    get the same value, or are deleted together
@@ -26,16 +26,15 @@ export interface TransactorPlan {
   readonly timeoutsMs: readonly number[];
   /** How long a client retries. */
   readonly retryMsMax: number;
+  /** Of all keys. With a partition key, they are in one slot. */
+  readonly prefix?: string;
 }
 
 const PAIR = ["left", "right"] as const;
 const COUNTERS = ["debit", "credit"] as const;
 const SEATS = Array.from({ length: 5 }, (_, index) => `seat ${index + 1}`);
 /** With them, a transaction checks more keys than it could change, in most slots. */
-const SPARE_CHECKS = Array.from({ length: ATOMIC_KEYS_MAX }, (_, index) => ({
-  key: `spare ${index + 1}`,
-  version: null,
-}));
+const SPARES = Array.from({ length: ATOMIC_KEYS_MAX }, (_, index) => `spare ${index + 1}`);
 const TTLS_MS = [100, 500];
 const READ_MS_MAX = 20_000;
 /** Client numbers start here, apart from all others. Even ones use compact messages. */
@@ -44,7 +43,11 @@ const CLIENT_FIRST = 1_000;
 type Sent = AtomicMessage | OperationMessage;
 
 export class Transactors {
-  readonly keys: readonly string[] = [...PAIR, ...COUNTERS, ...SEATS];
+  readonly keys: readonly string[];
+  readonly #pair: readonly string[];
+  readonly #counters: readonly string[];
+  readonly #seats: readonly string[];
+  readonly #spareChecks: readonly AtomicCheck[];
   readonly #world: World;
   readonly #plan: TransactorPlan;
   readonly #records: AtomicRecord[] = [];
@@ -60,6 +63,12 @@ export class Transactors {
   constructor(world: World, plan: TransactorPlan) {
     this.#world = world;
     this.#plan = plan;
+    const prefixed = (names: readonly string[]): string[] => names.map((name) => `${plan.prefix ?? ""}${name}`);
+    this.#pair = prefixed(PAIR);
+    this.#counters = prefixed(COUNTERS);
+    this.#seats = prefixed(SEATS);
+    this.#spareChecks = prefixed(SPARES).map((key) => ({ key, version: null }));
+    this.keys = [...this.#pair, ...this.#counters, ...this.#seats];
   }
 
   get done(): boolean {
@@ -88,18 +97,18 @@ export class Transactors {
     if (dice < 0.35) return { op: "get", key: pick(random, this.keys) ?? "", timeoutMs };
     const value = `v${++this.#values}`;
     if (dice < 0.45) {
-      const key = pick(random, [...PAIR, ...SEATS]) ?? "";
-      const deletes = dice < 0.4 && !SEATS.includes(key);
+      const key = pick(random, [...this.#pair, ...this.#seats]) ?? "";
+      const deletes = dice < 0.4 && !this.#seats.includes(key);
       return deletes ? { op: "delete", key, timeoutMs } : { op: "put", key, value, timeoutMs };
     }
     const shuffled = <T>(items: readonly T[]): readonly T[] => (chance(random, 0.5) ? items : items.toReversed());
     if (dice < 0.6)
-      return { op: "atomic", changes: shuffled(COUNTERS).map((key) => ({ op: "increment", key })), timeoutMs };
-    if (dice < 0.8) return { op: "atomic", ...this.#drawPair(random, shuffled(PAIR), value), timeoutMs };
-    const free = between(random, 0, SEATS.length - 1);
-    const taken = SEATS[(free + between(random, 1, SEATS.length - 1)) % SEATS.length] ?? "";
-    const check = { key: dice < 0.85 ? (pick(random, PAIR) ?? "") : (SEATS[free] ?? ""), version: null };
-    const checks = dice < 0.97 ? [check] : [...SPARE_CHECKS, check];
+      return { op: "atomic", changes: shuffled(this.#counters).map((key) => ({ op: "increment", key })), timeoutMs };
+    if (dice < 0.8) return { op: "atomic", ...this.#drawPair(random, shuffled(this.#pair), value), timeoutMs };
+    const free = between(random, 0, this.#seats.length - 1);
+    const taken = this.#seats[(free + between(random, 1, this.#seats.length - 1)) % this.#seats.length] ?? "";
+    const check = { key: dice < 0.85 ? (pick(random, this.#pair) ?? "") : (this.#seats[free] ?? ""), version: null };
+    const checks = dice < 0.97 ? [check] : [...this.#spareChecks, check];
     return { op: "atomic", checks, changes: [{ op: "put", key: taken, value }], timeoutMs };
   }
 
@@ -165,13 +174,13 @@ export class Transactors {
 
   /** Whether the key's tombstone may have been purged, so that its version says nothing. */
   #mayBePurged(key: string, version: string): boolean {
-    return version === "0.0" && !SEATS.includes(key);
+    return version === "0.0" && !this.#seats.includes(key);
   }
 
   /** Seats are never deleted, so a free one has never been written. */
   #seenBy({ key, version }: AtomicCheck): readonly Seen[] {
     if (version !== null) return [{ key, version, value: "?" }];
-    return SEATS.includes(key) ? [{ key, version: "0.0", value: null }] : [];
+    return this.#seats.includes(key) ? [{ key, version: "0.0", value: null }] : [];
   }
 
   #end(record: AtomicRecord, outcome: AtomicRecord["outcome"]): void {
@@ -239,9 +248,9 @@ export class Transactors {
   }
 
   violation(): string | undefined {
-    const [debit, credit] = COUNTERS.map((counter) => this.#countAtTheEnd(counter));
+    const [debit, credit] = this.#counters.map((counter) => this.#countAtTheEnd(counter));
     if (debit !== credit) return `debit is ${debit}, and credit is ${credit}`;
-    const counts = this.#records.filter(({ writes }) => writes.has(COUNTERS[0]));
+    const counts = this.#records.filter(({ writes }) => this.#counters.some((counter) => writes.has(counter)));
     const sure = counts.filter(({ outcome }) => outcome === "ok").length;
     const possible = sure + counts.filter(({ outcome }) => outcome === "unknown").length;
     const counted = Number(debit ?? 0);
@@ -259,7 +268,7 @@ function describe(message: Sent): string {
   if (message.op !== "atomic")
     return `${message.op} ${"key" in message ? message.key : ""}${"value" in message ? `=${textOf(message.value)}` : ""}`;
   const checks = (message.checks ?? []).map(({ key, version }) => `check ${key}=${version}`);
-  if (checks.length > SPARE_CHECKS.length) checks.splice(0, SPARE_CHECKS.length, "check all spares");
+  if (checks.length > SPARES.length) checks.splice(0, SPARES.length, "check all spares");
   const changes = (message.changes ?? []).map((change) =>
     change.op === "put" ? `${change.key}=${textOf(change.value)}` : `${change.op} ${change.key}`,
   );
