@@ -130,7 +130,7 @@ const ARGUMENTS: Readonly<Record<string, Words>> = {
   // program.ts makes the scripts that call commands.
   "eval eval_ro": all("return {KEYS, ARGV}", one("0", "1", "2", "9", "-1", "x"), some(key), some(value, 0)),
   "evalsha evalsha_ro": all("0".repeat(40), one("0", "1", "-1", "x"), maybe(key)),
-  publish: all(member, value),
+  publish: all(one("news", "", "\xff"), value),
 };
 
 export const ARGUMENTS_OF: ReadonlyMap<string, Words> = new Map(
