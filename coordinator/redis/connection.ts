@@ -61,8 +61,11 @@ export class RedisConnection implements PausableConnection {
   readonly #reader: RequestReader;
   /** In the order of the requests. */
   readonly #replies: PendingReply[] = [];
-  /** The reply to the latest blocking command. Messages do not wait for it. */
-  #blocked: PendingReply | undefined;
+  /**
+   * The reply to the latest exclusive request, which pushes overtake. A blocking command would
+   * delay messages, and the error of a SUBSCRIBE has to follow its confirmations.
+   */
+  #overtaken: PendingReply | undefined;
   /** The size of the messages in `#replies`. */
   #pushedBytes = 0;
   /** The part of the socket's unsent output that is charged to other receivers of the same buffers. */
@@ -207,7 +210,8 @@ export class RedisConnection implements PausableConnection {
     const beganAtMs = monotonicMs();
     const pending: PendingReply = { text: undefined };
     this.#replies.push(pending);
-    if (command?.blocksOn !== undefined) this.#blocked = pending;
+    // EXEC may contain HELLO, which changes how pushes are encoded.
+    if (isExclusive && name !== "exec") this.#overtaken = pending;
     const turn = session.publisher.order.begin();
     const reply = session.execute(request);
     const { version } = session;
@@ -256,7 +260,7 @@ export class RedisConnection implements PausableConnection {
     }
     const push = { text: typeof data === "string" ? data : "", frame };
     const last = this.#replies.at(-1);
-    if (last === this.#blocked && last !== undefined && last.text === undefined) this.#replies.splice(-1, 0, push);
+    if (last === this.#overtaken && last !== undefined && last.text === undefined) this.#replies.splice(-1, 0, push);
     else this.#replies.push(push);
     this.#scheduleFlush();
   }

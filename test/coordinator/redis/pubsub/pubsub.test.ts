@@ -193,6 +193,12 @@ describe("limits", () => {
     expect(listener.payloads.map((each) => each === payload)).toEqual([true]);
   });
 
+  test("at the limit for patterns, the error follows the confirmations of those that fit", async () => {
+    const listener = await first.open();
+    const [error] = await listener.ask(["PSUBSCRIBE", ...numbers(10_001).map((number) => `${number}:*`)]);
+    expect([error, listener.pushes.length]).toEqual([failure(/^-TOO_LARGE /), 10_000]);
+  });
+
   test("a subscriber that does not read is disconnected, and the others get everything", async () => {
     const [slow, fast, writer] = [
       await subscriber(first, "flood"),
