@@ -45,7 +45,7 @@ import {
   type WatchOptions,
   wireValue,
 } from "./options.ts";
-import { rememberPrefix, runWithPrefix, wholeKey } from "./prefix.ts";
+import { runWithPrefix, wholeKey } from "./prefix.ts";
 import {
   type Appended,
   type Counter,
@@ -156,8 +156,7 @@ export class KvClient implements AsyncDisposable {
     this.#level = options.consistency;
     this.#parent = parent;
     this.#prefix = parent ? wholeKey(parent.#prefix, prefix) : "";
-    if (!parent) CLIENT_INTERNALS.set(this, { finder, timeoutMs: options.timeoutMs ?? DEADLINE_MS_DEFAULT });
-    rememberPrefix(this, this.#prefix);
+    CLIENT_INTERNALS.set(this, { finder, timeoutMs: options.timeoutMs ?? DEADLINE_MS_DEFAULT, prefix: this.#prefix });
   }
 
   /**

@@ -9,18 +9,6 @@ import type { OperationRunner, TimeLimits, ToResult } from "./requests/operation
 import { checkKey } from "./options.ts";
 import type { ClientMessage } from "./connection/wire.ts";
 
-/** Not a field, because adapters need it and applications must not see it. */
-const PREFIXES = new WeakMap<object, string>();
-
-export function rememberPrefix(client: object, prefix: string): void {
-  PREFIXES.set(client, prefix);
-}
-
-/** The prefix that a client adds to every key. It counts towards the size limit of keys. */
-export function prefixOf(client: object): string {
-  return PREFIXES.get(client) ?? "";
-}
-
 /** @param message Its keys have no prefix yet. */
 export async function runWithPrefix<Message extends ClientMessage, Result>(
   runner: OperationRunner,

@@ -107,6 +107,17 @@ test.each([
   expect((await kv.scanPage({ prefix: "bull:~flow/" })).keys).toEqual([]);
 });
 
+test("the prefix of the client counts towards the size of a flow's keys", async () => {
+  const prefixed = kv.prefix("p".repeat(400));
+  const { FlowProducer: Producer }: BullMq = withBackend(bullmqBackend(prefixed));
+  const producer = new Producer(OPTIONS) as FlowProducer;
+  open.push(producer);
+  const node = (jobId: string) => ({ name: "job", queueName: "ids", opts: { jobId } });
+  const flow = { ...node("p".repeat(350)), children: [node("c".repeat(350))] };
+  await expect(producer.add(flow)).rejects.toThrow("its parent's is 101 bytes too long");
+  expect((await prefixed.scanPage({ prefix: "bull:ids~job/" })).keys).toEqual([]);
+});
+
 test("ids of a deduplication and of a scheduler that are too long are named", async () => {
   const { queue } = start("named");
   const id = "x".repeat(1_100);

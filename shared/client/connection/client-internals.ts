@@ -1,10 +1,12 @@
-// Lets the Redis port reach the connection of a `KvClient`, without a public method for it.
+// What the Redis port and the adapters need of a `KvClient`, and applications must not see.
 import type { LeaderFinder } from "./leader-finder.ts";
 
 export interface ClientInternals {
   readonly finder: LeaderFinder;
   readonly timeoutMs: number;
+  /** What the client adds to every key. It counts towards the size limit of keys. */
+  readonly prefix: string;
 }
 
-/** For each client that `connect` has returned. */
+/** By client. */
 export const CLIENT_INTERNALS = new WeakMap<object, ClientInternals>();

@@ -9,7 +9,7 @@ import type { Change } from "../../../watch.ts";
 import { Clock } from "./clock.ts";
 import { type ClientSource, Connection, rethrow } from "./connection.ts";
 import { Fences } from "./fences.ts";
-import { prefixOf } from "../../../prefix.ts";
+import { CLIENT_INTERNALS } from "../../../connection/client-internals.ts";
 import { checkQueue } from "./limits.ts";
 import { HeadCache } from "./head-cache.ts";
 import {
@@ -155,7 +155,7 @@ export class QueueState {
   /** What `kv.prefix` adds to every key. Empty until the client has connected. */
   get clientPrefix(): string {
     const { client } = this.registry.connection;
-    return client ? prefixOf(client) : "";
+    return (client && CLIENT_INTERNALS.get(client)?.prefix) ?? "";
   }
 
   /** Adds the queue's key prefix. */
