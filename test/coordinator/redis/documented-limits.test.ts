@@ -108,7 +108,7 @@ test("a transaction with WATCH changes at most 128 keys, and so does MSETNX", as
   expect(await ask("MSETNX", ...pairs(129))).toEqual(TOO_LARGE);
   expect(await ask("MSETNX", ...pairs(128))).toBe(":1");
   expect(await watched(129)).toEqual(TOO_LARGE);
-  expect(itemsOf(await watched(127))).toEqual(times(127, ":1"));
+  expect(itemsOf(await watched(128))).toEqual(times(128, ":1"));
 });
 
 test("a request has at most 8 MiB, and MULTI queues 10,000 commands", async () => {

@@ -38,6 +38,7 @@ const CASES: Readonly<Record<string, string>> = {
   "times far ahead": `SET k v PX 9007199254740991; PERSIST k; EXPIREAT k 9007199254740991; PERSIST k; PEXPIRE k 9223372036854775807; DEL k`,
   "a script among the commands of a pipeline": `EVAL redis.call('del',KEYS[1]) 1 h; HSET h a 1; EVAL return(redis.call('hlen',KEYS[1])) 1 h;
     HSET h b 2; EVAL return(redis.call('del',KEYS[1])) 1 h; HSET h c 3; HKEYS h; DEL h`,
+  "a large collection full of quotes in a transaction": `MULTI; RPUSH l ${'"'.repeat(9_000)}; INCR n; EXEC; TYPE l; LLEN l; DEL l n`,
   "a large MSET in a pipeline": `MSET a ${"x".repeat(200_000)} b ${"y".repeat(200_000)}; STRLEN a; DEL a b`,
 };
 
