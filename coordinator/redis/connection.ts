@@ -35,6 +35,8 @@ const UNREAD_BYTES_MAX = 1024 * 1024;
 const SUBSCRIBER_UNREAD_BYTES_MAX = 32 * 1024 * 1024;
 /** How long a client may take to read the last reply and close the connection. */
 const LINGER_MS_MAX = 1_000;
+/** A client that has closed its side, as `nc` does, may not have begun to read its replies yet. */
+const HALF_CLOSED_MS_MAX = 30_000;
 /** Idle time before TCP keepalive probes start. */
 const KEEP_ALIVE_MS = 30_000;
 
@@ -322,7 +324,7 @@ export class RedisConnection implements PausableConnection {
   #close(): void {
     this.#state = "ended";
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.destroy(), LINGER_MS_MAX);
+    this.#timer = setTimeout(() => this.destroy(), this.#hasPeerEnded ? HALF_CLOSED_MS_MAX : LINGER_MS_MAX);
     this.#socket.resume();
     this.#socket.end();
   }
