@@ -4,6 +4,7 @@ import { KvClient } from "../../shared/client/client.ts";
 import { openChannels } from "../../shared/client/connection/channels.ts";
 import { refusalLog, type TokenSet } from "../../shared/net/auth.ts";
 import { CLIENT_COMMANDS } from "./commands/connection.ts";
+import { ConflictQueues } from "./keyspace/conflict-queues.ts";
 import { databaseCheck } from "./keyspace/database-numbers.ts";
 import { applyAll, CLIENT_DATA_COMMANDS } from "./commands/dispatch.ts";
 import { Info, type PortStats } from "./commands/info.ts";
@@ -57,6 +58,7 @@ export function createContext(options: ContextOptions): PortContext {
     database0For,
     checkDatabase: databaseCheck({ kv, database0For, log }),
     cursors: new ScanCursors(),
+    conflicts: new ConflictQueues(),
     changes: new WriteBatcher(applyAll),
     scripts: new WriteBatcher((jobs, tx) => runScripts(jobs, tx, scriptCache)),
     scriptCache,

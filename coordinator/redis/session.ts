@@ -9,6 +9,7 @@ import { databaseFor } from "./keyspace/database-numbers.ts";
 import { DATABASES, keyIn } from "./keyspace/databases.ts";
 import { type DataCommand, hasArity } from "./commands/data-command.ts";
 import type { Info } from "./commands/info.ts";
+import type { ConflictQueues } from "./keyspace/conflict-queues.ts";
 import type { WriteBatcher } from "./keyspace/write-batcher.ts";
 import type { ScriptCall } from "./lua/worker.ts";
 import { missingCommand } from "./commands/unsupported.ts";
@@ -73,6 +74,7 @@ export interface PortContext {
   /** Logs a warning if a client that selects this database may not find its keys. */
   readonly checkDatabase: (arg: Arg) => Promise<void>;
   readonly cursors: ScanCursors;
+  readonly conflicts: ConflictQueues;
   readonly changes: WriteBatcher<Change>;
   readonly scripts: WriteBatcher<ScriptJob>;
   readonly scriptCache: ScriptCache;
@@ -140,7 +142,8 @@ export class RedisSession {
 
   /** For conditional writes and counters, which do not work at level `one`. */
   get target(): Target {
-    return { kv: this.port.kv, consistency: this.level === "one" ? "quorum" : this.level };
+    const { kv, conflicts } = this.port;
+    return { kv, conflicts, consistency: this.level === "one" ? "quorum" : this.level };
   }
 
   /** @param user `one` and `all` select that consistency level. All other names select `quorum`. */

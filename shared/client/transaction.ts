@@ -9,7 +9,7 @@ import type { Atomic, Committed } from "./atomic.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
 import { type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
-import { retryConflicts, UNBATCHED } from "./requests/retry-conflicts.ts";
+import { retryConflicts, CONCURRENT } from "./requests/retry-conflicts.ts";
 
 const RUNS_MAX = 20;
 /** The read set cannot be validated: too many keys, a read-only token, an older coordinator. */
@@ -106,7 +106,7 @@ export async function runTransaction<Result>(
     return ended;
   };
   // Thrown outside the loop: a CONDITION_FAILED from the function itself is no conflict.
-  const ended = await retryConflicts(run, { runsMax: RUNS_MAX, backoff: UNBATCHED, signal: options.signal });
+  const ended = await retryConflicts(run, { runsMax: RUNS_MAX, backoff: CONCURRENT, signal: options.signal });
   if (ended.status === "rejected") throw ended.reason;
   return ended.value;
 }

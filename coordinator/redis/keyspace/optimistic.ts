@@ -5,15 +5,12 @@
 // atomically, on condition that the keys it read still have their versions. On a conflict,
 // `runOptimistically` runs it again.
 import type { Entry, Level } from "../../../shared/client/client.ts";
-import {
-  type Backoff,
-  conflictingKey,
-  retryConflicts,
-  UNBATCHED,
-} from "../../../shared/client/requests/retry-conflicts.ts";
+import { conflictingKey, retryConflicts, SERIALIZED } from "../../../shared/client/requests/retry-conflicts.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { Args } from "../arguments.ts";
+import type { ConflictQueues } from "./conflict-queues.ts";
 import { keyIn } from "./databases.ts";
 import { type DataCommand, keysIn } from "../commands/data-command.ts";
 import { WorkingSet, KeyNotLoaded } from "./working-set.ts";
@@ -28,6 +25,7 @@ export type Versions = ReadonlyMap<string, string | null>;
 export interface Target {
   readonly kv: Store;
   readonly consistency: Level;
+  readonly conflicts: ConflictQueues;
 }
 
 const CHANGED = "a key has changed; nothing was done";
@@ -166,6 +164,7 @@ function nothingChanged(error: unknown): unknown {
 }
 
 const RUNS_MAX = 64;
+const QUEUED_MS_MAX = 30_000;
 const CONTENDED = "TRYAGAIN too much contention on this key; nothing was done";
 
 /**
@@ -177,7 +176,6 @@ export async function runOptimistically<Result>(
   target: Target,
   action: (tx: Transaction) => Promise<Result>,
   watched: Versions = new Map(),
-  backoff: Backoff = UNBATCHED,
 ): Promise<Result | null> {
   const run = async (): Promise<Result | null> => {
     const tx = new Transaction(target);
@@ -191,9 +189,17 @@ export async function runOptimistically<Result>(
       throw error;
     }
   };
+  const deadlineAtMs = monotonicMs() + QUEUED_MS_MAX;
+  const place = target.conflicts.place();
+  const onConflict = async (key: string): Promise<void> => {
+    await place.join(key);
+    if (monotonicMs() > deadlineAtMs) throw new RedisError(CONTENDED);
+  };
   try {
-    return await retryConflicts(run, { runsMax: RUNS_MAX, backoff });
+    return await retryConflicts(run, { runsMax: RUNS_MAX, backoff: SERIALIZED, onConflict });
   } catch (error) {
     throw conflictingKey(error) === undefined ? error : new RedisError(CONTENDED);
+  } finally {
+    place.leave();
   }
 }

@@ -1,7 +1,6 @@
 // Batches concurrent writes to the same keys into one optimistic transaction. Otherwise a hundred
 // clients of one rate limiter would keep conflicting with each other.
 import { Batcher } from "../../../shared/client/requests/batcher.ts";
-import { BATCHED } from "../../../shared/client/requests/retry-conflicts.ts";
 import type { Reply } from "../resp.ts";
 import { runOptimistically, type Target, type Transaction } from "./optimistic.ts";
 
@@ -36,7 +35,7 @@ export class WriteBatcher<Job> {
   }
 
   async #commit(jobs: readonly Job[], target: Target): Promise<PromiseFulfilledResult<Reply>[]> {
-    const replies = await runOptimistically(target, (tx) => this.#applyAll(jobs, tx), undefined, BATCHED);
+    const replies = await runOptimistically(target, (tx) => this.#applyAll(jobs, tx));
     return jobs.map((_job, index) => ({ status: "fulfilled", value: replies?.[index] ?? null }));
   }
 }

@@ -17,13 +17,14 @@ export type Backoff = (run: number, runMs: number) => number;
  * For transactions that compete with any number of others. Each conflict widens the window by four
  * runs, so a few hundred transactions on one key commit within 20 runs, even on a slow network.
  */
-export const UNBATCHED: Backoff = (run, runMs) => Math.min(PAUSE_MS_MAX, 4 * run * runMs);
+export const CONCURRENT: Backoff = (run, runMs) => Math.min(PAUSE_MS_MAX, 4 * run * runMs);
 
 /**
- * For batches, which compete with one batch per other process. The first conflicts usually come
- * from a write that has finished. A growing pause would let the last winner starve the others.
+ * For a process that serializes its own transactions, so they only compete with one per other
+ * process. The first conflicts usually come from a write that has finished. A growing pause would
+ * let the last winner starve the others.
  */
-export const BATCHED: Backoff = (run) => (run > 2 ? 20 : 0);
+export const SERIALIZED: Backoff = (run) => (run > 2 ? 20 : 0);
 
 export interface ConflictOptions {
   readonly runsMax: number;

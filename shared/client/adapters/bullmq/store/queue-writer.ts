@@ -14,7 +14,7 @@ import { KvError } from "../../../../errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../../limits.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
 import { Batcher, rejected } from "../../../requests/batcher.ts";
-import { BATCHED, retryConflicts } from "../../../requests/retry-conflicts.ts";
+import { SERIALIZED, retryConflicts } from "../../../requests/retry-conflicts.ts";
 import { isTransient, retryTransient } from "../../../requests/retry-transient.ts";
 import {
   EVENT_TTL_MS,
@@ -155,7 +155,7 @@ export class QueueWriter {
     try {
       const outcomes = await retryConflicts((run) => this.#runOnce(batch, run), {
         runsMax: RUNS_MAX,
-        backoff: BATCHED,
+        backoff: SERIALIZED,
         onConflict: (key, run) => this.#refresh(batch, key, run),
       });
       if (this.#doubt) this.#outage = { sinceMs, cause: notSent() };

@@ -1,0 +1,33 @@
+// Transactions that share only some of their keys are not batched, but take turns.
+import { expect, test, vi } from "vitest";
+import { createContext } from "../../../../coordinator/redis/context.ts";
+import { encode } from "../../../../coordinator/redis/resp.ts";
+import { RedisSession } from "../../../../coordinator/redis/session.ts";
+import { startCluster } from "../../../../coordinator/testing/cluster.ts";
+
+const CLIENTS = 30;
+const INCR_ALL = "for _, key in ipairs(KEYS) do redis.call('incr', key) end return 1";
+const script = (keys: readonly string[]) => [["eval", INCR_ALL, String(keys.length), ...keys]];
+const transaction = (keys: readonly string[]) => [["multi"], ...keys.map((key) => ["incr", key]), ["exec"]];
+
+test.each([
+  ["scripts with one shared key", (id: number) => script([`user${id}`, "total"])],
+  ["transactions with one shared key", (id: number) => transaction([`user${id}`, "total"])],
+  [
+    "both, with shared keys in any order",
+    (id: number) =>
+      (id % 3 ? script : transaction)(id % 2 ? ["total", "other", `user${id}`] : ["other", "total", `user${id}`]),
+  ],
+])("30 concurrent %s all commit, in a few runs each", async (_what, requestsOf) => {
+  await using cluster = await startCluster();
+  await using kv = await cluster.connect({ timeoutMs: 60_000 });
+  const commits = vi.spyOn(kv, "atomic");
+  const context = createContext({ kv });
+  const clients = Array.from({ length: CLIENTS }, async (_, id) => {
+    const session = new RedisSession(context, { id, peer: "test" });
+    for (const request of requestsOf(id)) expect(encode(await session.execute(request), 2)).not.toMatch(/^-/);
+  });
+  await Promise.all(clients);
+  expect((await kv.get("total"))?.text()).toBe(String(CLIENTS));
+  expect(commits.mock.calls.length).toBeLessThan(5 * CLIENTS);
+});
