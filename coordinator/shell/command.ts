@@ -227,6 +227,8 @@ export interface ShellContext {
   openRedis(options: RedisSourceOptions): Promise<RedisSource>;
   /** Reports the progress of a long command, rate-limited. */
   progress(text: string): void;
+  /** Counts a stored key, for the report of a command that fails or is interrupted. */
+  countStored(): void;
   /** Prints to standard error at once, also with `--json`. */
   warn(text: string): void;
   /** Retries idempotent work across a failover. @param work Gets the attempt number, from 1. */

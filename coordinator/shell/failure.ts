@@ -7,7 +7,7 @@
 
 import type { ErrorCode } from "../../shared/errors.ts";
 import { ERRORS, KvError } from "../../shared/errors.ts";
-import { escaped } from "./text.ts";
+import { countOf, escaped } from "./text.ts";
 
 /**
  * 0: done. 1: key not found, or condition not met. 2: usage. 3: unavailable. 4: outcome unknown.
@@ -44,6 +44,8 @@ interface FailureContext {
   readonly checkWith?: string | undefined;
   /** Whether the command is idempotent. */
   readonly repeatable?: boolean | undefined;
+  /** How many keys the command has stored for sure. Then it has not failed without effect. */
+  readonly stored?: number | undefined;
   /** Better advice than the usual one, such as "did you mean". */
   readonly advice?: string | undefined;
 }
@@ -92,15 +94,19 @@ export function exitStatusOf(error: unknown, options: { readonly writes: boolean
 }
 
 export function describeFailure(error: unknown, context: FailureContext): Failure {
-  const status = exitStatusOf(error, context);
-  return { line: failureLine(error, context, status), json: failureJson(error, status), status };
+  const { stored = 0 } = context;
+  const usual = exitStatusOf(error, context);
+  const status = usual === 3 && stored > 0 ? 4 : usual;
+  const json = { ...failureJson(error, status), ...(stored > 0 && { outcome: "unknown", keys: stored }) };
+  return { line: failureLine(error, context, status), json, status };
 }
 
 function failureLine(error: unknown, context: FailureContext, status: ExitStatus): string {
   const message = escaped(trimmed(messageOf(error)));
   if (status === 4) {
     const check = context.checkWith === undefined ? "" : ` Check with \`${context.checkWith}\`.`;
-    return `Outcome unknown: ${message}.${check}${context.repeatable ? " You can run it again." : ""}`;
+    const stored = context.stored ? ` It has stored at least ${countOf(context.stored, "key")}.` : "";
+    return `Outcome unknown: ${message}.${stored}${check}${context.repeatable ? " You can run it again." : ""}`;
   }
   if (error instanceof InterruptedError) return "Stopped.";
   if (error instanceof KvError && error.code === "CANCELLED") return message;

@@ -130,6 +130,11 @@ async function readAll(
   const name = nameOf(file);
   const read = (): AsyncIterable<readonly PlacedEntry[]> =>
     groupsOf(readEntries(context.files.chunks(file), { file: name, valueBytesMax, ignored }));
+  const store = async ({ entry }: PlacedEntry): Promise<boolean> => {
+    const isStored = await storeEntry(context, entry, ifAbsent);
+    if (isStored) context.countStored();
+    return isStored;
+  };
   let keys = 0;
   let kept = 0;
   let line = 0;
@@ -138,7 +143,7 @@ async function readAll(
     const total = (await context.files.isRepeatable(file)) ? ` of ${await check(context, read())}` : "";
     for await (const group of read()) {
       throwIfCancelled(context);
-      const answers = await Promise.all(group.map(({ entry }) => storeEntry(context, entry, ifAbsent)));
+      const answers = await Promise.all(group.map(store));
       const stored = answers.filter(Boolean).length;
       keys += stored;
       kept += group.length - stored;

@@ -109,7 +109,7 @@ async function importFrom(
   if (skipped.count === 0 || maySkip) return { lines, notes, json: { status: "ok", ...facts } };
   const what = `${countOf(skipped.count, "key")} changed after the check, and cannot be imported`;
   const error = new KvError("CONDITION_FAILED", `${what}; stop the writers, and run the import again`);
-  const { line, json, status } = describeFailure(error, { writes: true });
+  const { line, json, status } = describeFailure(error, { writes: true, stored: keys });
   return { lines, notes: [...notes, line], json: { ...json, ...facts }, status };
 }
 
@@ -120,17 +120,17 @@ async function check(
   skipped: SkippedKeys | undefined,
 ): Promise<{ readonly total: number; readonly notes: readonly string[] }> {
   let [checked, total, large] = [0, 0, 0];
-  let largest = { key: "", members: 0 };
+  let largest = { database: 0, name: "", members: 0 };
   await source.forEachKey((found) => {
     context.progress(`import: checked ${countOf(++checked, "key")}`);
     if ("reason" in found) return skipped?.add(found);
     total++;
     if (found.members > MEMBERS_ADVISED_MAX) large++;
-    if (found.members > largest.members) largest = { key: found.key, members: found.members };
+    if (found.members > largest.members) largest = found;
   });
   const note =
     `Note: changes are slow in ${countOf(large, "collection")} of more than ${MEMBERS_ADVISED_MAX} members. ` +
-    `The largest is ${truncate(jsonText(largest.key), 60)}, with ${largest.members}.`;
+    `The largest is ${truncate(jsonText(largest.name), 60)} in db ${largest.database}, with ${largest.members}.`;
   return { total, notes: large === 0 ? [] : [note] };
 }
 
@@ -144,13 +144,14 @@ async function copy(
     await source.forEachKey(async (found) => {
       if ("reason" in found) return skipped.add(found);
       throwIfCancelled(context);
-      if (await storeEntry(context, { key: found.key, value: found.value }, ifAbsent, found.lifetime)) keys++;
-      else kept++;
+      if (await storeEntry(context, { key: found.key, value: found.value }, ifAbsent, found.lifetime)) {
+        keys++;
+        context.countStored();
+      } else kept++;
       context.progress(`import: ${keys + kept} of ${Math.max(total, keys + kept)} keys`);
     });
     return { keys, kept };
   } catch (error) {
-    context.warn(`The import is incomplete: it has stored ${keys} of ${countOf(total, "key")}.`);
     // The status of a usage error says that nothing was written.
     const isUsage = error instanceof UsageError || (error instanceof KvError && error.code === "BAD_REQUEST");
     throw isUsage ? new Error(error.message) : error;

@@ -19,6 +19,9 @@ export interface RedisSourceOptions {
 /** A key and its value, as the Redis port stores them. */
 export interface CopiedKey {
   readonly key: string;
+  /** Its database and name in Redis. */
+  readonly database: number;
+  readonly name: string;
   readonly value: WireValue;
   /** 0 for a string. */
   readonly members: number;

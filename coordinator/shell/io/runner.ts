@@ -27,6 +27,13 @@ const PROGRESS_INTERVAL_MS = { terminal: 200, lines: 2_000 };
 /** A failover takes a second or two, and up to ten on a busy machine. */
 const FAILOVER_RETRIES = { pauseMs: 1_000, attemptsMax: 10, shouldRetry: isRetryable };
 
+/** The state of one run of a command. */
+interface Turn {
+  over: boolean;
+  /** How many keys it has stored. */
+  stored: number;
+}
+
 export class Runner {
   readonly #options: ShellOptions;
   readonly #streams: ShellStreams;
@@ -80,11 +87,12 @@ export class Runner {
     try {
       parsed = parseCommand(words, COMMANDS);
     } catch (error) {
-      return this.#fail(error, undefined, json, advice);
+      return this.#fail(error, undefined, json, { advice });
     }
     json = this.#options.json || parsed.json;
+    const turn: Turn = { over: false, stored: 0 };
     try {
-      const { notes = [], ...result } = await this.#runWithInterrupt(parsed, json);
+      const { notes = [], ...result } = await this.#runWithInterrupt(parsed, json, turn);
       const isSingle = this.#streams.mode === "command";
       const reply = { ...result, notes: isSingle ? [...notes, ...sessionNote(parsed.command)] : notes };
       this.#print(
@@ -97,18 +105,19 @@ export class Runner {
     } catch (error) {
       // The reader has closed the pipe (`| head -1`), so the missing output does not matter.
       if (this.#exiting && parsed.command.writes !== true) return 0;
-      return this.#fail(error, parsed, json, await this.#adviceFor(error, parsed));
+      return this.#fail(error, parsed, json, { advice: await this.#adviceFor(error, parsed), stored: turn.stored });
     }
   }
 
   /** On Ctrl-C, stops waiting for the answer. This undoes nothing. */
-  async #runWithInterrupt(parsed: ParsedCommand, json: boolean): Promise<Reply> {
+  async #runWithInterrupt(parsed: ParsedCommand, json: boolean, turn: Turn): Promise<Reply> {
     let stopListening = (): void => undefined;
-    const turn = { over: false };
     const interrupted = new Promise<never>((_resolve, reject) => {
-      // Without a terminal, Ctrl-C ends the process.
-      if (this.#streams.mode !== "terminal") return;
-      stopListening = this.#streams.onInterrupt(() => reject(new InterruptedError()));
+      // Without a terminal, Ctrl-C ends the process. A bulk write first says how far it has come.
+      if (this.#streams.mode === "terminal")
+        stopListening = this.#streams.onInterrupt(() => reject(new InterruptedError()));
+      else if (parsed.command.repeatable === true)
+        stopListening = beforeSignal(() => this.#fail(new InterruptedError(), parsed, json, { stored: turn.stored }));
     });
     try {
       const running = parsed.command.run(this.#context(json, turn), parsed.args);
@@ -130,13 +139,18 @@ export class Runner {
     else streams.print(streams.shown(text, "result"));
   }
 
-  #fail(error: unknown, parsed: ParsedCommand | undefined, json: boolean, advice?: string): ExitStatus {
+  #fail(
+    error: unknown,
+    parsed: ParsedCommand | undefined,
+    json: boolean,
+    more: { readonly advice?: string | undefined; readonly stored?: number } = {},
+  ): ExitStatus {
     const { style } = this.#streams;
     const failure = describeFailure(error, {
       writes: parsed?.command.writes === true && !("dry-run" in parsed.args.options),
       checkWith: parsed?.command.checkWith?.(parsed.args),
       repeatable: parsed?.command.repeatable,
-      advice,
+      ...more,
     });
     if (json) this.#streams.print(jsonText(failure.json));
     else
@@ -163,7 +177,7 @@ export class Runner {
     );
   }
 
-  #context(json: boolean, turn: { readonly over: boolean }): ShellContext {
+  #context(json: boolean, turn: Turn): ShellContext {
     const [options, streams, connection] = [this.#options, this.#streams, this.#connection];
     const call = connection.call.bind(connection);
     const level = (): Level => this.#level;
@@ -202,6 +216,9 @@ export class Runner {
       // Loaded lazily, so that other commands start faster.
       openRedis: async (source) => await (await import("./redis/source.ts")).openRedis(source),
       progress,
+      countStored: () => {
+        turn.stored++;
+      },
       warn: (text) => {
         if (!turn.over) streams.printError(streams.style.yellow(streams.shown(text, "error")));
       },
@@ -265,6 +282,21 @@ export class Runner {
     else throw new KvError("NO_SUCH_NODE", `${target} is neither a node nor an address such as 127.0.0.1:7401`);
     return connection.target;
   }
+}
+
+/** Calls back before SIGINT or SIGTERM ends the process. Returns a function that undoes this. */
+function beforeSignal(handler: () => void): () => void {
+  const stopListening = (): void => {
+    process.off("SIGINT", received).off("SIGTERM", received);
+  };
+  const received = (signal: NodeJS.Signals): void => {
+    stopListening();
+    handler();
+    // Die of the signal, so that a calling shell script stops, too.
+    if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+  };
+  process.prependListener("SIGINT", received).prependListener("SIGTERM", received);
+  return stopListening;
 }
 
 /** Commands such as `consistency` have no effect on the next single command. */

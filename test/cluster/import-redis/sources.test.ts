@@ -145,11 +145,37 @@ describe.skipIf(!HAS_REDIS)("an import from Redis", () => {
     await send(redis, ["SELECT", 1], ["SET", "pear", "2"]);
     let reads = 0;
     await using source = await startProxy(redis, (requests, client) => {
-      if (requests.includes("\nGET\r") && ++reads === 4) client.destroy();
+      if (requests.includes("\nGET\r") && ++reads % 4 === 0) client.destroy();
       return undefined;
     });
-    const printed = await target.run(source.url);
-    expect(printed).toMatchObject(failure(3, "it has stored 1 of 2 keys.\nError: lost the connection"));
+    expect(await target.run(source.url)).toMatchObject(failure(4, "stored at least 1 key. You can run it again."));
+    const { output } = await target.run(source.url, "--json");
+    expect(JSON.parse(output)).toMatchObject({ code: "NODE_UNREACHABLE", outcome: "unknown", keys: 1 });
+  });
+
+  test("says how far it came before it dies of SIGINT", async () => {
+    buildProgram();
+    await send(redis, ["SELECT", 1], ["SET", "pear", "2"]);
+    let reads = 0;
+    await using source = await startProxy(redis, (requests) => {
+      if (!requests.includes("\nGET\r") || ++reads < 4) return undefined;
+      running.child.kill("SIGINT");
+      return new Promise(() => {});
+    });
+    const running = promisify(execFile)(
+      process.execPath,
+      [RUNTIME, "import", source.url, "--connect", target.address],
+      { cwd: redis.folder },
+    );
+    await expect(running).rejects.toMatchObject({
+      signal: "SIGINT",
+      stderr: expect.stringContaining("It has stored at least 1 key. You can run it again."),
+    });
+  });
+
+  test("names the largest collection as Redis does", async () => {
+    await send(redis, ["SELECT", 3], ["RPUSH", "long", ...Array.from({ length: 1_001 }, () => "x")]);
+    expect((await target.run(redis.url, "--dry-run")).errors).toContain('The largest is "long" in db 3, with 1001.');
   });
 
   test.each([

@@ -355,7 +355,9 @@ test("an import shows its progress in one line, and can be run again after Ctrl-
   terminal.type(`import ${file}\r`);
   await terminal.shows(/\.ndjson\n[^\n]*import: 64 of 200 keys$/); // each report clears the one before
   terminal.type(CTRL_C);
-  await terminal.shows(/Outcome unknown: stopped waiting for the answer\. You can run it again\.\n> $/);
+  await terminal.shows(
+    /Outcome unknown: stopped waiting for the answer\. It has stored at least 64 keys\.\nYou can run it again\.\n> $/,
+  );
   terminal.type("exit\r");
   await terminal.status;
 });

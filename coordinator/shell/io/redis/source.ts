@@ -116,7 +116,7 @@ class Source implements RedisSource {
       const found = await this.#load(name, measured);
       if (found === undefined) return;
       heldBytes = this.#budget.correct(heldBytes, found.bytes);
-      await visit({ key, ...found });
+      await visit({ key, database: this.#database, name: key.slice(prefixOf(this.#database).length), ...found });
     } catch (error) {
       if (!(error instanceof Unsupported)) throw error;
       heldBytes = this.#budget.correct(heldBytes, 0);
@@ -144,7 +144,10 @@ class Source implements RedisSource {
   }
 
   /** Undefined if the key is gone. */
-  async #load(name: string, measured: Measured): Promise<(Omit<CopiedKey, "key"> & { bytes: number }) | undefined> {
+  async #load(
+    name: string,
+    measured: Measured,
+  ): Promise<(Omit<CopiedKey, "key" | "database" | "name"> & { bytes: number }) | undefined> {
     const { value, ttlMs } =
       measured.type === "string" ? await this.#readString(name) : await this.#readCollection(name, measured);
     if (value === undefined || ttlMs === GONE) return undefined;

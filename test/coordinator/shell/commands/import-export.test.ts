@@ -202,6 +202,16 @@ describe("export and import", () => {
     expect(status).toBe(4);
     expect(errors).toContain("Outcome unknown: ");
   });
+
+  test("an import that is refused after its first key has not failed without effect", async () => {
+    fs.writeFileSync(file, '{"key":"a","value":"1"}\n{"key":"a","value":"2"}\n');
+    const cluster = clusterOf({});
+    let puts = 0;
+    cluster.override = ({ op }) =>
+      op === "put" && ++puts === 2 ? Promise.reject(new KvError("FORBIDDEN", "no")) : undefined;
+    const { status, output } = await run(cluster, "import", file, "--json");
+    expect([status, JSON.parse(output)]).toMatchObject([4, { code: "FORBIDDEN", outcome: "unknown", keys: 1 }]);
+  });
 });
 
 describe("import reads files as people save them", () => {
