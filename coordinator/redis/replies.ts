@@ -116,11 +116,18 @@ const PREFIXES: Partial<Readonly<Record<ErrorCode, string>>> = {
   NO_CLUSTER: "CLUSTERDOWN",
 };
 
+/** Rethrows the error of a read. It has no effect, so its outcome is never unknown. */
+export function failedRead(error: unknown): never {
+  if (!(error instanceof KvError) || error.outcome !== "unknown") throw error;
+  throw new KvError("NO_QUORUM", error.message, error.details);
+}
+
 /** @throws any other error, which is a bug */
 function failureOf(error: unknown): Failure {
   if (error instanceof RedisError) return { error: error.message };
   if (!(error instanceof KvError)) throw error;
   const text = binaryOf(error.message);
-  if (error.outcome === "unknown") return { error: `UNKNOWN it may have happened: ${text}` };
+  if (error.outcome === "unknown")
+    return { error: `UNKNOWN it may have happened: ${text.replace(": it may have happened", "")}` };
   return { error: `${PREFIXES[error.code] ?? error.code} ${text}` };
 }

@@ -94,8 +94,8 @@ test.skipIf(!HAS_PACKAGES)("no session is lost while a storage node and then the
   await all;
 
   // The Redis port answers UNKNOWN if the leader dies during a write. express-session has sent the
-  // page by then, so that visit is not in the session.
-  expect(errors.filter((error) => !error.includes("UNKNOWN it may have happened"))).toEqual([]);
+  // page by then, so that visit is not in the session. A read that times out gets CLUSTERDOWN.
+  expect(errors.filter((error) => !/UNKNOWN it may have happened|CLUSTERDOWN/.test(error))).toEqual([]);
   for (const { path, visits, counted, longestOutageMs } of visitors) {
     expect(counted).toBeGreaterThanOrEqual(path === "/redis" ? visits - errors.length : visits);
     expect(longestOutageMs).toBeLessThan(OUTAGE_MS_MAX);

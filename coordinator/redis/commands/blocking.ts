@@ -5,6 +5,7 @@ import type { Entry } from "../../../shared/client/client.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { type Args, parseDouble } from "../arguments.ts";
 import { type DataCommand, FIRST_TWO, keysIn } from "./data-command.ts";
+import { failedRead } from "../replies.ts";
 import { NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import type { Store } from "../store.ts";
 
@@ -54,7 +55,7 @@ export async function block(
   const untilMs = monotonicMs() + parseTimeoutMs(args);
   const names = client.keysOf(keysIn(args, keys)).slice(0, blocksOn === "first" ? 1 : undefined);
   while (isNil(reply) && monotonicMs() < untilMs && !client.isDisconnected()) {
-    const entries = await Promise.all(names.map((name) => nextPoll(name, client.port)));
+    const entries = await Promise.all(names.map((name) => nextPoll(name, client.port))).catch(failedRead);
     if (entries.some((entry) => entry !== null) && !client.isDisconnected()) reply = await attempt();
   }
   return isNil(reply) ? NULL_ARRAY : reply;

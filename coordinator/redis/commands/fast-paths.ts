@@ -15,7 +15,7 @@ import {
   type Args,
 } from "../arguments.ts";
 import { WRONG_TYPE } from "../keyspace/working-set.ts";
-import { firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
+import { failedRead, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { RedisSession } from "../session.ts";
 import { negative, OVERFLOW, pairsOf, stringOrNull } from "./string.ts";
@@ -29,7 +29,7 @@ interface FastPath {
 }
 
 export const FAST_PATHS: Readonly<Record<string, FastPath>> = {
-  get: { run: ([key], session) => read(key, session).then(stringIn) },
+  get: { run: ([key], session) => read(key, session).then(stringIn, failedRead) },
   mget: { run: mget },
   exists: { run: exists },
   touch: { run: exists },
@@ -74,13 +74,15 @@ function eachKeyOnce(keys: Args, each: (key: string) => Promise<Reply>): Promise
 
 async function mget(args: Args, session: RedisSession): Promise<Reply> {
   const values = await eachKeyOnce(args, (key) =>
-    read(key, session).then((entry) => stringOrNull(entry && valueOf(entry))),
+    read(key, session).then((entry) => stringOrNull(entry && valueOf(entry)), failedRead),
   );
   return firstFatal(values) ?? values;
 }
 
 async function exists(args: Args, session: RedisSession): Promise<Reply> {
-  const replies = await eachKeyOnce(args, async (key) => ((await read(key, session)) === null ? 0 : 1));
+  const replies = await eachKeyOnce(args, (key) =>
+    read(key, session).then((entry) => (entry === null ? 0 : 1), failedRead),
+  );
   return firstFatal(replies) ?? replies.filter((reply) => reply === 1).length;
 }
 
@@ -134,7 +136,7 @@ async function increment(key: Arg, by: bigint, session: RedisSession): Promise<R
     return (await kv.increment(session.keyOf(key), by, { consistency })).value;
   } catch (error) {
     if (!(error instanceof KvError) || error.code !== "NOT_A_NUMBER") throw error;
-    stringIn(await read(key, session)); // throws if it is a collection
+    stringIn(await read(key, session).catch(failedRead)); // throws if it is a collection
     throw new RedisError(error.message.includes("would leave the range") ? OVERFLOW : NOT_AN_INTEGER);
   }
 }

@@ -6,7 +6,7 @@
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
 import { ALL, keysIn } from "./data-command.ts";
-import { BATCH, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
+import { BATCH, failedRead, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
 import { NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import { type Command, type RedisSession, type Request, run } from "../session.ts";
 import { needsFallback } from "./fast-paths.ts";
@@ -30,7 +30,7 @@ async function watch(args: Args, session: RedisSession): Promise<Reply> {
   if (multi.isOpen) throw new RedisError("ERR WATCH inside MULTI is not allowed");
   return await multi.watch(async () => {
     const versionOf = async (key: string) => [key, (await port.kv.get(key))?.version ?? null] as const;
-    return new Map(await Promise.all([...new Set(session.keysOf(args))].map(versionOf)));
+    return new Map(await Promise.all([...new Set(session.keysOf(args))].map(versionOf)).catch(failedRead));
   });
 }
 

@@ -9,16 +9,16 @@ import { scanOptions } from "./collections.ts";
 import { CLIENT_DATA_COMMANDS } from "./dispatch.ts";
 import { countKeys, databaseOf, pageOf, pagesOf, prefixOf, slotIn } from "../keyspace/databases.ts";
 import { compileGlob } from "../glob.ts";
-import { firstFatal, inBatches, OK } from "../replies.ts";
+import { failedRead, firstFatal, inBatches, OK } from "../replies.ts";
 import { binaryOf, RedisError, type Reply, textOf } from "../resp.ts";
 import type { Command, PortContext, RedisSession } from "../session.ts";
 import type { Store } from "../store.ts";
 import type { Transaction } from "../keyspace/optimistic.ts";
 
 export const SCAN_COMMANDS: Readonly<Record<string, Command>> = {
-  scan: { arity: -2, excludes: () => "all", run: scan },
-  dbsize: { arity: 1, excludes: () => "all", run: dbsize },
-  keys: { arity: 2, excludes: () => "all", run: keys },
+  scan: { arity: -2, excludes: () => "all", run: (args, session) => scan(args, session).catch(failedRead) },
+  dbsize: { arity: 1, excludes: () => "all", run: (args, session) => dbsize(args, session).catch(failedRead) },
+  keys: { arity: 2, excludes: () => "all", run: (args, session) => keys(args, session).catch(failedRead) },
   flushdb: { arity: -1, writes: true, excludes: () => "all", run: flushdb },
   flushall: { arity: -1, writes: true, excludes: () => "all", run: flushall },
 };
@@ -114,7 +114,7 @@ function checkFlush(args: Args, { allowsDev }: PortContext, danger?: string): vo
 async function flush(kv: Store, tx?: Transaction, database?: number): Promise<Reply> {
   const options = { prefix: prefixOf(database ?? 0), pageKeys: SCAN_LIMIT_MAX };
   const pages = pagesOf((cursor) => kv.scanPage({ ...options, cursor }));
-  const first = await pages.next();
+  const first = await pages.next().catch(failedRead);
   const isFlushed = (key: string): boolean => (database ?? Math.max(databaseOf(key), 0)) === databaseOf(key);
   const deleteInTransaction = (keys: readonly string[]): void =>
     tx?.workingSet.add({ changes: new Map(keys.map((key) => [key, null])), read: [] });

@@ -2,6 +2,7 @@
 // can run it, also after a restart.
 import { createHash } from "node:crypto";
 import { SCRIPT_PREFIX } from "../keyspace/databases.ts";
+import { failedRead } from "../replies.ts";
 import { binaryOf } from "../resp.ts";
 import type { Store } from "../store.ts";
 import { encodeValue } from "../keyspace/values.ts";
@@ -42,7 +43,7 @@ export class ScriptCache {
   async textOf(sha: string): Promise<string | undefined> {
     const known = this.#texts.get(sha);
     if (known !== undefined || !/^[\da-f]{40}$/.test(sha)) return known;
-    const entry = await this.#kv.get(SCRIPT_PREFIX + sha);
+    const entry = await this.#kv.get(SCRIPT_PREFIX + sha).catch(failedRead);
     if (entry === null) return undefined;
     const text = binaryOf(entry.isText ? entry.text() : entry.bytes);
     this.add(text);

@@ -53,7 +53,7 @@ export class LuaThread {
     const workerData: WorkerData = { port: port2, signal };
     const options = { workerData, transferList: [port2], stderr: true, stdout: true };
     const worker = new Worker(new URL(WORKER, import.meta.url), options);
-    let problem = "Script killed by user with SCRIPT KILL.";
+    let problem = `Script killed at the time limit of ${this.#scriptMsMax / 1_000} s; nothing was changed`;
     worker.on("message", (message: WorkerMessage) => {
       if (message === "ready") this.#isReady = true;
       else if ("waitsFor" in message) return void this.#supply(message.waitsFor, worker, { port, signal });

@@ -36,11 +36,11 @@ export interface Host {
   ask(question: Args): string;
 }
 
-/** Redis's error for a script that was stopped. Clients know it. */
-export const KILLED = "ERR Script killed by user with SCRIPT KILL.";
-
 /** Less than a second. */
 const INSTRUCTIONS_MAX = 100_000_000;
+/** It begins like Redis's error for a script that was stopped, which clients know. */
+export const KILLED = `ERR Script killed at the limit of ${INSTRUCTIONS_MAX} instructions; nothing was changed`;
+
 const PAGE_BYTES = 64 * 1024;
 const INITIAL_BYTES = 64 * 1024 * 1024;
 /** Lua needs up to three times the size of its data, for garbage and for copies of strings. */

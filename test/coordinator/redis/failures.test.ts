@@ -33,6 +33,27 @@ const ABORTED: unknown = expect.stringMatching(/^-EXECABORT Transaction discarde
 const PARTLY: unknown = expect.stringMatching(/^-UNKNOWN only 1 of 2 were done for sure: CLUSTERDOWN /);
 const [NO_QUORUM] = FAULTS;
 
+test.each([
+  "GET a",
+  "MGET a b",
+  "EXISTS a",
+  "WATCH a",
+  "SCAN 0",
+  "KEYS *",
+  "DBSIZE",
+  `SCRIPT EXISTS ${"a".repeat(40)}`,
+])("a read that times out has no unknown outcome: %s", async (line) => {
+  const { send, fails } = unstable(() => true);
+  fails.now = new KvError("TIMEOUT", "no answer in time");
+  expect(await send(line)).toEqual(["-CLUSTERDOWN no answer in time"]);
+});
+
+test("a write that times out says once that it may have happened", async () => {
+  const { send, fails } = unstable(() => true);
+  fails.now = new KvError("TIMEOUT", "no answer in time: it may have happened");
+  expect(await send("DEL a")).toEqual(["-UNKNOWN it may have happened: no answer in time"]);
+});
+
 describe("EXEC", () => {
   test.each(FAULTS)("changes nothing if a key cannot be read: $code", async (fault) => {
     const { send, fails } = unstable((call, key) => call === "get" && key === "a");

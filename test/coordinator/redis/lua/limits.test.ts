@@ -5,7 +5,7 @@ import { LuaThread } from "../../../../coordinator/redis/lua/thread.ts";
 import { LONG, longTest } from "../../../support/long.ts";
 
 const MIB = 1024 * 1024;
-const KILLED = "ERR Script killed by user with SCRIPT KILL.";
+const KILLED = "ERR Script killed at the limit of 100000000 instructions; nothing was changed";
 /** Its time limit is never reached, so the results do not depend on the speed of the machine. */
 const thread = new LuaThread(3_600_000);
 
@@ -56,7 +56,7 @@ test("the time limit stops a loop in a C function, and the next batch runs", asy
   const first = impatient.run({ scripts: [scriptOf(endless)], items: new Map() });
   const second = impatient.run({ scripts: [], items: new Map() });
   vi.advanceTimersByTime(5_000);
-  await expect(first).rejects.toThrow(KILLED);
+  await expect(first).rejects.toThrow("ERR Script killed at the time limit of 5 s; nothing was changed");
   expect((await second).replies).toEqual([]);
 });
 
