@@ -95,23 +95,22 @@ export function exitStatusOf(error: unknown, options: { readonly writes: boolean
 
 export function describeFailure(error: unknown, context: FailureContext): Failure {
   const { stored = 0 } = context;
-  const usual = exitStatusOf(error, context);
-  const status = usual === 3 && stored > 0 ? 4 : usual;
+  const status = exitStatusOf(error, context);
   const json = { ...failureJson(error, status), ...(stored > 0 && { outcome: "unknown", keys: stored }) };
   return { line: failureLine(error, context, status), json, status };
 }
 
 function failureLine(error: unknown, context: FailureContext, status: ExitStatus): string {
   const message = escaped(trimmed(messageOf(error)));
+  const stored = context.stored ? ` It has stored at least ${countOf(context.stored, "key")}.` : "";
   if (status === 4) {
     const check = context.checkWith === undefined ? "" : ` Check with \`${context.checkWith}\`.`;
-    const stored = context.stored ? ` It has stored at least ${countOf(context.stored, "key")}.` : "";
     return `Outcome unknown: ${message}.${stored}${check}${context.repeatable ? " You can run it again." : ""}`;
   }
   if (error instanceof InterruptedError) return "Stopped.";
   if (error instanceof KvError && error.code === "CANCELLED") return message;
   const hint = context.advice ?? hintOf(error, message);
-  return `Error: ${message}${hint === "" ? "" : `; ${hint}`}`;
+  return `Error: ${message}${hint === "" ? "" : `; ${hint}`}${status === 3 && stored ? `.${stored}` : ""}`;
 }
 
 /** If the message has a semicolon or a question, it already contains advice. */

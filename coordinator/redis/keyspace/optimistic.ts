@@ -14,6 +14,7 @@ import type { ConflictQueues } from "./conflict-queues.ts";
 import { keyIn } from "./databases.ts";
 import { type DataCommand, keysIn } from "../commands/data-command.ts";
 import { WorkingSet, KeyNotLoaded } from "./working-set.ts";
+import { failedRead } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { Store } from "../store.ts";
 import { type Expiry, type Item, encodeValue, type Value, decodeValue } from "./values.ts";
@@ -67,7 +68,7 @@ export class Transaction {
       }
     } catch (error) {
       this.#failure ??= error;
-      throw error;
+      failedRead(error);
     }
   }
 

@@ -148,7 +148,7 @@ describe.skipIf(!HAS_REDIS)("an import from Redis", () => {
       if (requests.includes("\nGET\r") && ++reads % 4 === 0) client.destroy();
       return undefined;
     });
-    expect(await target.run(source.url)).toMatchObject(failure(4, "stored at least 1 key. You can run it again."));
+    expect(await target.run(source.url)).toMatchObject(failure(3, "It has stored at least 1 key."));
     const { output } = await target.run(source.url, "--json");
     expect(JSON.parse(output)).toMatchObject({ code: "NODE_UNREACHABLE", outcome: "unknown", keys: 1 });
   });

@@ -37,6 +37,7 @@ test.each([
   "GET a",
   "MGET a b",
   "EXISTS a",
+  "HGET a f",
   "WATCH a",
   "SCAN 0",
   "KEYS *",

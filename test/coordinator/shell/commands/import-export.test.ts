@@ -210,7 +210,7 @@ describe("export and import", () => {
     cluster.override = ({ op }) =>
       op === "put" && ++puts === 2 ? Promise.reject(new KvError("FORBIDDEN", "no")) : undefined;
     const { status, output } = await run(cluster, "import", file, "--json");
-    expect([status, JSON.parse(output)]).toMatchObject([4, { code: "FORBIDDEN", outcome: "unknown", keys: 1 }]);
+    expect([status, JSON.parse(output)]).toMatchObject([3, { code: "FORBIDDEN", outcome: "unknown", keys: 1 }]);
   });
 });
 
