@@ -8,12 +8,15 @@ import { RedisServer } from "../redis/server.ts";
 import { logFileOf, shellOptions } from "./connect.ts";
 import { DEFAULT_REDIS_PORT, type Flags, UP_DIRECTORY } from "./flags.ts";
 
+/** Outlasts a failover on a busy machine. Workers such as Celery's exit at an error reply. */
+const TIMEOUT_MS = 10_000;
+
 export async function redis(flags: Flags): Promise<number> {
   const { host, port = DEFAULT_REDIS_PORT, http, security, devCommands = false, database0For } = flags;
   const { token, tls } = security.credentials;
   checkBind(host, security);
   const log = openLog({ name: "redis", file: flags.withParent ? logFileOf(UP_DIRECTORY, "redis") : undefined });
-  const kv = await connect(flags.connect ?? (await leaderOf(flags)), { token, tls });
+  const kv = await connect(flags.connect ?? (await leaderOf(flags)), { token, tls, timeoutMs: TIMEOUT_MS });
   const warn = (text: string): void => log.warn(text);
   const server = await RedisServer.start({
     host,

@@ -2,6 +2,7 @@
 // needs no sockets, so tests can run a `RedisSession` against any store.
 import { KvClient } from "../../shared/client/client.ts";
 import { openChannels } from "../../shared/client/connection/channels.ts";
+import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
 import { refusalLog, type TokenSet } from "../../shared/net/auth.ts";
 import { CLIENT_COMMANDS } from "./commands/connection.ts";
 import { ConflictQueues } from "./keyspace/conflict-queues.ts";
@@ -64,6 +65,7 @@ export function createContext(options: ContextOptions): PortContext {
     scriptCache,
     info: new Info(kv, stats, hub),
     polls: new Map(),
+    leaderSession: () => CLIENT_INTERNALS.get(kv)?.finder.session,
     hub,
     clients,
   };

@@ -20,7 +20,7 @@ import type { ScriptCache } from "./lua/script-cache.ts";
 import type { Store } from "./store.ts";
 import { MultiQueue } from "./multi-queue.ts";
 import type { Target, Transaction } from "./keyspace/optimistic.ts";
-import { type Polls, block } from "./commands/blocking.ts";
+import { type Polls, block, popOrPutBack } from "./commands/blocking.ts";
 import type { Frame } from "./pubsub/frames.ts";
 import type { Hub } from "./pubsub/hub.ts";
 import { Publisher, type Stage } from "./pubsub/publisher.ts";
@@ -80,6 +80,8 @@ export interface PortContext {
   readonly scriptCache: ScriptCache;
   readonly info: Info;
   readonly polls: Polls;
+  /** Identifies the connection to the leader, so it changes with a failover. */
+  readonly leaderSession: () => unknown;
   readonly hub: Hub;
   readonly clients: () => readonly RedisSession[];
 }
@@ -160,14 +162,16 @@ export class RedisSession {
 
   /** Runs a request, or queues it for EXEC. Only rejects if we have a bug. */
   execute(request: readonly string[]): Reply | Promise<Reply> {
-    const command = this.port.commands.get((request[0] ?? "").toLowerCase());
+    const name = (request[0] ?? "").toLowerCase();
+    const command = this.port.commands.get(name);
     if (command === undefined) return this.refuse(missingCommand(request));
     const refusal = this.#refusalOf(command, request);
     if (refusal !== undefined) return this.refuse(refusal, request);
     const args = request.slice(1);
     if (this.multi.isOpen && command.immediate !== true) return catchErrors(() => this.multi.add({ command, args }));
     if (command.blocksOn === undefined) return run({ command, args }, this);
-    return catchErrors(() => block(() => run({ command, args }, this), command, args, this));
+    const attempt = (): Promise<Reply> => popOrPutBack(name, () => run({ command, args }, this), this);
+    return catchErrors(() => block(attempt, command, args, this));
   }
 
   /**

@@ -6,10 +6,12 @@ import { monotonicMs } from "../../../shared/process/clock.ts";
 import { type Args, parseDouble } from "../arguments.ts";
 import { type DataCommand, FIRST_TWO, keysIn } from "./data-command.ts";
 import { failedRead } from "../replies.ts";
-import { NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
+import { doubleText, isFailure, NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import type { Store } from "../store.ts";
 
 const POLL_MS = 50;
+
+type Double = Extract<Reply, { readonly double: number }>;
 
 /** @param run Gets all arguments but the last one, which is the timeout. */
 export function blocking(arity: number, blocksOn: "any" | "first", run: DataCommand["run"]): DataCommand {
@@ -34,12 +36,25 @@ export function popAny(pop: DataCommand["run"]): DataCommand["run"] {
   };
 }
 
+/** For each pop, the request that undoes it. A move needs none: its item is in the other list. */
+const PUT_BACK: Readonly<Record<string, (popped: readonly Reply[]) => readonly Reply[]>> = {
+  blpop: (popped) => ["lpush", ...popped],
+  brpop: (popped) => ["rpush", ...popped],
+  bzpopmin: addAgain,
+  bzpopmax: addAgain,
+};
+
+function addAgain([key = "", member = "", score = ""]: readonly Reply[]): readonly Reply[] {
+  return ["zadd", key, "nx", score, member];
+}
+
 /** The next poll of each key that clients are blocked on. */
 export type Polls = Map<string, Promise<Entry | null>>;
 
 interface Client {
-  readonly port: { readonly kv: Store; readonly polls: Polls };
+  readonly port: { readonly kv: Store; readonly polls: Polls; readonly leaderSession: () => unknown };
   readonly isDisconnected: () => boolean;
+  execute(request: Args): Reply | Promise<Reply>;
   keysOf(args: Args): string[];
 }
 
@@ -59,6 +74,22 @@ export async function block(
     if (entries.some((entry) => entry !== null) && !client.isDisconnected()) reply = await attempt();
   }
   return isNil(reply) ? NULL_ARRAY : reply;
+}
+
+/**
+ * Runs a pop, and puts the item back if the client has disconnected during a failover. A worker
+ * such as Celery's closes all its connections when its subscriber is disconnected, and would lose
+ * the job that it was popping. Outside a failover, a client that has only closed its sending side,
+ * as `nc` does, still gets its item.
+ */
+export async function popOrPutBack(name: string, pop: () => Reply | Promise<Reply>, client: Client): Promise<Reply> {
+  const leader = client.port.leaderSession();
+  const reply = await pop();
+  const putBack = PUT_BACK[name];
+  if (putBack === undefined || !Array.isArray(reply) || isNil(reply)) return reply;
+  if (!client.isDisconnected() || client.port.leaderSession() === leader) return reply;
+  const request = putBack(reply).map((word) => (typeof word === "string" ? word : doubleText((word as Double).double)));
+  return isFailure(await client.execute(request)) ? reply : NULL_ARRAY;
 }
 
 function isNil(reply: Reply): boolean {

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
-import type { Reply } from "../../../../coordinator/redis/resp.ts";
+import { NULL_ARRAY, type Reply } from "../../../../coordinator/redis/resp.ts";
 import { RedisServer } from "../../../../coordinator/redis/server.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
@@ -44,6 +44,24 @@ test("the blocked clients of a port are served in FIFO order", async () => {
   await send(4, "LPUSH", "queue", "a", "b");
   await send(4, "LPUSH", "queue", "c");
   expect(await Promise.all(waiting)).toEqual(["a", "b", "c"].map((item) => ["queue", item]));
+});
+
+test.each([
+  ["BLPOP queue 0", "RPUSH queue a b", "LRANGE queue 0 -1"],
+  ["BRPOP none queue 0", "RPUSH queue a b", "LRANGE queue 0 -1"],
+  ["BZPOPMIN queue 0", "ZADD queue 0.1 a inf b", "ZRANGE queue 0 -1 WITHSCORES"],
+  ["BZPOPMAX queue 0", "ZADD queue 0.1 a inf b", "ZRANGE queue 0 -1 WITHSCORES"],
+])("%s takes nothing if its client disconnects during a failover", async (pop, fill, list) => {
+  let leader = 1;
+  const context = { ...createContext({ kv: memoryStore() }), leaderSession: () => leader };
+  const session = new RedisSession(context, { id: 1, peer: "test" });
+  await session.execute(fill.split(" "));
+  const before = await session.execute(list.split(" "));
+  const popping = session.execute(pop.split(" "));
+  leader = 2;
+  session.isDisconnected = () => true;
+  expect(await popping).toBe(NULL_ARRAY);
+  expect(await session.execute(list.split(" "))).toEqual(before);
 });
 
 test("a client receives an item pushed through another port, in one of several lists", async () => {
