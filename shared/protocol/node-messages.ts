@@ -99,6 +99,11 @@ export interface ListRange {
   readonly reverse?: boolean;
   /** Leaves out tombstones up to this version (C12). */
   readonly leavesOut?: Version;
+  /**
+   * Requests `counted` instead of entries, with up to `limit` parts (C16). Values that have expired
+   * by this time do not count.
+   */
+  readonly countAt?: number;
 }
 
 type FieldLists = Readonly<Record<string, readonly (keyof NodeFields)[]>>;
@@ -300,6 +305,12 @@ export type ListedRow = readonly [
   operation?: string,
 ];
 
+/**
+ * A part of a range, which begins after the previous one. The lanes are the digest of its counted
+ * keys. The part that ends the range has no `last` key.
+ */
+export type CountedRow = readonly [count: number, lane0: number, lane1: number, last?: string];
+
 export interface ListResult {
   readonly status: "ok";
   readonly entries: readonly ListedRow[];
@@ -307,6 +318,8 @@ export interface ListResult {
   readonly next?: Cursor;
   /** Only with `expiredBy`: none of the values in these slots ever expires. */
   readonly lasting?: true;
+  /** Only with `countAt`. Older nodes list the range instead. */
+  readonly counted?: readonly CountedRow[];
 }
 
 /** The slots that refused a step, and why. All others have applied it. */

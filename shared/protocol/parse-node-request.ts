@@ -77,8 +77,9 @@ const READERS: {
   range: optional((fields, name) => {
     const range = field.object(fields[name], name);
     const leavesOut = range["leavesOut"] === undefined ? {} : { leavesOut: pair(range, "leavesOut") };
+    const countAt = range["countAt"] === undefined ? {} : { countAt: field.integer(range, "countAt", 0, TIME_MS_MAX) };
     const reverse = field.flag(range, "reverse");
-    return { from: field.text(range, "from"), to: field.text(range, "to"), reverse, ...leavesOut };
+    return { from: field.text(range, "from"), to: field.text(range, "to"), reverse, ...leavesOut, ...countAt };
   }),
   source: (fields, name) => {
     const source = field.object(fields[name], name);

@@ -7,6 +7,7 @@
 import { PAGE_BYTES, TIME_MS_MAX } from "../../shared/limits.ts";
 import type {
   BatchRequest,
+  CountedRow,
   Cursor,
   DataOpOf,
   DigestResult,
@@ -17,7 +18,7 @@ import type {
   WriteOp,
 } from "../../shared/protocol/node-messages.ts";
 import { compare, equal, nextKey, ZERO } from "../../shared/model/record.ts";
-import type { Engine, ListedEntry, ScanRange } from "../engine/engine.ts";
+import type { CountedPart, Engine, ListedEntry, ScanRange } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 import { notOwner, recordBytes } from "./registers.ts";
 
@@ -58,6 +59,11 @@ export function list(engine: Engine, control: Control, op: DataOpOf<"list">): Li
     const expires = op.slots.some((slot) => engine.expired(slot, LATEST_EXPIRY, 1).length > 0);
     return expires ? page.result() : { ...page.result(), lasting: true };
   }
+  if (op.range?.countAt !== undefined) {
+    const { from, to, countAt: time } = op.range;
+    const [slot = 0] = op.slots;
+    return { ...page.result(), counted: engine.countRange(slot, { from, to, time }, op.limit).map(countedRow) };
+  }
   if (op.range) {
     listRange(engine, op, op.range, page);
     return page.result();
@@ -69,6 +75,10 @@ export function list(engine: Engine, control: Control, op: DataOpOf<"list">): Li
     if (!listSlot(engine, slot, { after, prefix: op.prefix ?? "" }, page)) break;
   }
   return page.result();
+}
+
+function countedRow({ count, digest: [lane0, lane1], last }: CountedPart): CountedRow {
+  return last === undefined ? [count, lane0, lane1] : [count, lane0, lane1, last];
 }
 
 /** Adds the entries of a slot. Returns false when the page is full. */

@@ -22,6 +22,8 @@ import { DirectoryWatch, LostFilesError } from "./directory/directory-watch.ts";
 import { DiskSpace } from "./directory/disk-space.ts";
 import {
   type ControlState,
+  type CountedPart,
+  type CountRange,
   type Engine,
   EngineCounters,
   type EngineEvents,
@@ -185,6 +187,10 @@ export class DiskEngine implements Engine {
 
   scan(slot: number, range: ScanRange, limit: number): ScannedPage {
     return this.#reading(() => this.#parts.registers.scan(slot, range, limit));
+  }
+
+  countRange(slot: number, range: CountRange, limit: number): readonly CountedPart[] {
+    return this.#reading(() => this.#parts.registers.countRange(slot, range, limit));
   }
 
   expired(slot: number, time: number, limit: number): ListedEntry[] {

@@ -13,6 +13,7 @@
 import { assert } from "../../shared/assert.ts";
 import { LatencyHistogram } from "../../shared/metrics/latency-histogram.ts";
 import { WRITE_STUCK_MS } from "../../shared/limits.ts";
+import type { Digest } from "../../shared/model/hash.ts";
 import type { LogPosition } from "../../shared/model/log-positions.ts";
 import type {
   Ballot,
@@ -75,6 +76,12 @@ export interface Engine {
    * a missing `next` marks the end. The next page begins after the key `next`.
    */
   scan(slot: number, range: ScanRange, limit: number): ScannedPage;
+  /**
+   * The first parts of a key range, with the number of values in each (C16): at least one part, and
+   * at most `limit`. It reads a few thousand registers at most, and none for parts that have not
+   * changed since they were counted.
+   */
+  countRange(slot: number, range: CountRange, limit: number): readonly CountedPart[];
   /**
    * Up to `limit` keys of a slot whose values have expired by `time`. Costs nothing if no value of
    * the slot ever expires.
@@ -201,6 +208,22 @@ export interface ScanRange extends KeyRange {
 export interface ScannedPage {
   readonly entries: readonly ListedEntry[];
   readonly next?: string | undefined;
+}
+
+export interface CountRange {
+  readonly from: string;
+  readonly to: string;
+  /** Values that have expired by this time do not count. */
+  readonly time: number;
+}
+
+/** It begins after the previous part, or where the range does. */
+export interface CountedPart {
+  readonly count: number;
+  /** Of the counted keys and their versions. */
+  readonly digest: Digest;
+  /** Its last key. Undefined: it extends to the end of the range. */
+  readonly last: string | undefined;
 }
 
 /** Everything durable that is not a register. */

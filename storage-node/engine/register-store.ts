@@ -21,10 +21,11 @@ import {
   ZERO,
 } from "../../shared/model/record.ts";
 import { type Body, expiryAt, versionAt } from "./codec.ts";
-import type { KeyRange, ListedEntry, RegisterKey, ScannedPage, ScanRange } from "./engine.ts";
+import type { CountedPart, CountRange, KeyRange, ListedEntry, RegisterKey, ScannedPage, ScanRange } from "./engine.ts";
 import { TombstoneRuns } from "./tombstone-runs.ts";
 import { Memtable, type Handle } from "./memtable/memtable.ts";
 import { type Entry, NONE } from "./memtable/register-row.ts";
+import { RangeCounts } from "./range-counts.ts";
 import { RangeDigests } from "./range-digests.ts";
 import {
   addSize,
@@ -73,6 +74,8 @@ export class RegisterStore {
   readonly #purges = new Map<number, { readonly upTo: Version; readonly steps: Iterator<unknown> }>();
   /** Range digests of the slots for which they were requested. */
   readonly #parts = new Map<number, RangeDigests>();
+  /** Cached counts of the slots in which a range was counted. */
+  readonly #rangeCounts = new Map<number, RangeCounts>();
   #active = new Memtable();
   #immutable: Memtable | undefined;
   /** The register that `#holder` found last, and its handle if it is in the active memtable. */
@@ -131,12 +134,14 @@ export class RegisterStore {
     if (body) active.put(entry, body);
     else active.remove(entry);
     replaceSize(summary, key, before, active.valueSize(entry));
+    if (this.#rangeCounts.size > 0) this.#rangeCounts.get(slot)?.changed(key);
     return entry;
   }
 
   wipe(slot: number): void {
     this.#purges.delete(slot);
     this.#parts.delete(slot);
+    this.#rangeCounts.delete(slot);
     this.#active.wipe(slot);
     this.#summaries[slot] = emptySummary();
   }
@@ -309,6 +314,13 @@ export class RegisterStore {
     return this.#scan(slot, range, { limit, visitedMax: VISITED_MAX });
   }
 
+  /** See `Engine.countRange`. */
+  countRange(slot: number, range: CountRange, limit: number): readonly CountedPart[] {
+    const counts = this.#rangeCounts.get(slot) ?? new RangeCounts((part, size) => this.scan(slot, part, size));
+    this.#rangeCounts.set(slot, counts);
+    return counts.page(range, limit);
+  }
+
   #scan(
     slot: number,
     { from, to, reverse = false, leavesOut }: KeyRange & Pick<ScanRange, "leavesOut">,
@@ -365,8 +377,11 @@ export class RegisterStore {
   ): { readonly keys: readonly string[]; readonly inTable: ReadonlyMap<string, ListedEntry> } {
     const table = this.#isTableHidden(slot) ? [] : this.#table.page(slot, range, limit);
     const inTable = new Map(table.map((entry) => [entry.key, entry]));
+    // Keys behind a full page of the table cannot be among the first, so they need no merging.
+    const last = table[limit - 1]?.key;
+    const bound = last === undefined ? {} : range.reverse === true ? { from: last } : { to: last };
     const pages = this.#memtables(slot).map((memtable) =>
-      memtable.order.page(slot, range, limit).map((entry) => memtable.key(entry)),
+      memtable.order.page(slot, { ...range, ...bound }, limit).map((entry) => memtable.key(entry)),
     );
     const [page = [], ...others] = [...pages, [...inTable.keys()]].filter(({ length }) => length > 0);
     if (others.length === 0) return { keys: page, inTable };

@@ -1,12 +1,14 @@
 // Tests that every storage engine (storage-node/engine/engine.ts) must pass. A harness provides an
 // empty engine, and can close, crash and reopen it. The single tests are in engine-registers.ts,
-// engine-control.ts and engine-large-slots.ts. This file runs them, and adds random histories.
+// engine-control.ts, engine-large-slots.ts and engine-counts.ts. This file runs them, and adds
+// random histories.
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { compare, compareKeys, type StoredRecord, type Version, ZERO } from "../../shared/model/record.ts";
 import type { Engine, WalRecord } from "../../storage-node/engine/engine.ts";
 import { LONG } from "../support/long.ts";
 import { seededRandom } from "../support/random.ts";
 import { controlContract } from "./engine-control.ts";
+import { countContract } from "./engine-counts.ts";
 import { largeSlotContract } from "./engine-large-slots.ts";
 import { registerContract } from "./engine-registers.ts";
 import { type EngineHarness, listAll, recount, value, write } from "./engine-fixtures.ts";
@@ -56,6 +58,7 @@ export function engineContract(name: string, open: () => Promise<EngineHarness>)
     registerContract(context);
     controlContract(context);
     largeSlotContract(context);
+    countContract(context);
 
     test("random histories: the engine always equals a simple model", async () => {
       for (const seed of LONG ? [1, 2, 3, 4] : [1]) await randomHistory(harness, seed);

@@ -22,6 +22,8 @@ import {
 } from "../../../storage-node/engine/control-state.ts";
 import type {
   ControlState,
+  CountedPart,
+  CountRange,
   Engine,
   EngineEvents,
   KeyRange,
@@ -31,6 +33,7 @@ import type {
   ScanRange,
   WalRecord,
 } from "../../../storage-node/engine/engine.ts";
+import { RangeCounts } from "../../../storage-node/engine/range-counts.ts";
 import { RangeDigests } from "../../../storage-node/engine/range-digests.ts";
 import { pageOf } from "../../../storage-node/engine/sorted.ts";
 import {
@@ -55,6 +58,7 @@ interface Held {
 class MemorySlot {
   readonly #registers = new Map<string, Held>();
   readonly summary = emptySummary();
+  readonly rangeCounts = new RangeCounts((range, limit) => this.scan(range, limit));
   #sorted: string[] | undefined;
   #parts: RangeDigests | undefined;
   /** Whether a value with an expiry was ever written. */
@@ -73,6 +77,7 @@ class MemorySlot {
     this.#registers.set(key, held);
     addContribution(this.summary, held.counted, 1);
     this.#parts?.changed(key, old?.counted.digest, held.counted.digest);
+    this.rangeCounts.changed(key);
   }
 
   remove(key: string): void {
@@ -82,6 +87,7 @@ class MemorySlot {
     this.#sorted = undefined;
     addContribution(this.summary, old.counted, -1);
     this.#parts?.changed(key, old.counted.digest, undefined);
+    this.rangeCounts.changed(key);
   }
 
   /** Purges tombstones up to a version. */
@@ -98,6 +104,14 @@ class MemorySlot {
       assert(record !== undefined, "a listed key has a register");
       return { key, version: record.version, tombstone: record.value === null, expiresAt: record.expiresAt, record };
     });
+  }
+
+  scan(range: ScanRange, limit: number): ScannedPage {
+    const page = this.page(range, LOOKS_MAX);
+    const found = page.filter(({ tombstone, version }) => !tombstone || compare(version, range.leavesOut) > 0);
+    const entries = found.slice(0, limit);
+    if (found.length > limit) return { entries, next: entries.at(-1)?.key };
+    return { entries, next: page.length < LOOKS_MAX ? undefined : page.at(-1)?.key };
   }
 
   partsPage(after: string | undefined, keysMax: number, purged: Version): PartsPage {
@@ -213,11 +227,11 @@ export class MemoryEngine implements Engine {
   }
 
   scan(slot: number, range: ScanRange, limit: number): ScannedPage {
-    const page = this.#disk.slot(slot).page(range, LOOKS_MAX);
-    const found = page.filter(({ tombstone, version }) => !tombstone || compare(version, range.leavesOut) > 0);
-    const entries = found.slice(0, limit);
-    if (found.length > limit) return { entries, next: entries.at(-1)?.key };
-    return { entries, next: page.length < LOOKS_MAX ? undefined : page.at(-1)?.key };
+    return this.#disk.slot(slot).scan(range, limit);
+  }
+
+  countRange(slot: number, range: CountRange, limit: number): readonly CountedPart[] {
+    return this.#disk.slot(slot).rangeCounts.page(range, limit);
   }
 
   expired(slot: number, time: number, limit: number): ListedEntry[] {
