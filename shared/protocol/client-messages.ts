@@ -187,6 +187,8 @@ export interface ScanAnswer extends Ok {
   readonly entries?: readonly ScannedEntry[];
   /** The keys are sorted, and within the requested range. Older leaders ignore order and range. */
   readonly sorted?: true;
+  /** With `count`: the number of keys in this page. Older leaders list them instead. */
+  readonly count?: number;
   /** Where the next page begins. Absent at the end. */
   readonly cursor?: string;
 }

@@ -212,6 +212,8 @@ export const OPERATIONS = {
         about: "inclusive lower bound for the rest of the key after the prefix",
       },
       to: { type: "text", optional: true, charsMax: 1024, about: "exclusive upper bound, like from" },
+      /** Counts the keys of a partition instead of listing them (C16). */
+      count: FLAG,
       timeoutMs: TIMEOUT,
     },
   },

@@ -1,5 +1,5 @@
-// Validates the range and order options of a scan. A client checks them before sending, and the
-// leader checks again because not every client is ours.
+// Validates the range and order options of a scan or count. A client checks them before sending,
+// and the leader checks again because not every client is ours.
 import { KvError } from "../errors.ts";
 import { partitionKeyOf } from "../model/hash.ts";
 import { KEY_BYTES_MAX } from "../limits.ts";
@@ -11,11 +11,13 @@ export interface SortedScan {
   readonly to?: string;
 }
 
-type Asked = { readonly [Name in keyof SortedScan]: SortedScan[Name] | undefined };
+type Asked = { readonly [Name in keyof SortedScan]: SortedScan[Name] | undefined } & {
+  readonly count?: boolean | undefined;
+};
 
 /** Whether the answer is wrong if its keys are not sorted. */
-export function needsOrder({ reverse, from, to }: Asked): boolean {
-  return reverse === true || from !== undefined || to !== undefined;
+export function needsOrder({ reverse, from, to, count }: Asked): boolean {
+  return count === true || reverse === true || from !== undefined || to !== undefined;
 }
 
 /** @throws KvError UNSUPPORTED_PROTOCOL if an older leader has ignored what was asked for */
@@ -27,7 +29,12 @@ export function checkIsSorted(asked: Asked, answer: { readonly sorted?: true | u
 /** @param prefix The full prefix, as the cluster sees it. @throws KvError BAD_REQUEST */
 export function checkSortedScan(asked: Asked, prefix: string): void {
   if (!needsOrder(asked)) return;
-  const { from, to } = asked;
+  const { from, to, count } = asked;
+  if (count === true && partitionKeyOf(prefix) === undefined)
+    throw new KvError(
+      "BAD_REQUEST",
+      "count needs a prefix with a partition key and its ~, such as orders:ann~. For other keys, count what a scan returns",
+    );
   if (partitionKeyOf(prefix) === undefined)
     throw new KvError(
       "BAD_REQUEST",
@@ -37,5 +44,8 @@ export function checkSortedScan(asked: Asked, prefix: string): void {
     if (text !== undefined && utf8Bytes(prefix + text) > KEY_BYTES_MAX)
       throw new KvError("BAD_REQUEST", `${name}: is longer than a key can be after this prefix`);
   if (from !== undefined && to !== undefined && compareKeys(from, to) > 0)
-    throw new KvError("BAD_REQUEST", "from: must not come after to. Use reverse to get the last key first");
+    throw new KvError(
+      "BAD_REQUEST",
+      `from: must not come after to${count ? "" : ". Use reverse to get the last key first"}`,
+    );
 }

@@ -17,6 +17,8 @@ import { COORDINATORS } from "./scenarios/leader-faults.ts";
 import { plantBugs } from "./scenarios/replaced-methods.ts";
 import type { Message } from "./world/network.ts";
 import { hasPubSub, PubSub } from "./workloads/pubsub.ts";
+import { wrongCountIn } from "./checkers/counts.ts";
+import { Counter } from "./workloads/counters.ts";
 import { Scanner } from "./workloads/scanners.ts";
 import { type BeginReading, QuorumReader } from "./workloads/quorum-readers.ts";
 import { between, chance, pick, type Random, streamsOf } from "./world/random.ts";
@@ -93,6 +95,7 @@ class Run {
   readonly #watchers: Watchers;
   readonly #quorumReaders: readonly QuorumReader[];
   readonly #scanners: readonly Scanner[] = [];
+  readonly #counter: Counter | undefined;
   #keys: readonly string[];
   /** Includes the keys of transactions and applications. */
   #allKeys: readonly string[];
@@ -139,7 +142,8 @@ class Run {
     this.#quorumReaders = [1, 2].map(
       (number) => new QuorumReader(this.#world, number, { keys: readKeys, begin: this.#beginReading, disabledRules }),
     );
-    const { scanned } = this.#scenario;
+    const { scanned, counted } = this.#scenario;
+    if (counted !== undefined) this.#counter = new Counter(this.#world, counted, this.#keys);
     this.#watchers = new Watchers(this.#world, ["", scanned ?? this.#keys[0] ?? ""], this.#transactors?.marked);
     if (scanned !== undefined)
       this.#scanners = [3, 4].map(
@@ -202,6 +206,7 @@ class Run {
     this.#pubsub?.start();
     if (this.#scenario.directReadEveryMs !== undefined) this.#directReads.start(this.#scenario.directReadEveryMs);
     for (const reader of [...this.#quorumReaders, ...this.#scanners]) reader.start();
+    this.#counter?.start();
     this.#changeLater();
     const stormEnds = this.#world.timers.now + STORM_MS_MAX;
     const quiet = (): boolean => this.#clientsDone && !this.#changing && this.#changesLeft <= 0;
@@ -214,6 +219,7 @@ class Run {
     const missed = await this.#pubsub?.finish();
     if (missed !== undefined) return missed;
     for (const reader of [...this.#quorumReaders, ...this.#scanners]) reader.stop();
+    this.#counter?.stop();
     this.#becomeEqual();
     this.#watchersKnowAll();
     for (const key of this.#keys) this.#readAtTheEnd(key);
@@ -233,6 +239,8 @@ class Run {
       : operations;
     const verdict = checkHistory(judged, { stepsMax: 200_000 });
     if (!verdict.ok && !verdict.undecided) return verdict.explanation;
+    const wrongCount = wrongCountIn(this.#counter?.counts ?? [], operations);
+    if (wrongCount !== undefined) return wrongCount;
     const isTimeRight = this.#scenario.clients.wrongClocks !== true && !isTimeUnsure;
     const { history, cameBack } = this.#directReads;
     return (

@@ -33,6 +33,7 @@ import { Metrics } from "./metrics.ts";
 import { Relay } from "../pubsub/relay.ts";
 import { noSuchNode } from "../rebalance/change.ts";
 import type { Answer } from "../replicas/link.ts";
+import { count } from "../scan/count.ts";
 import { scan } from "../scan/scan.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 import { StaleConnectionCheck } from "./stale-connections.ts";
@@ -324,7 +325,7 @@ export class Requests {
         "OVERLOADED",
         `${SCANS_WAITING_MAX} scans are waiting, which is the limit: try again in a moment`,
       );
-    const page = scan(this.#leader(), client, request);
+    const page = (request.count === true ? count : scan)(this.#leader(), client, request);
     this.#answerWith(client, request.id, this.#measuredScan(page, request, data));
   }
 

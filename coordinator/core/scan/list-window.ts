@@ -23,7 +23,7 @@ export function atEnd({ slot }: Position): boolean {
   return slot >= SLOTS;
 }
 
-const LIST_TIMEOUT_MS = 600;
+export const LIST_TIMEOUT_MS = 600;
 /**
  * Slots of a window with a prefix. A node has to search all of them. Without a prefix it can stop
  * when its list is full.
@@ -121,7 +121,7 @@ export function* listWindow(leader: Leader, request: WindowRequest): Coroutine<W
   return { type: "listed", found: found.filter((key) => order(key, upTo) <= 0).sort(order), upTo };
 }
 
-function isIn({ from, to }: SortedRange, key: string): boolean {
+export function isIn({ from, to }: SortedRange, key: string): boolean {
   return compareKeys(key, from) >= 0 && compareKeys(key, to) < 0;
 }
 
@@ -167,7 +167,11 @@ function planWindow(leader: Leader, request: WindowRequest): readonly WindowSlot
 }
 
 /** The members that are most likely to answer, as many as a quorum needs. */
-function readersOf(leader: Leader, { slot, members, quorum }: Slot, { avoid }: WindowRequest): NodeId[] {
+export function readersOf(
+  leader: Leader,
+  { slot, members, quorum }: Slot,
+  { avoid }: Pick<WindowRequest, "avoid">,
+): NodeId[] {
   const peers = members.map((id) => leader.epoch.peers.get(id)).filter((peer) => peer?.up === true) as Peer[];
   const rank = (peer: Peer): number =>
     (avoid.has(peer.id) ? 4 : 0) +

@@ -55,17 +55,28 @@ export function scan(leader: Leader, client: ClientNumber, request: ScanRequest)
   return new Page(leader, client, request, rangeOf(request, leader.state.seed)).fill();
 }
 
+/** The first page of any range within the request's prefix. @param avoid Nodes that have refused */
+export function scanRange(
+  leader: Leader,
+  client: ClientNumber,
+  request: ScanRequest,
+  range: SortedRange,
+  avoid: Set<NodeId>,
+): Coroutine<Body | KvError> {
+  return new Page(leader, client, request, range, avoid).fill();
+}
+
 /**
  * The part of a slot that a sorted scan lists. Undefined if the scan is not sorted.
  * @throws KvError BAD_REQUEST
  */
-function rangeOf(request: ScanRequest, seed: number): SortedRange | undefined {
+export function rangeOf(request: ScanRequest, seed: number): SortedRange | undefined {
   const { prefix = "", from = "", to, reverse = false, values = false } = request;
   checkSortedScan(request, prefix);
   if (seed < PARTITIONED_SEED_MIN && needsOrder(request))
     throw new KvError(
       "BAD_REQUEST",
-      "reverse, from and to: an older version has created this cluster, and it does not sort keys. Use export, and import into a new cluster",
+      `${request.count === true ? "count" : "reverse, from and to"}: an older version has created this cluster, and it does not sort keys. Use export, and import into a new cluster`,
     );
   if (seed < PARTITIONED_SEED_MIN || partitionKeyOf(prefix) === undefined) return undefined;
   const end = to === undefined ? endOfPrefix(prefix) : prefix + to;
@@ -93,16 +104,23 @@ class Page {
   #bytes = 0;
   /** The next value does not fit. */
   #isFull = false;
-  readonly #avoidedNodes = new Set<NodeId>();
+  readonly #avoidedNodes: Set<NodeId>;
   readonly #range: SortedRange | undefined;
   #position: Position;
   #spread: number;
 
-  constructor(leader: Leader, client: ClientNumber, request: ScanRequest, range: SortedRange | undefined) {
+  constructor(
+    leader: Leader,
+    client: ClientNumber,
+    request: ScanRequest,
+    range: SortedRange | undefined,
+    avoid = new Set<NodeId>(),
+  ) {
     const { prefix = "", limit, cursor, values, timeoutMs } = request;
     const from = cursor === undefined ? START : parseCursor(cursor, prefix, orderOf(range));
     const position = range ? { ...from.position, slot: slotOf(prefix, leader.state.seed) } : from.position;
     this.#range = range;
+    this.#avoidedNodes = avoid;
     this.#leader = leader;
     this.#client = client;
     this.#prefix = prefix;

@@ -48,6 +48,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("C13", "divided", "parts of a slot are compared although they do not end with the same key", 0.3),
   bug("C14", "retransmitting", "a write arrives on a connection that its client has replaced", 0.02),
   bug("C15", "retransmitting", "the write of a killed process arrives after its deadline"),
+  bug("C16", "counted", "a count believes one replica although another one has other keys"),
+  bug("C16-journal", "counted", "a count does not wait for the keys of a committed transaction"),
   bug("U1", "updating", "an update gets another value than the one that a quorum agreed on"),
   bug("U2", "interrupted", "a retry misses its first attempt, because that value has expired"),
   bug("U3", "interrupted", "an update is refused because of increments that may still fail"),

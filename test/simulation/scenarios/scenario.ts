@@ -49,6 +49,8 @@ export interface Scenario {
   /** When slots continue without a dead node, and when it is replaced. Undefined: the defaults. */
   readonly awayAfterMs: number | undefined;
   readonly replaceAfterMs: number | undefined;
+  /** A client counts the keys with this prefix, which includes a partition key. */
+  readonly counted?: string;
   /** Clients scan and watch the keys with this prefix, which includes a partition key. */
   readonly scanned?: string;
   /** Mean time between two reads at level `one`. Undefined: none. */

@@ -403,7 +403,7 @@ function decimated(random: Random): Scenario {
 function grouped(random: Random): Scenario {
   const scenario = chance(random, 0.5) ? anyScenario(random) : deleting(random);
   const keys = scenario.clients.keys.map((key) => (key === COUNTER ? key : `list~${key}`));
-  return { ...scenario, clients: { ...scenario.clients, keys }, scanned: "list~" };
+  return { ...scenario, clients: { ...scenario.clients, keys }, scanned: "list~", counted: "list~" };
 }
 
 /** Deletes reach one replica, which others have missed the put of. */
@@ -434,6 +434,14 @@ function divided(random: Random): Scenario {
   const keys = Array.from({ length: 20 }, (_, index) => `list~${index}`);
   const clients = { ...scenario.clients, keys, gets: 0.3, pauseMsMax: 100 };
   return { ...scenario, slots: 4, partKeys: pick(random, [1, 3]), clients, changes: between(random, 0, 5) };
+}
+
+/** A client counts a partition of several parts, whose keys come and go (C16). */
+function counted(random: Random): Scenario {
+  const scenario = chance(random, 0.5) ? deleting(random) : chance(random, 0.5) ? lagging(random) : anyScenario(random);
+  const keys = Array.from({ length: pick(random, [4, 20]) }, (_, index) => `list~${index}`);
+  const clients = { ...scenario.clients, keys, gets: 0.1, deletes: 0.4, expiring: pick(random, [0, 0, 0.2]) };
+  return { ...scenario, partKeys: pick(random, [1, 3]), clients, counted: "list~" };
 }
 
 /** Six nodes in three zones, which are lost one after the other while nodes come and go (M8). */
@@ -479,6 +487,7 @@ export const SHAPES = {
   decimated,
   grouped,
   divided,
+  counted,
   zoned,
   ...APPLICATION_SHAPES,
 } as const;

@@ -1,5 +1,6 @@
 // All scripted scenarios, by the name of their planted bug.
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
+import { COUNT_SCRIPTS } from "./counts.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
@@ -13,6 +14,7 @@ export const SCRIPTS: Scripts = {
   ...STORAGE_NODE_SCRIPTS,
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,
+  ...COUNT_SCRIPTS,
   ...EXPIRY_SCRIPTS,
   ...MOVE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
