@@ -258,6 +258,7 @@ export const ANSWERS = {
     },
     ["entries", "sorted", "cursor"],
   ),
+  Count: open({ count: { type: "integer", minimum: 0, examples: [42] } }),
   BatchResults: open({ results: list(BATCH_RESULT) }),
   Committed: open({ version: VERSION }),
   Status: STATUS,

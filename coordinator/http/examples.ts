@@ -96,13 +96,18 @@ export interface ExampleRequest {
 export function exampleRequest({ method, path, query = {}, body }: Route): ExampleRequest {
   const id = path.startsWith("/admin/operations/") ? VALUES["operation"] : VALUES["id"];
   const shown = SHOWN_IN_QUERY.filter((name) => name in query);
-  const parameters = shown.map((name) => `${name}=${String(exampleOf(query[name] ?? {}, name))}`);
+  const parameters = shown.map((name) => `${name}=${String(exampleInQuery(query[name] ?? {}, name))}`);
   return {
     method,
     target:
       path.replace("{key}", "apple").replace("{id}", String(id)) + (shown.length > 0 ? `?${parameters.join("&")}` : ""),
     ...(body && { body: exampleOf(body.schema) }),
   };
+}
+
+/** The schema's own example goes first, because not every route accepts every prefix. */
+function exampleInQuery(schema: Schema, name: string): unknown {
+  return exampleOf(schema, "examples" in schema ? "" : name);
 }
 
 /** The request for a shell. @param origin Such as `http://localhost:8001`. */

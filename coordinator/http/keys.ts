@@ -1,4 +1,4 @@
-// The REST routes for data: /keys, /batch and /atomic, and their request validation.
+// The REST routes for data: /keys, /count, /batch and /atomic, and their request validation.
 //
 // A value is sent as JSON or as raw bytes, and returned as the client prefers. Its version is its
 // ETag.
@@ -6,6 +6,7 @@
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
 import type { AtomicRequest } from "../../shared/client/atomic.ts";
+import { countPages } from "../../shared/protocol/count-pages.ts";
 import { checkKey, wireValue } from "../../shared/client/options.ts";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
 import type { AtomicChange } from "../../shared/protocol/atomic.ts";
@@ -22,6 +23,7 @@ import {
   ATOMIC_BODY,
   BATCH_BODY,
   BATCH_QUERY,
+  COUNT_QUERY,
   DATA_QUERY,
   EXPIRE_BODY,
   INCREMENT_BODY,
@@ -75,6 +77,7 @@ export function keyRoutes(backend: Backend, valueBytesMax: number): PlainRoute[]
     getRoute(backend),
     deleteRoute(backend),
     listRoute(backend),
+    countRoute(backend),
     ...UPDATES.map((update) => updateRoute(backend, valueBytesMax, update)),
     batchRoute(backend, valueBytesMax),
     atomicRoute(backend, valueBytesMax),
@@ -188,6 +191,29 @@ function listRoute(backend: Backend): PlainRoute {
       const answer = await backend.call<"scan">({ op: "scan", ...query });
       checkIsSorted(query, answer);
       return fieldsOf(answer);
+    },
+  };
+}
+
+function countRoute(backend: Backend): PlainRoute {
+  return {
+    method: "GET",
+    path: "/count",
+    name: "countKeys",
+    summary: "Count the keys of a partition, or of a range in it",
+    query: COUNT_QUERY,
+    answers: { 200: { description: "the number of keys", json: "Count" } },
+    refusals: [400, 429, 503, 504],
+    handle: async (request) => {
+      const { timeoutMs = Infinity, ...range } = request.query as SortedScan & Pick<DataQuery, "timeoutMs">;
+      const deadline = performance.now() + timeoutMs;
+      return await countPages((cursor) => {
+        const leftMs = Math.ceil(deadline - performance.now());
+        if (leftMs <= 0)
+          throw new KvError("TIMEOUT", `the count took more than ${timeoutMs} ms; the next one is faster`);
+        const page = { ...(cursor !== undefined && { cursor }), ...(leftMs < Infinity && { timeoutMs: leftMs }) };
+        return backend.call<"scan">({ op: "scan", count: true, ...range, ...page });
+      });
     },
   };
 }

@@ -67,6 +67,10 @@ const ADDRESS: Schema = { type: "string", examples: ["127.0.0.1:5001"] };
 /** Query parameters of all requests for one key. */
 export const DATA_QUERY: Properties = { consistency: LEVEL, timeoutMs: TIMEOUT };
 export const BATCH_QUERY: Properties = { timeoutMs: TIMEOUT };
+const BOUNDS: Properties = {
+  from: { type: "string", description: "inclusive lower bound for the text after the prefix" },
+  to: { type: "string", description: "exclusive upper bound for the text after the prefix" },
+};
 export const SCAN_QUERY: Properties = {
   prefix: { type: "string" },
   limit: { type: "integer", minimum: 1, maximum: SCAN_LIMIT_MAX, default: SCAN_LIMIT_DEFAULT },
@@ -76,9 +80,13 @@ export const SCAN_QUERY: Properties = {
     type: "boolean",
     description: "descending order; needs a prefix with a partition key, such as orders:ann~",
   },
-  from: { type: "string", description: "inclusive lower bound for the text after the prefix" },
-  to: { type: "string", description: "exclusive upper bound for the text after the prefix" },
+  ...BOUNDS,
   timeoutMs: TIMEOUT,
+};
+export const COUNT_QUERY: Properties = {
+  prefix: { type: "string", description: "required, with a partition key and its ~", examples: ["orders:ann~"] },
+  ...BOUNDS,
+  timeoutMs: { ...TIMEOUT, description: "deadline of the whole count in ms; default: none while it makes progress" },
 };
 
 export const WATCH_QUERY: Properties = {

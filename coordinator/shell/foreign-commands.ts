@@ -21,7 +21,7 @@ const COMMANDS: Readonly<Record<string, string>> = {
   import: "load",
   status: "info ping health endpoint cluster",
   nodes: "member members",
-  stats: "dbsize count",
+  stats: "dbsize",
   metrics: "top",
   where: "describe",
   help: "h man",

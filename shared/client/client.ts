@@ -16,6 +16,7 @@ import { monotonicMs } from "../process/clock.ts";
 import type { Level, UpdateName } from "../protocol/operations.ts";
 import { checkIsSorted } from "../protocol/sorted-scan.ts";
 import { Atomic } from "./atomic.ts";
+import { countKeys, isCountOfRange } from "./count.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
 import { CLIENT_INTERNALS } from "./connection/client-internals.ts";
@@ -32,6 +33,7 @@ import {
   checkWatch,
   type CommitOptions,
   type ConnectOptions,
+  type CountOptions,
   type DeleteOptions,
   type ExpireOptions,
   type IncrementOptions,
@@ -83,6 +85,7 @@ export type { Change, Watch } from "./watch.ts";
 export type {
   CommitOptions,
   ConnectOptions,
+  CountOptions,
   DeleteOptions,
   ExpireOptions,
   IncrementOptions,
@@ -505,8 +508,16 @@ export class KvClient implements AsyncDisposable {
     if (this.#parent) yield* this.#parent.#owners();
   }
 
+  /**
+   * Counts the keys of a partition, or of a range in it: `kv.count({ prefix: "orders:ann~" })`.
+   * It is exact, except for keys that are created, deleted or expire meanwhile.
+   */
+  count(options: CountOptions): Promise<{ readonly count: number }>;
   /** Estimates the number of keys in the cluster, without a scan. */
-  async count(options: Omit<OperationOptions, "consistency"> = NO_OPTIONS): Promise<{ readonly estimate: number }> {
+  count(options?: Omit<OperationOptions, "consistency">): Promise<{ readonly estimate: number }>;
+  async count(options: CountOptions | CommitOptions = NO_OPTIONS): Promise<object> {
+    if (isCountOfRange(options))
+      return await countKeys(options, this.#prefix, (message) => this.#run(message, options, (page) => page));
     checkOptions("count", options);
     return this.#run({ op: "stats" }, options, toCount);
   }

@@ -117,6 +117,11 @@ export interface ScanPageOptions extends Omit<ScanOptions, "limit"> {
   readonly values?: boolean | undefined;
 }
 
+export interface CountOptions extends Pick<ScanOptions, "from" | "to" | "timeoutMs" | "signal"> {
+  /** The keys to count. Needs a partition key and its `~`, such as `orders:ann~`. */
+  readonly prefix: string;
+}
+
 export interface WatchOptions {
   /** Only keys that begin with this text. Default: all keys. */
   readonly prefix?: string | undefined;
@@ -186,7 +191,7 @@ export function wireValue(value: unknown, bytesMax: number): WireValue {
   return value;
 }
 
-type Method = Exclude<keyof typeof NAMES, "scan">;
+type Method = Exclude<keyof typeof NAMES, "scan" | "count with a prefix">;
 
 /**
  * @param level The default level, if the options name none.
@@ -246,7 +251,7 @@ export function credentialsOf({ token, tls }: ConnectOptions): Credentials {
  * @throws KvError BAD_REQUEST
  */
 export function checkScan(
-  method: "scan" | "scanPage",
+  method: "scan" | "scanPage" | "count with a prefix",
   options: ScanPageOptions & ScanOptions,
   ownPrefix: string,
 ): void {
@@ -261,7 +266,9 @@ export function checkScan(
   for (const name of ["from", "to"] as const)
     if (options[name] !== undefined && typeof options[name] !== "string")
       throw bad(`${name} must be text, not ${kindOf(options[name])}`);
-  checkSortedScan(options, ownPrefix + (prefix ?? ""));
+  const count = method === "count with a prefix";
+  if (count && prefix === undefined) throw bad("prefix must be text, not undefined");
+  checkSortedScan({ ...options, count }, ownPrefix + (prefix ?? ""));
 }
 
 export function checkWatch(options: WatchOptions): void {
@@ -315,6 +322,13 @@ const NAMES = {
   append: OPERATION,
   lock: { ttlMs: true, waitMs: true, signal: true } satisfies Names<LockOptions>,
   count: { timeoutMs: true, signal: true },
+  "count with a prefix": {
+    prefix: true,
+    from: true,
+    to: true,
+    timeoutMs: true,
+    signal: true,
+  } satisfies Names<CountOptions>,
   commit: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   atomicPut: { ttlMs: true, expiresAt: true },
   watch: { prefix: true, since: true, signal: true } satisfies Names<WatchOptions>,

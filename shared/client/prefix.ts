@@ -44,7 +44,10 @@ function withPrefix(message: ClientMessage, prefix: string): ClientMessage {
   if (message.op === "scan") return { ...message, prefix: wholeKey(prefix, message.prefix ?? "") };
   if (message.op !== "stats") return whole(message);
   const text = "count estimates all keys of the cluster, not those with a prefix";
-  throw new KvError("BAD_REQUEST", `${text}: call it on the client that connect returned, or count what scan returns`);
+  throw new KvError(
+    "BAD_REQUEST",
+    `${text}: call it on the client that connect returned, or count a partition with the option prefix`,
+  );
 }
 
 /** Drops a key that equals the prefix, because it would become the empty key. */

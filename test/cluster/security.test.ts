@@ -163,6 +163,7 @@ describe("with a token and a certificate", () => {
     const kv = await connect([leader], { token: READER, tls, timeoutMs: 10_000 });
     expect((await kv.get("apple"))?.text()).toBe("red");
     expect((await kv.get("apple", { consistency: "one" }))?.text()).toBe("red");
+    expect(await kv.count({ prefix: "apple~" })).toEqual({ count: 0 });
     await expect(kv.put("apple", "blue")).rejects.toMatchObject({ code: "FORBIDDEN", outcome: "failed" });
     await kv.close();
   });

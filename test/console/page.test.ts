@@ -246,10 +246,11 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     const { status } = answers;
     answers["status"] = (message) => ({ ...status?.(message), sortsKeys: true });
     const counted = new Set<string>();
-    answers["scan"] = ({ prefix, limit }) => {
+    answers["scan"] = ({ prefix, limit, count }) => {
+      if (count === true && prefix === "bull:0~failed/") return { keys: [], count: 1_234_567 };
       const [queue = "", list] = String(prefix).split("~");
       if (queue.startsWith("bull:")) counted.add(queue);
-      const isLong = queue === "bullmq" || (queue === "bull:0" && list === "failed/");
+      const isLong = queue === "bullmq" || (queue === "bull:0" && (list === "failed/" || list === "delayed/"));
       const keys = Array.from({ length: isLong ? Number(limit) : 0 }, (_, index) => `${String(prefix)}bull:${index}`);
       return { keys, entries: [], sorted: true, ...(isLong && { cursor: "next" }) };
     };
@@ -257,7 +258,8 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.setViewportSize({ width: 390, height: 844 });
     const firstRow = (): Promise<string[]> => page.locator("#queues tr:first-child td").allTextContents();
     await page.getByRole("link", { name: "Queues" }).click();
-    await expect.poll(firstRow).toEqual(["0", "–", "0", "0", "1,000+", "0"]);
+    // The delayed jobs are listed instead of counted, as by an older leader.
+    await expect.poll(firstRow).toEqual(["0", "–", "0", "1,000+", "1,234,567", "0"]);
     await page.getByText("Only the first 20 queues").waitFor();
 
     answers["scan"] = () => ({ status: "error", code: "NO_QUORUM", message: "too few replicas" });

@@ -3,6 +3,7 @@
 import type { CommandSpec } from "../command.ts";
 import { ADDNODE, CANCEL, OPS, PLAN, RECOVER, REMOVENODE, REPAIR, SETREPLICA, STEPDOWN } from "./cluster.ts";
 import { ATOMIC } from "./atomic.ts";
+import { COUNT } from "./count.ts";
 import { DEL, GET, PUT, SCAN, WHERE } from "./data.ts";
 import { EXPORT, IMPORT } from "./import-export.ts";
 import { RESTORE } from "./restore.ts";
@@ -24,6 +25,7 @@ export const COMMANDS: readonly CommandSpec[] = [
   PERSIST,
   ATOMIC,
   SCAN,
+  COUNT,
   WATCH,
   EXPORT,
   IMPORT,

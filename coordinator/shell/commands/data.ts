@@ -129,6 +129,11 @@ async function deleteKey(context: ShellContext, args: Arguments, key: string): P
   return { lines: [`Deleted: ${safeText(key)}`], json: { status: "ok", key, ...withoutId(answer) } };
 }
 
+export const BOUNDS: readonly OptionSpec[] = [
+  { name: "from", value: "text", help: "lower bound for the text after the prefix (inclusive)" },
+  { name: "to", value: "text", help: "upper bound for the text after the prefix (exclusive)" },
+];
+
 export const SCAN: CommandSpec = {
   name: "scan",
   group: "data",
@@ -137,8 +142,7 @@ export const SCAN: CommandSpec = {
     { name: "values", help: "show the values as well" },
     { name: "limit", value: "n", help: `how many keys to show; default ${SCAN_LIMIT_DEFAULT}, up to ${SCAN_KEYS_MAX}` },
     { name: "reverse", help: "the last key first" },
-    { name: "from", value: "text", help: "lower bound for the text after the prefix (inclusive)" },
-    { name: "to", value: "text", help: "upper bound for the text after the prefix (exclusive)" },
+    ...BOUNDS,
   ],
   help: "list keys",
   details: [

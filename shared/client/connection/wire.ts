@@ -60,7 +60,9 @@ export interface GetMessage {
 }
 
 export type ScanMessage = Pick<ScanRequest, "op"> & {
-  readonly [Field in "prefix" | "limit" | "cursor" | "values"]?: ScanRequest[Field] | undefined;
+  readonly [Field in "prefix" | "limit" | "cursor" | "values" | "from" | "to" | "count"]?:
+    | ScanRequest[Field]
+    | undefined;
 };
 
 export interface AtomicClientMessage extends AtomicRequest {

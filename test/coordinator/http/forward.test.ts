@@ -72,6 +72,7 @@ const CALLS = fc.oneof(
   call("POST", "/keys/KEY/increment"),
   call("POST", "/keys/KEY/append", { body: fc.record({ value: text }) }),
   call("GET", "/keys?prefix=KEY"),
+  call("GET", "/count?prefix=KEY~"),
   call("POST", "/batch", { body: fc.constant({ operations: [{ op: "get", key: "absent" }] }) }),
   call("POST", "/atomic", { body: fc.constant({ checks: [{ key: "absent", version: "1.1" }] }) }),
   call("GET", "/admin/ring"),

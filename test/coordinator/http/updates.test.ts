@@ -77,6 +77,16 @@ test("a list can include values", async () => {
   expect(json).toMatchObject({ keys: ["fruit:1"], entries: [{ key: "fruit:1", value: "apple" }] });
 });
 
+test("/count counts a partition, or a range of it", async () => {
+  for (const day of ["05-01", "05-02", "06-01"]) await api.put(`/keys/orders:ann~${day}`, { value: "tea" });
+  expect((await api.get("/count?prefix=orders:ann~")).json).toEqual({ count: 3 });
+  expect((await api.get("/count?prefix=orders:ann~&from=05-02&to=06&timeoutMs=60000")).json).toEqual({ count: 1 });
+  for (const query of ["", "?prefix=orders:"]) {
+    const detail = expect.stringContaining("count needs a prefix with a partition key") as string;
+    expect(await api.get(`/count${query}`)).toMatchObject({ status: 400, json: { detail } });
+  }
+});
+
 test("a batch can have every operation on keys", async () => {
   const operations = [
     { op: "increment", key: "batched", by: 2 },

@@ -2,15 +2,16 @@
 // shared/client/adapters/bullmq/store/schema.ts). Each queue has a key such as `bullmq~bull:mail`.
 // All of its keys begin with its client's prefix, if there is one (see queue-prefixes.js).
 //
-// Counting means listing keys. So each count stops after one page, only the first queues are
-// counted, and only while the card is visible. Numbers that could not be refreshed disappear.
+// The page reads the head of each list, and lets the cluster count a longer one. Only the first
+// queues are read, and only while the card is visible. Numbers that could not be refreshed
+// disappear.
 import { call, wordsOf } from "./api.js";
 import { byId, clock, count, duration, el, keyText, plural, setText } from "./format.js";
 import { clientPrefixOf, dropPrefix, hasReportedPrefixes, storePrefixes, takePrefixes } from "./queue-prefixes.js";
 
 const INDEX = "bullmq~";
 const QUEUES_MAX = 20;
-const COUNT_MAX = 1_000;
+const PAGE_KEYS = 1_000;
 /** As in limits.ts. The user may search for a prefix of this length. */
 const KEY_BYTES_MAX = 1_024;
 /** After this time, a round of reads begins no further queue. */
@@ -115,14 +116,27 @@ async function countQueues(until) {
 
 /** With `from`, the cluster refuses a prefix that would need a scan of all slots. */
 async function scan(prefix, options) {
-  return await call("GET", `/keys?${new URLSearchParams({ prefix, from: "", limit: COUNT_MAX, ...options })}`);
+  return await call("GET", `/keys?${new URLSearchParams({ prefix, from: "", limit: PAGE_KEYS, ...options })}`);
+}
+
+/** The first keys of a list, and its `length` if it has more. */
+async function readList(prefix) {
+  const page = await scan(prefix);
+  if (page.cursor === undefined) return page;
+  try {
+    return { ...page, length: (await call("GET", `/count?${new URLSearchParams({ prefix })}`)).count };
+  } catch (error) {
+    // During an upgrade, the leader or a node may not count yet.
+    if (error.code === "NO_SUCH_PATH" || error.code === "UNSUPPORTED_PROTOCOL") return page;
+    throw error;
+  }
 }
 
 async function readQueue({ prefix, key }) {
   const queue = prefix + key;
   const now = cluster.at + performance.now() - cluster.receivedAt; // the browser's clock may be wrong
   const [waiting, delayed, failed, active, clients, meta] = await Promise.all([
-    ...["wait/", "delayed/", "failed/"].map((list) => scan(`${queue}~${list}`)),
+    ...["wait/", "delayed/", "failed/"].map((list) => readList(`${queue}~${list}`)),
     ...["active/", "clients/", "meta"].map((list) => scan(`${queue}~${list}`, { values: true })),
   ]);
   const valuesOf = ({ entries }) => entries.map(({ value }) => JSON.parse(value));
@@ -153,7 +167,8 @@ function isWorker(name, queue) {
   return /^[^:]*(?:$|:w:)/.test(name.slice(queue.lastIndexOf(":") + 1));
 }
 
-function counted({ keys, cursor }, found = keys.length) {
+function counted({ keys, cursor, length }, found = keys.length) {
+  if (length !== undefined) return count(length);
   return `${count(found)}${cursor === undefined ? "" : "+"}`;
 }
 
@@ -177,7 +192,7 @@ function show(note, found = new Map()) {
   byId("queues").replaceChildren(...queues.map((queue) => rowOf(queue, found.get(queue))));
   setText("queues-note", note);
   const part = isPart ? `Only the first ${plural(queues.length, "queue")} by name are shown. ` : "";
-  setText("queues-limits", `${part}Counts stop at ${count(COUNT_MAX)}. A worker that dies counts for up to a minute.`);
+  setText("queues-limits", `${part}A worker that dies counts for up to a minute.`);
 }
 
 /** Has roles and the names of its columns for narrow screens, as in nodes.js. */

@@ -78,6 +78,18 @@ test("values come from files and from standard input, byte by byte", async () =>
   expect(await shell(["put", "photo", "--file"])).toMatchObject({ status: 2 });
 });
 
+test("count", async () => {
+  for (const day of ["05-01", "05-02", "06-01"]) await printed("put", `orders:ann~${day}`, "tea");
+  expect(await printed("count", "orders:ann~")).toBe("3\n");
+  const json = await printed("count", "orders:ann~", "--from", "05-02", "--to", "06", "--json");
+  expect(JSON.parse(json)).toEqual({ status: "ok", count: 1 });
+  for (const words of [["count"], ["count", "orders:"]]) {
+    const refused = await shell(words);
+    expect(refused.status).toBe(2);
+    expect(JSON.stringify(refused)).toContain("count needs a prefix with a partition key");
+  }
+});
+
 test("scan --values", async () => {
   await printed("put", "fruit:1", "apple");
   await printed("put", "fruit:2", "pear");

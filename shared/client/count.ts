@@ -1,0 +1,26 @@
+// The client's side of `kv.count({ prefix })`: checks the options, and requests the pages.
+
+import { nextKey } from "../model/record.ts";
+import type { ScanAnswer } from "../protocol/client-messages.ts";
+import { countPages } from "../protocol/count-pages.ts";
+import type { ScanMessage } from "./connection/wire.ts";
+import { checkScan, type CountOptions } from "./options.ts";
+
+/** @param options As the caller gave them, so perhaps not even an object. */
+export function isCountOfRange(options: unknown): options is CountOptions {
+  return typeof options === "object" && options !== null && ["prefix", "from", "to"].some((name) => name in options);
+}
+
+/** @param ownPrefix The client's prefix, which `ask` adds to the message. */
+export async function countKeys(
+  options: CountOptions,
+  ownPrefix: string,
+  ask: (message: ScanMessage) => Promise<ScanAnswer>,
+): Promise<{ readonly count: number }> {
+  checkScan("count with a prefix", options, ownPrefix);
+  const { prefix, from = "", to } = options;
+  // As in a scan, a key that equals the client's prefix is left out: it would be the empty key.
+  const skipsFirst = prefix === "" && from === "" && to !== "";
+  const range = { prefix, from: skipsFirst ? nextKey("") : from, to };
+  return await countPages((cursor) => ask({ op: "scan", count: true, ...range, cursor }));
+}
