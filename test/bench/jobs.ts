@@ -4,8 +4,9 @@
 // In each turn, a producer adds jobs for some seconds. Then a worker with connections of its own
 // finishes as many.
 import { HAS_PACKAGES } from "../clients/packages.ts";
+import { medianOf } from "./report/average.ts";
 import { short } from "./report/figure-text.ts";
-import { rateOf, type Report, type Row, rowOf } from "./report/figures.ts";
+import { rateOf, type Report, type Row, rowOf, type Single } from "./report/figures.ts";
 import type { Flags } from "./flags.ts";
 import type { JobOrder, LoadProcess, RunFigures } from "./load/load-process.ts";
 import { orderOfRound, type Plan, WARM_UP_MS } from "./rounds.ts";
@@ -14,6 +15,7 @@ import type { Systems } from "./systems/systems.ts";
 import { undisturbed } from "./undisturbed.ts";
 
 const MANY_AT_ONCE = 50;
+const BACKLOG = 1_000_000;
 
 type Figures = Pick<Report, "rows" | "versions">;
 
@@ -27,17 +29,35 @@ export async function jobs(systems: Systems, { alone, against }: Flags, plan: Pl
 }
 
 /** Two clusters: in one of them a million jobs wait all the time, and in the other a thousand. */
-export async function backlog(systems: Systems, plan: Plan): Promise<Figures> {
+export async function backlog(systems: Systems, plan: Plan): Promise<Partial<Report>> {
   needPackages();
   const load = systems.load();
   const [many, few] = [await systems.holdfast(), { ...(await systems.holdfast()), name: "a thousand wait" }];
   const step = 100_000;
-  for (let waiting = 0; waiting < 1_000_000; waiting += step) {
+  for (let waiting = 0; waiting < BACKLOG; waiting += step) {
     plan.note(`backlog · ${waiting} of a million jobs are added`);
     await load.measureJobs({ target: many.target, work: "add", atOnce: MANY_AT_ONCE, jobs: step }, many);
   }
   await load.measureJobs({ target: few.target, work: "add", atOnce: MANY_AT_ONCE, jobs: 1_000 }, few);
-  return await compare(load, [many, few], plan, false);
+  const singles = await counts(load, many, plan);
+  return { ...(await compare(load, [many, few], plan, false)), singles };
+}
+
+/** Each count is by a new client. Between two of them, jobs are added and finished. */
+async function counts(load: LoadProcess, store: Store, { rounds }: Plan): Promise<Single[]> {
+  const order = { target: store.target, atOnce: MANY_AT_ONCE };
+  const countMs = async (): Promise<number> =>
+    (await load.measureJobs({ ...order, work: "count", jobs: BACKLOG }, store)).seconds * 1_000;
+  const first = await countMs();
+  const again: number[] = [];
+  while (again.length < rounds) {
+    for (const work of ["add", "finish"] as const) await load.measureJobs({ ...order, work, jobs: 1_000 }, store);
+    again.push(await countMs());
+  }
+  return [
+    { name: `${store.name}: count of a million waiting jobs, first`, value: first, unit: "ms" },
+    { name: `${store.name}: count of a million waiting jobs, again`, value: medianOf(again), unit: "ms" },
+  ];
 }
 
 function needPackages(): void {

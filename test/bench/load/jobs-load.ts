@@ -1,5 +1,5 @@
-// What the load process does with BullMQ: it adds jobs, or works on them. Jobs do nothing, and
-// stay in the queue when they are finished, as BullMQ's defaults have it.
+// What the load process does with BullMQ: it adds jobs, counts them, or works on them. Jobs do
+// nothing, and stay in the queue when they are finished, as BullMQ's defaults have it.
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
@@ -23,6 +23,7 @@ export async function measureJobs(order: JobOrder, notify: Notify): Promise<Meas
   const [producer, consumer] = [await open(order.target), await open(order.target)];
   try {
     if (order.work === "add") return await add(producer, order, notify);
+    if (order.work === "count") return await count(producer, order, notify);
     return order.work === "finish"
       ? await finish(consumer, order, notify)
       : await start(producer, consumer, order, notify);
@@ -81,6 +82,21 @@ async function add({ bull, connection }: Side, order: JobOrder, notify: Notify):
   notify("measuredUntil");
   await queue.close();
   return measured;
+}
+
+async function count({ bull, connection }: Side, { jobs }: JobOrder, notify: Notify): Promise<Measured> {
+  const queue = new bull.Queue(QUEUE, { connection });
+  await queue.waitUntilReady();
+  const tally = new Tally();
+  notify("measuring");
+  const beganAtMs = performance.now();
+  const found = await queue.getWaitingCount();
+  const tookMs = performance.now() - beganAtMs;
+  notify("measuredUntil");
+  await queue.close();
+  if (found !== jobs) throw new Error(`${found} jobs were counted, but ${jobs} wait`);
+  tally.done(tookMs);
+  return tally.measured(tookMs / 1_000);
 }
 
 /** The latencies are those from the start of a job until the worker emits `completed`. */

@@ -27,8 +27,11 @@ export type ToLoad =
 
 export interface JobOrder {
   readonly target: Target;
-  /** `start`: how long it takes until an idle worker starts a new job. */
-  readonly work: "add" | "finish" | "start";
+  /**
+   * `start`: how long it takes until an idle worker starts a new job. `count`: one count of the
+   * waiting jobs, which must find `jobs` of them.
+   */
+  readonly work: "add" | "finish" | "start" | "count";
   readonly atOnce: number;
   /** It ends after so many jobs, or after this time. */
   readonly jobs?: number;

@@ -267,6 +267,34 @@ test.skipIf(!canBuild)(
   },
 );
 
+test.skipIf(!canBuild)("the last release's leader and nodes refuse to count, and BullMQ still counts", async () => {
+  const cluster = await ClusterProcess.start({ build: buildRelease(RELEASES.fourth), nodes: 1 });
+  const kv = await connectToday(cluster.address, { timeoutMs: 30_000 });
+  onTestFinished(() => kv.close());
+  const queue = bullmqBackend(kv)("mail", {});
+  for (const id of ["a", "b"]) await queue.addJob({ name: "welcome", data: "{}", opts: {}, timestamp: 0 }, id);
+  const count = () => kv.prefix("bull:mail~wait/").count({ prefix: "" });
+  const expectRefusal = async (who: string): Promise<void> => {
+    const message: unknown = expect.stringContaining(`${who} runs an older version, which does not count keys`);
+    // Polls, because a scan counts the keys while the node is not ready.
+    await expect
+      .poll(() => count().catch((error: unknown) => error))
+      .toMatchObject({ code: "UNSUPPORTED_PROTOCOL", message });
+    expect(await queue.getCounts(["waiting", "failed"])).toEqual([2, 0]);
+  };
+  await expectRefusal("the leader");
+
+  cluster.build = undefined; // ours
+  const [name = ""] = cluster.coordinatorNames;
+  await cluster.killCoordinator(name, "SIGTERM");
+  await cluster.startCoordinator(name);
+  await expectRefusal("node A");
+
+  await cluster.kill("A", "SIGTERM");
+  await cluster.startNode("A");
+  await expect.poll(() => count().catch(String)).toEqual({ count: 2 });
+});
+
 /** Restarts each node and then each coordinator with our build. @param step Runs after each */
 async function upgrade(cluster: ClusterProcess, step: () => Promise<void>): Promise<void> {
   cluster.build = undefined; // ours

@@ -13,7 +13,7 @@ import { nextClaimAt } from "./operations/claim-and-finish.ts";
 import { resumeFlows } from "./operations/flow-steps.ts";
 import { recoverStalled } from "./operations/stalled.ts";
 import type { BackendNeeds, BackendOptions } from "./options.ts";
-import { isOutage, RETRY_MS, rethrow, unreachable } from "./store/connection.ts";
+import { isOutage, rethrow, unreachable } from "./store/connection.ts";
 import type { QueueState } from "./store/queue-state.ts";
 
 const FAILED_PAUSE_MS = 1_000;
@@ -77,11 +77,6 @@ export abstract class BackendLifecycle extends EventEmitter {
     if (!this.#isHolding) this.queue.subscription.hold();
     this.#isHolding = true;
     await this.queue.subscription.start().catch(rethrow);
-  }
-
-  /** Subscribes to the queue's events if it can, so that counts are cached. */
-  protected async subscribe(): Promise<void> {
-    await within(this.#startWatch(), RETRY_MS);
   }
 
   close(): Promise<void> {

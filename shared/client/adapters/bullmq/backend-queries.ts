@@ -86,7 +86,7 @@ export abstract class BackendQueries extends BackendLifecycle {
           type === "delayed" && delayedBeforeMs !== undefined
             ? timeText(this.queue.clock.fromLocal(delayedBeforeMs))
             : undefined;
-        return countJobs(this.queue, type, { to, subscribe: () => this.subscribe() });
+        return countJobs(this.queue, type, to);
       }),
     );
   }
@@ -224,7 +224,7 @@ export abstract class BackendQueries extends BackendLifecycle {
   }
 
   async getJobSchedulersCount(): Promise<number> {
-    return (await this.queue.keys("scheduler/")).length;
+    return await this.queue.count("scheduler/");
   }
 
   // Queue metadata

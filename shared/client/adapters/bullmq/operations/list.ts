@@ -17,15 +17,6 @@ import {
   type WholeJob,
 } from "../store/schema.ts";
 import type { QueueState } from "../store/queue-state.ts";
-import { CountCache } from "../store/count-cache.ts";
-
-/** Dashboards poll, so a slower count is cached, for a multiple of the time that it took. */
-const SLOW_COUNT_MS = 500;
-const SLOW_COUNT_TTL_FACTOR = 10;
-/** Event records list the changes to these states, so a `CountCache` can track them. */
-const TRACKED: ReadonlySet<string> = new Set(["wait", "prioritized", "delayed"]);
-/** A shorter list is recounted each time. */
-const SHORT_LIST = 1_000;
 
 async function activeIds(queue: QueueState): Promise<string[]> {
   const places = await queue.keys("active/");
@@ -42,42 +33,15 @@ export async function activeCount(queue: QueueState): Promise<number> {
   return locks.reduce((count, some) => count + Object.keys(some ?? {}).length, 0);
 }
 
-interface CountOptions {
-  /** The upper bound of the sort keys to count */
-  readonly to?: string | undefined;
-  /** Subscribes to the queue's events. Only called for a long list. */
-  readonly subscribe: () => Promise<void>;
-}
-
-export async function countJobs(queue: QueueState, name: string, { to, subscribe }: CountOptions): Promise<number> {
-  const state = name === "waiting" ? "wait" : name;
-  if (state === "active") return await activeCount(queue);
-  const list = PLACES[state];
-  if (!list) return 0;
-  if (to === undefined && TRACKED.has(state)) {
-    const cached = queue.countCaches.get(state);
-    if (cached) return await cached.count();
-    const first = await queue.keys(list.prefix, { ...list, limit: SHORT_LIST });
-    if (first.length < SHORT_LIST) return first.length;
-    await subscribe();
-    const counts = queue.countCaches.get(state) ?? new CountCache(list, (prefix, range) => queue.scan(prefix, range));
-    queue.countCaches.set(state, counts);
-    return await counts.count();
-  }
-  const query = `${state}/${to ?? ""}`;
-  const cached = queue.slowCounts.get(query);
-  if (cached && cached.untilMs > performance.now()) return cached.count;
-  const startedAtMs = performance.now();
-  const count = (await queue.keys(list.prefix, { ...list, ...(to !== undefined && { to }) })).length;
-  const tookMs = performance.now() - startedAtMs;
-  if (tookMs > SLOW_COUNT_MS)
-    queue.slowCounts.set(query, { count, untilMs: performance.now() + SLOW_COUNT_TTL_FACTOR * tookMs });
-  else queue.slowCounts.delete(query);
-  return count;
+/** @param to The upper bound of the sort keys to count */
+export async function countJobs(queue: QueueState, name: string, to: string | undefined): Promise<number> {
+  if (name === "active") return await activeCount(queue);
+  const list = PLACES[name];
+  return list ? await queue.count(list.prefix, { ...list, to }) : 0;
 }
 
 export async function countPriority(queue: QueueState, priority: number): Promise<number> {
-  return (await queue.keys(waitPrefix(priority))).length;
+  return await queue.count(waitPrefix(priority));
 }
 
 /** The ids from `start` to `end`, inclusive. @param end -1: to the last one */

@@ -17,7 +17,7 @@ export async function addLog(queue: QueueState, id: string, row: string, keep: n
   const count = await queue.run(async (tx) => {
     const record = await findJob(tx, queue, id);
     if (!record) return undefined;
-    const before = record.logs ?? (record.hasLogs ? (await queue.keys(logPrefix(id))).length - Number(isSeparate) : 0);
+    const before = record.logs ?? (record.hasLogs ? (await queue.count(logPrefix(id))) - Number(isSeparate) : 0);
     const logs = Math.min(before + 1, keep || Infinity);
     tx.put(jobKey(queue, id), { ...record, hasLogs: true, logs } satisfies JobRecord);
     if (!isSeparate) tx.put(queue.keyOf(line), row);

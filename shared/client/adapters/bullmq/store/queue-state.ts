@@ -4,6 +4,7 @@
 // A watch on the queue's `event/` keys applies the commits of other processes to the caches.
 
 import { randomUUID } from "node:crypto";
+import { KvError } from "../../../../errors.ts";
 import type { KvClient } from "../../../client.ts";
 import type { Change } from "../../../watch.ts";
 import { Clock } from "./clock.ts";
@@ -24,9 +25,7 @@ import {
   largeKey,
   logPrefix,
   type Meta,
-  stateOf,
 } from "./schema.ts";
-import type { CountCache } from "./count-cache.ts";
 import { type Commit, type Conflict, type Mutation, QueueWriter } from "./queue-writer.ts";
 import { Presence } from "./presence.ts";
 import { Subscription } from "./subscription.ts";
@@ -108,9 +107,6 @@ export class QueueState {
   readonly sinks = new Set<EventSink>();
   /** False only if all locks of the queue are known to be in `activePlace`. */
   mayHaveOtherLocks = true;
-  readonly #countCaches = new Map<string, CountCache>();
-  /** Results of slow counts, and when they expire. */
-  readonly slowCounts = new Map<string, { readonly count: number; readonly untilMs: number }>();
   /** The key that gets the lock of the next job that this process claims. */
   activePlace: string;
   #activePlaces = 0;
@@ -170,11 +166,6 @@ export class QueueState {
   /** Brings the clock up to date, as every mutation does. */
   async syncClock(): Promise<void> {
     if (this.clock.needsSample) await this.run(async () => {});
-  }
-
-  /** By state. Without a subscription, nothing would invalidate them, so none is kept. */
-  get countCaches(): Map<string, CountCache> {
-    return this.subscription.isLive ? this.#countCaches : new Map();
   }
 
   /** Starts a new lock key. The full one is deleted when its last job leaves. */
@@ -274,6 +265,16 @@ export class QueueState {
     }
   }
 
+  /** Scans instead if the cluster's leader or nodes are too old to count. */
+  async count(prefix: string, { from, to }: Pick<ListOptions, "from" | "to"> = {}): Promise<number> {
+    try {
+      return (await (await this.registry.kv).count({ prefix: this.keyOf(prefix), from, to })).count;
+    } catch (error) {
+      if (!(error instanceof KvError && error.code === "UNSUPPORTED_PROTOCOL")) rethrow(error);
+      return (await this.keys(prefix, { from, to })).length;
+    }
+  }
+
   /** Reads a page of stored events. @param from Such as `ORDER/PROCESS` */
   async eventPage(from: string): Promise<{ readonly records: readonly StoredEvents[]; readonly isLast: boolean }> {
     const prefix = this.keyOf("event/");
@@ -361,7 +362,6 @@ export class QueueState {
       if (key.startsWith("wait/")) this.waiting.remove(key);
       else if (key.startsWith("delayed/")) this.delayed.remove(key);
     }
-    for (const key of [...put, ...gone]) this.#countCaches.get(stateOf(key))?.changed(key);
     for (const sink of this.sinks) sink.push(id, events, chars);
     for (const listener of this.#listeners) listener();
   }
@@ -409,7 +409,6 @@ export class QueueState {
 
   invalidate(keys: readonly string[]): void {
     for (const key of keys) this.registry.cache.invalidate(this.keyOf(key));
-    this.#countCaches.clear();
     this.refresh();
   }
 
