@@ -117,9 +117,16 @@ export interface ScanPageOptions extends Omit<ScanOptions, "limit"> {
   readonly values?: boolean | undefined;
 }
 
-export interface CountOptions extends Pick<ScanOptions, "from" | "to" | "timeoutMs" | "signal"> {
+export interface CountOptions {
   /** The keys to count. Needs a partition key and its `~`, such as `orders:ann~`. */
   readonly prefix: string;
+  /** Inclusive lower bound for the text after the prefix. */
+  readonly from?: string | undefined;
+  /** Exclusive upper bound for the text after the prefix. */
+  readonly to?: string | undefined;
+  /** The timeout of each request, in ms. A long count takes several. */
+  readonly timeoutMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface WatchOptions {

@@ -16,6 +16,7 @@ const TABLES = [
   { page: "docs/client.md", of: "`expire`", type: "ExpireOptions" },
   { page: "docs/client.md", of: "`increment`", type: "IncrementOptions" },
   { page: "docs/client.md", of: "`scan`", type: "ScanPageOptions" },
+  { page: "docs/client.md", of: "`count`", type: "CountOptions" },
   { page: "docs/watches.md", of: "`watch`", type: "WatchOptions" },
   { page: "docs/watches.md", of: "`live`", type: "LiveOptions" },
   { page: "docs/locks.md", of: "`lock`", type: "LockOptions" },

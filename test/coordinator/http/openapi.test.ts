@@ -43,6 +43,7 @@ test("the document has exactly these calls", () => {
       "HEAD /keys/{key}",
       "DELETE /keys/{key}",
       "GET /keys",
+      "GET /count",
       "GET /watch",
       "POST /batch",
       "POST /atomic",
