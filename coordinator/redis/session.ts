@@ -20,7 +20,7 @@ import type { ScriptCache } from "./lua/script-cache.ts";
 import type { Store } from "./store.ts";
 import { MultiQueue } from "./multi-queue.ts";
 import type { Target, Transaction } from "./keyspace/optimistic.ts";
-import { type Polls, block, popOrPutBack } from "./commands/blocking.ts";
+import { type Polls, block } from "./commands/blocking.ts";
 import type { Frame } from "./pubsub/frames.ts";
 import type { Hub } from "./pubsub/hub.ts";
 import { Publisher, type Stage } from "./pubsub/publisher.ts";
@@ -170,8 +170,7 @@ export class RedisSession {
     const args = request.slice(1);
     if (this.multi.isOpen && command.immediate !== true) return catchErrors(() => this.multi.add({ command, args }));
     if (command.blocksOn === undefined) return run({ command, args }, this);
-    const attempt = (): Promise<Reply> => popOrPutBack(name, () => run({ command, args }, this), this);
-    return catchErrors(() => block(attempt, command, args, this));
+    return catchErrors(() => block(name, () => run({ command, args }, this), command, args, this));
   }
 
   /**

@@ -1,5 +1,9 @@
 // Blocking commands such as BRPOP, implemented by polling their keys. As in Redis, they do not
 // block within EXEC or in scripts.
+//
+// A failover disconnects subscribers, and a worker such as Celery's then closes all its connections
+// without reading them. So a pop that spans a failover puts its item back, and pauses until such a
+// client has noticed.
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Entry } from "../../../shared/client/client.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
@@ -10,6 +14,7 @@ import { doubleText, isFailure, NULL_ARRAY, RedisError, type Reply } from "../re
 import type { Store } from "../store.ts";
 
 const POLL_MS = 50;
+const AFTER_FAILOVER_MS = 1_000;
 
 type Double = Extract<Reply, { readonly double: number }>;
 
@@ -60,36 +65,43 @@ interface Client {
 
 /** Retries until there is an item, the timeout ends, or the client disconnects. @throws KvError */
 export async function block(
+  name: string,
   attempt: () => Reply | Promise<Reply>,
   { keys, blocksOn }: Pick<DataCommand, "keys" | "blocksOn">,
   args: Args,
   client: Client,
 ): Promise<Reply> {
-  let reply = await attempt();
+  const beganAtMs = monotonicMs();
+  let leader = client.port.leaderSession();
+  const hasFailedOver = (): boolean => client.port.leaderSession() !== leader;
+  const pop = async (): Promise<Reply> => {
+    const popped = await attempt();
+    return hasFailedOver() ? await putBack(name, popped, client) : popped;
+  };
+  let reply = await pop();
   if (!isNil(reply)) return reply; // also if the arguments are wrong
-  const untilMs = monotonicMs() + parseTimeoutMs(args);
+  const untilMs = beganAtMs + parseTimeoutMs(args);
   const names = client.keysOf(keysIn(args, keys)).slice(0, blocksOn === "first" ? 1 : undefined);
   while (isNil(reply) && monotonicMs() < untilMs && !client.isDisconnected()) {
-    const entries = await Promise.all(names.map((name) => nextPoll(name, client.port))).catch(failedRead);
-    if (entries.some((entry) => entry !== null) && !client.isDisconnected()) reply = await attempt();
+    if (hasFailedOver()) {
+      await sleep(Math.min(AFTER_FAILOVER_MS, untilMs - monotonicMs() + 1));
+      leader = client.port.leaderSession();
+      continue;
+    }
+    const entries = await Promise.all(names.map((key) => nextPoll(key, client.port))).catch(failedRead);
+    if (entries.some((entry) => entry !== null) && !client.isDisconnected() && !hasFailedOver()) reply = await pop();
   }
   return isNil(reply) ? NULL_ARRAY : reply;
 }
 
-/**
- * Runs a pop, and puts the item back if the client has disconnected during a failover. A worker
- * such as Celery's closes all its connections when its subscriber is disconnected, and would lose
- * the job that it was popping. Outside a failover, a client that has only closed its sending side,
- * as `nc` does, still gets its item.
- */
-export async function popOrPutBack(name: string, pop: () => Reply | Promise<Reply>, client: Client): Promise<Reply> {
-  const leader = client.port.leaderSession();
-  const reply = await pop();
-  const putBack = PUT_BACK[name];
-  if (putBack === undefined || !Array.isArray(reply) || isNil(reply)) return reply;
-  if (!client.isDisconnected() || client.port.leaderSession() === leader) return reply;
-  const request = putBack(reply).map((word) => (typeof word === "string" ? word : doubleText((word as Double).double)));
-  return isFailure(await client.execute(request)) ? reply : NULL_ARRAY;
+/** Undoes a pop. Returns nil, or the same reply if the client has to get it after all. */
+async function putBack(name: string, popped: Reply, client: Client): Promise<Reply> {
+  const undo = PUT_BACK[name];
+  if (undo === undefined || !Array.isArray(popped) || isNil(popped)) return popped;
+  const request = undo(popped).map((word) => (typeof word === "string" ? word : doubleText((word as Double).double)));
+  const reply = await client.execute(request);
+  // After an unknown outcome, a duplicate is better than a loss.
+  return isFailure(reply) ? popped : NULL_ARRAY;
 }
 
 function isNil(reply: Reply): boolean {

@@ -64,6 +64,21 @@ test.each([
   expect(await session.execute(list.split(" "))).toEqual(before);
 });
 
+test("a pop that spans a failover times out without its item, or else gets it later", async () => {
+  let leader = 1;
+  const context = { ...createContext({ kv: memoryStore() }), leaderSession: () => leader };
+  const session = new RedisSession(context, { id: 1, peer: "test" });
+  const popAcrossFailover = (seconds: string) => {
+    const popping = session.execute(["BRPOP", "queue", seconds]);
+    leader++;
+    return popping;
+  };
+  await session.execute(["RPUSH", "queue", "a"]);
+  expect(await popAcrossFailover("0.1")).toBe(NULL_ARRAY);
+  expect(await popAcrossFailover("0")).toEqual(["queue", "a"]);
+  expect(await session.execute(["LLEN", "queue"])).toBe(0);
+});
+
 test("a client receives an item pushed through another port, in one of several lists", async () => {
   const { socket, reply } = await waitingClient("BLPOP none queue 0");
   expect(await ask(portOf(1), "RPUSH queue 1")).toEqual([1]);
