@@ -119,10 +119,11 @@ test("a request has at most 8 MiB, and MULTI queues 10,000 commands", async () =
 });
 
 longTest("DBSIZE counts 10,000 keys exactly, and KEYS reads 50,000", async () => {
-  const fill = (count: number) => ask("MSET", ...names(count).flatMap((key) => [key, "v"]));
-  await fill(10_000);
+  const keys = names(50_000);
+  const fill = (first: number) => ask("MSET", ...keys.slice(first, first + 10_000).flatMap((key) => [key, "v"]));
+  await fill(0);
   expect(await ask("DBSIZE")).toBe(":10000");
-  await fill(50_000);
+  for (let first = 10_000; first < keys.length; first += 10_000) await fill(first);
   expect(itemsOf(await ask("KEYS", "*"))).toHaveLength(50_000);
   expect(await last(["SET", "one more", "v"], ["KEYS", "*"])).toMatch(/^-NOPERM KEYS reads at most 50000 keys/);
 });
