@@ -27,7 +27,7 @@ import { LONG } from "../support/long.ts";
 const FIRST_SEED = Number(process.env["HOLDFAST_FIRST_SEED"] ?? (LONG ? randomInt(1, 2 ** 31) : 1));
 /** Several seeds show that a script does not depend on lucky latencies. */
 const SCRIPT_SEEDS = LONG ? 50 : 1;
-/** Random runs search for a rarer bug only under `npm run test:long`. It needs a script. */
+/** A rarer bug needs a script. Random runs search for those with a script only in the long run. */
 const QUICK_HIT_RATE_MIN = 0.1;
 
 if (LONG) process.stdout.write(`planted bugs: HOLDFAST_FIRST_SEED=${FIRST_SEED}\n`);
@@ -54,7 +54,7 @@ describe("a scripted scenario", () => {
 
 describe(`random runs from seed ${FIRST_SEED}`, () => {
   for (const { name, without, meaning, shape, hitRate } of PLANTED_BUGS) {
-    if (hitRate === undefined || (hitRate < QUICK_HIT_RATE_MIN && !LONG)) continue;
+    if (hitRate === undefined || (name in SCRIPTS && !LONG)) continue;
     test(`without ${name}, ${meaning}`, async () => {
       const scenario = SHAPES[shape];
       const budget = seedBudget(hitRate);
