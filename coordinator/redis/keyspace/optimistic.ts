@@ -112,7 +112,8 @@ export class Transaction {
       if (item === null) atomic.delete(name);
       else atomic.put(name, encodeValue(item.value), expiryOf(item));
     }
-    await atomic.commit();
+    const committing = atomic.commit();
+    await (changes.size === 0 ? committing.catch(failedRead) : committing);
   }
 }
 

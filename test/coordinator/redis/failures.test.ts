@@ -49,6 +49,12 @@ test.each([
   expect(await send(line)).toEqual(["-CLUSTERDOWN no answer in time"]);
 });
 
+test("a transaction that only reads has no unknown outcome if its validation times out", async () => {
+  const { send, fails } = unstable((call) => call === "commit");
+  fails.now = new KvError("TIMEOUT", "no answer in time");
+  expect((await send("MULTI", "GET a", "GET b", "EXEC")).at(-1)).toBe("-CLUSTERDOWN no answer in time");
+});
+
 test("a write that times out says once that it may have happened", async () => {
   const { send, fails } = unstable(() => true);
   fails.now = new KvError("TIMEOUT", "no answer in time: it may have happened");
