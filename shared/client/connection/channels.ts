@@ -8,7 +8,7 @@
 import { randomUUID } from "node:crypto";
 import { assert } from "../../assert.ts";
 import { KvError } from "../../errors.ts";
-import { PUBSUB_BATCH_MAX, PUBSUB_QUEUED_BYTES_MAX, PUBSUB_WAIT_MS_MIN } from "../../limits.ts";
+import { JSON_GROWTH_MAX, PUBSUB_BATCH_MAX, PUBSUB_QUEUED_BYTES_MAX, PUBSUB_WAIT_MS_MIN } from "../../limits.ts";
 import { type SubscriptionKind, type Topic, Topics } from "../../model/topics.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { checkMessageBytes, checkName, type WireMessage } from "../../protocol/channels.ts";
@@ -64,7 +64,6 @@ export function openChannels(kv: KvClient): Channels {
 
 /** A batch stays below the line limit of any cluster, even if JSON escapes all of its names. */
 const BATCH_BYTES_MAX = 48 * 1024;
-const JSON_GROWTH = 6;
 /** Estimated memory of a pending call, without its text. */
 const OVERHEAD_BYTES = 256;
 
@@ -127,7 +126,7 @@ export class RelayedChannels implements Channels {
     return new Promise((resolve, reject) => {
       this.checkMessage(channel, message);
       const base64 = btoa(message);
-      const bytes = OVERHEAD_BYTES + JSON_GROWTH * channel.length + base64.length;
+      const bytes = OVERHEAD_BYTES + JSON_GROWTH_MAX * channel.length + base64.length;
       this.#enqueue({ message: [channel, base64], deadlineAtMs: this.#deadline(), bytes, resolve, reject });
     });
   }
@@ -182,7 +181,7 @@ export class RelayedChannels implements Channels {
 
   async subscriberCounts(channels: readonly string[]): Promise<number[]> {
     for (const channel of channels) checkName(channel);
-    const batches = inBatches(channels, (channel) => JSON_GROWTH * channel.length);
+    const batches = inBatches(channels, (channel) => JSON_GROWTH_MAX * channel.length);
     const answers = await Promise.all(batches.map((batch) => this.#count(batch)));
     return answers.flatMap(({ counts }) => counts);
   }
