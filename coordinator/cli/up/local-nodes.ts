@@ -121,8 +121,10 @@ export class LocalNodes {
     });
   }
 
+  /** Sorted by name, because the nodes start concurrently. */
   get running(): RunningNode[] {
-    return this.kept.map(({ id, ports: { port } }) => ({ id, address: `127.0.0.1:${port}` }));
+    const nodes = this.kept.map(({ id, ports: { port } }) => ({ id, address: `127.0.0.1:${port}` }));
+    return nodes.toSorted((one, other) => one.id.localeCompare(other.id, "en"));
   }
 
   get dead(): NodeId[] {
