@@ -1,0 +1,111 @@
+// The answers that say who fills the disk and who makes the traffic: `usage`, `appstats` and
+// `hotkeys`, and what the leader asks the storage nodes for them.
+//
+// Sizes are those of one copy: the bytes of live keys and their values. A key belongs to the
+// application whose prefix it has, whichever token wrote it. Rates cover the last minute.
+
+interface Ok {
+  readonly id: number;
+  readonly status: "ok";
+}
+
+export interface Size {
+  readonly keys: number;
+  readonly bytes: number;
+}
+
+/** A name at the next level below a prefix. */
+export interface UsageEntry extends Size {
+  /** Whole, so it begins with the prefix of the request. */
+  readonly name: string;
+  /** True: all keys that begin with `name`. False: the one key `name`. */
+  readonly folder: boolean;
+}
+
+export interface AppSize extends Size {
+  readonly app: string;
+  /** False if the size is an estimate. */
+  readonly exact: boolean;
+}
+
+export interface UsageAnswer extends Ok, Size {
+  readonly prefix: string;
+  /** False if some figures are estimates. */
+  readonly exact: boolean;
+  /** The largest names first. */
+  readonly entries: readonly UsageEntry[];
+  /** Everything below the prefix that is not in `entries`. */
+  readonly other: Size;
+  /** The applications that lie wholly below the prefix, the largest first. */
+  readonly apps: readonly AppSize[];
+  /** What is missing in the figures. */
+  readonly notes?: readonly string[];
+}
+
+export interface Rates {
+  readonly readsPerSecond: number;
+  readonly writesPerSecond: number;
+}
+
+export interface AppStats extends Rates {
+  readonly app: string;
+  /** Null until the first measurement has ended. */
+  readonly keys: number | null;
+  readonly bytes: number | null;
+  /** False if the size is an estimate, or not known. */
+  readonly exact: boolean;
+  /** Counters of this coordinator's process. Reads include those that went straight to the nodes. */
+  readonly reads: number;
+  readonly writes: number;
+}
+
+export interface AppStatsAnswer extends Ok {
+  readonly apps: readonly AppStats[];
+  /** How long the sizes may have been out of date. Null until the first measurement has ended. */
+  readonly sizeAgeMs: number | null;
+  /** What is missing in the figures. */
+  readonly notes?: readonly string[];
+}
+
+export interface HotKey {
+  readonly key: string;
+  readonly app?: string;
+  readonly perSecond: number;
+}
+
+/** Its rates are those of all keys that the token opens. */
+export interface HotKeysAnswer extends Ok, Rates {
+  /** The hottest first. */
+  readonly reads: readonly HotKey[];
+  readonly writes: readonly HotKey[];
+  /** What is missing in the figures. */
+  readonly notes?: readonly string[];
+}
+
+// From storage nodes.
+
+export type SizeRow = readonly [name: string, keys: number, bytes: number];
+
+/** One page of a node's answer to `measure`. */
+export interface MeasureResult {
+  readonly status: "ok";
+  readonly folders: readonly SizeRow[];
+  /** The largest keys that are in no folder. */
+  readonly largest: readonly SizeRow[];
+  /** The other such keys. */
+  readonly rest: readonly [keys: number, bytes: number];
+  /** How many of the request's slots are complete. */
+  readonly finished: number;
+  /** The next slot was measured up to and including this key. */
+  readonly after?: string;
+}
+
+export type HotRow = readonly [key: string, perSecond: number];
+
+/** The reads or the writes that one process has seen. */
+export interface TrafficReport {
+  /** For each application with traffic. The name is empty for the keys of no application. */
+  readonly apps: readonly (readonly [app: string, total: number, perSecond: number])[];
+  /** The hottest first. */
+  readonly hot: readonly HotRow[];
+}
