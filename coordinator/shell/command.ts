@@ -14,7 +14,7 @@ import type {
 } from "../../shared/protocol/client-messages.ts";
 import type { Level } from "../../shared/protocol/operations.ts";
 import type { WireValue } from "../../shared/model/record.ts";
-import type { ExitStatus } from "./failure.ts";
+import type { ExitStatus, Stage } from "./failure.ts";
 import type { RedisSource, RedisSourceOptions } from "./import/redis-source.ts";
 import type { Style } from "./text.ts";
 
@@ -105,7 +105,7 @@ export interface CommandSpec {
   /** Whether it may write. Then a lost answer means that the outcome is unknown. */
   readonly writes?: boolean;
   /** A command that shows the outcome if it is unknown, such as `get apple`. */
-  readonly checkWith?: (args: Arguments) => string;
+  readonly checkWith?: (args: Arguments) => string | undefined;
   /** Whether it is idempotent, so the user can rerun it if the outcome is unknown. */
   readonly repeatable?: boolean;
   readonly run: (context: ShellContext, args: Arguments) => Promise<Reply>;
@@ -229,6 +229,8 @@ export interface ShellContext {
   progress(text: string): void;
   /** Counts a stored key, for the report of a command that fails or is interrupted. */
   countStored(): void;
+  /** Notes how far the command has come, for its report if it fails or is interrupted. */
+  reached(stage: Stage): void;
   /** Prints to standard error at once, also with `--json`. */
   warn(text: string): void;
   /** Retries idempotent work across a failover. @param work Gets the attempt number, from 1. */

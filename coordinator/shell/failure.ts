@@ -38,8 +38,19 @@ export function throwIfCancelled({ isCancelled }: { readonly isCancelled: boolea
   if (isCancelled) throw new InterruptedError();
 }
 
-interface FailureContext {
+/** How far a command with several steps has come. */
+export interface Stage {
+  /** False while it only reads. */
   readonly writes: boolean;
+  /** Whether it has changed something for sure. Then it has not failed without effect. */
+  readonly isBegun?: boolean;
+  /** How many keys it has deleted for sure. */
+  readonly deleted?: number;
+  /** The command that does the rest. */
+  readonly resumeWith?: string;
+}
+
+interface FailureContext extends Stage {
   /** A command that shows the outcome if it is unknown. */
   readonly checkWith?: string | undefined;
   /** Whether the command is idempotent. */
@@ -94,10 +105,22 @@ export function exitStatusOf(error: unknown, options: { readonly writes: boolean
 }
 
 export function describeFailure(error: unknown, context: FailureContext): Failure {
-  const { stored = 0 } = context;
+  const { stored = 0, deleted, isBegun = false } = context;
   const status = exitStatusOf(error, context);
-  const json = { ...failureJson(error, status), ...(stored > 0 && { outcome: "unknown", keys: stored }) };
-  return { line: failureLine(error, context, status), json, status };
+  const json = {
+    ...failureJson(error, status),
+    ...(stored > 0 && { outcome: "unknown", keys: stored }),
+    ...(isBegun && { outcome: "unknown" }),
+    ...(deleted !== undefined && { deleted }),
+  };
+  const line = failureLine(error, context, status);
+  return { line: isBegun || status === 4 ? withRest(line, context) : line, json, status };
+}
+
+function withRest(line: string, { deleted = 0, resumeWith }: Stage): string {
+  if (resumeWith === undefined) return line;
+  const done = deleted === 0 ? "" : ` It has deleted at least ${countOf(deleted, "key")}.`;
+  return `${line.replace(/\.$/, "")}.${done} For the rest, run \`${resumeWith}\`.`;
 }
 
 function failureLine(error: unknown, context: FailureContext, status: ExitStatus): string {

@@ -17,6 +17,7 @@ import {
   commandNames,
   type CommandSpec,
   type OptionSpec,
+  optionText,
   plannable,
   usageLine,
   argumentText,
@@ -109,7 +110,8 @@ function checkCompanions({ name: command, options = [] }: CommandSpec, given: Ar
   for (const { name, needs } of options) {
     const value = given[name];
     if (value === undefined || needs === undefined || needs in given) continue;
-    const hint = `try: ${command} --${needs} --${name} ${quoteWord(truncate(value, 200))}`;
+    const needed = optionText(options.find((option) => option.name === needs) ?? { name: needs });
+    const hint = `try: ${command} ${needed} --${name}${value === "" ? "" : ` ${quoteWord(truncate(value, 200))}`}`;
     throw new UsageError(`--${name} only works with --${needs}`, { hint });
   }
 }

@@ -18,7 +18,8 @@ import {
   KEY,
   VALUE,
 } from "../command.ts";
-import { DEL, PUT, valueOf } from "./data.ts";
+import { PUT, valueOf } from "./data.ts";
+import { DEL } from "./delete.ts";
 import { HELP } from "./builtins.ts";
 import { DECR, INCR } from "./updates.ts";
 import { UsageError } from "../failure.ts";

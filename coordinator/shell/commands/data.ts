@@ -1,4 +1,4 @@
-// Commands on keys: put, get, del, scan and where.
+// Commands on keys: put, get, scan and where.
 
 import { KvError } from "../../../shared/errors.ts";
 import { SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX, TTL_MS_MAX } from "../../../shared/limits.ts";
@@ -33,7 +33,7 @@ const SCAN_KEYS_MAX = 100_000;
 /** `put` shows this many characters of the value for each replica. */
 const ECHO_CHARS_MAX = 60;
 
-const IF_VERSION: OptionSpec = {
+export const IF_VERSION: OptionSpec = {
   name: "if-version",
   value: "version",
   help: "compare-and-set; get <key> --json shows the version",
@@ -96,38 +96,6 @@ export const GET: CommandSpec = {
     return { lines: [`${safeText(key)} -> ${valueForDisplay(answer.value, context)}`], notes, json };
   },
 };
-
-export const DEL: CommandSpec = {
-  name: "del",
-  aliases: ["delete", "remove"],
-  group: "data",
-  args: [{ ...KEY, many: true }, LEVEL],
-  options: [IF_VERSION],
-  help: "delete keys",
-  examples: ["del apple", "del apple pear all"],
-  writes: true,
-  checkWith: (args) => `get ${quoteWord(required(args, "key"))}`,
-  run: async (context, args) => {
-    const [key, ...more] = args.all ?? [required(args, "key")];
-    if (more.length === 0) return await deleteKey(context, args, key as string);
-    if (args.options["if-version"] !== undefined) throw new UsageError("--if-version needs a single key");
-    const replies: Reply[] = [];
-    for (const one of [key as string, ...more]) {
-      const reply = await deleteKey(context, args, one);
-      context.print([...reply.lines, ...(reply.notes ?? [])]);
-      replies.push(reply);
-    }
-    const status = replies.every((reply) => reply.status === undefined) ? 0 : 1;
-    return { lines: [], json: { status: "ok", keys: replies.map(({ json }) => json) }, status };
-  },
-};
-
-async function deleteKey(context: ShellContext, args: Arguments, key: string): Promise<Reply> {
-  const options = { consistency: levelOf(context, args), found: true, ...conditionsOf(args) };
-  const answer = await nullIfAbsent(context.call<"delete">({ op: "delete", key, ...options }));
-  if (answer === null || answer.found === false) return notFound(key);
-  return { lines: [`Deleted: ${safeText(key)}`], json: { status: "ok", key, ...withoutId(answer) } };
-}
 
 export const BOUNDS: readonly OptionSpec[] = [
   { name: "from", value: "text", help: "lower bound for the text after the prefix (inclusive)" },
@@ -249,11 +217,11 @@ export async function nullIfAbsent<Answer>(asked: Promise<Answer>): Promise<Answ
   });
 }
 
-function levelOf(context: ShellContext, args: Arguments): Level {
+export function levelOf(context: ShellContext, args: Arguments): Level {
   return (args.words["level"] as Level | undefined) ?? context.level;
 }
 
-function conditionsOf(args: Arguments): { readonly ifAbsent?: true; readonly ifVersion?: string } {
+export function conditionsOf(args: Arguments): { readonly ifAbsent?: true; readonly ifVersion?: string } {
   const version = args.options["if-version"];
   const absent = args.options["if-absent"] !== undefined;
   if (absent && version !== undefined) throw new UsageError("use either --if-absent or --if-version, not both");

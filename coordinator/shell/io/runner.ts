@@ -12,7 +12,7 @@ import { COMMANDS } from "../commands/catalogue.ts";
 import type { CommandSpec, Connection, Reply, ShellContext, ShellFiles } from "../command.ts";
 import { nullIfAbsent } from "../commands/data.ts";
 import { nearest } from "../complete.ts";
-import { describeFailure, type ExitStatus, InterruptedError, messageOf, UsageError } from "../failure.ts";
+import { describeFailure, type ExitStatus, InterruptedError, messageOf, type Stage, UsageError } from "../failure.ts";
 import { parseCommand, type ParsedCommand, splitWords, withJsonQuoted, type Word } from "../parse.ts";
 import type { CoordinatorConnection } from "./connection.ts";
 import { shellFiles } from "./files.ts";
@@ -32,6 +32,7 @@ interface Turn {
   over: boolean;
   /** How many keys it has stored. */
   stored: number;
+  stage?: Stage;
 }
 
 export class Runner {
@@ -105,26 +106,32 @@ export class Runner {
     } catch (error) {
       // The reader has closed the pipe (`| head -1`), so the missing output does not matter.
       if (this.#exiting && parsed.command.writes !== true) return 0;
-      return this.#fail(error, parsed, json, { advice: await this.#adviceFor(error, parsed), stored: turn.stored });
+      return this.#fail(error, parsed, json, { advice: await this.#adviceFor(error, parsed), ...doneIn(turn) });
     }
   }
 
   /** On Ctrl-C, stops waiting for the answer. This undoes nothing. */
   async #runWithInterrupt(parsed: ParsedCommand, json: boolean, turn: Turn): Promise<Reply> {
-    let stopListening = (): void => undefined;
+    let stopListening: (() => void) | undefined;
+    // Outside the interactive shell, Ctrl-C ends the process. A bulk write first says how far it is.
+    const reportOnSignal = (): void => {
+      stopListening ??= beforeSignal(() => this.#fail(new InterruptedError(), parsed, json, doneIn(turn)));
+    };
+    const reached = (stage: Stage): void => {
+      turn.stage = stage;
+      if (stage.writes && !turn.over) reportOnSignal();
+    };
     const interrupted = new Promise<never>((_resolve, reject) => {
-      // Without a terminal, Ctrl-C ends the process. A bulk write first says how far it has come.
       if (this.#streams.mode === "terminal")
         stopListening = this.#streams.onInterrupt(() => reject(new InterruptedError()));
-      else if (parsed.command.repeatable === true)
-        stopListening = beforeSignal(() => this.#fail(new InterruptedError(), parsed, json, { stored: turn.stored }));
+      else if (parsed.command.repeatable === true) reportOnSignal();
     });
     try {
-      const running = parsed.command.run(this.#context(json, turn), parsed.args);
+      const running = parsed.command.run(this.#context(json, turn, reached), parsed.args);
       return await Promise.race([running, interrupted]);
     } finally {
       turn.over = true;
-      stopListening();
+      stopListening?.();
     }
   }
 
@@ -143,7 +150,7 @@ export class Runner {
     error: unknown,
     parsed: ParsedCommand | undefined,
     json: boolean,
-    more: { readonly advice?: string | undefined; readonly stored?: number } = {},
+    more: { readonly advice?: string | undefined; readonly stored?: number } & Partial<Stage> = {},
   ): ExitStatus {
     const { style } = this.#streams;
     const failure = describeFailure(error, {
@@ -177,7 +184,7 @@ export class Runner {
     );
   }
 
-  #context(json: boolean, turn: Turn): ShellContext {
+  #context(json: boolean, turn: Turn, reached: ShellContext["reached"]): ShellContext {
     const [options, streams, connection] = [this.#options, this.#streams, this.#connection];
     const call = connection.call.bind(connection);
     const level = (): Level => this.#level;
@@ -219,6 +226,7 @@ export class Runner {
       countStored: () => {
         turn.stored++;
       },
+      reached,
       warn: (text) => {
         if (!turn.over) streams.printError(streams.style.yellow(streams.shown(text, "error")));
       },
@@ -282,6 +290,10 @@ export class Runner {
     else throw new KvError("NO_SUCH_NODE", `${target} is neither a node nor an address such as 127.0.0.1:7401`);
     return connection.target;
   }
+}
+
+function doneIn({ stored, stage }: Turn): Pick<Turn, "stored"> & Partial<Stage> {
+  return { stored, ...stage };
 }
 
 /** Calls back before SIGINT or SIGTERM ends the process. Returns a function that undoes this. */

@@ -67,7 +67,16 @@ export class ShellStreams {
 
   /** The answer to a question. Undefined on Ctrl-C, or if the shell is not interactive. */
   async ask(question: string): Promise<string | undefined> {
-    return this.isInteractive ? await this.#terminal.ask(question) : undefined;
+    if (!this.isInteractive) return undefined;
+    const isOnlyForThis = this.mode === "command" && this.#opened === undefined;
+    this.bar.hide();
+    const answer = await this.#terminal.ask(question);
+    if (isOnlyForThis) {
+      // In raw mode, Ctrl-C would not be a signal, and could not end the rest of the command.
+      this.#opened?.close();
+      this.#opened = undefined;
+    }
+    return answer;
   }
 
   /** Calls back on Ctrl-C. Returns a function that removes the handler. */

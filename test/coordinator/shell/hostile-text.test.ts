@@ -18,6 +18,8 @@ const COMMANDS = [
   ["get", `${HOSTILE} absent`],
   ["get", HOSTILE, HOSTILE],
   ["del", `${HOSTILE} absent`],
+  ["del", "--prefix", HOSTILE],
+  ["del", "--prefix", `${HOSTILE} absent`],
   ["incr", HOSTILE],
   ["incr", "n", HOSTILE],
   ["append", HOSTILE, HOSTILE],

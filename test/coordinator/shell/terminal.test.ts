@@ -2,54 +2,11 @@ import { EventEmitter } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { PassThrough } from "node:stream";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { runShell } from "../../../coordinator/shell/io/shell.ts";
-import type { Notices, ShellOptions } from "../../../coordinator/shell/io/options.ts";
-import { TextSink } from "./run-shell.ts";
+import type { Notices } from "../../../coordinator/shell/io/options.ts";
+import { CTRL_C, CTRL_D, openTerminal } from "./open-terminal.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { soon } from "../../support/soon.ts";
-
-const CTRL_C = "\u0003";
-const CTRL_D = "\u0004";
-
-interface Terminal {
-  readonly type: (keys: string) => void;
-  /** Waits until the output since the last call matches. */
-  readonly shows: (text: string | RegExp) => Promise<void>;
-  readonly screen: () => string;
-  readonly status: Promise<number>;
-}
-
-/** Starts an interactive shell. The test types, and sees the output without escape sequences. */
-function openTerminal(cluster: FakeCluster, options: Partial<ShellOptions> = {}): Terminal {
-  const input = new PassThrough();
-  const output = new TextSink();
-  const status = runShell({
-    connect: (address) => Promise.resolve(cluster.session(address)),
-    input,
-    output,
-    errorOutput: output,
-    isTerminal: true,
-    color: false,
-    ...options,
-  });
-  let seen = 0;
-  const screen = (): string => plain(output.text);
-  return {
-    type: (keys) => void input.write(keys),
-    shows: async (text) => {
-      await soon(() => expect(screen().slice(seen)).toMatch(text));
-      seen = screen().length;
-    },
-    screen,
-    status,
-  };
-}
-
-function plain(text: string): string {
-  return text.replace(/\p{Cc}\[[0-9;?]*[A-Za-z]/gu, "").replaceAll("\r", "");
-}
 
 function threeNodes(): FakeCluster {
   const cluster = new FakeCluster();

@@ -1,0 +1,109 @@
+// Deletes all keys with a prefix, for `del --prefix` and `app remove --delete-keys`.
+//
+// It counts first, and deletes only after the user has agreed. The deletes are ordinary ones, so it
+// is not atomic, and an interrupted run is finished by running it again.
+
+import { KvError } from "../../../shared/errors.ts";
+import type { Level } from "../../../shared/protocol/operations.ts";
+import type { Arguments, OptionSpec, Reply, ShellContext } from "../command.ts";
+import { throwIfCancelled, UsageError } from "../failure.ts";
+import { quoteWord } from "../parse.ts";
+import { countOf, escaped, truncate } from "../text.ts";
+import { pagesOf } from "./data.ts";
+
+const CONCURRENT_DELETES = 500;
+
+export const YES: OptionSpec = { name: "yes", help: "do not ask; scripts and --json need it" };
+
+export async function deletePrefix(context: ShellContext, args: Arguments, level: Level): Promise<Reply> {
+  const prefix = checkedPrefix(args);
+  const counted = await countKeys(context, prefix);
+  const json = { status: "ok", prefix, deleted: 0 };
+  if (counted === 0) {
+    const hint = prefix.includes("*") ? " It is a prefix, not a pattern: leave out the *." : "";
+    return { lines: [`No key begins with ${prefixText(prefix)}.${hint}`], json };
+  }
+  await agree(context, args, `delete ${keysText(counted, prefix)}`);
+  const deleted = await deleteKeys(context, { prefix, counted, level });
+  return { lines: [`Deleted ${keysText(deleted, prefix)}.`], json: { ...json, deleted } };
+}
+
+/** An unset variable in a script leaves an empty prefix, or makes the next option the prefix. */
+function checkedPrefix({ options: { prefix = "", ...others }, words, all = [] }: Arguments): string {
+  if (prefix === "") throw new UsageError("the prefix is empty, which would delete every key");
+  if (prefix === "--yes" || prefix === "--json") throw new UsageError("--prefix needs a value: --prefix <prefix>");
+  if ("if-version" in others) throw new UsageError("--if-version needs a single key");
+  if (all.length > ("level" in words ? 1 : 0)) throw new UsageError("use either <key> or --prefix, not both");
+  return prefix;
+}
+
+/** An exact count, by a scan. */
+export async function countKeys(context: ShellContext, prefix: string): Promise<number> {
+  context.reached({ writes: false });
+  let count = 0;
+  for await (const { keys } of pagesOf(context, { prefix, values: false })) {
+    throwIfCancelled(context);
+    count += keys.length;
+    context.progress(`counted ${countOf(count, "key")}`);
+  }
+  return count;
+}
+
+/**
+ * Returns if the user has given `--yes`, or answers yes.
+ * @param action Such as `delete 3 keys`.
+ * @throws UsageError if the shell cannot ask, KvError CANCELLED if the answer is no
+ */
+export async function agree(context: ShellContext, args: Arguments, action: string): Promise<void> {
+  if (YES.name in args.options) return;
+  if (!context.isInteractive || context.json)
+    throw new UsageError(`this would ${action}`, { hint: "to do that, add --yes" });
+  if (await context.confirm(`${action.charAt(0).toUpperCase()}${action.slice(1)}?`)) return;
+  throw new KvError("CANCELLED", "Nothing was changed.");
+}
+
+interface Deletion {
+  readonly prefix: string;
+  /** For the progress. Keys that were written since are deleted, too. */
+  readonly counted: number;
+  readonly level: Level;
+  /** Whether the command has changed something else before. */
+  readonly isBegun?: boolean;
+}
+
+/** @returns how many keys were deleted */
+export async function deleteKeys(context: ShellContext, deletion: Deletion): Promise<number> {
+  const { prefix, counted, level, isBegun = false } = deletion;
+  const resumeWith = escaped(`del --prefix ${quoteWord(prefix)}`);
+  let deleted = 0;
+  const deleteKey = async (key: string): Promise<void> => {
+    await context.retry(() => context.call<"delete">({ op: "delete", key, consistency: level }));
+    context.reached({ writes: true, deleted: ++deleted, resumeWith, isBegun: true });
+  };
+  context.reached({ writes: true, deleted, resumeWith, isBegun });
+  for await (const { keys } of pagesOf(context, { prefix, values: false })) {
+    for (let start = 0; start < keys.length; start += CONCURRENT_DELETES) {
+      throwIfCancelled(context);
+      throwWorst(await Promise.allSettled(keys.slice(start, start + CONCURRENT_DELETES).map(deleteKey)));
+      context.progress(`deleted ${deleted} of ${countOf(Math.max(counted, deleted), "key")}`);
+    }
+  }
+  return deleted;
+}
+
+/** One delete with an unknown outcome makes that of the command unknown. */
+function throwWorst(results: readonly PromiseSettledResult<void>[]): void {
+  const errors = results.flatMap((result) => (result.status === "rejected" ? [result.reason as Error] : []));
+  const worst = errors.find((error) => error instanceof KvError && error.outcome === "unknown") ?? errors[0];
+  if (worst) throw worst;
+}
+
+/** `3 keys with the prefix "user:"`. */
+export function keysText(count: number, prefix: string): string {
+  return `${countOf(count, "key")} with the prefix ${prefixText(prefix)}`;
+}
+
+/** Always in quotes, so that a space or a dot at its end is visible. */
+export function prefixText(prefix: string): string {
+  return escaped(JSON.stringify(truncate(prefix, 200)));
+}
