@@ -44,7 +44,7 @@ export const ERRORS = {
   ),
   // Authentication and authorization.
   UNAUTHORIZED: definite(false, 401, "the token is missing or wrong"),
-  FORBIDDEN: definite(false, 403, "the token may only read, or the request comes from a web page of another site"),
+  FORBIDDEN: definite(false, 403, "the token does not allow it, or the request comes from a web page of another site"),
   // This process, or the cluster, is unavailable.
   NOT_LEADER: definite(true, 503, "this process is not the leader; `leader` has its address, if known"),
   NO_LEADER: definite(true, 503, "the cluster has no leader right now"),
@@ -78,6 +78,11 @@ export const ERRORS = {
   CANCELLED: definite(false, 409, "the operation was cancelled; what has moved stays moved"),
   NO_SUCH_OPERATION: definite(false, 404, "no running operation has that id"),
   TOO_MANY_OPERATIONS: definite(true, 429, "the queue of topology operations is full"),
+  // Applications and their tokens.
+  NO_SUCH_APP: definite(false, 404, "there is no application with that name"),
+  APP_EXISTS: definite(false, 409, "an application already has that name, or an overlapping prefix"),
+  NO_SUCH_TOKEN: definite(false, 404, "the application has no token with that name"),
+  TOKEN_EXISTS: definite(false, 409, "the application already has a token with that name"),
   // Only for REST.
   NO_SUCH_PATH: definite(false, 404, "no such path; /docs lists all"),
   METHOD_NOT_ALLOWED: definite(false, 405, "the path has other methods: see Allow"),

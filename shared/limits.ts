@@ -134,6 +134,19 @@ export const REPLICAS_MAX = 16;
 export const WEIGHT_MAX = 100;
 export const TOPOLOGY_OPERATIONS_MAX = 16;
 
+/** Applications. With all their tokens, they add at most 500 KB to the cluster state. */
+export const APPS_MAX = 1_000;
+/** The tokens of one application, and of all together. */
+export const APP_TOKENS_MAX = 16;
+export const APPS_TOKENS_MAX = 3_000;
+/** The name of an application, or of a token. */
+export const APP_NAME_CHARS_MAX = 32;
+export const APP_PREFIX_BYTES_MAX = 64;
+/** The name that a client gives itself. */
+export const CLIENT_NAME_CHARS_MAX = 64;
+/** A node serves applications for this long after a leader last confirmed its table (A5). */
+export const APP_TABLE_AGE_MS_MAX = 600_000;
+
 export const SCAN_LIMIT_DEFAULT = 100;
 export const SCAN_LIMIT_MAX = 1_000;
 /** Scan pages that a leader builds concurrently. Further ones are queued. */

@@ -8,7 +8,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import { createServer as createTlsServer } from "node:https";
 import { openSession } from "../shared/client/connection/session.ts";
 import { ERRORS, KvError } from "../shared/errors.ts";
-import { BROWSER_LIMITS, CHALLENGE, HttpAuthenticator } from "../shared/net/auth.ts";
+import { BROWSER_LIMITS, CHALLENGE, HttpAuthenticator } from "../shared/net/http-auth.ts";
 import { openHealthPort } from "../shared/net/health-port.ts";
 import { opened } from "../shared/net/listener.ts";
 import type { Security } from "../shared/net/security.ts";

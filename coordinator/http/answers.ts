@@ -6,7 +6,7 @@
 import { CERTIFICATE_PARTS } from "../../shared/model/certificates.ts";
 import { type ErrorCode, ERRORS, KvError } from "../../shared/errors.ts";
 import { lineBytesMax } from "../../shared/limits.ts";
-import { CHALLENGE } from "../../shared/net/auth.ts";
+import { CHALLENGE } from "../../shared/net/http-auth.ts";
 import { withOldNames } from "../../shared/metrics/deprecated-names.ts";
 import { DATA_NAMES, LEVELS } from "../../shared/protocol/operations.ts";
 import { KEY, open, type Properties, type Schema, TEXT, VALUE, VERSION } from "./schemas.ts";

@@ -12,7 +12,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { fastify, type FastifyInstance, type FastifyReply, type FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import { lineBytesMax } from "../../shared/limits.ts";
-import { BROWSER_LIMITS, HttpAuthenticator } from "../../shared/net/auth.ts";
+import { BROWSER_LIMITS, HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { type Backpressure, LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import { listenError } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";

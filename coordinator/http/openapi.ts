@@ -19,7 +19,7 @@ const REDIRECT = {
   headers: { Location: { description: "the same URL at the leader", schema: TEXT } },
 };
 
-/** Needed if the cluster has a token (shared/net/auth.ts), but not for health checks. */
+/** Needed if the cluster has a token (shared/net/http-auth.ts), but not for health checks. */
 const SECURITY = {
   token: { type: "http", scheme: "bearer", description: "a token of the cluster; a read-only one allows GET and HEAD" },
   password: { type: "http", scheme: "basic", description: "the same token as the password, for browsers" },

@@ -4,7 +4,7 @@ import { createServer as createTlsServer } from "node:https";
 import { hostname } from "node:os";
 import { ownExpiryFamily } from "../../shared/model/certificates.ts";
 import { ERRORS } from "../../shared/errors.ts";
-import { CHALLENGE, HttpAuthenticator } from "../../shared/net/auth.ts";
+import { CHALLENGE, HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { opened } from "../../shared/net/listener.ts";
 import { tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
 import { PROMETHEUS_CONTENT_TYPE, prometheusText } from "../../shared/metrics/prometheus-text.ts";

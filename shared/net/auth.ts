@@ -1,23 +1,22 @@
-// Token authentication, for the TCP ports and for HTTP.
+// Tokens, and authentication at the TCP ports. http-auth.ts does the same for HTTP.
 //
-// A cluster can require a token. There are two kinds: admin and read-only (see
-// shared/protocol/roles.ts). A TCP client sends its token in its first message:
+// A cluster can require a token. Operators' tokens come from files, and are admin or read-only (see
+// shared/protocol/roles.ts). Those of applications are in the cluster state. A TCP client sends its
+// token in its first message:
 //
 //   {"id":1,"op":"hello","versions":[1,1],"token":"…"}
 //
 // A token never appears in a log line, an error message or on a command line.
 
-import { createHash, timingSafeEqual } from "node:crypto";
-import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
-import { isIP, type Socket } from "node:net";
-import os from "node:os";
+import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
+import { APP_TOKEN_RANDOM_BYTES, APP_TOKEN_START, type AppIdentity } from "../model/applications.ts";
 import { mayRead, type Port, type Role } from "../protocol/roles.ts";
 import { errorAnswer, KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
 import { PROTOCOL_VERSIONS } from "../protocol/version.ts";
 import type { ConnectionHandlers, NdjsonConnection } from "./connection.ts";
 import type { LineProblem } from "./line-reader.ts";
-import { peerOf, type TlsMaterial } from "./sockets.ts";
+import type { TlsMaterial } from "./sockets.ts";
 
 /** What a process presents on outgoing connections. */
 export interface Credentials {
@@ -62,28 +61,54 @@ export function isToken(text: string): boolean {
   return /^[\x21-\x7e]+$/.test(text) && text.length >= TOKEN_CHARS_MIN && text.length <= TOKEN_CHARS_MAX;
 }
 
-/** The tokens that a server accepts. */
+export interface OperatorToken {
+  readonly role: Role;
+  /** For the log, by its place in the token file: `admin token 1`. */
+  readonly name: string;
+}
+
+/** The operators' tokens that a server accepts. */
 export class TokenSet {
-  readonly #tokens: readonly { readonly digest: Buffer; readonly role: Role }[];
+  readonly #tokens: readonly (readonly [digest: Buffer, token: OperatorToken])[];
 
   /** A token that is in both lists is an admin's. */
   constructor(tokens: { readonly admin: readonly string[]; readonly read: readonly string[] }) {
-    const admin = tokens.admin.map((token) => ({ digest: digestOf(token), role: "admin" as const }));
-    const read = tokens.read.map((token) => ({ digest: digestOf(token), role: "read" as const }));
-    this.#tokens = [...read, ...admin];
+    const listed = (role: Role, kind: string): (readonly [Buffer, OperatorToken])[] =>
+      tokens[role].map((token, index) => [digestOf(token), { role, name: `${kind} token ${index + 1}` }]);
+    this.#tokens = [...listed("read", "read-only"), ...listed("admin", "admin")];
   }
 
-  /**
-   * The role of a token, or undefined. A trailing line break is ignored, because token files have
-   * one. Compares with every token in constant time, to prevent timing attacks.
-   */
-  roleOf(presented: unknown): Role | undefined {
+  /** Compares with every token in constant time, to prevent timing attacks. */
+  identify(presented: unknown): OperatorToken | undefined {
     if (typeof presented !== "string") return undefined;
-    const digest = digestOf(presented.replace(/\r?\n?$/, ""));
-    let role: Role | undefined;
-    for (const token of this.#tokens) if (timingSafeEqual(token.digest, digest)) role = token.role;
-    return role;
+    const digest = digestOf(withoutLineBreak(presented));
+    let found: OperatorToken | undefined;
+    for (const [known, token] of this.#tokens) if (timingSafeEqual(known, digest)) found = token;
+    return found;
   }
+
+  roleOf(presented: unknown): Role | undefined {
+    return this.identify(presented)?.role;
+  }
+}
+
+/**
+ * What the table of applications is searched for. That search need not take constant time: it
+ * compares hashes, which say nothing about a token.
+ */
+export function appIdentity(presented: string): AppIdentity {
+  const token = withoutLineBreak(presented);
+  return { hash: digestOf(token).toString("base64url", 0, 16), chars: token.length };
+}
+
+export function newAppToken(): { readonly token: string; readonly hash: string } {
+  const token = APP_TOKEN_START + randomBytes(APP_TOKEN_RANDOM_BYTES).toString("hex");
+  return { token, hash: appIdentity(token).hash };
+}
+
+/** Token files end with one. */
+function withoutLineBreak(token: string): string {
+  return token.replace(/\r?\n?$/, "");
 }
 
 function digestOf(token: string): Buffer {
@@ -109,8 +134,8 @@ export function refusalLog(log: (text: string) => void): RefusalLog {
   };
 }
 
-const NO_TOKEN = "this cluster requires a token";
-const WRONG_TOKEN = "the token does not belong to this cluster";
+export const NO_TOKEN = "this cluster requires a token";
+export const WRONG_TOKEN = "the token does not belong to this cluster";
 
 type Message = Record<string, unknown>;
 
@@ -209,118 +234,4 @@ class AuthenticatedHandlers implements ConnectionHandlers {
  */
 function idOf({ id = null }: Message): unknown {
   return typeof id === "object" ? null : id;
-}
-
-/**
- * Headers of every response: browsers must not sniff content types, nor let other sites embed a
- * response. Over plain HTTP, browsers only send fetch metadata to localhost.
- */
-export const BROWSER_LIMITS = {
-  "x-content-type-options": "nosniff",
-  "cross-origin-resource-policy": "same-site",
-} as const;
-
-/** The WWW-Authenticate header of a 401. With `Basic`, browsers prompt for the token. */
-export const CHALLENGE = 'Basic realm="holdfast", charset="UTF-8", Bearer realm="holdfast"';
-
-const PROBES: ReadonlySet<string> = new Set(["/livez", "/readyz"]);
-const SAFE_METHODS: ReadonlySet<string> = new Set(["GET", "HEAD"]);
-
-/** Whether a request is a health check, which needs no token. */
-export function isProbe({ method = "", url = "" }: Partial<Pick<IncomingMessage, "method" | "url">>): boolean {
-  return SAFE_METHODS.has(method) && PROBES.has(url.split("?", 1)[0] ?? "");
-}
-
-export interface HttpAuthenticatorOptions {
-  /** Undefined if no token is required. */
-  readonly tokens: TokenSet | undefined;
-  /** Names of this server, in addition to `localhost`, the machine's name and all IP addresses. */
-  readonly names: readonly string[];
-  /** Logs failed authentication, rate-limited. */
-  readonly log?: ((text: string) => void) | undefined;
-}
-
-export interface RequestHead {
-  readonly method: string;
-  readonly url: string;
-  readonly headers: IncomingHttpHeaders;
-  /** Names the client in the log. */
-  readonly socket?: Pick<Socket, "remoteAddress" | "remotePort">;
-}
-
-/**
- * Decides whether an HTTP request is allowed, before its body is read. Checks three headers:
- *
- * - Host, if there are no tokens: it must name this machine. Otherwise any web site could point its
- *   own name at our address and read everything (DNS rebinding).
- * - Origin, or what browsers send in its place: pages of other web sites are refused. They could
- *   misuse a token that the browser knows, or find out which keys exist.
- * - Authorization: the token, as `Bearer` or as the password of `Basic`. A reader's token is good
- *   for GET and HEAD.
- *
- * `/livez` and `/readyz` need no token, because the tools that call them have none.
- */
-export class HttpAuthenticator {
-  readonly #tokens: TokenSet | undefined;
-  readonly #names: ReadonlySet<string>;
-  readonly #refused: RefusalLog;
-  /** Caches the last valid Host header, because most requests have the same one. */
-  #ourHost: string | undefined;
-
-  constructor({ tokens, names, log = () => {} }: HttpAuthenticatorOptions) {
-    this.#tokens = tokens;
-    this.#refused = refusalLog(log);
-    this.#names = new Set([...names, os.hostname(), "localhost"].map((name) => name.toLowerCase()));
-  }
-
-  /** Returns UNAUTHORIZED or FORBIDDEN, or undefined if the request is allowed. */
-  refusal({ method, url, headers, socket }: RequestHead): KvError | undefined {
-    const isSafe = SAFE_METHODS.has(method);
-    if (this.#tokens === undefined && !this.#isOurName(headers.host))
-      return new KvError("FORBIDDEN", "Host: this is not a name of this server; use its IP address or --advertise");
-    if (isFromOtherSite(headers, isSafe))
-      return new KvError("FORBIDDEN", "Origin: pages of other web sites may not use this server");
-    if (this.#tokens === undefined || isProbe({ method, url })) return undefined;
-    const role = roleOf(this.#tokens, headers.authorization);
-    if (role === undefined) {
-      const why = headers.authorization === undefined ? NO_TOKEN : WRONG_TOKEN;
-      this.#refused(peerOf(socket), why);
-      return new KvError("UNAUTHORIZED", `${why}; send Authorization: Bearer <token>, or use it as the password`);
-    }
-    if (role === "admin" || isSafe) return undefined;
-    return new KvError("FORBIDDEN", `${method}: this token may only read; use an admin's token`);
-  }
-
-  /** A browser always sends a Host header, so a request without one is harmless. */
-  #isOurName(host: string | undefined): boolean {
-    if (host === undefined || host === this.#ourHost) return true;
-    const name = host.replace(/:\d*$/, "").toLowerCase();
-    const isOurs = isIP(name.replace(/^\[(.*)\]$/, "$1")) !== 0 || this.#names.has(name);
-    if (isOurs) this.#ourHost = host;
-    return isOurs;
-  }
-}
-
-/** Whether a page of another web site made the browser send this request. */
-function isFromOtherSite(headers: IncomingHttpHeaders, isSafe: boolean): boolean {
-  const { origin, host } = headers;
-  if (origin !== undefined) return hostOf(origin) !== host?.toLowerCase();
-  const site = headers["sec-fetch-site"];
-  if (site !== "cross-site") return site === "same-site" && !isSafe;
-  // Following a link from another site is harmless. But a page that embeds `/keys/…` as an object,
-  // or prefetches it, can observe whether that fails.
-  return !isSafe || (headers["sec-fetch-dest"] ?? "document") !== "document";
-}
-
-/** Undefined for anything that is not an origin, such as `null`. */
-function hostOf(origin: string): string | undefined {
-  return /^https?:\/\/([^/]+)$/.exec(origin.toLowerCase())?.[1];
-}
-
-function roleOf(tokens: TokenSet, authorization: string | undefined): Role | undefined {
-  const [, scheme = "", value = ""] = /^(\w+) +(\S+) *$/.exec(authorization ?? "") ?? [];
-  if (scheme.toLowerCase() === "bearer") return tokens.roleOf(value);
-  if (scheme.toLowerCase() !== "basic") return undefined;
-  const text = Buffer.from(value, "base64").toString("utf8");
-  return tokens.roleOf(text.slice(text.indexOf(":") + 1));
 }

@@ -2,7 +2,7 @@
 // client certificate, so they cannot use an HTTP port that requires mutual TLS.
 
 import { createServer, type RequestListener } from "node:http";
-import { isProbe } from "./auth.ts";
+import { isProbe } from "./http-auth.ts";
 import { opened } from "./listener.ts";
 import type { Address } from "./sockets.ts";
 
