@@ -186,6 +186,10 @@ export class NodeServer {
     this.#connections.set(peer, connection);
     const reads = new ClientReads(connection, (lines) => this.#lines(peer, lines));
     return {
+      identified: (identity) => {
+        reads.isApplication = "hash" in identity;
+        this.handle({ type: "identified", client: peer, peer: connection.peer, identity });
+      },
       lines: (lines) => reads.take(lines),
       badLine: (problem) => connection.send({ id: null, ...refusal(problem) }),
       closed: () => {
@@ -200,14 +204,18 @@ export class NodeServer {
     const late = this.#engine.uncounted === 0 ? [] : lines.filter(isStats);
     this.handle({ type: "lines", peer, lines: late.length === 0 ? lines : lines.filter((line) => !isStats(line)) });
     if (late.length === 0) return;
-    void this.#engine.counted(COUNTED_MS_MAX).then(() => this.handle({ type: "lines", peer, lines: late }));
+    void this.#engine.counted(COUNTED_MS_MAX).then(() => {
+      // The core has forgotten the token of a closed connection.
+      if (this.#connections.has(peer)) this.handle({ type: "lines", peer, lines: late });
+    });
   }
 
   #perform(effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.type === "answer") this.#connections.get(effect.peer)?.send(effect.message);
       else if (effect.type === "call") void this.#call(effect); // only a bug rejects, and crashes
-      else if (effect.type === "fault") this.#log(effect.text);
+      else if (effect.type === "disconnect") this.#connections.get(effect.peer)?.close("its token is refused");
+      else if (effect.type === "fault" || effect.type === "refused") this.#log(effect.text);
       else if (effect.type === "startEmpty") this.#startEmpty?.(effect.leader);
       else unreachable(effect);
     }
@@ -248,6 +256,8 @@ export class NodeServer {
  * recognised by their first request that a client would not send.
  */
 class ClientReads {
+  /** Such a connection is never exempt, whatever it sends. */
+  isApplication = false;
   readonly #connection: NdjsonConnection;
   readonly #handle: (lines: readonly Record<string, unknown>[]) => void;
   #isClient = true;
@@ -264,7 +274,7 @@ class ClientReads {
   }
 
   take(lines: readonly Record<string, unknown>[]): void {
-    if (this.#isClient && !lines.every(({ op }) => CLIENT_REQUESTS.has(op))) {
+    if (this.#isClient && !this.isApplication && !lines.every(({ op }) => CLIENT_REQUESTS.has(op))) {
       this.#isClient = false;
       this.#connection.disableBackpressure();
     }

@@ -194,6 +194,7 @@ async function listening(
         if (about !== "operation" && about !== "clock") notify(text);
       },
       rejected: (text) => log.warn(text),
+      audit: (text) => log.info({ about: "audit" }, text),
       failed: (error) => {
         log.fatal(error, "the coordinator cannot continue");
         process.stderr.write(`runtime: ${error.message}\n`);

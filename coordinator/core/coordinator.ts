@@ -6,10 +6,13 @@
 // Sockets, files and the clock are in ../server/, or simulated in test/simulation.
 
 import { unreachable } from "../../shared/assert.ts";
+import { LEASE_MS } from "../../shared/limits.ts";
+import { type AppIdentity, AppTable, type Grant } from "../../shared/model/applications.ts";
 import { type ClusterFile, type ClusterState, confirmersOf } from "../../shared/model/cluster-state.ts";
 import { type Coroutine, run } from "./coroutine.ts";
 import { KvError } from "../../shared/errors.ts";
 import { fnv1a } from "../../shared/model/hash.ts";
+import type { Presented } from "../../shared/protocol/callers.ts";
 import type { CoordinatorRole } from "../../shared/protocol/client-messages.ts";
 import { type ClusterId, format } from "../../shared/model/record.ts";
 import { Timers } from "../../shared/timers.ts";
@@ -25,12 +28,13 @@ import { Leader, type LeaderOptions, type NoticeSubject, type RoleChange } from 
 import type { Metrics } from "./requests/metrics.ts";
 import type { Answer, Channel } from "./replicas/link.ts";
 import { type LinkEffect, Links } from "./replicas/links.ts";
-import { notLeading, Requests } from "./requests/router.ts";
+import type { ApplicationRequestsHost } from "./requests/applications.ts";
+import { type ClientDetails, notLeading, Requests } from "./requests/router.ts";
 import { DedupTable } from "./sequencer/dedup.ts";
 import type { ClientNumber } from "./sequencer/operation.ts";
 import { gauges, type Gauges } from "./requests/status.ts";
 
-export interface CoordinatorOptions extends LeaderOptions {
+export interface CoordinatorOptions extends LeaderOptions, Pick<ApplicationRequestsHost, "newToken"> {
   readonly clusterFile: ClusterFile | undefined;
   /** More addresses at which to discover the cluster. */
   readonly join: readonly string[];
@@ -53,6 +57,8 @@ export type CoordinatorEvent =
   | { readonly type: "tick" }
   /** Hand over to a standby, if there is one. The effect `retired` follows. */
   | { readonly type: "retire" }
+  /** Precedes the lines of a client. Without it, the client is an admin. */
+  | ({ readonly type: "identified"; readonly client: ClientNumber } & Presented)
   | { readonly type: "line"; readonly client: ClientNumber; readonly line: Readonly<Record<string, unknown>> }
   | { readonly type: "clientGone"; readonly client: ClientNumber }
   /** Backpressure: a client reads its answers too slowly, or has caught up. */
@@ -72,9 +78,12 @@ export type CoordinatorEffect =
       readonly type: "clients";
       readonly client: ClientNumber;
       readonly id: number;
-      /** How many watches each client has. */
-      readonly watches: ReadonlyMap<ClientNumber, number>;
+      readonly details: ClientDetails;
     }
+  /** Close the connection of a client whose token is refused. */
+  | { readonly type: "disconnect"; readonly client: ClientNumber }
+  /** For the log: who has changed the cluster, or was refused. */
+  | { readonly type: "audit" | "refused"; readonly text: string }
   | { readonly type: "saveVoter"; readonly file: LocalVoterFile; readonly token: number }
   /** `create`: the file must not exist yet (C0). */
   | { readonly type: "saveCluster"; readonly file: ClusterFile; readonly create: boolean }
@@ -83,6 +92,8 @@ export type CoordinatorEffect =
   | { readonly type: "notice"; readonly about: NoticeSubject; readonly text: string }
   /** For the log: a client's message made the parser throw. */
   | { readonly type: "fault"; readonly text: string };
+
+const NO_APPLICATIONS = [] as const;
 
 export class Coordinator {
   readonly #options: CoordinatorOptions;
@@ -109,6 +120,8 @@ export class Coordinator {
   /** The last role that was reported as an effect. */
   #reportedRole: CoordinatorRole | undefined;
   #stopped = false;
+  /** Of the newest accepted state that this process has seen. Undefined before the first. */
+  #appTable: AppTable | undefined;
 
   /** @param now Milliseconds of a monotonic clock. */
   constructor(options: CoordinatorOptions, now: number) {
@@ -143,7 +156,14 @@ export class Coordinator {
       leader: () => this.#leader,
       send: (client, message) => void this.#effects.push({ type: "answer", client, message }),
       fault: (text) => void this.#effects.push({ type: "fault", text }),
-      listClients: (client, id, watches) => void this.#effects.push({ type: "clients", client, id, watches }),
+      listClients: (client, id, details) => void this.#effects.push({ type: "clients", client, id, details }),
+      newToken: options.newToken,
+      audit: (text) => void this.#effects.push({ type: "audit", text }),
+      callers: {
+        lookUp: (identity) => this.grantOf(identity),
+        disconnect: (client) => void this.#effects.push({ type: "disconnect", client }),
+        log: (text) => void this.#effects.push({ type: "refused", text }),
+      },
       notLeading: () => notLeading(this.#roleChange(), this.#otherLeader?.http),
       hello: () => this.#hello(),
       links: this.#links,
@@ -201,6 +221,22 @@ export class Coordinator {
     return this.#timers.nextAt;
   }
 
+  /**
+   * What a token opens. A refusal is only `final` from a leader that holds its lease: any other
+   * coordinator may not know a new token yet, and names the leader.
+   */
+  grantOf(identity: AppIdentity): Grant | KvError {
+    const found = (this.#appTable ?? new AppTable([])).grantOf(identity);
+    if (!(found instanceof KvError)) return found;
+    if (this.#leader?.active && this.#leader.heartbeats.unconfirmedMs <= LEASE_MS)
+      return new KvError(found.code, found.message, { final: true });
+    const leader = this.#otherLeader?.address;
+    const hint = leader === undefined ? {} : { leader };
+    if (this.#role === "new" || (leader !== undefined && this.#appTable))
+      return new KvError(found.code, found.message, hint);
+    return new KvError("NO_LEADER", "the token cannot be checked without a leader; try again in a moment", hint);
+  }
+
   /** Handles events and returns effects, which have to be executed in order. */
   handle(events: readonly CoordinatorEvent[], now: number): CoordinatorEffect[] {
     this.#timers.advance(now);
@@ -226,6 +262,9 @@ export class Coordinator {
         run(this.#retire());
         return;
       case "tick":
+        return;
+      case "identified":
+        this.#requests.identified(event.client, event);
         return;
       case "line":
         this.#requests.handle(event.client, event.line);
@@ -390,6 +429,7 @@ export class Coordinator {
   /** Connects to the nodes and voters of the state, and saves their addresses. */
   #followState(state: ClusterState, create = false): void {
     this.#cluster ??= state.cluster;
+    this.#followApplications(state);
     const { address: own } = this.#options;
     const addresses = [...new Set([...state.voters, ...state.members].map(({ address }) => address))];
     this.#links.closeAllExcept(
@@ -401,6 +441,12 @@ export class Coordinator {
     this.#savedAddresses = addresses;
     this.#knownAddresses = addresses;
     this.#effects.push({ type: "saveCluster", file: { format: 1, cluster: state.cluster, addresses }, create });
+  }
+
+  #followApplications({ applications = NO_APPLICATIONS }: ClusterState): void {
+    if (applications === this.#appTable?.applications) return;
+    this.#appTable = new AppTable(applications);
+    if (!this.#options.disabledRules?.has("A4")) this.#requests.tableChanged(this.#appTable);
   }
 
   /** Creates the cluster (C0). */

@@ -6,8 +6,10 @@
 
 import { LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import type { ConnectionHandlers, NdjsonConnection } from "../../shared/net/connection.ts";
+import type { Presented } from "../../shared/protocol/callers.ts";
 import type { ClientStatus } from "../../shared/protocol/client-messages.ts";
 import type { CoordinatorEvent } from "../core/coordinator.ts";
+import type { ClientDetails } from "../core/requests/router.ts";
 import type { ClientNumber } from "../core/sequencer/operation.ts";
 
 type Line = Readonly<Record<string, unknown>>;
@@ -71,6 +73,7 @@ export class Clients {
     connection.onBacklog = (behind) => this.#enqueue({ type: "clientBehind", client, behind });
     let bytesSeen = 0;
     return {
+      identified: (identity) => this.#enqueue({ type: "identified", client, peer: connection.peer, identity }),
       lines: (lines) => {
         let bytes = connection.receivedBytes - bytesSeen;
         bytesSeen = connection.receivedBytes;
@@ -94,13 +97,18 @@ export class Clients {
   }
 
   /** @param answered Gets every answer. Must not change it. */
-  openLocal(answered: (message: Line) => void, isRunning: () => boolean): LocalClient {
+  openLocal(answered: (message: Line) => void, isRunning: () => boolean, caller?: Presented): LocalClient {
     const client = ++this.#lastNumber;
+    let isIdentified = false;
     this.#receivers.set(client, { send: (message) => answered(message as Line) });
     return {
       send: (message) => {
-        if (isRunning()) this.#received(client, { type: "line", client, line: message }, sizeOf(message));
-        return isRunning();
+        // The core knows a token from the first request until `close`, and takes others for admins.
+        if (!isRunning() || (caller && !this.#receivers.has(client))) return false;
+        if (caller && !isIdentified) this.#enqueue({ ...caller, type: "identified", client, isLocal: true });
+        isIdentified = true;
+        this.#received(client, { type: "line", client, line: message }, sizeOf(message));
+        return true;
       },
       setBehind: (behind) => {
         if (this.#receivers.has(client)) this.#enqueue({ type: "clientBehind", client, behind });
@@ -113,6 +121,11 @@ export class Clients {
 
   send(client: ClientNumber, message: object): void {
     this.#receivers.get(client)?.send(message);
+  }
+
+  /** Clients in this process close themselves, when their requests are answered. */
+  disconnect(client: ClientNumber): void {
+    this.#connections.get(client)?.close("its token is refused");
   }
 
   flush(client: ClientNumber): void {
@@ -140,11 +153,11 @@ export class Clients {
   }
 
   /** For the `clients` command, sorted by traffic. */
-  status(watches: ReadonlyMap<ClientNumber, number>): ClientStatus[] {
+  status(details: ClientDetails): ClientStatus[] {
     const clients = [...this.#connections].map(([client, connection]): ClientStatus => {
       const { peer: address, receivedBytes, sentBytes, bufferedBytes: unreadBytes, isPaused: paused } = connection;
       const requests = this.#lines.get(client) ?? 0;
-      return { address, requests, watches: watches.get(client) ?? 0, receivedBytes, sentBytes, unreadBytes, paused };
+      return { address, requests, watches: 0, receivedBytes, sentBytes, unreadBytes, paused, ...details.get(client) };
     });
     const traffic = ({ receivedBytes, sentBytes }: ClientStatus): number => receivedBytes + sentBytes;
     return clients.sort((a, b) => traffic(b) - traffic(a));

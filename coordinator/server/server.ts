@@ -8,6 +8,10 @@
 // Requests for the same node in one turn are batched into one message.
 
 import { randomUUID } from "node:crypto";
+import { KvError } from "../../shared/errors.ts";
+import type { AppIdentity, Grant } from "../../shared/model/applications.ts";
+import { newAppToken } from "../../shared/net/auth.ts";
+import type { Presented } from "../../shared/protocol/callers.ts";
 import { lineBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
 import { Backpressure } from "../../shared/net/backpressure.ts";
 import type { NdjsonConnection } from "../../shared/net/connection.ts";
@@ -76,8 +80,10 @@ export interface ServerOptions {
   readonly etcd?: EtcdLocation | undefined;
   readonly role: (news: RoleChange) => void;
   readonly notice: (about: NoticeSubject, text: string) => void;
-  /** Logs clients without a valid token, and requests that our parser failed on. */
+  /** Logs what a client's token does not allow, and requests that our parser failed on. */
   readonly rejected?: (text: string) => void;
+  /** Logs who has changed the cluster, its applications or their tokens. */
+  readonly audit?: (text: string) => void;
   /** Must end the process: another coordinator has created a cluster with the same cluster file. */
   readonly failed: (error: Error) => void;
 }
@@ -196,6 +202,7 @@ export class CoordinatorServer {
         http: () => this.httpAddress,
         certificate: () => this.#security.tlsFiles?.report,
         uuid: randomUUID,
+        newToken: newAppToken,
         random: Math.random,
         wallClock: Date.now,
         ...(replaceAfterMs !== undefined && { maintenance: { replaceAfterMs } }),
@@ -235,9 +242,16 @@ export class CoordinatorServer {
   /**
    * Opens a client in this process, without a socket.
    * @param answered Must not change the answers.
+   * @param caller Its requests are checked like those of a connection with this token. Default: an
+   * admin.
    */
-  openLocalClient(answered: (message: Readonly<Record<string, unknown>>) => void): LocalClient {
-    return this.#clients.openLocal(answered, () => this.#core !== undefined);
+  openLocalClient(answered: (message: Readonly<Record<string, unknown>>) => void, caller?: Presented): LocalClient {
+    return this.#clients.openLocal(answered, () => this.#core !== undefined, caller);
+  }
+
+  /** What an application's token opens, or UNAUTHORIZED, or NO_LEADER if that is not known now. */
+  grantOf(identity: AppIdentity): Grant | KvError {
+    return this.#core?.grantOf(identity) ?? new KvError("NO_LEADER", "this coordinator is starting or stopping");
   }
 
   /** Queues an event for the end of this event loop turn. */
@@ -251,9 +265,10 @@ export class CoordinatorServer {
   #turn(): void {
     this.#scheduled = false;
     const events = this.#events;
-    this.#events = [];
     const core = this.#core;
-    if (!core) return;
+    this.#events = [];
+    // Closed, because the core would take a connection whose token it has missed for an admin's.
+    if (!core) return events.forEach((event) => event.type === "identified" && this.#clients.disconnect(event.client));
     for (let done = 0; done < events.length;) {
       const end = sliceEnd(events, done);
       const slice = done === 0 && end === events.length ? events : events.slice(done, end);
@@ -300,9 +315,13 @@ export class CoordinatorServer {
         this.#clients.send(effect.client, {
           id: effect.id,
           status: "ok",
-          clients: this.#clients.status(effect.watches),
+          clients: this.#clients.status(effect.details),
         });
         return;
+      case "disconnect":
+        return this.#clients.disconnect(effect.client);
+      case "audit":
+        return this.#options.audit?.(effect.text);
       case "send":
         this.#sendTo(this.#dialers.get(effect.address)?.[effect.channel].connection, effect.message);
         return;
@@ -335,6 +354,7 @@ export class CoordinatorServer {
         return;
       case "notice":
         return this.#options.notice(effect.about, effect.text);
+      case "refused":
       case "fault":
         return this.#options.rejected?.(effect.text);
     }

@@ -9,14 +9,14 @@
 // This file validates arguments and gives every write an operation id, which makes retries
 // idempotent. requests/operation.ts sends the operations.
 
-import { randomUUID } from "node:crypto";
 import { KvError } from "../errors.ts";
 import { DEADLINE_MS_DEFAULT, SCAN_LIMIT_DEFAULT } from "../limits.ts";
+import { hiddenPrefix } from "../model/applications.ts";
 import { monotonicMs } from "../process/clock.ts";
 import type { Level, UpdateName } from "../protocol/operations.ts";
 import { checkIsSorted } from "../protocol/sorted-scan.ts";
 import { Atomic } from "./atomic.ts";
-import { countKeys, isCountOfRange } from "./count.ts";
+import { countKeys, countOwnKeys, isCountOfRange } from "./count.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
 import { CLIENT_INTERNALS } from "./connection/client-internals.ts";
@@ -24,6 +24,7 @@ import { finderAt, finderAtHome } from "./connection/discovery.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
 import { LiveMap } from "./live.ts";
 import { acquire, type Lock } from "./lock.ts";
+import { OperationIds } from "./requests/operation-ids.ts";
 import { OperationRunner, type TimeLimits, type ToResult } from "./requests/operation.ts";
 import {
   checkKey,
@@ -47,7 +48,7 @@ import {
   type WatchOptions,
   wireValue,
 } from "./options.ts";
-import { runWithPrefix, wholeKey } from "./prefix.ts";
+import { wholeKey } from "./prefix.ts";
 import {
   type Appended,
   type Counter,
@@ -145,10 +146,9 @@ export class KvClient implements AsyncDisposable {
   readonly #prefix: string;
   /** The client that `prefix` was called on. The root client owns the connections. */
   readonly #parent: KvClient | undefined;
-  readonly #id = randomUUID();
+  readonly #ids: OperationIds;
   /** Includes the watches of clients derived with `prefix`. */
   readonly #watches = new Set<{ close(): void }>();
-  #counter = 0;
   #closing: Promise<void> | null = null;
 
   /** Use `connect`, or `prefix`. */
@@ -158,7 +158,8 @@ export class KvClient implements AsyncDisposable {
     this.#runner = parent ? parent.#runner : new OperationRunner(finder, options.timeoutMs);
     this.#level = options.consistency;
     this.#parent = parent;
-    this.#prefix = parent ? wholeKey(parent.#prefix, prefix) : "";
+    this.#prefix = parent ? wholeKey(parent.#prefix, prefix) : hiddenPrefix(finder.grant);
+    this.#ids = new OperationIds(finder.grant);
     CLIENT_INTERNALS.set(this, { finder, timeoutMs: options.timeoutMs ?? DEADLINE_MS_DEFAULT, prefix: this.#prefix });
   }
 
@@ -287,7 +288,7 @@ export class KvClient implements AsyncDisposable {
       wireValue: (value) => wireValue(value, this.#finder.valueBytesMax),
       commit: (request, options) =>
         this.#run(
-          { op: "atomic", ...request, operation: request.changes.length === 0 ? undefined : this.#nextId() },
+          { op: "atomic", ...request, operation: request.changes.length === 0 ? undefined : this.#ids.next() },
           options,
           toWritten,
         ),
@@ -513,12 +514,14 @@ export class KvClient implements AsyncDisposable {
    * It is exact, except for keys that are created, deleted or expire meanwhile.
    */
   count(options: CountOptions): Promise<{ readonly count: number }>;
-  /** Estimates the number of keys in the cluster, without a scan. */
+  /** Estimates the number of keys in the cluster, or in the application whose token this is. */
   count(options?: Omit<OperationOptions, "consistency">): Promise<{ readonly estimate: number }>;
   async count(options: CountOptions | CommitOptions = NO_OPTIONS): Promise<object> {
     if (isCountOfRange(options))
       return await countKeys(options, this.#prefix, (message) => this.#run(message, options, (page) => page));
     checkOptions("count", options);
+    const { grant } = this.#finder;
+    if (grant && !this.#parent) return await countOwnKeys(this.#runner, grant, options);
     return this.#run({ op: "stats" }, options, toCount);
   }
 
@@ -555,7 +558,7 @@ export class KvClient implements AsyncDisposable {
   ): Promise<Result> {
     try {
       const defaults = { level: this.#level, valueBytesMax: this.#finder.valueBytesMax };
-      return this.#run(updateMessage(op, key, asked, defaults, this.#nextId()), asked.options, toResult);
+      return this.#run(updateMessage(op, key, asked, defaults, this.#ids.next()), asked.options, toResult);
     } catch (error) {
       return rejected(error);
     }
@@ -567,12 +570,7 @@ export class KvClient implements AsyncDisposable {
     limits: TimeLimits,
     toResult: ToResult<Message, Result>,
   ): Promise<Result> {
-    if (this.#prefix === "") return this.#runner.run(message, limits, toResult);
-    return runWithPrefix(this.#runner, this.#prefix, message, limits, toResult);
-  }
-
-  #nextId(): string {
-    return `${this.#id}:${++this.#counter}`;
+    return this.#runner.run(message, limits, toResult, this.#prefix);
   }
 }
 

@@ -1,10 +1,13 @@
 // The client's side of `kv.count({ prefix })`: checks the options, and requests the pages.
 
+import { SCAN_LIMIT_MAX } from "../limits.ts";
+import type { Grant } from "../model/applications.ts";
 import { nextKey } from "../model/record.ts";
 import type { ScanAnswer } from "../protocol/client-messages.ts";
 import { countPages } from "../protocol/count-pages.ts";
 import type { ScanMessage } from "./connection/wire.ts";
 import { checkScan, type CountOptions } from "./options.ts";
+import type { OperationRunner, TimeLimits } from "./requests/operation.ts";
 
 /** @param options As the caller gave them, so perhaps not even an object. */
 export function isCountOfRange(options: unknown): options is CountOptions {
@@ -23,4 +26,17 @@ export async function countKeys(
   const skipsFirst = prefix === "" && from === "" && to !== "";
   const range = { prefix, from: skipsFirst ? nextKey("") : from, to };
   return await countPages((cursor) => ask({ op: "scan", count: true, ...range, cursor }));
+}
+
+/** `kv.count()` of an application. The cluster's totals would include the keys of others. */
+export async function countOwnKeys(
+  runner: OperationRunner,
+  { prefix }: Grant,
+  limits: TimeLimits,
+): Promise<{ readonly estimate: number }> {
+  const { count } = await countPages(async (cursor) => {
+    const page = await runner.run({ op: "scan", prefix, limit: SCAN_LIMIT_MAX, cursor }, limits, (answer) => answer);
+    return { ...page, count: page.keys.length };
+  });
+  return { estimate: count };
 }

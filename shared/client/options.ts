@@ -3,6 +3,7 @@
 // Everything is validated before it is sent. Invalid input is a KvError BAD_REQUEST or TOO_LARGE.
 
 import { KvError } from "../errors.ts";
+import { checkClientName } from "../model/applications.ts";
 import { isJournal } from "../model/journal.ts";
 import { DEADLINE_MS_MAX, KEY_BYTES_MAX, SCAN_LIMIT_MAX, TTL_MS_MAX } from "../limits.ts";
 import { type Credentials, parseTokens } from "../net/auth.ts";
@@ -21,10 +22,12 @@ export interface ConnectOptions {
   /** The default consistency level of operations. Default: `quorum`. */
   readonly consistency?: Level | undefined;
   /**
-   * An admin or read-only token, if the cluster requires one. The contents of a token file are
-   * accepted, too.
+   * The token of an application, which selects its keys, or an operator's admin or read-only token.
+   * The contents of a token file are accepted, too.
    */
   readonly token?: string | undefined;
+  /** Names this client in `clients`, the slow log and the log, such as `web-3`. Up to 64 characters. */
+  readonly name?: string | undefined;
   /** Certificates and key as PEM, if the cluster uses TLS. Default: plain TCP. */
   readonly tls?: TlsMaterial | undefined;
   /** Aborts connecting. It has no effect on later operations. */
@@ -241,13 +244,14 @@ function checkCombination(options: PutOptions | ExpireOptions, level: Level | un
 }
 
 /** @throws KvError BAD_REQUEST; the message never contains the token */
-export function credentialsOf({ token, tls }: ConnectOptions): Credentials {
+export function credentialsOf({ token, tls, name }: ConnectOptions): Credentials {
+  const named = name === undefined ? {} : { name: checkClientName(name) };
   if (tls !== undefined && ![tls.ca, tls.cert, tls.key].every((pem) => typeof pem === "string" && pem !== ""))
     throw bad("tls needs ca, cert and key, each as PEM text");
-  if (token === undefined) return { tls };
+  if (token === undefined) return { tls, ...named };
   if (typeof token !== "string") throw bad(`the token must be a string, not ${kindOf(token)}`);
   try {
-    return { token: parseTokens(token, "the option token")[0], tls };
+    return { token: parseTokens(token, "the option token")[0], tls, ...named };
   } catch (error) {
     throw bad((error as Error).message);
   }
@@ -310,7 +314,14 @@ const SCAN_PAGE: Names<ScanPageOptions> = {
 };
 
 const NAMES = {
-  connect: { timeoutMs: true, consistency: true, token: true, tls: true, signal: true } satisfies Names<ConnectOptions>,
+  connect: {
+    timeoutMs: true,
+    consistency: true,
+    token: true,
+    name: true,
+    tls: true,
+    signal: true,
+  } satisfies Names<ConnectOptions>,
   get: OPERATION,
   delete: { ...OPERATION, ifVersion: true, ifValue: true, found: true, previous: true } satisfies Names<DeleteOptions>,
   put: {

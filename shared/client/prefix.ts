@@ -1,31 +1,13 @@
-// Key namespaces, for `kv.prefix("app1:")`.
+// Key namespaces, for `kv.prefix("app1:")` and for the hidden prefix of an application.
 //
-// `runWithPrefix` adds the prefix to the keys of an operation, and strips it from the result or
-// error. So among the client's methods, only `watch` and `live` handle prefixes themselves.
+// requests/operation.ts adds the prefix to the keys of an operation, and strips it from the result
+// or error. So among the client's methods, only `watch` and `live` handle prefixes themselves.
 
 import { KvError } from "../errors.ts";
+import { KEY_BYTES_MAX } from "../limits.ts";
 import type { ScanAnswer } from "../protocol/client-messages.ts";
-import type { OperationRunner, TimeLimits, ToResult } from "./requests/operation.ts";
 import { checkKey } from "./options.ts";
 import type { ClientMessage } from "./connection/wire.ts";
-
-/** @param message Its keys have no prefix yet. */
-export async function runWithPrefix<Message extends ClientMessage, Result>(
-  runner: OperationRunner,
-  prefix: string,
-  message: Message,
-  limits: TimeLimits,
-  toResult: ToResult<Message, Result>,
-): Promise<Result> {
-  const toOwnResult = toResult as (answer: object | null, message: ClientMessage) => Result;
-  try {
-    return await runner.run(withPrefix(message, prefix), limits, (answer: object | null) =>
-      toOwnResult(message.op === "scan" ? withoutPrefix(answer as ScanAnswer, prefix) : answer, message),
-    );
-  } catch (error) {
-    throw error instanceof KvError ? errorWithoutPrefix(error, message, prefix) : error;
-  }
-}
 
 /** @throws KvError TOO_LARGE, … The limits apply to the key with its prefix. */
 export function wholeKey(prefix: string, key: string): string {
@@ -34,7 +16,20 @@ export function wholeKey(prefix: string, key: string): string {
   return whole;
 }
 
-function withPrefix(message: ClientMessage, prefix: string): ClientMessage {
+/** Like `wholeKey`, for a prefix and a key that are valid. Checks only what joining them can break. */
+function joined(prefix: string, key: string): string {
+  const isSafe = (prefix.length + key.length) * 3 <= KEY_BYTES_MAX && !prefix.startsWith("\u007f");
+  return isSafe ? prefix + key : wholeKey(prefix, key);
+}
+
+/** @param message Its keys are valid, and have no prefix yet. */
+export function withPrefix(message: ClientMessage, prefix: string): ClientMessage {
+  // The hot path. Literals have the same shapes as messages without a prefix, and copies do not.
+  if (message.op === "get") return { op: "get", key: joined(prefix, message.key), consistency: message.consistency };
+  if ("more" in message) {
+    const { op, key, value, ttlMs, consistency, operation, more } = message;
+    return { op, key: joined(prefix, key), value, ttlMs, consistency, operation, more };
+  }
   const whole = <Named extends { readonly key: string }>(named: Named): Named => ({
     ...named,
     key: wholeKey(prefix, named.key),
@@ -51,7 +46,7 @@ function withPrefix(message: ClientMessage, prefix: string): ClientMessage {
 }
 
 /** Drops a key that equals the prefix, because it would become the empty key. */
-function withoutPrefix({ keys, entries, ...rest }: ScanAnswer, prefix: string): ScanAnswer {
+export function withoutPrefix({ keys, entries, ...rest }: ScanAnswer, prefix: string): ScanAnswer {
   const own = (key: string): string => key.slice(prefix.length);
   return {
     ...rest,
@@ -60,7 +55,7 @@ function withoutPrefix({ keys, entries, ...rest }: ScanAnswer, prefix: string): 
   };
 }
 
-function errorWithoutPrefix(error: KvError, message: ClientMessage, prefix: string): KvError {
+export function errorWithoutPrefix(error: KvError, message: ClientMessage, prefix: string): KvError {
   const { code, details } = error;
   const isNamed = (key: string): boolean =>
     details["key"] === prefix + key || error.message.includes(`"${prefix}${key}"`);

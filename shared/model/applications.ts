@@ -5,7 +5,14 @@
 // shared/protocol/boundary.ts checks requests against it.
 
 import { KvError } from "../errors.ts";
-import { APP_NAME_CHARS_MAX, APP_PREFIX_BYTES_MAX, APP_TOKENS_MAX, APPS_MAX, APPS_TOKENS_MAX } from "../limits.ts";
+import {
+  APP_NAME_CHARS_MAX,
+  APP_PREFIX_BYTES_MAX,
+  APP_TOKENS_MAX,
+  APPS_MAX,
+  APPS_TOKENS_MAX,
+  CLIENT_NAME_CHARS_MAX,
+} from "../limits.ts";
 import { utf8Bytes } from "./record.ts";
 
 export interface AppToken {
@@ -192,6 +199,12 @@ export function checkPrefix(prefix: unknown): asserts prefix is string {
   if (prefix.includes("~"))
     throw bad("the prefix of an application cannot have a ~, which would put all its keys into one partition");
   if (!isPrintable(prefix)) throw bad("the prefix of an application cannot have control characters");
+}
+
+/** Returns the name that a client gives itself. @throws KvError BAD_REQUEST */
+export function checkClientName(name: unknown): string {
+  if (typeof name === "string" && name !== "" && name.length <= CLIENT_NAME_CHARS_MAX && isPrintable(name)) return name;
+  throw bad(`name: expected 1 to ${CLIENT_NAME_CHARS_MAX} characters, without control characters`);
 }
 
 /** Whether a text can go to a terminal or a log as it is. */

@@ -6,6 +6,7 @@
 
 import { assert } from "../assert.ts";
 import { KvError } from "../errors.ts";
+import type { Application } from "./applications.ts";
 import { PARTITIONED_SEED_MIN } from "./hash.ts";
 import { NODES_MAX, REPLICAS_MAX, SLOTS, VOTERS_MAX } from "../limits.ts";
 import type { OperationChange } from "../protocol/client-messages.ts";
@@ -87,6 +88,8 @@ export interface ClusterState {
   readonly journals?: true;
   /** The random names of the latest epochs (W7). Older coordinators pass them on unread. */
   readonly timelines?: readonly (readonly [epoch: number, timeline: string])[];
+  /** Undefined if there are none (A1). */
+  readonly applications?: readonly Application[];
 }
 
 export function effectiveCopies(rf: number, nodes: number): number {
@@ -122,17 +125,22 @@ const TEXTS = new WeakMap<ClusterState, string>();
 
 /**
  * The first releases read only format 2. `purged` and `journals` need format 4; partition keys and
- * zones need format 5. A running cluster writes a format once every coordinator can read it.
+ * zones need format 5, and applications 6. A running cluster writes a format once every coordinator
+ * can read it.
  */
 const FORMAT_FIRST = 2;
 /** Needed for tombstone purges, transactions and watches. */
 export const FORMAT_PURGED = 4;
-export const STATE_FORMAT = 5;
+export const FORMAT_ZONES = 5;
+export const FORMAT_APPLICATIONS = 6;
+/** The newest that this program reads. */
+export const STATE_FORMAT = FORMAT_APPLICATIONS;
 
-function formatOf({ seed, members, operations, journals, purged }: Omit<ClusterState, "slots">): number {
+function formatOf({ seed, members, operations, journals, purged, applications }: Omit<ClusterState, "slots">): number {
+  if (applications) return FORMAT_APPLICATIONS;
   const hasZones =
     members.some(({ zone }) => zone !== undefined) || operations.some(({ change }) => change.op === "zones");
-  if (seed >= PARTITIONED_SEED_MIN || hasZones) return STATE_FORMAT;
+  if (seed >= PARTITIONED_SEED_MIN || hasZones) return FORMAT_ZONES;
   return journals || purged ? FORMAT_PURGED : FORMAT_FIRST;
 }
 
@@ -171,6 +179,13 @@ export function decodeState(text: string): ClusterState {
   if (typeof table !== "string" || !Array.isArray(placements))
     throw new KvError("BAD_REQUEST", "cluster state: no slot table");
   return { ...rest, slots: decodeSlots(rest.members, placements, tableOf(table)) };
+}
+
+/** The applications of a valid state, or of none if the text is empty. A newer format grants nothing. */
+export function applicationsIn(text: string): readonly Application[] {
+  if (text === "") return [];
+  const { format, applications = [] } = JSON.parse(text) as Encoded;
+  return format === FORMAT_APPLICATIONS ? applications : [];
 }
 
 function encodeSlots(members: readonly Member[], slots: readonly Placement[]): Pick<Encoded, "table" | "placements"> {

@@ -9,7 +9,13 @@
 // A token never appears in a log line, an error message or on a command line.
 
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
-import { APP_TOKEN_RANDOM_BYTES, APP_TOKEN_START, type AppIdentity } from "../model/applications.ts";
+import {
+  APP_TOKEN_RANDOM_BYTES,
+  APP_TOKEN_START,
+  type AppIdentity,
+  type Identity,
+  isAppToken,
+} from "../model/applications.ts";
 import { mayRead, type Port, type Role } from "../protocol/roles.ts";
 import { errorAnswer, KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
@@ -24,6 +30,8 @@ export interface Credentials {
   readonly token?: string | undefined;
   /** Undefined for plain TCP. */
   readonly tls?: TlsMaterial | undefined;
+  /** The name that a client gives itself. */
+  readonly name?: string | undefined;
 }
 
 /** Other requests between processes of the cluster count from 1. */
@@ -144,7 +152,8 @@ export type Guard = (connection: NdjsonConnection, owner: ConnectionHandlers) =>
 
 interface GuardOptions {
   readonly port: Port;
-  readonly tokens: TokenSet;
+  /** Undefined if the cluster requires no token. */
+  readonly tokens: TokenSet | undefined;
   readonly refused: RefusalLog;
 }
 
@@ -155,24 +164,29 @@ export function tokenGuard(options: GuardOptions): Guard {
 /**
  * Waits for a `hello` with a valid token, and then forwards messages. Before that, only `ping` is
  * answered. Any other message closes the connection without being executed.
+ *
+ * Only the owner has the table of applications, so it checks their tokens and requests. That also
+ * holds for a cluster that requires no token (A7), where every other client is an admin.
  */
 class AuthenticatedHandlers implements ConnectionHandlers {
   readonly #options: GuardOptions;
   readonly #connection: NdjsonConnection;
   readonly #owner: ConnectionHandlers;
-  readonly #timeout: NodeJS.Timeout;
-  #role: Role | undefined;
+  readonly #timeout: NodeJS.Timeout | undefined;
+  #role: Role | "application" | undefined;
+  #tokenName = "";
 
   constructor(options: GuardOptions, connection: NdjsonConnection, owner: ConnectionHandlers) {
     this.#options = options;
     this.#connection = connection;
     this.#owner = owner;
+    if (options.tokens === undefined) return;
     connection.limitLines(LINE_BYTES_BEFORE_TOKEN);
     this.#timeout = setTimeout(() => connection.close("no token was sent in time"), HELLO_MS_MAX).unref();
   }
 
   lines(messages: Message[]): void {
-    if (this.#role === "admin") return this.#owner.lines(messages);
+    if (this.#role === "admin" || this.#role === "application") return this.#owner.lines(messages);
     const allowed: Message[] = [];
     for (const message of messages) {
       if (!this.#connection.open) break;
@@ -184,7 +198,7 @@ class AuthenticatedHandlers implements ConnectionHandlers {
 
   badLine(problem: LineProblem): void {
     this.#owner.badLine(problem);
-    if (this.#role === undefined) this.#connection.close("a malformed line instead of a token");
+    if (this.#role === undefined && this.#options.tokens) this.#connection.close("a malformed line instead of a token");
   }
 
   closed(reason: string): void {
@@ -192,21 +206,35 @@ class AuthenticatedHandlers implements ConnectionHandlers {
     this.#owner.closed(reason);
   }
 
-  /** Returns the hello without its token, if the token is valid. */
+  /** Returns the message for the owner, without its token. Undefined if it was answered here. */
   #authenticate(message: Message): Message | undefined {
+    const { tokens } = this.#options;
     const { token, ...rest } = message;
-    if (message["op"] === "ping") {
-      this.#connection.send({ id: idOf(message), status: "ok" });
-      return undefined;
+    const isHello = message["op"] === "hello";
+    if (isHello && isAppToken(token) && this.#owner.identified) {
+      this.#accept("application", appIdentity(token));
+      return rest;
     }
-    this.#role = message["op"] === "hello" ? this.#options.tokens.roleOf(token) : undefined;
-    if (this.#role === undefined) {
-      this.#reject(message);
-      return undefined;
+    if (tokens === undefined) {
+      this.#accept("admin", { operator: "no token" });
+      return message;
     }
+    const found = isHello ? tokens.identify(token) : undefined;
+    if (found) {
+      this.#tokenName = found.name;
+      this.#accept(found.role, { operator: found.name });
+      return rest;
+    }
+    if (message["op"] === "ping") this.#connection.send({ id: idOf(message), status: "ok" });
+    else this.#reject(message);
+    return undefined;
+  }
+
+  #accept(role: Role | "application", identity: Identity): void {
+    this.#role = role;
     clearTimeout(this.#timeout);
     this.#connection.limitLines();
-    return rest;
+    this.#owner.identified?.(identity);
   }
 
   #reject(message: Message): void {
@@ -219,11 +247,13 @@ class AuthenticatedHandlers implements ConnectionHandlers {
   }
 
   #isAllowed(message: Message): boolean {
-    if (this.#role === "admin" || mayRead(this.#options.port, message)) return true;
+    if (this.#role !== "read" || mayRead(this.#options.port, message)) return true;
     const { op } = message;
     const name = typeof op === "string" ? `"${op.slice(0, 32)}"` : "op";
     const text = `${name}: this token may only read; use an admin's token`;
     this.#connection.send({ id: idOf(message), ...errorAnswer(new KvError("FORBIDDEN", text)) });
+    const logged = typeof op === "string" && /^[a-z]{1,32}$/.test(op) ? op : "op";
+    this.#options.refused(`${this.#connection.peer} (${this.#tokenName})`, `${logged}: this token may only read`);
     return false;
   }
 }

@@ -12,6 +12,7 @@
 
 import type { Socket } from "node:net";
 import { assert } from "../assert.ts";
+import type { Identity } from "../model/applications.ts";
 import type { Backpressure, PausableConnection } from "./backpressure.ts";
 import { releaseBuffer, hasPayload, borrowBuffer } from "../protocol/trailing-payload.ts";
 import type { KeepValue } from "./large-values.ts";
@@ -45,6 +46,11 @@ export interface ConnectionOptions {
 }
 
 export interface ConnectionHandlers {
+  /**
+   * For servers: what the client has presented, before its first line (auth.ts). An owner that has
+   * this must check the tokens of applications, and all their requests.
+   */
+  identified?(identity: Identity): void;
   /** The good lines of one socket chunk, or of its part before a bad line. Never empty. */
   lines(messages: Record<string, unknown>[]): void;
   /** An invalid line. The owner should answer it. The connection closes itself if it has to. */

@@ -95,7 +95,7 @@ class Acceptor {
   #log: ((message: string) => void) | undefined;
   readonly #connectionOptions: ConnectionOptions;
   readonly #onConnection: (connection: NdjsonConnection) => ConnectionHandlers;
-  readonly #guard: Guard | undefined;
+  readonly #guard: Guard;
   #whenEmpty: () => void = () => {};
 
   constructor(
@@ -109,7 +109,7 @@ class Acceptor {
     this.#onConnection = onConnection;
     const { log = () => {}, kind: port } = options;
     const { tokens } = options.security;
-    this.#guard = tokens && tokenGuard({ port, tokens, refused: refusalLog(log) });
+    this.#guard = tokenGuard({ port, tokens, refused: refusalLog(log) });
   }
 
   accept(socket: Socket): void {
@@ -129,7 +129,7 @@ class Acceptor {
   #serve(connection: NdjsonConnection): void {
     this.served.add(connection);
     const owner = this.#onConnection(connection);
-    const handlers = this.#guard?.(connection, owner) ?? owner;
+    const handlers = this.#guard(connection, owner);
     connection.start({
       lines: (messages) => handlers.lines(messages),
       badLine: (problem) => handlers.badLine(problem),

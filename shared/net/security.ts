@@ -6,6 +6,7 @@
 import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { BlockList, isIPv6 } from "node:net";
 import type { Command } from "commander";
+import { isAppToken } from "../model/applications.ts";
 import { type Credentials, parseTokens, TokenSet } from "./auth.ts";
 import { TlsFiles } from "./tls-files.ts";
 
@@ -31,6 +32,8 @@ export interface Security {
   readonly tlsFiles?: TlsFiles | undefined;
   /** For the operator: other users of the machine can read a secret. */
   readonly warning?: string | undefined;
+  /** The file or variable that has an application's token. A client may present one, a server not. */
+  readonly appTokenIn?: string | undefined;
 }
 
 /** No tokens, no TLS. */
@@ -77,6 +80,8 @@ export function loadSecurity(flags: SecurityFlags, environment: NodeJS.ProcessEn
     tokens: admin.length === 0 ? undefined : new TokenSet({ admin, read }),
     insecure: flags.insecure === true,
     warning: warningAbout([flags.tokenFile, flags.readTokenFile, flags.tlsKey]),
+    ...(admin.some(isAppToken) && { appTokenIn: flags.tokenFile ?? "HOLDFAST_TOKEN" }),
+    ...(read.some(isAppToken) && { appTokenIn: flags.readTokenFile }),
   };
 }
 
@@ -99,10 +104,13 @@ function isWorldReadable(file: string): boolean {
 }
 
 /**
- * Refuses to let other machines connect without a token and TLS, unless `--insecure` was given.
+ * Every server calls this before it listens. Refuses an application's token as its own, and refuses
+ * to let other machines connect without a token and TLS, unless `--insecure` was given.
  * @throws Error
  */
-export function checkBind(host: string, { tokens, credentials, insecure }: Security): void {
+export function checkBind(host: string, { tokens, credentials, insecure, appTokenIn }: Security): void {
+  if (appTokenIn !== undefined)
+    throw new Error(`${appTokenIn} has an application's token, which cannot start a server; use the admin token`);
   if (insecure || isLoopback(host) || (tokens !== undefined && credentials.tls !== undefined)) return;
   const missing = [
     ...(tokens === undefined ? ["a token (--token-file)"] : []),

@@ -1,6 +1,8 @@
 // The wire protocol between clients and coordinators. Each line is one JSON object, and an answer
 // has the `id` of its request. Topology operations stream answers: the last one has `done: true`.
 
+import type { Grant } from "../model/applications.ts";
+import type { ApplicationAnswers } from "./application-messages.ts";
 import type { WireMessage } from "./channels.ts";
 import type { CertificateStatus } from "../model/certificates.ts";
 import type { ErrorCode } from "../errors.ts";
@@ -37,6 +39,10 @@ export interface ClientHelloRequest {
   readonly clientId?: string;
   /** If the port needs one (net/auth.ts). */
   readonly token?: string;
+  /** The client adds the prefix of an application. Without it, such a token is refused (A3). */
+  readonly knowsApps?: boolean;
+  /** For `clients`, the slow log and the log. */
+  readonly name?: string;
 }
 
 /** A request before the connection assigns its id. */
@@ -109,6 +115,8 @@ export interface ClientHelloAnswer extends Ok {
   readonly atomic?: boolean;
   /** It supports pub/sub. */
   readonly relays?: boolean;
+  /** What the client's token opens, if it is an application's. */
+  readonly grant?: Grant;
 }
 
 /** The state of a key after a change. */
@@ -380,8 +388,11 @@ export interface OperationWindow {
   readonly maxMs: number;
 }
 
+/** Who is on a connection. `token` is the name of the application's token, `name` the client's own. */
+export type CallerFields = Partial<Pick<Grant, "app" | "token">> & { readonly name?: string };
+
 /** A connection to the coordinator. */
-export interface ClientStatus {
+export interface ClientStatus extends CallerFields {
   /** The other end, as `host:port`. */
   readonly address: string;
   /** Lines that it sent. A line can have several operations. */
@@ -410,7 +421,7 @@ export interface MetricsAnswer extends Ok {
 }
 
 /** An operation that took at least 100 ms. */
-export interface SlowOperation {
+export interface SlowOperation extends CallerFields {
   readonly op: DataRequest["op"] | "atomic" | "scan";
   /** Of a transaction: the first one. Of a scan: its prefix, which may be empty. */
   readonly key: string;
@@ -495,7 +506,7 @@ export interface FollowAnswer extends Ok {
   readonly takeover?: boolean;
 }
 
-interface Answers {
+interface Answers extends ApplicationAnswers {
   atomic: WriteAnswer;
   put: WriteAnswer;
   delete: WriteAnswer;

@@ -44,6 +44,8 @@ export interface NodeFields {
   readonly timeStep?: Pair;
   /** For voters: the log positions of other nodes (N11), if they have changed. */
   readonly heard?: readonly LogPosition[];
+  /** The ballot of the leader's state, if that has applications and the leader holds its lease (A5). */
+  readonly current?: Ballot;
   readonly key: string;
   /**
    * The client accepts a large value as raw bytes. Instead of `value`, the answer then has `text`,
@@ -221,7 +223,7 @@ export const NODE_REQUESTS = {
    */
   startempty: ["cluster", "node", "incarnation", "epoch", "position", "leader"],
   /** From the leader, to all members and voters. */
-  heartbeat: ["cluster", "epoch", "owner", "leader", "time", "timeStep", "heard"],
+  heartbeat: ["cluster", "epoch", "owner", "leader", "time", "timeStep", "heard", "current"],
   /** From the leader to a node whose cluster state is old. Not stored on disk. */
   learn: ["cluster", "ballot", "state"],
   /** Returns the node's promise, accepted state and fence. */

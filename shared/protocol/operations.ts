@@ -20,6 +20,7 @@ import {
   TTL_MS_MAX,
   WEIGHT_MAX,
 } from "../limits.ts";
+import type { Application } from "../model/applications.ts";
 import type { AtomicChange, AtomicCheck } from "./atomic.ts";
 import type { WireMessage } from "./channels.ts";
 import type { Ballot, NodeId, OwnerId, WireValue } from "../model/record.ts";
@@ -49,6 +50,7 @@ interface FieldTypes {
   readonly changes: readonly AtomicChange[];
   readonly messages: readonly WireMessage[];
   readonly channels: readonly string[];
+  readonly applications: readonly Application[];
   /** Any JSON. The receiver ignores what it cannot read. */
   readonly report: unknown;
 }
@@ -68,16 +70,23 @@ export interface FieldSpec {
 /**
  * Decides how an operation is executed. `read`: reads from replicas. `update`: writes one key,
  * perhaps conditionally. `atomic`: a multi-key transaction. `topology`: changes the cluster.
+ * `application`: changes applications or their tokens.
  * `view`: reports something. `relay`: pub/sub, for Redis ports. `peer`: between the cluster's own
  * processes.
  */
-export type OperationKind = "read" | "update" | "atomic" | "topology" | "view" | "relay" | "peer";
+export type OperationKind = "read" | "update" | "atomic" | "topology" | "application" | "view" | "relay" | "peer";
 
 export interface OperationSpec {
   readonly kind: OperationKind;
   /** The role that a token needs for it. */
   readonly access: "read" | "admin";
   readonly fields: Readonly<Record<string, FieldSpec>>;
+  /**
+   * The fields that an application may send. Undefined: the operation is for operators. Its keys,
+   * and a field named `prefix`, must begin with the application's prefix (boundary.ts). Its answer
+   * must say nothing about other keys.
+   */
+  readonly app?: readonly string[];
 }
 
 const CONSISTENCY = {
@@ -126,8 +135,17 @@ const ATTEMPT = {
   firstAfter: { type: "version", optional: true },
 } as const;
 
-/** An operation that changes one key. @param more The fields that only some of them have. */
-function update<const More extends Readonly<Record<string, FieldSpec>>>(more: More) {
+const APP_ATTEMPT = ["timeoutMs", "operation", "firstEpoch", "firstAfter"] as const;
+
+/**
+ * An operation that changes one key.
+ * @param more The fields that only some of them have.
+ * @param app Those of them that an application may send.
+ */
+function update<const More extends Readonly<Record<string, FieldSpec>>>(
+  more: More,
+  app: readonly (keyof More & string)[],
+) {
   const fields = {
     key: KEY,
     consistency: CONSISTENCY,
@@ -137,7 +155,8 @@ function update<const More extends Readonly<Record<string, FieldSpec>>>(more: Mo
     report: FLAG,
     ...more,
   } as const;
-  return { kind: "update", access: "admin", fields } as const;
+  const allowed: readonly string[] = ["key", "consistency", ...APP_ATTEMPT, "report", ...app];
+  return { kind: "update", access: "admin", fields, app: allowed } as const;
 }
 
 const CONDITIONS = {
@@ -148,39 +167,59 @@ const PREVIOUS = { type: "flag", optional: true, about: "also return the previou
 
 const VIEW = { kind: "view", access: "read", fields: {} } as const;
 
+const APPLICATION = { kind: "application", access: "admin" } as const;
+const NAME = { type: "text", about: "1–32 letters, digits, '.', '_' or '-'" } as const;
+
 const RELAY = { kind: "relay", access: "read" } as const;
 const CHANNEL = { type: "text", charsMax: CHANNEL_BYTES_MAX } as const;
 /** The port numbers its subscribers. */
 const SUBSCRIPTION = { subscriber: { type: "integer" }, name: CHANNEL, pattern: FLAG } as const;
 
 export const OPERATIONS = {
-  get: { kind: "read", access: "read", fields: { key: KEY, consistency: CONSISTENCY, timeoutMs: TIMEOUT } },
-  put: update({
-    value: VALUE,
-    ...LIFETIME,
-    keepTtl: { type: "flag", optional: true, about: "keep the key's present expiry" },
-    ...CONDITIONS,
-    ifAbsent: { type: "flag", optional: true, about: "only if the key is absent" },
-    ifPresent: { type: "flag", optional: true, about: "only if the key has a value" },
-    previous: PREVIOUS,
-  }),
-  delete: update({
-    ...CONDITIONS,
-    found: { type: "flag", optional: true, about: "answer NOT_FOUND if the key is absent" },
-    previous: PREVIOUS,
-  }),
-  expire: update({
-    ttlMs: { ...LIFETIME.ttlMs, type: "integerOrNull", about: "the key expires after this many ms; null: never" },
-    expiresAt: LIFETIME.expiresAt,
-    previous: PREVIOUS,
-  }),
-  increment: update({
-    by: { type: "decimal", optional: true, about: "a 64-bit integer as text; default: 1" },
-    max: { type: "decimal", optional: true, about: "upper limit: an increment that would exceed it changes nothing" },
-    min: { type: "decimal", optional: true, about: "the same for a lower limit" },
-    ttlMs: { ...LIFETIME.ttlMs, about: "a new counter expires after this many ms" },
-  }),
-  append: update({ value: VALUE }),
+  get: {
+    kind: "read",
+    access: "read",
+    fields: { key: KEY, consistency: CONSISTENCY, timeoutMs: TIMEOUT },
+    app: ["key", "consistency", "timeoutMs"],
+  },
+  put: update(
+    {
+      value: VALUE,
+      ...LIFETIME,
+      keepTtl: { type: "flag", optional: true, about: "keep the key's present expiry" },
+      ...CONDITIONS,
+      ifAbsent: { type: "flag", optional: true, about: "only if the key is absent" },
+      ifPresent: { type: "flag", optional: true, about: "only if the key has a value" },
+      previous: PREVIOUS,
+    },
+    ["value", "ttlMs", "expiresAt", "keepTtl", "ifVersion", "ifValue", "ifAbsent", "ifPresent", "previous"],
+  ),
+  delete: update(
+    {
+      ...CONDITIONS,
+      found: { type: "flag", optional: true, about: "answer NOT_FOUND if the key is absent" },
+      previous: PREVIOUS,
+    },
+    ["ifVersion", "ifValue", "found", "previous"],
+  ),
+  expire: update(
+    {
+      ttlMs: { ...LIFETIME.ttlMs, type: "integerOrNull", about: "the key expires after this many ms; null: never" },
+      expiresAt: LIFETIME.expiresAt,
+      previous: PREVIOUS,
+    },
+    ["ttlMs", "expiresAt", "previous"],
+  ),
+  increment: update(
+    {
+      by: { type: "decimal", optional: true, about: "a 64-bit integer as text; default: 1" },
+      max: { type: "decimal", optional: true, about: "upper limit: an increment that would exceed it changes nothing" },
+      min: { type: "decimal", optional: true, about: "the same for a lower limit" },
+      ttlMs: { ...LIFETIME.ttlMs, about: "a new counter expires after this many ms" },
+    },
+    ["by", "max", "min", "ttlMs"],
+  ),
+  append: update({ value: VALUE }, ["value"]),
   /** Updates several keys atomically, if all checks hold. */
   atomic: {
     kind: "atomic",
@@ -191,6 +230,7 @@ export const OPERATIONS = {
       timeoutMs: TIMEOUT,
       ...ATTEMPT,
     },
+    app: ["checks", "changes", ...APP_ATTEMPT],
   },
 
   scan: {
@@ -216,6 +256,7 @@ export const OPERATIONS = {
       count: FLAG,
       timeoutMs: TIMEOUT,
     },
+    app: ["prefix", "limit", "cursor", "values", "reverse", "from", "to", "count", "timeoutMs"],
   },
   /** Streams answers until the client closes its connection. */
   watch: {
@@ -229,8 +270,9 @@ export const OPERATIONS = {
       /** The follower returns the `token` of each cursor that it has stored. */
       acknowledges: FLAG,
     },
+    app: ["prefix", "since", "timeline"],
   },
-  where: { ...VIEW, fields: { key: KEY } },
+  where: { ...VIEW, fields: { key: KEY }, app: ["key"] },
   status: VIEW,
   nodes: VIEW,
   ring: {
@@ -243,6 +285,7 @@ export const OPERATIONS = {
     ...VIEW,
     /** `at` of an earlier answer: the new one has only what has changed since. */
     fields: { since: { type: "text", optional: true, charsMax: 64 } },
+    app: ["since"],
   },
   stats: VIEW,
   metrics: VIEW,
@@ -253,7 +296,40 @@ export const OPERATIONS = {
     ...VIEW,
     /** From a follower: the `token` of the latest cursor up to which its copy is durable. */
     fields: { stored: { type: "integer", optional: true } },
+    app: [],
   },
+
+  apps: VIEW,
+  addapp: {
+    ...APPLICATION,
+    fields: {
+      app: NAME,
+      prefix: {
+        type: "text",
+        optional: true,
+        about: "adopts keys that the program prefixes itself; default: `<app>/`, which clients add and hide",
+      },
+    },
+  },
+  /** Keeps the keys. */
+  removeapp: { ...APPLICATION, fields: { app: NAME } },
+  addtoken: {
+    ...APPLICATION,
+    fields: {
+      app: NAME,
+      name: { ...NAME, optional: true },
+      readOnly: { type: "flag", optional: true, about: "the token may only read" },
+    },
+  },
+  revoketoken: { ...APPLICATION, fields: { app: NAME, name: NAME } },
+  /** The table with the hashes of its tokens, for followers. */
+  exportapps: {
+    ...VIEW,
+    /** The ballot of the caller's table. If it is current, the answer has only the ballot. */
+    fields: { ballot: { type: "text", optional: true, charsMax: 64 } },
+  },
+  /** Installs such a table. Without `replace`, only in a cluster that has no applications. */
+  importapps: { ...APPLICATION, fields: { applications: { type: "applications" }, replace: FLAG } },
 
   /**
    * Precedes the other pub/sub requests of a connection. Its answers carry the messages. It ends the

@@ -8,6 +8,7 @@ import {
   DEADLINE_MS_MAX,
   PUBSUB_BATCH_MAX,
 } from "../limits.ts";
+import { checkClientName, parseApplications } from "../model/applications.ts";
 import { isWireValue, parsePair, valueBytes } from "../model/record.ts";
 import { ATOMIC_FIELDS } from "./atomic.ts";
 import { checkMessageBytes, checkName } from "./channels.ts";
@@ -17,7 +18,7 @@ import * as field from "./fields.ts";
 import type { Fields } from "./fields.ts";
 import { NODE_REQUESTS, type VoterRequest } from "./node-messages.ts";
 import { type FieldSpec, isOperation, isBatchable, LEVELS, type OperationName, OPERATIONS } from "./operations.ts";
-import { parseFields, uuid, versions } from "./parse-node-request.ts";
+import { checkNoAppToken, parseFields, uuid, versions } from "./parse-node-request.ts";
 
 const INTEGER_TEXT = /^-?\d{1,19}$/;
 
@@ -52,6 +53,7 @@ const CHECKS: {
   messages: (fields, name, _spec, bytesMax) =>
     field.list(fields, name, PUBSUB_BATCH_MAX, (item) => checkMessage(item, bytesMax)),
   channels: (fields, name) => field.list(fields, name, PUBSUB_BATCH_MAX, checkChannel),
+  applications: (fields, name) => parseApplications(fields[name]),
 };
 
 function checkMessage(item: unknown, bytesMax: number): void {
@@ -103,12 +105,14 @@ export function parseCoordinatorRequest(message: Fields, bytesMax: number): Coor
     case "batch":
       return { id, op, ops: batchOps(message, bytesMax) };
     case "hello":
+      checkNoAppToken(message);
       return {
         id,
         op,
         versions: versions(message),
         compact: field.flag(message, "compact"),
         ...(message["clientId"] !== undefined && { clientId: field.text(message, "clientId", 64) }),
+        ...(message["name"] !== undefined && { name: checkClientName(message["name"]) }),
       };
     case "plan":
       return { id, op, change: parseChange(field.object(message["change"], "change"), bytesMax) };

@@ -2,6 +2,7 @@
 // says what is wrong with it.
 import { KvError } from "../errors.ts";
 import { type ClusterId, type Incarnation, isWireValue, type OwnerId, type Pair, type Stamp } from "../model/record.ts";
+import { isAppToken } from "../model/applications.ts";
 import { SEED_MAX } from "../model/hash.ts";
 import {
   BATCH_OPS_MAX,
@@ -55,6 +56,7 @@ const READERS: {
   }),
   timeStep: optional(pair),
   heard: optional(logPositions),
+  current: optional(pair),
   key: field.key,
   raw: isTrue,
   reads: (fields, name) => parseReads(fields[name]),
@@ -111,6 +113,7 @@ export function parseNodeRequest(message: Fields): NodeRequest {
       ...batchOps(message),
     };
   if (op === "hello") {
+    checkNoAppToken(message);
     const { cluster, leader, position } = message;
     return {
       id,
@@ -235,6 +238,11 @@ function cursor(fields: Fields, name: string): Cursor {
 
 function operationId(fields: Fields, name: string): string {
   return field.text(fields, name, OPERATION_ID_CHARS_MAX);
+}
+
+/** The port's guard takes the token out of a first hello. A later one must not seem to apply (A7). */
+export function checkNoAppToken({ token }: Fields): void {
+  if (isAppToken(token)) throw new KvError("BAD_REQUEST", "token: must be in the first message of a connection");
 }
 
 export function versions(fields: Fields): readonly [number, number] {

@@ -1,5 +1,6 @@
 // Validates an encoded cluster state. Nodes and voters persist that text, and later coordinators
 // rely on it, so a state that no leader could have produced is refused.
+import { parseApplications } from "../model/applications.ts";
 import { assertState, decodeState, type ClusterState } from "../model/cluster-state.ts";
 import { KvError } from "../errors.ts";
 import { SEED_MAX } from "../model/hash.ts";
@@ -7,8 +8,8 @@ import { NODES_MAX, TOPOLOGY_OPERATIONS_MAX, VOTERS_MAX } from "../limits.ts";
 import * as field from "./fields.ts";
 import type { Fields } from "./fields.ts";
 
-/** Longest accepted state, as JSON text: 600 nodes and sixteen copies of 4096 slots. */
-const STATE_CHARS_MAX = 400 * 1024 + NODES_MAX * 400;
+/** Longest accepted state, as JSON text: 600 nodes, sixteen copies of 4096 slots, and all tokens. */
+const STATE_CHARS_MAX = 400 * 1024 + NODES_MAX * 400 + 500_000;
 
 /** Returns the field `state` unchanged. @throws KvError BAD_REQUEST */
 export function stateText(message: Fields): string {
@@ -47,5 +48,6 @@ function check(state: ClusterState): void {
     field.text(operation, "id", 16);
     return field.text(field.object(operation["change"], "change"), "op", 64);
   });
+  if (state.applications !== undefined) parseApplications(state.applications);
   assertState(state);
 }

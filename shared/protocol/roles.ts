@@ -1,5 +1,6 @@
-// Authorization. There are two roles: `admin` may do everything, and `read` is read-only. The
-// cluster's own processes are admins. net/auth.ts maps tokens to roles.
+// Authorization of operators (boundary.ts has that of applications). There are two roles:
+// `admin` may do everything, and `read` is read-only. The cluster's own processes are admins.
+// net/auth.ts maps tokens to roles.
 //
 // Reads are on an allowlist, so a new message is for admins only by default.
 

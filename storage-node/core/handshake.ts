@@ -2,6 +2,7 @@
 // the first node of a new cluster (C0). `adopt` adds it to an existing one.
 
 import { KvError } from "../../shared/errors.ts";
+import type { Grant } from "../../shared/model/applications.ts";
 import type { HelloRequest, NodeRequestOf } from "../../shared/protocol/node-messages.ts";
 import { CLIENT_VERSIONS, negotiate, PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import type { Control } from "./control.ts";
@@ -15,7 +16,7 @@ export function hello(
   line: HelloRequest,
   control: Control,
   voter: Voter,
-  facts: { readonly tailCut: boolean; readonly zone: string | undefined },
+  facts: { readonly tailCut: boolean; readonly zone: string | undefined; readonly grant: Grant | undefined },
 ): PendingAnswer {
   const { identity, fence } = control.state;
   const body = {
@@ -28,6 +29,7 @@ export function hello(
     fence,
     ...facts,
     encodedText: true,
+    knowsApps: true,
     log: control.log,
     ...voter.leaderHint(),
   };

@@ -19,6 +19,8 @@ import { errorAnswer, faultText, KvError, parserRefusal } from "../../shared/err
 import { slotOf } from "../../shared/model/hash.ts";
 import { NODE_PARKED_LINES_MAX, SLOTS } from "../../shared/limits.ts";
 import type { NodeDelays } from "../../shared/metrics/node-stalls.ts";
+import { checkNodeRequest } from "../../shared/protocol/boundary.ts";
+import type { Presented } from "../../shared/protocol/callers.ts";
 import { foundFields } from "../../shared/protocol/compact.ts";
 import type {
   BatchRequest,
@@ -33,6 +35,7 @@ import type {
 } from "../../shared/protocol/node-messages.ts";
 import { parseNodeRequest } from "../../shared/protocol/parse-node-request.ts";
 import type { Engine } from "../engine/engine.ts";
+import { AppTokens } from "./app-tokens.ts";
 import { Control } from "./control.ts";
 import { adopt, hello, init, startEmpty } from "./handshake.ts";
 import { readResult, WaitPosition, notOwner, OK, refuse, Registers } from "./registers.ts";
@@ -49,6 +52,8 @@ const RAW_BYTES_MIN = 16 * 1024;
 export type PeerNumber = number;
 
 export type NodeEvent =
+  /** Precedes the lines of a connection. Without it, the peer is an admin. */
+  | ({ readonly type: "identified"; readonly client: PeerNumber } & Presented)
   /** Requests that arrived together on one connection, in order. */
   | { readonly type: "lines"; readonly peer: PeerNumber; readonly lines: readonly Readonly<Record<string, unknown>>[] }
   | { readonly type: "durable"; readonly position: number }
@@ -63,8 +68,11 @@ export type NodeEffect =
   | { readonly type: "call"; readonly call: number; readonly address: string; readonly request: object }
   /** N11: move the data aside, start with an empty directory, and join this leader's cluster. */
   | { readonly type: "startEmpty"; readonly leader: string }
-  /** For the log: the parser failed on a request, which was refused. */
-  | { readonly type: "fault"; readonly text: string };
+  /** Close the connection of a client whose token is refused. */
+  | { readonly type: "disconnect"; readonly peer: PeerNumber }
+  /** For the log: the parser failed on a request, or its token does not allow it. */
+  | { readonly type: "fault"; readonly text: string }
+  | { readonly type: "refused"; readonly text: string };
 
 interface ParkedRequest {
   readonly durableAt: number;
@@ -94,6 +102,7 @@ export class StorageNode {
   readonly #registers: Registers;
   readonly #operations: BatchOperations;
   readonly #voter: Voter;
+  readonly #tokens: AppTokens;
   readonly #time: FollowedTime;
   readonly #delays: (() => NodeDelays) | undefined;
   #now = 0;
@@ -127,6 +136,10 @@ export class StorageNode {
     this.#registers = new Registers(engine, this.#control);
     this.#operations = new BatchOperations(engine, this.#control, this.#registers);
     this.#voter = new Voter(this.#control, this.#time);
+    this.#tokens = new AppTokens(this.#voter, disabledRules, {
+      disconnect: (peer) => void this.#effects.push({ type: "disconnect", peer }),
+      log: (text) => void this.#effects.push({ type: "refused", text }),
+    });
   }
 
   /**
@@ -136,6 +149,9 @@ export class StorageNode {
   handle(event: NodeEvent, now = this.#now): NodeEffect[] {
     this.#now = now;
     switch (event.type) {
+      case "identified":
+        this.#tokens.callers.identified(event.client, event);
+        break;
       case "lines":
         for (const line of event.lines) this.#line(event.peer, line);
         break;
@@ -147,6 +163,7 @@ export class StorageNode {
         break;
       case "gone":
         this.#voter.connectionClosed(event.peer, now);
+        this.#tokens.callers.disconnected(event.peer);
         break;
       default:
         unreachable(event);
@@ -218,7 +235,11 @@ export class StorageNode {
   #line(peer: PeerNumber, raw: Readonly<Record<string, unknown>>): void {
     this.#orRefuse(peer, typeof raw["id"] === "number" ? raw["id"] : null, () => {
       if (this.#draining) throw new KvError("SHUTTING_DOWN", "the node is shutting down: try another replica");
-      this.#dispatch(peer, this.#parsed(raw));
+      const grant = this.#tokens.admit(peer, raw, this.#now);
+      const request = this.#parsed(raw);
+      if (grant) checkNodeRequest(grant, request);
+      this.#dispatch(peer, request);
+      if ("state" in request) this.#tokens.stateChanged();
     });
   }
 
@@ -228,6 +249,7 @@ export class StorageNode {
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       this.#answer(peer, id, errorAnswer(error), 0);
+      this.#tokens.callers.refused(peer, error, this.#now);
     }
   }
 
@@ -251,12 +273,10 @@ export class StorageNode {
         return this.#directRead(peer, line);
       case "reads":
         return this.#clientReads(peer, line);
-      case "hello":
-        return this.#answerWhenDurable(
-          peer,
-          line.id,
-          hello(line, this.#control, this.#voter, { tailCut: this.#engine.tailCut, zone: this.zone }),
-        );
+      case "hello": {
+        const facts = { tailCut: this.#engine.tailCut, zone: this.zone, grant: this.#tokens.callers.grantOf(peer) };
+        return this.#answerWhenDurable(peer, line.id, hello(line, this.#control, this.#voter, facts));
+      }
       case "ping":
         return this.#answer(peer, line.id, { status: "ok", ...this.#delays?.() }, 0);
       case "stats":
@@ -452,6 +472,7 @@ export class StorageNode {
 
   #heartbeat(peer: PeerNumber, line: NodeRequestOf<"heartbeat">): void {
     const { body, durableAt } = this.#voter.heartbeat(line, peer, this.#now);
+    this.#tokens.heartbeat(line.current, this.#now);
     this.#answerWhenDurable(peer, line.id, { body: { ...body, clientReads: this.#valuesRead }, durableAt });
   }
 

@@ -36,10 +36,14 @@ export class Voter {
   }
 
   /** The newest cluster state that this node has: its own vote, or one learned from a leader. */
+  get newest(): { readonly ballot: Ballot; readonly state: string } {
+    const { voter } = this.#control.state;
+    return voter !== undefined && compare(voter.ballot, this.#learned.ballot) >= 0 ? voter : this.#learned;
+  }
+
   inspection(): PendingAnswer {
     const { identity, fence, voter } = this.#control.state;
-    const votes = voter !== undefined && compare(voter.ballot, this.#learned.ballot) >= 0;
-    const { ballot, state } = votes ? voter : this.#learned;
+    const { ballot, state } = this.newest;
     const body = {
       status: "ok",
       cluster: identity.cluster ?? null,

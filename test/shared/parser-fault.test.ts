@@ -28,6 +28,7 @@ function coordinator(): (line: Line) => readonly object[] {
     valueBytesMax: 100,
     http: () => undefined,
     uuid: () => UUID,
+    newToken: () => ({ token: "", hash: "" }),
     random: () => 0,
     wallClock: () => 0,
   };

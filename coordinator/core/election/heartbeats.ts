@@ -109,8 +109,10 @@ export class Heartbeats {
   #send(target: Voter): Future<Answer> {
     const { voters, stateLog, time, timers } = this.#host;
     const { epoch, owner, address } = this.#host.leading;
-    const { cluster } = stateLog.state;
-    const heartbeat = { cluster, epoch, owner, leader: address, ...time.heartbeatTime(timers.now) };
+    const { cluster, applications } = stateLog.state;
+    // A5: without its lease, this leader may not know of a revocation.
+    const table = applications && this.unconfirmedMs <= LEASE_MS && { current: stateLog.ballot };
+    const heartbeat = { cluster, epoch, owner, leader: address, ...time.heartbeatTime(timers.now), ...table };
     return voters.heartbeat(target, heartbeat, ANSWER_TIMEOUT_MS);
   }
 

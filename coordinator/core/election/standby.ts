@@ -267,6 +267,11 @@ export class StandbyList {
     for (const standby of this.#standbys.values()) this.#askToTakeOver(standby);
   }
 
+  /** Sends the standbys the newest state now, instead of with the next heartbeat. */
+  stateChanged(): void {
+    for (const { answer } of this.#standbys.values()) answer?.(false);
+  }
+
   #askToTakeOver({ address, answer }: StandbyEntry): void {
     if (!answer || this.#successor?.done !== false) return;
     this.#successor.resolve(address);

@@ -4,7 +4,7 @@
 // every coordinator can read zones in the cluster state. So a rolling restart moves data once,
 // after its last node. A node that comes back without a zone keeps the one that it had.
 
-import { type ClusterState, type Member, STATE_FORMAT } from "../../../shared/model/cluster-state.ts";
+import { type ClusterState, type Member, FORMAT_ZONES } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { ZonesChange } from "../../../shared/protocol/client-messages.ts";
@@ -21,7 +21,7 @@ export function* followZones(epoch: Epoch, topology: Topology): Coroutine<void> 
   let asked = "";
   while (epoch.active()) {
     yield* wait(sleep(epoch.timers, epoch.timers.untilBeat(CHECK_MS)));
-    if (epoch.disabledRules.has("M8") || !epoch.active() || !epoch.everyCoordinatorReads(STATE_FORMAT)) continue;
+    if (epoch.disabledRules.has("M8") || !epoch.active() || !epoch.everyCoordinatorReads(FORMAT_ZONES)) continue;
     const change = newZones(epoch);
     // An operator may have cancelled the same change.
     if (!change || asked === JSON.stringify(change)) continue;
@@ -62,7 +62,7 @@ export function whyZonesWait(epoch: Epoch): string | undefined {
     const [have, them] = missing.length === 1 ? ["has", "it"] : ["have", "them"];
     return `zones have no effect yet, because ${missing.join(" and ")} ${have} none. Start ${them} with --zone`;
   }
-  if (epoch.everyCoordinatorReads(STATE_FORMAT)) return undefined;
+  if (epoch.everyCoordinatorReads(FORMAT_ZONES)) return undefined;
   return "zones have no effect yet, because a standby runs an older version. Upgrade it";
 }
 

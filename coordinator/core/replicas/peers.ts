@@ -58,6 +58,8 @@ export class Peer {
   refusedCopy: { readonly text: string; readonly at: number } | undefined;
   /** The zone that it has reported to this leader. */
   zone: string | undefined;
+  /** Whether it checks the tokens of applications. Undefined until it has answered this leader. */
+  knowsApps: boolean | undefined;
   /** Values that clients have read there without this leader, since the node started. */
   clientReads = 0;
   /** When another node last reached it. */
@@ -253,6 +255,7 @@ export class Peers {
         if (times > 0 && (yield* this.#host.acceptedOldData(peer.member, times))) return;
         if (answer["tailCut"] === true) this.#host.lostLogTail(peer.id);
         knowsEncoded = answer["encodedText"] === true;
+        peer.knowsApps = answer["knowsApps"] === true;
         peer.zone = isZone(answer["zone"]) ? answer["zone"] : undefined;
         break;
       }

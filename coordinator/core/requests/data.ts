@@ -5,9 +5,11 @@
 // This file fills in defaults, validates the request, and turns the outcome into an answer.
 
 import { KvError } from "../../../shared/errors.ts";
+import type { Grant } from "../../../shared/model/applications.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, IN_FLIGHT_BYTES_MAX } from "../../../shared/limits.ts";
+import { checkRequest, scopeOperationId } from "../../../shared/protocol/boundary.ts";
 import type { DataRequest, GetRequest, BatchableRequest } from "../../../shared/protocol/client-messages.ts";
 import type { Level, RequestOf, UpdateName } from "../../../shared/protocol/operations.ts";
 import { Encoded, format, valueWeight } from "../../../shared/model/record.ts";
@@ -58,6 +60,8 @@ export class DataRequests {
    * the estimate is less exact than its latency.
    */
   transitMs = 0;
+  /** What the token of the current requests opens. Undefined for an operator. */
+  grant: Grant | undefined;
   /** Size of the values that are being written. */
   writeBytes = 0;
 
@@ -68,6 +72,10 @@ export class DataRequests {
 
   handle(client: ClientNumber, request: BatchableRequest): void {
     try {
+      if (this.grant !== undefined) {
+        checkRequest(this.grant, request);
+        scopeOperationId(this.grant, request);
+      }
       const leader = this.#host.leader();
       if (request.op === "atomic") return this.#atomic(leader, client, request);
       if (isJournal(request.key)) throw reservedKey(request.key);
@@ -181,13 +189,13 @@ export class DataRequests {
 
   #count(
     op: DataRequest["op"] | "atomic",
-    operation: Pick<ReadOperation | WriteOperation, "startedAt" | "level" | "key">,
+    operation: Pick<ReadOperation | WriteOperation, "startedAt" | "level" | "key" | "client">,
     outcome: ReadOutcome | WriteOutcome,
     timing: Timing | undefined,
   ): void {
-    const { startedAt, level, key } = operation;
+    const { startedAt, level, key, client } = operation;
     const error = outcome.type === "error" ? outcome.error : undefined;
-    this.metrics.ended({ op, key, level, error, startedAt, now: this.#host.timers.now, timing });
+    this.metrics.ended({ op, key, level, error, startedAt, now: this.#host.timers.now, timing, client });
   }
 }
 

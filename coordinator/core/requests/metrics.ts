@@ -8,9 +8,14 @@
 import type { KvError } from "../../../shared/errors.ts";
 import { type HistogramSnapshot, LatencyHistogram } from "../../../shared/metrics/latency-histogram.ts";
 import { SLOW_LOG_MAX, SLOW_MS } from "../../../shared/limits.ts";
-import type { OperationMetrics, OperationWindow, SlowOperation } from "../../../shared/protocol/client-messages.ts";
+import type {
+  CallerFields,
+  OperationMetrics,
+  OperationWindow,
+  SlowOperation,
+} from "../../../shared/protocol/client-messages.ts";
 import { DATA_NAMES, type Level } from "../../../shared/protocol/operations.ts";
-import type { Timing } from "../sequencer/operation.ts";
+import type { ClientNumber, Timing } from "../sequencer/operation.ts";
 
 const MEASURED = [...DATA_NAMES, "atomic", "scan"] as const;
 /** `-` is for scans, which have no level. */
@@ -36,12 +41,19 @@ export class Metrics {
   /** One for each operation and level. Undefined until it is used. */
   readonly #histories: (History | undefined)[] = [];
   readonly #slowLog = new SlowLog();
+  readonly #callerOf: (client: ClientNumber) => CallerFields;
 
-  ended({ op, key, level, error, startedAt, now, timing }: OperationEnd): void {
+  /** @param callerOf Names a client in the slow log. */
+  constructor(callerOf: (client: ClientNumber) => CallerFields = () => ({})) {
+    this.#callerOf = callerOf;
+  }
+
+  ended({ op, key, level, error, startedAt, now, timing, client }: OperationEnd): void {
     const outcome = error === undefined || error.code === "NOT_FOUND" ? "ok" : error.outcome;
     this.record(op, op === "scan" ? "-" : level, outcome, { startedAt, now });
     if (now - startedAt < SLOW_MS) return;
-    this.#slowLog.add({ op, key, level, result: error?.code ?? "ok", startedAt, endedAt: now, timing });
+    const result = error?.code ?? "ok";
+    this.#slowLog.add({ op, key, level, result, ...this.#callerOf(client), startedAt, endedAt: now, timing });
   }
 
   /** The latest slow operations, newest first, for the command `slowlog`. */
@@ -185,6 +197,7 @@ function rounded(ms: number): number {
 }
 
 interface OperationEnd extends Pick<SlowOperation, "op" | "key" | "level"> {
+  readonly client: ClientNumber;
   readonly error: KvError | undefined;
   readonly startedAt: number;
   readonly now: number;
@@ -192,7 +205,7 @@ interface OperationEnd extends Pick<SlowOperation, "op" | "key" | "level"> {
   readonly timing: Timing | undefined;
 }
 
-interface SlowOperationEnd extends Pick<SlowOperation, "op" | "key" | "level" | "result"> {
+interface SlowOperationEnd extends CallerFields, Pick<SlowOperation, "op" | "key" | "level" | "result"> {
   readonly startedAt: number;
   readonly endedAt: number;
   readonly timing: Timing | undefined;

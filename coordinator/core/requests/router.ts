@@ -2,30 +2,37 @@
 //
 //   get, put, delete, increment, …    data.ts
 //   addnode, removenode, setreplica   topology.ts
+//   addapp, addtoken, revoketoken, …  applications.ts
 //   status, nodes, ring, …            status.ts
 //   publish, subscribe, …             ../pubsub/relay.ts
 //   prepare, accept, …                the coordinator's own vote, see election/local-voter.ts
 //
-// A coordinator that does not lead answers most requests with the leader's address.
+// A coordinator that does not lead answers most requests with the leader's address. The requests of
+// applications are checked first, from TCP and REST alike (shared/protocol/boundary.ts).
 
 import { unreachable } from "../../../shared/assert.ts";
+import { type AppTable, isPrintable } from "../../../shared/model/applications.ts";
 import { memberOf } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, Future, run, wait } from "../coroutine.ts";
 import { errorAnswer, faultText, KvError, parserRefusal } from "../../../shared/errors.ts";
 import { SCANS_MAX, SCANS_WAITING_MAX } from "../../../shared/limits.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
+import { checkRequest, idScope } from "../../../shared/protocol/boundary.ts";
+import { Callers, type CallersHost, type Presented } from "../../../shared/protocol/callers.ts";
 import type {
   ClientHelloRequest,
+  ClientStatus,
   CoordinatorRequest,
   MetricsAnswer,
   RepairProgress,
   BatchableRequest,
 } from "../../../shared/protocol/client-messages.ts";
 import type { VoterRequest } from "../../../shared/protocol/node-messages.ts";
-import { isBatchable, type RequestOf } from "../../../shared/protocol/operations.ts";
+import { isBatchable, isOperation, OPERATIONS, type RequestOf } from "../../../shared/protocol/operations.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { CLIENT_VERSIONS, negotiate } from "../../../shared/protocol/version.ts";
+import { ApplicationRequests, type ApplicationRequestsHost } from "./applications.ts";
 import { CompactAnswers } from "./compact-answers.ts";
 import { DataRequests, type DataRequestsHost, type Replies } from "./data.ts";
 import type { Leader, RoleChange } from "../leader.ts";
@@ -43,11 +50,15 @@ import { nodeStatuses, operations, plan, ring, stats, status, where } from "./st
 import { TopologyRequests, type TopologyRequestsHost } from "./topology.ts";
 import { Watches } from "../watch/watches.ts";
 
-export interface RequestsHost extends TopologyRequestsHost {
+/** What the core knows about each connection, for `clients`. */
+export type ClientDetails = ReadonlyMap<ClientNumber, Pick<ClientStatus, "watches" | "app" | "token" | "name">>;
+
+export interface RequestsHost extends TopologyRequestsHost, ApplicationRequestsHost {
+  readonly callers: CallersHost;
   readonly timers: Timers;
   readonly send: (client: ClientNumber, message: object) => void;
   /** Answers with a list of the connected clients. */
-  readonly listClients: (client: ClientNumber, id: number, watches: ReadonlyMap<ClientNumber, number>) => void;
+  readonly listClients: (client: ClientNumber, id: number, details: ClientDetails) => void;
   readonly hello: () => Readonly<Record<string, unknown>>;
   /** Where clients reach this coordinator. */
   readonly address: string;
@@ -58,8 +69,10 @@ export interface RequestsHost extends TopologyRequestsHost {
 
 export class Requests {
   /** Everything that this process has answered since it started. */
-  readonly metrics = new Metrics();
+  readonly metrics = new Metrics((client) => this.#callers.fieldsOf(client));
   readonly #host: RequestsHost;
+  readonly #callers: Callers;
+  readonly #applications: ApplicationRequests;
   readonly #data: DataRequests;
   /** For requests of the console: they must not change what it shows. */
   readonly #uncounted: DataRequests;
@@ -77,6 +90,8 @@ export class Requests {
 
   constructor(host: RequestsHost) {
     this.#host = host;
+    this.#callers = new Callers("coordinator", host.callers);
+    this.#applications = new ApplicationRequests(host, this.#callers);
     const { timers } = host;
     const { metrics } = this;
     this.#replies = {
@@ -102,15 +117,26 @@ export class Requests {
 
   handle(client: ClientNumber, line: Readonly<Record<string, unknown>>): void {
     try {
-      const data = line["uncounted"] === true ? this.#uncounted : this.#data;
+      const grant = this.#callers.admit(client, line);
+      const isUncounted = line["uncounted"] === true && (!grant || this.#callers.isLocal(client));
+      const data = isUncounted ? this.#uncounted : this.#data;
+      data.grant = grant;
       data.ageMs = this.#transitMs(client, line["at"] ?? line["sentAt"]);
       data.transitMs = line["at"] === undefined ? data.ageMs : 0;
       this.#handle(client, this.#parsed(line), data);
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
-      const id = typeof line["id"] === "number" ? line["id"] : null;
-      this.#host.send(client, { id, ...errorAnswer(error) });
+      this.#refuse(client, typeof line["id"] === "number" ? line["id"] : null, error);
     }
+  }
+
+  identified(client: ClientNumber, presented: Presented): void {
+    this.#callers.identified(client, presented);
+  }
+
+  /** Ends the connections of revoked tokens (A4). */
+  tableChanged(table: AppTable): void {
+    this.#callers.tableChanged(table, (client, error) => this.#watches?.end(client, error));
   }
 
   /** Sends the answers that were collected in this turn. */
@@ -129,6 +155,7 @@ export class Requests {
     this.#staleConnections.disconnected(client);
     this.#transitTimes.delete(client);
     this.#backlogged.delete(client);
+    this.#callers.disconnected(client);
   }
 
   /** Size of the values that are being written. */
@@ -169,6 +196,8 @@ export class Requests {
   /** @throws KvError if the request is refused */
   #handle(client: ClientNumber, request: CoordinatorRequest | VoterRequest, data: DataRequests): void {
     if (isSharedRequest(request)) return data.handle(client, request);
+    if (data.grant) checkRequest(data.grant, request);
+    if (changesCluster(request)) this.#audit(client, request);
     const { id } = request;
     switch (request.op) {
       case "hello":
@@ -193,7 +222,17 @@ export class Requests {
       }
       case "clients":
         // Clients connect to the leader, so only its list is useful.
-        return this.#host.listClients(client, id, this.#watchesOf(this.#leader()).counts());
+        return this.#host.listClients(client, id, this.#clientDetails(this.#leader()));
+      case "apps":
+        return this.#answer(client, id, this.#applications.list(this.#leader()));
+      case "exportapps":
+        return this.#answer(client, id, this.#applications.export(this.#leader(), request.ballot));
+      case "addapp":
+      case "removeapp":
+      case "addtoken":
+      case "revoketoken":
+      case "importapps":
+        return this.#answerWith(client, id, this.#applications.change(this.#leader(), client, request));
       case "ops":
         return this.#answer(client, id, operations(this.#leader()));
       case "ring":
@@ -243,16 +282,38 @@ export class Requests {
     }
   }
 
-  #hello(client: ClientNumber, { id, versions, compact, clientId }: ClientHelloRequest): void {
+  #hello(client: ClientNumber, { id, versions, compact, clientId, name }: ClientHelloRequest): void {
+    const grant = this.#callers.grantOf(client);
     const protocol = negotiate(versions, CLIENT_VERSIONS);
     const knowsExpiry = protocol > 1; // as compact lines have it
     this.#answer(client, id, {
       protocol,
       ...this.#host.hello(),
       ...(knowsExpiry && { compact: true, encodedText: true, atomic: true, relays: true }),
+      ...(grant && { grant }),
     });
-    this.#staleConnections.connected(client, clientId);
+    if (name !== undefined) this.#callers.named(client, name);
+    this.#staleConnections.connected(
+      client,
+      grant && clientId !== undefined ? idScope(grant.app) + clientId : clientId,
+    );
     if (compact === true && knowsExpiry) this.#compact.enable(client);
+  }
+
+  /** Logs who asks for a change. The log has its outcome, too, as that of an operation. */
+  #audit(client: ClientNumber, { id: _id, op, ...fields }: CoordinatorRequest | VoterRequest): void {
+    if (!this.#host.leader()?.active && this.#host.notLeading().code !== "NO_CLUSTER") return;
+    const words = Object.entries(fields).map(([name, value]) => `${name}=${String(value)}`);
+    this.#host.audit(`${this.#callers.describe(client)}: ${[op, ...words.filter(isPrintable)].join(" ")}`);
+  }
+
+  #clientDetails(leader: Leader): ClientDetails {
+    const watches = this.#watchesOf(leader).counts();
+    const detailsOf = (client: ClientNumber) => ({
+      watches: watches.get(client) ?? 0,
+      ...this.#callers.fieldsOf(client),
+    });
+    return new Map(this.#callers.clients().map((client) => [client, detailsOf(client)]));
   }
 
   /** The watches of an earlier leadership end by themselves. */
@@ -283,8 +344,9 @@ export class Requests {
     this.#host.send(client, { id, status: "ok", ...body });
   }
 
-  #refuse(client: ClientNumber, id: number, error: KvError): void {
+  #refuse(client: ClientNumber, id: number | null, error: KvError): void {
     this.#host.send(client, { id, ...errorAnswer(error) });
+    this.#callers.refused(client, error, this.#host.timers.now);
   }
 
   #answerWith(client: ClientNumber, id: number, coroutine: Coroutine<object>): void {
@@ -326,10 +388,11 @@ export class Requests {
         `${SCANS_WAITING_MAX} scans are waiting, which is the limit: try again in a moment`,
       );
     const page = (request.count === true ? count : scan)(this.#leader(), client, request);
-    this.#answerWith(client, request.id, this.#measuredScan(page, request, data));
+    this.#answerWith(client, request.id, this.#measuredScan(client, page, request, data));
   }
 
   *#measuredScan(
+    client: ClientNumber,
     page: Coroutine<object>,
     { prefix = "" }: RequestOf<"scan">,
     { transitMs, metrics }: DataRequests,
@@ -346,7 +409,7 @@ export class Requests {
     this.#waitingScans.shift()?.resolve();
     const error = body instanceof KvError ? body : undefined;
     const now = this.#host.timers.now;
-    metrics.ended({ op: "scan", key: prefix, level: "quorum", error, startedAt, now, timing: undefined });
+    metrics.ended({ op: "scan", key: prefix, level: "quorum", error, startedAt, now, timing: undefined, client });
     return body;
   }
 
@@ -377,6 +440,11 @@ export class Requests {
 
 function isSharedRequest(request: CoordinatorRequest | VoterRequest): request is BatchableRequest {
   return isBatchable(request.op);
+}
+
+/** Changes of applications are logged with their outcome, in applications.ts. */
+function changesCluster({ op }: CoordinatorRequest | VoterRequest): boolean {
+  return op === "join" || (isOperation(op) && OPERATIONS[op].kind === "topology");
 }
 
 function* stepDown(leader: Leader): Coroutine<object> {

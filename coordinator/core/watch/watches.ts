@@ -178,6 +178,13 @@ export class Watches {
     for (const watcher of this.#watchers) if (watcher.client === client) this.#remove(watcher);
   }
 
+  /** Ends the watches of one client. */
+  end(client: ClientNumber, error: KvError): void {
+    for (const watcher of this.#watchers)
+      if (watcher.client === client) this.#clients.refuse(client, watcher.id, error);
+    this.disconnected(client);
+  }
+
   #remove(watcher: Watcher): void {
     this.#watchers.delete(watcher);
     if ([...this.#watchers].some(({ prefix }) => prefix === watcher.prefix)) return;

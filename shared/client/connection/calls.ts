@@ -428,5 +428,7 @@ function notSent(op: string, details: object): KvError {
 /** The suffix for the error message of a write that was sent. */
 function doubt(op: SessionMessage["op"]): string {
   const kind = isOperation(op) ? OPERATIONS[op].kind : "view";
-  return op === "publish" || ["update", "atomic", "topology"].includes(kind) ? ": it may have happened" : "";
+  return op === "publish" || ["update", "atomic", "topology", "application"].includes(kind)
+    ? ": it may have happened"
+    : "";
 }

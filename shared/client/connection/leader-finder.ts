@@ -14,6 +14,7 @@ import { randomUUID } from "node:crypto";
 import { isIP } from "node:net";
 import { KvError } from "../../errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
+import type { Grant } from "../../model/applications.ts";
 import type { Credentials } from "../../net/auth.ts";
 import { lookupHost } from "../../net/lookup.ts";
 import { monotonicMs } from "../../process/clock.ts";
@@ -81,6 +82,12 @@ export type Search =
 export class LeaderFinder {
   /** Opens a session with the credentials of this client. */
   readonly open: OpenSession;
+  /** Resolves when the leader has refused an application's token, also while the client is idle. */
+  readonly refused: Promise<KvError>;
+  #resolveRefused: (error: KvError) => void = () => {};
+  /** That refusal, until the next search. */
+  #refusal: KvError | undefined;
+  #grant: Grant | undefined;
   readonly #seeds: readonly string[];
   /** Addresses learned from answers, most recent first. */
   #foundAddresses: string[] = [];
@@ -118,6 +125,7 @@ export class LeaderFinder {
   ) {
     this.open = (address, options) => open(address, { ...options, credentials, clientId });
     this.#seeds = seeds;
+    this.refused = new Promise((resolve) => (this.#resolveRefused = resolve));
     this.#silenceDetector = new SilenceDetector(
       () => this.session,
       (session, silentMs) => this.checkLeader(session, { keep: silentMs < UNREACHABLE_MS_MIN }),
@@ -161,12 +169,20 @@ export class LeaderFinder {
     return this.#valueBytesMax;
   }
 
+  /** What the token opens, once a leader has accepted it. Undefined for an operator. */
+  get grant(): Grant | undefined {
+    return this.#grant;
+  }
+
   /** False if a caller has timed out waiting for a leader, and there is still none. */
   get isReachable(): boolean {
     return this.session !== null || !this.#hasTimedOut;
   }
 
-  /** Waits for a leader. After `done`, there is one, or there was one a moment ago. */
+  /**
+   * Waits for a leader. After `done`, there is one, or there was one a moment ago. A refused token
+   * ends the wait early, as a `deadline`.
+   */
   async wait(deadline: Deadline): Promise<WaitResult> {
     if (this.session !== null) return "done";
     const result = await waitFor(deadline, (done) => {
@@ -174,12 +190,14 @@ export class LeaderFinder {
       void this.#search(); // never rejects
       return () => this.#waiters.delete(done);
     });
+    if (result === "done" && this.session === null && this.#refusal) return "deadline";
     if (result === "deadline" && this.session === null) this.#hasTimedOut = true;
     return result;
   }
 
   /** The error for a caller whose `wait` timed out. @param waited How long, for the message. */
   noLeader(waited: string): KvError {
+    if (this.#refusal) return this.#refusal;
     return new KvError("NO_LEADER", `no leader found (${waited}); nothing was sent. ${this.#reasonsText()}`.trim());
   }
 
@@ -244,16 +262,16 @@ export class LeaderFinder {
 
   /**
    * Runs rounds with backoff until there is a leader. Stops early if no caller is waiting, unless
-   * one has timed out: then `isReachable` has to become true again.
+   * one has timed out: then `isReachable` has to become true again. An application keeps searching,
+   * because only the leader can say whether its token was revoked.
    */
   async #search(): Promise<void> {
     if (this.#searching) return;
     this.#searching = true;
-    for (
-      let round = 1;
-      (this.#waiters.size > 0 || this.#hasTimedOut) && this.session === null && !this.#closed;
-      round++
-    ) {
+    this.#refusal = undefined;
+    const isWanted = (): boolean =>
+      !this.#refusal && (this.#waiters.size > 0 || this.#hasTimedOut || this.#grant !== undefined);
+    for (let round = 1; isWanted() && this.session === null && !this.#closed; round++) {
       const asked = this.#probeAll({ newerThan: -1 }).then((found) => found !== null && this.#adopt(found));
       await Promise.race([asked, pauseMs(ROUND_MS_MAX)]);
       if (this.session === null) await pauseMs(backoffMs(round));
@@ -267,6 +285,9 @@ export class LeaderFinder {
     if (this.#session !== null) this.#retire(this.#session);
     this.#session = session;
     this.#hasTimedOut = false;
+    this.#refusal = undefined;
+    this.#grant = session.hello.grant;
+    if (this.#grant) void session.closed.then(() => this.#search()); // neither rejects
     this.#cluster = session.hello.cluster ?? this.#cluster;
     this.#valueBytesMax = session.hello.valueBytesMax;
     for (const address of session.hello.others ?? []) if (!this.#seeds.includes(address)) this.#addAddress(address);
@@ -334,10 +355,19 @@ export class LeaderFinder {
       if (role === "leader") return { hint: leader, why: "it is no longer the leader" };
       return { hint: leader, why: session.isNode ? "it is a storage node" : NOT_LEADING[role] };
     } catch (error) {
-      return { why: error instanceof Error ? error.message : String(error) };
+      const { final, leader } = error instanceof KvError ? error.details : ({} as KvError["details"]);
+      if (final === true && this.session === null) this.#refuse(error as KvError);
+      const why = error instanceof Error ? error.message : String(error);
+      return typeof leader === "string" ? { why, hint: leader } : { why };
     } finally {
       this.#probing.delete(address);
     }
+  }
+
+  #refuse(error: KvError): void {
+    this.#refusal = error;
+    this.#resolveRefused(error);
+    for (const done of this.#waiters) done();
   }
 
   #sawEpoch(epoch: number): void {

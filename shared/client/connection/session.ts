@@ -6,6 +6,7 @@
 import { KvError } from "../../errors.ts";
 import { changesKeys } from "../../protocol/operations.ts";
 import { DEADLINE_MS_DEFAULT, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
+import { isAppToken } from "../../model/applications.ts";
 import type { Credentials } from "../../net/auth.ts";
 import { NdjsonConnection } from "../../net/connection.ts";
 import { type Address, dial, parseAddress, type TlsMaterial } from "../../net/sockets.ts";
@@ -31,6 +32,8 @@ export interface SessionOptions {
   readonly credentials?: Credentials | undefined;
   /** Once this session has written, the leader fences others with this id (C14). Default: none. */
   readonly clientId?: string;
+  /** For `clients` and the slow log. Default: that of `credentials`. */
+  readonly name?: string | undefined;
   /** Aborts connecting. It has no effect later. */
   readonly signal?: AbortSignal;
   /** How to connect. Default: TCP, or TLS. */
@@ -279,7 +282,10 @@ export class Session {
   }
 
   /** Called once, by `openSession`. */
-  async handshake({ credentials, clientId }: SessionOptions, options: CallOptions): Promise<void> {
+  async handshake(
+    { credentials, clientId, name = credentials?.name }: SessionOptions,
+    options: CallOptions,
+  ): Promise<void> {
     const token = credentials?.token;
     const hello: PlainAnswer | ClientHelloAnswer = await this.call(
       {
@@ -288,11 +294,18 @@ export class Session {
         compact: true,
         sentAt: Math.floor(monotonicMs()),
         ...(token !== undefined && { token }),
+        ...(isAppToken(token) && { knowsApps: true }),
         ...(clientId !== undefined && { clientId }),
+        ...(name !== undefined && { name }),
       },
       undefined,
       options,
     );
+    // An older process that requires no token ignores it. The keys would get no prefix (A3).
+    if (isAppToken(token) && hello.grant === undefined) {
+      const text = `${this.address} runs an older version, which does not know the tokens of applications: upgrade it`;
+      throw new KvError("UNSUPPORTED_PROTOCOL", text, { address: this.address });
+    }
     const { role, incarnation } = hello as { role?: unknown; incarnation?: unknown };
     this.#isNode = role === "node";
     if (this.#isNode) this.#connection.expectPayloads();

@@ -22,6 +22,7 @@ import type { LeaderFinder } from "../connection/leader-finder.ts";
 import { checkFitsLine } from "../connection/line-fit.ts";
 import { ManyOperations } from "./bulk.ts";
 import { NodeSessions } from "../connection/node-sessions.ts";
+import { errorWithoutPrefix, withoutPrefix, withPrefix } from "../prefix.ts";
 import type { OperationOptions } from "../options.ts";
 import { type QuorumReader, QuorumReads } from "../reads/quorum-read.ts";
 import { mayChange, RetryBudget } from "./retry.ts";
@@ -80,25 +81,32 @@ export class OperationRunner {
 
   /**
    * Runs an operation: at the leader, or, for some reads, at storage nodes.
+   * @param prefix Added to its keys, and stripped from its result or error.
    * @throws KvError SHUTTING_DOWN, OVERLOADED or TOO_LARGE, synchronously. Others reject.
    */
   run<Message extends ClientMessage, Result>(
-    message: Message,
+    asked: Message,
     limits: TimeLimits,
     toResult: ToResult<Message, Result>,
+    prefix = "",
   ): Promise<Result> {
-    if (!operations.hasSubscribers) return this.#run(message, limits, toResult);
+    const message = prefix === "" ? asked : withPrefix(asked, prefix);
+    if (!operations.hasSubscribers) return this.#run(message, limits, toResult, asked, prefix);
     // An error that is thrown at once would have no `asyncEnd`.
-    const run = async (): Promise<Result> => await this.#run(message, limits, toResult);
+    const run = async (): Promise<Result> => await this.#run(message, limits, toResult, asked, prefix);
     return operations.tracePromise(run, traced(message, this.#finder.session?.address));
   }
 
   #run<Message extends ClientMessage, Result>(
-    message: Message,
+    message: ClientMessage,
     limits: TimeLimits,
     toResult: ToResult<Message, Result>,
+    asked: Message,
+    prefix: string,
   ): Promise<Result> {
     const operation = this.#start(message, limits, toResult as AnyToResult); // the protocol says which answer it gets
+    operation.asked = asked;
+    operation.prefix = prefix;
     if (message.op !== "get") this.#send(operation);
     else if (!this.#readFromNodes(operation, message)) this.#readElsewhere(operation);
     return operation.promise as Promise<Result>;
@@ -245,6 +253,9 @@ function valueUnitsOf(message: ClientMessage): number {
 /** One running operation. It is also the `Call` that makes its first attempt. */
 class Operation implements Call, QuorumReader, RetriedOperation {
   readonly message: ClientMessage;
+  /** The message as the caller gave it, without the client's prefix. */
+  asked: ClientMessage;
+  prefix = "";
   readonly deadlineAtMs: number;
   /** On the wall clock. */
   readonly startedAtMs = Date.now();
@@ -279,6 +290,7 @@ class Operation implements Call, QuorumReader, RetriedOperation {
   ) {
     const { promise, resolve, reject } = deferred();
     this.message = fields.message;
+    this.asked = fields.message;
     this.deadlineAtMs = fields.deadlineAtMs;
     this.signal = fields.signal;
     this.place = fields.place;
@@ -330,11 +342,14 @@ class Operation implements Call, QuorumReader, RetriedOperation {
 
   /** @param answer Null if there was nothing to get or to delete. */
   succeed(answer: object | null): void {
-    this.#resolve(this.#toResult(answer, this.message));
+    const { asked, prefix } = this;
+    const own = prefix !== "" && asked.op === "scan" ? withoutPrefix(answer as ScanAnswer, prefix) : answer;
+    this.#resolve(this.#toResult(own, asked));
   }
 
   fail(error: unknown): void {
-    this.#reject(error);
+    const { asked, prefix } = this;
+    this.#reject(prefix !== "" && error instanceof KvError ? errorWithoutPrefix(error, asked, prefix) : error);
   }
 }
 

@@ -204,6 +204,13 @@ export class FakeCluster {
       case "cancel":
         this.#cancelled.add(message.operation);
         return ok;
+      case "apps":
+      case "addapp":
+      case "removeapp":
+      case "addtoken":
+      case "revoketoken":
+      case "exportapps":
+      case "importapps":
       case "atomic":
       case "expire":
       case "increment":

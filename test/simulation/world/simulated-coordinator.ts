@@ -9,6 +9,7 @@ import type { OwnerId } from "../../../shared/model/record.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { CoordinatorRole } from "../../../shared/protocol/client-messages.ts";
 import type { Timers } from "../../../shared/timers.ts";
+import { CLOSE_MS, guarded, seededToken } from "./app-tokens.ts";
 import type { Connection, Network } from "./network.ts";
 import { asSent } from "../../support/compact-line.ts";
 import type { Process } from "./process.ts";
@@ -58,7 +59,8 @@ export class SimulatedCoordinator {
     host.network.listen(process, {
       line: (connection, message) => {
         this.#clients.set(connection.id, connection);
-        this.#handle({ type: "line", client: connection.id, line: message });
+        const line = guarded(connection, message, (event) => this.#handle(event));
+        this.#handle({ type: "line", client: connection.id, line });
       },
       down: ({ id }) => {
         this.#clients.delete(id);
@@ -89,6 +91,7 @@ export class SimulatedCoordinator {
         valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
         http: () => undefined,
         uuid: () => uuid(random),
+        newToken: () => seededToken(stream(`tokens ${this.process.name}`)),
         random,
         wallClock: () => this.process.wallTime,
         disabledRules,
@@ -159,7 +162,11 @@ export class SimulatedCoordinator {
         return this.#host.role(this, effect.role);
       case "retired":
       case "clients":
+      case "audit":
+      case "refused":
         return;
+      case "disconnect":
+        return this.process.after(CLOSE_MS, () => this.#clients.get(effect.client)?.break());
       case "notice":
         return this.#host.notice(this, effect.text);
       case "fault":

@@ -6,6 +6,7 @@ import { StorageNode, type NodeEffect, type NodeEvent } from "../../../storage-n
 import { slotState } from "../../../storage-node/engine/control-state.ts";
 import type { WalRecord } from "../../../storage-node/engine/engine.ts";
 import { MemoryDisk, MemoryEngine } from "../../support/engine/memory-engine.ts";
+import { CLOSE_MS, guarded } from "./app-tokens.ts";
 import type { Connection, Message, Network } from "./network.ts";
 import type { Process } from "./process.ts";
 import { uuid, type Random } from "./random.ts";
@@ -166,7 +167,8 @@ export class SimulatedNode {
 
   #line(connection: Connection, message: Message): void {
     this.#connections.set(connection.id, connection);
-    this.#handle({ type: "lines", peer: connection.id, lines: [message] });
+    const line = guarded(connection, message, (event) => this.#handle(event));
+    this.#handle({ type: "lines", peer: connection.id, lines: [line] });
   }
 
   #handle(event: NodeEvent): void {
@@ -178,7 +180,9 @@ export class SimulatedNode {
       if (effect.type === "answer") this.#connections.get(effect.peer)?.send(this.process, effect.message);
       else if (effect.type === "fault") throw new Error(effect.text);
       else if (effect.type === "startEmpty") this.onStartEmpty();
-      else this.#call(effect);
+      else if (effect.type === "disconnect")
+        this.process.after(CLOSE_MS, () => this.#connections.get(effect.peer)?.break());
+      else if (effect.type === "call") this.#call(effect);
     }
     this.#syncLater();
   }
