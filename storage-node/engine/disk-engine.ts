@@ -33,6 +33,8 @@ import {
   type Admission,
   type ScannedPage,
   type ScanRange,
+  type Visit,
+  type WalkRange,
 } from "./engine.ts";
 import { systemCode } from "./wal/files.ts";
 import { Segments } from "./wal/segments.ts";
@@ -155,6 +157,10 @@ export class DiskEngine implements Engine {
     return this.#space.admission;
   }
 
+  get diskFreeBytes(): number | undefined {
+    return this.#watch.freeBytes;
+  }
+
   // Every read and write calls one of these two, so they avoid the closure of `#reading`.
 
   read(slot: number, key: string, handle?: number, rawFrom?: number): StoredRecord | undefined {
@@ -187,6 +193,10 @@ export class DiskEngine implements Engine {
 
   scan(slot: number, range: ScanRange, limit: number): ScannedPage {
     return this.#reading(() => this.#parts.registers.scan(slot, range, limit));
+  }
+
+  walk(slot: number, range: WalkRange, visit: Visit): string | undefined {
+    return this.#reading(() => this.#parts.registers.walk(slot, range, visit));
   }
 
   countRange(slot: number, range: CountRange, limit: number): readonly CountedPart[] {

@@ -42,6 +42,8 @@ export interface Engine {
    */
   readonly position: number;
   readonly admission: Admission;
+  /** Free space on the disk, about a second ago. Undefined if that is not known. */
+  readonly diskFreeBytes: number | undefined;
   /**
    * The durable record under a key. Undefined if there is none: never written, wiped, removed or
    * purged.
@@ -76,6 +78,12 @@ export interface Engine {
    * a missing `next` marks the end. The next page begins after the key `next`.
    */
   scan(slot: number, range: ScanRange, limit: number): ScannedPage;
+  /**
+   * Visits the durable registers of a key range in order, tombstones included, without their values.
+   * It ends when `visit` returns false, or after it has passed many removed registers.
+   * @returns the last key that it has covered. Undefined: the whole range
+   */
+  walk(slot: number, range: WalkRange, visit: Visit): string | undefined;
   /**
    * The first parts of a key range, with the number of values in each (C16): at least one part, and
    * at most `limit`. It reads a few thousand registers at most, and none for parts that have not
@@ -209,6 +217,17 @@ export interface ScannedPage {
   readonly entries: readonly ListedEntry[];
   readonly next?: string | undefined;
 }
+
+export type WalkRange = Omit<KeyRange, "reverse">;
+
+/** A register without its value. */
+export interface RegisterHead extends Pick<ListedEntry, "version" | "tombstone" | "expiresAt"> {
+  /** 0 for a tombstone. */
+  readonly valueBytes: number;
+}
+
+/** Must neither use the engine nor keep `head`. Returns whether the walk continues. */
+export type Visit = (key: string, head: RegisterHead) => boolean;
 
 export interface CountRange {
   readonly from: string;

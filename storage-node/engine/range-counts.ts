@@ -8,12 +8,12 @@
 
 import { PAGE_BYTES, PART_KEYS } from "../../shared/limits.ts";
 import { type Digest, EMPTY_DIGEST, entryDigest, isPartBoundary, toggle } from "../../shared/model/hash.ts";
-import { compareKeys, nextKey, ZERO } from "../../shared/model/record.ts";
-import type { CountedPart, CountRange, ScannedPage, ScanRange } from "./engine.ts";
+import { compareKeys, nextKey } from "../../shared/model/record.ts";
+import type { CountedPart, CountRange, Visit, WalkRange } from "./engine.ts";
 import { firstAfter } from "./sorted.ts";
 
-/** Lists the registers of the slot, as `Engine.scan` does. */
-type Scan = (range: ScanRange, limit: number) => ScannedPage;
+/** `Engine.walk` for the slot. */
+type Walk = (range: WalkRange, visit: Visit) => string | undefined;
 
 interface CachedPart extends CountedPart {
   readonly from: string;
@@ -23,20 +23,18 @@ interface CachedPart extends CountedPart {
   readonly validUntil: number;
 }
 
-/** Few, because those behind the end of a part are read in vain. */
-const LISTED_AT_ONCE = 64;
 /** A part ends after this many times PART_KEYS registers, because reading it blocks the node. */
 const PART_FACTOR_MAX = 2;
 /** What a part adds to a page, beside its last key. */
 const ROW_BYTES = 32;
 
 export class RangeCounts {
-  readonly #scan: Scan;
+  readonly #walk: Walk;
   /** In order, and without overlaps. */
   readonly #parts: CachedPart[] = [];
 
-  constructor(scan: Scan) {
-    this.#scan = scan;
+  constructor(walk: Walk) {
+    this.#walk = walk;
   }
 
   /** Call it for every register that is written or removed. */
@@ -78,26 +76,23 @@ export class RangeCounts {
     let digest: Digest = EMPTY_DIGEST;
     let visited = 0;
     let [validFrom, validUntil] = [0, Infinity];
-    for (let at = from; ;) {
-      const { entries, next } = this.#scan({ from: at, to, leavesOut: ZERO }, LISTED_AT_ONCE);
-      for (const { key, version, tombstone, expiresAt } of entries) {
-        if (expiresAt !== 0 && expiresAt <= time) validFrom = Math.max(validFrom, expiresAt);
-        else if (!tombstone) {
-          count++;
-          digest = toggle(digest, entryDigest(key, version));
-          if (expiresAt !== 0) validUntil = Math.min(validUntil, expiresAt);
-        }
-        if (++visited < PART_FACTOR_MAX * PART_KEYS && !isPartBoundary(key)) continue;
-        const part = { from, last: key, count, digest, validFrom, validUntil };
-        this.#remember(part);
-        return { part, visited };
+    let isWhole = false;
+    const last = this.#walk({ from, to }, (key, { version, tombstone, expiresAt }) => {
+      if (expiresAt !== 0 && expiresAt <= time) validFrom = Math.max(validFrom, expiresAt);
+      else if (!tombstone) {
+        count++;
+        digest = toggle(digest, entryDigest(key, version));
+        if (expiresAt !== 0) validUntil = Math.min(validUntil, expiresAt);
       }
-      // After a short page, the engine has skipped as many removed registers as a request may. Other
-      // replicas need not have those, so a part that ends there is not cached.
-      if (next === undefined || entries.length < LISTED_AT_ONCE)
-        return { part: { count, digest, last: next }, visited: Infinity };
-      at = nextKey(next);
-    }
+      isWhole = ++visited >= PART_FACTOR_MAX * PART_KEYS || isPartBoundary(key);
+      return !isWhole;
+    });
+    // A walk also ends after many removed registers. Other replicas need not have those, so a part
+    // that ends there is not cached.
+    if (last === undefined || !isWhole) return { part: { count, digest, last }, visited: Infinity };
+    const part = { from, last, count, digest, validFrom, validUntil };
+    this.#remember(part);
+    return { part, visited };
   }
 
   /** Replaces the parts that it overlaps. */

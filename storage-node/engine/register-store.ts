@@ -21,7 +21,17 @@ import {
   ZERO,
 } from "../../shared/model/record.ts";
 import { type Body, expiryAt, versionAt } from "./codec.ts";
-import type { CountedPart, CountRange, KeyRange, ListedEntry, RegisterKey, ScannedPage, ScanRange } from "./engine.ts";
+import type {
+  CountedPart,
+  CountRange,
+  KeyRange,
+  ListedEntry,
+  RegisterKey,
+  ScannedPage,
+  ScanRange,
+  Visit,
+  WalkRange,
+} from "./engine.ts";
 import { TombstoneRuns } from "./tombstone-runs.ts";
 import { Memtable, type Handle } from "./memtable/memtable.ts";
 import { type Entry, NONE } from "./memtable/register-row.ts";
@@ -38,6 +48,7 @@ import {
 } from "./slot-summary.ts";
 import { digestOfBody, replaceSize, sizeOf, type TableRegister } from "./table/format.ts";
 import { type Table, TABLE_PAGE_MAX } from "./table/table.ts";
+import { walkRegisters } from "./walk.ts";
 
 /** Registers to process between deadline checks. */
 const COUNTED_AT_ONCE = 16;
@@ -314,9 +325,19 @@ export class RegisterStore {
     return this.#scan(slot, range, { limit, visitedMax: VISITED_MAX });
   }
 
+  /** See `Engine.walk`. */
+  walk(slot: number, range: WalkRange, visit: Visit): string | undefined {
+    const layers = {
+      memtables: this.#memtables(slot),
+      table: this.#isTableHidden(slot) ? undefined : this.#table,
+      first: (rest: WalkRange) => this.#scan(slot, { ...rest, leavesOut: ZERO }, { limit: 1, visitedMax: VISITED_MAX }),
+    };
+    return walkRegisters(layers, slot, range, visit);
+  }
+
   /** See `Engine.countRange`. */
   countRange(slot: number, range: CountRange, limit: number): readonly CountedPart[] {
-    const counts = this.#rangeCounts.get(slot) ?? new RangeCounts((part, size) => this.scan(slot, part, size));
+    const counts = this.#rangeCounts.get(slot) ?? new RangeCounts((part, visit) => this.walk(slot, part, visit));
     this.#rangeCounts.set(slot, counts);
     return counts.page(range, limit);
   }

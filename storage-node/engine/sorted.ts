@@ -21,6 +21,11 @@ export function firstAfter<Item>(sorted: readonly Item[], order: Order<Item>, co
   return low;
 }
 
+/** The index of the first item whose key is not before this one. */
+export function placeOfKey<Item>(sorted: readonly Item[], keyOf: (item: Item) => string, key: string): number {
+  return key === "" ? 0 : firstAfter(sorted, (item) => (compareKeys(keyOf(item), key) < 0 ? -1 : 1));
+}
+
 /** The first `limit` items whose keys are in a range, in its direction. */
 export function pageOf<Item>(
   sorted: readonly Item[],
@@ -28,9 +33,8 @@ export function pageOf<Item>(
   { from, to, reverse }: KeyRange,
   limit: number,
 ): Item[] {
-  const placeOf = (key: string): number => firstAfter(sorted, (item) => (compareKeys(keyOf(item), key) < 0 ? -1 : 1));
-  const start = from === "" ? 0 : placeOf(from);
-  const end = to === undefined ? sorted.length : placeOf(to);
+  const start = placeOfKey(sorted, keyOf, from);
+  const end = to === undefined ? sorted.length : placeOfKey(sorted, keyOf, to);
   if (reverse === true) return sorted.slice(Math.max(start, end - limit), end).reverse();
   return sorted.slice(start, Math.min(end, start + limit));
 }

@@ -1,10 +1,10 @@
-// The engine contract, part 4: counts of key ranges, which the engines cache part by part.
+// The engine contract, part 4: walks and counts of key ranges. The engines cache counts by part.
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { PART_KEYS, simulateParts } from "../../shared/limits.ts";
 import { EMPTY_DIGEST, entryDigest, toggle } from "../../shared/model/hash.ts";
-import { compareKeys, nextKey, type StoredRecord } from "../../shared/model/record.ts";
-import type { CountedPart, CountRange, Engine, WalRecord } from "../../storage-node/engine/engine.ts";
+import { compareKeys, nextKey, type StoredRecord, valueBytes, type Version } from "../../shared/model/record.ts";
+import type { CountedPart, CountRange, Engine, Visit, WalkRange, WalRecord } from "../../storage-node/engine/engine.ts";
 import { LONG } from "../support/long.ts";
 import { type EngineContext, SLOT, value, write } from "./engine-fixtures.ts";
 
@@ -36,7 +36,7 @@ const steps = fc.array(fc.record({ change, range, time, limit: fc.constantFrom(1
 export function countContract(context: EngineContext): void {
   const { durably } = context;
 
-  test("random histories: the parts of a count equal a simple model, whatever is cached", async () => {
+  test("random histories: a walk and the parts of a count equal a simple model, whatever is cached", async () => {
     simulateParts(8);
     onTestFinished(() => simulateParts());
     const { harness } = context;
@@ -67,6 +67,7 @@ export function countContract(context: EngineContext): void {
         if (change.type === "crash") await harness.crash().then(() => harness.reopen());
         const parts = pagesOf(harness.engine, { ...range, time }, limit).flat();
         expect(parts).toEqual(recounted(model, { ...range, time }, parts));
+        expect(walked(harness.engine, range, limit)).toEqual(valuesIn(model, range));
       }
     });
     await fc.assert(property, LONG ? { numRuns: 300 } : { numRuns: 12, seed: 1 });
@@ -100,6 +101,30 @@ function pagesOf(engine: Engine, range: CountRange, limit: number): (readonly Co
   const last = page.at(-1)?.last;
   expect(page.length).toBeLessThanOrEqual(limit);
   return last === undefined ? [page] : [page, ...pagesOf(engine, { ...range, from: nextKey(last) }, limit)];
+}
+
+type WalkedRow = readonly [key: string, version: Version, expiresAt: number, valueBytes: number];
+
+/** The values of a range, from walks that stop after `limit` registers. */
+function walked(engine: Engine, { from, to }: WalkRange, limit: number): WalkedRow[] {
+  const rows: WalkedRow[] = [];
+  let visited = 0;
+  const visit: Visit = (key, { version, tombstone, expiresAt, valueBytes }) => {
+    if (!tombstone) rows.push([key, version, expiresAt, valueBytes]);
+    return ++visited % limit !== 0;
+  };
+  let last = engine.walk(SLOT, { from, to }, visit);
+  while (last !== undefined) last = engine.walk(SLOT, { from: nextKey(last), to }, visit);
+  return rows;
+}
+
+function valuesIn(model: Map<string, StoredRecord>, { from, to }: Omit<CountRange, "time">): WalkedRow[] {
+  return [...model]
+    .filter(([key]) => compareKeys(key, from) >= 0 && compareKeys(key, to) < 0)
+    .sort(([a], [b]) => compareKeys(a, b))
+    .flatMap(([key, { version, expiresAt, value }]) =>
+      value === null ? [] : [[key, version, expiresAt, valueBytes(value)] as const],
+    );
 }
 
 /** What the model has in the same parts. */

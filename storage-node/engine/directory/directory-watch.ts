@@ -1,6 +1,6 @@
 // Detects that the files of a running node were deleted, moved or replaced. The node could keep
 // writing to the open files, but the next start would not find them, and every acknowledged write
-// would be lost.
+// would be lost. Each check also reads the free space of the disk, for `status`.
 //
 // Files are checked one at a time, so a hung disk blocks only one thread. A hung disk is never
 // mistaken for an empty one: only ENOENT counts, or a different file under the same name.
@@ -29,6 +29,8 @@ interface DirectoryWatchOptions {
 }
 
 export class DirectoryWatch {
+  /** Free space on the directory's disk at the latest check. Undefined if that is not known. */
+  freeBytes: number | undefined;
   readonly #options: DirectoryWatchOptions;
   /** The identity of each file when it was first seen. */
   #known = new Map<string, string>();
@@ -41,7 +43,9 @@ export class DirectoryWatch {
   }
 
   async #watch(): Promise<void> {
+    const { files, directory } = this.#options;
     const lost = await this.#check();
+    if (!lost) this.freeBytes = await files.freeBytes(directory).catch(() => undefined);
     if (this.#closed) return;
     if (lost) this.#options.lost(lost);
     else this.#timer = setTimeout(() => void this.#watch(), this.#options.checkMs);

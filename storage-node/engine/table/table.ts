@@ -22,7 +22,7 @@ import { addressBytesLeft } from "../../../shared/process/system-limits.ts";
 import type { StoredRecord, Version } from "../../../shared/model/record.ts";
 import { type Body, LazyEntry, readBody, RecordWriter, versionAt } from "../codec.ts";
 import type { TableSpace } from "../directory/disk-space.ts";
-import type { KeyRange, ListedEntry } from "../engine.ts";
+import type { KeyRange, ListedEntry, WalkRange } from "../engine.ts";
 import { failIfStuck, type FileLayer, systemCode } from "../wal/files.ts";
 import { emptySummary, type MutableSummary } from "../slot-summary.ts";
 import {
@@ -192,9 +192,29 @@ async function firstBytes(path: string, count: number): Promise<Buffer | undefin
   }
 }
 
+/**
+ * Reads keys and values in lmdb-js's shared buffers. Its "binary" encoding allocates a copy of
+ * each, which takes most of the time of a range read.
+ */
+const IN_PLACE = {
+  keyEncoder: {
+    writeKey(key: Buffer, target: Buffer, start: number): number {
+      target.set(key, start);
+      return start + key.length;
+    },
+    readKey: (source: Buffer, start: number, end: number): string => source.toString("utf8", start + 2, end),
+  },
+  encoder: {
+    encode: (value: Buffer): Buffer => value,
+    decode: (bytes: Buffer, end: number): Body => ({ bytes, start: CRC_BYTES, end }),
+  },
+};
+
 export class Table {
   readonly #root: RootDatabase<Buffer, Buffer>;
   readonly #registers: Database<Buffer, Buffer>;
+  /** The same database, for `walk`. Its keys are written as bytes, and read without their slot. */
+  readonly #inPlace: Database<Body, Buffer | string>;
   readonly #meta: Database<Buffer, Buffer>;
   /** The index of tombstones and expiries. Without it, finding them would scan the whole slot. */
   readonly #removable: Database<Buffer, Buffer>;
@@ -211,6 +231,7 @@ export class Table {
     const encodings = { encoding: "binary", keyEncoding: "binary" } as const;
     this.#root = root;
     this.#registers = root.openDB<Buffer, Buffer>({ name: "registers", ...encodings });
+    this.#inPlace = root.openDB<Body, Buffer | string>({ name: "registers", ...IN_PLACE });
     this.#meta = root.openDB<Buffer, Buffer>({ name: "meta", ...encodings });
     this.#removable = root.openDB<Buffer, Buffer>({ name: "going", ...encodings });
     this.#stuckMs = stuckMs;
@@ -282,17 +303,32 @@ export class Table {
   }
 
   /** The registers of a key range. At most TABLE_PAGE_MAX. */
-  page(slot: number, { from, to, reverse }: KeyRange, limit: number): ListedEntry[] {
-    const low = Buffer.from(this.#keyBytes(slot, from));
-    const high = to === undefined ? slotKey(slot + 1) : Buffer.from(this.#keyBytes(slot, to));
+  page(slot: number, keys: KeyRange, limit: number): ListedEntry[] {
+    const { start, end } = this.#bounds(slot, keys);
     const range =
-      reverse === true
-        ? { start: high, exclusiveStart: true, end: low, inclusiveEnd: true, reverse }
-        : { start: low, end: high };
+      keys.reverse === true
+        ? { start: end, exclusiveStart: true, end: start, inclusiveEnd: true, reverse: true }
+        : { start, end };
     const entries: ListedEntry[] = [];
     for (const { key, value } of this.#registers.getRange({ ...range, limit: Math.min(limit, TABLE_PAGE_MAX) }))
       entries.push(new LazyEntry(key.toString("utf8", 2), tableBody(key, value)));
     return entries;
+  }
+
+  /**
+   * Visits the registers of a key range until `visit` returns false. A body is valid until the next
+   * read from LMDB. Checksums are not verified, so its value must not be served.
+   * @returns whether it has reached the end of the range
+   */
+  walk(slot: number, range: WalkRange, visit: (key: string, body: Body) => boolean): boolean {
+    for (const { key, value } of this.#inPlace.getRange(this.#bounds(slot, range)))
+      if (!visit(key as string, value)) return false;
+    return true;
+  }
+
+  #bounds(slot: number, { from, to }: WalkRange): { readonly start: Buffer; readonly end: Buffer } {
+    const start = Buffer.from(this.#keyBytes(slot, from));
+    return { start, end: to === undefined ? slotKey(slot + 1) : Buffer.from(this.#keyBytes(slot, to)) };
   }
 
   /**

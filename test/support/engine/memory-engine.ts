@@ -12,6 +12,7 @@ import {
   nextKey,
   type Incarnation,
   type StoredRecord,
+  valueBytes,
   type Version,
 } from "../../../shared/model/record.ts";
 import {
@@ -31,6 +32,8 @@ import type {
   Admission,
   ScannedPage,
   ScanRange,
+  Visit,
+  WalkRange,
   WalRecord,
 } from "../../../storage-node/engine/engine.ts";
 import { RangeCounts } from "../../../storage-node/engine/range-counts.ts";
@@ -58,7 +61,7 @@ interface Held {
 class MemorySlot {
   readonly #registers = new Map<string, Held>();
   readonly summary = emptySummary();
-  readonly rangeCounts = new RangeCounts((range, limit) => this.scan(range, limit));
+  readonly rangeCounts = new RangeCounts((range, visit) => this.walk(range, visit));
   #sorted: string[] | undefined;
   #parts: RangeDigests | undefined;
   /** Whether a value with an expiry was ever written. */
@@ -112,6 +115,18 @@ class MemorySlot {
     const entries = found.slice(0, limit);
     if (found.length > limit) return { entries, next: entries.at(-1)?.key };
     return { entries, next: page.length < LOOKS_MAX ? undefined : page.at(-1)?.key };
+  }
+
+  walk(range: WalkRange, visit: Visit): string | undefined {
+    for (let { from } = range; ;) {
+      const page = this.page({ ...range, from }, LOOKS_MAX);
+      for (const entry of page) {
+        const { value } = entry.record;
+        if (!visit(entry.key, { ...entry, valueBytes: value === null ? 0 : valueBytes(value) })) return entry.key;
+        from = nextKey(entry.key);
+      }
+      if (page.length < LOOKS_MAX) return undefined;
+    }
   }
 
   partsPage(after: string | undefined, keysMax: number, purged: Version): PartsPage {
@@ -185,6 +200,7 @@ export class MemoryEngine implements Engine {
   readonly tailCut: boolean;
   readonly lastHandle = -1;
   readonly uncounted = 0;
+  readonly diskFreeBytes = undefined;
   readonly #disk: MemoryDisk;
   readonly #events: EngineEvents;
   #buffer: WalRecord[] = [];
@@ -228,6 +244,10 @@ export class MemoryEngine implements Engine {
 
   scan(slot: number, range: ScanRange, limit: number): ScannedPage {
     return this.#disk.slot(slot).scan(range, limit);
+  }
+
+  walk(slot: number, range: WalkRange, visit: Visit): string | undefined {
+    return this.#disk.slot(slot).walk(range, visit);
   }
 
   countRange(slot: number, range: CountRange, limit: number): readonly CountedPart[] {
