@@ -17,7 +17,7 @@ import { mkdir, open as openFile } from "node:fs/promises";
 import { totalmem } from "node:os";
 import { join } from "node:path";
 import { type Database, open, type RootDatabase } from "lmdb";
-import { SLOTS } from "../../../shared/limits.ts";
+import { KEY_BYTES_MAX, SLOTS } from "../../../shared/limits.ts";
 import { addressBytesLeft } from "../../../shared/process/system-limits.ts";
 import type { StoredRecord, Version } from "../../../shared/model/record.ts";
 import { type Body, LazyEntry, readBody, RecordWriter, versionAt } from "../codec.ts";
@@ -83,8 +83,13 @@ export interface TableCommit {
   readonly tombstones?: readonly Buffer[];
 }
 
-/** Longer than any key, so that the buffer never has to grow. */
-const KEY_BYTES_MAX = 4096;
+/** Longer than any key or bound, so that the buffer never has to grow. */
+const KEY_BUFFER_BYTES = 4096;
+/**
+ * A prefix can be longer than any key, and than LMDB allows. Cut to its slot and one byte more than
+ * a key, it still compares the same with every key.
+ */
+const BOUND_BYTES_MAX = 2 + KEY_BYTES_MAX + 1;
 
 /** Most entries that one range may return. A long read would keep LMDB from reusing old pages. */
 export const TABLE_PAGE_MAX = 256;
@@ -220,7 +225,7 @@ export class Table {
   readonly #removable: Database<Buffer, Buffer>;
   readonly #stuckMs: number;
   readonly #bytesMax: number;
-  readonly #key = new RecordWriter(KEY_BYTES_MAX);
+  readonly #key = new RecordWriter(KEY_BUFFER_BYTES);
   readonly #keyViews = new ViewCache(this.#key.buffer);
   #valueViews = new ViewCache(NOTHING);
 
@@ -378,7 +383,7 @@ export class Table {
     const writer = this.#key;
     writer.length = 0;
     writeTableKey(writer, slot, key);
-    return this.#keyViews.upTo(writer.length);
+    return this.#keyViews.upTo(Math.min(writer.length, BOUND_BYTES_MAX));
   }
 
   /** The state of the last complete checkpoint. Undefined in a new table. */

@@ -1,9 +1,9 @@
-// The free space that the table reports for its file, and how the system reads it.
+// The table: its walks, the free space that it reports for its file, and how the system reads it.
 import { readFileSync, truncateSync } from "node:fs";
 import { totalmem } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { RecordWriter, writeBody } from "../../../../storage-node/engine/codec.ts";
+import { RecordWriter, valueSize, writeBody } from "../../../../storage-node/engine/codec.ts";
 import { Table, type TableChange } from "../../../../storage-node/engine/table/table.ts";
 import { writeTableKey, writeTableValue, NEVER } from "../../../../storage-node/engine/table/format.ts";
 import { value } from "../../../contract/engine.ts";
@@ -25,6 +25,25 @@ test("deleting most of the small values frees pages", async () => {
   );
   await commit(null, []); // LMDB counts pages as free one transaction later
   expect(table.space().free - before).toBeGreaterThan(1_500_000);
+  await table.close();
+  await removeDirectory(directory);
+});
+
+test("a walk reads values of any size in place, and a bound may be longer than any key", async () => {
+  const directory = await temporaryDirectory();
+  const table = Table.open(directory, { mapBytes: 2 ** 30, stuckMs: 10_000 });
+  const sizes = [0, 10, 4 * 1024 * 1024, 3];
+  await table.commit({ changes: sizes.map((size, key) => change(key, "v".repeat(size))) });
+  table.refresh();
+  const long = "語".repeat(1_024);
+  const found: [string, number][] = [];
+  table.walk(
+    7,
+    { from: "", to: long },
+    (key, { bytes, start, end }) => found.push([key, valueSize(bytes, start, end)]) > 0,
+  );
+  expect(found).toEqual(sizes.map((size, key) => [`key 00000${key}`, size]));
+  expect([table.get(7, long), table.page(7, { from: long }, 10)]).toEqual([undefined, []]);
   await table.close();
   await removeDirectory(directory);
 });
