@@ -29,6 +29,12 @@ test("a metric has a help text, a type and a line for each sample, and is left o
   expect(readExposition(text).complaints).toEqual([]);
 });
 
+test("a name with escape codes stays text in a label", () => {
+  const text = prometheusText([gauge("kv_lag", "Lag", { labels: { follower: "\u001b[2J\r\u202e語😀" }, value: 1 })]);
+  expect(text).toContain(String.raw`kv_lag{follower="\\u001b[2J\\u000d\\u202e` + '語😀"} 1');
+  expect(readExposition(text).complaints).toEqual([]);
+});
+
 test("a histogram has cumulative buckets in seconds", () => {
   const latency = new LatencyHistogram();
   for (const ms of [0.1, 1, 100, 100_000]) latency.record(ms);
