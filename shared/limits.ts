@@ -162,6 +162,23 @@ export const PAGE_BYTES = 192 * 1024;
 /** Pages are smaller under load, because listing blocks client requests. */
 export const PAGE_KEYS_UNDER_LOAD = 250;
 
+/** Entries in an answer to `usage`. */
+export const USAGE_LIMIT_DEFAULT = 20;
+export const USAGE_LIMIT_MAX = 1_000;
+export const USAGE_TIMEOUT_MS_DEFAULT = 15_000;
+/** Requests for `usage` that a leader works on concurrently. Further ones are queued. */
+export const USAGES_MAX = 2;
+export const USAGES_WAITING_MAX = 64;
+/** `usage` reads this much of a folder before it samples, in the unit of `workOf`: small keys. */
+export const USAGE_EXACT_WORK = 100_000;
+/** After this much, it estimates all folders. */
+export const USAGE_WORK_MAX = 4_000_000;
+/** Folders of one level that it keeps apart. Beyond that, it keeps the larger ones. */
+export const USAGE_FOLDERS_MAX = 20_000;
+/** Keys of each kind in an answer to `hotkeys`. */
+export const HOT_KEYS_DEFAULT = 10;
+export const HOT_KEYS_MAX = 100;
+
 /** The name of a pub/sub channel or pattern. A message has the cluster's limit for values. */
 export const CHANNEL_BYTES_MAX = 1024;
 /** A subscription is one client with one channel or pattern. */

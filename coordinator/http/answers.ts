@@ -53,13 +53,14 @@ const NODE_STATUS = open(
     eventLoopDelayMs: { ...nullable(MS), description: "longest stall of the process in the last ten seconds" },
     diskDelayMs: { ...nullable(MS), description: "slowest writes to the disk in the last ten seconds" },
     diskFull: FLAG,
+    diskFreeBytes: { ...COUNT, description: "free space on its disk; absent if the node does not report it" },
     missed: COUNT,
     unchecked: COUNT,
     behindMs: nullable(MS),
     problem: { ...TEXT, description: "what is wrong with the node, and what to do about it" },
     zone: { ...TEXT, description: "the node's failure domain, such as a data centre or rack" },
   },
-  ["counting", "problem", "zone"],
+  ["counting", "diskFreeBytes", "problem", "zone"],
 );
 
 const OPERATION = open(
@@ -198,6 +199,33 @@ const SLOW_OPERATION = open(
   ["queuedMs", "replicasMs", "slowest"],
 );
 
+const SIZE = { keys: COUNT, bytes: { ...COUNT, description: "of keys and values, for one copy" } };
+const EXACT = { ...FLAG, description: "false if figures are estimated from a sample" };
+const NOTES = { ...list(TEXT), description: "what is missing in the figures" };
+
+const USAGE = open(
+  {
+    prefix: TEXT,
+    ...SIZE,
+    exact: EXACT,
+    entries: list(open({ name: TEXT, folder: { ...FLAG, description: "false: name is one key" }, ...SIZE })),
+    other: { ...open(SIZE), description: "everything that is not in entries" },
+    apps: { ...list(open({ app: TEXT, ...SIZE, exact: EXACT })), description: "the applications below the prefix" },
+    notes: NOTES,
+  },
+  ["notes"],
+);
+
+const RATE: Schema = { type: "number", minimum: 0 };
+const HOT_KEYS = open(
+  {
+    ...each(RATE, "readsPerSecond", "writesPerSecond"),
+    ...each(list(open({ key: TEXT, app: TEXT, perSecond: RATE }, ["app"])), "reads", "writes"),
+    notes: NOTES,
+  },
+  ["notes"],
+);
+
 const LIFETIME = {
   expiresAt: { ...COUNT, description: "when the key expires, in ms since 1970; absent: never" },
   ttlMs: { ...MS, description: "the remaining TTL" },
@@ -275,6 +303,8 @@ export const ANSWERS = {
   Plan: PLAN,
   Where: open({ key: KEY, slot: COUNT, replicas: list(REPLICA) }),
   SlowLog: open({ operations: list(SLOW_OPERATION) }),
+  Usage: USAGE,
+  HotKeys: HOT_KEYS,
   Check: CHECK,
   Health: open({ status: { const: "ok" }, checks: list(ref("Check")) }, ["checks"]),
 } as const satisfies Readonly<Record<string, Schema>>;

@@ -30,6 +30,7 @@ import { keyAsOnePart, keyRoutes, validatorCompiler } from "./keys.ts";
 import { type ProcessMetrics, metricsRoute } from "./prometheus.ts";
 import { type PlainOptions, type PlainRoute, plainRequests } from "./plain.ts";
 import { refuseEncoded, registerRoutes, type Route, takeJson, unroutable } from "./routes.ts";
+import { usageRoutes } from "./usage.ts";
 import { EVENT_TYPE, tryAgainEvents, watchRoute } from "./watch.ts";
 
 /** How long clients may take, in ms. */
@@ -185,7 +186,7 @@ function leaderRoutes({ forwards = false, open, security = NO_SECURITY }: HttpOp
 function otherRoutes(options: HttpOptions, streams: Streams, keys: readonly Route[], forLeader: ForLeader): Route[] {
   const { version, open, processMetrics } = options;
   const backend = localBackend(open);
-  const aboutCluster = forLeader([watchRoute(backend), ...adminRoutes(backend)]);
+  const aboutCluster = forLeader([watchRoute(backend), ...usageRoutes(backend), ...adminRoutes(backend)]);
   const aboutProcess = [
     ...healthRoutes(backend, options.security?.tlsFiles),
     metricsRoute(backend, processMetrics, version),

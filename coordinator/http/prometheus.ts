@@ -24,6 +24,7 @@ import type {
   StatusAnswer,
 } from "../../shared/protocol/client-messages.ts";
 import { DATA_NAMES, LEVELS } from "../../shared/protocol/operations.ts";
+import type { AppStats } from "../../shared/protocol/usage-messages.ts";
 import type { LatencySeries } from "../core/requests/metrics.ts";
 import { NOTHING_REPAIRED } from "../core/repair/anti-entropy.ts";
 import type { Gauges } from "../core/requests/status.ts";
@@ -59,9 +60,10 @@ async function familiesOf(backend: Backend, processMetrics: ProcessMetrics, vers
   ];
   if (!gauges) return standby;
   try {
-    const [status, metrics] = await Promise.all([
+    const [status, metrics, { apps }] = await Promise.all([
       backend.call<"status">({ op: "status" }),
       backend.call<"metrics">({ op: "metrics" }),
+      backend.call<"appstats">({ op: "appstats" }),
     ]);
     return [
       ...own,
@@ -71,6 +73,7 @@ async function familiesOf(backend: Backend, processMetrics: ProcessMetrics, vers
       expiryFamily(status.certificates ?? []),
       ...nodeFamilies(status.nodes, gauges),
       ...rebalanceFamilies(status.operations),
+      ...appFamilies(apps),
       gauge("kv_slots_in_sync", "Slots whose replicas hold the same, as far as the leader knows", {
         value: gauges.slotsInSync,
       }),
@@ -231,7 +234,30 @@ function nodeFamilies(nodes: readonly NodeStatus[], gauges: Gauges): Family[] {
     each("kv_node_disk_full", "1 while the node refuses puts because its disk is full", (node) =>
       Number(node.diskFull),
     ),
+    each("kv_node_disk_free_bytes", "Free space on the node's disk", (node) => node.diskFreeBytes ?? null),
     counter("kv_node_requests_total", "Data operations sent to the node, by kind", ...sent),
+  ];
+}
+
+/** An application has no size until it was measured once. */
+function appFamilies(apps: readonly AppStats[]): Family[] {
+  const each = (name: string, help: string, unit: "keys" | "bytes"): Family =>
+    gauge(
+      name,
+      help,
+      ...apps.flatMap(({ app, [unit]: value }) => (value === null ? [] : [{ labels: { app }, value }])),
+    );
+  return [
+    each("kv_app_keys", "Live keys of the application; an estimate if there are many", "keys"),
+    each("kv_app_bytes", "Bytes of its live keys and values, for one copy", "bytes"),
+    counter(
+      "kv_app_operations_total",
+      "Reads and writes of the application's keys, including reads that go straight to the nodes",
+      ...apps.flatMap(({ app, reads, writes }) => [
+        { labels: { app, kind: "read" }, value: reads },
+        { labels: { app, kind: "write" }, value: writes },
+      ]),
+    ),
   ];
 }
 

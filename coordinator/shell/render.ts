@@ -59,6 +59,7 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
       ? [`          ${style.red("if they are lost for good, see ./runtime recover --help")}`]
       : []),
     `Copies    ${copiesText(answer, style)}`,
+    ...diskLines(answer.nodes),
     ...(answer.sortsKeys === undefined ? [] : [`Keys      ${answer.sortsKeys ? SORTED : NOT_SORTED}`]),
     ...(answer.followers ?? []).map(
       ({ name, behindMs }) =>
@@ -68,6 +69,16 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...(answer.zoneProblem === undefined ? [] : [`Zones     ${style.yellow(answer.zoneProblem)}`]),
     ...(answer.balance === undefined ? [] : [`Balance   ${style.yellow(safeText(answer.balance))}`]),
     ...certificateLines(answer, style),
+  ];
+}
+
+/** The node with the least free space is the first to refuse writes. */
+function diskLines(nodes: readonly NodeStatus[]): readonly string[] {
+  const known = nodes.flatMap(({ id, diskFreeBytes: free }) => (free === undefined ? [] : [{ id, free }]));
+  const [fullest] = known.toSorted((a, b) => a.free - b.free);
+  if (!fullest) return [];
+  return [
+    `Disk      ${sizeText(fullest.free)} free on ${fullest.id}${known.length > 1 ? ", which has the least" : ""}`,
   ];
 }
 
@@ -205,6 +216,7 @@ export function nodeDetailLines(node: NodeStatus, style: Style): readonly string
     ["Heartbeat", node.lastHeardMs === null ? "never" : `${durationText(node.lastHeardMs)} ago`],
     ["Event loop", `paused for up to ${orUnknown(node.eventLoopDelayMs)} in the last 10 s`],
     ["Disk", node.diskFull ? style.red("full, so it refuses writes: delete data, or free some space") : "has space"],
+    ...(node.diskFreeBytes === undefined ? [] : [["Disk free", sizeText(node.diskFreeBytes)] as const]),
     ["Disk writes", `took up to ${orUnknown(node.diskDelayMs)} in the last 10 s`],
     ["In sync", syncText(node)],
     ["Incarnation", node.incarnation],

@@ -9,6 +9,7 @@ import type { ErrorCode } from "../errors.ts";
 import type { Ballot, ClusterId, Incarnation, NodeId, OwnerId, WireValue } from "../model/record.ts";
 import type { ReadResult } from "./node-messages.ts";
 import type { Level, OperationName, RequestOf, UpdateName } from "./operations.ts";
+import type { AppStatsAnswer, HotKeysAnswer, UsageAnswer } from "./usage-messages.ts";
 
 export type GetRequest = RequestOf<"get">;
 export type ScanRequest = RequestOf<"scan">;
@@ -241,6 +242,8 @@ export interface NodeStatus {
   /** Slowest writes to its disk, over the last ten seconds. */
   readonly diskDelayMs: number | null;
   readonly diskFull: boolean;
+  /** Absent if the node does not answer, or runs an older version. */
+  readonly diskFreeBytes?: number;
   /** Slots in which it missed a write. */
   readonly missed: number;
   /** Further slots that this leader has not compared yet. */
@@ -532,6 +535,9 @@ interface Answers extends ApplicationAnswers {
   stepdown: Ok & { readonly leader: string };
   metrics: MetricsAnswer;
   slowlog: SlowlogAnswer;
+  usage: UsageAnswer;
+  appstats: AppStatsAnswer;
+  hotkeys: HotKeysAnswer;
   /** Sorted by traffic. */
   clients: Ok & { readonly clients: readonly ClientStatus[] };
   ops: OpsAnswer;

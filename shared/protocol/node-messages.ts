@@ -55,6 +55,10 @@ export interface NodeFields {
   readonly reads: readonly ReadOp[];
   /** Whether the answer should have `sizes`, a list of SlotSizeRow. */
   readonly sizes?: boolean;
+  /** Folders that are not measured. */
+  readonly skipped: readonly string[];
+  /** How many of the hottest keys to name. */
+  readonly hot: number;
 
   // Of operations on slots.
 
@@ -239,6 +243,10 @@ export const NODE_REQUESTS = {
   ping: [],
   /** Asks for the state of the node, and how much it holds. */
   stats: ["sizes"],
+  /** One page of the sizes below a prefix, as a MeasureResult with up to `limit` single keys. */
+  measure: ["slots", "prefix", "after", "limit", "skipped", "time"],
+  /** Clients' direct reads, as a TrafficReport. With `prefix`, only those of that application. */
+  traffic: ["prefix", "hot"],
   /**
    * Reads one key for a client, from any member: a large value whose version a quorum has returned,
    * or a read at level `one` if `reads` brought no answer.

@@ -13,11 +13,13 @@ import {
   CHANNEL_BYTES_MAX,
   DEADLINE_MS_MAX,
   EPOCH_MAX,
+  HOT_KEYS_MAX,
   OPERATION_ID_CHARS_MAX,
   REPLICAS_MAX,
   SCAN_LIMIT_MAX,
   TIME_MS_MAX,
   TTL_MS_MAX,
+  USAGE_LIMIT_MAX,
   WEIGHT_MAX,
 } from "../limits.ts";
 import type { Application } from "../model/applications.ts";
@@ -290,6 +292,23 @@ export const OPERATIONS = {
   stats: VIEW,
   metrics: VIEW,
   slowlog: VIEW,
+  /** Keys and bytes below a prefix, by its next level. */
+  usage: {
+    ...VIEW,
+    fields: {
+      prefix: { type: "text", optional: true, charsMax: 1024 },
+      limit: { type: "integer", optional: true, min: 1, max: USAGE_LIMIT_MAX },
+      timeoutMs: TIMEOUT,
+    },
+    app: ["prefix", "limit", "timeoutMs"],
+  },
+  /** Size and traffic of each application. Without `fresh`, it is cheap enough to poll. */
+  appstats: { ...VIEW, fields: { fresh: FLAG }, app: [] },
+  hotkeys: {
+    ...VIEW,
+    fields: { limit: { type: "integer", optional: true, min: 1, max: HOT_KEYS_MAX } },
+    app: ["limit"],
+  },
   ops: VIEW,
   clients: VIEW,
   ping: {

@@ -61,13 +61,15 @@ const READERS: {
   raw: isTrue,
   reads: (fields, name) => parseReads(fields[name]),
   sizes: isTrue,
+  skipped: keys,
+  hot: integer(0, PAGE_KEYS_MAX),
   slot: (fields, name) => field.slot(fields[name], name),
   slots: field.slots,
   stamp: pair,
   stamps,
   committed: pair,
   first: field.flag,
-  keys: (fields, name) => field.list(fields, name, PAGE_KEYS_MAX, (key) => field.key({ key })),
+  keys,
   upTo: pair,
   after: optional(cursor),
   limit: integer(1, PAGE_KEYS_MAX),
@@ -161,6 +163,10 @@ function optional<T>(read: (fields: Fields, name: string) => T) {
 
 function isTrue(fields: Fields, name: string): boolean {
   return fields[name] === true;
+}
+
+function keys(fields: Fields, name: string): readonly string[] {
+  return field.list(fields, name, PAGE_KEYS_MAX, (key) => field.key({ key }));
 }
 
 function pair(fields: Fields, name: string): Pair {

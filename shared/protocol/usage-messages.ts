@@ -84,6 +84,11 @@ export interface HotKeysAnswer extends Ok, Rates {
 
 // From storage nodes.
 
+/** The work of measuring keys. The unit is one small key, which takes about a microsecond. */
+export function workOf(keys: number, bytes: number): number {
+  return keys + bytes / 4_096;
+}
+
 export type SizeRow = readonly [name: string, keys: number, bytes: number];
 
 /** One page of a node's answer to `measure`. */
@@ -104,8 +109,8 @@ export type HotRow = readonly [key: string, perSecond: number];
 
 /** The reads or the writes that one process has seen. */
 export interface TrafficReport {
-  /** For each application with traffic. The name is empty for the keys of no application. */
-  readonly apps: readonly (readonly [app: string, total: number, perSecond: number])[];
+  /** For each application with traffic. The prefix is empty for the keys of no application. */
+  readonly apps: readonly (readonly [prefix: string, total: number, perSecond: number])[];
   /** The hottest first. */
   readonly hot: readonly HotRow[];
 }

@@ -19,6 +19,7 @@ import { errorAnswer, faultText, KvError, parserRefusal } from "../../shared/err
 import { slotOf } from "../../shared/model/hash.ts";
 import { NODE_PARKED_LINES_MAX, SLOTS } from "../../shared/limits.ts";
 import type { NodeDelays } from "../../shared/metrics/node-stalls.ts";
+import { Traffic } from "../../shared/metrics/traffic.ts";
 import { checkNodeRequest } from "../../shared/protocol/boundary.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
 import { foundFields } from "../../shared/protocol/compact.ts";
@@ -38,6 +39,7 @@ import type { Engine } from "../engine/engine.ts";
 import { AppTokens } from "./app-tokens.ts";
 import { Control } from "./control.ts";
 import { adopt, hello, init, startEmpty } from "./handshake.ts";
+import { measureSlots } from "./measure.ts";
 import { readResult, WaitPosition, notOwner, OK, refuse, Registers } from "./registers.ts";
 import { BatchOperations } from "./slots.ts";
 import { type TrailingPayload, borrowBuffer } from "../../shared/protocol/trailing-payload.ts";
@@ -116,6 +118,7 @@ export class StorageNode {
   #calls = 0;
   /** Values that were sent to clients. */
   #valuesRead = 0;
+  readonly #traffic = new Traffic();
   #draining = false;
 
   /**
@@ -206,7 +209,7 @@ export class StorageNode {
       totals.slots++;
       if (bytes > largest[2]) largest = [slot, keys, bytes];
     }
-    const { admission, tailCut, uncounted } = this.#engine;
+    const { admission, tailCut, uncounted, diskFreeBytes } = this.#engine;
     const pendingWrites = this.#registers.pendingWrites;
     const certificate = this.certificate();
     return {
@@ -218,6 +221,7 @@ export class StorageNode {
       uncounted,
       pendingWrites,
       diskFull: admission !== "puts",
+      ...(diskFreeBytes !== undefined && { diskFreeBytes }),
       tailCut,
       ...(certificate && { certificate }),
       ...this.#delays?.(),
@@ -286,6 +290,10 @@ export class StorageNode {
           { status: "ok", ...this.status(), ...(line.sizes && { sizes: this.#slotSizes() }) },
           0,
         );
+      case "measure":
+        return this.#answer(peer, line.id, measureSlots(this.#engine, this.#control, line), 0);
+      case "traffic":
+        return this.#answer(peer, line.id, { status: "ok", ...this.#traffic.report(this.#now, line) }, 0);
       case "init":
         return this.#answerWhenDurable(peer, line.id, init(line, this.#control));
       case "adopt":
@@ -487,7 +495,12 @@ export class StorageNode {
     if (reads.some(({ slot }) => this.#control.slotDurableAt(slot) > durable)) return this.#park(peer, line);
     const request = { form: "reads", ops: reads, valueBytesMax: CLIENT_READ_BYTES_MAX } as const;
     const found = this.#operations.run(request, new WaitPosition());
-    for (const { versionOnly } of reads) if (!versionOnly) this.#valuesRead++;
+    const { table } = this.#tokens;
+    for (const { key, versionOnly } of reads) {
+      if (versionOnly) continue; // another replica counts this read
+      this.#valuesRead++;
+      this.#traffic.count(key, table, this.#now);
+    }
     const { openJournals } = this.#registers;
     const results = found.map((result, index) => {
       const { slot, key } = reads[index] as ReadOp;

@@ -52,7 +52,7 @@ export function slotSizes({ peers, slots }: Pick<Epoch, "peers" | "slots">, answ
 const EMPTY: SlotSize = { keys: 0, bytes: 0 };
 
 /** Undefined if the node did not answer. It leaves out empty slots. */
-function sizesIn(answer: Answer): Map<number, SlotSize> | undefined {
+export function sizesIn(answer: Answer): Map<number, SlotSize> | undefined {
   const rows = answer["sizes"] as readonly SlotSizeRow[] | undefined;
   return rows && new Map(rows.map(([slot, keys, bytes]) => [slot, { keys, bytes }]));
 }

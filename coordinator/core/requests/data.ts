@@ -77,6 +77,7 @@ export class DataRequests {
         scopeOperationId(this.grant, request);
       }
       const leader = this.#host.leader();
+      this.metrics.arrived(request, this.#host.timers.now);
       if (request.op === "atomic") return this.#atomic(leader, client, request);
       if (isJournal(request.key)) throw reservedKey(request.key);
       if (request.op === "get") this.#get(leader, client, request);

@@ -8,7 +8,10 @@
 import type { KvError } from "../../../shared/errors.ts";
 import { type HistogramSnapshot, LatencyHistogram } from "../../../shared/metrics/latency-histogram.ts";
 import { SLOW_LOG_MAX, SLOW_MS } from "../../../shared/limits.ts";
+import { Traffic } from "../../../shared/metrics/traffic.ts";
+import { AppTable } from "../../../shared/model/applications.ts";
 import type {
+  BatchableRequest,
   CallerFields,
   OperationMetrics,
   OperationWindow,
@@ -41,11 +44,23 @@ export class Metrics {
   /** One for each operation and level. Undefined until it is used. */
   readonly #histories: (History | undefined)[] = [];
   readonly #slowLog = new SlowLog();
+  /** The keys of requests, by application. */
+  readonly reads = new Traffic();
+  readonly writes = new Traffic();
+  applications = new AppTable([]);
   readonly #callerOf: (client: ClientNumber) => CallerFields;
 
   /** @param callerOf Names a client in the slow log. */
   constructor(callerOf: (client: ClientNumber) => CallerFields = () => ({})) {
     this.#callerOf = callerOf;
+  }
+
+  /** Counts the keys that a request reads or changes, whatever its outcome will be. */
+  arrived(request: BatchableRequest, now: number): void {
+    const { applications } = this;
+    if (request.op === "get") this.reads.count(request.key, applications, now);
+    else if (request.op !== "atomic") this.writes.count(request.key, applications, now);
+    else for (const { key } of request.changes ?? []) this.writes.count(key, applications, now);
   }
 
   ended({ op, key, level, error, startedAt, now, timing, client }: OperationEnd): void {

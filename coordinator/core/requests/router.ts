@@ -4,6 +4,7 @@
 //   addnode, removenode, setreplica   topology.ts
 //   addapp, addtoken, revoketoken, …  applications.ts
 //   status, nodes, ring, …            status.ts
+//   usage, appstats, hotkeys          ../usage/requests.ts
 //   publish, subscribe, …             ../pubsub/relay.ts
 //   prepare, accept, …                the coordinator's own vote, see election/local-voter.ts
 //
@@ -48,6 +49,7 @@ import { TransitTime } from "./transit-time.ts";
 import { holders } from "./slot-map.ts";
 import { nodeStatuses, operations, plan, ring, stats, status, where } from "./status.ts";
 import { TopologyRequests, type TopologyRequestsHost } from "./topology.ts";
+import { UsageRequests } from "../usage/requests.ts";
 import { Watches } from "../watch/watches.ts";
 
 /** What the core knows about each connection, for `clients`. */
@@ -77,6 +79,7 @@ export class Requests {
   /** For requests of the console: they must not change what it shows. */
   readonly #uncounted: DataRequests;
   readonly #topology: TopologyRequests;
+  readonly #usage = new UsageRequests(this.metrics);
   readonly #replies: Replies;
   readonly #compact: CompactAnswers;
   readonly #staleConnections: StaleConnectionCheck;
@@ -136,6 +139,7 @@ export class Requests {
 
   /** Ends the connections of revoked tokens (A4). */
   tableChanged(table: AppTable): void {
+    this.metrics.applications = table;
     this.#callers.tableChanged(table, (client, error) => this.#watches?.end(client, error));
   }
 
@@ -261,6 +265,10 @@ export class Requests {
       case "slowlog":
         this.#leader(); // only the leader runs operations
         return this.#answer(client, id, { operations: this.metrics.slowOperations(this.#host.timers.now) });
+      case "usage":
+      case "appstats":
+      case "hotkeys":
+        return this.#answerWith(client, id, this.#usage.answer(this.#leader().epoch, request, data.grant));
       case "plan":
         return this.#answerWith(client, id, plan(this.#leader(), request.change));
       case "repair":

@@ -176,6 +176,7 @@ function nodeStatus(
     eventLoopDelayMs: number("eventLoopDelayMs"),
     diskDelayMs: number("diskDelayMs"),
     diskFull: stats["diskFull"] === true,
+    ...(typeof stats["diskFreeBytes"] === "number" && { diskFreeBytes: stats["diskFreeBytes"] }),
     missed: lag.missed,
     unchecked: lag.unchecked,
     behindMs: lag.since === undefined ? null : Math.round(now - lag.since),

@@ -11,6 +11,7 @@ import { RESTORE } from "./restore.ts";
 import { RETYPE } from "./retype.ts";
 import { CLEAR, CONSISTENCY, EXIT, HELP, LOGS, SWITCH } from "./builtins.ts";
 import { APPEND, DECR, EXPIRE, INCR, PERSIST, TTL_OF } from "./updates.ts";
+import { HOTKEYS, USAGE } from "./usage.ts";
 import { CLIENTS, METRICS, NODES, RING, SHOW, SLOWLOG, STATS, STATUS } from "./view.ts";
 import { WATCH } from "./watch.ts";
 
@@ -47,6 +48,8 @@ export const COMMANDS: readonly CommandSpec[] = [
   NODES,
   RING,
   WHERE,
+  USAGE,
+  HOTKEYS,
   METRICS,
   SLOWLOG,
   CLIENTS,

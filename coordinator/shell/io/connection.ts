@@ -72,7 +72,7 @@ export class CoordinatorConnection {
       if (kind === "atomic") checkFitsLine(message, session.hello.valueBytesMax);
       const sent = fitted(message, session.hello);
       try {
-        return await session.call(sent, onProgress, kind === "topology" ? { timeoutMs: BEGIN_MS } : {});
+        return await session.call(sent, onProgress, kind === "topology" ? { timeoutMs: BEGIN_MS } : limitsOf(message));
       } catch (error) {
         const leader = leaderNamed(error);
         const isRead = kind === "read" || kind === "view";
@@ -187,4 +187,9 @@ function wasNotSent(error: unknown, session: ShellSession): boolean {
 /** Whether the connection was lost after the request was sent. */
 function isLoss(error: unknown): boolean {
   return error instanceof KvError && (error.code === "LOST" || error.code === "SHUTTING_DOWN");
+}
+
+/** A measurement may outlast the session's timeout. The leader ends it at its own deadline. */
+function limitsOf(message: CoordinatorMessage): { readonly timeoutMs?: number } {
+  return message.op === "usage" && message.timeoutMs !== undefined ? { timeoutMs: message.timeoutMs + BEGIN_MS } : {};
 }

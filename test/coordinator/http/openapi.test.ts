@@ -47,6 +47,8 @@ test("the document has exactly these calls", () => {
       "GET /watch",
       "POST /batch",
       "POST /atomic",
+      "GET /usage",
+      "GET /hotkeys",
       "GET /admin/status",
       "GET /admin/nodes",
       "GET /admin/ring",

@@ -191,6 +191,21 @@ export class FakeCluster {
         };
       case "slowlog":
         return { ...ok, operations: [] };
+      case "usage":
+        return {
+          ...ok,
+          prefix: message.prefix,
+          keys: 0,
+          bytes: 0,
+          exact: true,
+          entries: [],
+          other: { keys: 0, bytes: 0 },
+          apps: [],
+        };
+      case "appstats":
+        return { ...ok, apps: [], sizeAgeMs: 0 };
+      case "hotkeys":
+        return { ...ok, readsPerSecond: 0, writesPerSecond: 0, reads: [], writes: [] };
       case "where":
         return { ...ok, key: message.key, slot: 17, replicas: [] };
       case "repair":
