@@ -6,7 +6,6 @@
 // Sockets, files and the clock are in ../server/, or simulated in test/simulation.
 
 import { unreachable } from "../../shared/assert.ts";
-import { LEASE_MS } from "../../shared/limits.ts";
 import { type AppIdentity, AppTable, type Grant } from "../../shared/model/applications.ts";
 import { type ClusterFile, type ClusterState, confirmersOf } from "../../shared/model/cluster-state.ts";
 import { type Coroutine, run } from "./coroutine.ts";
@@ -228,7 +227,7 @@ export class Coordinator {
   grantOf(identity: AppIdentity): Grant | KvError {
     const found = (this.#appTable ?? new AppTable([])).grantOf(identity);
     if (!(found instanceof KvError)) return found;
-    if (this.#leader?.active && this.#leader.heartbeats.unconfirmedMs <= LEASE_MS)
+    if (this.#leader?.active && this.#leader.relayLease.isHeld)
       return new KvError(found.code, found.message, { final: true });
     const leader = this.#otherLeader?.address;
     const hint = leader === undefined ? {} : { leader };

@@ -36,6 +36,8 @@ export interface ClusterOptions {
 const NODES_MAX = 26;
 const COORDINATORS_MAX = 5;
 const ADD_TIMEOUT_MS = 20_000;
+/** Keeps `connect` from reading HOLDFAST_TOKEN, which is for another cluster. This one requires none. */
+const IGNORED_TOKEN = "no-token-is-required";
 
 /**
  * Starts a cluster, and waits until it is ready. Close it at the end: it keeps the process alive.
@@ -84,7 +86,7 @@ export class TestCluster implements AsyncDisposable {
 
   /** Returns a new client. It is closed together with the cluster. */
   async connect(options: ConnectOptions = {}): Promise<KvClient> {
-    const client = await connect(this.addresses, options);
+    const client = await connect(this.addresses, { ...options, token: options.token ?? IGNORED_TOKEN });
     this.#clients.add(client);
     return client;
   }

@@ -3,7 +3,7 @@
 // Everything is validated before it is sent. Invalid input is a KvError BAD_REQUEST or TOO_LARGE.
 
 import { KvError } from "../errors.ts";
-import { checkClientName } from "../model/applications.ts";
+import { checkClientName, isAppToken } from "../model/applications.ts";
 import { isJournal } from "../model/journal.ts";
 import { DEADLINE_MS_MAX, KEY_BYTES_MAX, SCAN_LIMIT_MAX, TTL_MS_MAX } from "../limits.ts";
 import { type Credentials, parseTokens } from "../net/auth.ts";
@@ -23,7 +23,8 @@ export interface ConnectOptions {
   readonly consistency?: Level | undefined;
   /**
    * The token of an application, which selects its keys, or an operator's admin or read-only token.
-   * The contents of a token file are accepted, too.
+   * The contents of a token file are accepted, too. Default: the variable HOLDFAST_TOKEN, if that has
+   * an application's token.
    */
   readonly token?: string | undefined;
   /** Names this client in `clients`, the slow log and the log, such as `web-3`. Up to 64 characters. */
@@ -243,8 +244,14 @@ function checkCombination(options: PutOptions | ExpireOptions, level: Level | un
   if (lifetimes.length > 1) throw bad(`use either ${lifetimes.join(" or ")}, not both`);
 }
 
+/** Not an operator's token, which a program would get without asking for it. */
+function appTokenInEnvironment(): string | undefined {
+  const token = process.env["HOLDFAST_TOKEN"]?.trim();
+  return isAppToken(token) ? token : undefined;
+}
+
 /** @throws KvError BAD_REQUEST; the message never contains the token */
-export function credentialsOf({ token, tls, name }: ConnectOptions): Credentials {
+export function credentialsOf({ token = appTokenInEnvironment(), tls, name }: ConnectOptions): Credentials {
   const named = name === undefined ? {} : { name: checkClientName(name) };
   if (tls !== undefined && ![tls.ca, tls.cert, tls.key].every((pem) => typeof pem === "string" && pem !== ""))
     throw bad("tls needs ca, cert and key, each as PEM text");

@@ -118,6 +118,8 @@ export interface ClientHelloAnswer extends Ok {
   readonly relays?: boolean;
   /** What the client's token opens, if it is an application's. */
   readonly grant?: Grant;
+  /** From a leader, with `grant`: as in `status`, which an application may not ask for. */
+  readonly sortsKeys?: boolean;
 }
 
 /** The state of a key after a change. */

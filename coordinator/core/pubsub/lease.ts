@@ -2,7 +2,8 @@
 //
 // Storage nodes fence the writes of a deposed leader, but messages never reach a node. A quorum
 // round for each message would cost more than relaying it. So pub/sub relies on time: a leader
-// stops when its lease runs out, and its successor waits for that.
+// stops when its lease runs out, and its successor waits for that. The same lease decides when a
+// leader may change tokens, and call one unknown (A1).
 import { LEASE_MS } from "../../../shared/limits.ts";
 import { votesNeeded } from "../../../shared/model/cluster-state.ts";
 import type { LeaderTime } from "../../../shared/model/cluster-time.ts";

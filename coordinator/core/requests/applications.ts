@@ -21,9 +21,13 @@ import { format } from "../../../shared/model/record.ts";
 import type { AppStatus } from "../../../shared/protocol/application-messages.ts";
 import type { Callers } from "../../../shared/protocol/callers.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
-import type { Coroutine } from "../coroutine.ts";
+import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { Leader } from "../leader.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
+
+/** Longer than a new leader waits for its lease, and shorter than a client waits for an answer. */
+const LEASE_WAIT_MS_MAX = 1_500;
+const POLL_MS = 50;
 
 type Applications = readonly Application[];
 type ChangeRequest = RequestOf<"addapp" | "removeapp" | "addtoken" | "revoketoken" | "importapps">;
@@ -64,8 +68,9 @@ export class ApplicationRequests {
   }
 
   *change(leader: Leader, client: ClientNumber, request: ChangeRequest): Coroutine<object | KvError> {
-    if (!leader.heartbeats.hasMajority) return new KvError("NO_QUORUM", "too few voters answer; nothing was changed");
     const caller = this.#callers.describe(client);
+    if (!(yield* leadsAlone(leader)) && leader.active)
+      return new KvError("NO_QUORUM", "too few voters answer; nothing was changed");
     let change = new KvError("NOT_LEADER", "another coordinator leads now; nothing was changed") as Change | KvError;
     const isAccepted = yield* leader.epoch.propose((state) => {
       change = this.#tryChange(leader, state.applications ?? [], request);
@@ -122,6 +127,18 @@ export class ApplicationRequests {
       what: `add the ${readOnly ? "read-only " : ""}token ${tokenLabel({ app, token: name })}`,
     };
   }
+}
+
+/**
+ * Waits until the lease of an earlier leader has run out (P2). Until then, that one would call a new
+ * token unknown, and accept a revoked one.
+ */
+function* leadsAlone(leader: Leader): Coroutine<boolean> {
+  const { timers, disabledRules } = leader.epoch;
+  if (disabledRules.has("A1-wait")) return true;
+  const until = timers.now + LEASE_WAIT_MS_MAX;
+  while (leader.active && !leader.relayLease.isHeld && timers.now < until) yield* wait(sleep(timers, POLL_MS));
+  return leader.relayLease.isHeld;
 }
 
 /** Only into a cluster without applications, so that a restore brings no revoked token back. */

@@ -14,6 +14,7 @@
 import { unreachable } from "../../../shared/assert.ts";
 import { type AppTable, isPrintable } from "../../../shared/model/applications.ts";
 import { memberOf } from "../../../shared/model/cluster-state.ts";
+import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
 import { type Coroutine, Future, run, wait } from "../coroutine.ts";
 import { errorAnswer, faultText, KvError, parserRefusal } from "../../../shared/errors.ts";
 import { SCANS_MAX, SCANS_WAITING_MAX } from "../../../shared/limits.ts";
@@ -292,13 +293,14 @@ export class Requests {
 
   #hello(client: ClientNumber, { id, versions, compact, clientId, name }: ClientHelloRequest): void {
     const grant = this.#callers.grantOf(client);
+    const seed = this.#host.leader()?.state.seed;
     const protocol = negotiate(versions, CLIENT_VERSIONS);
     const knowsExpiry = protocol > 1; // as compact lines have it
     this.#answer(client, id, {
       protocol,
       ...this.#host.hello(),
       ...(knowsExpiry && { compact: true, encodedText: true, atomic: true, relays: true }),
-      ...(grant && { grant }),
+      ...(grant && { grant, sortsKeys: seed === undefined ? undefined : seed >= PARTITIONED_SEED_MIN }),
     });
     if (name !== undefined) this.#callers.named(client, name);
     this.#staleConnections.connected(

@@ -5,7 +5,7 @@
 
 import { KvError } from "../../errors.ts";
 import { changesKeys } from "../../protocol/operations.ts";
-import { DEADLINE_MS_DEFAULT, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
+import { DEADLINE_MS_DEFAULT, lineBytesMax, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
 import { isAppToken } from "../../model/applications.ts";
 import type { Credentials } from "../../net/auth.ts";
 import { NdjsonConnection } from "../../net/connection.ts";
@@ -221,6 +221,12 @@ export class Session {
       const text = `the coordinator at ${this.address} is older and knows no transactions: upgrade it; nothing was sent`;
       return call.failed(new KvError("UNSUPPORTED_PROTOCOL", text, { address: this.address }));
     }
+    // The leader would close the connection, which leaves the outcome unknown.
+    if (call.op === "importapps" && Buffer.byteLength(call.json()) > lineBytesMax(this.hello.valueBytesMax) - 1_024) {
+      const text =
+        "the table of applications is too large for this cluster: start it with a --max-value of 512 KiB or more";
+      return call.failed(new KvError("TOO_LARGE", text, { address: this.address }));
+    }
     this.#calls.submit(call);
   }
 
@@ -334,8 +340,8 @@ export class Session {
   /** Sends as many calls as the limits allow. The rest follow as replies free capacity. */
   flush(): void {
     if (!this.open || this.#connection.bufferedBytes > BUFFERED_BYTES_MAX) return;
-    const lineBytesMax = batchBytesMax(this.#hello?.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT);
-    for (const line of this.#calls.take({ bytesMax: BUFFERED_BYTES_MAX, lineBytesMax })) {
+    const batchBytes = batchBytesMax(this.#hello?.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT);
+    for (const line of this.#calls.take({ bytesMax: BUFFERED_BYTES_MAX, lineBytesMax: batchBytes })) {
       this.#connection.sendRaw(line);
       this.#hasAsked = true;
     }

@@ -125,4 +125,30 @@ function publishing(random: Random): Scenario {
   };
 }
 
-export const APPLICATION_SHAPES = { locking, transferring, pipelining, secluded, retransmitting, publishing } as const;
+/** Operators add and revoke tokens while leaders change and nodes restart (A1, A4, A5). */
+function revoking(random: Random): Scenario {
+  return {
+    ...only(random, 1, { does: "tokens", clients: 3, turns: 20, pauseMsMax: 800, timeoutMs: 2_000 }),
+    slots: 16,
+    nodes: pick(random, [2, 3, 3, 7]),
+    faults: pick<readonly Fault[]>(random, [
+      ["crash coordinator", "crash node", "partition"],
+      ["strand leader", "split nodes", "crash node"],
+      ["hand over", "rival coordinator", "pause coordinator", "one-way partition", "crash node"],
+      ["power cut", "seclude leader", "pause node"],
+    ]),
+    faultEveryMs: pick(random, [500, 1_500]),
+    delayMsMax: pick(random, [3, 40]),
+    downMsMax: 4_000,
+  };
+}
+
+export const APPLICATION_SHAPES = {
+  locking,
+  transferring,
+  pipelining,
+  secluded,
+  retransmitting,
+  publishing,
+  revoking,
+} as const;

@@ -97,6 +97,12 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("P4-port", "publishing", "a port waits for a silent leader for ever"),
   bug("P5", "publishing", "a message with an unknown outcome is sent again"),
   bug("P6", "publishing", "a message arrives on a connection that its port has replaced"),
+  bug("A1", "revoking", "a change of tokens is acknowledged before a majority of the voters has it"),
+  bug("A1-wait", "revoking", "a new leader adds a token while the old one still calls it unknown"),
+  bug("A4", "revoking", "a coordinator keeps the connections of a revoked token"),
+  bug("A4-node", "revoking", "a storage node keeps the connections of a revoked token"),
+  bug("A5", "revoking", "a storage node trusts a table that no leader has confirmed"),
+  bug("A5-lease", "revoking", "a deposed leader vouches for its table of applications"),
 ];
 
 function bug(name: string, shape: Shape, meaning: string, hitRate?: number): PlantedBug {

@@ -1,6 +1,9 @@
 // Plants bugs where the code has no switch for a rule, as in the client library. Each one replaces
 // a method.
+import { type Coroutine, resolved, run, wait } from "../../../coordinator/core/coroutine.ts";
 import { Heartbeats } from "../../../coordinator/core/election/heartbeats.ts";
+import type { Leader } from "../../../coordinator/core/leader.ts";
+import { ApplicationRequests } from "../../../coordinator/core/requests/applications.ts";
 import { StaleConnectionCheck } from "../../../coordinator/core/requests/stale-connections.ts";
 import { TransitTime } from "../../../coordinator/core/requests/transit-time.ts";
 import { RelayedChannels } from "../../../shared/client/connection/channels.ts";
@@ -14,6 +17,26 @@ import { replace } from "../world/virtual-time.ts";
 type Method<This, Args extends unknown[]> = (this: This, ...args: Args) => unknown;
 
 const BUGS: Readonly<Record<string, () => () => void>> = {
+  /** The leader does not wait for the voters. */
+  A1: () => {
+    const change = Reflect.get(ApplicationRequests.prototype, "change") as Method<ApplicationRequests, unknown[]>;
+    return replace(ApplicationRequests.prototype, {
+      change(this: ApplicationRequests, { active, relayLease, standbys, epoch }: Leader, ...rest: unknown[]) {
+        function* propose(next: Parameters<typeof epoch.propose>[0]): Coroutine<boolean> {
+          run(epoch.propose(next));
+          return yield* wait(resolved(true));
+        }
+        const { peers, timers, disabledRules } = epoch;
+        return change.call(
+          this,
+          { active, relayLease, standbys, epoch: { peers, timers, disabledRules, propose } },
+          ...rest,
+        );
+      },
+    });
+  },
+  /** The lease never seems to run out. */
+  "A5-lease": () => replace(Heartbeats.prototype, { unconfirmedMs: 0 }),
   /** An operation is sent again although a later one on its key may have taken effect. */
   "C3-retry": () => {
     const enter = Reflect.get(KeyOrder.prototype, "enter") as Method<KeyOrder, [string, boolean]>;

@@ -1,4 +1,5 @@
 // All scripted scenarios, by the name of their planted bug.
+import { APPLICATION_SCRIPTS } from "./applications.ts";
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
@@ -20,4 +21,5 @@ export const SCRIPTS: Scripts = {
   ...TRANSACTION_SCRIPTS,
   ...WATCH_SCRIPTS,
   ...PUBSUB_SCRIPTS,
+  ...APPLICATION_SCRIPTS,
 };

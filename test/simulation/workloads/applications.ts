@@ -6,6 +6,7 @@ import { libraryClient } from "./library-client.ts";
 import { Locks } from "./locks.ts";
 import { Pipelines } from "./pipelines.ts";
 import { Process } from "../world/process.ts";
+import { Tokens } from "./tokens.ts";
 import { Transfers } from "./transfers.ts";
 import type { World } from "../world/world.ts";
 
@@ -20,7 +21,13 @@ export interface ApplicationPlan {
   readonly timeoutMs: number;
 }
 
-const APPLICATIONS = { locks: Locks, pipelines: Pipelines, transfers: Transfers, lateWrites: LateWriters } as const;
+const APPLICATIONS = {
+  locks: Locks,
+  pipelines: Pipelines,
+  transfers: Transfers,
+  lateWrites: LateWriters,
+  tokens: Tokens,
+} as const;
 /** Numbers of their clients in the history start here. */
 const CLIENT_FIRST = 500;
 
