@@ -19,9 +19,10 @@ import { KvError } from "../../shared/errors.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { lastLines, readableLine } from "../../shared/process/log.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
+import { isAppToken } from "../../shared/model/applications.ts";
 import { isNodeId } from "../../shared/model/record.ts";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
-import type { LogTail } from "../shell/command.ts";
+import type { LogTail, TokenKind } from "../shell/command.ts";
 import type { OpenedWatch, ShellOptions } from "../shell/io/options.ts";
 import { hasColors } from "../shell/io/output.ts";
 import { commandText } from "./up/child-process.ts";
@@ -67,6 +68,7 @@ export function shellOptions(flags: Flags, addresses?: readonly string[]): Shell
       : await sessionForCommands([{ addresses: named }], credentials, WRONG_ADDRESS);
   return {
     connect: (address) => (address === undefined ? connectHome() : sessionWith(address, credentials)),
+    tokenKind: tokenKindOf(credentials),
     watch: (address, prefix) => openWatch(address, prefix, credentials),
     input: stdin,
     output: stdout,
@@ -89,6 +91,11 @@ export function shellOptions(flags: Flags, addresses?: readonly string[]): Shell
       );
     },
   };
+}
+
+function tokenKindOf({ token }: Credentials): TokenKind {
+  if (token === undefined) return "none";
+  return isAppToken(token) ? "app" : "operator";
 }
 
 async function openWatch(address: string, prefix: string, credentials: Credentials): Promise<OpenedWatch> {
@@ -201,6 +208,7 @@ async function sessionForCommands(
     throw unreachable(
       searches.flatMap(({ reasons }) => reasons),
       advice,
+      credentials.token,
     );
   }
   if (other === undefined) return await checked(only.session, only.candidate);
@@ -253,10 +261,13 @@ async function search({ addresses, cluster }: Candidate, credentials: Credential
   );
 }
 
-function unreachable(reasons: readonly KvError[], usualAdvice: string): KvError {
+function unreachable(reasons: readonly KvError[], usualAdvice: string, token?: string): KvError {
   const [first] = reasons;
   // Every address refused for a specific reason, such as a missing token.
   if (first !== undefined && reasons.every(({ code }) => code !== "NODE_UNREACHABLE")) return first;
+  // Advice about addresses would only distract.
+  const refusal = reasons.find(({ code }) => code === "UNAUTHORIZED");
+  if (refusal && isAppToken(token)) return refusal;
   const text = reasonsText(reasons);
   const advice = CERTIFICATE_ADVICE.find(([reason]) => reason.test(text))?.[1] ?? usualAdvice;
   const next = text.endsWith("?") ? ` ${advice.charAt(0).toUpperCase()}${advice.slice(1)}` : `; ${advice}`;

@@ -31,6 +31,7 @@ import {
   wholeNumber,
 } from "../../shared/process/command-line.ts";
 import { type EtcdLocation, parseEtcdLocation } from "../server/etcd/location.ts";
+import { messageOf } from "../shell/failure.ts";
 import { parseDuration } from "../shell/parse.ts";
 
 export const DEFAULT_HTTP_PORT = 8001;
@@ -128,7 +129,7 @@ export function parseInvocation(argv: readonly string[]): { readonly flags: Flag
     try {
       return read();
     } catch (error) {
-      return program.error(`runtime: ${(error as Error).message}`);
+      return program.error(`runtime: ${messageOf(error)}`);
     }
   };
   const flags = {

@@ -13,6 +13,7 @@ import type {
   WatchedChange,
 } from "../../shared/protocol/client-messages.ts";
 import type { Level } from "../../shared/protocol/operations.ts";
+import type { Grant } from "../../shared/model/applications.ts";
 import type { WireValue } from "../../shared/model/record.ts";
 import type { ExitStatus, Stage } from "./failure.ts";
 import type { RedisSource, RedisSourceOptions } from "./import/redis-source.ts";
@@ -35,6 +36,10 @@ export type ArgumentKind =
   | "file"
   | "operation"
   | "command"
+  | "app"
+  | "newapp"
+  | "token"
+  | "newtoken"
   | "change";
 
 export interface ArgumentSpec {
@@ -77,6 +82,8 @@ export interface Arguments {
 
 /** The result of a command: lines for people, and a JSON document for `--json`. */
 export interface Reply {
+  /** A remark before the lines. A single command prints it to standard error. */
+  readonly intro?: string;
   readonly lines: readonly string[];
   /** Printed as they are, instead of lines. */
   readonly bytes?: Uint8Array;
@@ -87,9 +94,10 @@ export interface Reply {
   readonly status?: ExitStatus;
 }
 
-type CommandGroup = "data" | "cluster" | "inspect" | "shell";
+type CommandGroup = "data" | "applications" | "cluster" | "inspect" | "shell";
 
 export interface CommandSpec {
+  /** One word, or two such as `app add`. Commands with the same first word are a family. */
   readonly name: string;
   readonly aliases?: readonly string[];
   readonly group: CommandGroup;
@@ -102,6 +110,8 @@ export interface CommandSpec {
   readonly examples: readonly string[];
   /** For commands that have no effect beyond a session: what to use instead in a single command. */
   readonly sessionOnly?: string;
+  /** Whether it works with an application's token. Default: it is for operators. */
+  readonly forApps?: true;
   /** Whether it may write. Then a lost answer means that the outcome is unknown. */
   readonly writes?: boolean;
   /** A command that shows the outcome if it is unknown, such as `get apple`. */
@@ -114,11 +124,25 @@ export interface CommandSpec {
 }
 
 export function commandNamed(typed: string | undefined, commands: readonly CommandSpec[]): CommandSpec | undefined {
-  return commands.find((command) => commandNames([command]).includes(typed?.toLowerCase() ?? ""));
+  return commands.find(({ name, aliases = [] }) => [name, ...aliases].includes(typed?.toLowerCase() ?? ""));
 }
 
+/** The words with which a command can begin. */
 export function commandNames(commands: readonly CommandSpec[]): readonly string[] {
-  return commands.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
+  return [...new Set(commands.flatMap(({ name, aliases = [] }) => [name.replace(/ .*/, ""), ...aliases]))];
+}
+
+/** The commands of two words that begin with this one. */
+export function familyOf(typed: string | undefined, commands: readonly CommandSpec[]): readonly CommandSpec[] {
+  return commands.filter(({ name }) => name.startsWith(`${typed?.toLowerCase()} `));
+}
+
+/** What the shell presents to the cluster. */
+export type TokenKind = "none" | "operator" | "app";
+
+/** The commands that help and Tab offer. */
+export function usableWith(token: TokenKind, commands: readonly CommandSpec[]): readonly CommandSpec[] {
+  return token === "app" ? commands.filter(({ forApps }) => forApps) : commands;
 }
 
 /** The commands that work with `plan`. */
@@ -218,6 +242,9 @@ export interface ShellContext {
   /** The default consistency level. */
   readonly level: Level;
   readonly connection: Connection;
+  readonly tokenKind: TokenKind;
+  /** What an application's token opens. Undefined for an operator. Connects if necessary. */
+  readonly grant: () => Promise<Grant | undefined>;
   /** The cluster's limit for values. Connects if necessary. */
   readonly valueBytesMax: () => Promise<number>;
   /** Whether the user has pressed Ctrl-C, or the output pipe is closed. */
@@ -279,6 +306,7 @@ export const BANNER = [
 
 const GROUPS: readonly (readonly [group: CommandGroup, title: string])[] = [
   ["data", "Data"],
+  ["applications", "Applications"],
   ["cluster", "Cluster"],
   ["inspect", "Inspect"],
   ["shell", "Shell"],

@@ -7,6 +7,7 @@ import {
   commandNamed,
   commandNames,
   type CommandSpec,
+  familyOf,
   optionText,
   plannable,
   usageLine,
@@ -15,8 +16,11 @@ import {
 /** Candidates for the last word, and that word as it was typed. This is the format of readline. */
 export type Completion = readonly [candidates: string[], word: string];
 
-/** Returns the words that only the cluster knows, such as node ids. None for most kinds. */
-export type AskCluster = (kind: ArgumentKind, typed: string) => Promise<readonly string[]>;
+/**
+ * Returns the words that only the cluster knows, such as node ids. None for most kinds.
+ * @param previous The word before the typed one.
+ */
+export type AskCluster = (kind: ArgumentKind, typed: string, previous?: string) => Promise<readonly string[]>;
 
 /** @param line The part to the left of the cursor. */
 export async function complete(line: string, commands: readonly CommandSpec[], ask: AskCluster): Promise<Completion> {
@@ -24,11 +28,13 @@ export async function complete(line: string, commands: readonly CommandSpec[], a
   const typed = words.pop() ?? "";
   const { command, args } = placeAfter(words, commands);
   const kind = args[0]?.kind;
+  const family = words.length === 1 ? familyOf(words[0], commands) : [];
   let candidates: readonly string[] = [];
   if (words.length === 0) candidates = commandNames(commands).filter((name) => /^[a-z]/.test(name));
+  else if (family.length > 0) candidates = family.map(({ name }) => name.replace(/.* /, ""));
   else if (command && typed.startsWith("--")) candidates = [...optionsOf(command), "--json"];
   else if (kind === "key" || kind === "prefix") return [keyCandidates(typed, await ask(kind, typed)), typed];
-  else if (kind !== undefined) candidates = wordsOfKind(kind, commands) ?? (await ask(kind, typed));
+  else if (kind !== undefined) candidates = wordsOfKind(kind, commands) ?? (await ask(kind, typed, words.at(-1)));
   const matching = candidates.filter((candidate) => candidate.toLowerCase().startsWith(typed.toLowerCase()));
   return [matching.map((candidate) => `${candidate} `), typed];
 }
@@ -55,8 +61,9 @@ interface Place {
 }
 
 function placeAfter(words: readonly string[], commands: readonly CommandSpec[]): Place {
-  const [name, ...rest] = words;
-  const command = commandNamed(name, commands);
+  const length = familyOf(words[0], commands).length > 0 ? 2 : 1;
+  const rest = words.slice(length);
+  const command = commandNamed(words.slice(0, length).join(" "), commands);
   if (command?.args[0]?.kind === "change" && rest.length > 0) return placeAfter(rest, plannable(commands));
   return { command, args: command?.args.slice(positionOf(command, rest)) ?? [] };
 }
@@ -80,7 +87,7 @@ function positionOf(command: CommandSpec, words: readonly string[]): number {
 function wordsOfKind(kind: ArgumentKind, commands: readonly CommandSpec[]): readonly string[] | undefined {
   const known: Partial<Readonly<Record<ArgumentKind, readonly string[]>>> = {
     level: LEVELS,
-    command: commands.map(({ name }) => name),
+    command: commandNames(commands.map((command) => ({ ...command, aliases: [] }))),
     change: plannable(commands).map(({ name }) => name),
     version: ["absent"],
     copies: ["1", "2", "3"],

@@ -7,6 +7,7 @@
 
 import type { ErrorCode } from "../../shared/errors.ts";
 import { ERRORS, KvError } from "../../shared/errors.ts";
+import { withoutAppTokens } from "../../shared/model/token-text.ts";
 import { countOf, escaped } from "./text.ts";
 
 /**
@@ -77,6 +78,10 @@ const STATUS_ONE: ReadonlySet<ErrorCode> = new Set([
   "LAST_COPY",
   "CANCELLED",
   "NO_SUCH_OPERATION",
+  "NO_SUCH_APP",
+  "APP_EXISTS",
+  "NO_SUCH_TOKEN",
+  "TOKEN_EXISTS",
 ] as const);
 
 /** What to do next, if the message does not say it. */
@@ -114,7 +119,7 @@ export function describeFailure(error: unknown, context: FailureContext): Failur
     ...(deleted !== undefined && { deleted }),
   };
   const line = failureLine(error, context, status);
-  return { line: isBegun || status === 4 ? withRest(line, context) : line, json, status };
+  return { line: withoutAppTokens(isBegun || status === 4 ? withRest(line, context) : line), json, status };
 }
 
 function withRest(line: string, { deleted = 0, resumeWith }: Stage): string {
@@ -127,7 +132,10 @@ function failureLine(error: unknown, context: FailureContext, status: ExitStatus
   const message = escaped(trimmed(messageOf(error)));
   const stored = context.stored ? ` It has stored at least ${countOf(context.stored, "key")}.` : "";
   if (status === 4) {
-    const check = context.checkWith === undefined ? "" : ` Check with \`${context.checkWith}\`.`;
+    const check =
+      context.checkWith === undefined || context.resumeWith !== undefined
+        ? ""
+        : ` Check with \`${context.checkWith}\`.`;
     return `Outcome unknown: ${message}.${stored}${check}${context.repeatable ? " You can run it again." : ""}`;
   }
   if (error instanceof InterruptedError) return "Stopped.";
@@ -159,8 +167,9 @@ function otherCode(error: unknown): ErrorCode {
   return error instanceof InterruptedError ? "TIMEOUT" : "INTERNAL";
 }
 
+/** A message may quote a token that was typed in the wrong place. */
 export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  return withoutAppTokens(error instanceof Error ? error.message : String(error));
 }
 
 /** Removes what the line says itself: the full stop, and the note that it may have happened. */

@@ -9,13 +9,16 @@
 import { assert } from "../../shared/assert.ts";
 import { KEY_BYTES_MAX, REPLICAS_MAX } from "../../shared/limits.ts";
 import { LEVELS } from "../../shared/protocol/operations.ts";
+import { checkName } from "../../shared/model/applications.ts";
 import { isNodeId, utf8Bytes } from "../../shared/model/record.ts";
+import { hasAppToken } from "../../shared/model/token-text.ts";
 import {
   type Arguments,
   type ArgumentKind,
   commandNamed,
   commandNames,
   type CommandSpec,
+  familyOf,
   type OptionSpec,
   optionText,
   plannable,
@@ -36,17 +39,28 @@ export interface ParsedCommand {
 
 /** @throws UsageError */
 export function parseCommand(words: readonly Word[], commands: readonly CommandSpec[]): ParsedCommand {
-  const [first, ...rest] = withoutProgram(words, commands);
+  const [first, ...rest] = withWholeName(withoutProgram(words, commands), commands);
   if (first === undefined) throw new UsageError("a command is missing", { hint: "`help` lists them" });
+  if (familyOf(first.text, commands).length > 0 && asksForHelp(rest)) return parseCommand([HELP, first], commands);
   const command = findCommand(first.text, commands);
   if (asksForHelp(rest)) return parseCommand([HELP, { text: command.name, quoted: true }], commands);
-  const { json, ...args } = parseArguments(command, rest, commands);
+  const own = command.args[0]?.kind === "command" ? withWholeName(rest, commands) : rest;
+  const { json, ...args } = parseArguments(command, own, commands);
   return { command, args, json };
 }
 
 /** Users paste `./runtime get apple` into the shell. */
 function withoutProgram(words: readonly Word[], commands: readonly CommandSpec[]): readonly Word[] {
-  return words[0]?.text === "./runtime" && commandNamed(words[1]?.text, commands) ? words.slice(1) : words;
+  const isPasted =
+    words[0]?.text === "./runtime" && commandNames(commands).includes(words[1]?.text.toLowerCase() ?? "");
+  return isPasted ? words.slice(1) : words;
+}
+
+/** Makes one word of a name such as `app add`. */
+function withWholeName(words: readonly Word[], commands: readonly CommandSpec[]): readonly Word[] {
+  const [first, second, ...rest] = words;
+  const command = first && second && commandNamed(`${first.text} ${second.text}`, commands);
+  return command ? [{ text: command.name, quoted: true }, ...rest] : words;
 }
 
 /** `get --help` is the same as `help get`. */
@@ -64,6 +78,9 @@ export function findCommand(typed: string, commands: readonly CommandSpec[]): Co
   const found = commandNamed(typed, commands);
   if (found) return found;
   const name = typed.toLowerCase();
+  const family = familyOf(name, commands);
+  if (family.length > 0)
+    throw new UsageError(`${name} needs a subcommand`, { hint: `${listHint(family)}; \`${name}s\` lists them` });
   const names = commandNames(commands);
   const meant = commandMeant(name);
   const isHere = meant !== undefined && ["./runtime", ...names].includes(meant.split(" ")[0] ?? "");
@@ -254,6 +271,10 @@ const CHECKS: Partial<
   copies: checkedCopies,
   node: checkedNode,
   newnode: checkedNode,
+  app: (word) => checkedName(word, "an application"),
+  newapp: (word) => checkedName(word, "an application"),
+  token: (word) => checkedName(word, "a token"),
+  newtoken: (word) => checkedName(word, "a token"),
   integer: checkedInteger,
   version: checkedVersion,
   duration: (word) => {
@@ -295,6 +316,12 @@ function checkedNode(word: string): string {
   throw new UsageError(`${safeText(truncate(word, 70))} is not a valid node id`, {
     hint: "use up to 64 letters, digits, dots, dashes and underscores, such as db-1",
   });
+}
+
+function checkedName(word: string, what: "an application" | "a token"): string {
+  if (hasAppToken(word)) throw new UsageError("this is a token, not a name", { hint: "`tokens` lists the names" });
+  checkName(word, what);
+  return word;
 }
 
 function checkedInteger(word: string): string {

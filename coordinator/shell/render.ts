@@ -6,6 +6,7 @@
 import { majority } from "../../shared/model/cluster-state.ts";
 import { slowLimits, slownessText } from "../../shared/metrics/node-stalls.ts";
 import type {
+  CallerFields,
   NodeState,
   NodeStatus,
   RingAnswer,
@@ -63,7 +64,7 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...(answer.sortsKeys === undefined ? [] : [`Keys      ${answer.sortsKeys ? SORTED : NOT_SORTED}`]),
     ...(answer.followers ?? []).map(
       ({ name, behindMs }) =>
-        `Follower  ${name} ${behindMs === 0 ? "(up to date)" : style.yellow(`(${durationText(behindMs)} behind)`)}`,
+        `Follower  ${safeText(name)} ${behindMs === 0 ? "(up to date)" : style.yellow(`(${durationText(behindMs)} behind)`)}`,
     ),
     ...(answer.clocks === undefined ? [] : [`Clocks    ${style.yellow(answer.clocks)}`]),
     ...(answer.zoneProblem === undefined ? [] : [`Zones     ${style.yellow(answer.zoneProblem)}`]),
@@ -339,13 +340,31 @@ function legend(facts: {
 /** Only these are shown. `--json` has all operations. */
 const SLOW_OPERATIONS_SHOWN = 20;
 const NODES_CHARS_MAX = 12;
+const WHO_CHARS_MAX = 16;
+
+/** Such as `shop/1 web-3`. Empty for an operator who has given no name. */
+export function callerText({ app, token, name }: CallerFields): string {
+  const parts = [...(app === undefined ? [] : [`${app}/${token}`]), ...(name === undefined ? [] : [name])];
+  return parts.map(safeText).join(" ");
+}
 
 export function slowLines(
   operations: readonly SlowOperation[],
   { style, columns: width }: { readonly style: Style; readonly columns: number },
 ): readonly string[] {
   if (operations.length === 0) return ["No operation has taken 100 ms or longer since this leader was elected."];
-  const titles = [">ago", "op", ">total", ">queued", ">replicas", "slowest", "result", "key"];
+  const hasCallers = operations.some(callerText);
+  const titles = [
+    ">ago",
+    "op",
+    ">total",
+    ">queued",
+    ">replicas",
+    "slowest",
+    "result",
+    ...(hasCallers ? ["who"] : []),
+    "key",
+  ];
   const rows = operations
     .slice(0, SLOW_OPERATIONS_SHOWN)
     .map((one) => [
@@ -354,6 +373,7 @@ export function slowLines(
       ...[one.totalMs, one.queuedMs, one.replicasMs].map((ms) => (ms === undefined ? "?" : durationText(ms))),
       truncate((one.slowest ?? []).join(", "), NODES_CHARS_MAX),
       one.result,
+      ...(hasCallers ? [truncate(callerText(one), WHO_CHARS_MAX)] : []),
       safeText(one.key),
     ]);
   const [head = "", ...lines] = tableLines(titles, rows, style);

@@ -64,6 +64,9 @@ function incarnationIn(file: string): string | undefined {
 export async function runsElsewhere(session: Session, idle: ReadonlySet<string>): Promise<boolean> {
   if (idle.size === 0) return false;
   if (session.isNode) return session.incarnation !== null && idle.has(session.incarnation);
+  // An application may not ask for the status.
+  if (session.hello.grant)
+    return (await session.call({ op: "holders" })).members.some(({ incarnation }) => idle.has(incarnation));
   const { nodes } = await session.call({ op: "status" });
   return nodes.some(({ incarnation, state }) => state !== "down" && idle.has(incarnation));
 }

@@ -34,6 +34,7 @@ interface PendingTransaction {
 export const ATOMIC: CommandSpec = {
   name: "atomic",
   group: "data",
+  forApps: true,
   args: [],
   help: "update several keys atomically",
   details: [
@@ -109,7 +110,7 @@ function subcommand(
     await record(given, context);
     return { lines: [], json: {} };
   };
-  return { name, help, ...(aliases && { aliases }), group: "data", args, examples: [example], run };
+  return { name, help, ...(aliases && { aliases }), group: "data", forApps: true, args, examples: [example], run };
 }
 
 const COMMIT = subcommand({ name: "commit", help: "make all changes now, if all checks hold" }, "commit", []);

@@ -1,7 +1,16 @@
 // Commands for the shell itself: consistency, switch, logs, help, clear and exit.
 
 import type { Level } from "../../../shared/protocol/operations.ts";
-import { commandHelpLines, type CommandSpec, type Connection, helpLines, usageLine, LEVEL } from "../command.ts";
+import {
+  commandHelpLines,
+  type CommandSpec,
+  type Connection,
+  familyOf,
+  helpLines,
+  LEVEL,
+  usableWith,
+  usageLine,
+} from "../command.ts";
 import { UsageError } from "../failure.ts";
 import { findCommand, numberOption } from "../parse.ts";
 import { safeText } from "../text.ts";
@@ -12,6 +21,7 @@ const LOG_LINES_MAX = 10_000;
 export const CONSISTENCY: CommandSpec = {
   name: "consistency",
   group: "shell",
+  forApps: true,
   args: [LEVEL],
   help: "show or set the default consistency level",
   sessionOnly: "in a single command, put the level at the end: get apple all",
@@ -71,15 +81,15 @@ export const HELP: CommandSpec = {
   name: "help",
   aliases: ["?"],
   group: "shell",
+  forApps: true,
   args: [{ name: "command", kind: "command", optional: true }],
   help: "show this list, or explain a command",
   examples: ["help", "help put"],
   run: (context, args) => {
     const { commands, style } = context;
     const name = args.words["command"];
-    const shown = name === undefined ? commands : [findCommand(name, commands)];
-    const lines =
-      name === undefined ? helpLines(commands, style) : shown.flatMap((one) => commandHelpLines(one, style));
+    const shown = name === undefined ? usableWith(context.tokenKind, commands) : commandsCalled(name, commands);
+    const lines = name === undefined ? helpLines(shown, style) : shown.flatMap((one) => commandHelpLines(one, style));
     const json = shown.map((command) => ({ name: command.name, usage: usageLine(command), help: command.help }));
     return Promise.resolve({ lines, json: { status: "ok", commands: json } });
   },
@@ -88,6 +98,7 @@ export const HELP: CommandSpec = {
 export const CLEAR: CommandSpec = {
   name: "clear",
   group: "shell",
+  forApps: true,
   args: [],
   help: "clear the screen",
   examples: ["clear"],
@@ -101,6 +112,7 @@ export const EXIT: CommandSpec = {
   name: "exit",
   aliases: ["quit"],
   group: "shell",
+  forApps: true,
   args: [],
   help: "leave the shell",
   details: [
@@ -114,6 +126,12 @@ export const EXIT: CommandSpec = {
     return Promise.resolve({ lines: [], json: { status: "ok" } });
   },
 };
+
+/** `help app` explains the whole family. @throws UsageError */
+function commandsCalled(name: string, commands: readonly CommandSpec[]): readonly CommandSpec[] {
+  const family = familyOf(name, commands);
+  return family.length > 0 ? family : [findCommand(name, commands)];
+}
 
 function connectionLine(connection: Connection): string {
   const at = `${connection.name} (${connection.address})`;

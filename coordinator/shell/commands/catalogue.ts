@@ -2,6 +2,7 @@
 
 import type { CommandSpec } from "../command.ts";
 import { ADDNODE, CANCEL, OPS, PLAN, RECOVER, REMOVENODE, REPAIR, SETREPLICA, STEPDOWN } from "./cluster.ts";
+import { APP_ADD, APP_REMOVE, APPS, TOKEN_ADD, TOKEN_REVOKE, TOKENS } from "./applications.ts";
 import { ATOMIC } from "./atomic.ts";
 import { COUNT } from "./count.ts";
 import { GET, PUT, SCAN, WHERE } from "./data.ts";
@@ -33,6 +34,12 @@ export const COMMANDS: readonly CommandSpec[] = [
   IMPORT,
   RESTORE,
   RETYPE,
+  APPS,
+  APP_ADD,
+  APP_REMOVE,
+  TOKENS,
+  TOKEN_ADD,
+  TOKEN_REVOKE,
   ADDNODE,
   REMOVENODE,
   SETREPLICA,

@@ -9,6 +9,7 @@ import { BOUNDS } from "./data.ts";
 export const COUNT: CommandSpec = {
   name: "count",
   group: "data",
+  forApps: true,
   args: [PREFIX],
   options: BOUNDS,
   help: "count the keys of a partition",

@@ -46,6 +46,7 @@ const LEVEL_DETAILS = [
 export const PUT: CommandSpec = {
   name: "put",
   group: "data",
+  forApps: true,
   args: [KEY, VALUE, LEVEL],
   options: [
     { name: "ttl", value: "time", help: "let the key expire after 30s, 30m, 7d, …" },
@@ -78,6 +79,7 @@ export const PUT: CommandSpec = {
 export const GET: CommandSpec = {
   name: "get",
   group: "data",
+  forApps: true,
   args: [KEY, LEVEL],
   options: [{ name: "raw", help: "print the exact bytes of the value, and no newline" }],
   help: "read a value",
@@ -105,6 +107,7 @@ export const BOUNDS: readonly OptionSpec[] = [
 export const SCAN: CommandSpec = {
   name: "scan",
   group: "data",
+  forApps: true,
   args: [PREFIX],
   options: [
     { name: "values", help: "show the values as well" },
@@ -162,6 +165,7 @@ export const SCAN: CommandSpec = {
 export const WHERE: CommandSpec = {
   name: "where",
   group: "inspect",
+  forApps: true,
   args: [KEY],
   help: "replicas of a key, and their versions",
   examples: ["where apple"],

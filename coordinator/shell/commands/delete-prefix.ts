@@ -24,14 +24,19 @@ export async function deletePrefix(context: ShellContext, args: Arguments, level
     return { lines: [`No key begins with ${prefixText(prefix)}.${hint}`], json };
   }
   await agree(context, args, `delete ${keysText(counted, prefix)}`);
-  const deleted = await deleteKeys(context, { prefix, counted, level });
+  const resumeWith = escaped(`del --prefix ${quoteWord(prefix)}`);
+  const deleted = await deleteKeys(context, { prefix, counted, level, resumeWith });
   return { lines: [`Deleted ${keysText(deleted, prefix)}.`], json: { ...json, deleted } };
 }
 
-/** An unset variable in a script leaves an empty prefix, or makes the next option the prefix. */
+/** In a script, an unset variable makes the next option the prefix. @throws UsageError */
+export function checkPrefixOption(prefix: string | undefined): void {
+  if (prefix === "--yes" || prefix === "--json") throw new UsageError("--prefix needs a value: --prefix <prefix>");
+}
+
 function checkedPrefix({ options: { prefix = "", ...others }, words, all = [] }: Arguments): string {
   if (prefix === "") throw new UsageError("the prefix is empty, which would delete every key");
-  if (prefix === "--yes" || prefix === "--json") throw new UsageError("--prefix needs a value: --prefix <prefix>");
+  checkPrefixOption(prefix);
   if ("if-version" in others) throw new UsageError("--if-version needs a single key");
   if (all.length > ("level" in words ? 1 : 0)) throw new UsageError("use either <key> or --prefix, not both");
   return prefix;
@@ -67,14 +72,15 @@ interface Deletion {
   /** For the progress. Keys that were written since are deleted, too. */
   readonly counted: number;
   readonly level: Level;
+  /** The command that finishes an interrupted run. */
+  readonly resumeWith: string;
   /** Whether the command has changed something else before. */
   readonly isBegun?: boolean;
 }
 
 /** @returns how many keys were deleted */
 export async function deleteKeys(context: ShellContext, deletion: Deletion): Promise<number> {
-  const { prefix, counted, level, isBegun = false } = deletion;
-  const resumeWith = escaped(`del --prefix ${quoteWord(prefix)}`);
+  const { prefix, counted, level, resumeWith, isBegun = false } = deletion;
   let deleted = 0;
   const deleteKey = async (key: string): Promise<void> => {
     await context.retry(() => context.call<"delete">({ op: "delete", key, consistency: level }));

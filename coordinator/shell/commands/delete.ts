@@ -11,6 +11,7 @@ export const DEL: CommandSpec = {
   name: "del",
   aliases: ["delete", "remove"],
   group: "data",
+  forApps: true,
   args: [{ ...KEY, many: true }, LEVEL],
   options: [
     IF_VERSION,

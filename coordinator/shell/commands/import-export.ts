@@ -27,6 +27,7 @@ const CONCURRENT_WRITES = 64;
 export const EXPORT: CommandSpec = {
   name: "export",
   group: "data",
+  forApps: true,
   args: [{ name: "file", kind: "file" }, PREFIX],
   options: [{ name: "force", help: "replace the file if it exists" }],
   help: "write keys and values to a file",
@@ -54,6 +55,7 @@ export const EXPORT: CommandSpec = {
 export const IMPORT: CommandSpec = {
   name: "import",
   group: "data",
+  forApps: true,
   args: [{ name: "file", kind: "file" }],
   options: [
     { name: "if-absent", help: "keep the values of existing keys" },
@@ -127,9 +129,10 @@ async function readAll(
   { file, ifAbsent, dryRun, ignored }: FileImport,
 ): Promise<{ readonly keys: number; readonly kept: number }> {
   const valueBytesMax = await context.valueBytesMax();
+  const grant = await context.grant();
   const name = nameOf(file);
   const read = (): AsyncIterable<readonly PlacedEntry[]> =>
-    groupsOf(readEntries(context.files.chunks(file), { file: name, valueBytesMax, ignored }));
+    groupsOf(readEntries(context.files.chunks(file), { file: name, grant, valueBytesMax, ignored }));
   const store = async ({ entry }: PlacedEntry): Promise<boolean> => {
     const isStored = await storeEntry(context, entry, ifAbsent);
     if (isStored) context.countStored();

@@ -19,6 +19,7 @@ const DAMAGED_CHARS_MIN = 8 * 1024;
 export const RETYPE: CommandSpec = {
   name: "retype",
   group: "data",
+  forApps: true,
   args: [{ ...KEY, many: true }],
   options: [
     { name: "list", help: "list the candidates, and change nothing", insteadOf: "key" },

@@ -25,6 +25,7 @@ export const INCR: CommandSpec = {
   name: "incr",
   aliases: ["increment"],
   group: "data",
+  forApps: true,
   args: [KEY, { name: "by", kind: "integer", optional: true }],
   options: [MAX, TTL],
   help: "add to a counter",
@@ -39,6 +40,7 @@ export const DECR: CommandSpec = {
   name: "decr",
   aliases: ["decrement"],
   group: "data",
+  forApps: true,
   args: INCR.args,
   help: "subtract from a counter",
   examples: ["decr stock", "decr stock 5"],
@@ -50,6 +52,7 @@ export const DECR: CommandSpec = {
 export const APPEND: CommandSpec = {
   name: "append",
   group: "data",
+  forApps: true,
   args: [KEY, VALUE],
   help: "add text to the end of a value",
   examples: ['append log "started; "'],
@@ -67,6 +70,7 @@ export const APPEND: CommandSpec = {
 export const TTL_OF: CommandSpec = {
   name: "ttl",
   group: "data",
+  forApps: true,
   args: [KEY],
   help: "when a key expires",
   examples: ["ttl session:1"],
@@ -82,6 +86,7 @@ export const TTL_OF: CommandSpec = {
 export const EXPIRE: CommandSpec = {
   name: "expire",
   group: "data",
+  forApps: true,
   args: [KEY, { name: "time", kind: "duration" }],
   help: "let a key expire after some time",
   examples: ["expire session:1 30m"],
@@ -93,6 +98,7 @@ export const EXPIRE: CommandSpec = {
 export const PERSIST: CommandSpec = {
   name: "persist",
   group: "data",
+  forApps: true,
   args: [KEY],
   help: "let a key never expire",
   examples: ["persist session:1"],

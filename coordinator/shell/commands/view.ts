@@ -14,6 +14,7 @@ import type {
 import type { CommandSpec, ShellContext } from "../command.ts";
 import { withoutId } from "../parse.ts";
 import {
+  callerText,
   keysText,
   NO_NODES,
   NODE_COLUMNS,
@@ -121,6 +122,7 @@ export const SLOWLOG: CommandSpec = {
     "          of its key, or its slot was moving to other nodes",
     "replicas  time until enough replicas had answered",
     "slowest   the nodes that answered last",
+    "who       the application and its token, and the client's name",
     "key       of a scan: its prefix",
   ],
   examples: ["slowlog"],
@@ -132,6 +134,7 @@ export const CLIENTS: CommandSpec = {
   group: "inspect",
   args: [],
   help: "connected clients and their traffic",
+  details: ["who  the application and its token, and the name that the client has"],
   examples: ["clients"],
   run: view("clients", (answer, context) => clientLines(answer.clients, context.style)),
 };
@@ -140,7 +143,15 @@ export const CLIENTS: CommandSpec = {
 const CLIENTS_SHOWN = 30;
 
 function clientLines(clients: readonly ClientStatus[], style: Style): readonly string[] {
-  const titles = ["client", ">requests", ">watches", ">received", ">sent", ">unread", ""];
+  const titles = [
+    "client",
+    ">requests",
+    ">watches",
+    ">received",
+    ">sent",
+    ">unread",
+    clients.some(callerText) ? "who" : "",
+  ];
   const rows = clients
     .slice(0, CLIENTS_SHOWN)
     .map((client) => [
@@ -148,7 +159,7 @@ function clientLines(clients: readonly ClientStatus[], style: Style): readonly s
       String(client.requests),
       String(client.watches ?? 0),
       ...[client.receivedBytes, client.sentBytes, client.unreadBytes].map(sizeText),
-      client.paused ? style.yellow("paused") : "",
+      [callerText(client), client.paused ? style.yellow("paused") : ""].join(" ").trim(),
     ]);
   const more = clients.length - rows.length;
   return [...tableLines(titles, rows, style), ...(more > 0 ? [style.dim(`${countOf(more, "more client")}`)] : [])];

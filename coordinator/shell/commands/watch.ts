@@ -6,6 +6,7 @@ import { countOf, safeText, valueForDisplay } from "../text.ts";
 export const WATCH: CommandSpec = {
   name: "watch",
   group: "data",
+  forApps: true,
   args: [PREFIX],
   help: "show how keys change",
   details: [

@@ -11,6 +11,8 @@
 import { parse as parseCsv } from "csv-parse/sync";
 import { KvError } from "../../../shared/errors.ts";
 import { IMPORT_LINE_BYTES_MAX, TTL_MS_MAX } from "../../../shared/limits.ts";
+import type { Grant } from "../../../shared/model/applications.ts";
+import { HiddenPrefix } from "../../../shared/protocol/hidden-prefix.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
 import { isWireValue, type WireValue } from "../../../shared/model/record.ts";
 import { type Line, linesOf, tooLong } from "./decode-lines.ts";
@@ -41,6 +43,8 @@ const EXPECTED =
 const ENTRY = 'an entry is {"key":"apple","value":"123"}';
 
 interface Reading {
+  /** Undefined for an operator. */
+  readonly grant: Grant | undefined;
   readonly valueBytesMax: number;
   /** Collects JSON fields that resemble an expiry, but are not imported. */
   readonly ignored: Set<string>;
@@ -265,16 +269,19 @@ function jsonEntry(found: unknown, reading: Reading): Entry {
 }
 
 /** @throws UsageError */
-function entryOf(fields: Fields, { valueBytesMax }: Reading): Entry {
+function entryOf(fields: Fields, { grant, valueBytesMax }: Reading): Entry {
   const key = typeof fields["key"] === "number" ? valueOf(fields["key"]) : fields["key"];
   const entry = { key, value: valueOf(fields["value"]), ...lifetimeOf(fields) } as Entry;
   try {
     parseCoordinatorRequest({ id: 0, op: "put", ...entry }, valueBytesMax);
+    if (grant?.hidden === true) new HiddenPrefix(grant.prefix).wholeKey(entry.key);
   } catch (error) {
     if (error instanceof KvError)
       throw new UsageError(error.message, { hint: error.code === "TOO_LARGE" ? "" : ENTRY });
     throw error;
   }
+  if (grant?.hidden === false && !entry.key.startsWith(grant.prefix))
+    throw new UsageError(`the keys of ${grant.app} must begin with "${grant.prefix}"`);
   if (/\p{Surrogate}/u.test(entry.key) || (typeof entry.value === "string" && /\p{Surrogate}/u.test(entry.value)))
     throw new UsageError("half of a character is missing: an unpaired surrogate, \\ud800 to \\udfff", { hint: ENTRY });
   return entry;

@@ -2,12 +2,15 @@
 //
 // It connects lazily through `connect`, which finds the leader, and reconnects after a loss. A
 // command follows NOT_LEADER redirects. A write is only resent if the first attempt had no effect.
+// With an application's token, commands see their keys without its prefix.
 
 import { checkFitsLine, fitted } from "../../../shared/client/connection/line-fit.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
+import { hiddenPrefix } from "../../../shared/model/applications.ts";
 import type { AnswerTo, CoordinatorMessage } from "../../../shared/protocol/client-messages.ts";
+import { HiddenPrefix } from "../../../shared/protocol/hidden-prefix.ts";
 import { isOperation, OPERATIONS } from "../../../shared/protocol/operations.ts";
 import type { Connection } from "../command.ts";
 import { messageOf } from "../failure.ts";
@@ -29,7 +32,7 @@ interface CoordinatorConnectionOptions {
   readonly retryMs?: number;
 }
 
-/** A topology change first answers when it has begun, which may take long during a failover. */
+/** A change of the cluster state first answers when it is stored, which may take long during a failover. */
 const BEGIN_MS = 15_000;
 /** Attempts for one command, counting redirects and reconnects. */
 const ATTEMPTS_MAX = 4;
@@ -69,15 +72,18 @@ export class CoordinatorConnection {
     const kind = isOperation(op) ? OPERATIONS[op].kind : "view";
     for (let attempt = 1; ; attempt++) {
       const session = await this.open();
-      if (kind === "atomic") checkFitsLine(message, session.hello.valueBytesMax);
-      const sent = fitted(message, session.hello);
+      const hidden = new HiddenPrefix(hiddenPrefix(session.hello.grant));
+      const whole = hidden.request(message);
+      if (kind === "atomic") checkFitsLine(whole, session.hello.valueBytesMax);
+      const sent = fitted(whole, session.hello);
       try {
-        return await session.call(sent, onProgress, kind === "topology" ? { timeoutMs: BEGIN_MS } : limitsOf(message));
+        const limits = kind === "topology" || kind === "application" ? { timeoutMs: BEGIN_MS } : limitsOf(message);
+        return hidden.answer(message, await session.call(sent, onProgress, limits));
       } catch (error) {
         const leader = leaderNamed(error);
         const isRead = kind === "read" || kind === "view";
         const mayRepeat = leader !== undefined || wasNotSent(error, session) || (isRead && isLoss(error));
-        if (!mayRepeat || attempt >= ATTEMPTS_MAX) throw error;
+        if (!mayRepeat || attempt >= ATTEMPTS_MAX) throw hidden.error(error);
         if (leader === undefined) this.#lost(session, "it went away");
         else if (session === this.#session) await this.#connect(leader);
       }
@@ -167,7 +173,7 @@ export class CoordinatorConnection {
       if (this.#closing) return;
       this.open().then(
         () => this.#options.notify("Connected again."),
-        () => this.#retryLater(),
+        (error: unknown) => (isRefusal(error) ? this.#options.notify(error.message) : this.#retryLater()),
       );
     }, retryMs);
   }
@@ -177,6 +183,11 @@ function leaderNamed(error: unknown): string | undefined {
   if (!(error instanceof KvError) || error.code !== "NOT_LEADER") return undefined;
   const { leader } = error.details;
   return typeof leader === "string" && leader !== "" ? leader : undefined;
+}
+
+/** Such as for a revoked token. Further attempts would only fill the cluster's log. */
+function isRefusal(error: unknown): error is KvError {
+  return error instanceof KvError && error.code === "UNAUTHORIZED";
 }
 
 /** Whether the connection had ended before the request was sent. */

@@ -3,13 +3,15 @@
 import type { EventEmitter } from "node:events";
 import type { Readable, Writable } from "node:stream";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
-import type { LogTail } from "../command.ts";
+import type { LogTail, TokenKind } from "../command.ts";
 import type { Connect } from "./connection.ts";
 
 export type Notices = EventEmitter<{ readonly notice: [line: string] }>;
 
 export interface ShellOptions {
   readonly connect: Connect;
+  /** What `connect` presents. Default: none. */
+  readonly tokenKind?: TokenKind;
   /** Subscribes to changes. Default: `watch` is not available. */
   readonly watch?: OpenWatch;
   readonly input: Readable;

@@ -87,6 +87,7 @@ export class Runner {
     let parsed: ParsedCommand;
     try {
       parsed = parseCommand(words, COMMANDS);
+      if (this.#options.tokenKind === "app" && !parsed.command.forApps) throw forOperators(parsed.command);
     } catch (error) {
       return this.#fail(error, undefined, json, { advice });
     }
@@ -135,13 +136,17 @@ export class Runner {
     }
   }
 
-  #print({ json: document, bytes, lines, notes = [] }: Reply, json: boolean): void {
+  #print({ json: document, intro, bytes, lines, notes = [] }: Reply, json: boolean): void {
     const streams = this.#streams;
     if (json) return streams.print(jsonText(document));
+    if (intro !== undefined) this.#remark(intro);
     if (bytes !== undefined) streams.printBytes(bytes);
     if (lines.length > 0) streams.print(lines.join("\n"));
-    if (notes.length === 0) return;
-    const text = notes.join("\n");
+    if (notes.length > 0) this.#remark(notes.join("\n"));
+  }
+
+  #remark(text: string): void {
+    const streams = this.#streams;
     if (streams.mode === "command") streams.printError(streams.shown(text, "error"));
     else streams.print(streams.shown(text, "result"));
   }
@@ -210,6 +215,8 @@ export class Runner {
       get connection() {
         return connection.target;
       },
+      tokenKind: options.tokenKind ?? "none",
+      grant: async () => (await connection.open()).hello.grant,
       valueBytesMax: () => connection.valueBytesMax(),
       retry: (work) =>
         retryTransient((attempt) => {
@@ -290,6 +297,11 @@ export class Runner {
     else throw new KvError("NO_SUCH_NODE", `${target} is neither a node nor an address such as 127.0.0.1:7401`);
     return connection.target;
   }
+}
+
+/** The cluster would refuse its requests, too, but some commands first do work of their own. */
+function forOperators({ name }: CommandSpec): KvError {
+  return new KvError("FORBIDDEN", `${name} is for operators, and this is an application's token; see \`help\``);
 }
 
 function doneIn({ stored, stage }: Turn): Pick<Turn, "stored"> & Partial<Stage> {

@@ -5,11 +5,12 @@
 // any other client sees.
 
 import { setTimeout as sleep } from "node:timers/promises";
+import { type Grant, tokenLabel } from "../../../shared/model/applications.ts";
 import { asTyped } from "../../../shared/process/command-line.ts";
 import { type ArgumentKind, BANNER } from "../command.ts";
 import type { AskCluster } from "../complete.ts";
 import { type ExitStatus, messageOf, UsageError } from "../failure.ts";
-import { breakLines } from "../text.ts";
+import { breakLines, safeText } from "../text.ts";
 import { CoordinatorConnection } from "./connection.ts";
 import type { ShellOptions } from "./options.ts";
 import { flushed } from "./output.ts";
@@ -68,9 +69,10 @@ async function runAtTerminal(options: ShellOptions): Promise<ExitStatus> {
   };
   try {
     say(breakLines([...BANNER, NAME_LINE, ...(options.info ?? []), ""].join("\n"), streams.columns));
-    await connection.open().catch((error: unknown) => {
-      streams.notify(`${messageOf(error)}. The next command tries again.`);
-    });
+    await connection.open().then(
+      ({ hello: { grant } }) => grant && say(`${breakLines(grantLine(grant), streams.columns)}\n`),
+      (error: unknown) => streams.notify(`${messageOf(error)}. The next command tries again.`),
+    );
     while (!runner.exiting) {
       const { kind, name } = connection.target;
       const line = await streams.readLine(kind === "leader" ? "> " : `${name}> `);
@@ -82,6 +84,11 @@ async function runAtTerminal(options: ShellOptions): Promise<ExitStatus> {
   } finally {
     close();
   }
+}
+
+function grantLine(grant: Grant): string {
+  const keys = grant.hidden ? `the keys of ${grant.app}` : `the keys that begin with ${safeText(grant.prefix)}`;
+  return `The token ${tokenLabel(grant)} may ${grant.readOnly ? "read" : "read and write"} ${keys}`;
 }
 
 interface OpenShell {
@@ -110,7 +117,12 @@ function openShell(options: ShellOptions, mode: Mode): OpenShell {
 /** Completions from the cluster. If it does not answer in time, the cached ones are used. */
 function clusterWords(connection: CoordinatorConnection): AskCluster {
   const known = new Map<ArgumentKind, readonly string[]>();
-  const ask = async (kind: ArgumentKind, typed: string): Promise<readonly string[]> => {
+  const ask: AskCluster = async (kind, typed, previous) => {
+    if (kind === "app" || kind === "token") {
+      const { apps } = await connection.call<"apps">({ op: "apps" });
+      if (kind === "app") return apps.map(({ app }) => app);
+      return apps.find(({ app }) => app === previous)?.tokens.map(({ name }) => name) ?? [];
+    }
     if (kind === "key" || kind === "prefix")
       return (await connection.call<"scan">({ op: "scan", prefix: typed, limit: KEYS_ASKED_MAX })).keys;
     if (kind === "operation")
@@ -120,8 +132,8 @@ function clusterWords(connection: CoordinatorConnection): AskCluster {
     if (kind !== "node" && kind !== "target") return [];
     return (await connection.call<"status">({ op: "status" })).nodes.map(({ id }) => id);
   };
-  return async (kind, typed) => {
-    const answered = ask(kind, typed).then((words) => known.set(kind, words));
+  return async (kind, typed, previous) => {
+    const answered = ask(kind, typed, previous).then((words) => known.set(kind, words));
     await Promise.race([answered, sleep(WORDS_WAIT_MS, undefined, { ref: false })]).catch(() => undefined);
     return known.get(kind) ?? [];
   };

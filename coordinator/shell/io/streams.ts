@@ -5,7 +5,7 @@ import { stripVTControlCharacters } from "node:util";
 import picocolors from "picocolors";
 import { asTyped } from "../../../shared/process/command-line.ts";
 import { COMMANDS } from "../commands/catalogue.ts";
-import type { CommandSpec } from "../command.ts";
+import { type CommandSpec, usableWith } from "../command.ts";
 import { argumentHint, type AskCluster, complete } from "../complete.ts";
 import { linesOf } from "../import/decode-lines.ts";
 import { UsageError } from "../failure.ts";
@@ -58,7 +58,7 @@ export class ShellStreams {
    * @throws UsageError if the script is not text
    */
   async readLine(prompt = "", commands: readonly CommandSpec[] = COMMANDS): Promise<string | undefined> {
-    this.#offered = commands;
+    this.#offered = usableWith(this.#options.tokenKind ?? "none", commands);
     let line: string | undefined;
     do line = this.isInteractive ? await this.#terminal.prompt(prompt) : (await this.#lines.next()).value;
     while (line?.trimStart().startsWith("#"));

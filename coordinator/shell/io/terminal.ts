@@ -8,6 +8,7 @@ import { dirname } from "node:path";
 import readline from "node:readline";
 import { Writable } from "node:stream";
 import { callbackify } from "node:util";
+import { hasAppToken } from "../../../shared/model/token-text.ts";
 
 interface TerminalOptions {
   readonly input: NodeJS.ReadableStream;
@@ -274,7 +275,7 @@ export interface History {
   readonly lines: readonly string[];
   /**
    * Adds a line, unless it begins with a space, is too long, is the same as the last one, or has a
-   * Redis URL with a password.
+   * Redis URL with a password or an application's token.
    */
   add(line: string): void;
 }
@@ -288,7 +289,7 @@ export function openHistory(file: string | undefined): History {
     add: (typed) => {
       const line = typed.trimEnd();
       if (line === "" || /^\s/.test(line) || line.length > HISTORY_LINE_CHARS_MAX || line === last) return;
-      if (/(?:redis|valkey)s?:\/.*@/i.test(line)) return;
+      if (/(?:redis|valkey)s?:\/.*@/i.test(line) || hasAppToken(line)) return;
       last = line;
       if (file !== undefined) ignoringErrors(() => appendFileSync(file, `${line}\n`, { mode: 0o600 }));
     },

@@ -35,6 +35,9 @@ const COMMANDS = [
   ["setreplica", HOSTILE],
   ["export", `missing/${HOSTILE}`],
   ["import", HOSTILE],
+  ["app", "add", HOSTILE],
+  ["app", HOSTILE],
+  ["token", "revoke", "shop", HOSTILE],
   ["help", HOSTILE],
   ["logs", HOSTILE],
   [HOSTILE],
@@ -48,4 +51,21 @@ test.for(["text", "--json"])("no command prints such characters as they are: %s"
     expect(output + errors, words.join(" ")).not.toMatch(/[^\P{Cc}\n]|\p{Bidi_Control}/u);
     if (form === "--json") for (const line of output.trim().split("\n")) JSON.parse(line);
   }
+});
+
+test.for(["status", "clients", "slowlog", "apps"])("%s escapes the names that clients have chosen", async (command) => {
+  const cluster = new FakeCluster();
+  cluster.addNode("A", "127.0.0.1:5001");
+  const caller = { app: "shop", token: "1", name: HOSTILE };
+  const traffic = { address: "127.0.0.1:50001", requests: 1, receivedBytes: 1, sentBytes: 1, unreadBytes: 0 };
+  const answers: Readonly<Record<string, object>> = {
+    status: { ...cluster.status(), followers: [{ name: HOSTILE, behindMs: 0 }] },
+    clients: { clients: [{ ...traffic, ...caller }] },
+    slowlog: { operations: [{ op: "get", key: "k", result: "ok", agoMs: 1, totalMs: 100, ...caller }] },
+    apps: { apps: [{ app: "shop", prefix: HOSTILE, hidden: false, clients: 0, tokens: [] }] },
+  };
+  cluster.override = ({ op }) => Promise.resolve(answers[op] ?? { apps: [] });
+  const { output } = await runWords([command], { cluster });
+  expect(output).toContain(String.raw`"a\u001b`);
+  expect(output).not.toMatch(/[^\P{Cc}\n]|\p{Bidi_Control}/u);
 });

@@ -233,7 +233,7 @@ describe("help", () => {
     const lines = helpLines(COMMANDS, PLAIN);
     for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(80);
     for (const command of COMMANDS) {
-      const own = lines.filter((line) => line.trimStart().split(/\s/)[0] === command.name && line.startsWith("  "));
+      const own = lines.filter((line) => line.startsWith(`  ${command.name} `));
       expect(own, command.name).toHaveLength(1);
       const detail = commandHelpLines(command, PLAIN);
       expect(detail[0]).toBe(usageLine(command));

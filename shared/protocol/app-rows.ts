@@ -1,0 +1,42 @@
+// The list of applications that the shell and REST show: the table from the cluster state, joined
+// with the sizes and rates that the nodes report. The list must work while those cannot be had.
+
+import { KvError } from "../errors.ts";
+import { checkName } from "../model/applications.ts";
+import type { AppStatus } from "./application-messages.ts";
+import type { AnswerTo, CoordinatorMessage } from "./client-messages.ts";
+
+/** A figure is null if it is not known. */
+export interface AppRow extends AppStatus {
+  readonly keys: number | null;
+  readonly bytes: number | null;
+  /** False if the size is an estimate, or not known. */
+  readonly exact: boolean;
+  readonly writesPerSecond: number | null;
+  readonly readsPerSecond: number | null;
+}
+
+export interface AppRows {
+  readonly apps: readonly AppRow[];
+  /** What is missing in the figures. */
+  readonly notes?: readonly string[];
+}
+
+interface Leader {
+  call<Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }): Promise<AnswerTo<Op>>;
+}
+
+/** @throws KvError */
+export async function appRows(leader: Leader): Promise<AppRows> {
+  const { apps } = await leader.call<"apps">({ op: "apps" });
+  const unknown = { keys: null, bytes: null, exact: false, writesPerSecond: null, readsPerSecond: null };
+  return { apps: apps.map((listed) => ({ ...listed, ...unknown })) };
+}
+
+/** @throws KvError NO_SUCH_APP, BAD_REQUEST */
+export function appNamed<Row extends { readonly app: string }>(apps: readonly Row[], name: string): Row {
+  checkName(name, "an application");
+  const found = apps.find(({ app }) => app === name);
+  if (!found) throw new KvError("NO_SUCH_APP", `there is no application ${name}; list them with: apps`);
+  return found;
+}
