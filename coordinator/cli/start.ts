@@ -127,7 +127,8 @@ async function startRest(
     security: flags.security,
     valueBytesMax: flags.valueBytesMax,
     version: ownVersion(),
-    open: (answered) => server.openLocalClient(answered),
+    open: (answered, caller) => server.openLocalClient(answered, caller),
+    grantOf: (identity) => server.grantOf(identity),
     processMetrics: {
       series: () => server.series(),
       clients: () => server.clients(),

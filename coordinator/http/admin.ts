@@ -43,7 +43,8 @@ function plain(
   op: "status" | "nodes" | "ring" | "slowlog" | "ops" | "stepdown",
   rest: Pick<Route, "summary" | "answers"> & Partial<Route>,
 ): Route {
-  const handle = async (): Promise<object> => fieldsOf(await backend.call<typeof op>({ op }));
+  const handle = async (request: FastifyRequest): Promise<object> =>
+    fieldsOf(await backend.for(request).call<typeof op>({ op }));
   return { method: "GET", path: `/admin/${op}`, name: op, refusals: [503], handle, ...rest };
 }
 
@@ -76,7 +77,7 @@ function viewRoutes(backend: Backend): Route[] {
       handle: async (request) => {
         const { key } = request.query as { readonly key?: string };
         if (key === undefined) throw new KvError("BAD_REQUEST", "key: this parameter is required, as ?key=…");
-        return fieldsOf(await backend.call<"where">({ op: "where", key }));
+        return fieldsOf(await backend.for(request).call<"where">({ op: "where", key }));
       },
     },
   ];
@@ -84,7 +85,9 @@ function viewRoutes(backend: Backend): Route[] {
 
 function changeRoutes(backend: Backend): Route[] {
   const begin = async (reply: FastifyReply, body: ChangeBody): Promise<object> => {
-    const { done, ...operation } = fieldsOf(await backend.call<TopologyChange["op"]>(changeOf(body)));
+    const { done, ...operation } = fieldsOf(
+      await backend.for(reply.request).call<TopologyChange["op"]>(changeOf(body)),
+    );
     return done === true ? operation : accepted(reply, `${OPERATIONS}/${String(operation["operation"])}`, operation);
   };
   return [
@@ -168,7 +171,7 @@ function operationRoutes(backend: Backend): Route[] {
       answers: { 202: { description: "cancelling; poll it until it ends", json: "Operation", headers: ["Location"] } },
       refusals: [404, 503],
       handle: async (request, reply) => {
-        await backend.call<"cancel">({ op: "cancel", operation: idOf(request) });
+        await backend.for(request).call<"cancel">({ op: "cancel", operation: idOf(request) });
         return accepted(reply, `${OPERATIONS}/${idOf(request)}`, await find(idOf(request)));
       },
     },
@@ -224,7 +227,11 @@ function repairRoutes(backend: Backend): Route[] {
       answers: begunAs("Repair"),
       refusals: [400, 404, 429, 503],
       handle: async (request, reply) => {
-        const first = await beginRepair(backend, request.query as RepairQuery, (status) => (latest = status));
+        const first = await beginRepair(
+          backend.for(request),
+          request.query as RepairQuery,
+          (status) => (latest = status),
+        );
         return first.phase === "done" ? first : accepted(reply, REPAIR, first);
       },
     },

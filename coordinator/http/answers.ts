@@ -6,6 +6,7 @@
 import { CERTIFICATE_PARTS } from "../../shared/model/certificates.ts";
 import { type ErrorCode, ERRORS, KvError } from "../../shared/errors.ts";
 import { lineBytesMax } from "../../shared/limits.ts";
+import { withoutAppTokens } from "../../shared/model/token-text.ts";
 import { CHALLENGE } from "../../shared/net/http-auth.ts";
 import { withOldNames } from "../../shared/metrics/deprecated-names.ts";
 import { DATA_NAMES, LEVELS } from "../../shared/protocol/operations.ts";
@@ -195,8 +196,11 @@ const SLOW_OPERATION = open(
     },
     replicasMs: { ...MS, description: "time until enough replicas had answered" },
     slowest: { ...list(TEXT), description: "nodes that answered last" },
+    app: { ...TEXT, description: "the application whose token the client has" },
+    token: { ...TEXT, description: "the name of that token" },
+    name: { ...TEXT, description: "the name that the client has given itself" },
   },
-  ["queuedMs", "replicasMs", "slowest"],
+  ["queuedMs", "replicasMs", "slowest", "app", "token", "name"],
 );
 
 const SIZE = { keys: COUNT, bytes: { ...COUNT, description: "of keys and values, for one copy" } };
@@ -248,6 +252,55 @@ const BATCH_RESULT: Schema = {
   ],
 };
 
+const APP_PREFIX = {
+  app: TEXT,
+  prefix: { ...TEXT, description: "with which all its keys begin" },
+  hidden: { ...FLAG, description: "whether the prefix is added and stripped for it; false: it adds it itself" },
+};
+const CLIENTS = { ...COUNT, description: "connections to the leader, which REST does not have" };
+const DISCONNECTED = { ...COUNT, description: "connections to the leader that were ended" };
+const RATE = { ...nullable({ type: "number", minimum: 0 }), description: "over the last minute; null: not known" };
+const SHOP = { app: "shop", prefix: "shop/", hidden: true };
+
+const APP: Schema = {
+  ...open({
+    ...APP_PREFIX,
+    clients: CLIENTS,
+    tokens: list(open({ name: TEXT, readOnly: FLAG, clients: CLIENTS })),
+    keys: { ...nullable(COUNT), description: "null: not known" },
+    bytes: { ...nullable(COUNT), description: "of one copy of its keys and values; null: not known" },
+    exact: { ...FLAG, description: "false if keys and bytes are estimates" },
+    ...each(RATE, "writesPerSecond", "readsPerSecond"),
+  }),
+  examples: [
+    {
+      ...SHOP,
+      clients: 4,
+      tokens: [{ name: "1", readOnly: false, clients: 4 }],
+      keys: 1_204,
+      bytes: 52_310,
+      exact: true,
+      writesPerSecond: 210,
+      readsPerSecond: 1_900,
+    },
+  ],
+};
+
+const NEW_TOKEN: Schema = {
+  ...open({
+    ...APP_PREFIX,
+    name: { ...TEXT, description: "of the token, to revoke it" },
+    readOnly: FLAG,
+    token: { ...TEXT, description: "the secret, which cannot be read again" },
+  }),
+  examples: [{ ...SHOP, name: "1", readOnly: false, token: "holdfast-app-…" }],
+};
+
+const REMOVED_APP: Schema = {
+  ...open({ ...APP_PREFIX, clients: DISCONNECTED, deleted: { ...COUNT, description: "with deleteKeys" } }, ["deleted"]),
+  examples: [{ ...SHOP, clients: 0 }],
+};
+
 const CHECK = open({ name: TEXT, ok: FLAG, detail: TEXT });
 
 const PROBLEM = open(
@@ -289,6 +342,14 @@ export const ANSWERS = {
   Count: open({ count: { type: "integer", minimum: 0, examples: [42] } }),
   BatchResults: open({ results: list(BATCH_RESULT) }),
   Committed: open({ version: VERSION }),
+  App: APP,
+  Apps: open({ apps: list(ref("App")), notes: { ...list(TEXT), description: "what the figures lack" } }, ["notes"]),
+  NewToken: NEW_TOKEN,
+  RevokedToken: {
+    ...open({ app: TEXT, name: TEXT, clients: DISCONNECTED }),
+    examples: [{ app: "shop", name: "1", clients: 0 }],
+  },
+  RemovedApp: REMOVED_APP,
   Status: STATUS,
   NodeStatus: NODE_STATUS,
   Nodes: open({ nodes: list(ref("NodeStatus")) }),
@@ -319,7 +380,7 @@ export const PROBLEM_TYPE = "application/problem+json; charset=utf-8";
 /** The Retry-After of 429 and 503 responses. */
 const RETRY_AFTER_S = 1;
 /** Details that are not sent as fields. */
-const INTERNAL_DETAILS = new Set(["address", "fence", "problemTitle"]);
+const INTERNAL_DETAILS = new Set(["address", "fence", "final", "problemTitle"]);
 /** Errors of fastify that deserve a better message. */
 const BY_FASTIFY_CODE: Readonly<Record<string, readonly [ErrorCode, (valueBytesMax: number) => string]>> = {
   FST_ERR_CTP_BODY_TOO_LARGE: ["TOO_LARGE", (valueBytesMax) => `the body is too long: ${tooLong(valueBytesMax)}`],
@@ -351,7 +412,7 @@ export function problemOf(
   const own = {
     status: http,
     code: error.code,
-    detail: error.message,
+    detail: withoutAppTokens(error.message),
     retryable,
     outcome: about.safe ? "failed" : outcome,
     type: `/docs#${error.code}`,

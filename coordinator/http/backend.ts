@@ -6,9 +6,14 @@
 
 import { errorOf } from "../../shared/client/connection/wire.ts";
 import { KvError } from "../../shared/errors.ts";
+import { hiddenPrefix } from "../../shared/model/applications.ts";
+import { peerOf } from "../../shared/net/sockets.ts";
+import type { Presented } from "../../shared/protocol/callers.ts";
 import type { AnswerTo, CoordinatorMessage } from "../../shared/protocol/client-messages.ts";
+import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";
 import type { DataName } from "../../shared/protocol/operations.ts";
 import type { LocalClient } from "../server/client-connections.ts";
+import { callerOf, type Sent } from "./callers.ts";
 
 export type DataMessage = Extract<CoordinatorMessage, { op: DataName }>;
 
@@ -40,6 +45,8 @@ export interface Backend {
     message: CoordinatorMessage & { readonly op: "repair" | "watch" },
     onLine: (line: RawAnswer | KvError) => void,
   ): Following;
+  /** Acts with the token of a request. An application does not see its prefix. */
+  for(request: Sent): Backend;
 }
 
 /** Controls a streamed reply. */
@@ -50,7 +57,7 @@ export interface Following {
 }
 
 /** How clients in this process reach the coordinator. */
-export type OpenLocal = (answered: (message: RawAnswer) => void) => LocalClient;
+export type OpenLocal = (answered: (message: RawAnswer) => void, caller?: Presented) => LocalClient;
 
 /** The core replies by the deadline. No reply this much later means a bug. */
 const GRACE_MS = 3_000;
@@ -60,18 +67,31 @@ const GRACE_MS = 3_000;
  */
 const ANSWER_MS = 15_000;
 
-export function localBackend(open: OpenLocal): Backend {
-  return {
-    call: async (message) => (await new Caller(open).ask(message)) as never, // its type follows from the operation
+const NOTHING_HIDDEN = new HiddenPrefix("");
+
+export function localBackend(open: OpenLocal, hidden = NOTHING_HIDDEN): Backend {
+  const backend: Backend = {
+    call: async (message) => (await new Caller(open, hidden).ask(message)) as never, // its type follows from the operation
     batch: async (messages) => {
-      const caller = new Caller(open);
+      const caller = new Caller(open, hidden);
       const results = await Promise.all(
         messages.map((message) => caller.ask(message).catch((error: KvError) => error)),
       );
       return results.every(isNotLeader) ? results : results.map(withoutRedirect);
     },
-    follow: (message, onLine) => follow(open, message, onLine),
+    follow: (message, onLine) => follow(open, hidden.request(message), (line) => onLine(shown(hidden, message, line))),
+    for: (request) => {
+      const { identity, grant } = callerOf(request) ?? {};
+      if (identity === undefined) return backend;
+      const caller = { peer: peerOf(request.raw.socket), identity };
+      return localBackend((answered) => open(answered, caller), new HiddenPrefix(hiddenPrefix(grant)));
+    },
   };
+  return backend;
+}
+
+function shown(hidden: HiddenPrefix, message: CoordinatorMessage, result: RawAnswer | KvError): RawAnswer | KvError {
+  return result instanceof KvError ? hidden.error(result) : hidden.answer(message, result);
 }
 
 function isNotLeader(result: RawAnswer | KvError): boolean {
@@ -89,8 +109,8 @@ function withoutRedirect(result: RawAnswer | KvError): RawAnswer | KvError {
 
 /** Wraps `open` so that its operations are excluded from the metrics. */
 export function withoutMetrics(open: OpenLocal): OpenLocal {
-  return (answered) => {
-    const client = open(answered);
+  return (answered, caller) => {
+    const client = open(answered, caller);
     return { ...client, send: (message) => client.send({ ...message, uncounted: true }) };
   };
 }
@@ -113,6 +133,7 @@ function follow(open: OpenLocal, message: CoordinatorMessage, onLine: (line: Raw
 }
 
 interface Waiting {
+  readonly message: CoordinatorMessage;
   readonly timer: NodeJS.Timeout;
   readonly resolve: (answer: RawAnswer) => void;
   readonly reject: (error: KvError) => void;
@@ -120,23 +141,29 @@ interface Waiting {
 
 /** A short-lived client: one reply per message, and closed after the last. */
 class Caller {
-  readonly #client: LocalClient;
+  readonly #open: OpenLocal;
+  readonly #hidden: HiddenPrefix;
   readonly #waiting = new Map<unknown, Waiting>();
+  /** Opened for the first message that can be sent. */
+  #client: LocalClient | undefined;
   #messages = 0;
 
-  constructor(open: OpenLocal) {
-    this.#client = open((answer) => this.#settle(answer["id"], answer));
+  constructor(open: OpenLocal, hidden: HiddenPrefix) {
+    this.#open = open;
+    this.#hidden = hidden;
   }
 
   /** @throws KvError */
   ask(message: CoordinatorMessage): Promise<RawAnswer> {
     return new Promise((resolve, reject) => {
+      const sent = this.#hidden.request(message);
       const id = this.#messages++;
       const limitMs = (("timeoutMs" in message && message.timeoutMs) || ANSWER_MS) + GRACE_MS;
       const late = (): KvError => new KvError("TIMEOUT", `no answer within ${limitMs} ms; it may have been applied`);
       const timer = setTimeout(() => this.#settle(id, late()), limitMs);
-      this.#waiting.set(id, { timer, resolve, reject });
-      if (!this.#client.send({ ...message, id })) this.#settle(id, notServing());
+      this.#waiting.set(id, { message, timer, resolve, reject });
+      this.#client ??= this.#open((answer) => this.#settle(answer["id"], answer));
+      if (!this.#client.send({ ...sent, id })) this.#settle(id, notServing());
     });
   }
 
@@ -145,10 +172,10 @@ class Caller {
     if (!waiting) return;
     this.#waiting.delete(id);
     clearTimeout(waiting.timer);
-    if (this.#waiting.size === 0) this.#client.close();
+    if (this.#waiting.size === 0) this.#client?.close();
     if (result instanceof KvError) waiting.reject(result);
-    else if (result["status"] === "ok") waiting.resolve(result);
-    else waiting.reject(errorOf(result, "the coordinator"));
+    else if (result["status"] === "ok") waiting.resolve(this.#hidden.answer(waiting.message, result));
+    else waiting.reject(this.#hidden.error(errorOf(result, "the coordinator")));
   }
 }
 

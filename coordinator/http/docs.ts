@@ -21,8 +21,9 @@ const MAXIMUM_SHOWN = 1_000_000;
 
 const GROUPS = [
   { id: "keys", title: "Keys", paths: /^\/(?:keys|batch|atomic|watch)\b/ },
+  { id: "applications", title: "Applications", paths: /^\/apps\b/ },
   { id: "cluster", title: "Cluster", paths: /^\/admin\b/ },
-  { id: "health", title: "Health and metrics", paths: /^\/(?!keys|batch|atomic|watch|admin)/ },
+  { id: "health", title: "Health and metrics", paths: /^\/(?!apps|keys|batch|atomic|watch|admin)/ },
 ];
 
 /**
@@ -34,6 +35,7 @@ export function docsRoutes(routes: readonly Route[], version: string): Route[] {
     method: "GET",
     path: "/openapi.json",
     name: "openapi",
+    forApps: true,
     summary: "This API reference as OpenAPI 3.1",
     answers: { 200: { description: "the document", types: ["application/json"] } },
     handle: async (_request, reply) => reply.type("application/json; charset=utf-8").send(text),
@@ -42,6 +44,7 @@ export function docsRoutes(routes: readonly Route[], version: string): Route[] {
     method: "GET",
     path: "/docs",
     name: "docs",
+    forApps: true,
     summary: "This API reference as a web page",
     answers: { 200: { description: "the page", types: ["text/html"] } },
     handle: async ({ protocol, host }, reply) =>
@@ -97,10 +100,11 @@ function nameOf({ method, path }: Route): string {
 
 function callOf(route: Route): string {
   const { name, summary, body, answers, refusals = [] } = route;
+  const who = route.forApps ? " An application's token may use it." : "";
   const answered = Object.entries(answers).map(([status, { description }]) => `${status}: ${description}`);
   const [[status, form] = ["200", undefined]] = Object.entries(answers);
   const example = form?.json === undefined ? "" : block(`Answer ${status}`, json(exampleOf(ref(form.json))));
-  return `<section class="card call" id="${name}"><div class="about"><h3>${nameOf(route)}</h3><p>${escaped(summary)}.</p></div>
+  return `<section class="card call" id="${name}"><div class="about"><h3>${nameOf(route)}</h3><p>${escaped(summary)}.${who}</p></div>
 <div class="example">${block("Request", curlOf(exampleRequest(route), ORIGIN))}${example}</div>
 <div class="more">${fieldsTable(route)}
 ${body?.bytes === true ? "<p>With any other <code>Content-Type</code>, the body is stored as raw bytes.</p>" : ""}

@@ -9,6 +9,7 @@ import type { Schema } from "./schemas.ts";
 const VALUES: Readonly<Record<string, unknown>> = {
   address: "127.0.0.1:5004",
   answers: true,
+  app: "shop",
   ballot: "1.1",
   bytes: 52_310,
   by: 1,
@@ -97,10 +98,14 @@ export function exampleRequest({ method, path, query = {}, body }: Route): Examp
   const id = path.startsWith("/admin/operations/") ? VALUES["operation"] : VALUES["id"];
   const shown = SHOWN_IN_QUERY.filter((name) => name in query);
   const parameters = shown.map((name) => `${name}=${String(exampleInQuery(query[name] ?? {}, name))}`);
+  const inPath = path
+    .replace("{key}", "apple")
+    .replace("{id}", String(id))
+    .replace("{app}", "shop")
+    .replace("{token}", "1");
   return {
     method,
-    target:
-      path.replace("{key}", "apple").replace("{id}", String(id)) + (shown.length > 0 ? `?${parameters.join("&")}` : ""),
+    target: inPath + (shown.length > 0 ? `?${parameters.join("&")}` : ""),
     ...(body && { body: exampleOf(body.schema) }),
   };
 }

@@ -157,6 +157,7 @@ export function withRetriedBatches(backend: Backend): Backend {
       if (results.every(needsLeader)) throw results[0] as KvError;
       return results;
     },
+    for: (request) => withRetriedBatches(backend.for(request)),
   };
 }
 

@@ -12,6 +12,8 @@ import type { AddressInfo, Socket } from "node:net";
 import { fastify, type FastifyInstance, type FastifyReply, type FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import { lineBytesMax } from "../../shared/limits.ts";
+import type { AppIdentity, Grant } from "../../shared/model/applications.ts";
+import { withoutAppTokens } from "../../shared/model/token-text.ts";
 import { BROWSER_LIMITS, HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { type Backpressure, LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import { listenError } from "../../shared/net/listener.ts";
@@ -19,7 +21,9 @@ import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { type Address, advertisedAddress, peerOf, tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
 import { adminRoutes } from "./admin.ts";
 import { kvErrorOf, PROBLEM_TYPE, problemOf, rawProblem } from "./answers.ts";
+import { applicationRoutes } from "./applications.ts";
 import { type Backend, localBackend, type OpenLocal, withoutMetrics } from "./backend.ts";
+import { endWhenRevoked, rememberCaller } from "./callers.ts";
 import { consoleRoutes } from "./console/page.ts";
 import { askLeader, isFromPage, sendAnswer, wantsRelay } from "./console/relay.ts";
 import { Streams } from "./console/stream.ts";
@@ -29,7 +33,7 @@ import { healthRoutes } from "./health.ts";
 import { keyAsOnePart, keyRoutes, validatorCompiler } from "./keys.ts";
 import { type ProcessMetrics, metricsRoute } from "./prometheus.ts";
 import { type PlainOptions, type PlainRoute, plainRequests } from "./plain.ts";
-import { refuseEncoded, registerRoutes, type Route, takeJson, unroutable } from "./routes.ts";
+import { isForApps, refuseEncoded, registerRoutes, type Route, takeJson, unroutable } from "./routes.ts";
 import { usageRoutes } from "./usage.ts";
 import { EVENT_TYPE, tryAgainEvents, watchRoute } from "./watch.ts";
 
@@ -68,6 +72,8 @@ export interface HttpOptions {
   readonly version: string;
   /** Connects to the coordinator in this process. */
   readonly open: OpenLocal;
+  /** What an application's token opens, as the TCP port decides it. Default: all are refused. */
+  readonly grantOf?: (identity: AppIdentity) => Grant | KvError;
   /** What the console and the metrics show about this process. */
   readonly processMetrics: ProcessMetrics;
   /** Shared with the TCP clients. Default: large bodies are read at once. */
@@ -87,6 +93,8 @@ export interface HttpServer {
   /** The same as a URL. */
   readonly url: string;
   readonly port: number;
+  /** Everything that it serves. */
+  readonly routes: readonly Route[];
   /** Answers requests that came to another port. */
   readonly answer: RequestListener;
   /** Stops accepting, drains open requests, and closes all connections. */
@@ -103,17 +111,20 @@ const PARAMETER_CHARS_MAX = 16 * 1024;
 /** @throws the error of the system if the port is not available (EADDRINUSE, …) */
 export async function startHttp(options: HttpOptions): Promise<HttpServer> {
   const timeouts = options.timeouts ?? HTTP_TIMEOUTS;
-  const app = build(options, timeouts);
+  const { app, routes } = build(options, timeouts);
   const close = closerOf(app, timeouts.drainMs);
   const where = { host: options.host, port: options.port };
   await app.listen(where).catch((error: NodeJS.ErrnoException) => Promise.reject(listenError(error, where)));
   const { address, port } = app.server.address() as AddressInfo;
   const reachable = advertisedAddress({ host: address, port }, options.advertise && { ...options.advertise, port });
   const answer: RequestListener = (request, response) => app.routing(request, response);
-  return { address: reachable, url: `${schemeOf(options)}://${reachable}`, port, answer, close };
+  return { address: reachable, url: `${schemeOf(options)}://${reachable}`, port, routes, answer, close };
 }
 
-function build(options: HttpOptions, timeouts: HttpTimeouts): FastifyInstance {
+function build(
+  options: HttpOptions,
+  timeouts: HttpTimeouts,
+): { readonly app: FastifyInstance; readonly routes: Route[] } {
   const { valueBytesMax } = options;
   const refuse = refusal(options);
   const relayOrRefuse = relayOr(refuse, options);
@@ -144,13 +155,13 @@ function build(options: HttpOptions, timeouts: HttpTimeouts): FastifyInstance {
   app.setValidatorCompiler(compile);
   app.setReplySerializer((body) => `${JSON.stringify(body)}\n`); // after curl, the prompt needs a new line
   app.setErrorHandler(relayOrRefuse);
-  app.addHook("onRequest", async (request, reply) => check(request, reply));
+  app.addHook("onRequest", admit(check, options));
   if (options.backpressure) app.addHook("onRequest", waitForTurn(options.backpressure));
   registerRoutes(app, routes, { valueBytesMax });
   const others: RequestListener = (request, response) => app.routing(request, response);
   const plain = plainRequests({ routes: keys, valueBytesMax, idOf, check, compile, refuse, others });
   app.server.removeAllListeners("request").on("request", plain);
-  return app;
+  return { app, routes };
 }
 
 /** The options of the underlying server. With a certificate, it uses mutual TLS. */
@@ -170,8 +181,9 @@ function schemeOf({ security }: HttpOptions): "http" | "https" {
   return security?.credentials.tls === undefined ? "http" : "https";
 }
 
-function authenticatorFor({ host, advertise, security, rejected: log }: HttpOptions): HttpAuthenticator {
-  return new HttpAuthenticator({ tokens: security?.tokens, names: advertise ? [host, advertise.host] : [host], log });
+function authenticatorFor({ host, advertise, security, rejected: log, grantOf }: HttpOptions): HttpAuthenticator {
+  const names = advertise ? [host, advertise.host] : [host];
+  return new HttpAuthenticator({ tokens: security?.tokens, names, log, grantOf });
 }
 
 /** Prepares routes that only the leader can answer. */
@@ -186,7 +198,7 @@ function leaderRoutes({ forwards = false, open, security = NO_SECURITY }: HttpOp
 function otherRoutes(options: HttpOptions, streams: Streams, keys: readonly Route[], forLeader: ForLeader): Route[] {
   const { version, open, processMetrics } = options;
   const backend = localBackend(open);
-  const aboutCluster = forLeader([watchRoute(backend), ...usageRoutes(backend), ...adminRoutes(backend)]);
+  const aboutCluster = forLeader([watchRoute(backend), ...usageRoutes(backend), ...applicationRoutes(backend), ...adminRoutes(backend)]);
   const aboutProcess = [
     ...healthRoutes(backend, options.security?.tlsFiles),
     metricsRoute(backend, processMetrics, version),
@@ -210,19 +222,31 @@ function keyRoutesOf({ open, valueBytesMax, forwards = false }: HttpOptions): Pl
 /** Checks every request before its body is read. */
 function headerCheck(routes: readonly Route[], authenticator: HttpAuthenticator): PlainOptions["check"] {
   const why = unroutable(routes);
-  return (request, reply) => {
+  return (request, reply, forApps) => {
     void reply.headers(commonHeaders(request.id));
-    const refused = authenticator.refusal(request);
-    if (refused) throw refused;
+    const caller = authenticator.callerOf(request, forApps || request.is404 === true);
+    if (caller instanceof KvError) throw caller;
     if (request.is404 === true) throw why(request.method, request.url);
     if (request.headers.host === undefined && request.raw.httpVersion !== "1.0")
       throw new KvError("BAD_REQUEST", "Host: HTTP/1.1 needs this header field");
     refuseEncoded(request.headers["content-encoding"]);
+    return caller;
+  };
+}
+
+type Hook = (request: FastifyRequest, reply: FastifyReply) => Promise<void>;
+
+/** The check for requests that fastify serves. Only they can have a response that never ends. */
+function admit(check: PlainOptions["check"], { grantOf }: HttpOptions): Hook {
+  return async (request, reply) => {
+    const caller = check(request, reply, isForApps(request));
+    rememberCaller(request, caller);
+    if (caller.grant && grantOf) endWhenRevoked(reply.raw, () => grantOf(caller.identity as AppIdentity));
   };
 }
 
 /** Backpressure: large bodies, and those of unknown length, queue before they are read. */
-function waitForTurn(backpressure: Backpressure): (request: FastifyRequest, reply: FastifyReply) => Promise<void> {
+function waitForTurn(backpressure: Backpressure): Hook {
   return async ({ raw, headers }, reply) => {
     const isLarge = Number(headers["content-length"] ?? 0) >= LARGE_REQUEST_BYTES;
     if (!isLarge && headers["transfer-encoding"] === undefined) return;
@@ -285,7 +309,8 @@ function leaderHttpOf(thrown: unknown): string | undefined {
 function refusal(options: HttpOptions): PlainOptions["refuse"] {
   return (thrown, request, reply) => {
     const error = kvErrorOf(thrown, options.valueBytesMax);
-    if (error.code === "INTERNAL") options.report(`request ${request.id}: ${request.method} ${request.url}`, thrown);
+    if (error.code === "INTERNAL")
+      options.report(withoutAppTokens(`request ${request.id}: ${request.method} ${request.url}`), thrown);
     const leaderHttp = options.forwards === true ? undefined : leaderHttpOf(error);
     const safe = request.method === "GET" || request.method === "HEAD";
     const { status, headers, body } = problemOf(error, { safe, requestId: request.id });

@@ -10,12 +10,15 @@ import { countPages } from "../../shared/protocol/count-pages.ts";
 import { checkKey, wireValue } from "../../shared/client/options.ts";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
 import type { AtomicChange } from "../../shared/protocol/atomic.ts";
+import { hiddenPrefix } from "../../shared/model/applications.ts";
+import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";
 import type { Level, UpdateName } from "../../shared/protocol/operations.ts";
 import { checkIsSorted, type SortedScan } from "../../shared/protocol/sorted-scan.ts";
 import { parsePair, type WireValue } from "../../shared/model/record.ts";
 import { fitsOlderLines } from "../../shared/model/value.ts";
 import { preferred } from "./answers.ts";
 import { type Backend, type DataMessage, fieldsOf, type RawAnswer } from "./backend.ts";
+import { appOf } from "./callers.ts";
 import type { PlainRequest, PlainRoute } from "./plain.ts";
 import { textIn } from "./routes.ts";
 import {
@@ -89,6 +92,7 @@ function putRoute(backend: Backend, valueBytesMax: number): PlainRoute {
     method: "PUT",
     path: "/keys/{key}",
     name: "putKey",
+    forApps: true,
     summary: "Store a value",
     query: PUT_QUERY,
     headers: { "If-Match": IF_MATCH, "If-None-Match": "*: only if the key is absent; needs quorum or all" },
@@ -99,7 +103,7 @@ function putRoute(backend: Backend, valueBytesMax: number): PlainRoute {
       const key = keyOf(request);
       const fields = requestFields(request, bodyOf(request));
       const message = { op: "put", key, ...fields, ...putCondition(request.headers) } as DataMessage; // checked by its schema
-      const answer = await backend.call(toSend(message, valueBytesMax) as PutMessage);
+      const answer = await backend.for(request).call(toSend(message, valueBytesMax) as PutMessage);
       void reply.header("etag", etagOf(answer.version));
       return { key, ...fieldsOf(answer) };
     },
@@ -113,6 +117,7 @@ function updateRoute(backend: Backend, valueBytesMax: number, { op, ...route }: 
     method: "POST",
     path: `/keys/{key}/${op}`,
     name: `${op}Key`,
+    forApps: true,
     query: DATA_QUERY,
     answers: { 200: { description: "changed", json: "Written" } },
     ...route,
@@ -120,7 +125,7 @@ function updateRoute(backend: Backend, valueBytesMax: number, { op, ...route }: 
       refuseCondition(request.headers);
       const key = keyOf(request);
       const message = { op, key, ...requestFields(request, request.body as object) } as DataMessage; // checked by its schema
-      return { key, ...fieldsOf(await backend.call(toSend(message, valueBytesMax))) };
+      return { key, ...fieldsOf(await backend.for(request).call(toSend(message, valueBytesMax))) };
     },
   };
 }
@@ -130,6 +135,7 @@ function getRoute(backend: Backend): PlainRoute {
     method: "GET",
     path: "/keys/{key}",
     name: "getKey",
+    forApps: true,
     head: "headKey",
     summary: "Read a value",
     query: DATA_QUERY,
@@ -147,7 +153,7 @@ function getRoute(backend: Backend): PlainRoute {
       if (type === undefined)
         throw new KvError("NOT_ACCEPTABLE", `a value comes as ${JSON_TYPE} or ${BYTES}; Accept takes neither`);
       const key = keyOf(request);
-      const answer = await backend.call<"get">({ op: "get", key, ...(request.query as DataQuery) });
+      const answer = await backend.for(request).call<"get">({ op: "get", key, ...(request.query as DataQuery) });
       const { value, version } = answer;
       void reply.headers({ etag: etagOf(version), vary: "Accept" });
       if (isCurrent(request.headers, version)) return reply.code(304).send();
@@ -162,6 +168,7 @@ function deleteRoute(backend: Backend): PlainRoute {
     method: "DELETE",
     path: "/keys/{key}",
     name: "deleteKey",
+    forApps: true,
     summary: "Delete a key",
     query: DATA_QUERY,
     headers: { "If-Match": IF_MATCH },
@@ -171,7 +178,9 @@ function deleteRoute(backend: Backend): PlainRoute {
       const key = keyOf(request);
       const condition = deleteCondition(request.headers);
       const query = request.query as DataQuery;
-      const { version } = await backend.call<"delete">({ op: "delete", key, found: true, ...query, ...condition });
+      const { version } = await backend
+        .for(request)
+        .call<"delete">({ op: "delete", key, found: true, ...query, ...condition });
       return { key, version };
     },
   };
@@ -182,13 +191,14 @@ function listRoute(backend: Backend): PlainRoute {
     method: "GET",
     path: "/keys",
     name: "listKeys",
+    forApps: true,
     summary: "List a page of the keys with a prefix. Keys with the same partition key are sorted",
     query: SCAN_QUERY,
     answers: { 200: { description: "a page", json: "KeyPage" } },
     refusals: [400, 429, 503],
     handle: async (request) => {
       const query = request.query as SortedScan;
-      const answer = await backend.call<"scan">({ op: "scan", ...query });
+      const answer = await backend.for(request).call<"scan">({ op: "scan", ...query });
       checkIsSorted(query, answer);
       return fieldsOf(answer);
     },
@@ -200,6 +210,7 @@ function countRoute(backend: Backend): PlainRoute {
     method: "GET",
     path: "/count",
     name: "countKeys",
+    forApps: true,
     summary: "Count the keys of a partition, or of a range in it",
     query: COUNT_QUERY,
     answers: { 200: { description: "the number of keys", json: "Count" } },
@@ -212,7 +223,7 @@ function countRoute(backend: Backend): PlainRoute {
         if (leftMs <= 0)
           throw new KvError("TIMEOUT", `the count took more than ${timeoutMs} ms; the next one is faster`);
         const page = { ...(cursor !== undefined && { cursor }), ...(leftMs < Infinity && { timeoutMs: leftMs }) };
-        return backend.call<"scan">({ op: "scan", count: true, ...range, ...page });
+        return backend.for(request).call<"scan">({ op: "scan", count: true, ...range, ...page });
       });
     },
   };
@@ -285,6 +296,7 @@ function batchRoute(backend: Backend, valueBytesMax: number): PlainRoute {
     method: "POST",
     path: "/batch",
     name: "batch",
+    forApps: true,
     summary: "Many operations on keys, with a result for each; not a transaction",
     query: BATCH_QUERY,
     body: { schema: BATCH_BODY },
@@ -294,9 +306,10 @@ function batchRoute(backend: Backend, valueBytesMax: number): PlainRoute {
       refuseCondition(request.headers);
       const { operations } = request.body as { readonly operations: readonly DataMessage[] };
       const query = request.query as { readonly timeoutMs?: number };
-      const prepared = operations.map((operation) => prepare({ ...operation, ...query }, valueBytesMax));
+      const hidden = new HiddenPrefix(hiddenPrefix(appOf(request)));
+      const prepared = operations.map((operation) => prepare({ ...operation, ...query }, valueBytesMax, hidden));
       const sent = prepared.filter((one): one is DataMessage => !(one instanceof KvError));
-      const answers = (sent.length === 0 ? [] : await backend.batch(sent)).values();
+      const answers = (sent.length === 0 ? [] : await backend.for(request).batch(sent)).values();
       const results = prepared.map((one) =>
         one instanceof KvError ? one : (answers.next().value as RawAnswer | KvError),
       );
@@ -308,11 +321,12 @@ function batchRoute(backend: Backend, valueBytesMax: number): PlainRoute {
 }
 
 /** The operation as it is sent, or why it cannot be. */
-function prepare(operation: DataMessage, valueBytesMax: number): DataMessage | KvError {
+function prepare(operation: DataMessage, valueBytesMax: number, hidden: HiddenPrefix): DataMessage | KvError {
   try {
     // A storage node refuses the whole line if a key is not valid text, and the line may have
     // operations of other clients.
     checkKey(operation.key);
+    hidden.wholeKey(operation.key); // or a standby would not redirect the batch
     return operation.op === "delete" ? { ...operation, found: true } : toSend(operation, valueBytesMax);
   } catch (error) {
     if (error instanceof KvError) return error;
@@ -333,6 +347,7 @@ function atomicRoute(backend: Backend, valueBytesMax: number): PlainRoute {
     method: "POST",
     path: "/atomic",
     name: "atomic",
+    forApps: true,
     summary: "Update several keys atomically, if all version checks pass",
     query: BATCH_QUERY,
     body: { schema: ATOMIC_BODY },
@@ -348,7 +363,7 @@ function atomicRoute(backend: Backend, valueBytesMax: number): PlainRoute {
         changes: changes.map((change) => toSend(change, valueBytesMax)),
       } as const;
       const query = request.query as { readonly timeoutMs?: number };
-      const { version } = await backend.call<"atomic">({ ...message, ...query });
+      const { version } = await backend.for(request).call<"atomic">({ ...message, ...query });
       return { version };
     },
   };

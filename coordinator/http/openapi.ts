@@ -13,7 +13,7 @@ const HEADERS: Readonly<Record<string, object>> = {
 };
 
 /** A coordinator that does not lead redirects these. */
-const FOR_THE_LEADER = /^\/(?:keys|batch|atomic|watch|admin)\b/;
+const FOR_THE_LEADER = /^\/(?:apps|keys|batch|atomic|watch|admin)\b/;
 const REDIRECT = {
   description: "this coordinator does not lead: repeat the request at Location, with the same method and body",
   headers: { Location: { description: "the same URL at the leader", schema: TEXT } },
@@ -21,7 +21,12 @@ const REDIRECT = {
 
 /** Needed if the cluster has a token (shared/net/http-auth.ts), but not for health checks. */
 const SECURITY = {
-  token: { type: "http", scheme: "bearer", description: "a token of the cluster; a read-only one allows GET and HEAD" },
+  token: {
+    type: "http",
+    scheme: "bearer",
+    description:
+      "a token of the cluster; a read-only one allows GET and HEAD. Or an application's token, for the calls that say so",
+  },
   password: { type: "http", scheme: "basic", description: "the same token as the password, for browsers" },
 };
 
@@ -56,12 +61,13 @@ interface Response {
 interface Operation {
   readonly operationId: string;
   readonly summary: string;
+  readonly description?: string;
   readonly parameters?: readonly object[];
   readonly requestBody?: object;
   readonly responses: Readonly<Record<string, Response>>;
 }
 
-function operation({ name, summary, path, query, headers, body, answers, refusals }: Route): Operation {
+function operation({ name, summary, path, query, headers, body, answers, refusals, forApps }: Route): Operation {
   const parameters = [
     ...parametersOf(path).map((id) => ({ name: id, in: "path", required: true, schema: id === "key" ? KEY : TEXT })),
     ...Object.entries(query ?? {}).map(([id, schema]) => ({ name: id, in: "query", schema })),
@@ -73,6 +79,7 @@ function operation({ name, summary, path, query, headers, body, answers, refusal
   return {
     operationId: name,
     summary,
+    ...(forApps && { description: "An application's token may use it, and reaches only its own keys." }),
     ...(parameters.length > 0 && { parameters }),
     ...(body && { requestBody: { required: true, content: contentOf(body.schema, body.bytes === true) } }),
     responses: {

@@ -8,6 +8,8 @@
 import type { IncomingMessage, OutgoingHttpHeaders, RequestListener, ServerResponse } from "node:http";
 import type { FastifyRequest } from "fastify";
 import { LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
+import type { HttpCaller } from "../../shared/net/http-auth.ts";
+import { rememberCaller } from "./callers.ts";
 import { wantsRelay } from "./console/relay.ts";
 import { jsonOf, type Route } from "./routes.ts";
 import type { Schema } from "./schemas.ts";
@@ -41,7 +43,7 @@ export interface PlainOptions {
   readonly valueBytesMax: number;
   readonly idOf: (request: IncomingMessage) => string;
   /** @throws KvError if a request is refused before its body is read */
-  readonly check: (request: PlainRequest, reply: PlainReply) => void;
+  readonly check: (request: PlainRequest, reply: PlainReply, forApps: boolean) => HttpCaller;
   /** Compiles the schema of a body. */
   readonly compile: (part: { readonly schema: Schema }) => (body: unknown) => { readonly error?: Error };
   readonly refuse: (thrown: unknown, request: PlainRequest, reply: PlainReply) => void;
@@ -104,7 +106,8 @@ export function plainRequests(options: PlainOptions): RequestListener {
     };
     const reply = new Reply(response);
     try {
-      check(request, reply);
+      const caller = check(request, reply, route.forApps === true);
+      if (caller.grant) rememberCaller(request, caller);
     } catch (error) {
       return refuse(error, request, reply);
     }

@@ -34,6 +34,8 @@ export interface Route {
   readonly answers: Readonly<Record<number, AnswerForm>>;
   /** Status codes of errors that callers should expect. */
   readonly refusals?: readonly number[];
+  /** Whether applications may use it, through `backend.for` (callers.ts). Default: only operators. */
+  readonly forApps?: true;
   /** For a GET: the name of its HEAD in OpenAPI, if that is worth mentioning. Every GET has one. */
   readonly head?: string;
   readonly handle: (request: FastifyRequest, reply: FastifyReply) => Promise<unknown>;
@@ -57,7 +59,7 @@ export function registerRoutes(
   });
 }
 
-function registerOne(app: FastifyInstance, { method, path, query, body, handle }: Route): void {
+function registerOne(app: FastifyInstance, { method, path, query, body, forApps, handle }: Route): void {
   const bodySchema =
     body && (body.bytes === true ? { content: { "application/json": { schema: body.schema } } } : body.schema);
   app.route({
@@ -65,8 +67,13 @@ function registerOne(app: FastifyInstance, { method, path, query, body, handle }
     url: path.replace(/\{key\}$/, "*").replace(/\{(\w+)\}/g, ":$1"),
     schema: { querystring: closed(query ?? {}, Object.keys(query ?? {})), ...(bodySchema && { body: bodySchema }) },
     ...(body?.optional === true && { preValidation: emptyBody }),
+    config: { forApps },
     handler: handle,
   });
+}
+
+export function isForApps({ routeOptions }: FastifyRequest): boolean {
+  return (routeOptions.config as Pick<Route, "forApps">).forApps === true;
 }
 
 async function emptyBody(request: FastifyRequest): Promise<void> {

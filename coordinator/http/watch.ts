@@ -18,17 +18,20 @@ export const EVENT_TYPE = "text/event-stream";
 /** Backpressure: above this much unsent output, the leader waits for the client. */
 const OUTPUT_BYTES = 1024 * 1024;
 
-export function watchRoute(backend: Backend): Route {
+export function watchRoute(shared: Backend): Route {
   return {
     method: "GET",
     path: "/watch",
     name: "watch",
+    forApps: true,
     summary: "Subscribe to changes as server-sent events: first the existing keys, then every change",
     query: WATCH_QUERY,
     headers: { "Last-Event-ID": "the event id to resume from" },
     answers: { 200: { description: "events, until the client disconnects", types: [EVENT_TYPE] } },
     refusals: [400, 429, 503],
-    handle: async ({ query, headers, method }, reply) => {
+    handle: async (request, reply) => {
+      const { query, headers, method } = request;
+      const backend = shared.for(request);
       const { prefix, since } = query as { readonly prefix?: string; readonly since?: string };
       const about = { ...(prefix !== undefined && { prefix }), ...(since !== undefined && since !== "" && { since }) };
       if (method === "HEAD") return reply.type(EVENT_TYPE).send();

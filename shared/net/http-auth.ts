@@ -5,8 +5,8 @@ import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { isIP, type Socket } from "node:net";
 import os from "node:os";
 import { KvError } from "../errors.ts";
-import { isAppToken } from "../model/applications.ts";
-import { NO_TOKEN, type RefusalLog, refusalLog, type TokenSet, WRONG_TOKEN } from "./auth.ts";
+import { type AppIdentity, type Grant, type Identity, isAppToken, tokenLabel } from "../model/applications.ts";
+import { appIdentity, NO_TOKEN, type RefusalLog, refusalLog, type TokenSet, WRONG_TOKEN } from "./auth.ts";
 import { peerOf } from "./sockets.ts";
 
 /**
@@ -38,7 +38,18 @@ export interface HttpAuthenticatorOptions {
   readonly names: readonly string[];
   /** Logs failed authentication, rate-limited. */
   readonly log?: ((text: string) => void) | undefined;
+  /** What an application's token opens. Default: this port refuses all of them. */
+  readonly grantOf?: ((identity: AppIdentity) => Grant | KvError) | undefined;
 }
+
+export interface HttpCaller {
+  readonly identity: Identity;
+  /** Undefined for an operator. */
+  readonly grant?: Grant;
+  readonly isReadOnly: boolean;
+}
+
+const ANONYMOUS: HttpCaller = { identity: { operator: "no token" }, isReadOnly: false };
 
 export interface RequestHead {
   readonly method: string;
@@ -56,7 +67,7 @@ export interface RequestHead {
  * - Origin, or what browsers send in its place: pages of other web sites are refused. They could
  *   misuse a token that the browser knows, or find out which keys exist.
  * - Authorization: the token, as `Bearer` or as the password of `Basic`. A reader's token is good
- *   for GET and HEAD.
+ *   for GET and HEAD. An application's token is checked even if the cluster requires none.
  *
  * `/livez` and `/readyz` need no token, because the tools that call them have none.
  */
@@ -64,37 +75,64 @@ export class HttpAuthenticator {
   readonly #tokens: TokenSet | undefined;
   readonly #names: ReadonlySet<string>;
   readonly #refused: RefusalLog;
+  readonly #grantOf: HttpAuthenticatorOptions["grantOf"];
   /** Caches the last valid Host header, because most requests have the same one. */
   #ourHost: string | undefined;
 
-  constructor({ tokens, names, log = () => {} }: HttpAuthenticatorOptions) {
+  constructor({ tokens, names, log = () => {}, grantOf }: HttpAuthenticatorOptions) {
     this.#tokens = tokens;
+    this.#grantOf = grantOf;
     this.#refused = refusalLog(log);
     this.#names = new Set([...names, os.hostname(), "localhost"].map((name) => name.toLowerCase()));
   }
 
-  /** Returns UNAUTHORIZED or FORBIDDEN, or undefined if the request is allowed. */
-  refusal({ method, url, headers, socket }: RequestHead): KvError | undefined {
+  /** Returns why the request is refused, or undefined if it is allowed. */
+  refusal(request: RequestHead): KvError | undefined {
+    const caller = this.callerOf(request, false);
+    return caller instanceof KvError ? caller : undefined;
+  }
+
+  /**
+   * Returns who has sent the request, or UNAUTHORIZED, FORBIDDEN or NO_LEADER.
+   * @param forApps Whether applications may use its path.
+   */
+  callerOf(request: RequestHead, forApps: boolean): HttpCaller | KvError {
+    const { method, url, headers, socket } = request;
     const isSafe = SAFE_METHODS.has(method);
     if (this.#tokens === undefined && !this.#isOurName(headers.host))
       return new KvError("FORBIDDEN", "Host: this is not a name of this server; use its IP address or --advertise");
     if (isFromOtherSite(headers, isSafe))
       return new KvError("FORBIDDEN", "Origin: pages of other web sites may not use this server");
-    if (isProbe({ method, url })) return undefined;
+    if (isProbe({ method, url })) return ANONYMOUS;
     const token = tokenIn(headers.authorization);
-    if (isAppToken(token)) {
-      this.#refused(peerOf(socket), OPERATORS_ONLY);
-      return new KvError("FORBIDDEN", `${OPERATORS_ONLY}; use the REST API of a coordinator`);
-    }
-    if (this.#tokens === undefined) return undefined;
-    const role = this.#tokens.roleOf(token);
-    if (role === undefined) {
+    if (isAppToken(token)) return this.#application(request, appIdentity(token), forApps);
+    if (this.#tokens === undefined) return ANONYMOUS;
+    const operator = this.#tokens.identify(token);
+    if (operator === undefined) {
       const why = headers.authorization === undefined ? NO_TOKEN : WRONG_TOKEN;
       this.#refused(peerOf(socket), why);
       return new KvError("UNAUTHORIZED", `${why}; send Authorization: Bearer <token>, or use it as the password`);
     }
-    if (role === "admin" || isSafe) return undefined;
+    const isReadOnly = operator.role !== "admin";
+    if (!isReadOnly || isSafe) return { identity: { operator: operator.name }, isReadOnly };
+    this.#refused(peerOf(socket), `${operator.name} may only read`);
     return new KvError("FORBIDDEN", `${method}: this token may only read; use an admin's token`);
+  }
+
+  /** The coordinator checks each operation of an application, also whether it may write. */
+  #application({ socket }: RequestHead, identity: AppIdentity, forApps: boolean): HttpCaller | KvError {
+    const grant = this.#grantOf?.(identity);
+    if (grant === undefined) {
+      this.#refused(peerOf(socket), OPERATORS_ONLY);
+      return new KvError("FORBIDDEN", `${OPERATORS_ONLY}; use the REST API of a coordinator`);
+    }
+    if (grant instanceof KvError) {
+      if (!grant.retryable) this.#refused(peerOf(socket), grant.message);
+      return new KvError(grant.code, grant.message); // its details are for the client library
+    }
+    if (forApps) return { identity, grant, isReadOnly: grant.readOnly };
+    this.#refused(peerOf(socket), `${tokenLabel(grant)} has asked for a path that is for operators`);
+    return new KvError("FORBIDDEN", `this path is for operators, and ${tokenLabel(grant)} is an application's token`);
   }
 
   /** A browser always sends a Host header, so a request without one is harmless. */

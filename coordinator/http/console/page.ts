@@ -88,6 +88,7 @@ function fileRoute(at: string, file: string): Route {
     path: at,
     name: `console ${at}`,
     summary: "A file of the console",
+    forApps: true,
     answers: { 200: { description: "the file" } },
     handle: async ({ headers }, reply) => {
       if (!kept) {

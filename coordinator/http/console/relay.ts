@@ -27,7 +27,16 @@ const CALL_MS = DEADLINE_MS_MAX + 5_000;
 /** The console's stream begins at once. */
 const STREAM_MS = 20_000;
 const HEADERS_PASSED_ON = ["accept", "authorization", "content-type", "if-match", "if-none-match", "last-event-id"];
-const HEADERS_PASSED_BACK = ["content-type", "etag", "location", "retry-after", "allow", "vary", "www-authenticate"];
+const HEADERS_PASSED_BACK = [
+  "cache-control",
+  "content-type",
+  "etag",
+  "location",
+  "retry-after",
+  "allow",
+  "vary",
+  "www-authenticate",
+];
 
 /**
  * Whether to relay the request if this coordinator does not lead. An application's pages come

@@ -235,7 +235,8 @@ export class RestCluster {
       gauges: () => coordinator.gauges(),
       events,
     };
-    this.#api = await serveFake((answered) => coordinator.openLocalClient(answered), {
+    this.#api = await serveFake((answered, caller) => coordinator.openLocalClient(answered, caller), {
+      grantOf: (identity) => coordinator.grantOf(identity),
       report,
       processMetrics: insight,
       ...options,

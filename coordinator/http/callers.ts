@@ -1,0 +1,50 @@
+// Who has sent a request: an operator, or an application with one of its tokens.
+//
+// A route is closed to applications unless it has `forApps`. Such a route reaches the coordinator
+// only through `backend.for(request)`, whose messages get the same check as those of the TCP port.
+
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { KvError } from "../../shared/errors.ts";
+import type { Grant } from "../../shared/model/applications.ts";
+import type { HttpCaller } from "../../shared/net/http-auth.ts";
+
+export interface Sent {
+  readonly raw: IncomingMessage;
+}
+
+/** Revoking must end a stream within two seconds. */
+const RECHECK_MS = 500;
+
+const CALLERS = new WeakMap<IncomingMessage, HttpCaller>();
+
+export function rememberCaller({ raw }: Sent, caller: HttpCaller): void {
+  CALLERS.set(raw, caller);
+}
+
+/** Undefined for an operator's request for a single key, which takes the fast path. */
+export function callerOf({ raw }: Sent): HttpCaller | undefined {
+  return CALLERS.get(raw);
+}
+
+/** Undefined for an operator. */
+export function appOf(request: Sent): Grant | undefined {
+  return callerOf(request)?.grant;
+}
+
+/** Whether the token may only read, be it an operator's or an application's. */
+export function isReadOnly(request: Sent): boolean {
+  return callerOf(request)?.isReadOnly === true;
+}
+
+/**
+ * Cuts off a response that is still being sent when its token is revoked. This also covers streams
+ * that a standby relays, and clients that have stopped reading.
+ */
+export function endWhenRevoked(response: ServerResponse, recheck: () => Grant | KvError): void {
+  const timer = setInterval(() => {
+    if (response.destroyed) return clearInterval(timer);
+    const grant = recheck();
+    if (response.headersSent && grant instanceof KvError && grant.code === "UNAUTHORIZED") response.destroy();
+  }, RECHECK_MS).unref();
+  response.once("close", () => clearInterval(timer));
+}

@@ -1,0 +1,128 @@
+// With the blog's token, nothing of the shop is read, written or named. The requests are generated
+// from the table of routes and from the shell's catalogue, so a new route or command is included.
+import fs from "node:fs";
+import path from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { exampleRequest } from "../../../coordinator/http/examples.ts";
+import type { Route } from "../../../coordinator/http/routes.ts";
+import type { ArgumentKind, CommandSpec } from "../../../coordinator/shell/command.ts";
+import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
+import type { OpenedWatch } from "../../../coordinator/shell/io/options.ts";
+import { LONG } from "../../support/long.ts";
+import { runLines } from "../shell/run-shell.ts";
+import { quoteWord } from "../../../coordinator/shell/parse.ts";
+import { type Asked, expectNothingOfOthers, PROBES, SHOP, Team } from "./team.ts";
+
+/** They need no token. */
+const PUBLIC = ["/livez", "/readyz"];
+
+function requestsFor(route: Route): readonly Asked[] {
+  const { method, target, body } = exampleRequest(route);
+  const query = route.query ?? {};
+  const takesKeys = route.path.includes("{key}") || "prefix" in query || "key" in query || body !== undefined;
+  return (route.forApps && takesKeys ? PROBES : ["apple"]).map((probe) => {
+    const encoded = encodeURIComponent(probe);
+    const withProbe = target
+      .replace("/shop", `/${SHOP}`)
+      .replace("/apple", `/${encoded}`)
+      .replace(/\b(prefix|key)=[^&]*/, `$1=${encoded}${"values" in query ? "&values=true" : ""}`);
+    const sent =
+      body && (JSON.parse(JSON.stringify(body), (name, value) => (name === "key" ? probe : value)) as object);
+    return { method, target: withProbe, body: sent };
+  });
+}
+
+/** A command with all its arguments, and once more with its option --prefix. */
+function linesFor({ name, args, options = [] }: CommandSpec, probe: string, team: Team): readonly string[] {
+  const file = path.join(team.folder, `${name}.ndjson`);
+  fs.writeFileSync(file, `${JSON.stringify({ key: probe, value: "1" })}\n`);
+  const samples: Partial<Readonly<Record<ArgumentKind, string>>> = {
+    key: probe,
+    prefix: probe,
+    file,
+    address: team.nodeAddress,
+    app: SHOP,
+    command: "get",
+    duration: "1h",
+    level: "all",
+  };
+  const words = args.map(({ kind }) => (kind === "change" ? "setreplica 1" : quoteWord(samples[kind] ?? "1")));
+  const flags = (...names: string[]): string[] =>
+    options.filter((option) => names.includes(option.name)).map((option) => `--${option.name}`);
+  const key = quoteWord(probe);
+  const more =
+    name === "atomic" ? [`check ${key} absent`, `put ${key} 1`, "commit", "atomic", `del ${key}`, "commit"] : [];
+  const hasPrefix = flags("prefix").length > 0 && args[0]?.kind === "key";
+  return [
+    [name, ...words, ...flags("values", "force")].join(" "),
+    ...(hasPrefix ? [[name, "--prefix", key, ...flags("list", "yes")].join(" ")] : []),
+    ...more,
+  ];
+}
+
+/** A watch that ends by itself, after the existing keys have had time to arrive. */
+function endingSoon(opened: OpenedWatch): OpenedWatch {
+  setTimeout(opened.close, 150);
+  return opened;
+}
+
+describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
+  /** Without an admin token, the same code runs after the first check. */
+  const apps = hasAdminToken || LONG ? (["blog", "news"] as const) : (["blog"] as const);
+  let team: Team;
+  let before: object;
+
+  beforeAll(async () => {
+    team = await Team.start({ hasAdminToken });
+    before = await team.ofOthers();
+  });
+  afterAll(() => team.close());
+
+  test("the routes include those of the console and the metrics", () => {
+    const paths = team.leader.routes.map((route) => route.path);
+    expect(paths).toEqual(expect.arrayContaining(["/", "/console/events", "/console/nodes", "/metrics", "/keys"]));
+  });
+
+  test.for(apps)("no route shows or changes anything of others for the %s", async (app) => {
+    // One of the two goes through the standby.
+    const servers = LONG ? [team.leader, team.standby] : [app === "blog" ? team.standby : team.leader];
+    const served = new Set<string>();
+    for (const route of team.leader.routes)
+      for (const asked of requestsFor(route))
+        for (const server of servers) {
+          const what = `${asked.method} ${asked.target} ${JSON.stringify(asked.body)}`;
+          const { status, headers, text, json } = await team.ask(team.tokens[app], asked, server);
+          expectNothingOfOthers(`${JSON.stringify([...headers])} ${text}`, what);
+          expect(status, `${what}: ${text}`).toBeLessThan(500);
+          if (status < 300) served.add(route.name);
+          if (app === "blog") expect(text, what).not.toContain("blog/apple");
+          if (route.forApps || PUBLIC.includes(route.path)) continue;
+          const detail = `this path is for operators, and ${app}/1 is an application's token`;
+          expect(json, what).toMatchObject({ status: 403, code: "FORBIDDEN", detail });
+        }
+    expect([...served]).toEqual(
+      expect.arrayContaining(["putKey", "getKey", "listKeys", "watch", "batch", "console /"]),
+    );
+    expect(await team.ofOthers()).toEqual(before);
+  });
+
+  test.for(apps)("no command shows or changes anything of others for the %s", async (app) => {
+    const shell = team.shell(team.tokens[app]);
+    const watch = async (address: string, prefix: string): Promise<OpenedWatch> =>
+      endingSoon((await shell.watch?.(address, prefix)) as OpenedWatch);
+    const probes = LONG ? PROBES : PROBES.filter((probe) => ["", "apple", `${SHOP}/apple`].includes(probe));
+    for (const command of COMMANDS)
+      for (const probe of command.forApps ? probes : ["apple"]) {
+        const lines = linesFor(command, probe, team);
+        // JSON has every field of the answers.
+        const { output, errors } = await runLines(lines, { ...shell, watch, json: true });
+        const file = fs.readFileSync(path.join(team.folder, `${command.name}.ndjson`), "utf8");
+        expectNothingOfOthers(output + errors + file, lines.join("\n"));
+        if (app === "blog") expect(output + file, lines.join("\n")).not.toContain("blog/");
+        if (command.forApps) continue;
+        const message = `${command.name} is for operators, and this is an application's token; see \`help\``;
+        expect(JSON.parse(output), lines.join("\n")).toMatchObject({ code: "FORBIDDEN", message });
+      }
+    expect(await team.ofOthers()).toEqual(before);
+  });
+});
