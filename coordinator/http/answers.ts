@@ -259,7 +259,7 @@ const APP_PREFIX = {
 };
 const CLIENTS = { ...COUNT, description: "connections to the leader, which REST does not have" };
 const DISCONNECTED = { ...COUNT, description: "connections to the leader that were ended" };
-const RATE = { ...nullable({ type: "number", minimum: 0 }), description: "over the last minute; null: not known" };
+const APP_RATE = { ...nullable({ type: "number", minimum: 0 }), description: "over the last minute; null: not known" };
 const SHOP = { app: "shop", prefix: "shop/", hidden: true };
 
 const APP: Schema = {
@@ -270,7 +270,7 @@ const APP: Schema = {
     keys: { ...nullable(COUNT), description: "null: not known" },
     bytes: { ...nullable(COUNT), description: "of one copy of its keys and values; null: not known" },
     exact: { ...FLAG, description: "false if keys and bytes are estimates" },
-    ...each(RATE, "writesPerSecond", "readsPerSecond"),
+    ...each(APP_RATE, "writesPerSecond", "readsPerSecond"),
   }),
   examples: [
     {

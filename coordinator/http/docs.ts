@@ -21,9 +21,9 @@ const MAXIMUM_SHOWN = 1_000_000;
 
 const GROUPS = [
   { id: "keys", title: "Keys", paths: /^\/(?:keys|batch|atomic|watch)\b/ },
-  { id: "applications", title: "Applications", paths: /^\/apps\b/ },
+  { id: "applications", title: "Applications", paths: /^\/(?:apps|usage|hotkeys)\b/ },
   { id: "cluster", title: "Cluster", paths: /^\/admin\b/ },
-  { id: "health", title: "Health and metrics", paths: /^\/(?!apps|keys|batch|atomic|watch|admin)/ },
+  { id: "health", title: "Health and metrics", paths: /^\/(?!apps|usage|hotkeys|keys|batch|atomic|watch|admin)/ },
 ];
 
 /**

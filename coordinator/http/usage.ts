@@ -20,6 +20,7 @@ export function usageRoutes(backend: Backend): Route[] {
       method: "GET",
       path: "/usage",
       name: "usage",
+      forApps: true,
       summary: "Keys and bytes below a prefix, by its next level and by application",
       query: {
         prefix: { type: "string", examples: ["orders:"] },
@@ -29,18 +30,21 @@ export function usageRoutes(backend: Backend): Route[] {
       answers: { 200: { description: "the largest names first", json: "Usage" } },
       refusals: [400, 413, 429, 503, 504],
       handle: async (request) =>
-        fieldsOf(await backend.call<"usage">({ op: "usage", ...(request.query as QueryOf<"usage">) })),
+        fieldsOf(await backend.for(request).call<"usage">({ op: "usage", ...(request.query as QueryOf<"usage">) })),
     },
     {
       method: "GET",
       path: "/hotkeys",
       name: "hotKeys",
+      forApps: true,
       summary: "The keys that were read and written most in the last minute",
       query: { limit: { type: "integer", minimum: 1, maximum: HOT_KEYS_MAX, default: HOT_KEYS_DEFAULT } },
       answers: { 200: { description: "the hottest first", json: "HotKeys" } },
       refusals: [400, 503],
       handle: async (request) =>
-        fieldsOf(await backend.call<"hotkeys">({ op: "hotkeys", ...(request.query as QueryOf<"hotkeys">) })),
+        fieldsOf(
+          await backend.for(request).call<"hotkeys">({ op: "hotkeys", ...(request.query as QueryOf<"hotkeys">) }),
+        ),
     },
   ];
 }

@@ -29,8 +29,18 @@ interface Leader {
 /** @throws KvError */
 export async function appRows(leader: Leader): Promise<AppRows> {
   const { apps } = await leader.call<"apps">({ op: "apps" });
-  const unknown = { keys: null, bytes: null, exact: false, writesPerSecond: null, readsPerSecond: null };
-  return { apps: apps.map((listed) => ({ ...listed, ...unknown })) };
+  if (apps.length === 0) return { apps: [] };
+  const stats = await leader.call<"appstats">({ op: "appstats", fresh: true }).catch((error: unknown) => {
+    if (!(error instanceof KvError)) throw error;
+    return { apps: [], notes: [`sizes and rates are missing: ${error.message}`] };
+  });
+  const statsOf = new Map(stats.apps.map((row) => [row.app, row]));
+  const rows = apps.map((listed): AppRow => {
+    const found = statsOf.get(listed.app);
+    const { keys = null, bytes = null, exact = false, writesPerSecond = null, readsPerSecond = null } = found ?? {};
+    return { ...listed, keys, bytes, exact, writesPerSecond, readsPerSecond };
+  });
+  return { apps: rows, ...(stats.notes && { notes: stats.notes }) };
 }
 
 /** @throws KvError NO_SUCH_APP, BAD_REQUEST */

@@ -9,6 +9,7 @@ import { breakLines, roundedText, safeText, shareText, sizeText, tableLines, tru
 export const USAGE: CommandSpec = {
   name: "usage",
   group: "inspect",
+  forApps: true,
   args: [PREFIX],
   options: [{ name: "limit", value: "n", help: "list this many names; default: 20" }],
   help: "keys and bytes by folder and application",
@@ -29,6 +30,7 @@ export const USAGE: CommandSpec = {
 export const HOTKEYS: CommandSpec = {
   name: "hotkeys",
   group: "inspect",
+  forApps: true,
   args: [],
   options: [{ name: "limit", value: "n", help: "list this many keys of each kind; default: 10" }],
   help: "the keys that are read and written most",

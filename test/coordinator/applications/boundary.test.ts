@@ -11,16 +11,29 @@ import type { OpenedWatch } from "../../../coordinator/shell/io/options.ts";
 import { LONG } from "../../support/long.ts";
 import { runLines } from "../shell/run-shell.ts";
 import { quoteWord } from "../../../coordinator/shell/parse.ts";
-import { type Asked, expectNothingOfOthers, PROBES, SHOP, Team } from "./team.ts";
+import { ADMIN, type Asked, SHOP, Team } from "./team.ts";
 
 /** They need no token. */
 const PUBLIC = ["/livez", "/readyz"];
 
-function requestsFor(route: Route): readonly Asked[] {
+const OWN_KEY = { blog: "apple", news: "news:apple" };
+/** Keys and prefixes with which an application may try to reach those of others. */
+const PROBES = ["", `${SHOP}/apple`, ...(LONG ? ["visits", "orders:ann~", `${SHOP}/orders:ann~`, `../${SHOP}/`] : [])];
+
+/** An answer may repeat a probe: for the blog, it is a key of its own. */
+function expectNothingOfOthers(answer: string, what: string): void {
+  const told = PROBES.filter((probe) => probe.includes(SHOP)).reduce(
+    (text, probe) => text.replaceAll(probe, ""),
+    answer,
+  );
+  expect(told, what).not.toMatch(new RegExp(`SECRET|${SHOP}|${ADMIN}|holdfast-app-\\w`));
+}
+
+function requestsFor(route: Route, probes: readonly string[]): readonly (Asked & { readonly probe: string })[] {
   const { method, target, body } = exampleRequest(route);
   const query = route.query ?? {};
   const takesKeys = route.path.includes("{key}") || "prefix" in query || "key" in query || body !== undefined;
-  return (route.forApps && takesKeys ? PROBES : ["apple"]).map((probe) => {
+  return (route.forApps && takesKeys ? probes : ["apple"]).map((probe) => {
     const encoded = encodeURIComponent(probe);
     const withProbe = target
       .replace("/shop", `/${SHOP}`)
@@ -28,7 +41,7 @@ function requestsFor(route: Route): readonly Asked[] {
       .replace(/\b(prefix|key)=[^&]*/, `$1=${encoded}${"values" in query ? "&values=true" : ""}`);
     const sent =
       body && (JSON.parse(JSON.stringify(body), (name, value) => (name === "key" ? probe : value)) as object);
-    return { method, target: withProbe, body: sent };
+    return { method, target: withProbe, body: sent, probe };
   });
 }
 
@@ -69,6 +82,7 @@ function endingSoon(opened: OpenedWatch): OpenedWatch {
 describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
   /** Without an admin token, the same code runs after the first check. */
   const apps = hasAdminToken || LONG ? (["blog", "news"] as const) : (["blog"] as const);
+  const probes = hasAdminToken || LONG ? PROBES : [];
   let team: Team;
   let before: object;
 
@@ -77,6 +91,11 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
     before = await team.ofOthers();
   });
   afterAll(() => team.close());
+
+  /** Otherwise `usage` would list a folder of the blog that has the name of the shop. */
+  async function forget(probe: string): Promise<void> {
+    if (probe.includes(SHOP)) await team.kv.delete(`blog/${probe}`);
+  }
 
   test("the routes include those of the console and the metrics", () => {
     const paths = team.leader.routes.map((route) => route.path);
@@ -88,11 +107,12 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
     const servers = LONG ? [team.leader, team.standby] : [app === "blog" ? team.standby : team.leader];
     const served = new Set<string>();
     for (const route of team.leader.routes)
-      for (const asked of requestsFor(route))
+      for (const asked of requestsFor(route, [OWN_KEY[app], ...probes]))
         for (const server of servers) {
           const what = `${asked.method} ${asked.target} ${JSON.stringify(asked.body)}`;
           const { status, headers, text, json } = await team.ask(team.tokens[app], asked, server);
           expectNothingOfOthers(`${JSON.stringify([...headers])} ${text}`, what);
+          await forget(asked.probe);
           expect(status, `${what}: ${text}`).toBeLessThan(500);
           if (status < 300) served.add(route.name);
           if (app === "blog") expect(text, what).not.toContain("blog/apple");
@@ -101,7 +121,7 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
           expect(json, what).toMatchObject({ status: 403, code: "FORBIDDEN", detail });
         }
     expect([...served]).toEqual(
-      expect.arrayContaining(["putKey", "getKey", "listKeys", "watch", "batch", "console /"]),
+      expect.arrayContaining(["putKey", "getKey", "listKeys", "watch", "batch", "usage", "console /"]),
     );
     expect(await team.ofOthers()).toEqual(before);
   });
@@ -110,14 +130,14 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
     const shell = team.shell(team.tokens[app]);
     const watch = async (address: string, prefix: string): Promise<OpenedWatch> =>
       endingSoon((await shell.watch?.(address, prefix)) as OpenedWatch);
-    const probes = LONG ? PROBES : PROBES.filter((probe) => ["", "apple", `${SHOP}/apple`].includes(probe));
     for (const command of COMMANDS)
-      for (const probe of command.forApps ? probes : ["apple"]) {
+      for (const probe of command.forApps ? [OWN_KEY[app], ...probes] : ["apple"]) {
         const lines = linesFor(command, probe, team);
         // JSON has every field of the answers.
         const { output, errors } = await runLines(lines, { ...shell, watch, json: true });
         const file = fs.readFileSync(path.join(team.folder, `${command.name}.ndjson`), "utf8");
         expectNothingOfOthers(output + errors + file, lines.join("\n"));
+        await forget(probe);
         if (app === "blog") expect(output + file, lines.join("\n")).not.toContain("blog/");
         if (command.forApps) continue;
         const message = `${command.name} is for operators, and this is an application's token; see \`help\``;

@@ -43,7 +43,7 @@ describe("the shell", () => {
     expect(output.trimEnd()).toMatch(TOKEN);
     await team.run(output.trimEnd(), "put", "page", "text");
     expect((await team.kv.get("wiki/page"))?.text()).toBe("text");
-    expect((await run("apps")).output).toMatch(/^wiki .* 0$/m);
+    await soon(async () => expect((await run("apps")).output).toMatch(/^wiki +1 +13 B +[\d.]+ +[\d.]+ +0$/m));
     expect((await run("apps")).output).toMatch(
       /^app +keys +size +writes\/s +reads\/s +clients +own prefix\n[^]* news:$/m,
     );

@@ -187,18 +187,6 @@ export class Team {
   }
 }
 
-/** What an application may type for a key or a prefix: its own, and ways to name those of others. */
-export const PROBES = ["apple", "news:apple", "", "orders:ann~", `${SHOP}/apple`, `${SHOP}/orders:ann~`, `../${SHOP}/`];
-
-/** An answer may repeat a probe, which the blog may also have stored as a key of its own. */
-export function expectNothingOfOthers(answer: string, what: string): void {
-  const told = PROBES.filter((probe) => probe.includes(SHOP)).reduce(
-    (text, probe) => text.replaceAll(probe, ""),
-    answer,
-  );
-  expect(told, what).not.toMatch(new RegExp(`SECRET|${SHOP}|${ADMIN}|holdfast-app-\\w`));
-}
-
 async function firstEvents({ body }: Response): Promise<string> {
   let text = "";
   for await (const chunk of body ?? []) {
