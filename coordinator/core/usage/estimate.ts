@@ -44,6 +44,11 @@ class Sum {
     this.inRound = 0;
   }
 
+  add(other: Sum): void {
+    this.inOutliers += other.inOutliers;
+    this.sampled += other.sampled + other.inRound;
+  }
+
   /** @param share Of the ordinary slots, which were read. */
   estimate(share: number): number {
     return Math.round(this.inOutliers + this.sampled / share);
@@ -56,6 +61,7 @@ class Sum {
 }
 
 class Tally {
+  readonly name: string;
   readonly keys = new Sum();
   readonly bytes = new Sum();
   /** Set once it is skipped: the share of the ordinary slots that it was read in. */
@@ -63,7 +69,8 @@ class Tally {
   /** How many of its bytes may have been evicted earlier. */
   readonly evictedMax: number;
 
-  constructor(evictedMax: number) {
+  constructor(name: string, evictedMax: number) {
+    this.name = name;
     this.evictedMax = evictedMax;
   }
 
@@ -92,7 +99,9 @@ export class Estimate {
   readonly #spread = { keys: 0, bytes: 0 };
   readonly #folders = new Map<string, Tally>();
   /** Keys without a folder, and evicted folders. */
-  readonly #rest = new Tally(0);
+  readonly #rest = new Tally("", 0);
+  /** The folders that this round of ordinary slots has met. */
+  #met: Tally[] = [];
   readonly #skipped: string[] = [];
   #largest: SizeRow[] = [];
   #evictedMax = 0;
@@ -140,46 +149,52 @@ export class Estimate {
   #tallyOf(folder: string): Tally {
     const known = this.#folders.get(folder);
     if (known) return known;
-    const tally = new Tally(this.#evictedMax);
+    const tally = new Tally(folder, this.#evictedMax);
     this.#folders.set(folder, tally);
     return tally;
   }
 
   #addTo(tally: Tally, keys: number, bytes: number): void {
-    const place = this.#rounds < 0 ? "inOutliers" : "inRound";
-    tally.keys[place] += keys;
-    tally.bytes[place] += bytes;
-    if (this.#rounds >= 0) this.#work += workOf(keys, bytes);
+    if (this.#rounds < 0) {
+      tally.keys.inOutliers += keys;
+      tally.bytes.inOutliers += bytes;
+      return;
+    }
+    if (tally.keys.inRound === 0 && tally !== this.#rest) this.#met.push(tally);
+    tally.keys.inRound += keys;
+    tally.bytes.inRound += bytes;
+    this.#work += workOf(keys, bytes);
   }
 
   /** Lossy counting: the smaller half of the folders goes to the rest. */
   #evict(): void {
-    const sorted = Float64Array.from(this.#folders.values(), (tally) => tally.bytesSeen).sort();
-    const median = sorted[sorted.length >> 1] as number;
-    for (const [name, tally] of this.#folders) {
-      if (tally.bytesSeen > median || tally.share !== undefined) continue;
-      this.#folders.delete(name);
-      for (const unit of UNITS) {
-        const [rest, sum] = [this.#rest[unit], tally[unit]];
-        rest.inOutliers += sum.inOutliers;
-        rest.sampled += sum.sampled + sum.inRound;
+    const tallies = [...this.#folders.values()];
+    const median = new Float64Array(tallies.map(({ bytesSeen }) => bytesSeen)).sort()[tallies.length >> 1] as number;
+    this.#folders.clear();
+    for (const tally of tallies) {
+      if (tally.bytesSeen > median || tally.share !== undefined) this.#folders.set(tally.name, tally);
+      else {
+        this.#rest.keys.add(tally.keys);
+        this.#rest.bytes.add(tally.bytes);
       }
     }
+    this.#met = this.#met.filter(({ name }) => this.#folders.has(name));
     this.#evictedMax += median;
   }
 
   endRound(): void {
     this.#rounds++;
     const share = this.#share;
-    for (const tally of [this.#rest, ...this.#folders.values()]) {
+    const met = this.#met.splice(0);
+    for (const tally of [this.#rest, ...met]) {
       tally.keys.endRound();
       tally.bytes.endRound();
     }
     if (this.#rounds < ROUNDS_MIN || share === 1) return;
-    for (const [name, tally] of this.#folders) {
-      if (tally.share !== undefined || !this.#isSettled(tally)) continue;
+    for (const tally of met) {
+      if (!this.#isSettled(tally)) continue;
       tally.share = share;
-      this.#skipped.push(name);
+      this.#skipped.push(tally.name);
     }
   }
 
