@@ -6,8 +6,8 @@
 // halves its rate after each 1,024 samples. A sample weighs as much as the operations that it stands
 // for. So light traffic is counted exactly, and a million operations take 10,000 samples.
 //
-// An operation that is not sampled costs a comparison of its prefix and a countdown. There are no
-// timers, and the random numbers are the same in every run.
+// An operation that is not sampled costs a lookup of its prefix and a countdown, and allocates
+// nothing. There are no timers, and the random numbers are the same in every run.
 
 import type { AppTable } from "../model/applications.ts";
 import type { HotRow, TrafficReport } from "../protocol/usage-messages.ts";
@@ -22,34 +22,24 @@ const SAMPLES_MIN = 64;
 const SIGNIFICANT_SAMPLES = 3;
 
 export class Traffic {
-  /** By the prefix of their application. That of other keys is empty. */
+  /** By the prefix of their application, once it has had traffic. That of other keys is empty. */
   readonly #samplers = new Map<string, Sampler>();
   readonly #others = this.#samplerFor("");
-  /** The application of the previous key. Most often, the next key belongs to it too. */
-  #latest: Sampler | undefined;
   #table: AppTable | undefined;
-  /** 1 for the lowest byte of the first character of each prefix. */
-  readonly #initials = new Uint8Array(256);
+  #prefixes: PrefixTree | undefined;
   /** The time of the first operation. */
   #since = Infinity;
 
   /** @param now In ms of a monotonic clock. */
   count(key: string, table: AppTable, now: number): void {
     if (table !== this.#table) this.#follow(table, now);
-    const sampler = this.#initials[key.charCodeAt(0) & 0xff] === 0 ? this.#others : this.#ownerOf(key, table);
+    const leaf = leafOf(this.#prefixes, key);
+    const sampler = leaf ? (leaf.sampler ??= this.#samplerFor(leaf.prefix)) : this.#others;
     sampler.count(key, now);
   }
 
-  #ownerOf(key: string, table: AppTable): Sampler {
-    if (this.#latest && key.startsWith(this.#latest.prefix)) return this.#latest;
-    const owner = table.ownerOf(key);
-    return owner ? (this.#latest = this.#samplerFor(owner.prefix)) : this.#others;
-  }
-
   #samplerFor(prefix: string): Sampler {
-    const known = this.#samplers.get(prefix);
-    if (known) return known;
-    const sampler = new Sampler(prefix, this.#samplers);
+    const sampler = this.#samplers.get(prefix) ?? new Sampler(prefix, this.#samplers);
     this.#samplers.set(prefix, sampler);
     return sampler;
   }
@@ -58,10 +48,8 @@ export class Traffic {
     const prefixes = new Set(table.applications.map(({ prefix }) => prefix));
     for (const prefix of this.#samplers.keys())
       if (prefix !== "" && !prefixes.has(prefix)) this.#samplers.delete(prefix);
-    this.#initials.fill(0);
-    for (const prefix of prefixes) this.#initials[prefix.charCodeAt(0) & 0xff] = 1;
     this.#table = table;
-    this.#latest = undefined;
+    this.#prefixes = prefixes.size === 0 ? undefined : treeOf([...prefixes], 0);
     this.#since = Math.min(this.#since, now);
   }
 
@@ -86,6 +74,47 @@ export function hottest(lists: readonly Iterable<HotRow>[], limit: number): HotR
   const sums = new Map<string, number>();
   for (const rows of lists) for (const [key, value] of rows) sums.set(key, (sums.get(key) ?? 0) + value);
   return [...sums].sort((a, b) => b[1] - a[1]).slice(0, limit);
+}
+
+/**
+ * A Patricia trie of the applications' prefixes. `AppTable.ownerOf` would cut a string from each key,
+ * which takes longer than everything else here.
+ */
+interface PrefixTree {
+  /** One of its prefixes. A leaf has no other. */
+  readonly prefix: string;
+  /** Where its prefixes first differ, and the subtrees by their character there. */
+  readonly at: number;
+  readonly children: ReadonlyMap<number, PrefixTree> | undefined;
+  sampler: Sampler | undefined;
+}
+
+/** @param prefixes Equal before `start`. None of them begins with another. */
+function treeOf(prefixes: readonly string[], start: number): PrefixTree {
+  const prefix = prefixes[0] as string;
+  if (prefixes.length === 1) return { prefix, at: start, children: undefined, sampler: undefined };
+  let at = start;
+  while (prefixes.every((other) => other[at] === prefix[at])) at++;
+  const children = new Map<number, PrefixTree>();
+  for (const unit of new Set(prefixes.map((other) => other.charCodeAt(at))))
+    children.set(
+      unit,
+      treeOf(
+        prefixes.filter((other) => other.charCodeAt(at) === unit),
+        at + 1,
+      ),
+    );
+  return { prefix, at, children, sampler: undefined };
+}
+
+/** The leaf whose prefix the key has. */
+function leafOf(root: PrefixTree | undefined, key: string): PrefixTree | undefined {
+  let tree = root;
+  while (tree?.children) tree = tree.at < key.length ? tree.children.get(key.charCodeAt(tree.at)) : undefined;
+  if (!tree || key.length < tree.prefix.length) return undefined;
+  const { prefix } = tree;
+  for (let at = 0; at < prefix.length; at++) if (key.charCodeAt(at) !== prefix.charCodeAt(at)) return undefined;
+  return tree;
 }
 
 interface Interval {

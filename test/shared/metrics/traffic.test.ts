@@ -74,11 +74,19 @@ test("a loop over a few keys shows each of them", () => {
   expect(shares).toEqual(Array.from({ length: 4 }, () => expect.closeTo(0.25, 1)));
 });
 
-test("each key counts for the application whose prefix it has", () => {
-  const keys = ["shop/a", "shed:a", "shop", "shop/b", "", "ųhop/a", "blog/", "x"];
-  const { traffic } = minuteOf(keys.length, (n) => keys[n] as string);
-  const totals = traffic.report(0, {}).apps.map(([prefix, total]) => [prefix, total]);
-  expect(Object.fromEntries(totals)).toEqual({ "": 4, "shop/": 2, "shed:": 1, "blog/": 1 });
+test("random prefixes: each key counts for the application whose prefix it has", () => {
+  const text = fc.string({ unit: fc.constantFrom("a", "b", "/", "😀", "😁"), minLength: 1, maxLength: 5 });
+  const property = fc.property(fc.uniqueArray(text), fc.array(text, { size: "medium" }), (drawn, keys) => {
+    const table = tableOf(...drawn.filter((one) => !drawn.some((other) => other !== one && other.startsWith(one))));
+    const [traffic, truth] = [new Traffic(), new Map([["", 0]])];
+    for (const key of keys) {
+      traffic.count(key, table, 0);
+      const prefix = table.ownerOf(key)?.prefix ?? "";
+      truth.set(prefix, (truth.get(prefix) ?? 0) + 1);
+    }
+    expect(new Map(traffic.report(0, {}).apps.map(([prefix, total]) => [prefix, total]))).toEqual(truth);
+  });
+  fc.assert(property);
 });
 
 test("after a burst, one operation counts as one, and a minute later as none", () => {
