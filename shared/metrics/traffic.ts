@@ -20,6 +20,8 @@ const SAMPLES_SHARED = 4_096;
 const SAMPLES_MIN = 64;
 /** A key with fewer samples in an interval may have been drawn by chance. */
 const SIGNIFICANT_SAMPLES = 3;
+/** Of an interval that has ended. Each report adds them up. */
+const KEPT_KEYS_MAX = 256;
 
 export class Traffic {
   /** By the prefix of their application, once it has had traffic. That of other keys is empty. */
@@ -151,7 +153,7 @@ class Sampler {
 
   #begin(number: number): void {
     const ended = this.#intervals.at(-1);
-    if (ended) ended.weights = new Map(this.#significant(ended));
+    if (ended) ended.weights = new Map(hottest([this.#significant(ended)], KEPT_KEYS_MAX));
     this.#intervals = this.#intervalsFrom(number - MINUTE_INTERVALS + 1);
     this.#intervals.push({ number, totalBefore: this.total, weights: new Map() });
     this.#endsAt = (number + 1) * INTERVAL_MS;

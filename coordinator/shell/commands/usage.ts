@@ -1,5 +1,6 @@
 // The commands that show who fills the disk, and which keys are hot.
 
+import { KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_MAX, HOT_KEYS_MAX, USAGE_LIMIT_MAX } from "../../../shared/limits.ts";
 import type { HotKey, HotKeysAnswer, Size, UsageAnswer } from "../../../shared/protocol/usage-messages.ts";
 import { type Arguments, type CommandSpec, PREFIX, type ShellContext } from "../command.ts";
@@ -22,7 +23,7 @@ export const USAGE: CommandSpec = {
   run: async (context, args) => {
     const prefix = args.words["prefix"] ?? "";
     const request = { op: "usage", prefix, ...limitOf(args, USAGE_LIMIT_MAX), timeoutMs: DEADLINE_MS_MAX } as const;
-    const answer = await context.call<"usage">(request);
+    const answer = await context.call<"usage">(request).catch(explainOldLeader);
     return { lines: usageLines(answer, context), json: withoutId(answer) };
   },
 };
@@ -40,7 +41,9 @@ export const HOTKEYS: CommandSpec = {
   ],
   examples: ["hotkeys", "hotkeys --limit 50"],
   run: async (context, args) => {
-    const answer = await context.call<"hotkeys">({ op: "hotkeys", ...limitOf(args, HOT_KEYS_MAX) });
+    const answer = await context
+      .call<"hotkeys">({ op: "hotkeys", ...limitOf(args, HOT_KEYS_MAX) })
+      .catch(explainOldLeader);
     return { lines: hotKeyLines(answer, context), json: withoutId(answer) };
   },
 };
@@ -50,6 +53,14 @@ function limitOf(args: Arguments, max: number): { readonly limit?: number } {
   return limit === undefined ? {} : { limit };
 }
 
+function explainOldLeader(error: unknown): never {
+  if (!(error instanceof KvError) || !error.message.startsWith("op: unknown operation")) throw error;
+  throw new KvError("UNSUPPORTED_PROTOCOL", "the leader runs an older version, which lacks this command: upgrade it");
+}
+
+/** A longer prefix is left out of the names, or their different ends would be cut off. */
+const SHOWN_PREFIX_CHARS_MAX = 24;
+
 type Look = Pick<ShellContext, "style" | "columns">;
 
 export function usageLines(answer: UsageAnswer, look: Look): readonly string[] {
@@ -57,6 +68,8 @@ export function usageLines(answer: UsageAnswer, look: Look): readonly string[] {
   const { style } = look;
   if (answer.keys === 0)
     return [prefix === "" ? "There are no keys." : `No key begins with ${safeText(prefix)}`, ...noteLines(notes, look)];
+  const shortened = (name: string): string =>
+    prefix.length > SHOWN_PREFIX_CHARS_MAX ? `…${name.slice(prefix.length)}` : name;
   const cells = ({ keys, bytes }: Size): string[] => [String(keys), sizeText(bytes), shareText(bytes / answer.bytes)];
   const table = (title: string, rows: readonly (readonly [Size, string])[]): string[] =>
     namedLines(
@@ -66,7 +79,7 @@ export function usageLines(answer: UsageAnswer, look: Look): readonly string[] {
     );
   return [
     ...table("name", [
-      ...entries.map((entry) => [entry, safeText(entry.name)] as const),
+      ...entries.map((entry) => [entry, safeText(shortened(entry.name))] as const),
       ...(other.keys > 0 ? [[other, "(other)"] as const] : []),
       [answer, "(total)"],
     ]),

@@ -2,7 +2,9 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
+import { KvError } from "../../../shared/errors.ts";
 import { readExposition } from "../../support/exposition-check.ts";
+import { FakeCluster } from "../shell/fake-cluster.ts";
 import { runWords } from "../shell/run-shell.ts";
 import { closeAll, RestCluster } from "./rest.ts";
 
@@ -10,6 +12,7 @@ const ESCAPE_KEY = `\u001b[2J${"long".repeat(40)}`;
 
 let cluster: RestCluster;
 let shop: KvClient;
+let credentials: { readonly token: string };
 let blog: Session;
 
 async function shell(...words: readonly string[]): Promise<string[]> {
@@ -23,8 +26,8 @@ beforeAll(async () => {
   const { address } = cluster.coordinator;
   await using admin = await openSession(address);
   shop = await connect(address, { token: (await admin.call({ op: "addapp", app: "shop" })).token });
-  const { token } = await admin.call({ op: "addapp", app: "blog" });
-  blog = await openSession(address, { credentials: { token } });
+  credentials = { token: (await admin.call({ op: "addapp", app: "blog" })).token };
+  blog = await openSession(address, { credentials });
   await Promise.all([1, 2, 3].map((n) => shop.put(`cart:${n}`, "v".repeat(1_013))));
   await blog.call({ op: "put", key: "blog/post:1", value: "hello" });
   await blog.call({ op: "get", key: "blog/post:1" });
@@ -48,6 +51,7 @@ test("usage has folders, keys and applications, as text within 80 columns", asyn
     "   3  3.0 KiB  94.4%  shop",
     "   1     16 B   0.5%  blog",
   ]);
+  expect(await shell("usage", ESCAPE_KEY.slice(0, -4))).toContain("   1  165 B  100.0%  …long");
   expect(await shell("usage", "none")).toEqual(["No key begins with none"]);
   expect((await cluster.api.get("/usage?prefix=shop/cart:&limit=1")).json).toEqual({
     prefix: "shop/cart:",
@@ -111,4 +115,17 @@ test("an application learns nothing about the keys of another", async () => {
   expect(JSON.stringify([usage, stats, hot])).not.toMatch(/shop|cart|long/);
   for (const fields of [{}, { prefix: "shop/" }, { prefix: "blog" }])
     await expect(blog.call({ op: "usage", ...fields })).rejects.toMatchObject({ code: "FORBIDDEN" });
+  const asBlog = {
+    connect: () => openSession(cluster.coordinator.address, { credentials }),
+    tokenKind: "app",
+  } as const;
+  expect((await runWords(["usage"], asBlog)).output).toMatch(/^keys .*\n +1 +16 B +100\.0% {2}post:\n/);
+  expect((await runWords(["hotkeys"], asBlog)).output).toMatch(/\nwrites\/s .*\n.* 100\.0% {2}post:1\n$/);
+});
+
+test("the shell says so if the leader is too old for these commands", async () => {
+  const old = new FakeCluster();
+  const call = (): Promise<never> => Promise.reject(new KvError("BAD_REQUEST", 'op: unknown operation "usage"'));
+  const { errors } = await runWords(["usage"], { connect: async () => ({ ...old.session(undefined), call }) });
+  expect(errors).toMatch(/leader runs an older version/);
 });
