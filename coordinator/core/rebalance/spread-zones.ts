@@ -9,7 +9,7 @@ import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { ZonesChange } from "../../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import { hasZones } from "../ring/zone-report.ts";
+import { caseWarnings, hasZones } from "../ring/zone-report.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
 import type { Topology } from "./topology.ts";
 
@@ -60,7 +60,9 @@ export function whyZonesWait(epoch: Epoch): string | undefined {
   if (missing.length === members.length) return undefined;
   if (missing.length > 0) {
     const [have, them] = missing.length === 1 ? ["has", "it"] : ["have", "them"];
-    return `zones have no effect yet, because ${missing.join(" and ")} ${have} none. Start ${them} with --zone`;
+    const why = `zones have no effect yet, because ${missing.join(" and ")} ${have} none. Start ${them} with --zone`;
+    // Until the last node has its zone, a correction moves no data.
+    return [why, ...caseWarnings(members.map((member) => reportedZone(epoch, member)))].join(". ");
   }
   if (epoch.everyCoordinatorReads(FORMAT_ZONES)) return undefined;
   return "zones have no effect yet, because a standby runs an older version. Upgrade it";

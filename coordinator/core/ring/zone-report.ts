@@ -56,7 +56,7 @@ export function zoneProblem(state: Nodes): string | undefined {
   const { members, slots } = state;
   const losses = lossesOf(state);
   const [worst] = losses.filter((loss) => loss.slots.length > 0).toSorted((a, b) => b.slots.length - a.slots.length);
-  const texts: string[] = [];
+  const texts = caseWarnings(members.map(({ zone }) => zone));
   if (worst) {
     const { zone, slots: stopped, hasVoters } = worst;
     const [slot = 0] = stopped;
@@ -74,6 +74,18 @@ export function zoneProblem(state: Nodes): string | undefined {
     texts.push(`${overloaded.join(" and ")} ${holds} more than others, because ${zones} few nodes`);
   }
   return texts.length > 0 ? texts.join(". ") : undefined;
+}
+
+/** Such names are probably a typing mistake, which puts two copies of a key into one real zone. */
+export function caseWarnings(zones: readonly (string | undefined)[]): string[] {
+  const names = [...new Set(zones.filter((zone) => zone !== undefined))].toSorted();
+  return [...new Set(names.map((name) => name.toLowerCase()))]
+    .map((lower) => names.filter((name) => name.toLowerCase() === lower))
+    .filter((alike) => alike.length > 1)
+    .map(
+      (alike) =>
+        `${alike.join(" and ")} differ only in case, but count as ${alike.length} zones. If they are one, restart their nodes with the same --zone`,
+    );
 }
 
 /** Whether another placement on the same nodes would survive the loss of each zone. */

@@ -80,6 +80,20 @@ test("two zones for three copies: both have some, and status says what the loss 
   expect(world.ask({ op: "status" })["zoneProblem"]).toMatch(/^if [xy] fails, .* slots refuse writes, .*Add nodes/);
 });
 
+test("zones that differ only in case get a warning, also before they have an effect, and in a plan", () => {
+  const warning =
+    "X and x differ only in case, but count as 2 zones. If they are one, restart their nodes with the same --zone";
+  const world = clusterIn("xX.");
+  expect(world.ask({ op: "status" })["zoneProblem"]).toContain(`Start it with --zone. ${warning}`);
+  restart(world, "C", "z");
+  expect(world.ask({ op: "status" })["zoneProblem"]).toBe(warning);
+  restart(world, "B", "y");
+  expect(world.ask({ op: "status" })).not.toHaveProperty("zoneProblem");
+  world.addNode(addressOf("D"), "X");
+  const change = { op: "addnode", node: "D", address: addressOf("D") };
+  expect(world.ask({ op: "plan", change })["notes"]).toEqual([warning]);
+});
+
 test("a node without a zone is refused if all others have one", () => {
   const world = clusterIn("xyz");
   world.addNode(addressOf("D"));
