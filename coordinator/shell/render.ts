@@ -67,7 +67,7 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
         `Follower  ${safeText(name)} ${behindMs === 0 ? "(up to date)" : style.yellow(`(${durationText(behindMs)} behind)`)}`,
     ),
     ...(answer.clocks === undefined ? [] : [`Clocks    ${style.yellow(answer.clocks)}`]),
-    ...(answer.zoneProblem === undefined ? [] : [`Zones     ${style.yellow(answer.zoneProblem)}`]),
+    ...(answer.zoneProblem === undefined ? [] : zoneLines(answer.zoneProblem, style)),
     ...(answer.balance === undefined ? [] : [`Balance   ${style.yellow(safeText(answer.balance))}`]),
     ...certificateLines(answer, style),
   ];
@@ -85,6 +85,11 @@ function diskLines(nodes: readonly NodeStatus[]): readonly string[] {
 
 /** What is left of 80 columns beside a label. */
 const FACT_COLUMNS = 70;
+
+function zoneLines(problem: string, style: Style): readonly string[] {
+  const lines = breakLines(problem, FACT_COLUMNS).split("\n");
+  return lines.map((line, at) => `${at === 0 ? "Zones     " : "          "}${style.yellow(line)}`);
+}
 
 /** The problems, or else the next expiry. */
 function certificateLines({ certificates = [], certificateProblem }: StatusAnswer, style: Style): readonly string[] {
@@ -163,12 +168,15 @@ export const NODE_COLUMNS = [
   "heard   time since its last answer",
   "loop    longest pause of its process in the last 10 s",
   "disk    slowest disk write in the last 10 s",
+  "zone    its failure domain, if nodes were started with --zone",
   "Delays are yellow from 250 ms, or from 50 ms if most nodes are much faster.",
 ] as const;
 
 /** The table of nodes, and their problems below it. */
 export function nodeLines(nodes: readonly NodeStatus[], style: Style): readonly string[] {
   const titles = ["node", "address", "state", ">slots", ">keys", ">bytes", ">heard", ">loop", ">disk"];
+  // The zone comes last, so that the other columns have the same place in every cluster.
+  const hasZones = nodes.some(({ zone }) => zone !== undefined);
   const limits = slowLimits(nodes);
   const marked = (ms: number | null, limitMs: number): string => {
     const text = ms === null ? "?" : durationText(ms);
@@ -184,6 +192,7 @@ export function nodeLines(nodes: readonly NodeStatus[], style: Style): readonly 
     marked(node.lastHeardMs, SILENT_MS),
     marked(node.eventLoopDelayMs, limits.eventLoopDelayMs),
     marked(node.diskDelayMs, limits.diskDelayMs),
+    ...(hasZones ? [node.zone ?? style.yellow("none")] : []),
   ]);
   const problems = nodes.flatMap((node) => {
     const { id, problem, eventLoopDelayMs, diskDelayMs, missed, behindMs } = node;
@@ -194,7 +203,7 @@ export function nodeLines(nodes: readonly NodeStatus[], style: Style): readonly 
       ...(slowness === undefined ? [] : [style.yellow(`${id} is slow: ${slowness}`)]),
     ];
   });
-  return [...tableLines(titles, rows, style), ...problems];
+  return [...tableLines(hasZones ? [...titles, "zone"] : titles, rows, style), ...problems];
 }
 
 /** A question mark if the node does not answer. */

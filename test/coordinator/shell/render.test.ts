@@ -94,6 +94,17 @@ describe("status", () => {
     for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(80);
   });
 
+  test("the table has a column of zones if a node has one, and a warning about them fits 80 columns", () => {
+    const cluster = clusterOf(1);
+    expect(statusLines(cluster.status(), PLAIN).join("\n")).not.toContain("zone");
+    cluster.addNode("n2", "127.0.0.1:5002", { zone: "eu-1a" });
+    const zoneProblem = "zones have no effect yet, because n1 has none. Start it with --zone. ".repeat(2).trim();
+    const lines = statusLines({ ...cluster.status(), zoneProblem }, PLAIN);
+    expect(lines.slice(-3).map((line) => line.split(" ").at(-1))).toEqual(["zone", "none", "eu-1a"]);
+    expect(lines.join(" ").replaceAll(/ +/g, " ")).toContain(`Zones ${zoneProblem}`);
+    for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(80);
+  });
+
   test("a node with a full disk is marked", () => {
     const cluster = clusterOf(2);
     cluster.addNode("n3", "127.0.0.1:5003", { diskFull: true });
