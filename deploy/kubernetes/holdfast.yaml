@@ -66,8 +66,8 @@ metadata:
 spec:
   serviceName: holdfast-coordinator
   replicas: 2
-  # The first one creates the cluster, and the second one joins it.
-  podManagementPolicy: OrderedReady
+  # OrderedReady would not replace the second pod while the zone of the first one is down.
+  podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: holdfast, app.kubernetes.io/component: coordinator }
   template:
@@ -100,8 +100,8 @@ spec:
         - name: coordinator
           image: holdfast:0.4.0
           command: [/bin/sh, -c]
-          # The first one creates the cluster if all nodes are new. Each of them exits, and is restarted,
-          # until the nodes answer.
+          # The first one creates the cluster if all nodes are new. It exits, and is restarted, until the
+          # nodes answer. The second one does so until the cluster exists.
           args:
             - >-
               host=::; [ -e /proc/net/if_inet6 ] || host=0.0.0.0;

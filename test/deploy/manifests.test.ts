@@ -159,6 +159,14 @@ describe("deploy/kubernetes", () => {
     expect(images).toEqual(Array(2).fill(`holdfast:${version}`));
   });
 
+  test("a lost pod is replaced while another one is down, and only one coordinator may create the cluster", () => {
+    expect(sets.map(({ spec }) => spec?.podManagementPolicy)).toEqual(["Parallel", "Parallel"]);
+    const script = sets[0]?.spec?.template.spec?.containers[0]?.args?.[0]?.replace("exec runtime", "echo") ?? "";
+    const creates = (pod: string): boolean =>
+      execFileSync("/bin/sh", ["-c", script], { env: { POD_NAME: pod }, encoding: "utf8" }).includes("--create");
+    expect(["holdfast-coordinator-0", "holdfast-coordinator-1"].map(creates)).toEqual([true, false]);
+  });
+
   test("nodes and coordinators start with existing flags, and under the names of their services", () => {
     const text = JSON.stringify(objects);
     for (const { spec } of sets) {
