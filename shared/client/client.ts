@@ -521,7 +521,7 @@ export class KvClient implements AsyncDisposable {
       return await countKeys(options, this.#prefix, (message) => this.#run(message, options, (page) => page));
     checkOptions("count", options);
     const { grant } = this.#finder;
-    if (grant && !this.#parent) return await countOwnKeys(this.#runner, grant, options);
+    if (grant && !this.#parent) return await countOwnKeys(this.#runner, grant, options, this.#options.timeoutMs);
     return this.#run({ op: "stats" }, options, toCount);
   }
 

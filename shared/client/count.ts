@@ -1,10 +1,11 @@
-// The client's side of `kv.count({ prefix })`: checks the options, and requests the pages.
+// The client's side of `kv.count`, for a partition and for the keys of an application.
 
-import { SCAN_LIMIT_MAX } from "../limits.ts";
+import { DEADLINE_MS_DEFAULT } from "../limits.ts";
 import type { Grant } from "../model/applications.ts";
 import { nextKey } from "../model/record.ts";
 import type { ScanAnswer } from "../protocol/client-messages.ts";
 import { countPages } from "../protocol/count-pages.ts";
+import { ANSWER_MARGIN_MS } from "./connection/calls.ts";
 import type { ScanMessage } from "./connection/wire.ts";
 import { checkScan, type CountOptions } from "./options.ts";
 import type { OperationRunner, TimeLimits } from "./requests/operation.ts";
@@ -33,10 +34,8 @@ export async function countOwnKeys(
   runner: OperationRunner,
   { prefix }: Grant,
   limits: TimeLimits,
+  defaultTimeoutMs = DEADLINE_MS_DEFAULT,
 ): Promise<{ readonly estimate: number }> {
-  const { count } = await countPages(async (cursor) => {
-    const page = await runner.run({ op: "scan", prefix, limit: SCAN_LIMIT_MAX, cursor }, limits, (answer) => answer);
-    return { ...page, count: page.keys.length };
-  });
-  return { estimate: count };
+  const timeoutMs = Math.max(1, Math.floor((limits.timeoutMs ?? defaultTimeoutMs) - ANSWER_MARGIN_MS));
+  return await runner.run({ op: "usage", prefix, limit: 1, timeoutMs }, limits, ({ keys }) => ({ estimate: keys }));
 }

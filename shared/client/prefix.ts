@@ -37,7 +37,6 @@ export function withPrefix(message: ClientMessage, prefix: string): ClientMessag
   if (message.op === "atomic")
     return { ...message, checks: message.checks.map(whole), changes: message.changes.map(whole) };
   if (message.op === "scan") return { ...message, prefix: wholeKey(prefix, message.prefix ?? "") };
-  if (message.op !== "stats") return whole(message);
   const text = "count estimates all keys of the cluster, not those with a prefix";
   throw new KvError(
     "BAD_REQUEST",

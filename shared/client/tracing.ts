@@ -36,7 +36,8 @@ export function traced(message: ClientMessage, leader: string | undefined): Trac
   return {
     attributes: {
       "db.system.name": "holdfast",
-      "db.operation.name": message.op === "stats" || "count" in message ? "count" : message.op,
+      "db.operation.name":
+        message.op === "stats" || message.op === "usage" || "count" in message ? "count" : message.op,
       ...(size > 1 && { "db.operation.batch.size": size }),
       ...(host !== undefined && { "server.address": host, "server.port": port }),
     },

@@ -4,7 +4,8 @@
 //
 // To add an operation on a key, write a row here and a function in
 // coordinator/core/sequencer/apply-update.ts, where `answerAgain` answers its retries.
-// The compiler then asks for its answer in client-messages.ts. Offer it:
+// The compiler then asks for its answer in client-messages.ts. Applications may use only the
+// operations and fields that a row lists in `app`. Offer it:
 //
 //   client library   shared/client/client.ts, with options in options.ts and results in results.ts
 //   shell            coordinator/shell/commands/updates.ts, and the list in catalogue.ts

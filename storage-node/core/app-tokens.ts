@@ -11,7 +11,7 @@ import { KvError } from "../../shared/errors.ts";
 import { APP_TABLE_AGE_MS_MAX } from "../../shared/limits.ts";
 import { type AppIdentity, AppTable, type Grant } from "../../shared/model/applications.ts";
 import { applicationsIn } from "../../shared/model/cluster-state.ts";
-import { type Ballot, compare } from "../../shared/model/record.ts";
+import { type Ballot, compare, equal, ZERO } from "../../shared/model/record.ts";
 import { Callers, type CallersHost } from "../../shared/protocol/callers.ts";
 import type { Fields } from "../../shared/protocol/fields.ts";
 import type { Voter } from "./voter.ts";
@@ -20,7 +20,7 @@ export class AppTokens {
   readonly callers: Callers;
   readonly #voter: Voter;
   readonly #disabledRules: ReadonlySet<string>;
-  #parsed = { state: "", table: new AppTable([]) };
+  #parsed = { ballot: ZERO, table: new AppTable([]) };
   #confirmedAt = -Infinity;
   #now = 0;
 
@@ -32,8 +32,8 @@ export class AppTokens {
 
   /** Parsed on demand, because a rebalance changes the state many times a second. */
   get table(): AppTable {
-    const { state } = this.#voter.newest;
-    if (state !== this.#parsed.state) this.#parsed = { state, table: new AppTable(applicationsIn(state)) };
+    const { ballot, state } = this.#voter.newest;
+    if (!equal(ballot, this.#parsed.ballot)) this.#parsed = { ballot, table: new AppTable(applicationsIn(state)) };
     return this.#parsed.table;
   }
 

@@ -205,6 +205,8 @@ describe("at a coordinator", () => {
     }
     const count = { op: "scan", prefix: "blog/posts~", count: true };
     expect(await blog.ask({ ...count, cursor: "shop/o~" })).toMatchObject({ code: "BAD_REQUEST" });
+    const longest = { op: "scan", prefix: `blog/${"語".repeat(1_000)}` };
+    expect(await blog.ask(longest), "longer than any key").not.toMatchObject({ code: "NO_QUORUM" });
     expect(await blog.ask({ ...count, to: "\u{10ffff}" })).toMatchObject({ count: 12 });
   });
 

@@ -71,9 +71,10 @@ export interface AtomicClientMessage extends AtomicRequest {
   readonly operation: string | undefined;
 }
 
-export interface CountMessage {
-  readonly op: "stats";
-}
+/** Counts all keys of the cluster, or of an application. */
+export type CountMessage =
+  | { readonly op: "stats" }
+  | { readonly op: "usage"; readonly prefix: string; readonly limit: number; readonly timeoutMs: number };
 
 export function requestOf(message: ClientMessage): SessionMessage {
   if (!("more" in message)) return message as SessionMessage; // JSON omits undefined fields

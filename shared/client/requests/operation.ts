@@ -12,6 +12,7 @@ import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import type { GetAnswer, PlainAnswer, ScanAnswer, StatsAnswer, WriteAnswer } from "../../protocol/client-messages.ts";
+import type { UsageAnswer } from "../../protocol/usage-messages.ts";
 import { valueWeight } from "../../model/record.ts";
 import { onAbort } from "./abort.ts";
 import { type Call, deferred } from "../connection/calls.ts";
@@ -46,7 +47,9 @@ type AnswerOf<Message> = Message extends { readonly op: "get" }
     ? ScanAnswer
     : Message extends { readonly op: "stats" }
       ? StatsAnswer
-      : WriteAnswer | null;
+      : Message extends { readonly op: "usage" }
+        ? UsageAnswer
+        : WriteAnswer | null;
 
 /** Turns an answer into the caller's result. Must not throw. */
 export type ToResult<Message, Result> = (answer: AnswerOf<Message>, message: Message) => Result;

@@ -119,6 +119,15 @@ test("nodes with an emptied disk or of another cluster do not count, and without
   expect(planRecovery(CLUSTER, [])).toBeUndefined();
 });
 
+test("the new state has the newest applications that any node knows, also one that does not vote", () => {
+  const shop = { name: "shop", prefix: "shop/", hidden: true, tokens: [] };
+  const tokens = [{ name: "1", hash: "0".repeat(22), readOnly: false }];
+  const before = { ...stateOf(["A", "C", "D"]), applications: [{ ...shop, tokens }] };
+  const revoked = witness("B", { state: { ...before, applications: [shop] }, ballot: [3, 8], votes: false });
+  const plan = planRecovery(CLUSTER, [witness("A", { state: before }), revoked]);
+  expect(plan && recoveredState(plan, "rescuer" as OwnerId).applications).toEqual([shop]);
+});
+
 test("the new state keeps members and slots, and a plan changes if the answers change", () => {
   const plan = planRecovery(CLUSTER, [witness("A")]);
   const other = planRecovery(CLUSTER, [witness("A"), witness("B")]);
