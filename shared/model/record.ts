@@ -103,8 +103,11 @@ export function valueBytes(value: WireValue): number {
   return utf8Bytes(value);
 }
 
+const NOT_ASCII = /[\u0080-\uffff]/;
+
+/** Encoding allocates a buffer, which takes longer than a search through a short text. */
 export function utf8Bytes(text: string): number {
-  return encoder.encode(text).length;
+  return NOT_ASCII.test(text) ? encoder.encode(text).length : text.length;
 }
 
 /** Finds the padding, or the first invalid character. Without repetition, it cannot overflow. */

@@ -101,9 +101,14 @@ export class ReadCache {
   /** Replaces what is known of the key. */
   #put(key: string, entry: CacheEntry | undefined): void {
     const young = this.#young;
-    young.bytes -= weight(key, young.entries.get(key));
-    this.#old.bytes -= weight(key, this.#old.entries.get(key));
-    this.#old.entries.delete(key);
+    const before = young.entries.get(key);
+    young.bytes -= weight(key, before);
+    // A key is in one generation at most.
+    const old = before ? undefined : this.#old.entries.get(key);
+    if (old) {
+      this.#old.bytes -= weight(key, old);
+      this.#old.entries.delete(key);
+    }
     const bytes = weight(key, entry);
     if (!entry || bytes > this.#bytesMax * VALUE_SHARE_MAX) return void young.entries.delete(key);
     young.entries.set(key, entry);

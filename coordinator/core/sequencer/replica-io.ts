@@ -230,6 +230,25 @@ export class ReplicaIo implements Timing {
     return replication;
   }
 
+  /** `replicate` to a quorum, for several keys of the slot. */
+  *replicateAll(writes: readonly WriteOp[]): Coroutine<Replication[]> {
+    const done = new Future<void>();
+    const listener = {
+      replicaAnswered: (changed: Replication): void => {
+        const hasEnded = changed.hasQuorum || (changed.refusedForGood && changed.hadNoEffect);
+        if (hasEnded && open.delete(changed) && open.size === 0) done.resolve();
+      },
+    };
+    const replications = writes.map((write) => new Replication(this.#epoch, this.#slot, write, listener));
+    const open = new Set(replications);
+    for (const replication of replications) replication.start();
+    yield* this.#until(done, (now) => {
+      for (const replication of open) replication.resend(now);
+    });
+    for (const replication of replications) replication.giveUp();
+    return replications;
+  }
+
   /**
    * Waits for the future, and calls `tick` every 10 ms. Ends at the deadline, and when interrupted.
    */

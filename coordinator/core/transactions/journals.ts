@@ -8,6 +8,7 @@ import type { KvError } from "../../../shared/errors.ts";
 import { type JournalRecord, journalNames } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
 import { format, valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
+import type { Timer } from "../../../shared/timers.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
 import { type ClientNumber, MAINTENANCE, ownWrite, type WriteOutcome } from "../sequencer/operation.ts";
 import { KeyRequest } from "../sequencer/turn.ts";
@@ -20,8 +21,16 @@ const FLUSH_DELAY_MS = 5;
 const RECORD_BYTES = 128;
 const KEY_BYTES = 16;
 
+interface OpenRecord {
+  readonly record: JournalRecord;
+  /** Made once, because every write of the journal repeats it. */
+  readonly json: string;
+  /** Estimated. */
+  readonly bytes: number;
+}
+
 interface Journal {
-  readonly records: Map<string, JournalRecord>;
+  readonly records: Map<string, OpenRecord>;
   /** Estimated size of the records. */
   bytes: number;
   writtenAt: number;
@@ -36,6 +45,7 @@ export class Journals {
   #isSweeping = false;
   /** Committed transactions that wait for the next flush. */
   #waiting: Future<void>[] = [];
+  #flushTimer: Timer | undefined;
   /** Resolves when the next transaction ends. */
   #removed = new Future<void>();
   #names: readonly string[] | undefined;
@@ -82,8 +92,8 @@ export class Journals {
   *ended(slot: number, timeoutMs: number, isListed: (key: string) => boolean): Coroutine<boolean> {
     const { timers } = this.#epoch;
     const records = (): string[] =>
-      [...(this.#journals.get(slot)?.records ?? [])].flatMap(([id, { writes }]) =>
-        writes.some(([key]) => isListed(key)) ? [id] : [],
+      [...(this.#journals.get(slot)?.records ?? [])].flatMap(([id, { record }]) =>
+        record.writes.some(([key]) => isListed(key)) ? [id] : [],
       );
     const open = records();
     const until = timers.now + timeoutMs;
@@ -115,12 +125,15 @@ export class Journals {
    */
   nextFlush(): Future<void> {
     const next = new Future<void>();
-    if (this.#waiting.length === 0) this.#epoch.timers.after(FLUSH_DELAY_MS, () => this.flush());
+    this.#flushTimer ??= this.#epoch.timers.after(FLUSH_DELAY_MS, () => this.flush());
     this.#waiting.push(next);
     return next;
   }
 
   flush(): void {
+    // A timer that stayed would flush a later transaction early, with an fsync of its own.
+    this.#flushTimer?.cancel();
+    this.#flushTimer = undefined;
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const next of waiting) next.resolve();
@@ -129,7 +142,7 @@ export class Journals {
   /** Takes effect with the next `store`. */
   add(slot: number, record: JournalRecord): void {
     const journal = this.#journals.get(slot) ?? {
-      records: new Map<string, JournalRecord>(),
+      records: new Map<string, OpenRecord>(),
       bytes: 0,
       writtenAt: 0,
       hasValue: true,
@@ -137,8 +150,9 @@ export class Journals {
     this.#journals.set(slot, journal);
     if (!this.#isSweeping) run(this.#sweepIdle());
     const id = format(record.id);
-    journal.bytes += bytesOf(record) - bytesOf(journal.records.get(id));
-    journal.records.set(id, record);
+    const bytes = bytesOf(record);
+    journal.bytes += bytes - (journal.records.get(id)?.bytes ?? 0);
+    journal.records.set(id, { record, json: JSON.stringify(record), bytes });
   }
 
   /** Takes effect with the next `store`. */
@@ -147,7 +161,7 @@ export class Journals {
     for (const slot of slots) {
       const journal = this.#journals.get(slot);
       if (!journal) continue;
-      journal.bytes -= bytesOf(journal.records.get(name));
+      journal.bytes -= journal.records.get(name)?.bytes ?? 0;
       journal.records.delete(name);
     }
     const removed = this.#removed;
@@ -157,8 +171,10 @@ export class Journals {
 
   /** Writes the journal to a quorum. */
   store(slot: number, deadline: number): Future<WriteOutcome> {
-    const records = [...(this.#journals.get(slot)?.records.values() ?? [])];
-    return this.write(slot, records.length === 0 ? null : JSON.stringify(records), deadline, MAINTENANCE);
+    // Concatenation copies nothing, so a value that a later write of its turn replaces costs little.
+    let list = "";
+    for (const { json } of this.#journals.get(slot)?.records.values() ?? []) list += list === "" ? json : `,${json}`;
+    return this.write(slot, list === "" ? null : `[${list}]`, deadline, MAINTENANCE);
   }
 
   write(slot: number, value: WireValue | null, deadline: number, client: ClientNumber): Future<WriteOutcome> {
@@ -199,8 +215,7 @@ export class Journals {
   }
 }
 
-function bytesOf(record: JournalRecord | undefined): number {
-  if (!record) return 0;
+function bytesOf(record: JournalRecord): number {
   let bytes = RECORD_BYTES + record.slots.length;
   for (const [key, value] of record.writes) bytes += KEY_BYTES + key.length + valueWeight(value);
   for (const key of record.checked) bytes += KEY_BYTES + key.length;

@@ -27,7 +27,7 @@ export class LockedKey implements KeyTask, Ticking {
   readonly acquired = new Future<boolean>();
   readonly #epoch: Epoch;
   readonly #slot: Slot;
-  #deadline: number;
+  readonly #deadline: number;
   #isReleased = false;
   #io: ReplicaIo | undefined;
   /** The previous lock holder, until it has written the key. */
@@ -133,49 +133,57 @@ export class LockedKey implements KeyTask, Ticking {
 
   /** Deletes the key, because its value has expired (E3). */
   *deleteExpired(): Coroutine<ReadResult | KvError> {
-    const stored = yield* this.#write({ value: null, operation: "" }, 0, this.#deadline);
-    return stored ? { status: "ok", version: stored.version, value: null, expiresAt: 0 } : notSettled();
+    const tombstone = { key: this.key, value: null, operation: "" };
+    const sent = yield* this.#ask(this.#deadline, (io) =>
+      io.replicate(buildWrite(this.#slot, this.#epoch.nextVersion(), tombstone, 0), "quorum"),
+    );
+    if (sent instanceof Error || !sent.hasQuorum) return notSettled();
+    return { status: "ok", version: sent.issued.version, value: null, expiresAt: 0 };
   }
 
   /**
-   * Writes the key for a committed transaction. Retries until a quorum has it, or the leadership
-   * ends.
+   * Writes the keys that a committed transaction has in one slot. They share one coroutine and one
+   * deadline, which would otherwise cost more than the writes. Retries each key until a quorum has
+   * it, or the leadership ends.
    * @param own The transaction's own version. It is usable while the slot has this stamp, because
-   *   then no other write can have reached the key (T5).
+   *   then no other write can have reached the keys (T5).
+   * @returns the writes that a quorum has
    */
-  *apply(content: Omit<WriteContent, "key">, expiresAt: number, own?: OwnVersion): Coroutine<WriteOp | undefined> {
-    const { ticks, timers, disabledRules, readCache } = this.#epoch;
-    if (this.#predecessor && !disabledRules.has("T11")) yield* wait(this.#predecessor.#written);
-    const mayUseOwn = own !== undefined && compare(this.#latest, own.version) < 0;
-    for (let first = mayUseOwn ? own : undefined; !ticks.ended; first = undefined) {
-      this.#deadline = timers.now + APPLY_MS;
-      const stored = yield* this.#write(content, expiresAt, this.#deadline, first);
-      if (!stored) continue;
-      // The next transaction on this key often checks it.
-      readCache.found(this.key, stored, stored);
-      this.#written.resolve(stored.version);
-      return stored;
+  static *apply(writes: readonly [KeyWrite, ...KeyWrite[]], own?: OwnVersion): Coroutine<WriteOp[]> {
+    const [{ locked: first }] = writes;
+    const { ticks, timers, disabledRules } = first.#epoch;
+    for (const { locked } of writes)
+      if (locked.#predecessor && !disabledRules.has("T11")) yield* wait(locked.#predecessor.#written);
+    const stored: WriteOp[] = [];
+    let missing: readonly KeyWrite[] = writes;
+    for (let usable = own; missing.length > 0 && !ticks.ended; usable = undefined) {
+      const attempt = missing;
+      const sent = yield* first.#ask(timers.now + APPLY_MS, (io) =>
+        io.replicateAll(attempt.map((write) => write.locked.#writeOf(write, usable))),
+      );
+      if (sent instanceof Error) continue;
+      missing = attempt.filter((_write, index) => sent[index]?.hasQuorum === false);
+      for (const [index, { issued, hasQuorum }] of sent.entries()) {
+        if (!hasQuorum) continue;
+        stored.push(issued);
+        (attempt[index] as KeyWrite).locked.#wasWritten(issued);
+      }
     }
-    return undefined;
+    return stored;
   }
 
-  *#write(
-    content: Omit<WriteContent, "key">,
-    expiresAt: number,
-    deadline: number,
-    own?: OwnVersion,
-  ): Coroutine<WriteOp | undefined> {
-    const { key } = this;
-    const epoch = this.#epoch;
-    const slot = this.#slot;
-    const result = yield* this.#ask(deadline, function* (io): Coroutine<WriteOp | undefined> {
-      const isLatest = own !== undefined && (own.stamp === slot.stamp || epoch.disabledRules.has("T5-fresh"));
-      const version = isLatest ? own.version : epoch.nextVersion();
-      const issued = buildWrite(slot, version, { key, ...content }, expiresAt);
-      const replication = yield* io.replicate(issued, "quorum");
-      return replication.hasQuorum ? issued : undefined;
-    });
-    return result instanceof Error ? undefined : result;
+  #writeOf({ content, expiresAt }: KeyWrite, own: OwnVersion | undefined): WriteOp {
+    const isLatest =
+      own !== undefined &&
+      compare(this.#latest, own.version) < 0 &&
+      (own.stamp === this.#slot.stamp || this.#epoch.disabledRules.has("T5-fresh"));
+    return buildWrite(this.#slot, isLatest ? own.version : this.#epoch.nextVersion(), content, expiresAt);
+  }
+
+  #wasWritten(stored: WriteOp): void {
+    // The next transaction on this key often checks it.
+    this.#epoch.readCache.found(this.key, stored, stored);
+    this.#written.resolve(stored.version);
   }
 
   *#ask<T>(deadline: number, step: (io: ReplicaIo) => Coroutine<T>): Coroutine<T | KvError> {
@@ -186,11 +194,19 @@ export class LockedKey implements KeyTask, Ticking {
   }
 }
 
+/** What a committed transaction writes to one key. */
+export interface KeyWrite {
+  readonly locked: LockedKey;
+  readonly content: WriteContent;
+  /** In ms of the cluster's time. 0: never. */
+  readonly expiresAt: number;
+}
+
 /** A version, and the stamp that the slot of a key had when it was issued. */
 export interface OwnVersion {
   readonly version: Version;
   readonly stamp: Stamp;
 }
 
-/** Timeout of one attempt to write a key. */
+/** Timeout of one attempt to write the keys of a slot. */
 const APPLY_MS = 2_000;

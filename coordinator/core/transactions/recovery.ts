@@ -274,7 +274,9 @@ export class TransactionRecovery {
       if (compare(originOf(agreed), id) >= 0 && !disabledRules.has("T5-origin"))
         return { locked, stored: { ...agreed, key: locked.key } };
       const [, value, expiresAt] = write;
-      return { locked, stored: yield* locked.apply({ value, operation, origin: id }, expiresAt) };
+      const content = { key: locked.key, value, operation, origin: id };
+      const [stored] = yield* LockedKey.apply([{ locked, content, expiresAt }]);
+      return { locked, stored };
     }
     return { locked, stored: undefined };
   }

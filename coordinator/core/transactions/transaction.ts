@@ -17,7 +17,7 @@
 // `#prepare` step before its commit instead.
 import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import type { JournalRecord } from "../../../shared/model/journal.ts";
+import type { JournalRecord, JournalWrite } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, SLOTS } from "../../../shared/limits.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { originOf, type Version } from "../../../shared/model/record.ts";
@@ -34,7 +34,7 @@ import {
 } from "../sequencer/operation.ts";
 import { changesOf } from "./changes.ts";
 import type { Journals } from "./journals.ts";
-import { LockedKey, type OwnVersion } from "./locked-key.ts";
+import { type KeyWrite, LockedKey, type OwnVersion } from "./locked-key.ts";
 
 /** Pause before a journal that was refused is written again. */
 const RETRY_MS = 50;
@@ -60,6 +60,7 @@ export class Transaction implements Ticking {
   readonly #journals: Journals;
   readonly #reply: (outcome: WriteOutcome) => void;
   readonly #keys: ReadonlyMap<string, LockedKey>;
+  readonly #slots: readonly number[];
   #isAnswered = false;
   /** Whether it may be in a journal. */
   #isSent = false;
@@ -74,6 +75,7 @@ export class Transaction implements Ticking {
     this.#reply = reply;
     const { client, deadline, slots } = operation;
     this.#keys = new Map([...slots].map(([key, slot]) => [key, new LockedKey(epoch, key, slot, client, deadline)]));
+    this.#slots = [...new Set(slots.values())];
   }
 
   start(): void {
@@ -90,7 +92,7 @@ export class Transaction implements Ticking {
   }
 
   #missingQuorum(): KvError | undefined {
-    for (const { slot } of this.#keys.values()) {
+    for (const slot of this.#slots) {
       const refusal = this.#epoch.missingQuorum(slot, "write");
       if (refusal) return refusal;
     }
@@ -150,8 +152,7 @@ export class Transaction implements Ticking {
     }
     const refusal = this.#missingQuorum() ?? (yield* wait(this.#journals.announce()));
     if (refusal) return this.#failure(refusal);
-    const { slots, deadline } = this.operation;
-    if (!(yield* this.#journals.capacity([...slots.values()], deadline))) return this.#failure(journalFull());
+    if (!(yield* this.#journals.capacity(this.#slots, this.operation.deadline))) return this.#failure(journalFull());
     const involved = bySlot([...this.#keys.values()].filter(({ key }) => after.has(key) || !this.#isOff("T3")));
     if (involved.size === 1 && this.#isOff("T1-single")) return yield* this.#commitWithoutJournal(after);
     const changed = new Map([...involved].filter(([, keys]) => keys.some((key) => after.has(key))));
@@ -276,13 +277,13 @@ export class Transaction implements Ticking {
     if (epoch.ticks.ended) return undefined;
     this.#answer({ type: "written", version });
     if (!this.#isOff("W6")) this.#publish(after, version);
-    for (const [key, content] of after)
-      this.#keys.get(key)?.commit({ ...content, version }, () => this.#journals.flush());
+    const flush = (): void => this.#journals.flush();
+    for (const [key, { value, expiresAt }] of after) this.#keys.get(key)?.commit({ value, expiresAt, version }, flush);
     // T4: keeps the lock of the keys that change, so that reads wait until they are written.
     for (const key of this.#keys.values()) if (!after.has(key.key) || this.#isOff("T4")) key.release();
     const isContended = [...after.keys()].some((key) => epoch.queues.isContended(key));
     if (!isContended && this.operation.bytes < DEFERRED_BYTES_MAX) yield* wait(this.#journals.nextFlush());
-    yield* wait(all([...after].map(([key, content]) => run(this.#apply(key, content, version, owned)))));
+    yield* wait(this.#apply(after, version, owned));
     this.#journals.remove(slots, version);
     this.#release();
     if (this.#isOff("W6")) this.#publish(after, version);
@@ -293,9 +294,9 @@ export class Transaction implements Ticking {
   /** The planted bug "T1-single": answers when a quorum has every key. */
   *#commitWithoutJournal(after: ReadonlyMap<string, Content>): Coroutine<undefined> {
     const version = this.#epoch.nextVersion();
-    const owned = new Map([...this.operation.slots.values()].map((slot) => [slot, this.#ownVersion(version, slot)]));
+    const owned = new Map(this.#slots.map((slot) => [slot, this.#ownVersion(version, slot)]));
     this.#isSent = true;
-    yield* wait(all([...after].map(([key, content]) => run(this.#apply(key, content, version, owned)))));
+    yield* wait(this.#apply(after, version, owned));
     this.#answer({ type: "written", version });
     this.#release();
     return undefined;
@@ -317,11 +318,13 @@ export class Transaction implements Ticking {
     keys: readonly string[],
     after: ReadonlyMap<string, Content>,
   ): JournalRecord {
-    const writes = keys.flatMap((key) => {
+    const writes: JournalWrite[] = [];
+    const checked: string[] = [];
+    for (const key of keys) {
       const content = after.get(key);
-      return content ? [[key, content.value, content.expiresAt] as const] : [];
-    });
-    const checked = keys.filter((key) => !after.has(key));
+      if (content) writes.push([key, content.value, content.expiresAt]);
+      else checked.push(key);
+    }
     return { id, operation: this.operation.operation, slots, writes, checked };
   }
 
@@ -355,18 +358,34 @@ export class Transaction implements Ticking {
     }
   }
 
-  *#apply(
-    key: string,
-    { value, expiresAt }: Content,
+  /** Writes the changed keys, in one group for each slot. */
+  #apply(
+    after: ReadonlyMap<string, Content>,
     origin: Version,
     owned: ReadonlyMap<number, OwnVersion | undefined>,
+  ): Future<void[]> {
+    const { operation } = this.operation;
+    const groups = new Map<number, [KeyWrite, ...KeyWrite[]]>();
+    for (const [key, { value, expiresAt }] of after) {
+      const locked = this.#keys.get(key) as LockedKey;
+      const write = { locked, content: { key, value, operation, origin }, expiresAt };
+      const group = groups.get(locked.slot);
+      if (group) group.push(write);
+      else groups.set(locked.slot, [write]);
+    }
+    return all([...groups].map(([slot, writes]) => run(this.#applyInSlot(slot, writes, origin, owned.get(slot)))));
+  }
+
+  *#applyInSlot(
+    slot: number,
+    writes: readonly [KeyWrite, ...KeyWrite[]],
+    id: Version,
+    own: OwnVersion | undefined,
   ): Coroutine<void> {
-    const locked = this.#keys.get(key) as LockedKey;
-    const content = { value, operation: this.operation.operation, origin };
-    yield* locked.apply(content, expiresAt, owned.get(locked.slot));
+    yield* LockedKey.apply(writes, own);
     if (!this.#isOff("T6")) return;
-    this.#journals.remove([locked.slot], origin);
-    yield* wait(this.#journals.store(locked.slot, this.operation.deadline));
+    this.#journals.remove([slot], id);
+    yield* wait(this.#journals.store(slot, this.operation.deadline));
   }
 }
 
