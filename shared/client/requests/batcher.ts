@@ -40,9 +40,9 @@ export class Batcher<Job, Result> {
   }
 
   async #drain(): Promise<void> {
-    await Promise.resolve(); // batch the jobs of the same tick
     let size = BATCH_JOBS_MAX;
     while (this.#waiting.length > 0) {
+      await microtasksDrained();
       const jobs = this.#waiting.slice(0, size).map(({ job }) => job);
       try {
         this.#settle(await this.#commit(jobs));
@@ -63,6 +63,15 @@ export class Batcher<Job, Result> {
       else reject(outcome.reason);
     }
   }
+}
+
+/**
+ * Lets all callers that can continue without I/O submit their jobs, such as those of the previous
+ * batch. Otherwise the first of them would commit alone.
+ */
+async function microtasksDrained(): Promise<void> {
+  await Promise.resolve(); // from a microtask, `nextTick` runs after all other microtasks
+  await new Promise((resolve) => process.nextTick(resolve));
 }
 
 export function rejected(reason: unknown): PromiseRejectedResult {

@@ -46,6 +46,23 @@ test("the jobs of one tick share a commit, and the batcher reports when it is id
   expect(log).toEqual([[1, 2], "idle", [3], "idle"]);
 });
 
+test("callers that continue without I/O share the next commit, however many microtasks they take", async () => {
+  const sizes: number[] = [];
+  const batcher = new Batcher(async (jobs: readonly number[]) => {
+    sizes.push(jobs.length);
+    await setImmediate();
+    return fulfilled(jobs);
+  });
+  const caller = async (microtasks: number): Promise<void> => {
+    for (let round = 0; round < 3; round++) {
+      for (let step = 0; step < microtasks; step++) await Promise.resolve();
+      await batcher.submit(round);
+    }
+  };
+  await Promise.all([0, 5, 50].map(caller));
+  expect(sizes).toEqual([3, 3, 3]);
+});
+
 test.each(["TIMEOUT", "INTERNAL", "NO_LEADER"] as const)(
   "a batch that fails with %s does not run again",
   async (code) => {
