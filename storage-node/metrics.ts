@@ -3,7 +3,6 @@
 
 import { stat } from "node:fs/promises";
 import path from "node:path";
-import { monitorEventLoopDelay } from "node:perf_hooks";
 import { ownExpiryFamily, parseReport } from "../shared/model/certificates.ts";
 import { type NodeDelays, slownessText, STALLED } from "../shared/metrics/node-stalls.ts";
 import { processMetricsText } from "../shared/process/metrics.ts";
@@ -86,7 +85,13 @@ async function diskFamilies(directory: string): Promise<Family[]> {
 // to `ping` and `stats` have both, to distinguish a slow node from a slow network. Long delays are
 // also logged, at most once a minute.
 
-const RESOLUTION_MS = 50;
+/**
+ * A stall shows as a late tick, so it is underestimated by up to one interval. An idle node ticks
+ * less often, because wake-ups are most of its CPU time.
+ */
+const TICK_MS = { busy: 50, idle: 200 } as const;
+/** The event loop utilization from which a node counts as busy. */
+const BUSY_UTILIZATION = 0.03;
 const SAMPLE_MS = 1_000;
 const SAMPLES_KEPT = 10;
 const LOG_PAUSE_MS = 60_000;
@@ -94,9 +99,12 @@ const LOG_PAUSE_MS = 60_000;
 export class DelayMonitor {
   readonly #disk: EngineCounters;
   readonly #log: (message: string) => void;
-  // It measures the time between two ticks of its timer. So an idle loop measures as 50 ms.
-  readonly #loop = monitorEventLoopDelay({ resolution: RESOLUTION_MS });
-  readonly #timer: NodeJS.Timeout;
+  #timer: NodeJS.Timeout | undefined;
+  #tickMs: number = TICK_MS.busy;
+  /** The longest stall since the previous sample. */
+  #stallMs = 0;
+  #sampledAt = performance.now();
+  #utilization = performance.eventLoopUtilization();
   readonly #seconds: NodeDelays[] = [];
   #loggedAt = -Infinity;
   #isStarting = true;
@@ -104,8 +112,7 @@ export class DelayMonitor {
   constructor(disk: EngineCounters, log: (message: string) => void) {
     this.#disk = disk;
     this.#log = log;
-    this.#loop.enable();
-    this.#timer = setInterval(() => this.#sample(performance.now()), SAMPLE_MS).unref();
+    this.#scheduleTick();
   }
 
   /** In milliseconds, rounded to one decimal. */
@@ -116,13 +123,35 @@ export class DelayMonitor {
   }
 
   stop(): void {
-    clearInterval(this.#timer);
-    this.#loop.disable();
+    clearTimeout(this.#timer);
+  }
+
+  #scheduleTick(): void {
+    const dueAt = performance.now() + this.#tickMs;
+    this.#timer = setTimeout(() => this.#tick(dueAt), this.#tickMs).unref();
+  }
+
+  #tick(dueAt: number): void {
+    const now = performance.now();
+    this.#stallMs = Math.max(this.#stallMs, now - dueAt);
+    if (now - this.#sampledAt >= SAMPLE_MS - TICK_MS.busy / 2) {
+      this.#sample(now);
+      this.#adaptTick();
+    }
+    this.#scheduleTick();
+  }
+
+  #adaptTick(): void {
+    const before = this.#utilization;
+    this.#utilization = performance.eventLoopUtilization();
+    const { utilization } = performance.eventLoopUtilization(this.#utilization, before);
+    this.#tickMs = utilization >= BUSY_UTILIZATION ? TICK_MS.busy : TICK_MS.idle;
   }
 
   #sample(now: number): void {
-    const eventLoopDelayMs = Math.max(0, this.#loop.max / 1e6 - RESOLUTION_MS);
-    this.#loop.reset();
+    const eventLoopDelayMs = this.#stallMs;
+    this.#stallMs = 0;
+    this.#sampledAt = now;
     const { longestMs, averageMs } = this.#disk.takeRecent(now);
     // The first second does not count: the process is still loading code.
     if (this.#isStarting) return void (this.#isStarting = false);
