@@ -87,7 +87,7 @@ export function toNumberCounter(
   const { key, by, max } = asked;
   const wanted = rest.applied ? value : value + BigInt(by);
   const isRefused = !rest.applied && (max === undefined || wanted <= max);
-  if (!isRefused && Number.isSafeInteger(Number(value))) return { ...rest, value: Number(value) };
+  if (!isRefused && Number.isSafeInteger(Number(value))) return { value: Number(value), ...rest };
   const text = `"${key}" is ${value}, and numbers are exact only up to 2^53: use increment("${key}", ${by}n)`;
   // Only a coordinator of an earlier release applies it, because it does not support `min`.
   if (rest.applied) throw new KvError("LOST", `${text}; it was changed`);

@@ -90,6 +90,7 @@ export class RetryLoop {
     const { place } = this.#operation;
     if (place === null) return;
     const result = await waitFor(this.#operation, (done) => place.onChange(done));
+    if (result === "done") return; // before the error is made, which costs a stack trace
     const text = "earlier operations on the same key did not finish in time; this one was not sent";
     this.#check(result, last ?? new KvError("OVERLOADED", text));
   }

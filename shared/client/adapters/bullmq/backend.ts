@@ -206,7 +206,7 @@ export class BullmqBackend extends BackendQueries {
     keep: KeepJobs,
     fetchNext: boolean,
   ): Promise<{ result: unknown[]; finishedOn: number }> {
-    const finish = { ...ending, id, isKept: keep.count !== 0, attempts: numberOf(opts.attempts) };
+    const finish = { id, isKept: keep.count !== 0, attempts: numberOf(opts.attempts), ...ending };
     const claimer = fetchNext && !this.closing ? this.#claimer(ending.token) : undefined;
     const { tx, claimed } = await finishAndClaim(
       this.queue,

@@ -1,5 +1,6 @@
 // Creates and deletes job records within a transaction, for the other operations.
 
+import { merged } from "../../../../merged.ts";
 import { attachToParent, detachFromParent, type Ready, wakeParent } from "./flows.ts";
 import { numberOf, withoutNulls } from "../options.ts";
 import { checkDetails, isLarge } from "../store/limits.ts";
@@ -19,6 +20,9 @@ import {
 import { emitState, jobKey, leavePlace } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
+
+/** Fields that a new job does not need. */
+const NOT_STORED: ReadonlySet<string> = new Set(["id", "returnvalue", "failedReason", "stacktrace"]);
 
 export interface NewJob {
   readonly id: string;
@@ -73,9 +77,9 @@ export function newJobKeys(
 function newRecord({ id, job, hasChildren, largeData }: NewJob, isDelayed?: boolean): JobRecord {
   const opts = withoutNulls(job.opts);
   const [delay, priority, timestamp] = [numberOf(opts.delay), numberOf(opts.priority), job.timestamp];
-  const { returnvalue: _1, failedReason: _2, stacktrace: _3, id: _4, ...rest } = job;
-  const all = { ...rest, opts, delay, priority };
-  const fields = Object.fromEntries(Object.entries(all).filter(([, value]) => value !== 0));
+  const fields: Record<string, unknown> = {};
+  for (const [name, value] of Object.entries(merged(job, { opts, delay, priority })) as [string, unknown][])
+    if (value !== 0 && value !== undefined && !NOT_STORED.has(name)) fields[name] = value;
   // BullMQ does not delay a new job whose `delay` is text, and `lifo` has no effect with a priority.
   const place = hasChildren
     ? timePlace("children", id, timestamp)

@@ -1,6 +1,7 @@
 // Counts, lists and reads jobs, their children and their logs, for the queries of
 // backend-queries.ts.
 
+import { merged } from "../../../../merged.ts";
 import { outcomesOf } from "./flows.ts";
 import { numberOf, rangeOf } from "../options.ts";
 import { mapInChunks } from "./remove.ts";
@@ -78,13 +79,11 @@ const DEFAULTS = {
 /** Converts a record to BullMQ's job, with its defaults and large values. */
 export async function readJob(queue: QueueState, id: string, record: JobRecord): Promise<WholeJob> {
   const { job, largeData, largeResult } = record;
-  return {
-    ...DEFAULTS,
-    ...job,
-    id,
-    ...(largeData !== undefined && { data: await queue.getLarge(largeData) }),
-    ...(largeResult !== undefined && { returnvalue: await queue.getLarge(largeResult) }),
-  } as WholeJob;
+  const whole = merged(DEFAULTS, job) as WholeJob;
+  whole.id = id;
+  if (largeData !== undefined) whole.data = await queue.getLarge(largeData);
+  if (largeResult !== undefined) whole.returnvalue = await queue.getLarge(largeResult);
+  return whole;
 }
 
 /** @param withValues Also fetch large results */

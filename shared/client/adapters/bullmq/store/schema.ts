@@ -195,7 +195,12 @@ export function timeOf(place: string): number {
 
 /** The id in a place. Ids may have slashes. */
 export function idOf(place: string): string {
-  return place.split("/").slice(3).join("/");
+  let start = 0;
+  for (let part = 0; part < 3; part++) {
+    start = place.indexOf("/", start) + 1;
+    if (start === 0) return "";
+  }
+  return place.slice(start);
 }
 
 export function stateOf(place: string): State {
