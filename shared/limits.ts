@@ -54,6 +54,12 @@ export const ATOMIC_BYTES_MAX = 256 * 1024;
  * JSON inside JSON, so its line can be seven times as long.
  */
 export const JOURNAL_BYTES_MAX = 256 * 1024;
+/** A reservation lasts this long at least, and three times as long at most. */
+export const RESERVATION_MS = 500;
+/** Names in one `reserve`. */
+export const RESERVED_NAMES_MAX = 1_000;
+/** Estimated memory of the leader's reservations. Beyond it, the older ones end early. */
+export const RESERVATIONS_BYTES_MAX = 16 * 1024 * 1024;
 
 export const DEADLINE_MS_DEFAULT = 2_000;
 export const DEADLINE_MS_MAX = 60_000;

@@ -260,8 +260,7 @@ export class KvClient implements AsyncDisposable {
     const isNumber = typeof by !== "bigint";
     if (isNumber && !Number.isSafeInteger(by))
       throw new KvError("BAD_REQUEST", `by must be a whole number, not ${String(by)}; nothing was sent`);
-    const asked = { options, fields: { by: String(by) }, isNumber };
-    const counter = await this.#update("increment", key, asked, toBigCounter);
+    const counter = await this.#update("increment", key, { options, by }, toBigCounter);
     return isNumber ? toNumberCounter(counter, { key, by, max: options.max }) : counter;
   }
 

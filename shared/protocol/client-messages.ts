@@ -116,6 +116,10 @@ export interface ClientHelloAnswer extends Ok {
   readonly atomic?: boolean;
   /** It supports pub/sub. */
   readonly relays?: boolean;
+  /** It supports `reserve`. */
+  readonly reserves?: boolean;
+  /** It accepts increments as compact rows. */
+  readonly incrementRows?: boolean;
   /** What the client's token opens, if it is an application's. */
   readonly grant?: Grant;
   /** From a leader, with `grant`: as in `status`, which an application may not ask for. */
@@ -172,6 +176,7 @@ export interface WriteAnswer extends Ok {
   /** For `increment`: false if the counter would have exceeded `max`. */
   readonly applied?: boolean;
   /** For `increment`: when the counter expires. */
+  readonly expiresAt?: number;
   readonly ttlMs?: number;
   /** For `append`: the length of the whole value. */
   readonly bytes?: number;
@@ -202,6 +207,11 @@ export interface ScanAnswer extends Ok {
   readonly count?: number;
   /** Where the next page begins. Absent at the end. */
   readonly cursor?: string;
+}
+
+export interface ReserveAnswer extends Ok {
+  /** Indexes into `names`, ascending. */
+  readonly granted: readonly number[];
 }
 
 export interface WhereAnswer extends Ok {
@@ -527,6 +537,7 @@ interface Answers extends ApplicationAnswers {
   channels: Ok & { readonly channels: readonly string[] };
   subscribers: Ok & { readonly counts: readonly number[]; readonly patterns: number };
   where: WhereAnswer;
+  reserve: ReserveAnswer;
   status: StatusAnswer;
   nodes: Ok & Pick<StatusAnswer, "nodes">;
   ring: RingAnswer;

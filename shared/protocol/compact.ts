@@ -11,15 +11,18 @@
 //
 //   rows     id, key, value, operation, ttlMs (0: none)      for a get, the value is `false`
 //   written  id, version epoch, version n                     answers to puts and deletes
-//   values   id, version epoch, version n, value, expiry       answers to gets
+//   values   id, version epoch, version n, value, expiry       answers to gets and increments
 //
-// `expiry` is 0, or [expiresAt, ttlMs]. Everything else, including errors, is sent as objects.
+// The value of an increment's row is [by] or [by, min, max], each as decimal text. It is answered
+// in `values` if it was applied. `expiry` is 0, or [expiresAt, ttlMs]. Everything else, including
+// errors, is sent as objects.
 
 import { KvError } from "../errors.ts";
 import { BATCH_OPS_MAX, OPERATION_ID_CHARS_MAX, SEQ_MAX, TIME_MS_MAX, TTL_MS_MAX } from "../limits.ts";
 import { format, isWireValue, type Stamp, type WireValue, ZERO } from "../model/record.ts";
 import type { DataRequest } from "./client-messages.ts";
 import * as field from "./fields.ts";
+import type { RequestOf } from "./operations.ts";
 import type { BatchRequest, DataOp, OpResult, ReadOp, ReadResult, VersionResult, WriteOp } from "./node-messages.ts";
 
 export const WRITE_FIELDS = 8;
@@ -77,8 +80,9 @@ export function answersIn({ written, values }: Readonly<Record<string, unknown>>
   for (let at = 0; at < gets.length; at += VALUES_FIELDS) {
     const version = format([gets[at + 1] as number, gets[at + 2] as number]);
     const expiry = gets[at + 4];
-    const answer = { id: gets[at], status: "ok", value: gets[at + 3], version };
-    answers.push(Array.isArray(expiry) ? { ...answer, expiresAt: expiry[0], ttlMs: expiry[1] } : answer);
+    const [id, value] = [gets[at], gets[at + 3]];
+    if (!Array.isArray(expiry)) answers.push({ id, status: "ok", value, version });
+    else answers.push({ id, status: "ok", value, version, expiresAt: expiry[0], ttlMs: expiry[1] });
   }
   return answers;
 }
@@ -125,7 +129,7 @@ export function parseReads(list: unknown): ReadOp[] {
 }
 
 /**
- * Puts and gets of a client.
+ * Puts, gets and increments of a client.
  * @param bounds `bytesMax`: largest value. `timeoutMs`: for all of them.
  * @throws KvError BAD_REQUEST, TOO_LARGE
  */
@@ -138,13 +142,37 @@ export function parseRows(
     if (!field.isInteger(id, 0, Number.MAX_SAFE_INTEGER)) field.malformed("id", "an integer");
     const key = field.keyIn(fields[at + 1], "key");
     if (fields[at + 2] === false) return { id, op: "get", key, timeoutMs };
-    const value = field.valueIn(fields[at + 2], bytesMax, "value");
+    const given = fields[at + 2];
     const operation = operationAt(fields, at + 3);
     const ttlMs = fields[at + 4];
+    if (!field.isInteger(ttlMs, 0, TTL_MS_MAX)) field.malformed("ttlMs", `an integer 1–${TTL_MS_MAX}`);
+    if (Array.isArray(given)) {
+      const increment = incrementOf(given, { id, key, operation, timeoutMs });
+      if (ttlMs !== 0) increment.ttlMs = ttlMs;
+      return increment;
+    }
+    const value = field.valueIn(given, bytesMax, "value");
     if (ttlMs === 0) return { id, op: "put", key, value, operation, timeoutMs };
-    if (!field.isInteger(ttlMs, 1, TTL_MS_MAX)) field.malformed("ttlMs", `an integer 1–${TTL_MS_MAX}`);
     return { id, op: "put", key, value, operation, timeoutMs, ttlMs };
   });
+}
+
+/** An increment that came as a row. Only its client can read the answer in `values`. */
+type IncrementRow = RequestOf<"increment"> & { readonly isRow: true };
+
+export function isIncrementRow(request: object | undefined): boolean {
+  return (request as Partial<IncrementRow> | undefined)?.isRow === true;
+}
+
+function incrementOf(
+  numbers: readonly unknown[],
+  { id, key, operation, timeoutMs }: Required<Pick<IncrementRow, "id" | "key" | "operation" | "timeoutMs">>,
+): field.Mutable<IncrementRow> {
+  if (numbers.length !== 1 && numbers.length !== 3) field.malformed("value", "[by] or [by, min, max]");
+  const by = field.decimalIn(numbers[0], "by");
+  if (numbers.length === 1) return { id, op: "increment", key, by, operation, timeoutMs, isRow: true };
+  const [min, max] = [field.decimalIn(numbers[1], "min"), field.decimalIn(numbers[2], "max")];
+  return { id, op: "increment", key, by, operation, timeoutMs, isRow: true, min, max };
 }
 
 function operationAt(fields: readonly unknown[], at: number): string {

@@ -156,3 +156,14 @@ export function address(fields: Fields, name: string): string {
   if (!match || Number(match[1]) < 1 || Number(match[1]) > 65_535) malformed(name, "host:port, such as 127.0.0.1:5001");
   return value;
 }
+
+const INTEGER_TEXT = /^-?\d{1,19}$/;
+
+/** Whether it is an integer of up to 19 digits, as text. */
+export function isDecimal(given: unknown): given is string {
+  return typeof given === "string" && INTEGER_TEXT.test(given);
+}
+
+export function decimalIn(given: unknown, name: string): string {
+  return isDecimal(given) ? given : malformed(name, 'an integer as text, such as "42"');
+}

@@ -17,6 +17,7 @@ import {
   HOT_KEYS_MAX,
   OPERATION_ID_CHARS_MAX,
   REPLICAS_MAX,
+  RESERVED_NAMES_MAX,
   SCAN_LIMIT_MAX,
   TIME_MS_MAX,
   TTL_MS_MAX,
@@ -53,6 +54,8 @@ interface FieldTypes {
   readonly changes: readonly AtomicChange[];
   readonly messages: readonly WireMessage[];
   readonly channels: readonly string[];
+  /** The rests of keys, after a prefix. */
+  readonly names: readonly string[];
   readonly applications: readonly Application[];
   /** Any JSON. The receiver ignores what it cannot read. */
   readonly report: unknown;
@@ -274,6 +277,13 @@ export const OPERATIONS = {
       acknowledges: FLAG,
     },
     app: ["prefix", "since", "timeline"],
+  },
+  /** Advice for clients that compete for the keys `prefix + name`: which ones to try. */
+  reserve: {
+    kind: "view",
+    access: "admin",
+    fields: { prefix: KEY, names: { type: "names" }, count: { type: "integer", min: 1, max: RESERVED_NAMES_MAX } },
+    app: ["prefix", "names", "count"],
   },
   where: { ...VIEW, fields: { key: KEY }, app: ["key"] },
   status: VIEW,

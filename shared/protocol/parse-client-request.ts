@@ -7,6 +7,7 @@ import {
   DEADLINE_MS_DEFAULT,
   DEADLINE_MS_MAX,
   PUBSUB_BATCH_MAX,
+  RESERVED_NAMES_MAX,
 } from "../limits.ts";
 import { checkClientName, parseApplications } from "../model/applications.ts";
 import { isWireValue, parsePair, valueBytes } from "../model/record.ts";
@@ -19,8 +20,6 @@ import type { Fields } from "./fields.ts";
 import { NODE_REQUESTS, type VoterRequest } from "./node-messages.ts";
 import { type FieldSpec, isOperation, isBatchable, LEVELS, type OperationName, OPERATIONS } from "./operations.ts";
 import { checkNoAppToken, parseFields, uuid, versions } from "./parse-node-request.ts";
-
-const INTEGER_TEXT = /^-?\d{1,19}$/;
 
 /** Validators for fields that are present. Each throws KvError BAD_REQUEST or TOO_LARGE. */
 const CHECKS: {
@@ -39,9 +38,7 @@ const CHECKS: {
   integer: (fields, name, { min = 0, max = Number.MAX_SAFE_INTEGER }) => field.integer(fields, name, min, max),
   integerOrNull: (fields, name, { min = 0, max = Number.MAX_SAFE_INTEGER }) =>
     fields[name] === null || field.integer(fields, name, min, max),
-  decimal: (fields, name) => {
-    if (!INTEGER_TEXT.test(field.text(fields, name, 20))) field.malformed(name, 'an integer as text, such as "42"');
-  },
+  decimal: (fields, name) => field.decimalIn(field.text(fields, name, 20), name),
   nodeId: field.nodeId,
   address: field.address,
   owner: uuid,
@@ -53,6 +50,7 @@ const CHECKS: {
   messages: (fields, name, _spec, bytesMax) =>
     field.list(fields, name, PUBSUB_BATCH_MAX, (item) => checkMessage(item, bytesMax)),
   channels: (fields, name) => field.list(fields, name, PUBSUB_BATCH_MAX, checkChannel),
+  names: (fields, name) => field.list(fields, name, RESERVED_NAMES_MAX, (item) => field.keyIn(item, "")),
   applications: (fields, name) => parseApplications(fields[name]),
 };
 

@@ -56,6 +56,7 @@ const SAMPLES: Readonly<Record<FieldSpec["type"], (key: string, spec: FieldSpec)
   ballot: () => [0, 0],
   messages: () => [["news", "AA=="]],
   channels: () => ["news"],
+  names: () => ["job"],
   applications: () => [],
   report: () => ({}),
 };

@@ -27,10 +27,12 @@ function writeFields({ slot, stamp, version, key, value, operation, expiresAt }:
 
 /** A request of a client, in the compact form if it has one. */
 export function asRequested(request: Fields): Fields {
-  const { id, op, key, value, operation, timeoutMs, consistency, ttlMs, ...more } = request;
+  const { id, op, key, value, by, operation, timeoutMs, consistency, ttlMs, ...more } = request;
   const hasMore = Object.values(more).some((field) => field !== undefined);
-  if (hasMore || (op !== "put" && op !== "get") || (consistency ?? "quorum") !== "quorum") return request;
-  const row = op === "get" ? [id, key, false, "", 0] : [id, key, value, operation, ttlMs ?? 0];
+  const hasRow = op === "put" || op === "get" || op === "increment";
+  if (hasMore || !hasRow || (consistency ?? "quorum") !== "quorum") return request;
+  const given = op === "increment" ? [by ?? "1"] : value;
+  const row = op === "get" ? [id, key, false, "", 0] : [id, key, given, operation ?? "", ttlMs ?? 0];
   return { id, op: "batch", timeoutMs, rows: row };
 }
 

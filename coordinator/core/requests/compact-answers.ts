@@ -1,6 +1,6 @@
-// Batches the answers to plain puts, deletes and gets, and sends them as one line per turn of the
-// event loop. Only clients that asked for such lines in their hello get them. The format is in
-// shared/protocol/compact.ts.
+// Batches the answers to plain puts, deletes, gets and increments, and sends them as one line per
+// turn of the event loop. Only clients that asked for such lines in their hello get them. The
+// format is in shared/protocol/compact.ts.
 import { valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 import type { Lifetime } from "../sequencer/apply-update.ts";
@@ -42,7 +42,7 @@ export class CompactAnswers {
     return true;
   }
 
-  /** Adds the answer to a get. Returns false if the client needs an ordinary answer. */
+  /** Adds the answer to a get or an increment. Returns false if the client needs an ordinary answer. */
   found(
     client: ClientNumber,
     id: number,

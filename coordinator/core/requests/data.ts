@@ -10,9 +10,15 @@ import { slotOf } from "../../../shared/model/hash.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, IN_FLIGHT_BYTES_MAX } from "../../../shared/limits.ts";
 import { checkRequest, scopeOperationId } from "../../../shared/protocol/boundary.ts";
-import type { DataRequest, GetRequest, BatchableRequest } from "../../../shared/protocol/client-messages.ts";
+import type {
+  DataRequest,
+  GetRequest,
+  BatchableRequest,
+  WriteAnswer,
+} from "../../../shared/protocol/client-messages.ts";
+import { isIncrementRow } from "../../../shared/protocol/compact.ts";
 import type { Level, RequestOf, UpdateName } from "../../../shared/protocol/operations.ts";
-import { Encoded, format, valueWeight } from "../../../shared/model/record.ts";
+import { Encoded, format, valueWeight, type Version } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { atomicOperation, reservedKey } from "../transactions/request.ts";
 import type { CompactAnswers } from "./compact-answers.ts";
@@ -127,7 +133,7 @@ export class DataRequests {
     const { client, id, bytes, slots } = operation;
     this.writeBytes -= bytes;
     const [key = ""] = slots.keys();
-    this.#count("atomic", { ...operation, key }, outcome, undefined);
+    this.#count("atomic", { key, ...operation }, outcome, undefined);
     if (outcome.type === "error") this.#host.refuse(client, id, outcome.error);
     else this.#host.answer(client, id, { version: format(outcome.version) });
   };
@@ -185,8 +191,17 @@ export class DataRequests {
       if (this.#host.compact.written(client, id, version)) return;
       return this.#host.send(client, { id, status: "ok", version: format(version) });
     }
+    if (isIncrementRow(operation.update) && this.#answerRow(operation, version, answer as WriteAnswer)) return;
     this.#host.answer(client, id, { version: format(version), ...(replicas && { replicas }), ...answer });
   };
+
+  /** Answers an increment that came as a row. @returns false if it needs an ordinary answer */
+  #answerRow({ client, id }: WriteOperation, origin: Version, answer: WriteAnswer | undefined): boolean {
+    if (answer?.applied !== true || answer.value === undefined) return false;
+    const { value, expiresAt, ttlMs } = answer;
+    const lifetime = expiresAt === undefined || ttlMs === undefined ? undefined : { expiresAt, ttlMs };
+    return this.#host.compact.found(client, id, { origin, value }, lifetime);
+  }
 
   #count(
     op: DataRequest["op"] | "atomic",

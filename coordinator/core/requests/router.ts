@@ -43,6 +43,7 @@ import { Relay } from "../pubsub/relay.ts";
 import { noSuchNode } from "../rebalance/change.ts";
 import type { Answer } from "../replicas/link.ts";
 import { count } from "../scan/count.ts";
+import { Reservations } from "../transactions/reservations.ts";
 import { scan } from "../scan/scan.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 import { StaleConnectionCheck } from "./stale-connections.ts";
@@ -70,6 +71,9 @@ export interface RequestsHost extends TopologyRequestsHost, ApplicationRequestsH
   readonly fault: (text: string) => void;
 }
 
+/** What `hello` announces. Clients use a feature only if the coordinator has it. */
+const FEATURES = { compact: true, encodedText: true, atomic: true, relays: true, reserves: true, incrementRows: true };
+
 export class Requests {
   /** Everything that this process has answered since it started. */
   readonly metrics = new Metrics((client) => this.#callers.fieldsOf(client));
@@ -87,6 +91,7 @@ export class Requests {
   readonly #transitTimes = new Map<ClientNumber, TransitTime>();
   /** Clients that do not read their answers fast enough. */
   readonly #backlogged = new Set<ClientNumber>();
+  readonly #reservations = new Reservations();
   #watches: Watches | undefined;
   #relay: Relay | undefined;
   #runningScans = 0;
@@ -257,6 +262,9 @@ export class Requests {
       case "channels":
       case "subscribers":
         return this.#relayOf(this.#leader()).handle(client, request);
+      case "reserve":
+        this.#leader(); // all clients must ask the same coordinator
+        return this.#answer(client, id, this.#reservations.reserve(client, request, this.#host.timers.now));
       case "where":
         return this.#answerWith(client, id, where(this.#leader(), request.key));
       case "nodes":
@@ -299,7 +307,7 @@ export class Requests {
     this.#answer(client, id, {
       protocol,
       ...this.#host.hello(),
-      ...(knowsExpiry && { compact: true, encodedText: true, atomic: true, relays: true }),
+      ...(knowsExpiry && FEATURES),
       ...(grant && { grant, sortsKeys: seed === undefined ? undefined : seed >= PARTITIONED_SEED_MIN }),
     });
     if (name !== undefined) this.#callers.named(client, name);

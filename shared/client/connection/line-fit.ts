@@ -14,7 +14,7 @@ import { valueWeight, type WireValue } from "../../model/record.ts";
 import { fitsOlderLines } from "../../model/value.ts";
 
 /** The limits and encodings that a coordinator announces in its hello. */
-export type Receiver = Pick<ClientHelloAnswer, "valueBytesMax" | "encodedText" | "anyText">;
+export type Receiver = Pick<ClientHelloAnswer, "valueBytesMax" | "encodedText" | "anyText" | "incrementRows">;
 
 /** The fields of a request that can be long. */
 interface Request {

@@ -1,7 +1,7 @@
 // The client's wire encoding: requests to lines, and error replies to KvErrors.
 //
-// Up to 32 concurrent operations share one `batch` line. Plain puts and gets are rows of a compact
-// line (shared/protocol/compact.ts), which is cheaper to parse. The JSON is built by hand because
+// Up to 32 concurrent operations share one `batch` line. Plain puts, gets and increments are rows
+// of a compact line (shared/protocol/compact.ts), which is cheaper to parse. The JSON is built by hand because
 // that takes a third of the time of JSON.stringify.
 
 import { ERRORS, isErrorCode, KvError } from "../../errors.ts";
@@ -9,7 +9,9 @@ import { BATCH_LINE_BYTES, lineBytesMax, VALUE_BYTES_MAX_DEFAULT } from "../../l
 import type { CoordinatorMessage, ScanRequest, WithoutId } from "../../protocol/client-messages.ts";
 import type { AtomicRequest } from "../atomic.ts";
 import { fitsLine, fitted, type Receiver } from "./line-fit.ts";
+import { merged } from "../../merged.ts";
 import { Scratch } from "../../net/scratch.ts";
+import { isDecimal } from "../../protocol/fields.ts";
 import type { Level, UpdateName } from "../../protocol/operations.ts";
 import type { NodeRequestOf } from "../../protocol/node-messages.ts";
 import { jsonEscaped, type WireValue } from "../../model/record.ts";
@@ -53,6 +55,13 @@ export interface UpdateMessage {
   readonly more: object | undefined;
 }
 
+/** The `more` of an increment, as decimal text. */
+export interface IncrementFields {
+  readonly by: string;
+  readonly min?: string;
+  readonly max?: string;
+}
+
 export interface GetMessage {
   readonly op: "get";
   readonly key: string;
@@ -79,7 +88,7 @@ export type CountMessage =
 export function requestOf(message: ClientMessage): SessionMessage {
   if (!("more" in message)) return message as SessionMessage; // JSON omits undefined fields
   const { more, ...rest } = message;
-  return { ...rest, ...more } as SessionMessage;
+  return merged(rest, more ?? {}) as SessionMessage;
 }
 
 /** The JSON suffix of a message, by consistency level. */
@@ -126,16 +135,23 @@ function base64Of(text: string): string {
   return bytes.toString("base64", 0, bytes.write(text));
 }
 
-/** The message as a row of a compact line, without its id. Only for a plain put or get. */
+/** The message as a row of a compact line, without its id. Only for a plain put, get or increment. */
 export function operationRow(message: ClientMessage, receiver = OLDEST): string | undefined {
-  const { op } = message;
-  if ((op !== "put" && op !== "get") || (message.consistency ?? "quorum") !== "quorum") return undefined;
-  if (op === "get") return `"${jsonEscaped(message.key)}",false,"",0`;
-  const { value, ttlMs = 0, operation, more } = message;
-  if (more !== undefined || typeof value !== "string") return undefined;
+  if (!("key" in message) || (message.consistency ?? "quorum") !== "quorum") return undefined;
+  if (message.op === "get") return `"${jsonEscaped(message.key)}",false,"",0`;
+  const { op, value, ttlMs = 0, operation, more } = message;
+  if (op === "increment" && receiver.incrementRows === true) return incrementRow(message);
+  if (op !== "put" || more !== undefined || typeof value !== "string") return undefined;
   if (value.length >= ENCODED_CHARS_MIN) return undefined;
   const row = `"${jsonEscaped(message.key)}","${jsonEscaped(value)}","${operation}",${ttlMs}`;
   return fitsLine(row, receiver) ? row : undefined;
+}
+
+function incrementRow({ key, ttlMs = 0, operation, more }: UpdateMessage): string | undefined {
+  const { by, min, max } = more as IncrementFields;
+  const numbers = min === undefined && max === undefined ? [by] : [by, min, max];
+  if (!numbers.every(isDecimal)) return undefined;
+  return `"${jsonEscaped(key)}",["${numbers.join('","')}"],"${operation}",${ttlMs}`;
 }
 
 /**

@@ -11,7 +11,7 @@ import {
   type PutOptions,
   wireValue,
 } from "../options.ts";
-import type { UpdateMessage } from "../connection/wire.ts";
+import type { IncrementFields, UpdateMessage } from "../connection/wire.ts";
 
 /** The options of all single-key writes. `checkOptions` enforces which method accepts which. */
 type UpdateOptions = Omit<PutOptions & DeleteOptions & IncrementOptions, "ttlMs"> & Pick<ExpireOptions, "ttlMs">;
@@ -19,10 +19,8 @@ type UpdateOptions = Omit<PutOptions & DeleteOptions & IncrementOptions, "ttlMs"
 export interface AskedUpdate {
   readonly value?: string | Uint8Array;
   readonly options: UpdateOptions;
-  /** What the request needs besides the options, such as `by`. */
-  readonly fields?: object;
-  /** The result of an increment has to be exact as a number. */
-  readonly isNumber?: boolean;
+  /** Of an increment. With a number, the result has to be exact as a number, too. */
+  readonly by?: number | bigint;
 }
 
 interface Defaults {
@@ -52,33 +50,30 @@ export function updateMessage(
     ttlMs: ttlMs ?? undefined,
     consistency,
     operation,
-    more: op === "put" && options === NO_OPTIONS ? undefined : fieldsOf(op, asked, defaults),
+    more: asked.by === undefined ? fieldsOf(op, options, defaults) : incrementFields(asked.by, options),
   };
 }
 
 /** The request fields that go into `UpdateMessage.more`. Undefined if there are none. */
-function fieldsOf(
-  op: UpdateName,
-  { options, fields, isNumber = false }: AskedUpdate,
-  { level, valueBytesMax }: Defaults,
-): object | undefined {
+function fieldsOf(op: UpdateName, options: UpdateOptions, { level, valueBytesMax }: Defaults): object | undefined {
+  if (op === "put" && options === NO_OPTIONS) return undefined;
   const { consistency = level, timeoutMs: _timeoutMs, signal: _signal, ttlMs, ...rest } = options;
-  const { expiresAt, ifValue, max, found = op === "delete" && consistency !== "one", ...others } = rest;
+  const { expiresAt, ifValue, found = op === "delete" && consistency !== "one", ...others } = rest;
   const all = {
     ...others,
-    ...fields,
     ...(found && { found }),
     ...(ttlMs === null && { ttlMs }),
     ...(expiresAt && { expiresAt: expiresAt.getTime() }),
     ...(ifValue !== undefined && { ifValue: wireValue(ifValue, valueBytesMax) }),
-    ...(max !== undefined && { max: String(max) }),
-    ...(isNumber && numberLimits(max)),
   };
   return Object.values(all).some((value) => value !== undefined) ? all : undefined;
 }
 
-/** Bounds that keep the counter a safe integer. The cluster applies no increment beyond them. */
-function numberLimits(max: number | bigint = Number.MAX_SAFE_INTEGER): { readonly max: string; readonly min: string } {
-  const isHigher = max > Number.MAX_SAFE_INTEGER;
-  return { max: String(isHigher ? Number.MAX_SAFE_INTEGER : max), min: String(Number.MIN_SAFE_INTEGER) };
+const [SAFE_MIN, SAFE_MAX] = [String(Number.MIN_SAFE_INTEGER), String(Number.MAX_SAFE_INTEGER)];
+
+/** With a number, bounds keep the counter a safe integer: no increment beyond them is applied. */
+function incrementFields(by: number | bigint, { max }: UpdateOptions): IncrementFields {
+  if (typeof by === "bigint") return max === undefined ? { by: String(by) } : { by: String(by), max: String(max) };
+  const isLower = max !== undefined && !(max > Number.MAX_SAFE_INTEGER);
+  return { by: String(by), min: SAFE_MIN, max: isLower ? String(max) : SAFE_MAX };
 }

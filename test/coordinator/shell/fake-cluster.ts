@@ -206,6 +206,8 @@ export class FakeCluster {
         return { ...ok, apps: [], sizeAgeMs: 0 };
       case "hotkeys":
         return { ...ok, readsPerSecond: 0, writesPerSecond: 0, reads: [], writes: [] };
+      case "reserve":
+        return { ...ok, granted: [] };
       case "where":
         return { ...ok, key: message.key, slot: 17, replicas: [] };
       case "repair":

@@ -162,6 +162,7 @@ describe("with a valid token", () => {
     ];
     const changes = [
       "publish",
+      "reserve",
       "put",
       "delete",
       "expire",

@@ -1,7 +1,11 @@
 // The compact form of messages: decoding gives back the same operations, and errors name the wrong
 // field.
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { LineEncoder } from "../../../coordinator/core/replicas/encode-line.ts";
+import { operationJson, operationRow } from "../../../shared/client/connection/wire.ts";
+import type { IncrementOptions } from "../../../shared/client/options.ts";
+import { updateMessage } from "../../../shared/client/requests/update-message.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { BATCH_OPS_MAX } from "../../../shared/limits.ts";
 import { foundAt, foundFields } from "../../../shared/protocol/compact.ts";
@@ -80,6 +84,29 @@ test("puts and gets of a client share one timeout", () => {
   expect(ops.map(({ timeoutMs }) => timeoutMs)).toEqual([2_000, 2_000, 2_000]);
 });
 
+test("an increment means the same as a row and as an object, or it has no row", () => {
+  const number = fc.oneof(fc.bigInt({ min: -(2n ** 70n), max: 2n ** 70n }), fc.maxSafeInteger());
+  const options = fc.record(
+    { max: fc.oneof(number, fc.double(), fc.constant('1"]')), ttlMs: fc.integer({ min: 1 }) },
+    { requiredKeys: [] },
+  );
+  let rows = 0;
+  const property = fc.property(fc.constantFrom(...texts), number, options, (key, by, given) => {
+    const defaults = { level: undefined, valueBytesMax: 100 };
+    const message = updateMessage("increment", key, { by, options: given as IncrementOptions }, defaults, "x:1");
+    expect(operationRow(message, { valueBytesMax: 100 })).toBeUndefined(); // an older coordinator
+    const text = operationRow(message, { valueBytesMax: 100, incrementRows: true });
+    if (text === undefined) return;
+    rows++;
+    const parsed = (line: string) => parseCoordinatorRequest(JSON.parse(line) as Record<string, unknown>, 100);
+    const object = parsed(`{"id":7,"timeoutMs":9,${operationJson(message)}`);
+    const { ops } = parsed(`{"id":4,"op":"batch","timeoutMs":9,"rows":[7,${text}]}`) as ClientBatchRequest;
+    expect(ops).toEqual([{ ...object, isRow: true }]);
+  });
+  fc.assert(property, { numRuns: 300 });
+  expect(rows).toBeGreaterThan(30);
+});
+
 const row = [7, "k", "v", "x:1", 0];
 
 test.each([
@@ -87,6 +114,8 @@ test.each([
   ["a key", { rows: [...row, 8, "", "v", "", 0] }, /^rows\[1\]\.key: /],
   ["a value", { rows: [7, "k", 1, "", 0] }, /^rows\[0\]\.value: /],
   ["a value too large", { rows: [7, "k", "v".repeat(101), "", 0] }, /^rows\[0\]\.value: 101 bytes, the limit is 100/],
+  ["an increment without a number", { rows: [7, "k", [], "", 0] }, /^rows\[0\]\.value: /],
+  ["a bound that is no text", { rows: [7, "k", ["1", 0, "9"], "", 0] }, /^rows\[0\]\.min: /],
   ["an operation", { rows: [7, "k", "v", 1, 0] }, /^rows\[0\]\.operation: /],
   ["a time to live", { rows: [7, "k", "v", "", -1] }, /^rows\[0\]\.ttlMs: /],
   ["a time", { rows: row, timeoutMs: 0 }, /^timeoutMs: /],
