@@ -1,6 +1,7 @@
 // The BullMQ backend, called directly. test/clients/bullmq.test.ts tests it through BullMQ.
 import { setImmediate as turn } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { Reservations } from "../../../../coordinator/core/transactions/reservations.ts";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../../../shared/client/adapters/bullmq.ts";
 import { addJob } from "../../../../shared/client/adapters/bullmq/operations/add.ts";
@@ -233,4 +234,26 @@ test("a worker with a stale head cache still claims the next job", async () => {
   await stale?.moveToActive("token");
   await Promise.all(Array.from({ length: 148 }, async () => await other?.moveToActive("token")));
   expect((await stale?.moveToActive("token"))?.[1]).toBe(ids?.at(-1));
+});
+
+test("competing processes reserve their jobs, and claim each one once, also below a prefix", async () => {
+  const clients = await Promise.all([0, 1, 2].map(() => cluster.connect({ timeoutMs: 30_000 })));
+  const backends = clients.map((client) =>
+    bullmqBackend(client.prefix("shop:"))("contended", {}, { withBlockingConnection: true }),
+  );
+  const reserve = vi.spyOn(Reservations.prototype, "reserve");
+  const job = { name: "welcome", data: "{}", opts: {}, timestamp: Date.now() };
+  const ids = await backends[0]?.addJobs(Array.from({ length: 800 }, () => ({ job, jobId: "" })));
+  const claimed: unknown[] = [];
+  const claimer = async (backend: (typeof backends)[number]): Promise<void> => {
+    while (claimed.length < 800) {
+      const [, id] = await backend.moveToActive("token");
+      if (id === 0) await turn();
+      else claimed.push(id);
+    }
+  };
+  await Promise.all(backends.flatMap((backend) => Array.from({ length: 10 }, () => claimer(backend))));
+  expect(claimed.map(String).toSorted()).toEqual(ids?.toSorted());
+  expect(reserve.mock.calls[0]?.[1].prefix).toBe("shop:bull:contended~");
+  await Promise.all(backends.map((backend) => backend.close()));
 });

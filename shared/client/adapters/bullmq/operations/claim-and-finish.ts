@@ -5,6 +5,7 @@
 // pick the same job, the version check on its record lets only one commit. Claims also promote due
 // delayed jobs, and enforce pause, the rate limit and global concurrency.
 
+import { merged } from "../../../../merged.ts";
 import { finishDeduplication } from "./deduplication.ts";
 import { jobError } from "../errors.ts";
 import { childEnded } from "./flows.ts";
@@ -95,22 +96,17 @@ async function claimWaiting(tx: Tx, queue: QueueState, claimer: Claimer, hasEnqu
   const { id, record } = next;
   const { job } = record;
   if (max !== undefined && job.deferredFailure === undefined) await countStart(tx, queue, durationMs);
-  if (await isLockKeyFull(tx, queue)) queue.nextActivePlace();
-  const place = queue.activePlace;
+  const place = await placeForLock(tx, queue, id.length + claimer.token.length);
   await tx.putField(queue.keyOf(place), id, {
     token: claimer.token,
     until: lockExpiry(tx.nowMs, claimer.lockMs),
   } satisfies Lock);
-  const started: JobRecord = {
-    ...record,
-    place,
-    job: {
-      ...job,
-      processedOn: tx.nowMs,
-      attemptsStarted: (job.attemptsStarted ?? 0) + 1,
-      ...(claimer.name !== undefined && { processedBy: claimer.name }),
-    },
+  const start = {
+    processedOn: tx.nowMs,
+    attemptsStarted: (job.attemptsStarted ?? 0) + 1,
+    ...(claimer.name !== undefined && { processedBy: claimer.name }),
   };
+  const started: JobRecord = { ...record, place, job: merged(job, start) };
   await moveJob(tx, queue, id, record.place, started);
   tx.event(queue.key, "active", { jobId: id, prev: "waiting" });
   return { id, record: started, limitMs: 0, nextAtMs: 0 };
@@ -137,12 +133,9 @@ async function nextWaiting(
 ): Promise<{ readonly id: string; readonly record: JobRecord } | undefined> {
   const places = tx.candidatesOf(queue.key);
   const enqueued = hasEnqueued ? writtenPlaces(tx, queue, "wait/") : [];
-  if (enqueued.length > 0) places.splice(0, Infinity, ...[...queue.nextPlaces(tx), ...enqueued].toSorted());
+  if (enqueued.length > 0) places.splice(0, Infinity, ...[...(await queue.candidates(tx)), ...enqueued].toSorted());
   for (;;) {
-    if (places.length === 0) {
-      places.push(...queue.nextPlaces(tx));
-      await queue.readNext(places.slice(0, tx.batchSize));
-    }
+    if (places.length === 0) places.push(...(await queue.candidates(tx)));
     const place = places.shift();
     if (place === undefined) return undefined;
     const record = await findJobAt(tx, queue, place);
@@ -206,13 +199,38 @@ async function countActive(tx: Tx, queue: QueueState): Promise<number> {
   return [...counts.values()].reduce((sum, locks) => sum + locks, 0);
 }
 
-async function isLockKeyFull(tx: Tx, queue: QueueState): Promise<boolean> {
-  const locks = (await tx.get<Locks>(queue.keyOf(queue.activePlace), "absent")) ?? {};
-  let [count, chars] = [0, 0];
-  for (const id in locks) {
-    count++;
-    chars += id.length + (locks[id]?.token.length ?? 0);
+/** An upper bound of the size of a lock key. */
+interface LocksSize {
+  readonly place: string;
+  count: number;
+  chars: number;
+}
+
+/** Saves the claims of a transaction from counting the same locks again and again. */
+const locksSizes = new WeakMap<Tx, LocksSize>();
+
+/** The key that has room for one more lock. @param chars Of its id and token */
+async function placeForLock(tx: Tx, queue: QueueState, chars: number): Promise<string> {
+  let size = locksSizes.get(tx);
+  if (size?.place !== queue.activePlace || isFull(size)) size = await sizeOfLocks(tx, queue);
+  if (isFull(size)) {
+    queue.nextActivePlace();
+    size = { place: queue.activePlace, count: 0, chars: 0 };
   }
+  size.count++;
+  size.chars += chars;
+  locksSizes.set(tx, size);
+  return size.place;
+}
+
+async function sizeOfLocks(tx: Tx, queue: QueueState): Promise<LocksSize> {
+  const place = queue.activePlace;
+  const locks = Object.entries((await tx.get<Locks>(queue.keyOf(place), "absent")) ?? {});
+  const chars = locks.reduce((sum, [id, { token }]) => sum + id.length + token.length, 0);
+  return { place, count: locks.length, chars };
+}
+
+function isFull({ count, chars }: LocksSize): boolean {
   return count >= LOCKS_MAX || chars >= LOCKS_CHARS_MAX;
 }
 
@@ -264,18 +282,10 @@ export async function finishJob(tx: Tx, queue: QueueState, finish: Finish): Prom
   const result = state === "completed" ? "returnvalue" : "failedReason";
   const withResult = finish.largeResult === undefined ? record : { ...record, largeResult: finish.largeResult };
   if (finish.isKept) {
-    const { deferredFailure, ...rest } = { ...record.job, ...finish.fields };
-    const finished = {
-      ...withResult,
-      place: timePlace(state, id, tx.nowMs),
-      job: {
-        ...rest,
-        ...(state === "completed" && deferredFailure !== undefined && { deferredFailure }),
-        [result]: finish.largeResult === undefined ? value : "",
-        finishedOn: tx.nowMs,
-        attemptsMade,
-      },
-    };
+    const job: JobJson = merged(record.job, { finishedOn: tx.nowMs, attemptsMade, ...finish.fields });
+    job[result] = finish.largeResult === undefined ? value : "";
+    if (state === "failed") delete job.deferredFailure;
+    const finished = { ...withResult, place: timePlace(state, id, tx.nowMs), job };
     await moveJob(tx, queue, id, record.place, fitted(finished));
   } else await deleteJob(tx, queue, id, withResult);
   tx.event(queue.key, state, {

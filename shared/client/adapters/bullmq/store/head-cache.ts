@@ -26,7 +26,7 @@ export class HeadCache {
 
   /** Refills the cache if it is low. Waits only if it has fewer than `wanted` keys. */
   async load(wanted = 1): Promise<void> {
-    const cached = this.#keys.length - this.#start;
+    const cached = this.size;
     if (this.#isComplete === true || (this.#isComplete === false && cached >= KEYS_MIN)) return;
     this.#reading ??= this.#load();
     if (this.#isComplete === undefined || cached < wanted) await this.#reading;
@@ -44,6 +44,11 @@ export class HeadCache {
     for (let at = this.#start; at < this.#keys.length; at++) yield this.#keys[at] as string;
   }
 
+  /** How many keys are cached. The list may be longer. */
+  get size(): number {
+    return this.#keys.length - this.#start;
+  }
+
   get first(): string | undefined {
     return this.#keys[this.#start];
   }
@@ -58,7 +63,7 @@ export class HeadCache {
     if (this.#isComplete !== true && (last === undefined || key > last)) return;
     const at = this.#find(key);
     if (this.#keys[at] !== key) this.#keys.splice(at, 0, key);
-    if (this.#keys.length - this.#start <= KEYS_MAX) return;
+    if (this.size <= KEYS_MAX) return;
     this.#keys = this.#keys.slice(this.#start, this.#start + KEYS_MAX / 2);
     this.#start = 0;
     this.#isComplete = false;

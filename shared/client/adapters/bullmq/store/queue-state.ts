@@ -5,6 +5,7 @@
 
 import { randomUUID } from "node:crypto";
 import { KvError } from "../../../../errors.ts";
+import { RESERVATION_MS } from "../../../../limits.ts";
 import type { KvClient } from "../../../client.ts";
 import type { Change } from "../../../watch.ts";
 import { Clock } from "./clock.ts";
@@ -28,6 +29,7 @@ import {
 } from "./schema.ts";
 import { type Commit, type Conflict, type Mutation, QueueWriter } from "./queue-writer.ts";
 import { Presence } from "./presence.ts";
+import { Reservations } from "./reservations.ts";
 import { Subscription } from "./subscription.ts";
 import { QUORUM, ReadCache, type Tx } from "./transaction.ts";
 
@@ -111,6 +113,7 @@ export class QueueState {
   activePlace: string;
   #activePlaces = 0;
   readonly #writer: QueueWriter;
+  readonly #reservations: Reservations;
   /** Candidates per claim. It grows under contention, so that processes pick different jobs. */
   #spread = 1;
   readonly #background = new Set<Promise<void>>();
@@ -130,6 +133,10 @@ export class QueueState {
     this.activePlace = `active/${registry.process}`;
     this.waiting = new HeadCache((limit) => this.keys("wait/", { limit }));
     this.delayed = new HeadCache((limit) => this.keys("delayed/", { limit }));
+    this.#reservations = new Reservations(this.waiting, {
+      reserve: (places, count) => this.#reserve(places, count),
+      prefetch: (places) => this.#readJobs(places),
+    });
     this.presence = new Presence(registry.connection, this.keyOf("clients/"), registry.process);
     this.subscription = new Subscription(registry.connection, this.keyOf("event/"), {
       receive: (change) => this.#receive(change),
@@ -205,18 +212,36 @@ export class QueueState {
     return [...places.slice(first), ...places.slice(0, first)];
   }
 
+  /** The places that the claims of a transaction should try, with the first jobs in the cache. */
+  async candidates(tx: Tx): Promise<readonly string[]> {
+    const reserved = await this.#reservations.next(tx.batchSize, (place) => tx.isDeleted(this.keyOf(place)));
+    if (reserved.length > 0) return reserved;
+    const places = this.nextPlaces(tx);
+    await this.#readNext(places.slice(0, tx.batchSize));
+    return places;
+  }
+
   /** Reads these jobs, and prefetches the following ones for the next transaction. */
-  async readNext(places: readonly string[]): Promise<void> {
-    const { cache } = this.registry;
-    const keysOf = (some: readonly string[]): string[] => some.map((place) => this.keyOf(`job/${idOf(place)}`));
+  async #readNext(places: readonly string[]): Promise<void> {
     await this.#prefetching;
-    await cache.readMissing(keysOf(places));
-    const following = keysOf(
-      this.waiting.slice(places.length, places.length + Math.max(PREFETCH_MIN, 2 * places.length)),
-    );
+    await this.#readJobs(places);
+    const following = this.waiting.slice(places.length, places.length + Math.max(PREFETCH_MIN, 2 * places.length));
     const last = following[Math.min(places.length, following.length) - 1];
-    if (last === undefined || cache.get(last)) return;
-    this.#prefetching = cache.readMissing(following).catch(() => {}); // the transaction then reads them
+    if (last === undefined || this.registry.cache.get(this.keyOf(`job/${idOf(last)}`))) return;
+    this.#prefetching = this.#readJobs(following).catch(() => {}); // the transaction then reads them
+  }
+
+  #readJobs(places: readonly string[]): Promise<void> {
+    return this.registry.cache.readMissing(places.map((place) => this.keyOf(`job/${idOf(place)}`)));
+  }
+
+  /** Without a leader that knows `reserve`, claims fall back to the spread. */
+  async #reserve(names: readonly string[], count: number): Promise<readonly number[] | undefined> {
+    const { client } = this.registry.connection;
+    const session = client && CLIENT_INTERNALS.get(client)?.finder.session;
+    if (session?.hello.reserves !== true) return undefined;
+    const request = { op: "reserve", prefix: this.clientPrefix + this.keyOf(""), names, count } as const;
+    return (await session.call(request, undefined, { timeoutMs: RESERVATION_MS }).catch(() => undefined))?.granted;
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {
@@ -395,7 +420,11 @@ export class QueueState {
     const { job, events } = record;
     const chars = entry.text().length;
     if (job) cache.set(this.keyOf(`job/${idOf(job.place)}`), { version: entry.version, value: job }, chars);
-    if (events.some(({ event }) => event === "active")) this.mayHaveOtherLocks = true;
+    const claims = events.filter(({ event }) => event === "active").length;
+    if (claims > 0) {
+      this.mayHaveOtherLocks = true;
+      this.#reservations.rivalClaimed(claims);
+    }
     this.apply(id, record, chars);
   }
 
