@@ -282,7 +282,11 @@ export const OPERATIONS = {
   reserve: {
     kind: "view",
     access: "admin",
-    fields: { prefix: KEY, names: { type: "names" }, count: { type: "integer", min: 1, max: RESERVED_NAMES_MAX } },
+    fields: {
+      prefix: { type: "text", optional: true, charsMax: 1024 },
+      names: { type: "names" },
+      count: { type: "integer", min: 1, max: RESERVED_NAMES_MAX },
+    },
     app: ["prefix", "names", "count"],
   },
   where: { ...VIEW, fields: { key: KEY }, app: ["key"] },

@@ -21,7 +21,7 @@ export class Reservations {
   /** Grants the first `count` names that no other client has reserved. */
   reserve(
     client: ClientNumber,
-    { prefix, names, count }: RequestOf<"reserve">,
+    { prefix = "", names, count }: RequestOf<"reserve">,
     now: number,
   ): Pick<ReserveAnswer, "granted"> {
     this.#expire(now);
