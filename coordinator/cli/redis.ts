@@ -16,12 +16,14 @@ export async function redis(flags: Flags): Promise<number> {
   const { token, tls } = security.credentials;
   checkBind(host, security);
   const log = openLog({ name: "redis", file: flags.withParent ? logFileOf(UP_DIRECTORY, "redis") : undefined });
-  const kv = await connect(flags.connect ?? (await leaderOf(flags)), { token, tls, timeoutMs: TIMEOUT_MS });
+  const seeds = flags.connect ?? [await leaderOf(flags)];
+  const kv = await connect(seeds, { token, tls, timeoutMs: TIMEOUT_MS });
   const warn = (text: string): void => log.warn(text);
   const server = await RedisServer.start({
     host,
     port,
     kv,
+    seeds,
     security,
     devCommands,
     database0For,

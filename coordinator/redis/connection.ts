@@ -37,6 +37,8 @@ const SUBSCRIBER_UNREAD_BYTES_MAX = 32 * 1024 * 1024;
 const LINGER_MS_MAX = 1_000;
 /** A client that has closed its side, as `nc` does, may not have begun to read its replies yet. */
 const HALF_CLOSED_MS_MAX = 30_000;
+/** How long the running requests of a revoked token may take to fail. */
+const EXPELLED_MS_MAX = 500;
 /** Idle time before TCP keepalive probes start. */
 const KEEP_ALIVE_MS = 30_000;
 
@@ -98,6 +100,7 @@ export class RedisConnection implements PausableConnection {
     this.session = session;
     session.isDisconnected = () => this.#hasPeerEnded || this.#state !== "open";
     session.close = () => this.end();
+    session.expel = () => this.#expel();
     session.push = (frame) => this.#push(frame);
     this.#host = host;
     this.#reader = new RequestReader(session.isAuthenticated ? REQUEST_LIMITS : UNAUTHENTICATED_LIMITS);
@@ -128,6 +131,11 @@ export class RedisConnection implements PausableConnection {
     if (this.#state === "open") this.#state = "ending";
     this.session.subscriptions.leave();
     this.#scheduleFlush();
+  }
+
+  #expel(): void {
+    this.end();
+    setTimeout(() => this.destroy(), EXPELLED_MS_MAX).unref();
   }
 
   #received(chunk: Buffer): void {
@@ -197,7 +205,7 @@ export class RedisConnection implements PausableConnection {
     const name = (request[0] ?? "").toLowerCase();
     const command = session.port.commands.get(name);
     const args = request.slice(1);
-    const excludes = command?.excludes?.(args);
+    const excludes = command?.changesContext?.(args, session) ? "all" : command?.excludes?.(args);
     const isExclusive = excludes === "all";
     const needsKeys = excludes === "keys" || this.#keyLocks.size > 0;
     const keys = needsKeys && command?.keys !== undefined ? keysIn(args, command.keys) : [];
@@ -224,6 +232,8 @@ export class RedisConnection implements PausableConnection {
       pending.text = isSilent || result === NO_REPLY ? "" : encode(sent, isExclusive ? session.version : version);
       session.publisher.order.end(turn);
       if (command) this.#host.metrics.record(name, sent, monotonicMs() - beganAtMs);
+      if (command && session.port.app) session.port.app.totals.commands++;
+      if (this.#reader.limits === UNAUTHENTICATED_LIMITS && session.isAuthenticated) this.#authenticated();
       this.#scheduleFlush();
     };
     if (reply instanceof Promise) {
@@ -231,7 +241,6 @@ export class RedisConnection implements PausableConnection {
       if (lock) this.#keyLocks.add(lock);
       void this.#trackRunning(reply.then(ended), request, isExclusive).then(() => lock && this.#keyLocks.delete(lock));
     } else ended(reply);
-    if (session.isAuthenticated && this.#reader.limits === UNAUTHENTICATED_LIMITS) this.#authenticated();
     return true;
   }
 
@@ -332,7 +341,7 @@ export class RedisConnection implements PausableConnection {
   #closed(): void {
     this.#state = "ended";
     clearTimeout(this.#timer);
-    this.session.subscriptions.leave();
+    this.session.closed();
     this.#host.backpressure.closed(this);
     this.#host.closed();
   }

@@ -1,10 +1,16 @@
-// Builds the state that all clients of a Redis port share: command table, batchers and caches. It
-// needs no sockets, so tests can run a `RedisSession` against any store.
+// Builds the state that clients of a Redis port share: command table, batchers and caches. It needs
+// no sockets, so tests can run a `RedisSession` against any store.
+//
+// Operators have one context, and so has each application's token that is in use. Each field is
+// listed for both kinds, so the compiler asks whether applications may share a new one.
 import { KvClient } from "../../shared/client/client.ts";
 import { openChannels } from "../../shared/client/connection/channels.ts";
 import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
+import { tokenLabel } from "../../shared/model/applications.ts";
 import { refusalLog, type TokenSet } from "../../shared/net/auth.ts";
+import { AppClients, type AppClientsOptions, type ContextFactory } from "./app-clients.ts";
 import { CLIENT_COMMANDS } from "./commands/connection.ts";
+import { adoptedStore } from "./keyspace/adopted-store.ts";
 import { ConflictQueues } from "./keyspace/conflict-queues.ts";
 import { databaseCheck } from "./keyspace/database-numbers.ts";
 import { applyAll, CLIENT_DATA_COMMANDS } from "./commands/dispatch.ts";
@@ -12,12 +18,13 @@ import { Info, type PortStats } from "./commands/info.ts";
 import { WriteBatcher } from "./keyspace/write-batcher.ts";
 import { SCAN_COMMANDS } from "./commands/scan.ts";
 import { ScanCursors } from "./scan-cursors.ts";
-import { ScriptCache } from "./lua/script-cache.ts";
+import { ScriptCache, ScriptTexts } from "./lua/script-cache.ts";
 import { runScripts, SCRIPT_COMMANDS } from "./lua/eval.ts";
 import type { PortContext, RedisSession } from "./session.ts";
 import type { Store } from "./store.ts";
 import { TRANSACTION_COMMANDS } from "./commands/multi.ts";
 import { PUBSUB_COMMANDS } from "./commands/pubsub.ts";
+import { SubscriptionCounts } from "./pubsub/counts.ts";
 import { Hub } from "./pubsub/hub.ts";
 
 const TABLES = [
@@ -29,7 +36,7 @@ const TABLES = [
   PUBSUB_COMMANDS,
 ];
 
-export interface ContextOptions {
+export interface ContextOptions extends Partial<AppClientsOptions> {
   readonly kv: Store;
   /** Default: no tokens, and any password is accepted. */
   readonly tokens?: TokenSet | undefined;
@@ -37,36 +44,88 @@ export interface ContextOptions {
   readonly devCommands?: boolean;
   /** Clients that select these databases use database 0. */
   readonly database0For?: readonly number[] | undefined;
-  readonly log?: (text: string) => void;
   readonly stats?: () => PortStats;
   readonly clients?: () => readonly RedisSession[];
 }
 
+/** What all contexts of a port have in common. It holds no keys, channels, scripts or clients. */
+type Common = Pick<PortContext, "tokens" | "refused" | "commands" | "allowsDev" | "appClients">;
+
 const NO_STATS: PortStats = { port: 0, clients: 0, connections: 0, commands: 0 };
 
+/** Returns the context of operators, in which every session begins. */
 export function createContext(options: ContextOptions): PortContext {
   const { kv, tokens, devCommands = false, database0For = [], log = () => {} } = options;
   const { stats = () => NO_STATS, clients = () => [] } = options;
   const commands = TABLES.flatMap((table) => Object.entries(table));
-  const scriptCache = new ScriptCache(kv);
-  const hub = new Hub(kv instanceof KvClient ? openChannels(kv) : undefined, log);
-  return {
-    kv,
+  const forApps = appContexts({ stats, database0For, log }, () => common);
+  const common: Common = {
     tokens,
     refused: refusalLog(log),
     commands: new Map(commands.filter(([, { dev }]) => devCommands || dev !== true)),
     allowsDev: devCommands,
+    appClients: kv instanceof KvClient ? new AppClients(kv, forApps, { ...options, log }) : undefined,
+  };
+  const hub = new Hub(kv instanceof KvClient ? openChannels(kv) : undefined, new SubscriptionCounts(), log);
+  return {
+    ...common,
+    ...batchersWith(new ScriptCache(kv)),
+    kv,
+    app: undefined,
     database0For,
     checkDatabase: databaseCheck({ kv, database0For, log }),
     cursors: new ScanCursors(),
+    info: new Info(kv, stats, hub.counts),
+    leaderSession: () => CLIENT_INTERNALS.get(kv)?.finder.session,
+    hub,
+    clients,
+  };
+}
+
+function appContexts(
+  {
+    stats,
+    database0For,
+    log,
+  }: {
+    readonly stats: () => PortStats;
+    readonly database0For: readonly number[];
+    readonly log: (text: string) => void;
+  },
+  common: () => Common,
+): ContextFactory {
+  const scriptTexts = new ScriptTexts();
+  const cursorTexts = new Map<string, string>();
+  return (client, grant, { id, subscriptions, totals, sessions }) => {
+    const user = tokenLabel(grant);
+    const [hiddenPrefix, adoptedPrefix] = grant.hidden ? [grant.prefix, ""] : ["", grant.prefix];
+    const kv = grant.hidden ? client : adoptedStore(client, adoptedPrefix);
+    return {
+      ...common(),
+      ...batchersWith(new ScriptCache(kv, scriptTexts, id, adoptedPrefix)),
+      kv,
+      app: { user, isReadOnly: grant.readOnly, hiddenPrefix, adoptedPrefix, totals },
+      // Only adopted keys can be from a version without databases.
+      database0For: grant.hidden ? [] : database0For,
+      checkDatabase: () => Promise.resolve(),
+      cursors: new ScanCursors(cursorTexts, id, hiddenPrefix),
+      info: new Info(kv, () => ({ port: stats().port, clients: sessions().length, ...totals }), subscriptions),
+      leaderSession: () => CLIENT_INTERNALS.get(client)?.finder.session,
+      hub: new Hub(openChannels(client), subscriptions, (text) => log(`${user}: ${text}`)),
+      clients: sessions,
+    };
+  };
+}
+
+/** They share reads and commits between clients, so those must have the same token. */
+function batchersWith(
+  scriptCache: ScriptCache,
+): Pick<PortContext, "conflicts" | "changes" | "scripts" | "scriptCache" | "polls"> {
+  return {
     conflicts: new ConflictQueues(),
     changes: new WriteBatcher(applyAll),
     scripts: new WriteBatcher((jobs, tx) => runScripts(jobs, tx, scriptCache)),
     scriptCache,
-    info: new Info(kv, stats, hub),
     polls: new Map(),
-    leaderSession: () => CLIENT_INTERNALS.get(kv)?.finder.session,
-    hub,
-    clients,
   };
 }

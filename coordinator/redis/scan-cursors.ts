@@ -15,13 +15,26 @@ const NUMBERS = 2 ** 40;
 const SPREAD = 1_280;
 
 export class ScanCursors {
-  readonly #texts = new Map<string, string>();
+  readonly #texts: Map<string, string>;
+  readonly #owner: string;
+  readonly #hiddenPrefix: string;
+
+  /**
+   * @param texts Applications share one map, so that its limit bounds the port's memory.
+   * @param owner No other owner can use these cursors.
+   * @param hiddenPrefix What the client library adds to keys. The key in a cursor has it.
+   */
+  constructor(texts = new Map<string, string>(), owner = "", hiddenPrefix = "") {
+    this.#texts = texts;
+    this.#owner = owner;
+    this.#hiddenPrefix = hiddenPrefix;
+  }
 
   /** Returns 0 if the scan is complete. */
   numberOf(text: string | undefined): string {
     if (text === undefined) return "0";
     const number = String(slotIn(text) + SLOTS * randomInt(1, NUMBERS));
-    this.#texts.set(number, text);
+    this.#texts.set(`${this.#owner} ${number}`, text);
     const [oldest = ""] = this.#texts.keys();
     if (this.#texts.size > CURSORS_MAX) this.#texts.delete(oldest);
     return number;
@@ -30,9 +43,10 @@ export class ScanCursors {
   /** @param prefix The scan's prefix. A cursor from a scan with another one is not used. */
   textOf(number: string, prefix: string): { readonly text: string | undefined; readonly isExact: boolean } {
     if (/^0+$/.test(number)) return { text: undefined, isExact: true };
-    const text = this.#texts.get(number);
-    const key = /^\d+\.\d+\.(.*)$/s.exec(text ?? "")?.[1] ?? prefix;
-    if (text !== undefined && key.startsWith(prefix)) return { text, isExact: true };
+    const text = this.#texts.get(`${this.#owner} ${number}`);
+    const whole = this.#hiddenPrefix + prefix;
+    const key = /^\d+\.\d+\.(.*)$/s.exec(text ?? "")?.[1] ?? whole;
+    if (text !== undefined && key.startsWith(whole)) return { text, isExact: true };
     return { text: `${BigInt(number) % BigInt(SLOTS)}.${SPREAD}`, isExact: false };
   }
 }

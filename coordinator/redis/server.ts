@@ -20,7 +20,7 @@ const HANDSHAKES_MAX = 1_024;
 /** The memory for large requests of all clients together. */
 const LARGE_REQUESTS_BYTES_MAX = 64 * 1024 * 1024;
 
-export interface RedisServerOptions extends Omit<ContextOptions, "tokens" | "stats" | "clients"> {
+export interface RedisServerOptions extends Omit<ContextOptions, "tokens" | "tls" | "stats" | "clients"> {
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
@@ -48,6 +48,7 @@ export class RedisServer {
     this.#context = createContext({
       ...options,
       tokens: security.tokens,
+      tls: security.credentials.tls,
       stats: () => ({
         port: (this.#server.address() as AddressInfo).port,
         clients: this.#connections.size,
@@ -79,7 +80,8 @@ export class RedisServer {
 
   get clients(): ClientCounts {
     const dropped = this.#backpressure.dropped + this.#slowSubscribers;
-    return { connected: this.#connections.size, subscribed: this.#context.hub.subscribers, dropped };
+    const subscribed = [...this.#connections].filter(({ session }) => session.subscriptions.size > 0).length;
+    return { connected: this.#connections.size, subscribed, dropped };
   }
 
   /** Accepts no more commands, answers the running ones, and closes all connections. */
@@ -87,7 +89,7 @@ export class RedisServer {
     this.#server.close();
     for (const connection of this.#connections) connection.end();
     if (this.#connections.size > 0) await new Promise<void>((resolve) => (this.#whenEmpty = resolve));
-    await this.#context.hub.close();
+    await Promise.all([this.#context.hub.close(), this.#context.appClients?.close()]);
   }
 
   #accept(socket: Socket): void {

@@ -1,8 +1,14 @@
 // The state of one Redis client (role, protocol version, database, MULTI queue, subscriptions), and
 // the entry point of its commands: `execute` finds the command, checks permissions, and runs or
 // queues it.
+//
+// Commands reach keys, channels, scripts and other clients only through `session.port`. With an
+// application's token, that is the context of this token (app-clients.ts). It changes only while
+// the client has no other request running or queued.
 import type { Role } from "../../shared/protocol/roles.ts";
 import type { Level } from "../../shared/client/client.ts";
+import { checkKey } from "../../shared/client/options.ts";
+import { isAppToken } from "../../shared/model/applications.ts";
 import type { RefusalLog, TokenSet } from "../../shared/net/auth.ts";
 import { parseInteger, type Arg } from "./arguments.ts";
 import { databaseFor } from "./keyspace/database-numbers.ts";
@@ -14,7 +20,7 @@ import type { WriteBatcher } from "./keyspace/write-batcher.ts";
 import type { ScriptCall } from "./lua/worker.ts";
 import { missingCommand } from "./commands/unsupported.ts";
 import { catchErrors } from "./replies.ts";
-import { type Failure, type ProtocolVersion, RedisError, type Reply } from "./resp.ts";
+import { binaryOf, type Failure, type ProtocolVersion, RedisError, type Reply } from "./resp.ts";
 import type { ScanCursors } from "./scan-cursors.ts";
 import type { ScriptCache } from "./lua/script-cache.ts";
 import type { Store } from "./store.ts";
@@ -38,6 +44,8 @@ export interface Command extends Omit<DataCommand, "run"> {
    * identical keys. Default: none.
    */
   readonly excludes?: (args: readonly string[]) => "all" | "keys" | false;
+  /** Whether it may change `session.port`. Then it excludes all others, and MULTI refuses it. */
+  readonly changesContext?: (args: readonly string[], session: RedisSession) => boolean;
   /** Only available with `--dev-commands`. */
   readonly dev?: boolean;
   /** @param tx The enclosing transaction, within EXEC. @throws KvError, RedisError */
@@ -60,9 +68,39 @@ export interface ScriptJob {
   readonly stage: Stage;
 }
 
-/** Shared by all clients of a port. */
+/** What an application's token opens. */
+export interface AppScope {
+  /** The names of the application and of the token: `shop/1`. */
+  readonly user: string;
+  readonly isReadOnly: boolean;
+  /** What the client library adds to each key. Empty if the application has adopted its prefix. */
+  readonly hiddenPrefix: string;
+  /** What the application itself has to add. Empty if its prefix is hidden. */
+  readonly adoptedPrefix: string;
+  /** For INFO. All tokens of the application share them. */
+  readonly totals: { connections: number; commands: number };
+}
+
+/** The contexts of applications' tokens (app-clients.ts). */
+export interface AppContexts {
+  /**
+   * Keeps the context of a token open until the session leaves it.
+   * @returns undefined if the cluster refuses the token
+   * @throws KvError if that is not known, or the port is at its limit
+   */
+  join(password: string, session: RedisSession): Promise<PortContext | undefined>;
+  /** Does nothing for the context of operators. */
+  leave(context: PortContext, session: RedisSession): void;
+  close(): Promise<void>;
+}
+
+/** Shared by the operators at a port, or by the clients that have the same application's token. */
 export interface PortContext {
   readonly kv: Store;
+  /** Undefined for operators. */
+  readonly app: AppScope | undefined;
+  /** Undefined if the store is not a cluster. */
+  readonly appClients: AppContexts | undefined;
   /** Undefined if the cluster has no tokens. Then any password is accepted. */
   readonly tokens: TokenSet | undefined;
   readonly refused: RefusalLog;
@@ -89,6 +127,8 @@ export interface PortContext {
 /** The client has selected a database that does not exist. */
 const NO_DATABASE = -1;
 
+const WRONG_PASSWORD = "WRONGPASS invalid username-password pair or user is disabled.";
+
 /** The result of a command that answers with pushes. The connection sends nothing for it. */
 export const NO_REPLY: Reply = [];
 
@@ -98,7 +138,7 @@ const SUBSCRIBER_COMMANDS = /^(?:p?(?:un)?subscribe|ping|quit|reset)$/;
 const CONTAINERS = /^(?:client|command|config|function|pubsub|script)$/;
 
 export class RedisSession {
-  readonly port: PortContext;
+  port: PortContext;
   readonly id: number;
   /** `host:port` of the client. */
   readonly peer: string;
@@ -111,18 +151,23 @@ export class RedisSession {
   isDisconnected: () => boolean = () => false;
   /** Closes the connection after the outstanding replies. Set by the connection. */
   close: () => void = () => {};
+  /** Like `close`, but does not wait long for the replies. Set by the connection. */
+  expel: () => void = () => {};
   /** Sends a frame that is not a reply. Set by the connection. */
   push: (frame: Frame) => void = () => {};
-  readonly publisher: Publisher;
-  readonly subscriptions: Subscriptions;
+  publisher: Publisher;
+  subscriptions: Subscriptions;
   multi = new MultiQueue<Request>();
   /** Undefined until the client has authenticated. */
   #role: Role | undefined;
+  readonly #operators: PortContext;
+  #isClosed = false;
   /** The number of the selected database, or -1 if it does not exist. */
   selected = 0;
 
   constructor(port: PortContext, client: { readonly id: number; readonly peer: string }) {
     this.port = port;
+    this.#operators = port;
     this.id = client.id;
     this.peer = client.peer;
     this.publisher = new Publisher(port.hub);
@@ -148,16 +193,67 @@ export class RedisSession {
     return { kv, conflicts, consistency: this.level === "one" ? "quorum" : this.level };
   }
 
-  /** @param user `one` and `all` select that consistency level. All other names select `quorum`. */
-  authenticate(user: string, password: string): void {
+  /**
+   * Returns a promise for an application's token, which only the cluster can check.
+   * @param user `one` and `all` select that consistency level. All other names select `quorum`.
+   * @throws RedisError, KvError
+   */
+  authenticate(user: string, password: string): Promise<void> | undefined {
+    if (isAppToken(password)) return this.#authenticateApp(user, password);
     const { tokens } = this.port;
     const role = tokens === undefined ? "admin" : tokens.roleOf(password);
     if (role === undefined) {
       this.port.refused(this.peer, "the password is no token of this cluster");
-      throw new RedisError("WRONGPASS invalid username-password pair or user is disabled.");
+      throw new RedisError(WRONG_PASSWORD);
     }
+    this.#logIn(this.#operators, role, user);
+    return undefined;
+  }
+
+  async #authenticateApp(user: string, token: string): Promise<void> {
+    // A port without tokens would give all keys to a client that ignores an error of AUTH.
+    if (this.port.tokens === undefined && this.port.app === undefined) this.#role = undefined;
+    const context = await this.port.appClients?.join(token, this);
+    if (context === undefined) {
+      this.port.refused(this.peer, "the password is no token of an application of this cluster");
+      throw new RedisError(`${WRONG_PASSWORD} No application has this token: it is revoked or incomplete.`);
+    }
+    try {
+      if (!this.#isClosed) this.#logIn(context, context.app?.isReadOnly === false ? "admin" : "read", user);
+    } finally {
+      if (this.port !== context || this.#isClosed) this.port.appClients?.leave(context, this);
+    }
+  }
+
+  /** @param role For an application, it applies within its prefix. @throws RedisError */
+  #logIn(context: PortContext, role: Role, user: string): void {
+    if (context !== this.port && this.subscriptions.size > 0)
+      throw new RedisError("NOPERM a subscriber cannot change to this token: unsubscribe first, or connect again");
+    this.#enter(context);
     this.#role = role;
     this.level = user === "one" || user === "all" ? user : "quorum";
+  }
+
+  #enter(context: PortContext): void {
+    if (context === this.port) return;
+    this.subscriptions.leave();
+    this.port.appClients?.leave(this.port, this);
+    this.port = context;
+    this.publisher = new Publisher(context.hub, this.publisher.order);
+    this.subscriptions = new Subscriptions(context.hub, this);
+    if (this.selected >= this.#databases) this.selected = NO_DATABASE;
+  }
+
+  /** Called by the connection. Requests may still be running, so the context stays. */
+  closed(): void {
+    this.#isClosed = true;
+    this.subscriptions.leave();
+    this.port.appClients?.leave(this.port, this);
+  }
+
+  /** The keys of other databases would be outside of an adopted prefix. */
+  get #databases(): number {
+    return this.port.app?.adoptedPrefix ? 1 : DATABASES;
   }
 
   /** Runs a request, or queues it for EXEC. Only rejects if we have a bug. */
@@ -168,9 +264,18 @@ export class RedisSession {
     const refusal = this.#refusalOf(command, request);
     if (refusal !== undefined) return this.refuse(refusal, request);
     const args = request.slice(1);
-    if (this.multi.isOpen && command.immediate !== true) return catchErrors(() => this.multi.add({ command, args }));
+    if (this.multi.isOpen && command.immediate !== true) return this.#queue({ command, args });
     if (command.blocksOn === undefined) return run({ command, args }, this);
     return catchErrors(() => block(name, () => run({ command, args }, this), command, args, this));
+  }
+
+  #queue(request: Request): Reply | Promise<Reply> {
+    // The queued commands were checked with the present token.
+    if (request.command.changesContext?.(request.args, this))
+      return this.refuse(
+        "NOPERM an application's token cannot change within MULTI. Send this command before or after it",
+      );
+    return catchErrors(() => this.multi.add(request));
   }
 
   /**
@@ -181,21 +286,25 @@ export class RedisSession {
     if (this.selected !== NO_DATABASE) return this.selected;
     throw new RedisError(
       "NOPERM nothing was done: this connection has selected a database that does not exist. Send SELECT 0, or " +
-        `connect with a database number up to ${DATABASES - 1}`,
+        `connect with a database number up to ${this.#databases - 1}`,
     );
   }
 
   /** @throws RedisError if there is no such database */
   select(arg: Arg): void {
-    this.selected = databaseFor(arg, this.port.database0For) ?? NO_DATABASE;
+    const database = databaseFor(arg, this.port.database0For) ?? DATABASES;
+    this.selected = database < this.#databases ? database : NO_DATABASE;
     if (this.selected !== NO_DATABASE) return;
     parseInteger(arg); // throws if it is not an integer
-    throw new RedisError("ERR DB index is out of range");
+    const why = this.#databases === 1 ? ": an application with an adopted prefix has only database 0" : "";
+    throw new RedisError(`ERR DB index is out of range${why}`);
   }
 
   /** The cluster's key for an argument. @throws RedisError if there can be no such key */
   keyOf(arg: Arg): string {
-    return keyIn(this.database, arg);
+    const key = keyIn(this.database, arg);
+    if (this.port.app !== undefined) checkAppKey(key, this.port.app);
+    return key;
   }
 
   keysOf(args: readonly string[]): string[] {
@@ -220,6 +329,7 @@ export class RedisSession {
   /** As after connecting, but the client keeps its id. */
   reset(): void {
     this.subscriptions.leave();
+    this.#enter(this.#operators);
     this.version = 2;
     this.name = "";
     this.skippedReplies = 0;
@@ -250,6 +360,16 @@ export class RedisSession {
     if (this.isInSubscribedMode && !SUBSCRIBER_COMMANDS.test(name)) return refusalForSubscriber(name, request[1]);
     return undefined;
   }
+}
+
+/**
+ * The cluster checks this, too, but key by key: DEL would fail after it has deleted the first.
+ * @throws RedisError, KvError
+ */
+function checkAppKey(key: string, { hiddenPrefix, adoptedPrefix }: AppScope): void {
+  if (!key.startsWith(adoptedPrefix))
+    throw new RedisError(`NOPERM this token opens only keys that begin with ${binaryOf(adoptedPrefix)}`);
+  checkKey(hiddenPrefix + key);
 }
 
 function refusalForSubscriber(name: string, subcommand: string | undefined): string {

@@ -176,6 +176,7 @@ const VIEW = { kind: "view", access: "read", fields: {} } as const;
 const APPLICATION = { kind: "application", access: "admin" } as const;
 const NAME = { type: "text", about: "1–32 letters, digits, '.', '_' or '-'" } as const;
 
+/** Each application has its own channels (coordinator/core/pubsub/relay.ts). */
 const RELAY = { kind: "relay", access: "read" } as const;
 const CHANNEL = { type: "text", charsMax: CHANNEL_BYTES_MAX } as const;
 /** The port numbers its subscribers. */
@@ -369,15 +370,19 @@ export const OPERATIONS = {
    * Precedes the other pub/sub requests of a connection. Its answers carry the messages. It ends the
    * earlier `listen` of the same `port`.
    */
-  listen: { ...RELAY, fields: { port: { type: "text", charsMax: 64 } } },
-  publish: { kind: "relay", access: "admin", fields: { messages: { type: "messages" } } },
-  subscribe: { ...RELAY, fields: SUBSCRIPTION },
+  listen: { ...RELAY, app: ["port"], fields: { port: { type: "text", charsMax: 64 } } },
+  publish: { kind: "relay", access: "admin", app: ["messages"], fields: { messages: { type: "messages" } } },
+  subscribe: { ...RELAY, app: ["subscriber", "name", "pattern"], fields: SUBSCRIPTION },
   /** Without a name: from everything. */
-  unsubscribe: { ...RELAY, fields: { ...SUBSCRIPTION, name: { ...CHANNEL, optional: true } } },
+  unsubscribe: {
+    ...RELAY,
+    app: ["subscriber", "name", "pattern"],
+    fields: { ...SUBSCRIPTION, name: { ...CHANNEL, optional: true } },
+  },
   /** Lists the channels that have subscribers. */
-  channels: { ...RELAY, fields: { pattern: { ...CHANNEL, optional: true } } },
+  channels: { ...RELAY, app: ["pattern"], fields: { pattern: { ...CHANNEL, optional: true } } },
   /** Counts the subscribers of each channel, and all patterns. */
-  subscribers: { ...RELAY, fields: { channels: { type: "channels" } } },
+  subscribers: { ...RELAY, app: ["channels"], fields: { channels: { type: "channels" } } },
 
   addnode: { kind: "topology", access: "admin", fields: { node: NODE, address: ADDRESS, weight: WEIGHT } },
   removenode: {

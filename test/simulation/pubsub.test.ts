@@ -1,7 +1,10 @@
 // How pub/sub behaves in time, with the figures of docs/protocol.md. scripts/pubsub.ts switches its
 // rules off.
 import { expect, test } from "vitest";
-import { PORT_SILENT_MS_MAX, PUBSUB_WAIT_MS_MIN } from "../../shared/limits.ts";
+import type { CoordinatorEvent } from "../../coordinator/core/coordinator.ts";
+import { PORT_SILENT_MS_MAX, PORTS_MAX, PUBSUB_WAIT_MS_MIN } from "../../shared/limits.ts";
+import { appIdentity } from "../../shared/net/auth.ts";
+import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import { RecordingSubscriber } from "../support/recording-subscriber.ts";
 import { cutOffLeader, FAR, NEAR, withPorts } from "./scripts/pubsub.ts";
 import { FIRST, resultOf, ScriptedCluster, SECOND } from "./scripts/script.ts";
@@ -132,6 +135,35 @@ test("expensive patterns lose no message, and the leader spreads their work over
   answeredIn({ id: 1, op: "listen", port: "port" });
   expect(answeredIn({ id: 2, ...publish }, { id: 3, ...publish }, { id: 4, op: "ping" })).not.toContain(3);
   expect(answeredIn()).toContain(3);
+});
+
+test("an application at the limit of ports, or of waiting requests, cuts off only itself", () => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  const { core, process } = cluster.world.leader as NonNullable<World["leader"]>;
+  const [blog = "", shop = ""] = ["blog", "shop"].map((app) => cluster.ask({ op: "addapp", app })?.["token"] as string);
+  const from = (client: number, ...lines: object[]): CoordinatorEvent[] =>
+    lines.map((line, index) => ({ type: "line", client, line: { id: 100 + index, ...line } }));
+  const listening = (client: number, token: string): CoordinatorEvent[] => [
+    { type: "identified", client, peer: "port", identity: appIdentity(token) },
+    ...from(client, { op: "hello", versions: PROTOCOL_VERSIONS, knowsApps: true }, { op: "listen", port: `${client}` }),
+  ];
+  const refusedIn = (events: CoordinatorEvent[]): number[] => {
+    const answers = (core?.handle(events, process.now) ?? []).flatMap((each) => (each.type === "answer" ? [each] : []));
+    return [...new Set(answers.filter(({ message }) => "code" in message).map(({ client }) => client))];
+  };
+  const blogPorts = Array.from({ length: PORTS_MAX + 1 }, (_, index) => -2 - index);
+  const ports = [...blogPorts.flatMap((client) => listening(client, blog)), ...listening(-1, shop)];
+  expect(refusedIn(ports)).toEqual([blogPorts.at(-1)]);
+
+  // The patterns use up the turn, so the requests after the first message wait.
+  const patterns = [500, 501, 502, 503, 504].map((length) => `*${"a".repeat(length)}b`);
+  const expensive = [
+    ...patterns.map((name) => ({ op: "subscribe", subscriber: 1, name, pattern: true })),
+    { op: "publish", messages: [[`${"a".repeat(1_000)}b`, ""]] },
+  ];
+  const large = { op: "publish", messages: [["news", "A".repeat(1024 * 1024)]] };
+  const filling = from(-2, ...expensive, ...Array.from({ length: 63 }, () => large));
+  expect(refusedIn([...filling, ...from(-1, large)])).toEqual([-2]);
 });
 
 test("malformed requests are refused, and so are all before listen", () => {

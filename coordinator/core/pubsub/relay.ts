@@ -4,6 +4,9 @@
 // carry its messages. The requests of all ports are executed in one order, and only under the lease
 // (lease.ts). If the leader cannot deliver a message, it ends the `listen`, and refuses everything
 // else from that connection. So a port that still listens has missed nothing (P3).
+//
+// Each application has a namespace of its own for channels and for the names of ports. Operators
+// share another one. A port has a connection for each token that its clients use.
 import { unreachable } from "../../../shared/assert.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { StepBudget } from "../../../shared/glob.ts";
@@ -20,7 +23,7 @@ import { LOST_AFTER_MS } from "../election/heartbeats.ts";
 import type { Leader } from "../leader.ts";
 import type { Replies } from "../requests/data.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
-import { Subscriptions } from "./subscriptions.ts";
+import { emptyTotals, Subscriptions } from "./subscriptions.ts";
 
 /** About 5 ms of matching. Then requests wait for a later turn, so that keys are served, too. */
 const STEPS_PER_TURN = 1_000_000;
@@ -33,14 +36,25 @@ export interface RelayHost extends Replies {
   readonly canReceive: (client: ClientNumber) => boolean;
 }
 
+/** It exists while it has ports. */
+interface Namespace {
+  /** Undefined for operators. */
+  readonly app: string | undefined;
+  readonly ports: Set<Port>;
+  readonly subscriptions: Subscriptions;
+}
+
 interface Port {
   readonly client: ClientNumber;
+  readonly namespace: Namespace;
   /** The same for all of its connections. */
   readonly name: string;
   readonly listenId: number;
   heardAt: number;
   /** What it was sent since it has last kept up. */
   unreadBytes: number;
+  /** The size of its requests in the queue. */
+  queuedBytes: number;
 }
 
 interface Queued {
@@ -52,7 +66,8 @@ export class Relay {
   readonly leader: Leader;
   readonly #host: RelayHost;
   readonly #ports = new Map<ClientNumber, Port>();
-  readonly #subscriptions = new Subscriptions();
+  readonly #namespaces = new Map<string | undefined, Namespace>();
+  readonly #totals = emptyTotals();
   /** Requests that wait for the lease, or for the next turn. */
   #queue: Queued[] = [];
   #queuedBytes = 0;
@@ -66,15 +81,18 @@ export class Relay {
     this.#host = host;
   }
 
-  /** @throws KvError if the request is refused */
-  handle(client: ClientNumber, request: RequestOf<RelayName>): void {
-    const port = request.op === "listen" ? this.#addPort(client, request) : this.#ports.get(client);
+  /**
+   * @param app The application whose token the client has. Undefined for an operator.
+   * @throws KvError if the request is refused
+   */
+  handle(client: ClientNumber, request: RequestOf<RelayName>, app: string | undefined): void {
+    const port = request.op === "listen" ? this.#addPort(client, request, app) : this.#ports.get(client);
     if (port === undefined) throw new KvError("NO_LEADER", "this connection does not listen; nothing was done");
     this.heard(client);
     if (this.#queue.length === 0 && this.#mayExecute) return this.#execute(port, request);
     this.#queue.push({ port, request });
-    this.#queuedBytes += bytesOf(request);
-    if (this.#queuedBytes > PUBSUB_QUEUED_BYTES_MAX) this.#end(port, "too many of its requests wait");
+    this.#countQueued(port, bytesOf(request));
+    while (this.#queuedBytes > PUBSUB_QUEUED_BYTES_MAX) this.#end(this.#toShed(port), "too many of its requests wait");
   }
 
   /** Something has arrived from a client. */
@@ -111,22 +129,42 @@ export class Relay {
     return now - (this.#lapsedAt ?? now) > LOST_AFTER_MS && !epoch.disabledRules.has("P4-leader");
   }
 
-  #addPort(client: ClientNumber, { id, port: name }: RequestOf<"listen">): Port {
+  #addPort(client: ClientNumber, { id, port: name }: RequestOf<"listen">, app: string | undefined): Port {
     if (this.#ports.has(client)) throw new KvError("BAD_REQUEST", "this connection listens already");
     // A message may still be on its way on the port's earlier connection (P6).
-    const earlier = [...this.#ports.values()].find((port) => port.name === name);
+    const earlier = [...(this.#namespaces.get(app)?.ports ?? [])].find((port) => port.name === name);
     if (earlier && !this.leader.epoch.disabledRules.has("P6")) this.#end(earlier, "the port has connected again");
-    if (this.#ports.size >= PORTS_MAX)
+    const namespace = this.#namespaces.get(app) ?? {
+      app,
+      ports: new Set(),
+      subscriptions: new Subscriptions(this.#totals),
+    };
+    if (namespace.ports.size >= PORTS_MAX)
       throw new KvError("OVERLOADED", `${PORTS_MAX} Redis ports use pub/sub, which is the limit: stop another one`);
-    const port = { client, name, listenId: id, heardAt: 0, unreadBytes: 0 };
+    const port = { client, namespace, name, listenId: id, heardAt: 0, unreadBytes: 0, queuedBytes: 0 };
     this.#ports.set(client, port);
+    this.#namespaces.set(app, namespace);
+    namespace.ports.add(port);
     return port;
+  }
+
+  /** Chooses a port of the namespace that fills the queue, so that no application cuts off another. */
+  #toShed(sender: Port): Port {
+    const queuedBy = ({ ports }: Namespace): number => [...ports].reduce((sum, port) => sum + port.queuedBytes, 0);
+    const fullest = [...this.#namespaces.values()].reduce((a, b) => (queuedBy(b) > queuedBy(a) ? b : a));
+    if (fullest.ports.has(sender)) return sender;
+    return [...fullest.ports].reduce((a, b) => (b.queuedBytes > a.queuedBytes ? b : a));
+  }
+
+  #countQueued(port: Port, bytes: number): void {
+    port.queuedBytes += bytes;
+    this.#queuedBytes += bytes;
   }
 
   #executeQueued(): void {
     while (this.#queue.length > 0 && this.#mayExecute) {
       const { port, request } = this.#queue.shift() as Queued;
-      this.#queuedBytes -= bytesOf(request);
+      this.#countQueued(port, -bytesOf(request));
       this.#execute(port, request);
     }
   }
@@ -141,13 +179,12 @@ export class Relay {
   }
 
   /** @throws KvError at a limit */
-  #answerTo({ client }: Port, request: RequestOf<RelayName>): object {
-    const subscriptions = this.#subscriptions;
+  #answerTo({ client, namespace: { subscriptions } }: Port, request: RequestOf<RelayName>): object {
     switch (request.op) {
       case "listen":
         return { done: false };
       case "publish":
-        return { receivers: this.#publish(request.messages) };
+        return { receivers: this.#publish(subscriptions, request.messages) };
       case "subscribe":
         subscriptions.add(client, request.subscriber, request.pattern ? "pattern" : "channel", request.name);
         return {};
@@ -168,11 +205,11 @@ export class Relay {
   }
 
   /** Sends one line to each port that wants any of the messages. Returns their receivers. */
-  #publish(messages: readonly WireMessage[]): number[] {
+  #publish(subscriptions: Subscriptions, messages: readonly WireMessage[]): number[] {
     const lines = new Map<ClientNumber, WireMessage[]>();
     const receivers = messages.map((message) => {
       let sum = 0;
-      for (const [client, count] of this.#subscriptions.audienceOf(message[0], this.#work)) {
+      for (const [client, count] of subscriptions.audienceOf(message[0], this.#work)) {
         const line = lines.get(client);
         if (line) line.push(message);
         else lines.set(client, [message]);
@@ -208,10 +245,13 @@ export class Relay {
   #end(port: Port, reason: string): void {
     const error = new KvError("NO_LEADER", `no messages are relayed on this connection: ${reason}`);
     this.#ports.delete(port.client);
-    this.#subscriptions.removePort(port.client);
+    const { app, ports, subscriptions } = port.namespace;
+    ports.delete(port);
+    if (ports.size === 0) this.#namespaces.delete(app);
+    subscriptions.removePort(port.client);
     this.#host.refuse(port.client, port.listenId, error);
     for (const { request } of this.#queue.filter((queued) => queued.port === port)) {
-      this.#queuedBytes -= bytesOf(request);
+      this.#countQueued(port, -bytesOf(request));
       if (request.op !== "listen") this.#host.refuse(port.client, request.id, error);
     }
     this.#queue = this.#queue.filter((queued) => queued.port !== port);

@@ -1,5 +1,8 @@
 // The leader's table of subscriptions, with its limits. A subscriber is a number that its port has
 // chosen. Subscribing and unsubscribing are idempotent.
+//
+// Each application has a table of its own, so no pattern or listing can reach another's channels.
+// The limits protect the leader's memory, and apply to all tables together.
 import { KvError } from "../../../shared/errors.ts";
 import { globMatcher, literalPrefix, type StepBudget } from "../../../shared/glob.ts";
 import {
@@ -24,12 +27,26 @@ interface PortSubscriptions {
   count: number;
 }
 
+/** What all tables of a leader hold together. */
+export interface Totals {
+  subscriptions: number;
+  patterns: number;
+  nameBytes: number;
+  wildcardBytes: number;
+}
+
+export function emptyTotals(): Totals {
+  return { subscriptions: 0, patterns: 0, nameBytes: 0, wildcardBytes: 0 };
+}
+
 export class Subscriptions {
   readonly #topics = new Topics<Audience>();
   readonly #ports = new Map<ClientNumber, PortSubscriptions>();
-  #count = 0;
-  #nameBytes = 0;
-  #wildcardBytes = 0;
+  readonly #totals: Totals;
+
+  constructor(totals = emptyTotals()) {
+    this.#totals = totals;
+  }
 
   get patternCount(): number {
     return this.#topics.all("pattern").size;
@@ -42,13 +59,14 @@ export class Subscriptions {
     const known = this.#topics.all(kind).get(name);
     if (known !== undefined && ofSubscriber.has(known)) return;
     if (ofPort.count >= PORT_SUBSCRIPTIONS_MAX) throw full(`this port has ${PORT_SUBSCRIPTIONS_MAX} subscriptions`);
-    if (this.#count >= SUBSCRIPTIONS_MAX) throw full(`the cluster has ${SUBSCRIPTIONS_MAX} subscriptions`);
+    if (this.#totals.subscriptions >= SUBSCRIPTIONS_MAX)
+      throw full(`the cluster has ${SUBSCRIPTIONS_MAX} subscriptions`);
     const topic = known ?? this.#addTopic(kind, name);
     topic.value.set(port, (topic.value.get(port) ?? 0) + 1);
     ofPort.bySubscriber.set(subscriber, ofSubscriber.add(topic));
     this.#ports.set(port, ofPort);
     ofPort.count++;
-    this.#count++;
+    this.#totals.subscriptions++;
   }
 
   remove(port: ClientNumber, subscriber: number, kind: SubscriptionKind, name: string): void {
@@ -105,13 +123,15 @@ export class Subscriptions {
   }
 
   #addTopic(kind: SubscriptionKind, name: string): Topic<Audience> {
-    if (this.#nameBytes + name.length > SUBSCRIBED_BYTES_MAX)
+    if (this.#totals.nameBytes + name.length > SUBSCRIBED_BYTES_MAX)
       throw full(`the subscribed names have ${SUBSCRIBED_BYTES_MAX} bytes together`);
-    if (kind === "pattern" && this.patternCount >= PATTERNS_MAX) throw full(`the cluster has ${PATTERNS_MAX} patterns`);
-    if (this.#wildcardBytes + wildcardBytes(kind, name) > PATTERN_WILDCARD_BYTES_MAX)
+    if (kind === "pattern" && this.#totals.patterns >= PATTERNS_MAX)
+      throw full(`the cluster has ${PATTERNS_MAX} patterns`);
+    if (this.#totals.wildcardBytes + wildcardBytes(kind, name) > PATTERN_WILDCARD_BYTES_MAX)
       throw full(`all patterns have ${PATTERN_WILDCARD_BYTES_MAX} bytes from their first wildcard on`);
-    this.#nameBytes += name.length;
-    this.#wildcardBytes += wildcardBytes(kind, name);
+    this.#totals.nameBytes += name.length;
+    this.#totals.wildcardBytes += wildcardBytes(kind, name);
+    if (kind === "pattern") this.#totals.patterns++;
     return this.#topics.add(kind, name, new Map());
   }
 
@@ -121,14 +141,15 @@ export class Subscriptions {
     if (ofPort === undefined || ofSubscriber?.delete(topic) !== true) return;
     if (ofSubscriber.size === 0) ofPort.bySubscriber.delete(subscriber);
     ofPort.count--;
-    this.#count--;
+    this.#totals.subscriptions--;
     const left = (topic.value.get(port) ?? 1) - 1;
     if (left > 0) topic.value.set(port, left);
     else topic.value.delete(port);
     if (topic.value.size > 0) return;
     this.#topics.delete(topic);
-    this.#nameBytes -= topic.name.length;
-    this.#wildcardBytes -= wildcardBytes(topic.kind, topic.name);
+    if (topic.kind === "pattern") this.#totals.patterns--;
+    this.#totals.nameBytes -= topic.name.length;
+    this.#totals.wildcardBytes -= wildcardBytes(topic.kind, topic.name);
   }
 }
 

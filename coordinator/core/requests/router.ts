@@ -261,7 +261,7 @@ export class Requests {
       case "unsubscribe":
       case "channels":
       case "subscribers":
-        return this.#relayOf(this.#leader()).handle(client, request);
+        return this.#relayOf(this.#leader()).handle(client, request, this.#callers.grantOf(client)?.app);
       case "reserve":
         this.#leader(); // all clients must ask the same coordinator
         return this.#answer(client, id, this.#reservations.reserve(client, request, this.#host.timers.now));

@@ -1,4 +1,5 @@
-// CLIENT and its subcommands. They only see the connections of this port.
+// CLIENT and its subcommands. They only see the connections of this port, and for an application
+// only its own.
 import { parseChoice, parseInteger, parseOptions, type Args } from "../arguments.ts";
 import { OK } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
@@ -56,7 +57,7 @@ function linesOf(clients: readonly RedisSession[]): Reply {
   return { text: clients.map((each) => `${lineOf(each)}\n`).join("") };
 }
 
-function lineOf({ id, peer, name, selected, multi, version, subscriptions }: RedisSession): string {
+function lineOf({ port: { app }, id, peer, name, selected, multi, version, subscriptions }: RedisSession): string {
   const fields = {
     id,
     addr: peer,
@@ -67,6 +68,7 @@ function lineOf({ id, peer, name, selected, multi, version, subscriptions }: Red
     psub: subscriptions.sizeOf("pattern"),
     multi: multi.isOpen ? 0 : -1,
     resp: version,
+    ...(app && { user: app.user }),
   };
   const texts = Object.entries(fields).map(([field, value]) => `${field}=${value}`);
   return texts.join(" ");

@@ -1,4 +1,5 @@
 // Connection and server commands: HELLO, AUTH, SELECT, INFO and the rest of a client's handshake.
+import { isAppToken } from "../../../shared/model/applications.ts";
 import { parseInteger, type Args } from "../arguments.ts";
 import { client, setName } from "./client.ts";
 import { command } from "./command.ts";
@@ -9,10 +10,15 @@ import { RedisError, type Reply } from "../resp.ts";
 import type { Command, RedisSession } from "../session.ts";
 
 export const CLIENT_COMMANDS: Readonly<Record<string, Command>> = {
-  hello: { arity: -1, open: true, run: hello },
-  auth: { arity: -2, open: true, run: auth },
+  hello: {
+    arity: -1,
+    open: true,
+    changesContext: (args, session) => args.some(isAuth) && involvesApp(args, session),
+    run: hello,
+  },
+  auth: { arity: -2, open: true, changesContext: involvesApp, run: auth },
   quit: { arity: -1, open: true, immediate: true, run: quit },
-  reset: { arity: 1, open: true, immediate: true, run: reset },
+  reset: { arity: 1, open: true, immediate: true, changesContext: involvesApp, run: reset },
   select: { arity: 2, excludes: () => "all", run: select },
   client: { arity: -2, run: client },
   ...KEYLESS_COMMANDS,
@@ -24,20 +30,40 @@ export const CLIENT_COMMANDS: Readonly<Record<string, Command>> = {
   function: { arity: -2, dev: true, run: () => OK },
 };
 
+function isAuth(arg: string): boolean {
+  return arg.toLowerCase() === "auth";
+}
+
+function involvesApp(args: Args, { port }: RedisSession): boolean {
+  return port.app !== undefined || args.some(isAppToken);
+}
+
 /** `HELLO [2 | 3 [AUTH user password] [SETNAME name]]` */
-function hello([version, ...args]: Args, session: RedisSession): Reply {
+function hello([version, ...args]: Args, session: RedisSession): Reply | Promise<Reply> {
   if (version !== undefined && !/^(?:0|[1-9]\d*)$/.test(version))
     throw new RedisError("ERR Protocol version is not an integer or out of range");
   if (version !== undefined && version !== "2" && version !== "3")
     throw new RedisError("NOPROTO unsupported protocol version");
-  for (let at = 0; at < args.length;) {
+  const pending = applyOptions(args, 0, session);
+  return pending === undefined ? greet(version, session) : pending.then(() => greet(version, session));
+}
+
+/** Returns a promise if the cluster has to check a token. */
+function applyOptions(args: Args, from: number, session: RedisSession): Promise<void> | undefined {
+  for (let at = from; at < args.length;) {
     const [option = "", first, second] = args.slice(at, at + 3);
-    const name = option.toLowerCase();
-    if (name === "auth" && second !== undefined) session.authenticate(first ?? "", second);
-    else if (name === "setname" && first !== undefined) setName(first, session);
+    const next = at + (isAuth(option) ? 3 : 2);
+    if (isAuth(option) && second !== undefined) {
+      const pending = session.authenticate(first ?? "", second);
+      if (pending !== undefined) return pending.then(() => applyOptions(args, next, session));
+    } else if (option.toLowerCase() === "setname" && first !== undefined) setName(first, session);
     else throw new RedisError(`ERR Syntax error in HELLO option '${option}'`);
-    at += name === "auth" ? 3 : 2;
+    at = next;
   }
+  return undefined;
+}
+
+function greet(version: string | undefined, session: RedisSession): Reply {
   if (!session.isAuthenticated)
     throw new RedisError(
       "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> " +
@@ -64,11 +90,10 @@ function config([name = "", setting = "", value]: Args, { port }: RedisSession):
 }
 
 /** `AUTH [user] password` */
-function auth(args: Args, session: RedisSession): Reply {
+function auth(args: Args, session: RedisSession): Reply | Promise<Reply> {
   if (args.length > 2) throw new RedisError("ERR syntax error");
   const [user = "default", password = ""] = args.length === 2 ? args : [undefined, args[0]];
-  session.authenticate(user, password);
-  return OK;
+  return session.authenticate(user, password)?.then(() => OK) ?? OK;
 }
 
 function ping(args: Args, { isInSubscribedMode }: RedisSession): Reply {

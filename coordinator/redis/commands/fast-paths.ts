@@ -104,7 +104,11 @@ async function mset(args: Args, session: RedisSession): Promise<Reply> {
   const pairs = pairsOf(args, "mset");
   for (const [key, value] of pairs) atomic.put(session.keyOf(key), encodeValue(value)); // refuses invalid ones
   // Decide before the first await, or the client's next request would overtake the batch.
-  const bytes = pairs.reduce((sum, [key, value]) => sum + Buffer.byteLength(session.keyOf(key)) + value.length, 0);
+  const prefixes = pairs.length * Buffer.byteLength(session.port.app?.hiddenPrefix ?? "");
+  const bytes = pairs.reduce(
+    (sum, [key, { length }]) => sum + Buffer.byteLength(session.keyOf(key)) + length,
+    prefixes,
+  );
   if (pairs.length <= ATOMIC_KEYS_MAX && bytes <= ATOMIC_BYTES_MAX) {
     try {
       await atomic.commit();

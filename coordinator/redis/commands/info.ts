@@ -1,7 +1,7 @@
 // INFO, with the fields that clients and monitoring tools read.
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { countKeys } from "../keyspace/databases.ts";
-import type { Hub } from "../pubsub/hub.ts";
+import type { SubscriptionCounts } from "../pubsub/counts.ts";
 import type { Reply } from "../resp.ts";
 import type { Store } from "../store.ts";
 
@@ -14,7 +14,10 @@ const COUNTING_SHARE = 0.05;
 const TIMEOUT_MS = 500;
 const MEBIBYTE = 2 ** 20;
 
-/** `clients` is the current number. `connections` and `commands` are totals since the start. */
+/**
+ * `clients` is the current number. `connections` and `commands` are totals since the start. For an
+ * application, they count only its own.
+ */
 export type PortStats = Readonly<Record<"port" | "clients" | "connections" | "commands", number>>;
 
 type Section = Readonly<Record<string, string | number>>;
@@ -24,14 +27,14 @@ export class Info {
   memoryMax = 0;
   readonly #kv: Store;
   readonly #stats: () => PortStats;
-  readonly #hub: Hub;
+  readonly #subscriptions: SubscriptionCounts;
   #keyspace: Promise<Section> | undefined;
   #freshUntilMs = 0;
 
-  constructor(kv: Store, stats: () => PortStats, hub: Hub) {
+  constructor(kv: Store, stats: () => PortStats, subscriptions: SubscriptionCounts) {
     this.#kv = kv;
     this.#stats = stats;
-    this.#hub = hub;
+    this.#subscriptions = subscriptions;
   }
 
   /** @param names The wanted sections. Default: all. */
@@ -66,7 +69,7 @@ export class Info {
         uptime_in_seconds: seconds,
         uptime_in_days: Math.floor(seconds / 86_400),
       },
-      Clients: { connected_clients: clients, blocked_clients: 0, pubsub_clients: this.#hub.subscribers },
+      Clients: { connected_clients: clients, blocked_clients: 0, pubsub_clients: this.#subscriptions.subscribers },
       Memory: {
         used_memory: rss,
         used_memory_human: `${(rss / MEBIBYTE).toFixed(2)}M`,
@@ -78,8 +81,8 @@ export class Info {
       Stats: {
         total_connections_received: connections,
         total_commands_processed: commands,
-        pubsub_channels: this.#hub.distinct("channel"),
-        pubsub_patterns: this.#hub.distinct("pattern"),
+        pubsub_channels: this.#subscriptions.distinct("channel"),
+        pubsub_patterns: this.#subscriptions.distinct("pattern"),
       },
       Replication: { role: "master", connected_slaves: 0 },
       Cluster: { cluster_enabled: 0 },

@@ -101,12 +101,13 @@ async function flushall(args: Args, { port }: RedisSession, tx?: Transaction): P
 
 /**
  * `[ASYNC | SYNC]`
- * @param danger Why the port needs `--dev-commands`, if it does. @throws RedisError
+ * @param danger Why an operator needs `--dev-commands`. An application only deletes its own keys.
+ * @throws RedisError
  */
-function checkFlush(args: Args, { allowsDev }: PortContext, danger?: string): void {
+function checkFlush(args: Args, { allowsDev, app }: PortContext, danger?: string): void {
   if (args.length > 0) parseChoice(args.join(" "), "async", "sync");
   // phpredis hides errors that begin with ERR.
-  if (danger !== undefined && !allowsDev)
+  if (danger !== undefined && !allowsDev && app === undefined)
     throw new RedisError(`NOPERM ${danger}: start the port with --dev-commands to allow it`);
 }
 

@@ -27,6 +27,10 @@ export function databaseOf(key: string): number {
   return match === null ? 0 : Number(match[1] ?? NO_DATABASE);
 }
 
+export function isScriptKey(key: string): boolean {
+  return databaseOf(key) === NO_DATABASE;
+}
+
 /** The cluster's key for an argument. @throws RedisError if there can be no such key */
 export function keyIn(database: number, arg: Arg): string {
   const key = keyOf(arg);

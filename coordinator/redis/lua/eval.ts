@@ -93,7 +93,7 @@ export async function runScripts(
 ): Promise<readonly Reply[]> {
   const scripts = await Promise.all(jobs.map(async ({ call }) => ({ ...call, text: await cache.textOf(call.sha) })));
   await tx.load(scripts.flatMap(({ keys, database }) => validKeys(database, keys)));
-  const answer = await runLoading(scripts, tx);
+  const answer = await runLoading(scripts, cache.owner, tx);
   // The batcher then runs each script alone.
   if (answer.replies.length < scripts.length) throw new RedisError("TOO_LARGE the scripts do not fit into one batch");
   for (const [index, { stage }] of jobs.entries()) stage(answer.messages[index] ?? []);
@@ -102,14 +102,14 @@ export async function runScripts(
 }
 
 /** Runs the scripts until they have all keys that they read. */
-async function runLoading(scripts: ScriptRequest["scripts"], tx: Transaction): Promise<ScriptAnswer> {
+async function runLoading(scripts: ScriptRequest["scripts"], owner: string, tx: Transaction): Promise<ScriptAnswer> {
   const { items } = tx.workingSet;
   for (let run = 0; run < GUESSING_RUNS; run++) {
-    const answer = await GUESSING_THREAD.run({ scripts, items });
+    const answer = await GUESSING_THREAD.run({ scripts, items, owner });
     if (answer.missing.size === 0) return answer;
     await tx.load([...answer.missing]);
   }
-  return await WAITING_THREAD.run({ scripts, items }, async (keys) => {
+  return await WAITING_THREAD.run({ scripts, items, owner }, async (keys) => {
     await tx.load(keys);
     return new Map(keys.map((key) => [key, items.get(key) ?? null]));
   });

@@ -2,6 +2,9 @@
 //
 // `redis.call` runs commands on the keys that came with the batch. For any other key, the thread
 // either guesses that it is absent and reports it as missing, or waits for it (see eval.ts).
+//
+// Each application has a VM of its own. A VM keeps compiled scripts by their SHA-1, and an
+// application can store any text under a SHA-1. Its heap also has the garbage of earlier scripts.
 import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
@@ -31,6 +34,8 @@ export interface ScriptRequest {
   readonly items: Items;
   /** Whether to wait for other keys. Default: guess that they are absent. */
   readonly waits?: boolean;
+  /** Identifies the application. Default: the scripts are an operator's. */
+  readonly owner?: string;
 }
 
 export interface ScriptAnswer {
@@ -57,6 +62,9 @@ export interface WorkerData {
 /** After a wrong guess, a script may go on to keys that it does not really need. */
 const GUESSES_MAX = 256;
 
+/** Each can keep 64 MiB. The owner whose VM was dropped waits a few ms for a new one. */
+const VMS_MAX = 16;
+
 interface Outcome {
   readonly reply: Reply;
   readonly bytes: number;
@@ -65,7 +73,8 @@ interface Outcome {
   readonly messages: readonly Message[];
 }
 
-let vm = new LuaVm();
+/** By owner. The least recently used comes first. */
+const vms = new Map([["", new LuaVm()]]);
 
 parentPort?.on("message", (request: ScriptRequest) => post(runBatch(request)));
 post("ready");
@@ -74,7 +83,7 @@ function post(message: WorkerMessage): void {
   parentPort?.postMessage(message);
 }
 
-function runBatch({ scripts, items, waits = false }: ScriptRequest): ScriptAnswer {
+function runBatch({ scripts, items, waits = false, owner = "" }: ScriptRequest): ScriptAnswer {
   const batch = new WorkingSet(items, 0);
   const missing = new Set<string>();
   const load = (keys: readonly string[]): void => (waits ? waitFor(keys, items) : guess(keys, items, missing));
@@ -86,7 +95,7 @@ function runBatch({ scripts, items, waits = false }: ScriptRequest): ScriptAnswe
     const isFull =
       bytes > PASSED_BYTES_MAX || changed.size > ATOMIC_KEYS_MAX || batch.read.size > ATOMIC_CHECKED_KEYS_MAX;
     if (isFull || missing.size > GUESSES_MAX) break;
-    const outcome = run(script, { items, load });
+    const outcome = run(script, { items, load }, owner);
     batch.add(outcome);
     replies.push(outcome.reply);
     messages.push(outcome.messages);
@@ -130,8 +139,17 @@ function waitFor(keys: readonly string[], items: Items): void {
   for (const [key, item] of loaded) items.set(key, item);
 }
 
+function takeVm(owner: string): LuaVm {
+  const vm = vms.get(owner) ?? new LuaVm();
+  vms.delete(owner);
+  const [oldest = ""] = vms.keys();
+  if (vms.size >= VMS_MAX) vms.delete(oldest);
+  return vm;
+}
+
 /** The reads of a script that fails still count, because its error may depend on them. */
-function run(script: Script, keys: BatchKeys): Outcome {
+function run(script: Script, keys: BatchKeys, owner: string): Outcome {
+  const vm = takeVm(owner);
   const failed = { bytes: 0, read: new Set<string>(), changes: new Map(), messages: [] };
   try {
     if (script.text === undefined) throw new RedisError("NOSCRIPT No matching script. Please use EVAL.");
@@ -150,6 +168,6 @@ function run(script: Script, keys: BatchKeys): Outcome {
     const text = error instanceof RedisError ? error.message : `ERR the script has crashed: ${String(error)}`;
     return { ...failed, reply: { error: text } };
   } finally {
-    if (!vm.isReusable) vm = new LuaVm();
+    vms.set(owner, vm.isReusable ? vm : new LuaVm());
   }
 }

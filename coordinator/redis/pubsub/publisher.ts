@@ -12,11 +12,13 @@ import { PublishOrder } from "./publish-order.ts";
 export type Stage = (messages: readonly Message[]) => void;
 
 export class Publisher {
-  readonly order = new PublishOrder();
+  readonly order: PublishOrder;
   readonly #hub: Hub;
 
-  constructor(hub: Hub) {
+  /** @param order Outlasts the publisher, if the client changes its token. */
+  constructor(hub: Hub, order = new PublishOrder()) {
     this.#hub = hub;
+    this.order = order;
   }
 
   /**

@@ -104,15 +104,15 @@ export class Subscriptions implements Subscriber {
 
   #add(kind: SubscriptionKind, name: string): void {
     if (this.#names[kind].has(name)) return;
-    if (this.size === 0) this.#hub.subscribers++;
+    if (this.size === 0) this.#hub.counts.subscribers++;
     this.#names[kind].add(name);
-    this.#hub.count(kind, name, 1);
+    this.#hub.counts.add(kind, name, 1);
   }
 
   #remove(kind: SubscriptionKind, name: string): void {
     if (!this.#names[kind].delete(name)) return;
-    if (this.size === 0) this.#hub.subscribers--;
-    this.#hub.count(kind, name, -1);
+    if (this.size === 0) this.#hub.counts.subscribers--;
+    this.#hub.counts.add(kind, name, -1);
   }
 }
 

@@ -5,11 +5,13 @@
 // Either way, it is named.
 
 import { KvError } from "../../../shared/errors.ts";
-import type { WireValue } from "../../../shared/model/record.ts";
+import { KEY_BYTES_MAX } from "../../../shared/limits.ts";
+import type { Grant } from "../../../shared/model/applications.ts";
+import { utf8Bytes, type WireValue } from "../../../shared/model/record.ts";
 import { bytesOf } from "../../../shared/model/value.ts";
 import type { Arguments, OptionSpec, Reply, ShellContext } from "../command.ts";
 import { describeFailure, throwIfCancelled, UsageError } from "../failure.ts";
-import type { RedisSource, RedisSourceOptions, UnsupportedKey } from "../import/redis-source.ts";
+import type { CopiedKey, RedisSource, RedisSourceOptions, UnsupportedKey } from "../import/redis-source.ts";
 import { parseRedisUrl, type RedisUrl } from "../import/redis-url.ts";
 import { storeEntry } from "../import/store-entry.ts";
 import { countOf, escaped, jsonText, truncate } from "../text.ts";
@@ -32,6 +34,7 @@ const MEMBERS_ADVISED_MAX = 1_000;
 
 export async function importRedis(context: ShellContext, text: string, options: Arguments["options"]): Promise<Reply> {
   const url = parseRedisUrl(text);
+  const grant = await context.grant();
   const source = await context.openRedis({
     url,
     ...(await readSecrets(context, url, options)),
@@ -40,11 +43,29 @@ export async function importRedis(context: ShellContext, text: string, options: 
   });
   try {
     for (const warning of source.warnings) context.warn(`Warning: ${warning}`);
-    const reply = await importFrom(context, source, url.name, options);
+    const reply = await importFrom(context, grant ? forApplication(source, grant) : source, url.name, options);
     return { ...reply, json: { ...reply.json, source: url.name, warnings: source.warnings } };
   } finally {
     source.close();
   }
+}
+
+/** Also reports the keys that the cluster would refuse with this token. */
+function forApplication(source: RedisSource, grant: Grant): RedisSource {
+  return {
+    warnings: source.warnings,
+    close: () => source.close(),
+    forEachKey: (visit) => source.forEachKey((found) => visit("reason" in found ? found : judged(found, grant))),
+  };
+}
+
+function judged(found: CopiedKey, { prefix, hidden }: Grant): CopiedKey | UnsupportedKey {
+  const { database, name, key } = found;
+  const unsupported = (reason: string): UnsupportedKey => ({ database, key: name, reason });
+  if (!hidden)
+    return key.startsWith(prefix) ? found : unsupported(database === 0 ? "outside the prefix" : "database above 0");
+  const excess = utf8Bytes(prefix + key) - KEY_BYTES_MAX;
+  return excess <= 0 ? found : unsupported(`key over ${utf8Bytes(name) - excess} bytes`);
 }
 
 async function readSecrets(

@@ -37,10 +37,16 @@ export const RETYPE: CommandSpec = {
   run: async (context, { all: keys = [], options }) => {
     const { list, prefix } = options;
     if (list !== undefined && keys.length > 0) throw new UsageError("use either <key> or --list, not both");
-    if (list !== undefined) return await listCandidates(context, prefix ?? "");
+    if (list !== undefined) return await listCandidates(context, prefix ?? (await adoptedPrefix(context)));
     return await retypeKeys(context, keys);
   },
 };
+
+/** An application with an adopted prefix may only scan below it. */
+async function adoptedPrefix(context: ShellContext): Promise<string> {
+  const grant = await context.grant();
+  return grant?.hidden === false ? grant.prefix : "";
+}
 
 /** The collection that a value may have been, and its text. */
 function candidateIn(value: WireValue): (CollectionText & { readonly text: string }) | undefined {

@@ -6,18 +6,22 @@ import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createContext } from "../../../coordinator/redis/context.ts";
 import { LONG } from "../../support/long.ts";
+import { addApp, operatorOf } from "./apps/shared-port.ts";
 import { memoryStore } from "./memory-store.ts";
 import { ARGUMENTS_OF } from "./programs/commands.ts";
 import { compare } from "./programs/compare.ts";
 import { NOT_COMPARED } from "./programs/differences.ts";
 import { programsOf } from "./programs/program.ts";
+import { LONG_KEY } from "./programs/words.ts";
 import { HAS_REDIS, type Servers, startServers } from "./servers.ts";
+import { ask } from "./talk.ts";
 
 const FIRST_SEED = Number(process.env["SEED"] ?? 1);
 const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 40));
 /** Programs per test. */
 const GROUP = 100;
 const SHRINK_MS = 60_000;
+const OTHERS_KEYS = ["a", "b", "c"].flatMap((key) => [`shop/${key}`, `shop/~db1:${key}`]);
 const NAMES = [...createContext({ kv: memoryStore(), devCommands: true }).commands.keys()];
 
 test("each command of the port has a generator, or a reason why it has none", () => {
@@ -40,5 +44,25 @@ describe.skipIf(!HAS_REDIS)("the Redis port (needs redis-server)", () => {
       const options = { seed, numRuns: 1, unbiased: true, includeErrorInReport: true };
       await expect(fc.assert(property, { ...options, skipAllAfterTimeLimit: SHRINK_MS })).resolves.toBeUndefined();
     }
+  });
+
+  test("programs do the same with an application's token, and leave another application's keys alone", async () => {
+    await using operator = await operatorOf(servers.cluster);
+    const [token, other] = [await addApp(operator, "blog"), await addApp(operator, "shop")];
+    await ask(servers.ourPort, `AUTH ${other}`, "MSET a 1 b 2 c 3", "SELECT 1", "MSET a 1 b 2 c 3");
+    const othersVersions = async (): Promise<unknown> =>
+      (await servers.kv.getMany(OTHERS_KEYS)).map((result) => result.status === "fulfilled" && result.value?.version);
+    const before = await othersVersions();
+    const asApp = { ...servers, token, kv: await servers.cluster.connect({ token, timeoutMs: 60_000 }) };
+    // RESET ends the login, and the longest key has no room for a prefix.
+    const programs = programsOf(NAMES.filter((name) => name !== "reset")).filter(
+      (program) => !JSON.stringify(program).includes(JSON.stringify(LONG_KEY)),
+    );
+    const options = { seed: FIRST_SEED, numRuns: Math.ceil(PROGRAMS / 4), unbiased: true, includeErrorInReport: true };
+    await fc.assert(
+      fc.asyncProperty(programs, (program) => compare(program, asApp)),
+      options,
+    );
+    expect(await othersVersions()).toEqual(before);
   });
 });

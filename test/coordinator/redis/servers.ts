@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
-import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { freePort } from "../../support/processes/cluster-process.ts";
@@ -13,8 +13,11 @@ export const HAS_REDIS = spawnSync("redis-server", ["--version"]).status === 0;
 export interface Servers {
   readonly realPort: number;
   readonly ourPort: number;
-  /** A client of the port's cluster. */
+  /** What a connection to the port sends with AUTH. Default: nothing. */
+  readonly token?: string;
+  /** A client of the port's cluster, with that token. */
   readonly kv: KvClient;
+  readonly cluster: TestCluster;
   stop(): Promise<void>;
 }
 
@@ -44,7 +47,7 @@ export async function startPort(): Promise<Omit<Servers, "realPort">> {
     await server.stop();
     await cluster.close();
   };
-  return { ourPort: Number(server.address.split(":")[1]), kv, stop };
+  return { ourPort: Number(server.address.split(":")[1]), kv, cluster, stop };
 }
 
 export async function startServers(): Promise<Servers> {

@@ -81,6 +81,7 @@ class Run {
 
   async all({ database, protocols, groups }: Program): Promise<void> {
     const observer = await this.#observer(database);
+    for (const client of this.#clients) await this.#logIn(client);
     await Promise.all(
       this.#clients.map((client, at) => client.send(["hello", String(protocols[at])], ["select", String(database)])),
     );
@@ -108,8 +109,14 @@ class Run {
     if (known !== undefined) return known;
     const pair = new Pair(this.#servers);
     this.#observers.set(database, pair);
+    await this.#logIn(pair);
     await pair.send(["select", String(database)]);
     return pair;
+  }
+
+  async #logIn({ ours }: Pair): Promise<void> {
+    const { token } = this.#servers;
+    if (token !== undefined) await ours.send(["auth", token]);
   }
 
   /** Returns whether the program can continue. */

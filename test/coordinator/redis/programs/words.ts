@@ -78,7 +78,7 @@ const near = (...thresholds: readonly number[]): fc.Arbitrary<number> =>
 
 export const COMMON_KEYS: readonly Word[] = ["a", "b", "c"].map((key) => ({ key }));
 const ODD_KEYS = ["a~b", "a\nb", "a b\r\n", "\0", '"\\', utf8("鍵😀"), "__proto__", "~lua:a", "~db16:a", "*"];
-const LONG_KEY: Word = { fill: "k", bytes: KEY_BYTES_MAX - "~db15:".length };
+export const LONG_KEY: Word = { fill: "k", bytes: KEY_BYTES_MAX - "~db15:".length };
 const INVALID_KEYS: readonly Word[] = ["", "\xff", { fill: "k", bytes: KEY_BYTES_MAX + 1 }];
 
 export const key = weighted(
