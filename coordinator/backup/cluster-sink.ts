@@ -1,5 +1,5 @@
-// Replicates all keys into another cluster. It needs no files: its checkpoint is a key there, which
-// also identifies that cluster as a copy of this one.
+// Replicates all keys and applications into another cluster. It needs no files: its checkpoint is a
+// key there, which also identifies that cluster as a copy of this one.
 //
 // Each checkpoint first reads that key back. So the follower notices a cluster that is down,
 // emptied or rolled back, and a switchover (switchover.ts).
@@ -7,9 +7,11 @@ import type { KvClient } from "../../shared/client/client.ts";
 import { Entry } from "../../shared/client/entry.ts";
 import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
+import type { Application } from "../../shared/model/applications.ts";
 import { KeyTable } from "../../shared/model/key-hash-table.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import type { WireValue } from "../../shared/model/record.ts";
+import { ClusterApplications } from "./applications.ts";
 import type { Sink } from "./follower.ts";
 
 /** Has the cursor of the last mark, a space, and the follower's name. */
@@ -35,6 +37,7 @@ export function parseCheckpoint(text: string): Checkpoint {
 
 export class ClusterSink implements Sink {
   readonly #kv: KvClient;
+  readonly #applications: ClusterApplications;
   readonly #report: (text: string) => void;
   readonly #released = new AbortController();
   readonly #closing = new AbortController();
@@ -47,6 +50,7 @@ export class ClusterSink implements Sink {
   /** @param report Gets transient problems. */
   constructor(kv: KvClient, report: (text: string) => void) {
     this.#kv = kv;
+    this.#applications = ClusterApplications.of(kv);
     this.#report = report;
   }
 
@@ -63,6 +67,8 @@ export class ClusterSink implements Sink {
     if (text !== undefined) return parseCheckpoint(text).cursor;
     for await (const _key of this.#kv.scan())
       throw new KvError("BAD_REQUEST", "the other cluster has data of its own: --to needs an empty one");
+    if (((await this.#applications.read()) ?? []).length > 0)
+      throw new KvError("BAD_REQUEST", "the other cluster has applications of its own: --to needs an empty one");
     await this.#kv.put(FOLLOW_KEY, "");
     return undefined;
   }
@@ -83,14 +89,17 @@ export class ClusterSink implements Sink {
     await Promise.all(changes.map((change) => this.#store(change)));
   }
 
-  async mark(cursor: string): Promise<void> {
-    if (this.released.aborted) return;
+  async mark(cursor: string, _ageMs?: number, applications?: readonly Application[]): Promise<boolean> {
+    if (this.released.aborted) return true;
     if (this.#seen) await this.#deleteOthers(this.#seen);
     this.#seen = undefined;
     await this.#saveCheckpoint(cursor);
-    if ((await this.#kv.get(SWITCHOVER_KEY)) === null) return;
+    // After the checkpoint, which shows that the cluster is still a copy.
+    const isComplete = applications === undefined || (await this.#storeApplications(applications));
+    if ((await this.#kv.get(SWITCHOVER_KEY)) === null) return isComplete;
     this.#released.abort();
     await this.#kv.delete(FOLLOW_KEY);
+    return isComplete;
   }
 
   async close(): Promise<void> {
@@ -109,6 +118,18 @@ export class ClusterSink implements Sink {
       throw error.code === "CONDITION_FAILED" ? new Error(changed) : error;
     });
     this.#checkpoint = text;
+  }
+
+  /** A cluster that cannot have them yet still gets the keys. The next mark tries again. */
+  async #storeApplications(applications: readonly Application[]): Promise<boolean> {
+    try {
+      await this.#applications.replace(applications);
+      return true;
+    } catch (error) {
+      if (!(error instanceof KvError)) throw error;
+      this.#report(`cannot copy the applications: ${error.message}`);
+      return false;
+    }
   }
 
   /** Retries until it is stored: the changes of a key have to stay in order. */

@@ -7,13 +7,15 @@ import { appendFile, constants, mkdir, readFile } from "node:fs/promises";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../shared/errors.ts";
+import type { Application } from "../../shared/model/applications.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import type { Mark } from "../shell/command.ts";
 import { durationText } from "../shell/text.ts";
+import { ApplicationsWriter } from "./folder/applications-file.ts";
 import { type Chain, timeOf, verifyChain } from "./folder/chain.ts";
 import { ChainGuard } from "./folder/chain-guard.ts";
 import { FileWriter, replaceFile, syncDirectory } from "./folder/file-writer.ts";
-import { fileName, type BackupFile, TRAILER } from "./folder/format.ts";
+import { applicationsReference, fileName, type BackupFile, TRAILER } from "./folder/format.ts";
 import { FolderLock } from "./folder/lock.ts";
 import { FolderReader, isMissing, isSystemError } from "./folder/reader.ts";
 import type { Sink } from "./follower.ts";
@@ -44,6 +46,7 @@ export class FolderSink implements Sink {
   /** Undefined after an error, and until there is a chain to continue or a full backup. */
   #writer: FileWriter | undefined;
   #guard: ChainGuard;
+  #applications: ApplicationsWriter;
   /** The finished files of the chain that the last `open()` has verified. */
   #verified: readonly VerifiedFile[] = [];
   #fileBeganAt = 0;
@@ -60,12 +63,15 @@ export class FolderSink implements Sink {
     this.#keepMs = keepMs;
     this.#report = report;
     this.#guard = new ChainGuard(folder);
+    this.#applications = new ApplicationsWriter(folder);
   }
 
   /** @throws KvError BAD_REQUEST if the folder cannot be locked */
   open(): Promise<string | undefined> {
     return this.#inTurn(async () => {
       await this.#stopWriting();
+      // The last reference may be cut off, with all that follows the last mark.
+      this.#applications = new ApplicationsWriter(this.#folder);
       const lock = await this.#lockFolder();
       if (this.#name !== undefined) await this.#storedName(this.#name);
       const reader = new FolderReader(this.#folder, { onRead: () => this.#closing.signal.throwIfAborted() });
@@ -88,6 +94,7 @@ export class FolderSink implements Sink {
     return this.#inTurn(async () => {
       if (!this.#lock) throw this.#notOpen();
       await this.#writer?.close();
+      this.#applications = new ApplicationsWriter(this.#folder);
       this.#writer = await FileWriter.create(this.#folder, "whole");
     });
   }
@@ -100,8 +107,7 @@ export class FolderSink implements Sink {
     });
   }
 
-  /** @param ageMs How long ago the cluster had this state. */
-  mark(cursor: string, ageMs = 0): Promise<void> {
+  mark(cursor: string, ageMs = 0, applications?: readonly Application[]): Promise<boolean> {
     const stateAt = Math.floor(Date.now() - ageMs);
     return this.#inTurn(async () => {
       const [lock, writer] = [this.#lock, this.#writer];
@@ -112,9 +118,11 @@ export class FolderSink implements Sink {
       if (!isFull) await this.#guard.check(this.#lastAt);
       this.#checkClock();
       const at = Math.max(stateAt, this.#lastAt + 1);
-      const isIdle = !isFull && !writer.hasUnmarkedChanges && cursor === this.#cursor;
-      if (isIdle && at - this.#lastAt < IDLE_MARK_MS) return;
       const mark = { at: new Date(at).toISOString(), cursor };
+      if (applications && (await this.#applications.save(applications, mark.at)))
+        await writer.write([applicationsReference(mark.at)]);
+      const isIdle = !isFull && !writer.hasUnmarkedChanges && cursor === this.#cursor;
+      if (isIdle && at - this.#lastAt < IDLE_MARK_MS) return true;
       this.#lastAt = at;
       await writer.mark(mark);
       this.#cursor = cursor;
@@ -128,6 +136,7 @@ export class FolderSink implements Sink {
         await this.#guard.add(writer.name);
       }
       this.#startMerge(lock, at - this.#keepMs);
+      return true;
     });
   }
 

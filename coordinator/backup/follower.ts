@@ -4,13 +4,18 @@
 // About once a second, the sink makes everything up to a cursor durable. Only then is that cursor
 // acknowledged to the leader, so `status` shows what is stored and not what was sent. After an
 // error, the sink is opened again, and the feed resumes from its last mark.
+//
+// Each mark also stores the table of applications. If that fails, the keys are still saved, but the
+// cursor is not acknowledged.
 import { ChangeFeed, type ReachedCursor } from "../../shared/client/change-feed.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { isTransient, retryTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
+import type { Application } from "../../shared/model/applications.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { valueWeight } from "../../shared/model/record.ts";
+import { ClusterApplications } from "./applications.ts";
 
 /** Backpressure: with more bytes queued for the sink, the connection is not read. */
 const WAITING_BYTES_MAX = 16 * 1024 * 1024;
@@ -37,8 +42,10 @@ export interface Sink {
    * What was written so far is a consistent snapshot (W6). Resolves when that is durable, and the
    * sink is intact.
    * @param ageMs How long ago the cluster had this state.
+   * @param applications Undefined if they are not known. Then the sink keeps those that it has.
+   * @returns false if it has stored the keys, but not the applications
    */
-  mark(cursor: string, ageMs: number): Promise<void>;
+  mark(cursor: string, ageMs: number, applications: readonly Application[] | undefined): Promise<boolean>;
   close(): Promise<void>;
 }
 
@@ -50,6 +57,7 @@ export interface FollowProgress {
 
 export class Follower {
   readonly #finder: LeaderFinder;
+  readonly #applications: ClusterApplications;
   readonly #sink: Sink;
   readonly #name: string;
   readonly #report: (text: string) => void;
@@ -62,6 +70,7 @@ export class Follower {
   /** @param name For `status`, unless the sink has one. @param report Gets transient problems. */
   constructor(finder: LeaderFinder, sink: Sink, name: string, report: (text: string) => void) {
     this.#finder = finder;
+    this.#applications = new ClusterApplications(finder);
     this.#sink = sink;
     this.#name = name;
     this.#report = report;
@@ -155,9 +164,16 @@ export class Follower {
     if (!reached) return;
     this.#unmarked = undefined;
     this.#markedAtMs = monotonicMs();
-    await this.#sink.mark(reached.cursor, Math.floor(this.#markedAtMs - reached.asOfMs));
+    let isKnown = true;
+    const applications = await this.#applications.read().catch((error: unknown) => {
+      if (!(error instanceof KvError)) throw error;
+      this.#report(`cannot read the applications: ${error.message}`);
+      isKnown = false;
+      return undefined;
+    });
+    const isComplete = await this.#sink.mark(reached.cursor, Math.floor(monotonicMs() - reached.asOfMs), applications);
     this.#isSynced = true;
-    reached.acknowledge();
+    if (isKnown && isComplete) reached.acknowledge();
   }
 }
 

@@ -3,17 +3,22 @@
 // The follower checkpoints a cursor in the target only after everything up to that cursor is
 // stored there. So the target is complete once that cursor has reached the source's latest write.
 // Then the follower is asked to end, so that nothing overwrites what applications write next.
+//
+// The table of applications has no cursor, so it is copied here: before the follower ends, while
+// the command can still be repeated, and again afterwards, when no follower can overwrite it.
 import { setTimeout as sleep } from "node:timers/promises";
 import { ChangeFeed } from "../../shared/client/change-feed.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import type { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { isTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
+import type { Application } from "../../shared/model/applications.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { type Cursor, parseCursor } from "../../shared/protocol/cursor.ts";
 import { compare, format, highest, parsePair, type Version, ZERO } from "../../shared/model/record.ts";
 import { safeText, truncate } from "../shell/text.ts";
+import { ClusterApplications } from "./applications.ts";
 import { FOLLOW_KEY, parseCheckpoint, SWITCHOVER_KEY } from "./cluster-sink.ts";
 
 const POLL_MS = 200;
@@ -41,8 +46,16 @@ export async function switchOver(
   progress: (text: string) => void,
 ): Promise<Switched> {
   using source = new SourceWrites(finder);
+  const [original, copy] = [new ClusterApplications(finder), ClusterApplications.of(target)];
+  let applications: readonly Application[] | undefined;
+  const copyApplications = async (): Promise<undefined> => {
+    applications = await original.read();
+    if (applications) await copy.replace(applications);
+  };
   for (;;) {
-    const obstacle = await obstacleTo(source, target).catch(transientText);
+    const obstacle = await obstacleTo(source, target)
+      .then(async (text) => text ?? (await copyApplications()))
+      .catch(transientText);
     if (obstacle === undefined) break;
     progress(obstacle);
     await sleep(POLL_MS);
@@ -51,6 +64,8 @@ export async function switchOver(
   progress("waiting for the follower to end");
   const followerEnded = await endFollower(target);
   await source.untilCurrent(ANSWER_MS);
+  const latest = await original.read().catch(() => applications); // the source may be gone by now
+  if (latest) await copy.replace(latest);
   if (compare(source.needed, proven) === 0) return { version: format(proven), followerEnded };
   const text = `${source.lastKey} was written in the first cluster while the follower ended, and may be missing in the second one; stop the application that wrote it, and copy its keys with export and import`;
   throw new KvError("CONDITION_FAILED", text);

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { KvClient } from "../../shared/client/client.ts";
 import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
+import { isAppToken } from "../../shared/model/applications.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
 import { ClusterSink, FOLLOW_KEY } from "../backup/cluster-sink.ts";
@@ -31,6 +32,7 @@ export async function follow(flags: Flags, words: readonly string[]): Promise<nu
   const { to, keep = Infinity } = flags;
   if ((given === undefined) === (to === undefined) || extra !== undefined || given?.startsWith("-") === true)
     throw new UsageError("follow needs a folder, or --to with the address of another cluster");
+  checkTokens(flags, "follow");
   const folder = path.resolve(given ?? "");
   const log = openLog({ name: "follow" });
   const warn = withoutRepeats((text) => log.warn(text));
@@ -73,7 +75,7 @@ function announcing(sink: Sink, line: string): Sink {
     followerName: (suggestion) => sink.followerName(suggestion),
     begin: () => announced().begin(),
     write: (changes) => announced().write(changes),
-    mark: (cursor, ageMs) => announced().mark(cursor, ageMs),
+    mark: (cursor, ageMs, applications) => announced().mark(cursor, ageMs, applications),
     close: () => sink.close(),
   };
 }
@@ -86,6 +88,7 @@ export async function switchover(flags: Flags): Promise<number> {
   const progress = (text: string): void => bar?.note(text.slice(0, process.stderr.columns - 1));
   try {
     if (!to) throw new UsageError("switchover needs the second cluster", { hint: "add --to host:port" });
+    checkTokens(flags, "switchover");
     const [source, target] = [await sourceOf(flags), await targetOf(flags, to)];
     const { version, followerEnded } = await switchOver(source, target, bar ? progress : logged);
     bar?.hide();
@@ -103,6 +106,18 @@ export async function switchover(flags: Flags): Promise<number> {
     else process.stderr.write(`${failure.line}\n`);
     return failure.status;
   }
+}
+
+/** @throws UsageError before anything is written */
+function checkTokens({ security, toCredentials }: Flags, command: string): void {
+  if (isAppToken(security.credentials.token))
+    throw new UsageError(`${command} reads the whole cluster, which an application's token cannot`, {
+      hint: "use the admin's or a reader's token",
+    });
+  if (isAppToken(toCredentials.token))
+    throw new UsageError(`${command} writes the whole other cluster, which an application's token cannot`, {
+      hint: "put its admin's token into --to-token-file",
+    });
 }
 
 /** Finds the cluster as shell commands do. */

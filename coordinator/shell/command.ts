@@ -12,6 +12,7 @@ import type {
   TopologyChange,
   WatchedChange,
 } from "../../shared/protocol/client-messages.ts";
+import type { Application } from "../../shared/model/applications.ts";
 import type { Level } from "../../shared/protocol/operations.ts";
 import type { Grant } from "../../shared/model/applications.ts";
 import type { WireValue } from "../../shared/model/record.ts";
@@ -184,6 +185,14 @@ export interface Snapshot {
   readonly has: (key: string) => boolean;
   /** Each entry once. Reads the files again. @throws UsageError if they have changed */
   readonly entries: () => AsyncGenerator<SavedEntry, void>;
+  /** The newest table of the backup, whatever the time is. @throws UsageError if it is damaged */
+  readonly applications: () => Promise<SavedApplications | undefined>;
+}
+
+export interface SavedApplications {
+  /** When the follower wrote the table. */
+  readonly at: string;
+  readonly applications: readonly Application[];
 }
 
 /** Its files stay readable until it is closed, also if retention deletes them. */

@@ -9,6 +9,11 @@
 //
 // A mark has `cursor` twice. Older releases accept no third field, and JSON.parse keeps the last of
 // two. So they still read these files, and their own marks are the same without the checksum.
+//
+//   {"deleted":true,"key":"holdfast:applications:2026-12-22T14:05:03.120Z"}
+//
+// That line refers to the table of applications (applications-file.ts). Older releases take it for
+// the delete of a key that never existed. Only the order of its fields tells it from a real delete.
 import type { Hash } from "node:crypto";
 import { isWireValue, type WireValue } from "../../../shared/model/record.ts";
 import type { Mark } from "../../shell/command.ts";
@@ -33,6 +38,15 @@ export interface Change {
   readonly key: string;
   readonly value: WireValue | null;
   readonly expiresAt?: number;
+  /** Makes it a reference: the folder has a table of applications of this time, or a later one. */
+  readonly applicationsAt?: string;
+}
+
+const REFERENCE_KEY = "holdfast:applications:";
+const REFERENCE_START = `{"deleted":true,"key":"${REFERENCE_KEY}`;
+
+export function applicationsReference(at: string): Change {
+  return { key: REFERENCE_KEY + at, value: null, applicationsAt: at };
 }
 
 const NAME = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)-(whole|changes)\.ndjson(\.(?:gz|zst|xz|bz2|lz4|zip))?$/;
@@ -49,7 +63,8 @@ export function fileNamed(name: string): BackupFile | undefined {
   return { name, kind: kind as BackupFile["kind"], from, isCompressed: suffix !== undefined };
 }
 
-export function changeLine({ key, value, expiresAt }: Change): string {
+export function changeLine({ key, value, expiresAt, applicationsAt }: Change): string {
+  if (applicationsAt !== undefined) return `${JSON.stringify({ deleted: true, key })}\n`;
   return `${JSON.stringify(value === null ? { key, deleted: true } : { key, value, expiresAt })}\n`;
 }
 
@@ -58,7 +73,10 @@ export function parseChange(line: string): Change | undefined {
   try {
     const { key, value, expiresAt, deleted } = JSON.parse(line) as Readonly<Record<string, unknown>>;
     if (typeof key !== "string") return undefined;
-    if (deleted === true) return { key, value: null };
+    if (deleted === true)
+      return line.startsWith(REFERENCE_START)
+        ? applicationsReference(key.slice(REFERENCE_KEY.length))
+        : { key, value: null };
     if (!isWireValue(value)) return undefined;
     if (expiresAt === undefined) return { key, value };
     return typeof expiresAt === "number" ? { key, value, expiresAt } : undefined;

@@ -6,6 +6,7 @@
 import { KeyTable } from "../../../shared/model/key-hash-table.ts";
 import type { Snapshot, SavedEntry } from "../../shell/command.ts";
 import { UsageError } from "../../shell/failure.ts";
+import { readApplications } from "./applications-file.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
 import type { Change, BackupFile } from "./format.ts";
 import { FolderReader, isSystemError } from "./reader.ts";
@@ -32,7 +33,9 @@ export async function stateAt(folder: string | FolderReader, at: number, now: nu
     try {
       const chain = await verifyChain(reader, files, at);
       const gapMs = Math.max(0, (at === Infinity ? now : at) - timeOf(chain.end));
-      return { mark: chain.end.mark, gapMs, isLast: chain.endsEarly, ...(await contentOf(reader, chain, now)) };
+      const { applicationsAt, ...content } = await contentOf(reader, chain, now);
+      const applications: Snapshot["applications"] = () => readApplications(reader, applicationsAt);
+      return { mark: chain.end.mark, gapMs, isLast: chain.endsEarly, ...content, applications };
     } catch (error) {
       if (!isSystemError(error) && !(error instanceof UsageError)) throw error;
       // Retention may have replaced files since they were listed.
@@ -44,14 +47,16 @@ export async function stateAt(folder: string | FolderReader, at: number, now: nu
   }
 }
 
+interface Content extends Pick<Snapshot, "has" | "entries"> {
+  /** Of the chain's last reference to the table of applications. */
+  readonly applicationsAt: string | undefined;
+}
+
 /** @param now Entries that have expired by then are left out. */
-export async function contentOf(
-  reader: FolderReader,
-  chain: Chain,
-  now: number,
-): Promise<Pick<Snapshot, "has" | "entries">> {
+export async function contentOf(reader: FolderReader, chain: Chain, now: number): Promise<Content> {
   const latest = new KeyTable();
   let count = 0;
+  let applicationsAt: string | undefined;
   for await (const changes of changesOf(reader, chain)) {
     if (count + changes.length > CHANGES_MAX)
       throw new UsageError(`the backup has more than ${CHANGES_MAX} changes since its last full backup`, {
@@ -59,10 +64,12 @@ export async function contentOf(
       });
     for (const change of changes) {
       count++;
+      applicationsAt = change.applicationsAt ?? applicationsAt;
       latest.set(change.key, change.value !== null && (change.expiresAt ?? Infinity) > now ? count : 0);
     }
   }
   return {
+    applicationsAt,
     has: (key) => latest.get(key) > 0,
     entries: async function* () {
       let number = 0;

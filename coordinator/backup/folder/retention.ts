@@ -8,7 +8,7 @@ import { batchesOf } from "../../shell/batches.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
 import type { ChainGuard } from "./chain-guard.ts";
 import { FileWriter, syncDirectory } from "./file-writer.ts";
-import { fileName, fileNamed, type BackupFile } from "./format.ts";
+import { applicationsReference, fileName, fileNamed, type BackupFile } from "./format.ts";
 import type { FolderLock } from "./lock.ts";
 import { FolderReader } from "./reader.ts";
 import { contentOf } from "./point-in-time.ts";
@@ -53,10 +53,11 @@ export async function mergeOldFiles({ folder, lock, guard, signal }: Retention, 
 }
 
 async function writeFullBackup(reader: FolderReader, chain: Chain, name: string): Promise<void> {
-  const { entries } = await contentOf(reader, chain, timeOf(chain.end));
+  const { entries, applicationsAt } = await contentOf(reader, chain, timeOf(chain.end));
   const writer = await FileWriter.create(reader.folder, "whole");
   try {
     for await (const batch of batchesOf(entries(), { keys: BATCH_KEYS, bytes: BATCH_BYTES })) await writer.write(batch);
+    if (applicationsAt !== undefined) await writer.write([applicationsReference(applicationsAt)]);
     await writer.mark(chain.end.mark);
     await verifyChain(reader, [fileNamed(name) as BackupFile], timeOf(chain.end));
   } catch (error) {

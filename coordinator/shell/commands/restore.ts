@@ -2,7 +2,8 @@
 //
 // It verifies the files and compares them with the cluster (restore-plan.ts) before its first
 // write. Then it writes what is missing or different. Deletes come last, so a restore that stops
-// halfway has destroyed as little as possible.
+// halfway has destroyed as little as possible. Only the applications follow them
+// (restore-applications.ts).
 import { KvError } from "../../../shared/errors.ts";
 import { cursorCluster, parseCursor } from "../../../shared/protocol/cursor.ts";
 import { batchesOf } from "../batches.ts";
@@ -11,6 +12,7 @@ import { pagesOf } from "./data.ts";
 import { storeEntry } from "../import/store-entry.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { required } from "../parse.ts";
+import { applicationsLines, installApplications, planApplications } from "./restore-applications.ts";
 import { planRestore, type RestorePlan, type RestoreScope, type KeySample } from "./restore-plan.ts";
 import { countOf, durationText, safeText, sizeText } from "../text.ts";
 
@@ -31,12 +33,14 @@ export const RESTORE: CommandSpec = {
     { name: "at", value: "time", help: 'now, "10m ago", or a time such as "2026-12-22 14:05"' },
     { name: "prefix", value: "prefix", help: "only keys that begin with this text" },
     { name: "if-absent", help: "only restore missing keys, and delete nothing" },
+    { name: "keys-only", help: "do not restore applications and their tokens" },
     { name: "dry-run", help: "verify the backup, and list what would change" },
   ],
   help: "point-in-time restore from a backup",
   details: [
     "The folder is one that `./runtime follow <folder>` writes.",
     "Keys get their values of that time, and newer keys are deleted.",
+    "A new cluster without applications gets the newest ones of the backup.",
     "A damaged backup is refused before the first write.",
     "A restore is not atomic, so stop your applications first.",
     "If it was interrupted, run it again.",
@@ -57,14 +61,22 @@ export const RESTORE: CommandSpec = {
       if (note !== undefined) context.warn(note);
       if (futureMs > 0 && state.isLast)
         context.warn(`That time is ${durationText(futureMs)} in the future. Using the newest mark of the backup.`);
+      const isKeysOnly = args.options["keys-only"] !== undefined || prefix !== "" || scope.ifAbsent;
+      const saved = isKeysOnly ? undefined : await state.applications();
       const plan = await planRestore(context, state, scope);
       const isDryRun = args.options["dry-run"] !== undefined;
       const otherCluster = await isOtherCluster(context, state);
+      const apps = await planApplications(context, saved, otherCluster);
       if (otherCluster) await confirmOtherCluster(context, plan, isDryRun);
-      const facts = { at: state.mark.at, gapMs: state.gapMs, otherCluster };
+      const facts = { at: state.mark.at, gapMs: state.gapMs, otherCluster, apps: apps.install.length };
       isWriting = !isDryRun;
       const reply = isDryRun ? dryRunReply(context, plan) : await apply(context, state, plan, scope);
-      return { ...reply, notes: markNotes(state, futureMs), json: { status: "ok", ...facts, ...reply.json } };
+      if (!isDryRun) await installApplications(context, apps);
+      return {
+        lines: [...reply.lines, ...applicationsLines(apps, isDryRun)],
+        notes: [...apps.notes, ...markNotes(state, futureMs)],
+        json: { status: "ok", ...facts, ...reply.json },
+      };
     } finally {
       await backup.close();
     }
