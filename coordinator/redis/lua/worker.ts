@@ -62,8 +62,8 @@ export interface WorkerData {
 /** After a wrong guess, a script may go on to keys that it does not really need. */
 const GUESSES_MAX = 256;
 
-/** Each can keep 64 MiB. The owner whose VM was dropped waits a few ms for a new one. */
-const VMS_MAX = 16;
+/** Each keeps the memory that it has touched, up to 64 MiB. A new one costs far more than a script. */
+const VMS_MAX = 64;
 
 interface Outcome {
   readonly reply: Reply;
