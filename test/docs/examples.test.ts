@@ -33,6 +33,7 @@ const CHAPTERS = {
   ),
   adapters: inDocs("adapters"),
   http: inDocs("http"),
+  applications: inDocs("applications"),
   // The last page stops the cluster.
   operations: inDocs(
     "operations",
