@@ -82,6 +82,10 @@ function reset(): void {
       values.has(String(key))
         ? { value: values.get(String(key)), version: "1.1" }
         : { status: "error", code: "NOT_FOUND" },
+    apps: () => ({ apps: [] }),
+    appstats: () => ({ apps: [], sizeAgeMs: 0 }),
+    hotkeys: () => ({ reads: [], writes: [] }),
+    usage: () => ({ keys: 0, bytes: 0, exact: true, entries: [] }),
     where: ({ key }) => ({ key, slot: 1, replicas: [] }),
   };
 }
@@ -161,6 +165,64 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     const page = await opened(`${api.server.url}#events-card`); // on a phone, the page shows one part
     await page.locator("#slow td", { hasText: "node-10" }).waitFor();
     expect(await widthsThatCut(page, "#slow td:last-child", [360, 600, 768, 1024, 1260, 1280, 1920])).toEqual([]);
+  });
+
+  test("200 applications can be sorted and fit every width, and all names stay text", async () => {
+    const page = await opened();
+    await page.getByText("./runtime app add shop").waitFor();
+    const markup = "<img src=x>\u202e";
+    const apps = Array.from({ length: 200 }, (_, index) => ({
+      app: index === 199 ? "a".repeat(32) : `app-${index}`,
+      prefix: index === 199 ? markup.repeat(9) : `app-${index}/`,
+      keys: index * 999,
+      bytes: index * 1e8,
+      exact: false,
+      clients: 1,
+      readsPerSecond: 99_999 - index,
+      writesPerSecond: 99_999,
+    }));
+    answers["apps"] = answers["appstats"] = () => ({ apps, sizeAgeMs: 95_000 });
+    answers["hotkeys"] = () => ({ reads: [{ key: markup, perSecond: 1_234 }], writes: [] });
+    const slow = { op: "get", key: "k", result: "ok", agoMs: 1, totalMs: 100, app: "app-1", name: markup };
+    answers["slowlog"] = () => ({ operations: [slow] });
+    const status = answers["status"]?.({}) ?? {};
+    const nodes = (status["nodes"] as object[]).map((node, index) => ({ ...node, ...(index > 0 && { zone: "<i>" }) }));
+    answers["status"] = () => ({ ...status, nodes, followers: [{ name: markup, behindMs: 0 }] });
+    await page.getByText("200 applications · measured 95 s ago").waitFor();
+    for (const place of ["#hot-reads", "#followers", "#slow", "#apps"])
+      await page.locator(place, { hasText: "<img src=x>\\u202e" }).waitFor();
+    expect((await page.locator("#nodes .zone").allInnerTexts()).slice(0, 2)).toEqual(["none", "<i>"]);
+    const first = page.locator("#apps tr").first();
+    expect(await first.textContent()).toMatch(/^a{32}.*≈\s18.5 GiB≈\s198.8K/);
+    expect(await widthsThatCut(page, "#apps td", [360, 600, 768, 1120, 1280, 1920])).toEqual([]);
+    await page.getByRole("button", { name: "Reads/s" }).click();
+    await first.getByRole("button", { name: "app-0" }).click();
+    expect(await page.getByLabel("Prefix").inputValue()).toBe("app-0/");
+  });
+
+  test("folders are measured once when they are on screen, and a large one appears although none of its keys was read", async () => {
+    const asked: unknown[] = [];
+    answers["scan"] = () => ({ keys: Array.from({ length: 1_000 }, (_, index) => `a:${index}`), cursor: "more" });
+    answers["usage"] = ({ prefix = "" }) => {
+      asked.push(prefix);
+      const videos = { name: "videos/", folder: true, keys: 40, bytes: 2 ** 34 };
+      return {
+        exact: true,
+        entries: prefix === "" ? [videos, { name: "a:", folder: true, keys: 9e5, bytes: 9e6 }] : [],
+      };
+    };
+    const status = answers["status"]?.({}) ?? {};
+    const nodes = (status["nodes"] as object[]).map((node) => ({ ...node, keys: 1e6 }));
+    answers["status"] = () => ({ ...status, nodes });
+    const page = await opened();
+    await page.getByRole("link", { name: "Keys" }).click();
+    const folders = (): Promise<string[]> => page.locator("summary").allTextContents();
+    await expect.poll(folders).toEqual(["a:900K keys · 8.6 MiB", "videos/40 keys · 16.0 GiB"]);
+    for (let polls = 0; polls < 2; polls++)
+      await Promise.all([page.waitForResponse("**/console/traffic"), page.clock.fastForward(600_000)]);
+    expect(asked).toEqual(["", "a:"]);
+    await page.getByRole("button", { name: "Search", exact: true }).click();
+    await expect.poll(() => asked).toEqual(["", "a:", "", "a:"]);
   });
 
   /** Answers scans page by page, in no order. */

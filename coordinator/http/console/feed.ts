@@ -273,7 +273,7 @@ function quantile(share: number, { bounds, buckets, total }: Counted): number | 
   return from + ((to - from) * (wanted - below)) / Math.max(1, upTo - below);
 }
 
-// The messages of the stream. Each is one server-sent event. stream.js and main.js in the page
+// The messages of the stream. Each is one server-sent event. stream.js and cluster.js in the page
 // receive them.
 
 /** The cluster at one moment, as its leader sees it. Sent once a second. */

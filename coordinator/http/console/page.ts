@@ -1,6 +1,6 @@
 // Serves the web console at `/`: its page, styles, scripts and chart library. Its content security
-// policy allows only files from this server, and nothing inline. Two endpoints exist only for the
-// page: its event stream, and the button that starts a node.
+// policy allows only files from this server, and nothing inline. Some endpoints exist only for the
+// page: its event stream, the button that starts a node, and those of traffic.ts.
 
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
@@ -11,6 +11,7 @@ import type { Backend } from "../backend.ts";
 import type { ProcessMetrics } from "../prometheus.ts";
 import type { Route } from "../routes.ts";
 import { STREAM_PATH, type Streams } from "./stream.ts";
+import { trafficRoutes } from "./traffic.ts";
 import { asTyped } from "../../../shared/process/command-line.ts";
 
 const POLICY = [
@@ -49,6 +50,7 @@ export function consoleRoutes(backend: Backend, streams: Streams, { startNode }:
     fileRoute("/", path.join(own, "index.html")),
     ...filesIn(own).map((name) => fileRoute(`/console/${name}`, path.join(own, name))),
     ...CHARTS.map((name) => fileRoute(`/console/${name}`, path.join(charts, name))),
+    ...trafficRoutes(backend),
     {
       method: "GET",
       path: STREAM_PATH,

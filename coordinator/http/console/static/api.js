@@ -42,6 +42,13 @@ export async function run(operation) {
   throw new Refusal({ ...result, detail: result.message, ...(operation.op === "get" && { outcome: "failed" }) });
 }
 
+/** For a token that may only read, and so cannot send a batch. */
+export async function getByPath(key, consistency) {
+  if (key === "." || key === "..")
+    throw new Refusal({ detail: `a browser cannot read the key ${key} with this token` });
+  return await call("GET", `/keys/${encodeURIComponent(key)}?${new URLSearchParams({ consistency })}`);
+}
+
 export function wordsOf(error) {
   return error.outcome === "unknown" ? `${error.message} (outcome unknown)` : error.message;
 }

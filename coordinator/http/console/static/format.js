@@ -22,9 +22,15 @@ export function bytes(value) {
   return `${unit === 0 || rest >= 100 ? Math.round(rest) : rest.toFixed(1)} ${units[unit]}`;
 }
 
+/** Marks a figure that is an estimate. */
+export function about(text, isExact) {
+  return isExact || text === "–" ? text : `≈\u00a0${text}`;
+}
+
 /** Operations per second. */
 export function rate(value) {
   if (value === null || value === undefined) return "–";
+  if (value > 0 && value < 0.05) return "< 0.1";
   return value > 0 && value < 9.95 ? value.toFixed(1) : count(value);
 }
 
@@ -117,7 +123,10 @@ export function command(text) {
 }
 
 /** Sets a text only if it has changed, because screen readers announce every change. */
-export function setText(id, text) {
-  const element = byId(id);
+export function put(element, text) {
   if (element.textContent !== text) element.textContent = text;
+}
+
+export function setText(id, text) {
+  put(byId(id), text);
 }

@@ -20,7 +20,8 @@ function show() {
   for (const section of document.querySelectorAll("[data-part]"))
     section.classList.toggle("elsewhere", section.getAttribute("data-part") !== part);
   for (const link of links) {
-    if (phone.matches && link.getAttribute("href") === `#${part}`) link.setAttribute("aria-current", "true");
+    const linked = document.getElementById(link.getAttribute("href")?.slice(1) ?? "")?.dataset.part;
+    if (phone.matches && linked === part) link.setAttribute("aria-current", "true");
     else link.removeAttribute("aria-current");
   }
 }

@@ -44,6 +44,10 @@ export function startQueues() {
   setInterval(() => void poll(), POLL_MS);
 }
 
+export function stopQueues() {
+  cluster = undefined;
+}
+
 export function knowQueues({ at, keys, sortsKeys }) {
   cluster = { at, keys, sortsKeys, receivedAt: performance.now() };
 }
@@ -59,7 +63,10 @@ async function poll() {
   isReading = true;
   try {
     await listQueues();
-    if (card.hidden && queues.length > 0) return show("Reading…"); // they are counted when it is on screen
+    if (card.hidden && queues.length > 0) {
+      nextAt = 0; // they are counted as soon as the card is on screen
+      return show("Reading…");
+    }
     await countQueues(begin + ROUND_MS);
   } catch (error) {
     show(`Not read: ${wordsOf(error)}`);

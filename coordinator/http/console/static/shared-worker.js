@@ -1,20 +1,15 @@
-// The connections that all tabs of the console share. A browser opens only six to a server, and
+// The connections that all tabs of an operator share. A browser opens only six to a server, and
 // these stay open, so a few tabs would use them up and wait for each other.
 //
 // Tabs listen on a BroadcastChannel. They get `{ name, data }`: each frame of the stream, `change`
 // for a changed key, `followed` once a second for whether changes are being published, and `lost`
 // if the coordinator does not answer.
-import { watchKeys } from "./live.js";
+import { watchKeys, WRITES_MAX } from "./live.js";
 
 const FRAMES = ["standing", "ring", "moved", "state", "history", "sample", "events"];
 /** The server sends at least one event a second. */
 const SILENT_MS = 4_000;
 const CHECK_MS = 500;
-/**
- * Publishing every change can take a third of the leader's time. So the watch stops above this many
- * writes per second, and resumes after a quiet period.
- */
-const WRITES_MAX = 200;
 const BUSY_SAMPLES = 2;
 const QUIET_SAMPLES = 10;
 

@@ -1,7 +1,7 @@
 // The table of nodes, and the list of coordinators below it. Rows are updated in place, so that
 // focus and selection survive. Problems are highlighted, with the reason next to the state.
 
-import { byId, bytes, command, count, duration, el, latency, rate, setText, share } from "../format.js";
+import { byId, bytes, command, count, duration, el, keyText, latency, put, rate, setText, share } from "../format.js";
 import { removeNode } from "./manage.js";
 import { choose, colorOf } from "./ring.js";
 
@@ -26,6 +26,10 @@ export function showNodes({ at, nodes, operations, slowFrom = NO_LIMITS }) {
     rows.delete(id);
     slowSince.delete(id);
   }
+  body.parentElement?.classList.toggle(
+    "with-zones",
+    nodes.some(({ zone }) => zone !== undefined),
+  );
   const sorted = [...nodes].sort((a, b) => a.id.localeCompare(b.id, "en", { numeric: true }));
   const largest = Math.max(...nodes.map((node) => node.share), 0.0001);
   // Copying its first slots takes all of a node's time. That says nothing about its machine.
@@ -63,28 +67,35 @@ function newRow(id) {
     bar: el("span.bar-fill"),
     share: el("span.mono"),
     address: el("span.muted.small.mono"),
-    zone: el("span.muted.small"),
+    zone: cell(".zone", "Zone"),
     dot: el("span.swatch", { "aria-hidden": "true" }),
     keys: cell(".number", "Keys"),
     bytes: cell(".number.wide", "Size"),
+    free: cell(".number.wide", "Free"),
     ops: cell(".number", "Ops/s"),
     disk: cell(".number", "Disk"),
     loop: cell(".number", "Stall"),
     why: el("span.small.muted"),
   };
-  const remove = el("button.small", { "aria-label": `Remove node ${id}`, onclick: () => removeNode(id) }, "Remove");
+  const remove = el(
+    "button.small.change",
+    { "aria-label": `Remove node ${id}`, onclick: () => removeNode(id) },
+    "Remove",
+  );
   const element = el(
     "tr",
     { "data-node": id, role: "row" },
     el(
       "th",
       { scope: "row", role: "rowheader" },
-      el("span.node-name", parts.dot, el("span", el("span", el("b", id), " ", parts.zone), parts.address)),
+      el("span.node-name", parts.dot, el("span", el("b", id), parts.address)),
     ),
     cell("", undefined, el("span.state", parts.state, parts.why)),
+    parts.zone,
     cell("", "Share", el("span.share", el("span.bar", { "aria-hidden": "true" }, parts.bar), parts.share)),
     parts.keys,
     parts.bytes,
+    parts.free,
     parts.ops,
     parts.disk,
     parts.loop,
@@ -104,13 +115,15 @@ function fill(row, node, { largest, limits }) {
   put(row.state, state);
   row.state.className = `badge ${state}`;
   put(row.address, address);
-  put(row.zone, zone ?? "");
+  put(row.zone, zone ?? "none");
+  row.zone.classList.toggle("unusual", zone === undefined);
   row.dot.style.background = colorOf(id);
   row.bar.style.background = colorOf(id);
   row.bar.style.width = `${(node.share / largest) * 100}%`;
   put(row.share, share(node.share));
   put(row.keys, count(node.keys));
   put(row.bytes, bytes(node.bytes));
+  put(row.free, bytes(node.diskFreeBytes));
   put(row.ops, rate(node.opsPerSecond));
   put(row.disk, latency(node.diskDelayMs));
   row.disk.classList.toggle("unusual", node.diskDelayMs >= limits.diskDelayMs);
@@ -134,10 +147,6 @@ function slownessOf({ diskDelayMs, eventLoopDelayMs }, limits) {
   if (diskDelayMs >= limits.diskDelayMs) return "slow disk";
   // Waiting for the disk also blocks the event loop. Then only the disk is slow.
   return eventLoopDelayMs - diskDelayMs >= limits.eventLoopDelayMs ? "busy CPU" : undefined;
-}
-
-function put(element, text) {
-  if (element.textContent !== text) element.textContent = text;
 }
 
 export function showCoordinators({ leader, standbys, epoch }) {
@@ -167,7 +176,7 @@ export function showFollowers({ followers = [] }) {
     ...followers.map(({ name, behindMs }) => {
       const kind = behindMs < LATE_MS ? "up" : "suspect";
       const state = behindMs === 0 ? "up to date" : `${duration(behindMs)} behind`;
-      return el("li.chip", el("span.mono", name), el(`span.badge.${kind}`, state));
+      return el("li.chip", el("span.mono", keyText(name)), el(`span.badge.${kind}`, state));
     }),
   );
 }

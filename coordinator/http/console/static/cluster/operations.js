@@ -56,7 +56,7 @@ function openItem(operation, before) {
       el("span.mono.command", command),
       el(`span.badge.${phase}`, phase),
       el(
-        "button.small",
+        "button.small.change",
         {
           "data-cancel": id,
           disabled: phase === "cancelling",

@@ -6,8 +6,9 @@ export function showSlow({ at, slow }) {
   byId("slow").replaceChildren(...slow.map((operation) => rowOf(operation, at)));
 }
 
-function rowOf({ op, key, result, totalMs, queuedMs, replicasMs, slowest = [], agoMs }, at) {
-  const when = `${op} at ${clock(at - agoMs)}${result === "ok" ? "" : `, ${result}`}`;
+function rowOf({ op, key, result, totalMs, queuedMs, replicasMs, slowest = [], agoMs, app, name }, at) {
+  const client = [app, name].filter((text) => text !== undefined).map(keyText);
+  const when = `${op}${client.length === 0 ? "" : ` by ${client.join(", ")}`} at ${clock(at - agoMs)}${result === "ok" ? "" : `, ${result}`}`;
   return el(
     "tr",
     el(

@@ -1,13 +1,15 @@
-// The key browser: the keys with a prefix, sorted, and grouped by `:`. It shows other clients'
-// changes live, unless the write rate is too high (see shared-worker.js).
+// The key browser: the keys with a prefix, sorted, in folders that end with `:` or `/`. It shows
+// other clients' changes live, unless the write rate is too high (see live.js).
 //
 // The cluster lists keys unordered, because they are hashed to slots. So a small cluster is read in
-// full. For a large one, the list has one page and says so, and a prefix finds the rest. Only keys
-// with the same partition key, as in `orders:ann~2026-12-22`, come in order (see
+// full. For a large one, the list has one page and the largest folders, and a prefix finds the
+// rest. Only keys with the same partition key, as in `orders:ann~2026-12-22`, come in order (see
 // shared/model/hash.ts).
 import { call, wordsOf } from "../api.js";
-import { byId, clock, count, el, focusOn, keyText, plural, setText } from "../format.js";
+import { about, byId, bytes, clock, count, el, focusOn, keyText, plural, put, setText } from "../format.js";
 import { reportKey, reportPrefix } from "../queue-prefixes.js";
+import { viewer } from "../viewer.js";
+import { dropSizes, levelAt, startSizes } from "./folder-sizes.js";
 
 /** Clusters with at most this many keys are read in full. No list gets longer. */
 const READ_MAX = 20_000;
@@ -25,10 +27,10 @@ const opened = new Map();
 let onOpen;
 let onChange;
 let chosen;
-let prefix = "";
+let { prefix } = viewer;
 /** The number of the latest search. Earlier searches do not show their results. */
 let attempt = 0;
-/** The number of keys in the cluster. */
+/** The number of keys that the token opens. Null while that is being measured. */
 let total;
 /** The keys in the list, each with the text that it is sorted by. */
 let listed = new Map();
@@ -53,13 +55,19 @@ let shown;
 export function startList(on) {
   onOpen = on.onOpen;
   onChange = on.onChange;
+  prefixInput.value = prefix;
+  startSizes(showMeasured);
   const search = () => {
+    if (viewer.prefix.startsWith(prefixInput.value)) prefixInput.value = viewer.prefix;
+    if (!prefixInput.value.startsWith(viewer.prefix))
+      return setText("search-note", `This token only opens keys that begin with ${keyText(viewer.prefix)}`);
     if (prefixInput.value !== prefix) {
       opened.clear();
       reverse.checked = false;
     }
     prefix = prefixInput.value;
     reportPrefix(prefix);
+    dropSizes();
     on.onSearch();
     void list();
   };
@@ -69,6 +77,14 @@ export function startList(on) {
   });
   reverse.addEventListener("change", search);
   byId("more-keys").addEventListener("click", () => void readMore());
+}
+
+/** Shows the keys with a prefix. */
+export function searchFor(next) {
+  location.hash = "keys-card";
+  byId("keys-card").scrollIntoView();
+  prefixInput.value = next;
+  searchForm.requestSubmit();
 }
 
 export function showChange(change) {
@@ -91,9 +107,9 @@ export function keep(key, hasValue) {
   }, SHOW_MS);
 }
 
-/** @param keys The number of keys in the cluster. */
+/** @param keys The number of keys that the token opens, or null. */
 export function knowTotal(keys) {
-  const isFirst = total === undefined; // an earlier search has read one page only
+  const isFirst = total === undefined || (total === null && keys !== null); // an earlier search has read one page only
   total = keys;
   showTotal();
   if (isFirst || !isLoaded) void list(); // there is a leader
@@ -110,7 +126,7 @@ export function knowFollowed(next) {
 function showTotal() {
   const whole = isFollowed || readAt === undefined ? "" : `, read at ${clock(readAt)}`;
   const part = ` of ${count(total)} keys read. A prefix finds the others.`;
-  setText("search-total", isPart && prefix === "" ? part : whole);
+  setText("search-total", isPart && prefix === viewer.prefix ? part : whole);
 }
 
 export function markedKey() {
@@ -137,7 +153,7 @@ async function list() {
 /** Adds the next page to the list, or all that follow if the cluster is small. */
 async function readMore() {
   const own = ++attempt;
-  const wanted = total <= READ_MAX ? READ_MAX : Math.min(listed.size + PAGE_MAX, READ_MAX);
+  const wanted = (total ?? Infinity) <= READ_MAX ? READ_MAX : Math.min(listed.size + PAGE_MAX, READ_MAX);
   isLoaded = isReading = true;
   try {
     do {
@@ -193,17 +209,24 @@ function sortKeyStart(key) {
 /** Skips an unchanged list, because rendering it again would lose a click in progress. */
 function show(keys) {
   const next = JSON.stringify([prefix, isPart, keys]);
-  if (next === shown) return;
+  if (next === shown) return showSizes();
   shown = next;
   const focused = document.activeElement?.getAttribute("data-key");
   fill(place, keys, "");
   if (focused) focusOn(place, "data-key", focused);
 }
 
+function showMeasured() {
+  if (!isPart || isReading) return showSizes();
+  shown = undefined; // there may be folders of which no key was read
+  showList();
+}
+
 /** The text above the list. `showTotal` completes it. */
 function noteOf(found) {
-  if (prefix !== "")
+  if (prefix !== viewer.prefix)
     return `${isPart ? `${count(found)} of the keys` : plural(found, "key")} with the prefix ${prefix}`;
+  if (found === 0 && (viewer.readOnly || viewer.app !== undefined)) return "No keys yet.";
   if (found === 0) return "No keys yet. “New key…” stores the first one, and so does ./runtime put apple 123";
   return isPart ? count(found) : plural(found, "key");
 }
@@ -211,13 +234,16 @@ function noteOf(found) {
 /** Shows keys with a common beginning: one line per key, or per group with the same next part. */
 function fill(into, keys, begin) {
   const groups = Map.groupBy(keys, (key) => groupOf(key, begin));
+  const folders = isPart ? measuredFolders(begin) : new Set();
+  const unread = [...folders].filter((folder) => !groups.has(folder));
+  for (const folder of unread) groups.set(folder, []);
   const [only] = groups.keys();
   if (groups.size === 1 && keys.length > 1 && !opened.has(only)) opened.set(only, LINES);
   const lines = opened.get(begin) ?? LINES;
-  const items = [...groups].slice(0, lines);
+  const items = (unread.length === 0 ? [...groups] : sortedGroups(groups)).slice(0, lines);
   into.replaceChildren(
     ...items.map(([group, inside]) =>
-      inside.length > 1 ? groupItem(inside, group, begin) : keyItem(inside[0], begin),
+      inside.length > 1 || folders.has(group) ? groupItem(inside, group, begin) : keyItem(inside[0], begin),
     ),
   );
   if (groups.size <= lines) return;
@@ -231,23 +257,35 @@ function fill(into, keys, begin) {
   );
 }
 
-/** The beginning of a key up to its next `:`, or up to its sort key, which is not split. */
+/** The largest folders at the next level, also those of which no key was read. */
+function measuredFolders(begin) {
+  const level = begin.length < prefix.length ? prefix : begin;
+  if (sortKeyStart(`${level}.`) <= level.length) return new Set(); // sort keys are not split
+  const names = [...(levelAt(level).folders?.keys() ?? [])];
+  return new Set(names.filter((name) => groupOf(name, begin) === name));
+}
+
+function sortedGroups(groups) {
+  const orders = new Map([...groups.keys()].map((group) => [group, orderOf(group)]));
+  return [...groups].sort(([a], [b]) => (orders.get(a) < orders.get(b) ? -1 : 1));
+}
+
+/** The beginning of a key up to its next `:` or `/`, or up to its sort key, which is not split. */
 function groupOf(key, begin) {
   const sortKeyAt = sortKeyStart(key);
   if (begin.length >= sortKeyAt) return key;
-  const colon = key.indexOf(":", begin.length);
-  return key.slice(0, colon < 0 ? sortKeyAt : Math.min(colon + 1, sortKeyAt));
+  const next = key.slice(begin.length).search(/[:/]/);
+  return key.slice(0, next < 0 ? sortKeyAt : Math.min(begin.length + next + 1, sortKeyAt));
 }
 
 /** The keys are only added when the group is opened. */
 function groupItem(keys, group, begin) {
   const inner = el("ul.plain");
-  const size = el("span.muted.small", isPart ? `${count(keys.length)} read` : count(keys.length));
+  const size = el("span.muted.small.folder-size");
+  Object.assign(size.dataset, { folder: group, begin, read: keys.length });
+  showSize(size);
   const name = el("span.mono", keyText(group.slice(begin.length)));
-  const search = () => {
-    prefixInput.value = group;
-    searchForm.requestSubmit();
-  };
+  const search = () => searchFor(group);
   const rest = isPart && group !== prefix && el("button.small", { onclick: search }, `Search for ${keyText(group)}`);
   const details = el("details", { open: opened.has(group) }, el("summary", name, size), inner, rest);
   if (details.open) fill(inner, keys, group);
@@ -258,6 +296,25 @@ function groupItem(keys, group, begin) {
     if (details.open) fill(inner, keys, group);
   });
   return el("li", details);
+}
+
+function showSizes() {
+  for (const size of place.querySelectorAll(".folder-size")) showSize(size);
+}
+
+/** A folder's keys are counted live if all of them were read. Its bytes are those measured. */
+function showSize(element) {
+  const { folder, begin, read } = element.dataset;
+  // The search may end within or below the folder, and then only its keys count.
+  const { total: all, folders, problem } = levelAt(begin.length < prefix.length ? prefix : begin);
+  const size = folder.length <= prefix.length ? all : folders?.get(folder);
+  const found = count(Number(read));
+  if (size) {
+    const keys = isPart ? about(plural(size.keys, "key"), size.exact) : plural(Number(read), "key");
+    put(element, `${keys} · ${about(bytes(size.bytes), size.exact)}`);
+  } else put(element, isPart ? `${found} read` : found);
+  if (size) element.title = `The size of one copy at ${clock(size.at)}. Search measures it again.`;
+  else element.title = problem === undefined ? "" : `Not measured: ${problem}`;
 }
 
 function keyItem(key, begin) {

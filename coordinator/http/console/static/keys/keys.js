@@ -1,12 +1,13 @@
 // The key editor: value, version and replicas. Saving and deleting are compare-and-set on the
 // version that is shown, so no concurrent write is lost.
 
-import { call, run, wordsOf } from "../api.js";
+import { call, getByPath, run, wordsOf } from "../api.js";
 import { byId, bytes, duration, el, keyText, table } from "../format.js";
 import { jsonOf } from "./json.js";
 import { withLineEnds } from "./line-ends.js";
 import { keep, mark, markedKey, startList } from "./key-list.js";
 import { confirm } from "../cluster/manage.js";
+import { isOperator, viewer } from "../viewer.js";
 
 const detail = byId("key-detail");
 /** The page's own writes are shown within this time. */
@@ -41,9 +42,16 @@ function choose(key) {
   detail.scrollIntoView({ block: "nearest" });
 }
 
+/** Opens a key from another card. */
+export function showKey(key) {
+  location.hash = "keys-card";
+  byId("keys-card").scrollIntoView();
+  void open(key);
+}
+
 function close() {
   mark(undefined);
-  detail.replaceChildren(el("p.muted.no-choice", "Choose a key to see its value, its replicas and their versions."));
+  detail.replaceChildren(el("p.muted.no-choice", "Choose a key to see its value and its version."));
 }
 
 /**
@@ -72,9 +80,9 @@ async function open(key, message) {
   mark(key);
   // Remove the old form now, or it could be replaced while the user types.
   detail.replaceChildren(el("h3.mono.key-name", keyText(key)), el("p.muted.small", { role: "status" }, "Reading…"));
-  const where = call("GET", `/admin/where?${new URLSearchParams({ key })}`).catch(() => undefined);
+  const where = isOperator && call("GET", `/admin/where?${new URLSearchParams({ key })}`).catch(() => undefined);
   try {
-    const entry = await run({ op: "get", key, consistency: level() });
+    const entry = await (viewer.readOnly ? getByPath(key, level()) : run({ op: "get", key, consistency: level() }));
     const replicas = await where;
     if (isCurrent()) show({ ...entry, key }, replicas, message);
   } catch (error) {
@@ -92,6 +100,7 @@ function show({ key, value, version, stale, ttlMs }, where, message) {
   const isBinary = value !== undefined && typeof value !== "string";
   const stored = isBinary ? value.base64 : (value ?? "");
   const text = el("textarea.mono", { id: "value", rows: 6, spellcheck: false, value: stored });
+  text.readOnly = viewer.readOnly;
   const label = el("label", { for: "value" }, isBinary ? "Value (base64)" : "Value");
   const result = el("p.small", { role: "status" }, message ?? "");
   shownVersion = version;
@@ -112,14 +121,14 @@ function show({ key, value, version, stale, ttlMs }, where, message) {
     });
     if (sure) write({ op: "delete", ...condition });
   };
-  const saveButton = el("button.primary", { onclick: save }, "Save");
+  const saveButton = el("button.primary.change", { onclick: save }, "Save");
   const expiry = lifetimeOf("expiry", ttlMs);
   expiry.addEventListener("change", () => {
     const chosen = LIFETIMES.find(([name]) => name === expiry.value);
     if (chosen) write({ op: "expire", ttlMs: chosen[1] });
   });
   const json = isBinary ? undefined : jsonOf(stored);
-  const editButton = el("button", { onclick: editJson }, "Edit");
+  const editButton = el("button.change", { onclick: editJson }, "Edit");
   function editJson() {
     json.replaceWith(label, text);
     editButton.replaceWith(saveButton);
@@ -133,7 +142,7 @@ function show({ key, value, version, stale, ttlMs }, where, message) {
     el(
       "div.buttons",
       el("button", { onclick: () => void open(key) }, "Read again"),
-      version !== undefined && el("button.danger", { onclick: () => void remove() }, "Delete…"),
+      version !== undefined && el("button.danger.change", { onclick: () => void remove() }, "Delete…"),
       json ? editButton : saveButton,
     ),
     result,
@@ -145,7 +154,7 @@ function show({ key, value, version, stale, ttlMs }, where, message) {
 function lifetimeOf(id, ttlMs) {
   const names = LIFETIMES.map(([name]) => name);
   if (ttlMs !== undefined) names.unshift(`in ${duration(ttlMs)}`);
-  return el("select", { id }, ...names.map((name) => el("option", { value: name }, name)));
+  return el("select", { id, disabled: viewer.readOnly }, ...names.map((name) => el("option", { value: name }, name)));
 }
 
 function factsOf({ stored, isBinary, version, stale, json }) {
@@ -192,6 +201,7 @@ function edit() {
     id: "new-key-name",
     required: true,
     maxLength: 1024,
+    value: viewer.prefix,
     autocomplete: "off",
     spellcheck: false,
   });
