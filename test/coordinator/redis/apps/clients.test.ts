@@ -1,6 +1,7 @@
 // What a Redis client with an application's token gets, and how the port manages those tokens.
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { ScanCursors } from "../../../../coordinator/redis/scan-cursors.ts";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import type { Session } from "../../../../shared/client/connection/session.ts";
@@ -79,18 +80,26 @@ describe("keys", () => {
     ]);
   });
 
-  test("SCAN lists each key once, and another application cannot use its cursor", async () => {
-    const [shop, blog] = [await port.logIn((await newApp()).token), await port.logIn((await newApp()).token)];
+  test("SCAN resumes exactly within a slot", async () => {
+    const peer = await port.logIn((await newApp()).token);
     const keys = Array.from({ length: 30 }, (_, index) => `k:~${index}`);
-    for (const peer of [shop, blog]) await peer.ask("SELECT 2", ["MSET", ...keys.flatMap((key) => [key, "1"])]);
-    const page = async (peer: Peer, cursor: string): Promise<[string, string[]]> =>
-      (await peer.ask(`SCAN ${cursor} MATCH k* COUNT 4`))[0] as [string, string[]];
-    const pages = [await page(shop, "0")];
-    while (pages.at(-1)?.[0] !== "0") pages.push(await page(shop, pages.at(-1)?.[0] ?? ""));
-    expect(pages.flatMap(([, found]) => found).toSorted()).toEqual(keys.toSorted());
-    // All keys are in one slot. Only the shop knows the place within it.
-    const [, found] = await page(blog, pages[0]?.[0] ?? "");
-    expect([0, keys.length]).toContain(found.length);
+    await peer.ask("SELECT 2", ["MSET", ...keys.flatMap((key) => [key, "1"])]);
+    const found: string[] = [];
+    let cursor = "0";
+    do {
+      const [page] = (await peer.ask(`SCAN ${cursor} MATCH k* COUNT 4`)) as [[string, string[]]];
+      [cursor] = page;
+      found.push(...page[1]);
+    } while (cursor !== "0");
+    expect(found.toSorted()).toEqual(keys.toSorted());
+  });
+
+  test("the key in a cursor of SCAN stays with its application", () => {
+    const texts = new Map<string, string>();
+    const [shop, blog] = [new ScanCursors(texts, "1", "shop/"), new ScanCursors(texts, "2")];
+    const number = shop.numberOf("7.1.shop/secret");
+    expect(shop.textOf(number, "sec")).toEqual({ text: "7.1.shop/secret", isExact: true });
+    expect(blog.textOf(number, "")).toEqual({ text: expect.stringMatching(/^7\.\d+$/), isExact: false });
   });
 
   test("the prefix counts towards the size of a key, and DEL checks all keys first", async () => {
@@ -315,7 +324,7 @@ describe("the port's clients of the cluster", () => {
     await using session = await operatorOf(own);
     const [shop, blog] = [await addApp(session, "shop"), await addApp(session, "blog")];
     await using patient = await servePort(own);
-    await using hasty = await servePort(own, { kv: await own.connect({ timeoutMs: 300 }).catch(() => own.connect()) });
+    await using hasty = await servePort(own, { kv: await soon(() => own.connect({ timeoutMs: 300 })) });
     const peer = await patient.logIn(shop);
     await peer.ask("SET a 1");
     await own.stopLeader();
