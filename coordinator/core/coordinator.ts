@@ -228,7 +228,7 @@ export class Coordinator {
     const found = (this.#appTable ?? new AppTable([])).grantOf(identity);
     if (!(found instanceof KvError)) return found;
     if (this.#leader?.active && this.#leader.relayLease.isHeld)
-      return new KvError(found.code, found.message, { final: true });
+      return new KvError(found.code, found.message, { final: true, cluster: this.#cluster });
     const leader = this.#otherLeader?.address;
     const hint = leader === undefined ? {} : { leader };
     if (this.#role === "new" || (leader !== undefined && this.#appTable))

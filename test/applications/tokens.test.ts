@@ -8,12 +8,14 @@ import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
+import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import { APP_NAME_CHARS_MAX, APP_PREFIX_BYTES_MAX, APPS_MAX, APPS_TOKENS_MAX } from "../../shared/limits.ts";
 import type { Application } from "../../shared/model/applications.ts";
 import { appIdentity, newAppToken } from "../../shared/net/auth.ts";
 import { HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { checkBind, loadSecurity } from "../../shared/net/security.ts";
+import { monotonicMs } from "../../shared/process/clock.ts";
 import { soon } from "../support/soon.ts";
 import { ADMIN, hello, PATIENT, READER, TeamCluster } from "./team-cluster.ts";
 
@@ -257,6 +259,23 @@ describe("an operator", () => {
     expect(exported.applications).toEqual(applications);
     await cluster.atEveryNode(token);
     await (await cluster.connect(token)).put(`${applications[0]?.prefix}a`, "1");
+  });
+});
+
+test("the leader of another cluster cannot tell a client that its token is revoked", async () => {
+  await using own = await startCluster();
+  await using session = await openSession(own.addresses[0]!, PATIENT);
+  const { token } = await session.call({ op: "addapp", app: "shop" });
+  const seeds = [...own.addresses];
+  const finder = new LeaderFinder(seeds, { token });
+  onTestFinished(() => finder.close());
+  const wait = (ms: number) => finder.wait({ deadlineAtMs: monotonicMs() + ms, signal: undefined });
+  await wait(PATIENT.timeoutMs);
+  seeds.push(cluster.leader.address);
+  await own.stopLeader();
+  await soon(async () => {
+    await wait(50);
+    expect(finder.noLeader("a moment")).toMatchObject(refusal("NO_LEADER", "is from another cluster"));
   });
 });
 

@@ -355,8 +355,10 @@ export class LeaderFinder {
       if (role === "leader") return { hint: leader, why: "it is no longer the leader" };
       return { hint: leader, why: session.isNode ? "it is a storage node" : NOT_LEADING[role] };
     } catch (error) {
-      const { final, leader } = error instanceof KvError ? error.details : ({} as KvError["details"]);
-      if (final === true && this.session === null) this.#refuse(error as KvError);
+      const { final, cluster, leader } = error instanceof KvError ? error.details : ({} as KvError["details"]);
+      // An address that this client remembers may belong to another cluster by now.
+      const isOurs = this.#cluster === null || cluster === this.#cluster;
+      if (final === true && isOurs && this.session === null) this.#refuse(error as KvError);
       const why = error instanceof Error ? error.message : String(error);
       return typeof leader === "string" ? { why, hint: leader } : { why };
     } finally {
