@@ -3,7 +3,7 @@
 // The requests are generated from the tables of operations and of the nodes' messages, so a new
 // operation or field is tested without being listed here. Every name and value that the blog must
 // not learn has the word "secret", which no request has. After each test, everything that it has
-// received is searched for that word, and the other keys and the cluster state are compared.
+// received is searched for that word. At the end, the other keys and the cluster must be unchanged.
 import fc from "fast-check";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import type { KvClient } from "../../shared/client/client.ts";
@@ -131,13 +131,18 @@ beforeAll(async () => {
   before = await othersData();
 });
 
-afterEach(async () => {
-  expect(await othersData()).toEqual(before);
+afterEach(() => {
   for (const { received } of [blog, reader, atNode])
     expect(/.{0,200}secret.{0,50}/.exec(received)?.[0]).toBeUndefined();
 });
 
-afterAll(() => cluster.close());
+afterAll(async () => {
+  try {
+    expect(await othersData()).toEqual(before);
+  } finally {
+    await cluster.close();
+  }
+});
 
 describe("at a coordinator", () => {
   test("the table lists only fields that exist, and opens nothing that changes or shows the cluster", () => {

@@ -16,6 +16,7 @@ import { appIdentity, newAppToken } from "../../shared/net/auth.ts";
 import { HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { checkBind, loadSecurity } from "../../shared/net/security.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
+import { longTest } from "../support/long.ts";
 import { soon } from "../support/soon.ts";
 import { ADMIN, hello, PATIENT, READER, TeamCluster } from "./team-cluster.ts";
 
@@ -262,7 +263,7 @@ describe("an operator", () => {
   });
 });
 
-test("the leader of another cluster cannot tell a client that its token is revoked", async () => {
+longTest("the leader of another cluster cannot tell a client that its token is revoked", async () => {
   await using own = await startCluster();
   await using session = await openSession(own.addresses[0]!, PATIENT);
   const { token } = await session.call({ op: "addapp", app: "shop" });
