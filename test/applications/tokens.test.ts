@@ -231,7 +231,7 @@ describe("an operator", () => {
     ]);
   });
 
-  test("imports a table only into a cluster without one, and the largest table survives a failover", async () => {
+  longTest("imports a table only into a cluster without one, and the largest table survives a failover", async () => {
     const { token, hash } = newAppToken();
     const padded = (number: number, length: number, fill: string): string => String(number).padEnd(length, fill);
     const applications = Array.from({ length: APPS_MAX }, (_, app): Application => {

@@ -1,5 +1,5 @@
 // Applications meet the clients, nodes and standbys of the last release, which know none.
-import { afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
+import { afterEach, beforeAll, expect, onTestFinished } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { newAppToken } from "../../../shared/net/auth.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
