@@ -13,19 +13,24 @@ import { orderOfRound, type Plan, WARM_UP_MS } from "./rounds.ts";
 import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
 import { undisturbed } from "./undisturbed.ts";
+import { PROCESSES, workerProcesses } from "./worker-processes.ts";
 
 const MANY_AT_ONCE = 50;
+/** Holdfast warms up this many times as long as its peers. */
+const WARM_UPS = 2;
 const BACKLOG = 1_000_000;
 
 type Figures = Pick<Report, "rows" | "versions">;
 
-export async function jobs(systems: Systems, { alone, against }: Flags, plan: Plan): Promise<Figures> {
+export async function jobs(systems: Systems, { alone, against }: Flags, plan: Plan): Promise<Partial<Report>> {
   needPackages();
-  if (against !== undefined)
-    return await compare(systems.load(), [await systems.holdfast(), await systems.holdfast(3, against)], plan);
-  const peers = alone ? [] : [await systems.redis(plan.note, 0), await systems.postgres(plan.note)];
-  const stores = [await systems.holdfast(), ...peers.filter((store) => store !== undefined)];
-  return await compare(systems.load(), stores, plan);
+  const builds = [await systems.holdfast(), ...(against === undefined ? [] : [await systems.holdfast(3, against)])];
+  const hasPeers = !alone && against === undefined;
+  const peers = hasPeers ? [await systems.redis(plan.note, 0), await systems.postgres(plan.note)] : [];
+  const load = systems.load();
+  const figures = await compare(load, [...builds, ...peers.filter((store) => store !== undefined)], plan);
+  const loads = [load, ...Array.from({ length: PROCESSES - 1 }, () => systems.load())];
+  return { ...figures, singles: await workerProcesses(loads, builds, plan) };
 }
 
 /** Two clusters: in one of them a million jobs wait all the time, and in the other a thousand. */
@@ -40,7 +45,8 @@ export async function backlog(systems: Systems, plan: Plan): Promise<Partial<Rep
   }
   await load.measureJobs({ target: few.target, work: "add", atOnce: MANY_AT_ONCE, jobs: 1_000 }, few);
   const singles = await counts(load, many, plan);
-  return { ...(await compare(load, [many, few], plan, false)), singles };
+  const { rows } = await compare(load, [many, few], plan, false);
+  return { rows: rows.map((row) => ({ ...row, workload: `backlog: ${row.workload}` })), singles };
 }
 
 /** Each count is by a new client. Between two of them, jobs are added and finished. */
@@ -67,7 +73,11 @@ function needPackages(): void {
 async function compare(load: LoadProcess, stores: readonly Store[], plan: Plan, isEmpty = true): Promise<Figures> {
   const { rounds, measureMs, note } = plan;
   const runs = new Map<string, Record<string, RunFigures[]>>();
-  for (const store of stores) await turn(load, store, MANY_AT_ONCE, WARM_UP_MS);
+  // After 12,000 jobs, V8's compiler and collector still take a fifth of the CPU time.
+  for (const store of stores) {
+    const isNode = store.target.store === "holdfast";
+    await turn(load, store, MANY_AT_ONCE, (isNode ? WARM_UPS : 1) * WARM_UP_MS);
+  }
   for (const atOnce of [MANY_AT_ONCE, 1, ...(isEmpty ? [0] : [])])
     for (let round = 1; round <= rounds; round++)
       for (const store of orderOfRound(stores, round))

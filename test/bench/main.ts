@@ -14,8 +14,8 @@
 //   --check [file]   compares the ratios with a committed report, and exits with 1 if one fell by
 //                    more than a quarter
 //
-// A whole run ends with redis-benchmark, addnode and growth. These and some more can be measured
-// alone, each in fresh clusters:
+// A whole run continues with the measurements in `WHOLE_RUN`. These and some more can be made alone,
+// each in fresh clusters:
 //
 //   --only redis-benchmark  the load tool of Redis, against Redis and against `./runtime redis`
 //   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts
@@ -26,14 +26,18 @@
 //                    10000000 keys take minutes to write and gigabytes of disk
 //   --only greedy    memory, and small puts of others, while greedy clients send large puts, never
 //                    read, never finish a line, or get large values; also with --against
-//   --only jobs      BullMQ on Holdfast, Redis and PostgreSQL
+//   --only jobs      BullMQ on Holdfast, Redis and PostgreSQL, and with several worker processes
 //   --only backlog   BullMQ while a million jobs wait, beside a thousand
+//   --only idle      CPU time of an idle `./runtime up`; also with --against
+//   --only applications  puts and gets with an application's token, beside an admin's
 //   --only failover  kills the leader again and again, and measures how long writes stop;
 //                    --kills 20
 //
 // A missed limit is only noted. Lost acknowledged writes exit with 1.
 import { readFileSync, writeFileSync } from "node:fs";
 import os from "node:os";
+import { HAS_PACKAGES } from "../clients/packages.ts";
+import { applications } from "./applications.ts";
 import { compareBuilds, notBuilt, workloadsFor } from "./against.ts";
 import { medianOf } from "./report/average.ts";
 import { measureClients } from "./client-rounds.ts";
@@ -44,6 +48,7 @@ import { greedy } from "./greedy.ts";
 import { growth } from "./growth.ts";
 import { largestNodeMiB } from "./systems/holdfast-store.ts";
 import { hasWrk, measureHttp } from "./http-rounds.ts";
+import { idle } from "./idle.ts";
 import { backlog, jobs } from "./jobs.ts";
 import { pubsub } from "./pubsub.ts";
 import { besideRedis } from "./systems/redis-tool.ts";
@@ -54,7 +59,7 @@ import { Systems } from "./systems/systems.ts";
 import { addedNode, expiredKeys } from "./upkeep.ts";
 
 /** Measurements of `ALONE` that take `--against`. */
-const COMPARES_BUILDS = ["greedy", "jobs"];
+const COMPARES_BUILDS = ["greedy", "jobs", "idle"];
 
 const note = (line: string): void => void process.stderr.write(`${line}\n`);
 
@@ -122,10 +127,15 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   jobs: async (flags, systems) => await jobs(systems, flags, planOf(flags)),
   backlog: async (flags, systems) => await backlog(systems, planOf(flags)),
   pubsub: async (flags, systems) => await pubsub(systems, planOf(flags)),
+  idle: async ({ against }) => ({ singles: await idle(against, note) }),
+  applications: async (flags, systems) => ({ rows: await applications(systems, planOf(flags)) }),
   addnode: ADDNODE,
   expiry: upkeep(expiredKeys),
   "redis-benchmark": async (flags, systems) => await besideRedis(systems, planOf(flags)),
 };
+
+/** What follows the puts and gets. The report is saved after each, because they take long. */
+const WHOLE_RUN = ["redis-benchmark", "jobs", "applications", "failover", "idle", "backlog", "addnode", "growth"];
 
 /** Uses a fresh cluster, because rebalancing takes longer the more keys there are. */
 function upkeep(measured: typeof addedNode): Measurement {
@@ -172,11 +182,25 @@ async function compare(flags: Flags, systems: Systems): Promise<Report> {
   const versions = Object.fromEntries(stores.map(({ name, version }) => [name, version]));
   const report: Report = { format: 1, machine: machine(), versions, rows, singles };
   if (!whole) return report;
-  save(report, flags); // the rest takes longer than all of this
-  for (const store of stores) await systems.stop(store);
-  if (!flags.alone) rows.push(...(await besideRedis(systems, plan)).rows);
-  singles.push(...((await ADDNODE(flags, systems)).singles ?? []));
-  return { ...report, growth: await growth(systems, flags.growth, plan) };
+  return await withWholeRun(report, flags, systems);
+}
+
+async function withWholeRun(first: Report, flags: Flags, systems: Systems): Promise<Report> {
+  const skipped = [...(flags.alone ? ["redis-benchmark"] : []), ...(HAS_PACKAGES ? [] : ["jobs", "backlog"])];
+  let report = first;
+  for (const name of WHOLE_RUN.filter((each) => !skipped.includes(each))) {
+    save(report, flags);
+    await systems.clear();
+    const { rows = [], singles = [], versions, ...rest } = await (ALONE[name] as Measurement)(flags, systems);
+    report = {
+      ...report,
+      ...rest,
+      versions: { ...versions, ...report.versions },
+      rows: [...report.rows, ...rows],
+      singles: [...report.singles, ...singles],
+    };
+  }
+  return report;
 }
 
 function machine(): Report["machine"] {

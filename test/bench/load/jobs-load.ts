@@ -1,5 +1,6 @@
 // What the load process does with BullMQ: it adds jobs, counts them, or works on them. Jobs do
 // nothing, and stay in the queue when they are finished, as BullMQ's defaults have it.
+import { once } from "node:events";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
@@ -24,6 +25,7 @@ export async function measureJobs(order: JobOrder, notify: Notify): Promise<Meas
   try {
     if (order.work === "add") return await add(producer, order, notify);
     if (order.work === "count") return await count(producer, order, notify);
+    if (order.work === "share") return await share(consumer, order, notify);
     return order.work === "finish"
       ? await finish(consumer, order, notify)
       : await start(producer, consumer, order, notify);
@@ -36,6 +38,8 @@ export async function measureJobs(order: JobOrder, notify: Notify): Promise<Meas
 interface Side {
   readonly bull: BullMq;
   readonly connection: object;
+  /** Of Holdfast. */
+  readonly kv?: ownClient.KvClient;
   close(): Promise<void>;
 }
 
@@ -53,7 +57,7 @@ async function open({ store, address, build }: Target): Promise<Side> {
   if (store === "holdfast") {
     const { bullmqBackend, connect } = await libraryOf(build);
     const kv = await connect(address, { timeoutMs: 10_000 });
-    return { bull: bullmq.withBackend(bullmqBackend(kv)), connection: {}, close: () => kv.close() };
+    return { bull: bullmq.withBackend(bullmqBackend(kv)), connection: {}, kv, close: () => kv.close() };
   }
   const [host, port] = address.split(":");
   const connection = { host, port: Number(port) };
@@ -119,6 +123,41 @@ async function finish({ bull, connection }: Side, { atOnce, jobs = 0 }: JobOrder
   notify("measuredUntil");
   await worker.close();
   return measured;
+}
+
+/** Measures from the first completed job on: before it, a worker claims its jobs one by one. */
+async function share({ bull, connection, kv }: Side, { atOnce, ms }: JobOrder, notify: Notify): Promise<Measured> {
+  const worker = new bull.Worker(QUEUE, async () => {}, { connection, concurrency: atOnce });
+  await once(worker, "completed");
+  const tally = new Tally();
+  const commits = kv && countCommits(kv);
+  worker.on("completed", () => tally.done(0));
+  notify("measuring");
+  const beganAtMs = performance.now();
+  await sleep(ms);
+  const measured = tally.measured((performance.now() - beganAtMs) / 1_000);
+  const counted = commits && { commits: { ...commits } };
+  notify("measuredUntil");
+  await worker.close();
+  return { ...measured, ...counted };
+}
+
+/** Counts the transactions of a client from now on. */
+function countCommits(kv: ownClient.KvClient): NonNullable<Measured["commits"]> {
+  const commits = { all: 0, refused: 0 };
+  const begin = kv.atomic.bind(kv);
+  kv.atomic = () => {
+    const atomic = begin();
+    const commit = atomic.commit.bind(atomic);
+    atomic.commit = (options) => {
+      commits.all++;
+      const committed = commit(options);
+      committed.catch(() => commits.refused++);
+      return committed;
+    };
+    return atomic;
+  };
+  return commits;
 }
 
 /** The pauses between the jobs do not count. */

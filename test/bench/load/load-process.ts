@@ -29,9 +29,10 @@ export interface JobOrder {
   readonly target: Target;
   /**
    * `start`: how long it takes until an idle worker starts a new job. `count`: one count of the
-   * waiting jobs, which must find `jobs` of them.
+   * waiting jobs, which must find `jobs` of them. `share`: finishes jobs for `ms`, beside other
+   * processes.
    */
-  readonly work: "add" | "finish" | "start" | "count";
+  readonly work: "add" | "finish" | "share" | "start" | "count";
   readonly atOnce: number;
   /** It ends after so many jobs, or after this time. */
   readonly jobs?: number;
@@ -64,6 +65,8 @@ export interface Measured {
   readonly errors: Readonly<Record<string, number>>;
   /** Operations of each connection. Absent in an open loop. */
   readonly byConnection?: readonly number[];
+  /** The transactions of a `share` on Holdfast. */
+  readonly commits?: { readonly all: number; readonly refused: number };
 }
 
 /** Figures of one run. `cpu` is in microseconds per operation, by role, including the load. */

@@ -19,17 +19,22 @@ export interface Target {
    * client of Holdfast does that by itself.
    */
   readonly batched?: boolean;
+  /** Of an application of Holdfast. */
+  readonly token?: string;
 }
 
 /** Long, so that a slow store shows up in the latencies and not as errors. */
 const TIMEOUT_MS = 10_000;
 
-export async function openDriver({ store, address, batched = false }: Target, workload: Workload): Promise<Driver> {
+export async function openDriver(
+  { store, address, batched = false, token }: Target,
+  workload: Workload,
+): Promise<Driver> {
   if (store === "redis") return await openRedis(address, workload.inFlight, batched);
   if (store === "etcd") return openEtcd(address, batched);
   const { connections = 1, timeoutMs = TIMEOUT_MS, level } = workload;
   const clients = await Promise.all(
-    Array.from({ length: connections }, () => connect(address, { timeoutMs, consistency: level })),
+    Array.from({ length: connections }, () => connect(address, { timeoutMs, consistency: level, token })),
   );
   const callers = clients.map((client) => new HoldfastCaller(client));
   return {

@@ -51,14 +51,19 @@ export class Systems {
     await store.stop();
   }
 
+  /** Stops all stores and loads, so that the next measurement has the machine to itself. */
+  async clear(): Promise<void> {
+    for (const load of this.#loads.splice(0)) load.stop();
+    await Promise.all(this.#stores.splice(0).map((store) => store.stop()));
+  }
+
   /** Stops everything. Can be called more than once. */
   stopAll(): Promise<void> {
     return (this.#stopping ??= this.#stopAll());
   }
 
   async #stopAll(): Promise<void> {
-    for (const load of this.#loads) load.stop();
-    await Promise.all(this.#stores.splice(0).map((store) => store.stop()));
+    await this.clear();
     await closeClusters(); // including one that was still starting
   }
 
