@@ -162,7 +162,12 @@ export class Team {
       version: "0.0.0",
       open: (answered, caller) => server.openLocalClient(answered, caller),
       grantOf: (identity) => server.grantOf(identity),
-      processMetrics: { ...noProcessMetrics(), credentials: this.#security.credentials },
+      processMetrics: {
+        ...noProcessMetrics(),
+        series: () => server.series(),
+        gauges: () => server.gauges(),
+        credentials: this.#security.credentials,
+      },
       report: (text, error) => log(`${text}: ${String(error)}`),
       timeouts: { ...HTTP_TIMEOUTS, drainMs: 100 },
       forwards,
