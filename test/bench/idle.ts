@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { killProcess, startProgram } from "../support/processes/node-process.ts";
+import { killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
 import { OURS, type Single } from "./report/figures.ts";
 import { childrenOf, cpuSeconds } from "./systems/process-figures.ts";
 
@@ -21,14 +21,19 @@ export async function idle(against: string | undefined, note: (line: string) => 
     const up = startProgram("runtime", ["up"], folder, [], build);
     await up.ready; // one after the other, because they look for free ports
     const name = `${build === undefined ? OURS : "other build"}: idle cluster of up`;
-    const measured = percentOfCore(up.child.pid ?? 0).then((value) => ({ name, value, unit: "% of a core" }));
-    const stop = async (): Promise<void> => {
-      await killProcess(up, "SIGTERM");
-      rmSync(folder, { recursive: true, force: true });
-    };
-    started.push(measured.finally(stop));
+    started.push(measure(name, up, folder));
   }
   return await Promise.all(started);
+}
+
+/** Stops the cluster afterwards. */
+async function measure(name: string, up: NodeProcess, folder: string): Promise<Single> {
+  try {
+    return { name, value: await percentOfCore(up.child.pid ?? 0), unit: "% of a core" };
+  } finally {
+    await killProcess(up, "SIGTERM");
+    rmSync(folder, { recursive: true, force: true });
+  }
 }
 
 async function percentOfCore(supervisor: number): Promise<number> {
