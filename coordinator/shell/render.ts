@@ -25,6 +25,7 @@ import {
   sizeText,
   type Style,
   tableLines,
+  tableWithNotes,
   truncate,
 } from "./text.ts";
 
@@ -349,7 +350,6 @@ function legend(facts: {
 /** Only these are shown. `--json` has all operations. */
 const SLOW_OPERATIONS_SHOWN = 20;
 const NODES_CHARS_MAX = 12;
-const WHO_CHARS_MAX = 16;
 
 /** Such as `shop/1 web-3`. Empty for an operator who has given no name. */
 export function callerText({ app, token, name }: CallerFields): string {
@@ -362,18 +362,7 @@ export function slowLines(
   { style, columns: width }: { readonly style: Style; readonly columns: number },
 ): readonly string[] {
   if (operations.length === 0) return ["No operation has taken 100 ms or longer since this leader was elected."];
-  const hasCallers = operations.some(callerText);
-  const titles = [
-    ">ago",
-    "op",
-    ">total",
-    ">queued",
-    ">replicas",
-    "slowest",
-    "result",
-    ...(hasCallers ? ["who"] : []),
-    "key",
-  ];
+  const titles = [">ago", "op", ">total", ">queued", ">replicas", "slowest", "result", "key"];
   const rows = operations
     .slice(0, SLOW_OPERATIONS_SHOWN)
     .map((one) => [
@@ -382,14 +371,12 @@ export function slowLines(
       ...[one.totalMs, one.queuedMs, one.replicasMs].map((ms) => (ms === undefined ? "?" : durationText(ms))),
       truncate((one.slowest ?? []).join(", "), NODES_CHARS_MAX),
       one.result,
-      ...(hasCallers ? [truncate(callerText(one), WHO_CHARS_MAX)] : []),
       safeText(one.key),
     ]);
-  const [head = "", ...lines] = tableLines(titles, rows, style);
+  const who = { title: "who", notes: operations.slice(0, rows.length).map(callerText) };
   const more = operations.length - rows.length;
   return [
-    head,
-    ...lines.map((line) => truncate(line, width)),
+    ...tableWithNotes(titles, rows, who, { style, columns: width }),
     ...(more > 0 ? [style.dim(`${more} more: slowlog --json`)] : []),
     ...slowestNodesLine(operations),
   ];

@@ -152,6 +152,26 @@ export function tableLines(titles: readonly string[], rows: readonly (readonly s
     .map((line) => line.trimEnd());
 }
 
+/**
+ * A table with one more column, such as `who`. If that does not fit, its cells get lines of their
+ * own, so that neither they nor the column before are cut off.
+ * @param notes One for each row. They may be empty.
+ */
+export function tableWithNotes(
+  titles: readonly string[],
+  rows: readonly (readonly string[])[],
+  { title, notes }: { readonly title: string; readonly notes: readonly string[] },
+  { style, columns }: { readonly style: Style; readonly columns: number },
+): string[] {
+  const noted = rows.map((row, index) => [...row, notes[index] ?? ""]);
+  const wide = tableLines([...titles, notes.some(Boolean) ? title : ""], noted, style);
+  if (wide.every((line) => widthOf(line) <= columns)) return wide;
+  const [head = "", ...lines] = tableLines(titles, rows, style);
+  const cut = (line: string): string => (widthOf(line) <= columns ? line : truncate(line, columns));
+  const noteLines = (note = ""): string[] => (note === "" ? [] : [style.dim(cut(`  ${title}: ${note}`))]);
+  return [head, ...lines.flatMap((line, index) => [cut(line), ...noteLines(notes[index])])];
+}
+
 type Paint = (text: string) => string;
 
 /** Colours. In a pipe, and with NO_COLOR, the functions change nothing. */

@@ -61,6 +61,9 @@ function explainOldLeader(error: unknown): never {
 /** A longer prefix is left out of the names, or their different ends would be cut off. */
 const SHOWN_PREFIX_CHARS_MAX = 24;
 
+/** `--json` has all. */
+const APPS_SHOWN = 20;
+
 type Look = Pick<ShellContext, "style" | "columns">;
 
 export function usageLines(answer: UsageAnswer, look: Look): readonly string[] {
@@ -68,6 +71,7 @@ export function usageLines(answer: UsageAnswer, look: Look): readonly string[] {
   const { style } = look;
   if (answer.keys === 0)
     return [prefix === "" ? "There are no keys." : `No key begins with ${safeText(prefix)}`, ...noteLines(notes, look)];
+  const largest = apps.toSorted((one, other) => other.bytes - one.bytes).slice(0, APPS_SHOWN);
   const shortened = (name: string): string =>
     prefix.length > SHOWN_PREFIX_CHARS_MAX ? `…${name.slice(prefix.length)}` : name;
   const cells = ({ keys, bytes }: Size): string[] => [String(keys), sizeText(bytes), shareText(bytes / answer.bytes)];
@@ -88,8 +92,9 @@ export function usageLines(answer: UsageAnswer, look: Look): readonly string[] {
           "",
           ...table(
             "app",
-            apps.map((size) => [size, size.app]),
+            largest.map((size) => [size, size.app]),
           ),
+          ...(apps.length > largest.length ? [style.dim("`apps` lists all applications.")] : []),
         ]
       : []),
     ...(exact || notes.length > 0 ? [] : [style.dim("Large folders are estimated from a sample.")]),

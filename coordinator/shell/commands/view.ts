@@ -24,7 +24,17 @@ import {
   slowLines,
   statusLines,
 } from "../render.ts";
-import { countOf, durationText, roundedText, safeText, sizeText, type Style, tableLines, truncate } from "../text.ts";
+import {
+  countOf,
+  durationText,
+  roundedText,
+  safeText,
+  sizeText,
+  type Style,
+  tableLines,
+  tableWithNotes,
+  truncate,
+} from "../text.ts";
 
 /** A command that sends one request, and renders the answer. */
 function view<Op extends "stats" | "ring" | "metrics" | "slowlog" | "clients">(
@@ -134,35 +144,30 @@ export const CLIENTS: CommandSpec = {
   group: "inspect",
   args: [],
   help: "connected clients and their traffic",
-  details: ["who  the application and its token, and the name that the client has"],
+  details: ["who  the application and its token, and the client's name. Empty: an operator"],
   examples: ["clients"],
-  run: view("clients", (answer, context) => clientLines(answer.clients, context.style)),
+  run: view("clients", (answer, context) => clientLines(answer.clients, context)),
 };
 
 /** Only these are shown. `--json` has all clients. */
 const CLIENTS_SHOWN = 30;
 
-function clientLines(clients: readonly ClientStatus[], style: Style): readonly string[] {
-  const titles = [
-    "client",
-    ">requests",
-    ">watches",
-    ">received",
-    ">sent",
-    ">unread",
-    clients.some(callerText) ? "who" : "",
-  ];
-  const rows = clients
-    .slice(0, CLIENTS_SHOWN)
-    .map((client) => [
-      client.address,
-      String(client.requests),
-      String(client.watches ?? 0),
-      ...[client.receivedBytes, client.sentBytes, client.unreadBytes].map(sizeText),
-      [callerText(client), client.paused ? style.yellow("paused") : ""].join(" ").trim(),
-    ]);
+function clientLines(clients: readonly ClientStatus[], context: ShellContext): readonly string[] {
+  const { style } = context;
+  const titles = ["client", ">requests", ">watches", ">received", ">sent", ">unread", ""];
+  const shown = clients.slice(0, CLIENTS_SHOWN);
+  const rows = shown.map((client) => [
+    client.address,
+    String(client.requests),
+    String(client.watches ?? 0),
+    ...[client.receivedBytes, client.sentBytes, client.unreadBytes].map(sizeText),
+    client.paused ? style.yellow("paused") : "",
+  ]);
   const more = clients.length - rows.length;
-  return [...tableLines(titles, rows, style), ...(more > 0 ? [style.dim(`${countOf(more, "more client")}`)] : [])];
+  return [
+    ...tableWithNotes(titles, rows, { title: "who", notes: shown.map(callerText) }, context),
+    ...(more > 0 ? [style.dim(`${countOf(more, "more client")}`)] : []),
+  ];
 }
 
 function unlessUp(node: NodeStatus): string {

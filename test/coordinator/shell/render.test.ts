@@ -232,6 +232,14 @@ test("slow operations fit the terminal, newest first, with the node that most of
   expect(lines.at(-1)).toBe("Waited for: B in 2 of 2 operations, C in 1");
 });
 
+test("a slow operation shows its key and its caller whole, on two lines if need be", () => {
+  const who = { app: "shop", token: "2", name: "checkout-worker-3" };
+  const one = { op: "put", level: "all", result: "ok", totalMs: 812, agoMs: 0, key: "shop/cart:1234", ...who } as const;
+  const at = (columns: number) => slowLines([one], { columns, style: PLAIN }).slice(1, 3);
+  expect(at(80)).toEqual([expect.stringMatching(/ shop\/cart:1234$/), "  who: shop/2 checkout-worker-3"]);
+  expect(at(120)[0]).toMatch(/ shop\/cart:1234 +shop\/2 checkout-worker-3$/);
+});
+
 describe("help", () => {
   test("the banner is that of the original program", () => {
     expect(BANNER).toEqual([
