@@ -201,6 +201,10 @@ export class RedisSession {
   authenticate(user: string, password: string): Promise<void> | undefined {
     if (isAppToken(password)) return this.#authenticateApp(user, password);
     const { tokens } = this.port;
+    if (tokens === undefined && isAppToken(user)) {
+      if (this.port.app === undefined) this.#role = undefined; // as in `#authenticateApp`
+      throw new RedisError(`${WRONG_PASSWORD} The token is the password: redis://:<token>@host`);
+    }
     const role = tokens === undefined ? "admin" : tokens.roleOf(password);
     if (role === undefined) {
       this.port.refused(this.peer, "the password is no token of this cluster");

@@ -56,9 +56,14 @@ export const APP_TOKEN_START = "holdfast-app-";
 export const APP_TOKEN_RANDOM_BYTES = 20;
 const APP_TOKEN_CHARS = APP_TOKEN_START.length + 2 * APP_TOKEN_RANDOM_BYTES;
 
+/** Also matches one that is cut short, or has quotes or spaces around it. */
+const APP_TOKEN_FORM = /^holdfast-app(?:-|$)|holdfast-app-[0-9a-f]{16}/;
+/** Backups and second clusters keep their own keys below it. */
+const RESERVED_PREFIX = "holdfast:";
+
 /** Whether a token has the applications' form. Such a token is never ignored (A7). */
 export function isAppToken(token: unknown): token is string {
-  return typeof token === "string" && token.startsWith(APP_TOKEN_START);
+  return typeof token === "string" && APP_TOKEN_FORM.test(token);
 }
 
 /** How logs and `clients` name a token: `shop/1`. */
@@ -96,7 +101,7 @@ export class AppTable {
     const text =
       chars === APP_TOKEN_CHARS
         ? "this application token was revoked, or is from another cluster; create one with: token add <app>"
-        : `this application token has ${chars} characters instead of ${APP_TOKEN_CHARS}; copy it again`;
+        : `this application token has ${chars} characters instead of ${APP_TOKEN_CHARS}; copy it again, without quotes`;
     return new KvError("UNAUTHORIZED", text);
   }
 
@@ -126,8 +131,9 @@ export function withApplication(
   checkName(name, "an application");
   if (prefix !== undefined) checkPrefix(prefix);
   const added: Application = { name, prefix: prefix ?? `${name}/`, hidden: prefix === undefined, tokens: [] };
-  if (applications.some((other) => other.name === name))
-    throw new KvError("APP_EXISTS", `there is already an application ${name}; for a new token: token add ${name}`);
+  const twin = applications.find((other) => other.name.toLowerCase() === name.toLowerCase())?.name;
+  if (twin !== undefined)
+    throw new KvError("APP_EXISTS", `there is already an application ${twin}; for a new token: token add ${twin}`);
   const overlapped = applications.find((other) => overlap(other.prefix, added.prefix));
   if (overlapped) {
     const text = `the prefix "${added.prefix}" overlaps "${overlapped.prefix}" of application ${overlapped.name}`;
@@ -192,13 +198,15 @@ export function checkName(name: unknown, what: "an application" | "a token"): as
   throw bad(`the name of ${what} needs ${form}, beginning with a letter or digit`);
 }
 
-/** Reserved keys begin with a control character, so no prefix covers one. @throws KvError BAD_REQUEST */
+/** No prefix covers a journal, whose key begins with a control character. @throws KvError BAD_REQUEST */
 export function checkPrefix(prefix: unknown): asserts prefix is string {
   if (typeof prefix !== "string" || prefix === "" || utf8Bytes(prefix) > APP_PREFIX_BYTES_MAX)
     throw bad(`the prefix of an application needs 1 to ${APP_PREFIX_BYTES_MAX} bytes, such as shop:`);
   if (prefix.includes("~"))
     throw bad("the prefix of an application cannot have a ~, which would put all its keys into one partition");
   if (!isPrintable(prefix)) throw bad("the prefix of an application cannot have control characters");
+  if (overlap(prefix, RESERVED_PREFIX))
+    throw bad(`the prefix "${prefix}" overlaps "${RESERVED_PREFIX}", which has Holdfast's own keys; choose another`);
 }
 
 /** Returns the name that a client gives itself. @throws KvError BAD_REQUEST */

@@ -106,10 +106,11 @@ export class HttpAuthenticator {
     if (isProbe({ method, url })) return ANONYMOUS;
     const token = tokenIn(headers.authorization);
     if (isAppToken(token)) return this.#application(request, appIdentity(token), forApps);
-    if (this.#tokens === undefined) return ANONYMOUS;
-    const operator = this.#tokens.identify(token);
+    if (this.#tokens === undefined && !mentionsAppToken(headers.authorization)) return ANONYMOUS;
+    const operator = this.#tokens?.identify(token);
     if (operator === undefined) {
-      const why = headers.authorization === undefined ? NO_TOKEN : WRONG_TOKEN;
+      const wrong = this.#tokens === undefined ? "the application's token is in the wrong place" : WRONG_TOKEN;
+      const why = headers.authorization === undefined ? NO_TOKEN : wrong;
       this.#refused(peerOf(socket), why);
       return new KvError("UNAUTHORIZED", `${why}; send Authorization: Bearer <token>, or use it as the password`);
     }
@@ -120,7 +121,7 @@ export class HttpAuthenticator {
   }
 
   /** The coordinator checks each operation of an application, also whether it may write. */
-  #application({ socket }: RequestHead, identity: AppIdentity, forApps: boolean): HttpCaller | KvError {
+  #application({ method, url, socket }: RequestHead, identity: AppIdentity, forApps: boolean): HttpCaller | KvError {
     const grant = this.#grantOf?.(identity);
     if (grant === undefined) {
       this.#refused(peerOf(socket), OPERATORS_ONLY);
@@ -131,7 +132,7 @@ export class HttpAuthenticator {
       return new KvError(grant.code, grant.message); // its details are for the client library
     }
     if (forApps) return { identity, grant, isReadOnly: grant.readOnly };
-    this.#refused(peerOf(socket), `${tokenLabel(grant)} has asked for a path that is for operators`);
+    this.#refused(peerOf(socket), `${tokenLabel(grant)}: ${method} /${firstSegment(url)} is for operators`);
     return new KvError("FORBIDDEN", `this path is for operators, and ${tokenLabel(grant)} is an application's token`);
   }
 
@@ -159,6 +160,18 @@ function isFromOtherSite(headers: IncomingHttpHeaders, isSafe: boolean): boolean
 /** Undefined for anything that is not an origin, such as `null`. */
 function hostOf(origin: string): string | undefined {
   return /^https?:\/\/([^/]+)$/.exec(origin.toLowerCase())?.[1];
+}
+
+/** For the log. The rest of a path may have keys. */
+function firstSegment(url: string): string {
+  return /^\/([a-z]{1,32})\b/.exec(url)?.[1] ?? "";
+}
+
+/** Without operators' tokens, a header that is ignored would make its sender an operator (A7). */
+function mentionsAppToken(authorization: string | undefined): boolean {
+  if (authorization === undefined) return false;
+  const decoded = Buffer.from(authorization.replace(/^basic +/i, ""), "base64").toString("utf8");
+  return isAppToken(authorization) || isAppToken(decoded);
 }
 
 function tokenIn(authorization: string | undefined): string | undefined {

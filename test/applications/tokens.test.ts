@@ -293,3 +293,13 @@ test("without an admin token, an application's token still selects its prefix, a
     refusal("BAD_REQUEST", "first"),
   );
 });
+
+test("without an admin token, a token in a wrong place of the header makes no operator", () => {
+  const token = `holdfast-app-${"0123456789".repeat(4)}`;
+  const authenticator = new HttpAuthenticator({ tokens: undefined, names: [] });
+  const refusal = (authorization: string) =>
+    authenticator.refusal({ method: "GET", url: "/", headers: { authorization } });
+  for (const header of [token, `Token ${token}`, `Bearer "${token}"`, `Basic ${btoa(`${token}:`)}`])
+    expect(refusal(header), header).toBeInstanceOf(Error);
+  expect(refusal("Bearer of-another-system")).toBeUndefined();
+});

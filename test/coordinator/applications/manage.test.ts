@@ -238,7 +238,7 @@ describe("bad input gets one sentence", () => {
     const { blog } = team.tokens;
     for (const [token, sentence] of [
       [`holdfast-app-${"0".repeat(40)}`, "this application token was revoked, or is from another cluster"],
-      [blog.slice(0, -1), "this application token has 52 characters instead of 53; copy it again"],
+      [blog.slice(0, -1), "this application token has 52 characters instead of 53; copy it again, without quotes"],
     ] as const) {
       expect((await team.run(token, "get", "apple")).errors).toMatch(new RegExp(`^Error: ${sentence}.*\n$`));
       for (const server of [team.leader, team.standby]) {

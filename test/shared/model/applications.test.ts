@@ -34,9 +34,15 @@ test.each([
   ["a\u202e", "control characters"],
   ["a\ud83d", "control characters"],
   ["shop/cart/", 'overlaps "shop/" of application shop'],
+  ["holdfast:", "which has Holdfast's own keys"],
+  ["hold", "which has Holdfast's own keys"],
   ["sh", 'overlaps "shop/" of application shop'],
 ])("the prefix %j is refused: %s", (prefix, why) => {
   expect(() => withApplication(SHOP, "blog", prefix)).toThrow(why);
+});
+
+test("a name that differs from another only in case is refused", () => {
+  expect(() => withApplication(SHOP, "Shop")).toThrow("there is already an application shop");
 });
 
 test("tokens have distinct names, and limits for one application and for all", () => {

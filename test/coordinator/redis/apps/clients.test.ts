@@ -221,17 +221,28 @@ describe("AUTH", () => {
     expect(await peer.ask(...steps.map(([line]) => line))).toEqual(steps.map(([, reply]) => reply));
   });
 
-  test.each([UNKNOWN_TOKEN, "holdfast-app-12", "holdfast-app-", `holdfast-app-${"\xff".repeat(9_000)}`])(
-    "a wrong token is refused, also by a port without tokens %#",
-    async (token) => {
-      await using open = await servePort(cluster, { security: NO_SECURITY });
-      for (const { number } of [port, open]) {
-        using peer = await Peer.open(number);
-        expect(await peer.ask(["AUTH", token], "GET a")).toEqual([error("WRONGPASS .*revoked"), error("NOAUTH")]);
-      }
-      expect(open.logged).toEqual([expect.stringMatching(/^refused \S+ the password is no token of an application/)]);
-    },
-  );
+  test("a token in place of the user name makes no operator", async () => {
+    await using open = await servePort(cluster, { security: NO_SECURITY });
+    using peer = await Peer.open(open.number);
+    const replies = await peer.ask(["AUTH", UNKNOWN_TOKEN, ""], "GET a");
+    expect(replies).toEqual([error("WRONGPASS .*is the password"), error("NOAUTH")]);
+  });
+
+  test.each([
+    UNKNOWN_TOKEN,
+    `"${UNKNOWN_TOKEN}"`,
+    ` ${UNKNOWN_TOKEN}`,
+    "holdfast-app",
+    "holdfast-app-12",
+    `holdfast-app-${"\xff".repeat(9_000)}`,
+  ])("a wrong token is refused, also by a port without tokens %#", async (token) => {
+    await using open = await servePort(cluster, { security: NO_SECURITY });
+    for (const { number } of [port, open]) {
+      using peer = await Peer.open(number);
+      expect(await peer.ask(["AUTH", token], "GET a")).toEqual([error("WRONGPASS .*revoked"), error("NOAUTH")]);
+    }
+    expect(open.logged).toEqual([expect.stringMatching(/^refused \S+ the password is no token of an application/)]);
+  });
 
   test("without tokens, an application's token still selects its prefix", async () => {
     const { app, token } = await newApp();
