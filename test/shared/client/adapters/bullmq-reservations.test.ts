@@ -69,6 +69,15 @@ test("the jobs of a process that has stopped go to another one", async () => {
   expect(nowMs - stoppedAtMs).toBeLessThanOrEqual(4 * RESERVATION_MS);
 });
 
+test("after a lost claim, a slow process reserves too, and skips ahead of one that does not ask", async () => {
+  const [process] = await busyProcesses(1, 900);
+  nowMs += 1_000;
+  process?.reservations.lost(placeOf(0));
+  expect(await process?.next(1)).toEqual([placeOf(0)]);
+  process?.reservations.lost(placeOf(0));
+  expect(await process?.next(1)).toEqual([placeOf(4)]);
+});
+
 test("a new job with a higher priority goes ahead of the reserved ones", async () => {
   const [process] = await busyProcesses(1, 900);
   await process?.next(5);

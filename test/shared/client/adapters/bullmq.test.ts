@@ -236,6 +236,26 @@ test("a worker with a stale head cache still claims the next job", async () => {
   expect((await stale?.moveToActive("token"))?.[1]).toBe(ids?.at(-1));
 });
 
+test("a claim that keeps losing does not hold up the renewal of a lock", async () => {
+  const client = await cluster.connect({ timeoutMs: 30_000 });
+  const backend = bullmqBackend(client)("starved", {});
+  const [active = "", waiting] = await backend.addJobs([0, 1].map(() => ({ job: JOB, jobId: "" })));
+  await backend.moveToActive("token");
+  const contested = `bull:starved~job/${waiting}`;
+  const begin = client.atomic.bind(client);
+  const losing = vi.spyOn(client, "atomic").mockImplementation(() => {
+    const atomic = begin();
+    const check = atomic.check.bind(atomic);
+    atomic.check = (key, version) => check(key, key === contested ? "1.1" : version);
+    return atomic;
+  });
+  const claim = backend.moveToActive("other token");
+  expect(await backend.extendLock(active, "token", 30_000)).toBe(1);
+  expect(losing.mock.calls.length).toBeLessThan(10);
+  losing.mockRestore();
+  expect((await claim)[1]).toBe(waiting);
+});
+
 test("competing processes reserve their jobs, and claim each one once, also below a prefix", async () => {
   const clients = await Promise.all([0, 1, 2].map(() => cluster.connect({ timeoutMs: 30_000 })));
   const backends = clients.map((client) =>

@@ -32,6 +32,8 @@ import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
 const LOCK_STEPS = 8;
+/** How often a claim leaves a contended batch, before it stays for all of its runs. */
+const YIELDS_MAX = 25;
 /** Locks per key. The whole key is rewritten whenever one of its jobs starts or ends. */
 const LOCKS_MAX = 64;
 /** The ids and tokens in one key. */
@@ -57,8 +59,15 @@ export interface Claimed {
 
 /** Claims a job, in several transactions if the due jobs do not fit into one. */
 export async function claimNext(queue: QueueState, claimer: Claimer): Promise<Claimed> {
-  const claimed = await unlessTooLarge(queue.run((tx) => claimJob(tx, queue, claimer)));
-  if (claimed) return claimed;
+  for (let yields = 0; ; yields++) {
+    // A claim that keeps losing must not hold up its batch, in which other jobs renew their locks.
+    const claim = async (tx: Tx): Promise<Claimed | "yielded" | undefined> =>
+      tx.isContended && yields < YIELDS_MAX ? "yielded" : await claimJob(tx, queue, claimer);
+    const claimed = await unlessTooLarge(queue.run(claim));
+    if (claimed === undefined) break;
+    if (claimed !== "yielded") return claimed;
+    queue.refresh(); // the events of the other processes are probably late
+  }
   await promoteBacklog(queue);
   return await queue.run((tx) => claimWaiting(tx, queue, claimer, false));
 }

@@ -189,8 +189,10 @@ export class QueueState {
     const { place = "" } = (read ?? {}) as Partial<JobRecord>;
     const latest = this.registry.cache.get(key)?.value as JobRecord | undefined;
     // Spreading gives up the exact order, so it takes a lost claim, and not just a new log line.
-    if (/^(?:wait|delayed)\//.test(place) && latest?.place !== place)
+    if (/^(?:wait|delayed)\//.test(place) && latest?.place !== place) {
       this.#spread = Math.min(2 * this.#spread, SPREAD_MAX);
+      this.#reservations.lost(place);
+    }
     this.mayHaveOtherLocks = true;
     if (isRepeated) this.refresh();
   }

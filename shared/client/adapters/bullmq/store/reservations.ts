@@ -4,9 +4,9 @@
 // the leader to reserve its next jobs, a few transactions ahead, and skips those of the others. A
 // reservation is only advice: the claim still validates the job's record.
 //
-// That gives up the exact order, so it only applies while jobs pile up, and while this process and
-// another one both claim in quick succession. If a process stops claiming, the others take its
-// jobs when its reservations have expired.
+// That gives up the exact order, so it only applies while jobs pile up: after a lost claim, and
+// while this process and another one both claim in quick succession. If a process stops claiming,
+// the others take its jobs when its reservations have expired.
 
 import { RESERVATION_MS, RESERVED_NAMES_MAX } from "../../../../limits.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
@@ -18,6 +18,8 @@ const BACKLOG_MIN = 128;
 const RIVAL_CLAIMS_MIN = 32;
 /** A process that claims less often would sit on its reservations. */
 const CLAIM_INTERVAL_MS_MAX = 250;
+/** How long reservations apply after a lost claim. On a slow machine, nothing else shows contention. */
+const CONTENDED_MS = 2_000;
 /** How many transactions' worth of jobs to reserve at a time. */
 const BATCHES_AHEAD = 4;
 /** Names to send for each one that is wanted, because the other processes have some. */
@@ -31,7 +33,7 @@ export interface ReservationHost {
 }
 
 interface Reservation {
-  readonly isOwn: boolean;
+  isOwn: boolean;
   /** On the monotonic clock */
   readonly untilMs: number;
 }
@@ -43,6 +45,7 @@ export class Reservations {
   readonly #known = new Map<string, Reservation>();
   #asking: Promise<boolean> | undefined;
   #claimedAtMs = -Infinity;
+  #lostAtMs = -Infinity;
   #rivals = { claims: 0, sinceMs: -Infinity, busyUntilMs: -Infinity };
 
   constructor(waiting: HeadCache, host: ReservationHost) {
@@ -59,6 +62,14 @@ export class Reservations {
     if (rivals.claims >= RIVAL_CLAIMS_MIN) rivals.busyUntilMs = nowMs + RESERVATION_MS;
   }
 
+  /** Another process has claimed this job first. */
+  lost(place: string): void {
+    this.#lostAtMs = monotonicMs();
+    if (this.#known.get(place)?.isOwn !== true) return;
+    // That process does not ask, so it probably has the following jobs, too. Skip ahead of it.
+    for (const reservation of this.#known.values()) reservation.isOwn = false;
+  }
+
   /**
    * The jobs that this process should claim next, with their records in the cache.
    * @param isClaimed Whether the transaction has already claimed a job
@@ -69,7 +80,8 @@ export class Reservations {
     const isBusy = nowMs - this.#claimedAtMs < CLAIM_INTERVAL_MS_MAX && nowMs < this.#rivals.busyUntilMs;
     this.#claimedAtMs = nowMs;
     this.#expire(nowMs);
-    if (!isBusy || this.#waiting.size < BACKLOG_MIN) return [];
+    const hasLost = nowMs - this.#lostAtMs < CONTENDED_MS;
+    if (!(isBusy || hasLost) || this.#waiting.size < BACKLOG_MIN) return [];
     let own = this.#ownAtHead(isClaimed);
     while (own.length === 0 && (await this.#ask(count))) own = this.#ownAtHead(isClaimed);
     if (own.length > 0 && own.length < 2 * count) void this.#ask(count);
