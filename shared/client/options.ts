@@ -281,9 +281,11 @@ export function checkScan(
     throw bad(`pageKeys must be a whole number from 1 to ${SCAN_LIMIT_MAX}, not ${String(pageKeys)}`);
   if (limit !== undefined && !(Number.isInteger(limit) && limit >= 1))
     throw bad(`limit must be a whole number from 1 on, not ${String(limit)}`);
-  for (const name of ["from", "to"] as const)
-    if (options[name] !== undefined && typeof options[name] !== "string")
-      throw bad(`${name} must be text, not ${kindOf(options[name])}`);
+  for (const name of ["from", "to"] as const) {
+    const { [name]: bound = "" } = options;
+    if (typeof bound !== "string") throw bad(`${name} must be text, not ${kindOf(bound)}`);
+    checkText(bound, name);
+  }
   const count = method === "count with a prefix";
   if (count && prefix === undefined) throw bad("prefix must be text, not undefined");
   checkSortedScan({ ...options, count }, ownPrefix + (prefix ?? ""));
@@ -376,6 +378,8 @@ function checkNames(call: keyof typeof NAMES, options: unknown): void {
 }
 
 function checkTimeout(timeoutMs: number | undefined): void {
+  if (timeoutMs !== undefined && typeof timeoutMs !== "number")
+    throw bad(`timeoutMs must be a number, not ${kindOf(timeoutMs)}`);
   if (timeoutMs === undefined || (timeoutMs >= 1 && timeoutMs <= DEADLINE_MS_MAX)) return;
   throw bad(`timeoutMs must be 1 to ${DEADLINE_MS_MAX}, not ${String(timeoutMs)}`);
 }

@@ -11,7 +11,6 @@ import type { AtomicRequest } from "../atomic.ts";
 import { fitsLine, fitted, type Receiver } from "./line-fit.ts";
 import { merged } from "../../merged.ts";
 import { Scratch } from "../../net/scratch.ts";
-import { isDecimal } from "../../protocol/fields.ts";
 import type { Level, UpdateName } from "../../protocol/operations.ts";
 import type { NodeRequestOf } from "../../protocol/node-messages.ts";
 import { jsonEscaped, type WireValue } from "../../model/record.ts";
@@ -150,7 +149,7 @@ export function operationRow(message: ClientMessage, receiver = OLDEST): string 
 function incrementRow({ key, ttlMs = 0, operation, more }: UpdateMessage): string | undefined {
   const { by, min, max } = more as IncrementFields;
   const numbers = min === undefined && max === undefined ? [by] : [by, min, max];
-  if (!numbers.every(isDecimal)) return undefined;
+  if (numbers.includes(undefined)) return undefined;
   return `"${jsonEscaped(key)}",["${numbers.join('","')}"],"${operation}",${ttlMs}`;
 }
 

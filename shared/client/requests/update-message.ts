@@ -1,5 +1,7 @@
 // Validates the arguments of a single-key write, and builds its message.
 
+import { KvError } from "../../errors.ts";
+import { isDecimal } from "../../protocol/fields.ts";
 import type { Level, UpdateName } from "../../protocol/operations.ts";
 import {
   checkKey,
@@ -72,8 +74,16 @@ function fieldsOf(op: UpdateName, options: UpdateOptions, { level, valueBytesMax
 const [SAFE_MIN, SAFE_MAX] = [String(Number.MIN_SAFE_INTEGER), String(Number.MAX_SAFE_INTEGER)];
 
 /** With a number, bounds keep the counter a safe integer: no increment beyond them is applied. */
-function incrementFields(by: number | bigint, { max }: UpdateOptions): IncrementFields {
+function incrementFields(by: number | bigint, { max, ttlMs }: UpdateOptions): IncrementFields {
+  // The coordinator would refuse the whole line, with the other operations in it.
+  if (!isDecimal(String(by))) throw refusal(`by must be a 64-bit integer, not ${by}`);
+  if (ttlMs === null) throw refusal("ttlMs must be a whole number of ms, not null");
+  const isBounded = max !== undefined && (typeof by === "bigint" || !(max > Number.MAX_SAFE_INTEGER));
+  if (isBounded && !isDecimal(String(max))) throw refusal(`max must be a 64-bit integer, not ${max}`);
   if (typeof by === "bigint") return max === undefined ? { by: String(by) } : { by: String(by), max: String(max) };
-  const isLower = max !== undefined && !(max > Number.MAX_SAFE_INTEGER);
-  return { by: String(by), min: SAFE_MIN, max: isLower ? String(max) : SAFE_MAX };
+  return { by: String(by), min: SAFE_MIN, max: isBounded ? String(max) : SAFE_MAX };
+}
+
+function refusal(text: string): KvError {
+  return new KvError("BAD_REQUEST", `${text}; nothing was sent`);
 }

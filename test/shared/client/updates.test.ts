@@ -47,6 +47,16 @@ describe("expiry", () => {
   });
 });
 
+test("an option that the cluster cannot use is refused at once", async () => {
+  const calls = [
+    kv.get("bad", { timeoutMs: "500" as never }),
+    kv.count({ prefix: "bad~", from: "\ud83d" }),
+    kv.scanPage({ prefix: "bad~", to: "\ud83d" }),
+    kv.increment("bad", 1, { ttlMs: null as never }),
+  ];
+  expect(await Promise.allSettled(calls)).toMatchObject(calls.map(() => ({ reason: { code: "BAD_REQUEST" } })));
+});
+
 describe("atomic updates", () => {
   test("each of many parallel increments counts once", async () => {
     const results = await Promise.all(numbers(500).map(() => kv.increment("visits")));

@@ -84,7 +84,7 @@ test("puts and gets of a client share one timeout", () => {
   expect(ops.map(({ timeoutMs }) => timeoutMs)).toEqual([2_000, 2_000, 2_000]);
 });
 
-test("an increment means the same as a row and as an object, or it has no row", () => {
+test("an increment is refused by the client, or parses the same as an object and as a row", () => {
   const number = fc.oneof(fc.bigInt({ min: -(2n ** 70n), max: 2n ** 70n }), fc.maxSafeInteger());
   const options = fc.record(
     { max: fc.oneof(number, fc.double(), fc.constant('1"]')), ttlMs: fc.integer({ min: 1 }) },
@@ -93,13 +93,19 @@ test("an increment means the same as a row and as an object, or it has no row", 
   let rows = 0;
   const property = fc.property(fc.constantFrom(...texts), number, options, (key, by, given) => {
     const defaults = { level: undefined, valueBytesMax: 100 };
-    const message = updateMessage("increment", key, { by, options: given as IncrementOptions }, defaults, "x:1");
+    let message;
+    try {
+      message = updateMessage("increment", key, { by, options: given as IncrementOptions }, defaults, "x:1");
+    } catch (error) {
+      expect(error).toMatchObject({ code: "BAD_REQUEST" });
+      return;
+    }
     expect(operationRow(message, { valueBytesMax: 100 })).toBeUndefined(); // an older coordinator
     const text = operationRow(message, { valueBytesMax: 100, incrementRows: true });
-    if (text === undefined) return;
-    rows++;
     const parsed = (line: string) => parseCoordinatorRequest(JSON.parse(line) as Record<string, unknown>, 100);
     const object = parsed(`{"id":7,"timeoutMs":9,${operationJson(message)}`);
+    if (text === undefined) return;
+    rows++;
     const { ops } = parsed(`{"id":4,"op":"batch","timeoutMs":9,"rows":[7,${text}]}`) as ClientBatchRequest;
     expect(ops).toEqual([{ ...object, isRow: true }]);
   });
