@@ -198,7 +198,12 @@ function leaderRoutes({ forwards = false, open, security = NO_SECURITY }: HttpOp
 function otherRoutes(options: HttpOptions, streams: Streams, keys: readonly Route[], forLeader: ForLeader): Route[] {
   const { version, open, processMetrics } = options;
   const backend = localBackend(open);
-  const aboutCluster = forLeader([watchRoute(backend), ...usageRoutes(backend), ...applicationRoutes(backend), ...adminRoutes(backend)]);
+  const aboutCluster = forLeader([
+    watchRoute(backend),
+    ...usageRoutes(backend),
+    ...applicationRoutes(backend),
+    ...adminRoutes(backend),
+  ]);
   const aboutProcess = [
     ...healthRoutes(backend, options.security?.tlsFiles),
     metricsRoute(backend, processMetrics, version),

@@ -47,7 +47,7 @@ test("the slot table is standard base64", () => {
 test("malformed text and states of newer programs are refused", () => {
   expect(() => decodeState("{")).toThrow(KvError);
   expect(() => decodeState('{"format":2}')).toThrow(/no slot table/);
-  expect(() => decodeState(encodeState(stateOf(1)).replace('"format":2', '"format":6'))).toThrow(
+  expect(() => decodeState(encodeState(stateOf(1)).replace('"format":2', '"format":7'))).toThrow(
     /upgrade this program/,
   );
 });
