@@ -52,13 +52,13 @@ export async function backlog(systems: Systems, plan: Plan): Promise<Partial<Rep
 /** Each count is by a new client. Between two of them, jobs are added and finished. */
 async function counts(load: LoadProcess, store: Store, { rounds }: Plan): Promise<Single[]> {
   const order = { target: store.target, atOnce: MANY_AT_ONCE };
-  const countMs = async (): Promise<number> =>
-    (await load.measureJobs({ ...order, work: "count", jobs: BACKLOG }, store)).seconds * 1_000;
-  const first = await countMs();
+  const countMs = async (jobs: number): Promise<number> =>
+    (await load.measureJobs({ ...order, work: "count", jobs }, store)).seconds * 1_000;
+  const first = await countMs(BACKLOG);
   const again: number[] = [];
   while (again.length < rounds) {
     for (const work of ["add", "finish"] as const) await load.measureJobs({ ...order, work, jobs: 1_000 }, store);
-    again.push(await countMs());
+    again.push(await countMs(BACKLOG + 1_000 * (again.length + 1)));
   }
   return [
     { name: `${store.name}: count of a million waiting jobs, first`, value: first, unit: "ms" },

@@ -97,8 +97,10 @@ async function count({ bull, connection }: Side, { jobs }: JobOrder, notify: Not
   const found = await queue.getWaitingCount();
   const tookMs = performance.now() - beganAtMs;
   notify("measuredUntil");
+  // A worker finishes some more jobs while it closes.
+  const started = await queue.getJobCountByTypes("active", "completed");
   await queue.close();
-  if (found !== jobs) throw new Error(`${found} jobs were counted, but ${jobs} wait`);
+  if (found + started !== jobs) throw new Error(`${found} jobs wait and ${started} have started, of ${jobs}`);
   tally.done(tookMs);
   return tally.measured(tookMs / 1_000);
 }

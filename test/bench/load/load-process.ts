@@ -29,8 +29,8 @@ export interface JobOrder {
   readonly target: Target;
   /**
    * `start`: how long it takes until an idle worker starts a new job. `count`: one count of the
-   * waiting jobs, which must find `jobs` of them. `share`: finishes jobs for `ms`, beside other
-   * processes.
+   * waiting jobs, which is checked against the `jobs` that were added. `share`: finishes jobs for
+   * `ms`, beside other processes.
    */
   readonly work: "add" | "finish" | "share" | "start" | "count";
   readonly atOnce: number;
