@@ -16,7 +16,7 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/simulation/mutation.test.ts": 158,
   "test/console/console.test.ts": 93,
   "test/clients/bullmq-kills.test.ts": 92,
-  "test/simulation/simulation.test.ts": 72,
+  "test/simulation/simulation.test.ts": 120,
   "test/cluster/text.test.ts": 55,
   "test/storage-node/engine/power-cut.test.ts": 44,
   "test/docs/examples.test.ts": 38,
