@@ -1,10 +1,11 @@
 // The table of applications in a backup folder: one file, which always has the newest table.
 //
-//   {"at":"2026-12-22T14:05:03.120Z","applications":[…],"sum":"9f86d081884c7d65"}
+//   {"at":"2026-12-22T14:05:03.120Z","applications":[…],"referenced":true,"sum":"9f86d081884c7d65"}
 //
 // Earlier tables are not kept, because a restore must not bring back a revoked token. Folders of
 // older releases have no such file. So after writing it, the follower adds a reference to the chain
-// (format.ts), by which a restore notices that the file is missing, or is an older copy.
+// (format.ts), by which a restore notices that the file is missing, or is an older copy. That begins
+// with the first application, and `referenced` keeps it up after the last one is removed.
 import { createHash } from "node:crypto";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, parseApplications } from "../../../shared/model/applications.ts";
@@ -19,6 +20,10 @@ export const APPLICATIONS_FILE = "applications.json";
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
 const CHECKSUM_CHARS = 16;
 
+interface Table extends SavedApplications {
+  readonly referenced: boolean;
+}
+
 /**
  * @param referenceAt The time in the chain's last reference. Undefined if it has none.
  * @returns undefined if the folder has no table, and needs none
@@ -27,7 +32,7 @@ const CHECKSUM_CHARS = 16;
 export async function readApplications(
   reader: FolderReader,
   referenceAt: string | undefined,
-): Promise<SavedApplications | undefined> {
+): Promise<Table | undefined> {
   const bytes = await reader.read(APPLICATIONS_FILE, 0, FILE_BYTES_MAX).catch((error: unknown) => {
     if (!isSystemError(error)) throw error;
     if (!isMissing(error)) throw refusal(`cannot be read: ${(error as NodeJS.ErrnoException).code}`);
@@ -40,13 +45,13 @@ export async function readApplications(
   return saved;
 }
 
-function parse(text: string): SavedApplications {
+function parse(text: string): Table {
   if (text === "") throw refusal("is damaged: it is empty");
   try {
-    const { at, applications, sum } = (JSON.parse(text) ?? {}) as Readonly<Record<string, unknown>>;
+    const { at, applications, referenced, sum } = (JSON.parse(text) ?? {}) as Readonly<Record<string, unknown>>;
     if (typeof at !== "string" || sum !== checksumOf(at, applications))
       throw refusal("is damaged: its checksum does not match");
-    return { at, applications: parseApplications(applications) };
+    return { at, applications: parseApplications(applications), referenced: referenced !== false };
   } catch (error) {
     if (error instanceof DamageError) throw error;
     throw refusal(`is damaged: ${error instanceof KvError ? error.message : "it is truncated, or not JSON"}`);
@@ -67,6 +72,7 @@ function refusal(problem: string): DamageError {
 export class ApplicationsWriter {
   readonly #folder: string;
   #written: { readonly applications: readonly Application[]; readonly fingerprint: string | undefined } | undefined;
+  #isReferenced = false;
 
   constructor(folder: string) {
     this.#folder = folder;
@@ -75,22 +81,23 @@ export class ApplicationsWriter {
   /**
    * Writes the table, unless the file has it and is untouched.
    * @param at The time of the next mark.
-   * @returns whether the chain needs a reference. That of a cluster without applications gets none
+   * @returns whether the chain needs a reference. That of a cluster that never had applications gets none
    */
   async save(applications: readonly Application[], at: string): Promise<boolean> {
     const written = this.#written;
     const isUntouched = written?.fingerprint === (await fingerprintOf(this.#folder, APPLICATIONS_FILE));
     if (written && isUntouched && isSameTable(written.applications, applications)) return false;
-    const needsReference = applications.length > 0 || (await this.#mayHaveApplications());
-    const text = JSON.stringify({ at, applications, sum: checksumOf(at, applications) });
+    this.#isReferenced ||= applications.length > 0 || (await this.#mayBeReferenced());
+    const referenced = this.#isReferenced;
+    const text = JSON.stringify({ at, applications, referenced, sum: checksumOf(at, applications) });
     await replaceFile(this.#folder, APPLICATIONS_FILE, `${text}\n`);
     this.#written = { applications, fingerprint: await fingerprintOf(this.#folder, APPLICATIONS_FILE) };
-    return needsReference;
+    return referenced;
   }
 
-  #mayHaveApplications(): Promise<boolean> {
+  #mayBeReferenced(): Promise<boolean> {
     return readApplications(new FolderReader(this.#folder), undefined).then(
-      (saved) => saved !== undefined && saved.applications.length > 0,
+      (saved) => saved?.referenced === true,
       () => true,
     );
   }

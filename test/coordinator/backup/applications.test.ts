@@ -104,7 +104,16 @@ describe("the file", () => {
         if (!(found instanceof UsageError)) expect(found).toEqual(newest);
       },
     );
-    await fc.assert(property, { numRuns: LONG ? 500 : 15 });
+    // An older copy returns after the last application was removed.
+    const examples = (["delete the file", "full backup"] as const).map((before) => [
+      [
+        { token: 1, afterMs: 1_000, before: "nothing" },
+        { token: 0, afterMs: 1_000, before: before === "full backup" ? "nothing" : before },
+        { token: 0, afterMs: 1_000, before },
+      ],
+      { kind: "older copy", at: 0 },
+    ]);
+    await fc.assert(property, { numRuns: LONG ? 500 : 15, examples: examples as never });
   });
 
   test("after retention, a restore still misses it", async () => {
