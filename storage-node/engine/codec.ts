@@ -312,6 +312,11 @@ export class LazyEntry implements ListedEntry {
     return expiryAt(this.#body.bytes, this.#body.start);
   }
 
+  get valueBytes(): number {
+    const { bytes, start, end } = this.#body;
+    return Math.max(0, valueSize(bytes, start, end));
+  }
+
   get record(): StoredRecord {
     return readBody(this.#body);
   }

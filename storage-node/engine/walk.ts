@@ -1,9 +1,9 @@
 // Walks a key range through the memtables and the table, in order. Unlike a listing, it builds no
 // pages and copies no values, so it is several times as fast. Counts and sizes use it.
 
-import { compareKeys, nextKey, type Version } from "../../shared/model/record.ts";
-import { type Body, expiryAt, isTombstone, valueSize, versionAt } from "./codec.ts";
-import type { RegisterHead, ScannedPage, Visit, WalkRange } from "./engine.ts";
+import { compareKeys, nextKey } from "../../shared/model/record.ts";
+import { type Body, LazyEntry } from "./codec.ts";
+import type { ScannedPage, Visit, WalkRange } from "./engine.ts";
 import type { Memtable } from "./memtable/memtable.ts";
 import type { Entry } from "./memtable/register-row.ts";
 import { placeOfKey } from "./sorted.ts";
@@ -14,7 +14,9 @@ interface Layers {
   readonly memtables: readonly Memtable[];
   /** Undefined if a memtable has wiped the slot. */
   readonly table: Table | undefined;
-  /** Lists the first register of a range. A listing remembers runs of removed ones, and skips them. */
+  /**
+   * Lists the first register of a range. A listing remembers runs of removed ones, and skips them.
+   */
   readonly first: (range: WalkRange) => ScannedPage;
 }
 
@@ -34,7 +36,7 @@ export function walkRegisters(layers: Layers, slot: number, range: WalkRange, vi
     last = key;
     if (body.end === 0) return ++removed < REMOVED_MAX && ++run < RUN_MAX;
     run = 0;
-    return visit(key, new BodyHead(body));
+    return visit(key, new LazyEntry(key, body));
   };
   for (let rest = range; !walkLayers(layers, slot, rest, visitBody);) {
     if (run < RUN_MAX) return last;
@@ -112,31 +114,5 @@ class MemtableCursor {
 
   advance(): void {
     this.key = ++this.#place < this.#end ? this.#memtable.key(this.#entries[this.#place] as Entry) : undefined;
-  }
-}
-
-/** Decodes the fields of a body on demand. */
-class BodyHead implements RegisterHead {
-  readonly #body: Body;
-
-  constructor(body: Body) {
-    this.#body = body;
-  }
-
-  get version(): Version {
-    return versionAt(this.#body.bytes, this.#body.start);
-  }
-
-  get tombstone(): boolean {
-    return isTombstone(this.#body.bytes, this.#body.start);
-  }
-
-  get expiresAt(): number {
-    return expiryAt(this.#body.bytes, this.#body.start);
-  }
-
-  get valueBytes(): number {
-    const { bytes, start, end } = this.#body;
-    return Math.max(0, valueSize(bytes, start, end));
   }
 }
