@@ -140,8 +140,8 @@ function created(reply: FastifyReply, answer: object): RawAnswer {
 }
 
 /**
- * Revokes the tokens, so that the application writes no more, deletes its keys, and removes it last.
- * So the same request can finish an interrupted one.
+ * Revokes the tokens, so that the application writes no more, deletes its keys, and removes it
+ * last. So the same request can finish an interrupted one.
  */
 async function removeWithKeys(backend: Backend, name: string, isAwaited: () => boolean): Promise<RawAnswer> {
   const { app, prefix, tokens } = appNamed((await backend.call<"apps">({ op: "apps" })).apps, name);

@@ -34,7 +34,9 @@ export interface Route {
   readonly answers: Readonly<Record<number, AnswerForm>>;
   /** Status codes of errors that callers should expect. */
   readonly refusals?: readonly number[];
-  /** Whether applications may use it, through `backend.for` (callers.ts). Default: only operators. */
+  /**
+   * Whether applications may use it, through `backend.for` (callers.ts). Default: only operators.
+   */
   readonly forApps?: true;
   /** For a GET: the name of its HEAD in OpenAPI, if that is worth mentioning. Every GET has one. */
   readonly head?: string;

@@ -66,7 +66,9 @@ export class AppClients implements AppContexts {
   readonly #open = new Map<string, AppClient>();
   readonly #opening = new Map<string, Promise<boolean>>();
   readonly #byContext = new WeakMap<PortContext, AppClient>();
-  /** The clients without sessions, and their timers. The one that has been unused longest is first. */
+  /**
+   * The clients without sessions, and their timers. The one that has been unused longest is first.
+   */
   readonly #idle = new Map<AppClient, NodeJS.Timeout>();
   readonly #closing = new Set<Promise<void>>();
   readonly #stopping = new AbortController();

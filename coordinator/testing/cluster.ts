@@ -36,7 +36,10 @@ export interface ClusterOptions {
 const NODES_MAX = 26;
 const COORDINATORS_MAX = 5;
 const ADD_TIMEOUT_MS = 20_000;
-/** Keeps `connect` from reading HOLDFAST_TOKEN, which is for another cluster. This one requires none. */
+/**
+ * Keeps `connect` from reading HOLDFAST_TOKEN, which is for another cluster. This one requires
+ * none.
+ */
 const IGNORED_TOKEN = "no-token-is-required";
 
 /**

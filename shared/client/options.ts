@@ -23,11 +23,13 @@ export interface ConnectOptions {
   readonly consistency?: Level | undefined;
   /**
    * The token of an application, which selects its keys, or an operator's admin or read-only token.
-   * The contents of a token file are accepted, too. Default: the variable HOLDFAST_TOKEN, if that has
-   * an application's token.
+   * The contents of a token file are accepted, too. Default: the variable HOLDFAST_TOKEN, if that
+   * has an application's token.
    */
   readonly token?: string | undefined;
-  /** Names this client in `clients`, the slow log and the log, such as `web-3`. Up to 64 characters. */
+  /**
+   * Names this client in `clients`, the slow log and the log, such as `web-3`. Up to 64 characters.
+   */
   readonly name?: string | undefined;
   /** Certificates and key as PEM, if the cluster uses TLS. Default: plain TCP. */
   readonly tls?: TlsMaterial | undefined;

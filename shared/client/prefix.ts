@@ -16,7 +16,9 @@ export function wholeKey(prefix: string, key: string): string {
   return whole;
 }
 
-/** Like `wholeKey`, for a prefix and a key that are valid. Checks only what joining them can break. */
+/**
+ * Like `wholeKey`, for a prefix and a key that are valid. Checks only what joining them can break.
+ */
 function joined(prefix: string, key: string): string {
   const isSafe = (prefix.length + key.length) * 3 <= KEY_BYTES_MAX && !prefix.startsWith("\u007f");
   return isSafe ? prefix + key : wholeKey(prefix, key);

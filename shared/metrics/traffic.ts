@@ -3,8 +3,8 @@
 //
 // Counts are exact. Keys are sampled, for each application by itself, so that a busy one does not
 // hide the hot keys of a quiet one. Every ten seconds, sampling starts with all operations, and
-// halves its rate after each 1,024 samples. A sample weighs as much as the operations that it stands
-// for. So light traffic is counted exactly, and a million operations take 10,000 samples.
+// halves its rate after each 1,024 samples. A sample weighs as much as the operations that it
+// stands for. So light traffic is counted exactly, and a million operations take 10,000 samples.
 //
 // An operation that is not sampled costs a lookup of its prefix and a countdown, and allocates
 // nothing. There are no timers, and the random numbers are the same in every run.
@@ -79,8 +79,8 @@ export function hottest(lists: readonly Iterable<HotRow>[], limit: number): HotR
 }
 
 /**
- * A Patricia trie of the applications' prefixes. `AppTable.ownerOf` would cut a string from each key,
- * which takes longer than everything else here.
+ * A Patricia trie of the applications' prefixes. `AppTable.ownerOf` would cut a string from each
+ * key, which takes longer than everything else here.
  */
 interface PrefixTree {
   /** One of its prefixes. A leaf has no other. */

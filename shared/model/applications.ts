@@ -26,7 +26,9 @@ export interface AppToken {
 export interface Application {
   readonly name: string;
   readonly prefix: string;
-  /** Whether clients add and strip the prefix. False: the program adds it, and it is only checked. */
+  /**
+   * Whether clients add and strip the prefix. False: the program adds it, and it is only checked.
+   */
   readonly hidden: boolean;
   readonly tokens: readonly AppToken[];
 }
@@ -198,7 +200,10 @@ export function checkName(name: unknown, what: "an application" | "a token"): as
   throw bad(`the name of ${what} needs ${form}, beginning with a letter or digit`);
 }
 
-/** No prefix covers a journal, whose key begins with a control character. @throws KvError BAD_REQUEST */
+/**
+ * No prefix covers a journal, whose key begins with a control character.
+ * @throws KvError BAD_REQUEST
+ */
 export function checkPrefix(prefix: unknown): asserts prefix is string {
   if (typeof prefix !== "string" || prefix === "" || utf8Bytes(prefix) > APP_PREFIX_BYTES_MAX)
     throw bad(`the prefix of an application needs 1 to ${APP_PREFIX_BYTES_MAX} bytes, such as shop:`);

@@ -181,7 +181,10 @@ export function decodeState(text: string): ClusterState {
   return { ...rest, slots: decodeSlots(rest.members, placements, tableOf(table)) };
 }
 
-/** The applications of a valid state, or of none if the text is empty. A newer format grants nothing. */
+/**
+ * The applications of a valid state, or of none if the text is empty. A newer format grants
+ * nothing.
+ */
 export function applicationsIn(text: string): readonly Application[] {
   if (text === "") return [];
   const { format, applications = [] } = JSON.parse(text) as Encoded;

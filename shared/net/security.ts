@@ -32,7 +32,9 @@ export interface Security {
   readonly tlsFiles?: TlsFiles | undefined;
   /** For the operator: other users of the machine can read a secret. */
   readonly warning?: string | undefined;
-  /** The file or variable that has an application's token. A client may present one, a server not. */
+  /**
+   * The file or variable that has an application's token. A client may present one, a server not.
+   */
   readonly appTokenIn?: string | undefined;
 }
 

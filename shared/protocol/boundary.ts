@@ -51,7 +51,10 @@ export function checkOperation(port: Port, grant: Grant, line: Fields): void {
   throw forOperators(grant, typeof op === "string" && /^[a-z]{1,32}$/.test(op) ? op : "op");
 }
 
-/** Checks a parsed request to a coordinator. Those of a batch come one by one. @throws KvError FORBIDDEN */
+/**
+ * Checks a parsed request to a coordinator. Those of a batch come one by one.
+ * @throws KvError FORBIDDEN
+ */
 export function checkRequest(grant: Grant, request: { readonly op: string }): void {
   const { op } = request;
   const rule = RULES.get(op);

@@ -120,7 +120,9 @@ export class Callers {
     throw (caller.refusal = new KvError("UNSUPPORTED_PROTOCOL", OLD_CLIENT));
   }
 
-  /** An error was sent. Logs it if it concerns the token, and closes a connection that is refused. */
+  /**
+   * An error was sent. Logs it if it concerns the token, and closes a connection that is refused.
+   */
   refused(client: number, error: KvError, now: number): void {
     const caller = this.#apps.get(client);
     if (!caller || (error !== caller.refusal && error.code !== "FORBIDDEN")) return;

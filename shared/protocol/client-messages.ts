@@ -403,7 +403,9 @@ export interface OperationWindow {
   readonly maxMs: number;
 }
 
-/** Who is on a connection. `token` is the name of the application's token, `name` the client's own. */
+/**
+ * Who is on a connection. `token` is the name of the application's token, `name` the client's own.
+ */
 export type CallerFields = Partial<Pick<Grant, "app" | "token">> & { readonly name?: string };
 
 /** A connection to the coordinator. */

@@ -44,7 +44,9 @@ export interface NodeFields {
   readonly timeStep?: Pair;
   /** For voters: the log positions of other nodes (N11), if they have changed. */
   readonly heard?: readonly LogPosition[];
-  /** The ballot of the leader's state, if that has applications and the leader holds its lease (A5). */
+  /**
+   * The ballot of the leader's state, if that has applications and the leader holds its lease (A5).
+   */
   readonly current?: Ballot;
   readonly key: string;
   /**

@@ -246,7 +246,9 @@ function operationId(fields: Fields, name: string): string {
   return field.text(fields, name, OPERATION_ID_CHARS_MAX);
 }
 
-/** The port's guard takes the token out of a first hello. A later one must not seem to apply (A7). */
+/**
+ * The port's guard takes the token out of a first hello. A later one must not seem to apply (A7).
+ */
 export function checkNoAppToken({ token }: Fields): void {
   if (isAppToken(token)) throw new KvError("BAD_REQUEST", "token: must be in the first message of a connection");
 }

@@ -8,7 +8,9 @@ import { NODES_MAX, TOPOLOGY_OPERATIONS_MAX, VOTERS_MAX } from "../limits.ts";
 import * as field from "./fields.ts";
 import type { Fields } from "./fields.ts";
 
-/** Longest accepted state, as JSON text: 600 nodes, sixteen copies of 4096 slots, and all tokens. */
+/**
+ * Longest accepted state, as JSON text: 600 nodes, sixteen copies of 4096 slots, and all tokens.
+ */
 const STATE_CHARS_MAX = 400 * 1024 + NODES_MAX * 400 + 500_000;
 
 /** Returns the field `state` unchanged. @throws KvError BAD_REQUEST */

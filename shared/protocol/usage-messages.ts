@@ -54,7 +54,9 @@ export interface AppStats extends Rates {
   readonly bytes: number | null;
   /** False if the size is an estimate, or not known. */
   readonly exact: boolean;
-  /** Counters of this coordinator's process. Reads include those that went straight to the nodes. */
+  /**
+   * Counters of this coordinator's process. Reads include those that went straight to the nodes.
+   */
   readonly reads: number;
   readonly writes: number;
 }

@@ -15,7 +15,9 @@ import { notOwner } from "./registers.ts";
 const PAGE_WORK_MAX = 4_096;
 /** Positioning the cursors of a walk. */
 const SEEK_WORK = 12;
-/** A folder in the answer costs this, and one more for each 16 characters. So answers stay small. */
+/**
+ * A folder in the answer costs this, and one more for each 16 characters. So answers stay small.
+ */
 const ROW_WORK = 1;
 
 type Request = Pick<NodeRequestOf<"measure">, "slots" | "prefix" | "after" | "limit" | "skipped" | "time">;

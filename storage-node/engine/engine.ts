@@ -79,8 +79,8 @@ export interface Engine {
    */
   scan(slot: number, range: ScanRange, limit: number): ScannedPage;
   /**
-   * Visits the durable registers of a key range in order, tombstones included, without their values.
-   * It ends when `visit` returns false, or after it has passed many removed registers.
+   * Visits the durable registers of a key range in order, tombstones included, without their
+   * values. It ends when `visit` returns false, or after it has passed many removed registers.
    * @returns the last key that it has covered. Undefined: the whole range
    */
   walk(slot: number, range: WalkRange, visit: Visit): string | undefined;

@@ -30,7 +30,9 @@ const SEED = Number(process.env["SEED"] ?? Date.now() % 2 ** 31);
 const UUID = "00000000-0000-4000-8000-000000000000";
 const OWN = "blog/posts~1";
 const LARGE = "shop/large";
-/** Keys that the blog knows of, and that have secret values. The first ones sort next to its own. */
+/**
+ * Keys that the blog knows of, and that have secret values. The first ones sort next to its own.
+ */
 const FOREIGN = ["blog", "blog.", "blog0", "blog~1", "blogger/a", "Blog/a", "shop/a", "shop/blog/a", "shop/o~1", LARGE];
 const FOREIGN_PREFIXES = ["", "b", "blog", "shop/", "shop/o~", "blog~", "\u007f", "~db1:"];
 

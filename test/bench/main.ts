@@ -14,8 +14,8 @@
 //   --check [file]   compares the ratios with a committed report, and exits with 1 if one fell by
 //                    more than a quarter
 //
-// A whole run continues with the measurements in `WHOLE_RUN`. These and some more can be made alone,
-// each in fresh clusters:
+// A whole run continues with the measurements in `WHOLE_RUN`. These and some more can be made
+// alone, each in fresh clusters:
 //
 //   --only redis-benchmark  the load tool of Redis, against Redis and against `./runtime redis`
 //   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts

@@ -4,8 +4,8 @@
 //
 // Earlier tables are not kept, because a restore must not bring back a revoked token. Folders of
 // older releases have no such file. So after writing it, the follower adds a reference to the chain
-// (format.ts), by which a restore notices that the file is missing, or is an older copy. That begins
-// with the first application, and `referenced` keeps it up after the last one is removed.
+// (format.ts), by which a restore notices that the file is missing, or is an older copy. That
+// begins with the first application, and `referenced` keeps it up after the last one is removed.
 import { createHash } from "node:crypto";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, parseApplications } from "../../../shared/model/applications.ts";
@@ -81,7 +81,8 @@ export class ApplicationsWriter {
   /**
    * Writes the table, unless the file has it and is untouched.
    * @param at The time of the next mark.
-   * @returns whether the chain needs a reference. That of a cluster that never had applications gets none
+   * @returns whether the chain needs a reference. That of a cluster that never had applications
+   * gets none
    */
   async save(applications: readonly Application[], at: string): Promise<boolean> {
     const written = this.#written;

@@ -148,7 +148,9 @@ export class Relay {
     return port;
   }
 
-  /** Chooses a port of the namespace that fills the queue, so that no application cuts off another. */
+  /**
+   * Chooses a port of the namespace that fills the queue, so that no application cuts off another.
+   */
   #toShed(sender: Port): Port {
     const queuedBy = ({ ports }: Namespace): number => [...ports].reduce((sum, port) => sum + port.queuedBytes, 0);
     const fullest = [...this.#namespaces.values()].reduce((a, b) => (queuedBy(b) > queuedBy(a) ? b : a));

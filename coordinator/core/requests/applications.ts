@@ -130,8 +130,8 @@ export class ApplicationRequests {
 }
 
 /**
- * Waits until the lease of an earlier leader has run out (P2). Until then, that one would call a new
- * token unknown, and accept a revoked one.
+ * Waits until the lease of an earlier leader has run out (P2). Until then, that one would call a
+ * new token unknown, and accept a revoked one.
  */
 function* leadsAlone(leader: Leader): Coroutine<boolean> {
   const { timers, disabledRules } = leader.epoch;
@@ -167,7 +167,9 @@ function statusOf({ name: app, prefix, hidden, tokens }: Application, counts: Re
   return { app, prefix, hidden, clients: rows.reduce((sum, { clients }) => sum + clients, 0), tokens: rows };
 }
 
-/** @throws KvError UNSUPPORTED_PROTOCOL if a standby could not take over, or a node not check tokens */
+/**
+ * @throws KvError UNSUPPORTED_PROTOCOL if a standby could not take over, or a node not check tokens
+ */
 function checkVersions({ standbys, epoch }: Leader): void {
   const standby = standbys.outdated(FORMAT_APPLICATIONS);
   const node = epoch.peers.all().find(({ knowsApps }) => knowsApps === false);

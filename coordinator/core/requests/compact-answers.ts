@@ -42,7 +42,9 @@ export class CompactAnswers {
     return true;
   }
 
-  /** Adds the answer to a get or an increment. Returns false if the client needs an ordinary answer. */
+  /**
+   * Adds the answer to a get or an increment. Returns false if the client needs an ordinary answer.
+   */
   found(
     client: ClientNumber,
     id: number,

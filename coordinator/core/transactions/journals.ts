@@ -171,7 +171,8 @@ export class Journals {
 
   /** Writes the journal to a quorum. */
   store(slot: number, deadline: number): Future<WriteOutcome> {
-    // Concatenation copies nothing, so a value that a later write of its turn replaces costs little.
+    // Concatenation copies nothing, so a value that a later write of its turn replaces costs
+    // little.
     let list = "";
     for (const { json } of this.#journals.get(slot)?.records.values() ?? []) list += list === "" ? json : `,${json}`;
     return this.write(slot, list === "" ? null : `[${list}]`, deadline, MAINTENANCE);

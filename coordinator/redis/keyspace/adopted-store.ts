@@ -1,8 +1,8 @@
 // The store of an application that has adopted a prefix, such as `shop:`, and adds it by itself.
 //
 // The cluster refuses a scan that reaches beyond the prefix, but SCAN, DBSIZE and FLUSHDB ask for
-// all keys. So scans are narrowed. They also hide the application's loaded scripts, which are stored
-// below its prefix.
+// all keys. So scans are narrowed. They also hide the application's loaded scripts, which are
+// stored below its prefix.
 import type { ScanPage } from "../../../shared/client/client.ts";
 import type { ScanPageOptions } from "../../../shared/client/options.ts";
 import type { Store } from "../store.ts";

@@ -62,7 +62,9 @@ export interface WorkerData {
 /** After a wrong guess, a script may go on to keys that it does not really need. */
 const GUESSES_MAX = 256;
 
-/** Each keeps the memory that it has touched, up to 64 MiB. A new one costs far more than a script. */
+/**
+ * Each keeps the memory that it has touched, up to 64 MiB. A new one costs far more than a script.
+ */
 const VMS_MAX = 64;
 
 interface Outcome {

@@ -32,7 +32,10 @@ interface CoordinatorConnectionOptions {
   readonly retryMs?: number;
 }
 
-/** A change of the cluster state first answers when it is stored, which may take long during a failover. */
+/**
+ * A change of the cluster state first answers when it is stored, which may take long during a
+ * failover.
+ */
 const BEGIN_MS = 15_000;
 /** Attempts for one command, counting redirects and reconnects. */
 const ATTEMPTS_MAX = 4;

@@ -114,7 +114,8 @@ export class Runner {
   /** On Ctrl-C, stops waiting for the answer. This undoes nothing. */
   async #runWithInterrupt(parsed: ParsedCommand, json: boolean, turn: Turn): Promise<Reply> {
     let stopListening: (() => void) | undefined;
-    // Outside the interactive shell, Ctrl-C ends the process. A bulk write first says how far it is.
+    // Outside the interactive shell, Ctrl-C ends the process. A bulk write first says how far it
+    // is.
     const reportOnSignal = (): void => {
       stopListening ??= beforeSignal(() => this.#fail(new InterruptedError(), parsed, json, doneIn(turn)));
     };

@@ -1,8 +1,8 @@
 // The client's wire encoding: requests to lines, and error replies to KvErrors.
 //
 // Up to 32 concurrent operations share one `batch` line. Plain puts, gets and increments are rows
-// of a compact line (shared/protocol/compact.ts), which is cheaper to parse. The JSON is built by hand because
-// that takes a third of the time of JSON.stringify.
+// of a compact line (shared/protocol/compact.ts), which is cheaper to parse. The JSON is built by
+// hand because that takes a third of the time of JSON.stringify.
 
 import { ERRORS, isErrorCode, KvError } from "../../errors.ts";
 import { BATCH_LINE_BYTES, lineBytesMax, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
@@ -134,7 +134,9 @@ function base64Of(text: string): string {
   return bytes.toString("base64", 0, bytes.write(text));
 }
 
-/** The message as a row of a compact line, without its id. Only for a plain put, get or increment. */
+/**
+ * The message as a row of a compact line, without its id. Only for a plain put, get or increment.
+ */
 export function operationRow(message: ClientMessage, receiver = OLDEST): string | undefined {
   if (!("key" in message) || (message.consistency ?? "quorum") !== "quorum") return undefined;
   if (message.op === "get") return `"${jsonEscaped(message.key)}",false,"",0`;

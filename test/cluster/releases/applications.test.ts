@@ -49,7 +49,8 @@ longTest(
       "this client is too old for an application's token",
     );
 
-    // An old node that joins later keeps the state for others, and the client reads through the leader.
+    // An old node that joins later keeps the state for others, and the client reads through the
+    // leader.
     await cluster.startNode("B");
     await cluster.addNode("B");
     const kv = await connect(cluster.address, { token, timeoutMs: 30_000 });

@@ -129,7 +129,10 @@ export class Tokens implements Application {
       this.violation ??= `${node ? "A5" : "A4"}: ${address} serves the revoked token ${token.app}/${token.name}`;
   }
 
-  /** Closes the connection unless the answer is ok, so that no request follows a hello that was lost. */
+  /**
+   * Closes the connection unless the answer is ok, so that no request follows a hello that was
+   * lost.
+   */
   async #ask(connection: RpcConnection, message: Message): Promise<Message> {
     const asked = { ...message, timeoutMs: TIMEOUT_MS };
     const answer = await new Promise<Message>((resolve) => connection.ask(asked, inTime(this.#world, asked, resolve)));

@@ -1,4 +1,5 @@
-// The tokens of applications in a simulated cluster, whose ports have no guard (shared/net/auth.ts).
+// The tokens of applications in a simulated cluster, whose ports have no guard
+// (shared/net/auth.ts).
 import { APP_TOKEN_START, isAppToken } from "../../../shared/model/applications.ts";
 import { appIdentity } from "../../../shared/net/auth.ts";
 import type { Presented } from "../../../shared/protocol/callers.ts";

@@ -32,7 +32,10 @@ export function hasReportedPrefixes() {
   return reported.size > 0;
 }
 
-/** All prefixes that may have queues, sorted. The first one is that of all keys that the token opens. */
+/**
+ * All prefixes that may have queues, sorted. The first one is that of all keys that the token
+ * opens.
+ */
 export function takePrefixes() {
   for (const prefix of reported) prefixes.add(prefix);
   reported.clear();

@@ -7,7 +7,9 @@ const RETRY_MS = 1_000;
 export const viewer = await ask();
 export const isOperator = viewer.app === undefined;
 
-/** A browser has one password for all tabs, so another tab may have signed in with another token. */
+/**
+ * A browser has one password for all tabs, so another tab may have signed in with another token.
+ */
 export function reloadUnless({ app, token, prefix, readOnly }) {
   const isSame = app === viewer.app && token === viewer.token && prefix === viewer.prefix;
   if (isSame && readOnly === viewer.readOnly) return true;

@@ -18,7 +18,9 @@ const BACKLOG_MIN = 128;
 const RIVAL_CLAIMS_MIN = 32;
 /** A process that claims less often would sit on its reservations. */
 const CLAIM_INTERVAL_MS_MAX = 250;
-/** How long reservations apply after a lost claim. On a slow machine, nothing else shows contention. */
+/**
+ * How long reservations apply after a lost claim. On a slow machine, nothing else shows contention.
+ */
 const CONTENDED_MS = 2_000;
 /** How many transactions' worth of jobs to reserve at a time. */
 const BATCHES_AHEAD = 4;
