@@ -4,6 +4,8 @@
 // Sizes are those of one copy: the bytes of live keys and their values. A key belongs to the
 // application whose prefix it has, whichever token wrote it. Rates cover the last minute.
 
+import { compareKeys } from "../model/record.ts";
+
 interface Ok {
   readonly id: number;
   readonly status: "ok";
@@ -115,4 +117,9 @@ export interface TrafficReport {
   readonly apps: readonly (readonly [prefix: string, total: number, perSecond: number])[];
   /** The hottest first. */
   readonly hot: readonly HotRow[];
+}
+
+/** Ties go by name, on the nodes and on the leader, so that a limit always keeps the same rows. */
+export function largestFirst(a: SizeRow, b: SizeRow): number {
+  return b[2] - a[2] || compareKeys(a[0], b[0]);
 }

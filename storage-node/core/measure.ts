@@ -7,7 +7,7 @@ import { folderOf } from "../../shared/model/folders.ts";
 import { isJournal } from "../../shared/model/journal.ts";
 import { endOfPrefix, nextKey, utf8Bytes } from "../../shared/model/record.ts";
 import type { NodeRequestOf, Refusal } from "../../shared/protocol/node-messages.ts";
-import { type MeasureResult, type SizeRow, workOf } from "../../shared/protocol/usage-messages.ts";
+import { largestFirst, type MeasureResult, type SizeRow, workOf } from "../../shared/protocol/usage-messages.ts";
 import type { Engine, RegisterHead } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 import { notOwner } from "./registers.ts";
@@ -106,7 +106,7 @@ class Page {
   }
 
   result(finished: number): MeasureResult {
-    const others = this.#loose.sort((a, b) => b[2] - a[2]).splice(this.#limit);
+    const others = this.#loose.sort(largestFirst).splice(this.#limit);
     const rest = [others.length, others.reduce((sum, row) => sum + row[2], 0)] as const;
     return { status: "ok", folders: [...this.#folders.values()], largest: this.#loose, rest, finished };
   }

@@ -8,8 +8,8 @@
 // If the folders are too many for that, reading ends early, and only precise ones are listed.
 
 import { USAGE_EXACT_WORK, USAGE_FOLDERS_MAX, USAGE_WORK_MAX } from "../../../shared/limits.ts";
-import { compareKeys } from "../../../shared/model/record.ts";
 import {
+  largestFirst,
   type MeasureResult,
   type Size,
   type SizeRow,
@@ -265,8 +265,4 @@ function ordinaryMax(sizes: readonly Size[], unit: keyof Size): number {
   const median = sorted[sorted.length >> 1] as number;
   const upperQuartile = sorted[(3 * sorted.length) >> 2] as number;
   return median + OUTLIER_DISTANCE * (upperQuartile - median);
-}
-
-function largestFirst(a: SizeRow, b: SizeRow): number {
-  return b[2] - a[2] || compareKeys(a[0], b[0]);
 }
