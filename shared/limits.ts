@@ -162,6 +162,9 @@ export const SCANS_WAITING_MAX = 1_000;
 export const WATCHERS_MAX = 1_000;
 /** Keys and values that a client keeps for each `live`. */
 export const LIVE_BYTES_MAX = 64 * 1024 * 1024;
+/** Issues of a schema that an INVALID_VALUE error keeps, and the length of each of their texts. */
+export const SCHEMA_ISSUES_MAX = 20;
+export const SCHEMA_ISSUE_CHARS_MAX = 200;
 /** Size of one page that a node lists. */
 export const PAGE_KEYS_MAX = 1_000;
 export const PAGE_BYTES = 192 * 1024;

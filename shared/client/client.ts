@@ -80,6 +80,7 @@ export type { Entry } from "./entry.ts";
 export type { LiveMap } from "./live.ts";
 export type { Lock } from "./lock.ts";
 export type { Appended, Counter, Deleted, Found, Previous, ScanPage, Written } from "./results.ts";
+export type { StandardSchema } from "./schema.ts";
 export type { TracedOperation } from "./tracing.ts";
 export type { Transaction } from "./transaction.ts";
 export type { Change, Watch } from "./watch.ts";

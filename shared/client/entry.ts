@@ -5,6 +5,7 @@ import { KvError } from "../errors.ts";
 import { RawValue, type WireValue } from "../model/record.ts";
 import { decodeText } from "../model/value.ts";
 import { fromJson } from "./json.ts";
+import { checkSchema, notJson, type StandardSchema, validated } from "./schema.ts";
 
 interface EntryFields {
   readonly key: string;
@@ -23,6 +24,7 @@ interface EntryFields {
  * const entry = await kv.get("user:1");
  * entry?.text();           // "Alice"
  * entry?.json<User>();     // parsed
+ * entry?.json(User);       // parsed, and validated by a schema
  * entry?.bytes;            // Uint8Array
  * entry?.version;          // "3.1042", for `put(…, { ifVersion })`
  * entry?.expiresAt;        // Date, or undefined if the key never expires
@@ -68,11 +70,27 @@ export class Entry {
   }
 
   /**
+   * The value parsed as JSON, and validated by a schema of zod, valibot, ArkType or another
+   * Standard Schema. Returns the schema's output.
+   * @throws KvError INVALID_VALUE with `details.key` and `details.issues`, or BAD_REQUEST if the
+   * schema is asynchronous
+   */
+  json<Output>(schema: StandardSchema<unknown, Output>): Output;
+  /**
    * The value parsed as JSON, as `putJson` stores it. The type is not checked.
    * @throws SyntaxError if it is not JSON, or as `text` does
    */
-  json<T = unknown>(): T {
-    return fromJson(this.key, this.text()) as T;
+  json<T = unknown>(): T;
+  json(schema?: StandardSchema): unknown {
+    if (schema === undefined) return fromJson(this.key, this.text());
+    checkSchema(schema);
+    let value: unknown;
+    try {
+      value = JSON.parse(this.text());
+    } catch {
+      throw notJson(this.key);
+    }
+    return validated(schema, this.key, value);
   }
 
   /** For `JSON.stringify`. Bytes become `{ base64 }`, as in the REST API. */
