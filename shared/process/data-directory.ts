@@ -1,0 +1,26 @@
+// The data directory of `open` and `./runtime up`. Both use one layout, so that a store grows into
+// a cluster in place:
+//
+//   data/up/cluster.json   the cluster's id and addresses
+//   data/up/A/             a storage node. `open` has only this one
+//   data/up/embedded       an empty file: an application has opened this store
+
+import { mkdirSync, writeFileSync } from "node:fs";
+import path from "node:path";
+
+export const EMBEDDED_MARKER = "embedded";
+
+/** Where `open(directory)` keeps its files. For `data`, that is the directory of `up`. */
+export function storeDirectory(directory: string): string {
+  return path.join(directory, "up");
+}
+
+/**
+ * Creates a directory that git ignores, with its parents. One that exists stays as it is: it may
+ * hold files of the project.
+ * @throws Error of the system
+ */
+export function createDataDirectory(directory: string): void {
+  if (mkdirSync(directory, { recursive: true }) === undefined) return;
+  writeFileSync(path.join(directory, ".gitignore"), "# The data of Holdfast.\n*\n");
+}
