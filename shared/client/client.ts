@@ -77,6 +77,8 @@ export type { TlsMaterial } from "../net/sockets.ts";
 export type { Level } from "../protocol/operations.ts";
 export type { Atomic, Committed } from "./atomic.ts";
 export type { Entry } from "./entry.ts";
+export { key } from "./key.ts";
+export type { KeyPart } from "./key.ts";
 export type { LiveMap } from "./live.ts";
 export type { Lock } from "./lock.ts";
 export type { Appended, Counter, Deleted, Found, Previous, ScanPage, Written } from "./results.ts";

@@ -23,6 +23,7 @@ const CHAPTERS = {
   client: inDocs(
     "install",
     "client",
+    "keys",
     "sorted-keys",
     "transactions",
     "locks",
