@@ -1,0 +1,508 @@
+// The methods of the client. They validate their arguments, and give every write an operation id,
+// which makes retries idempotent. requests/operation.ts sends the operations.
+
+import { KvError } from "../errors.ts";
+import { DEADLINE_MS_DEFAULT, SCAN_LIMIT_DEFAULT } from "../limits.ts";
+import { hiddenPrefix } from "../model/applications.ts";
+import type { Level, UpdateName } from "../protocol/operations.ts";
+import { checkIsSorted } from "../protocol/sorted-scan.ts";
+import { Atomic } from "./atomic.ts";
+import { countKeys, countOwnKeys, isCountOfRange } from "./count.ts";
+import type { Entry } from "./entry.ts";
+import { toJson } from "./json.ts";
+import { CLIENT_INTERNALS } from "./connection/client-internals.ts";
+import type { LeaderFinder } from "./connection/leader-finder.ts";
+import { LiveMap } from "./live.ts";
+import { acquire, type Lock } from "./lock.ts";
+import { OperationIds } from "./requests/operation-ids.ts";
+import { OperationRunner, type TimeLimits, type ToResult } from "./requests/operation.ts";
+import {
+  checkKey,
+  checkLive,
+  checkOptions,
+  checkScan,
+  checkWatch,
+  type CommitOptions,
+  type ConnectOptions,
+  type CountOptions,
+  type DeleteOptions,
+  type ExpireOptions,
+  type IncrementOptions,
+  type LiveOptions,
+  type LockOptions,
+  NO_OPTIONS,
+  type OperationOptions,
+  type PutOptions,
+  type ScanOptions,
+  type ScanPageOptions,
+  type WatchOptions,
+  wireValue,
+} from "./options.ts";
+import { wholeKey } from "./prefix.ts";
+import {
+  type Appended,
+  type Counter,
+  type Found,
+  type ScanPage,
+  toAppended,
+  toBigCounter,
+  toCount,
+  toEntry,
+  toFound,
+  toNumberCounter,
+  toPage,
+  toWritten,
+  type Written,
+} from "./results.ts";
+import { runTransaction, type Transaction } from "./transaction.ts";
+import { type AskedUpdate, updateMessage } from "./requests/update-message.ts";
+import { Watch } from "./watch.ts";
+import type { ClientMessage, GetMessage, UpdateMessage } from "./connection/wire.ts";
+
+/** A client of one cluster, created by `connect`. Operations can run concurrently. */
+export class KvClient implements AsyncDisposable {
+  readonly #finder: LeaderFinder;
+  readonly #options: ConnectOptions;
+  readonly #runner: OperationRunner;
+  readonly #level: Level | undefined;
+  /** Prepended to every key, and hidden from the caller. */
+  readonly #prefix: string;
+  /** The client that `prefix` was called on. The root client owns the connections. */
+  readonly #parent: KvClient | undefined;
+  readonly #ids: OperationIds;
+  /** Includes the watches of clients derived with `prefix`. */
+  readonly #watches = new Set<{ close(): void }>();
+  #closing: Promise<void> | null = null;
+
+  /** Use `connect`, or `prefix`. */
+  constructor(finder: LeaderFinder, options: ConnectOptions, parent?: KvClient, prefix = "") {
+    this.#finder = finder;
+    this.#options = options;
+    this.#runner = parent ? parent.#runner : new OperationRunner(finder, options.timeoutMs);
+    this.#level = options.consistency;
+    this.#parent = parent;
+    this.#prefix = parent ? wholeKey(parent.#prefix, prefix) : hiddenPrefix(finder.grant);
+    this.#ids = new OperationIds(finder.grant);
+    CLIENT_INTERNALS.set(this, { finder, timeoutMs: options.timeoutMs ?? DEADLINE_MS_DEFAULT, prefix: this.#prefix });
+  }
+
+  /**
+   * Returns a client for a namespace: it adds the prefix to every key, and strips it from results.
+   *
+   * ```ts
+   * const shop = kv.prefix("shop:");
+   * await shop.put("apple", "3"); // stores "shop:apple"
+   * for await (const key of shop.scan()) console.log(key); // apple
+   * ```
+   *
+   * It shares this client's connections. Its `close` only ends its own watches.
+   * @throws KvError BAD_REQUEST if the prefix is empty
+   */
+  prefix(prefix: string): KvClient {
+    checkKey(prefix);
+    return new KvClient(this.#finder, this.#options, this, prefix);
+  }
+
+  /**
+   * Stores a value: text or bytes.
+   *
+   * ```ts
+   * const { version } = await kv.put("user:1", "Alice");
+   * await kv.put("user:1", "Bob", { ifVersion: version }); // compare-and-set
+   * await kv.put("session:1", data, { ttlMs: 30 * 60_000 }); // expires after half an hour
+   * ```
+   *
+   * A put removes an existing expiry, unless you pass `keepTtl`. Automatic retries are idempotent.
+   * On failure, check `error.outcome`: `failed` means that nothing was written, and `unknown` that
+   * the write may have been applied.
+   * @throws KvError CONDITION_FAILED (`details.version` is the current version; see `attempt`),
+   * TOO_LARGE, TIMEOUT, …
+   */
+  put(key: string, value: string | Uint8Array, options: PutOptions = NO_OPTIONS): Promise<Written> {
+    return this.#update("put", key, { value, options }, toWritten);
+  }
+
+  /**
+   * Stores a value as JSON. `entry.json()` reads it.
+   *
+   * ```ts
+   * await kv.putJson("user:1", { name: "Alice", age: 42 });
+   * const user = (await kv.get("user:1"))?.json<User>();
+   * ```
+   * @throws KvError as `put` does, and BAD_REQUEST if JSON would lose something, such as a
+   * function, a Map or NaN. A property that is undefined is left out.
+   */
+  async putJson<Value>(key: string, value: Value, options?: PutOptions): Promise<Written> {
+    return await this.put(key, toJson(key, value), options);
+  }
+
+  /**
+   * Deletes a key. A missing key is not an error.
+   *
+   * ```ts
+   * const { found } = await kv.delete("user:1");
+   * ```
+   * @throws KvError as `put` does
+   */
+  delete(key: string, options: DeleteOptions = NO_OPTIONS): Promise<Found> {
+    return this.#update("delete", key, { options }, toFound);
+  }
+
+  /**
+   * Sets or removes the expiry of a key, and keeps its value.
+   *
+   * ```ts
+   * await kv.expire("session:1", { ttlMs: 60_000 });
+   * await kv.expire("session:1", { ttlMs: null }); // never
+   * ```
+   */
+  expire(key: string, options: ExpireOptions): Promise<Found> {
+    return this.#update("expire", key, { options }, toFound);
+  }
+
+  /**
+   * Atomically adds to a counter. A missing key counts as 0. Concurrent increments each apply
+   * exactly once.
+   *
+   * ```ts
+   * const { value } = await kv.increment("visits");
+   * const { applied } = await kv.increment("hits:203.0.113.7", 1, { ttlMs: 60_000, max: 100 });
+   * ```
+   *
+   * A counter is a 64-bit integer, stored as text. If `by` is a bigint, so is the result.
+   * @throws KvError NOT_A_NUMBER if the value is not an integer, would overflow 64 bits, or would
+   * exceed 2^53 while `by` is a number. The counter is then unchanged.
+   */
+  increment(key: string, by?: number, options?: IncrementOptions): Promise<Counter<number>>;
+  increment(key: string, by: bigint, options?: IncrementOptions): Promise<Counter<bigint>>;
+  async increment(
+    key: string,
+    by: number | bigint = 1,
+    options: IncrementOptions = NO_OPTIONS,
+  ): Promise<Counter<number> | Counter<bigint>> {
+    const isNumber = typeof by !== "bigint";
+    if (isNumber && !Number.isSafeInteger(by))
+      throw new KvError("BAD_REQUEST", `by must be a whole number, not ${String(by)}; nothing was sent`);
+    const counter = await this.#update("increment", key, { options, by }, toBigCounter);
+    return isNumber ? toNumberCounter(counter, { key, by, max: options.max }) : counter;
+  }
+
+  /** Atomically appends text or bytes to a value. */
+  append(key: string, value: string | Uint8Array, options: OperationOptions = NO_OPTIONS): Promise<Appended> {
+    return this.#update("append", key, { value, options }, toAppended);
+  }
+
+  /**
+   * Updates several keys atomically, with optional version checks.
+   *
+   * ```ts
+   * await kv.atomic()
+   *   .check("email:a@b.c", null) // only if the address is not taken
+   *   .put("email:a@b.c", "1")
+   *   .putJson("user:1", user)
+   *   .commit();
+   * ```
+   *
+   * A transaction can check 1,000 keys and change 128, with at most 256 KiB of keys and values.
+   */
+  atomic(): Atomic {
+    return new Atomic({
+      wireValue: (value) => wireValue(value, this.#finder.valueBytesMax),
+      commit: (request, options) =>
+        this.#run(
+          { op: "atomic", ...request, operation: request.changes.length === 0 ? undefined : this.#ids.next() },
+          options,
+          toWritten,
+        ),
+    });
+  }
+
+  /**
+   * Runs a serializable, optimistic transaction over several keys.
+   *
+   * ```ts
+   * await kv.transaction(async (tx) => {
+   *   const balance = Number((await tx.get("alice"))?.text());
+   *   if (balance < 10) throw new Error("insufficient funds");
+   *   tx.put("alice", String(balance - 10));
+   *   tx.increment("bob", 10);
+   * });
+   * ```
+   *
+   * Writes are buffered, and commit atomically when the function returns. If another client has
+   * changed a key that it read, the function runs again, so it should have no side effects.
+   * @throws KvError CONDITION_FAILED after 20 conflicts in a row. If the function throws, the
+   * transaction is aborted and nothing is written.
+   */
+  transaction<Result>(
+    work: (transaction: Transaction) => Promise<Result> | Result,
+    options: CommitOptions = NO_OPTIONS,
+  ): Promise<Result> {
+    return runTransaction(this, work, options);
+  }
+
+  /**
+   * Acquires a distributed lock: a lease that is renewed automatically until you release it.
+   *
+   * ```ts
+   * await using lock = await kv.lock("nightly-report", { ttlMs: 10_000, waitMs: 5_000 });
+   * ```
+   * @throws KvError LOCKED if another client holds it for all of `waitMs`; see `attempt`
+   */
+  async lock(name: string, options: LockOptions = NO_OPTIONS): Promise<Lock> {
+    checkOptions("lock", options);
+    return await acquire(this, name, options);
+  }
+
+  /**
+   * Reads a value. Resolves with null if the key does not exist.
+   *
+   * ```ts
+   * const entry = await kv.get("user:1");
+   * const name = entry?.text();
+   * ```
+   *
+   * At level `one`, the value comes straight from a storage node and may be stale.
+   */
+  get(key: string, options: OperationOptions = NO_OPTIONS): Promise<Entry | null> {
+    try {
+      checkKey(key);
+      checkOptions("get", options);
+      const { consistency = this.#level } = options;
+      const message: GetMessage = { op: "get", key, consistency };
+      return this.#run(message, options, toEntry);
+    } catch (error) {
+      return rejected(error);
+    }
+  }
+
+  /**
+   * Reads many keys, thousands of them concurrently. Returns one result per key, in the form of
+   * `Promise.allSettled`. The reads are not atomic.
+   */
+  getMany(
+    keys: readonly string[],
+    options: OperationOptions = NO_OPTIONS,
+  ): Promise<PromiseSettledResult<Entry | null>[]> {
+    return this.#runner.many.run({ items: keys, start: (key) => this.get(key, options), unitsOf: () => 0 });
+  }
+
+  /**
+   * Stores many values concurrently, with one result per key, like `getMany`. It is not atomic.
+   * @param entries Pairs, or a Map. A generator is consumed lazily, so millions of values need not
+   * fit in memory.
+   */
+  putMany(
+    entries: Iterable<readonly [key: string, value: string | Uint8Array]>,
+    options: PutOptions = NO_OPTIONS,
+  ): Promise<PromiseSettledResult<Written>[]> {
+    return this.#runner.many.run({
+      items: entries,
+      start: ([key, value]) => this.put(key, value, options),
+      unitsOf: ([, value]) => sizeOf(value),
+    });
+  }
+
+  /** Deletes many keys concurrently, with one result per key, like `getMany`. It is not atomic. */
+  deleteMany(keys: readonly string[], options: DeleteOptions = NO_OPTIONS): Promise<PromiseSettledResult<Found>[]> {
+    return this.#runner.many.run({ items: keys, start: (key) => this.delete(key, options), unitsOf: () => 0 });
+  }
+
+  /**
+   * Iterates over all keys, or over those with a prefix.
+   *
+   * ```ts
+   * for await (const key of kv.scan({ prefix: "user:" })) console.log(key);
+   * for await (const entry of kv.scan({ prefix: "user:", values: true }))
+   *   console.log(entry.key, entry.text());
+   * ```
+   *
+   * The text before `~` is the partition key, and the rest is the sort key. A scan within one
+   * partition is sorted, and can have a range:
+   *
+   * ```ts
+   * const latest = kv.scan({ prefix: "orders:ann~", reverse: true, limit: 20, values: true });
+   * const ofMay = kv.scan({ prefix: "orders:ann~", from: "2026-05", to: "2026-06" });
+   * ```
+   *
+   * Any other scan is unordered. A key that exists during the whole scan appears exactly once. If
+   * `values` is a variable, TypeScript infers keys: `scanPage` has a type for both cases.
+   */
+  scan(options: ScanOptions & { readonly values: true }): AsyncGenerator<Entry, void, undefined>;
+  scan(options?: ScanPageOptions & ScanOptions): AsyncGenerator<string, void, undefined>;
+  async *scan(options: ScanPageOptions & ScanOptions = NO_OPTIONS): AsyncGenerator<string | Entry> {
+    checkScan("scan", options, this.#prefix);
+    const { limit = Infinity, ...asked } = options;
+    const { pageKeys = SCAN_LIMIT_DEFAULT } = asked;
+    let { cursor }: ScanPageOptions = options;
+    let left = limit;
+    do {
+      const page = await this.scanPage({ ...asked, pageKeys: Math.min(pageKeys, left), cursor });
+      yield* page.entries ?? page.keys;
+      left -= page.keys.length;
+      cursor = page.cursor;
+    } while (cursor !== undefined && left > 0);
+  }
+
+  /**
+   * Returns one page of a scan, for cursor-based pagination.
+   *
+   * ```ts
+   * const first = await kv.scanPage({ prefix: "user:", pageKeys: 20 });
+   * const second = await kv.scanPage({ prefix: "user:", pageKeys: 20, cursor: first.cursor });
+   * ```
+   *
+   * A page can have fewer keys than you asked for, even none. Only a missing cursor means the end.
+   */
+  async scanPage(options: ScanPageOptions = NO_OPTIONS): Promise<ScanPage> {
+    checkScan("scanPage", options, this.#prefix);
+    const { prefix = "", pageKeys: limit, cursor, values, reverse, from, to } = options;
+    const range = { reverse, from, to };
+    const what = { prefix: prefix === "" ? undefined : prefix, ...range };
+    const { sorted, page } = await this.#run({ op: "scan", ...what, limit, cursor, values }, options, toPage);
+    checkIsSorted(range, { sorted });
+    return page;
+  }
+
+  /**
+   * Subscribes to changes: yields all existing keys first, then every change, until the loop ends.
+   * It resumes automatically after a failover or a disconnect.
+   *
+   * ```ts
+   * for await (const { key, value } of kv.watch({ prefix: "config:" })) console.log(key, value);
+   * ```
+   *
+   * Changes to one key arrive in order, and its latest state is never missed. Rapid changes may be
+   * coalesced, which skips intermediate states.
+   */
+  watch(options: WatchOptions = NO_OPTIONS): Watch {
+    checkWatch(options);
+    this.#checkIsOpen();
+    if (this.#prefix !== "") wholeKey(this.#prefix, options.prefix ?? "");
+    const watch = new Watch(this.#finder, options, this.#prefix, () => this.#disown(watch));
+    for (const owner of this.#owners()) owner.#watches.add(watch);
+    return watch;
+  }
+
+  /**
+   * Keeps an in-process cache of all entries with a prefix, for settings and feature flags. It is a
+   * read-only Map that a watch keeps current, so reads are synchronous.
+   *
+   * ```ts
+   * const flags = await kv.live({ prefix: "flag:", parse: (entry) => entry.json<Flag>() });
+   * if (flags.get("flag:dark-mode")?.on) …
+   * ```
+   *
+   * Resolves when all existing entries are loaded. It then resumes automatically after a failover
+   * or a disconnect. Keys and values are limited to 64 MiB in total.
+   * @throws KvError TOO_LARGE, NO_LEADER, …
+   */
+  live(options?: LiveOptions): Promise<LiveMap>;
+  live<Value>(options: LiveOptions<Value> & Required<Pick<LiveOptions<Value>, "parse">>): Promise<LiveMap<Value>>;
+  async live<Value>(options: LiveOptions<Value> = NO_OPTIONS): Promise<LiveMap<Value>> {
+    checkLive(options);
+    this.#checkIsOpen();
+    if (this.#prefix !== "") wholeKey(this.#prefix, options.prefix ?? "");
+    return await new Promise((resolve, reject) => {
+      const map: LiveMap<Value> = new LiveMap(options, {
+        finder: this.#finder,
+        clientPrefix: this.#prefix,
+        begun: (error) => (error ? reject(error) : resolve(map)),
+        closed: () => this.#disown(map),
+      });
+      for (const owner of this.#owners()) owner.#watches.add(map);
+    });
+  }
+
+  /** @throws KvError if the client is closed. Operations have their own check, in the runner. */
+  #checkIsOpen(): void {
+    for (const owner of this.#owners())
+      if (!owner.#parent && owner.#closing)
+        throw new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent");
+  }
+
+  #disown(watch: { close(): void }): void {
+    for (const owner of this.#owners()) owner.#watches.delete(watch);
+  }
+
+  /** This client and its ancestors. Closing any of them ends this client's watches. */
+  *#owners(): Iterable<KvClient> {
+    yield this;
+    if (this.#parent) yield* this.#parent.#owners();
+  }
+
+  /**
+   * Counts the keys of a partition, or of a range in it: `kv.count({ prefix: "orders:ann~" })`.
+   * It is exact, except for keys that are created, deleted or expire meanwhile.
+   */
+  count(options: CountOptions): Promise<{ readonly count: number }>;
+  /** Estimates the number of keys in the cluster, or in the application whose token this is. */
+  count(options?: Omit<OperationOptions, "consistency">): Promise<{ readonly estimate: number }>;
+  async count(options: CountOptions | CommitOptions = NO_OPTIONS): Promise<object> {
+    if (isCountOfRange(options))
+      return await countKeys(options, this.#prefix, (message) => this.#run(message, options, (page) => page));
+    checkOptions("count", options);
+    const { grant } = this.#finder;
+    if (grant && !this.#parent) return await countOwnKeys(this.#runner, grant, options, this.#options.timeoutMs);
+    return this.#run({ op: "stats" }, options, toCount);
+  }
+
+  /**
+   * False from when an operation times out waiting for a leader until the client finds one in the
+   * background. Use it as a circuit breaker: a cache can bypass the cluster without waiting.
+   */
+  get isReachable(): boolean {
+    return this.#finder.isReachable;
+  }
+
+  /** Waits for running operations, then closes all connections. New operations fail at once. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #close(): Promise<void> {
+    for (const watch of this.#watches) watch.close();
+    if (this.#parent) return;
+    await this.#runner.close();
+    await this.#finder.close();
+  }
+
+  #update<Result>(
+    op: UpdateName,
+    key: string,
+    asked: AskedUpdate,
+    toResult: ToResult<UpdateMessage, Result>,
+  ): Promise<Result> {
+    try {
+      const defaults = { level: this.#level, valueBytesMax: this.#finder.valueBytesMax };
+      return this.#run(updateMessage(op, key, asked, defaults, this.#ids.next()), asked.options, toResult);
+    } catch (error) {
+      return rejected(error);
+    }
+  }
+
+  /** Every operation goes through here, so that its keys get the client's prefix. */
+  #run<Message extends ClientMessage, Result>(
+    message: Message,
+    limits: TimeLimits,
+    toResult: ToResult<Message, Result>,
+  ): Promise<Result> {
+    return this.#runner.run(message, limits, toResult, this.#prefix);
+  }
+}
+
+/** In bytes or UTF-16 units. 0 for an invalid value, which `put` rejects. */
+function sizeOf(value: unknown): number {
+  if (value instanceof Uint8Array) return value.byteLength;
+  return typeof value === "string" ? value.length : 0;
+}
+
+/** Bad arguments reject the promise, like all other errors. */
+function rejected(error: unknown): Promise<never> {
+  return Promise.reject(error instanceof Error ? error : new Error(String(error)));
+}
