@@ -14,7 +14,7 @@ import { opened } from "../shared/net/listener.ts";
 import type { Security } from "../shared/net/security.ts";
 import { type Address, formatAddress, tlsServerOptions, withCurrentTls } from "../shared/net/sockets.ts";
 import type { TlsFiles } from "../shared/net/tls-files.ts";
-import { monotonicMs } from "../shared/process/clock.ts";
+import { monotonicMs, wallClockMs } from "../shared/process/clock.ts";
 import { openFilesMax } from "../shared/process/system-limits.ts";
 import { PROMETHEUS_CONTENT_TYPE } from "../shared/metrics/prometheus-text.ts";
 import { nodeMetricsText } from "./metrics.ts";
@@ -158,7 +158,7 @@ function readiness({ node, tlsFiles }: Sources, url: string): Page {
   const isFull = node.status()["diskFull"] === true;
   const checks = [
     { name: "running", ok: !stopping, detail: stopping ? "the node is shutting down" : "the node is running" },
-    ...(tlsFiles ? [tlsFiles.check(Date.now())] : []),
+    ...(tlsFiles ? [tlsFiles.check(wallClockMs())] : []),
     { name: "member", ok: id !== undefined, detail: id ?? "the node is not in a cluster yet. Add it with addnode" },
     {
       name: "leader",

@@ -3,8 +3,10 @@
 
 import { stat } from "node:fs/promises";
 import path from "node:path";
+import { performance } from "node:perf_hooks";
 import { ownExpiryFamily, parseReport } from "../shared/model/certificates.ts";
 import { type NodeDelays, slownessText, STALLED } from "../shared/metrics/node-stalls.ts";
+import { monotonicMs } from "../shared/process/clock.ts";
 import { processMetricsText } from "../shared/process/metrics.ts";
 import {
   counter,
@@ -14,6 +16,7 @@ import {
   histogram,
   histogramSamples,
 } from "../shared/metrics/prometheus-text.ts";
+import { clearTimeout, setTimeout } from "../shared/process/timers.ts";
 import type { EngineCounters } from "./engine/engine.ts";
 import { realFiles } from "./engine/wal/files.ts";
 
@@ -103,7 +106,7 @@ export class DelayMonitor {
   #tickMs: number = TICK_MS.busy;
   /** The longest stall since the previous sample. */
   #stallMs = 0;
-  #sampledAt = performance.now();
+  #sampledAt = monotonicMs();
   #utilization = performance.eventLoopUtilization();
   readonly #seconds: NodeDelays[] = [];
   #loggedAt = -Infinity;
@@ -127,12 +130,12 @@ export class DelayMonitor {
   }
 
   #scheduleTick(): void {
-    const dueAt = performance.now() + this.#tickMs;
+    const dueAt = monotonicMs() + this.#tickMs;
     this.#timer = setTimeout(() => this.#tick(dueAt), this.#tickMs).unref();
   }
 
   #tick(dueAt: number): void {
-    const now = performance.now();
+    const now = monotonicMs();
     this.#stallMs = Math.max(this.#stallMs, now - dueAt);
     if (now - this.#sampledAt >= SAMPLE_MS - TICK_MS.busy / 2) {
       this.#sample(now);

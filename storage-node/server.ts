@@ -17,8 +17,9 @@ import { listen, type Listener } from "../shared/net/listener.ts";
 import { ndjsonParser } from "../shared/net/ndjson-parser.ts";
 import { NO_SECURITY, type Security } from "../shared/net/security.ts";
 import { type Address, dial, parseAddress } from "../shared/net/sockets.ts";
-import { monotonicMs } from "../shared/process/clock.ts";
+import { monotonicMs, wallClockMs } from "../shared/process/clock.ts";
 import { type NodeId, RawValue } from "../shared/model/record.ts";
+import { clearTimeout, queueMicrotask, setTimeout } from "../shared/process/timers.ts";
 import { type NodeEffect, type NodeEvent, type PeerNumber, StorageNode } from "./core/node.ts";
 import { type DiskEngine, openDiskEngine } from "./engine/disk-engine.ts";
 import type { EngineCounters } from "./engine/engine.ts";
@@ -100,7 +101,7 @@ export class NodeServer {
     this.#log = log;
     this.#startEmpty = startEmpty;
     this.#delays = new DelayMonitor(engine.counters, log);
-    this.#node = new StorageNode(engine, Date.now, undefined, () => this.#delays.longest);
+    this.#node = new StorageNode(engine, wallClockMs, undefined, () => this.#delays.longest);
     this.#node.zone = zone;
     this.#node.certificate = () => security.tlsFiles?.report;
   }

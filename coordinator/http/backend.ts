@@ -8,6 +8,7 @@ import { errorOf } from "../../shared/client/connection/wire.ts";
 import { KvError } from "../../shared/errors.ts";
 import { hiddenPrefix } from "../../shared/model/applications.ts";
 import { peerOf } from "../../shared/net/sockets.ts";
+import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
 import type { AnswerTo, CoordinatorMessage } from "../../shared/protocol/client-messages.ts";
 import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";

@@ -7,6 +7,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { KvError } from "../../shared/errors.ts";
 import type { Grant } from "../../shared/model/applications.ts";
 import type { HttpCaller } from "../../shared/net/http-auth.ts";
+import { clearInterval, setInterval } from "../../shared/process/timers.ts";
 
 export interface Sent {
   readonly raw: IncomingMessage;

@@ -1,6 +1,7 @@
 // The recent events of this coordinator, its nodes and its operations, kept in memory for the
 // console. The log has all of them.
 
+import { wallClockMs } from "../../shared/process/clock.ts";
 import type { RoleChange, NoticeSubject } from "../core/leader.ts";
 
 const EVENTS_MAX = 200;
@@ -30,7 +31,7 @@ export class EventLog {
   }
 
   notice(about: NoticeSubject, text: string): void {
-    this.#events.push({ id: ++this.#count, at: Date.now(), about, text });
+    this.#events.push({ id: ++this.#count, at: wallClockMs(), about, text });
     if (this.#events.length > EVENTS_MAX) this.#events.shift();
   }
 

@@ -11,6 +11,8 @@ import type { FastifyReply } from "fastify";
 import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
+import { monotonicMs, wallClockMs } from "../../shared/process/clock.ts";
+import { clearInterval, clearTimeout, setInterval, setTimeout } from "../../shared/process/timers.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import type { Backend } from "./backend.ts";
 import {
@@ -50,7 +52,7 @@ export class Forwarder {
   route<Kind extends Route | PlainRoute>(route: Kind): Kind {
     const { handle } = route as PlainRoute;
     const forwarding: PlainRoute["handle"] = async (request, reply) => {
-      if (Number(request.headers[ARRIVE_BY_HEADER]) < Date.now())
+      if (Number(request.headers[ARRIVE_BY_HEADER]) < wallClockMs())
         throw new KvError("NO_LEADER", "the forwarded request arrived too late; nothing was done");
       try {
         return await handle(request, reply);
@@ -78,9 +80,9 @@ export class Forwarder {
 
   async #retry(handle: PlainRoute["handle"], request: PlainRequest, reply: PlainReply, first: KvError) {
     const { timeoutMs = WAIT_MS_DEFAULT } = request.query as { readonly timeoutMs?: number };
-    const deadline = performance.now() + timeoutMs;
+    const deadline = monotonicMs() + timeoutMs;
     // A client that has given up may have written the key again since, so its request is dropped.
-    const canRetry = (): boolean => request.socket.writable && performance.now() < deadline;
+    const canRetry = (): boolean => request.socket.writable && monotonicMs() < deadline;
     let refusal = first;
     const attempt = async (number: number): Promise<unknown> => {
       if (number > 1 && !canRetry()) throw refusal;
@@ -114,7 +116,7 @@ export class Forwarder {
     const giveUp = (): void => overdue.abort(new Error("timeoutMs has passed"));
     const timer = timeoutMs === undefined ? undefined : setTimeout(giveUp, timeoutMs + ANSWER_MS);
     const signal = AbortSignal.any([deposed.signal, overdue.signal]);
-    const arriveBy = Date.now() + Math.min(timeoutMs ?? Infinity, TRANSIT_MS_MAX);
+    const arriveBy = wallClockMs() + Math.min(timeoutMs ?? Infinity, TRANSIT_MS_MAX);
     try {
       const answer = await askLeader(leaderHttp, request, this.#credentials, { signal, arriveBy });
       if (answer.body === undefined) answer.message.once("close", deposed.stop);

@@ -7,6 +7,7 @@
 import { majority } from "../../shared/model/cluster-state.ts";
 import { KvError, type ErrorCode } from "../../shared/errors.ts";
 import type { TlsFiles } from "../../shared/net/tls-files.ts";
+import { wallClockMs } from "../../shared/process/clock.ts";
 import type { ClientHelloAnswer, RingAnswer, StatusAnswer } from "../../shared/protocol/client-messages.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import type { Backend } from "./backend.ts";
@@ -51,7 +52,7 @@ export function healthRoutes(backend: Backend, tlsFiles: TlsFiles | undefined): 
       answers: { 200: { description: "ready", json: "Health" } },
       refusals: [503],
       handle: async (request) => {
-        const found = [...(tlsFiles ? [tlsFiles.check(Date.now())] : []), ...(await checks(backend))];
+        const found = [...(tlsFiles ? [tlsFiles.check(wallClockMs())] : []), ...(await checks(backend))];
         const failed = found.find(({ ok }) => !ok);
         if (failed) throw notReady(failed, found);
         const { verbose } = request.query as { readonly verbose?: string };

@@ -19,6 +19,7 @@ import { type Backpressure, LARGE_REQUEST_BYTES } from "../../shared/net/backpre
 import { listenError } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { type Address, advertisedAddress, peerOf, tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
+import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
 import { adminRoutes } from "./admin.ts";
 import { kvErrorOf, PROBLEM_TYPE, problemOf, rawProblem } from "./answers.ts";
 import { applicationRoutes } from "./applications.ts";

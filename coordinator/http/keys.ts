@@ -6,6 +6,7 @@
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
 import type { AtomicRequest } from "../../shared/client/atomic.ts";
+import { monotonicMs } from "../../shared/process/clock.ts";
 import { countPages } from "../../shared/protocol/count-pages.ts";
 import { checkKey, wireValue } from "../../shared/client/options.ts";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
@@ -217,9 +218,9 @@ function countRoute(backend: Backend): PlainRoute {
     refusals: [400, 429, 503, 504],
     handle: async (request) => {
       const { timeoutMs = Infinity, ...range } = request.query as SortedScan & Pick<DataQuery, "timeoutMs">;
-      const deadline = performance.now() + timeoutMs;
+      const deadline = monotonicMs() + timeoutMs;
       return await countPages((cursor) => {
-        const leftMs = Math.ceil(deadline - performance.now());
+        const leftMs = Math.ceil(deadline - monotonicMs());
         if (leftMs <= 0)
           throw new KvError("TIMEOUT", `the count took more than ${timeoutMs} ms; the next one is faster`);
         const page = { ...(cursor !== undefined && { cursor }), ...(leftMs < Infinity && { timeoutMs: leftMs }) };

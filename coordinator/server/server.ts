@@ -11,6 +11,7 @@ import { randomUUID } from "node:crypto";
 import { KvError } from "../../shared/errors.ts";
 import type { AppIdentity, Grant } from "../../shared/model/applications.ts";
 import { newAppToken } from "../../shared/net/auth.ts";
+import { clearTimeout, setImmediate, setTimeout } from "../../shared/process/timers.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
 import { lineBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
 import { Backpressure } from "../../shared/net/backpressure.ts";
@@ -20,7 +21,7 @@ import { Dialer } from "../../shared/net/dialer.ts";
 import { listen, type Listener } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { type Address, advertisedAddress, formatAddress } from "../../shared/net/sockets.ts";
-import { monotonicMs } from "../../shared/process/clock.ts";
+import { monotonicMs, wallClockMs } from "../../shared/process/clock.ts";
 import type { CoordinatorRole } from "../../shared/protocol/client-messages.ts";
 import { FOUND_FIELDS, ROW_FIELDS } from "../../shared/protocol/compact.ts";
 import { Encoded, type OwnerId, type WireValue } from "../../shared/model/record.ts";
@@ -204,7 +205,7 @@ export class CoordinatorServer {
         uuid: randomUUID,
         newToken: newAppToken,
         random: Math.random,
-        wallClock: Date.now,
+        wallClock: wallClockMs,
         ...(replaceAfterMs !== undefined && { maintenance: { replaceAfterMs } }),
         ...(readCacheBytes !== undefined && { readCacheBytes }),
       },

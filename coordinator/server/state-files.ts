@@ -29,6 +29,7 @@ import type { ClusterFile } from "../../shared/model/cluster-state.ts";
 import { KvError } from "../../shared/errors.ts";
 import { DirectoryInUseError, LOCK_FILE, lockDirectory } from "../../shared/process/directory-lock.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
+import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
 import type { LocalVoterFile } from "../core/election/local-voter.ts";
 
 /** Coordinators that can share one cluster file. */

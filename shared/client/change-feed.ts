@@ -3,6 +3,7 @@
 // The feed has its own connection, so a slow listener delays no operation. It caches no keys.
 import { KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
+import { clearInterval, setInterval, sleep } from "../process/timers.ts";
 import type { WatchAnswer, WatchedChange } from "../protocol/client-messages.ts";
 import { resumeFields, withTimeline } from "../protocol/cursor.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
@@ -111,7 +112,7 @@ export class ChangeFeed {
       const error = await this.#follow();
       if (this.#isClosed) return;
       this.#listener.failed(error, canReconnect(error, this.#wasAccepted));
-      if (!this.#isClosed) await new Promise((resolve) => setTimeout(resolve, backoffMs(attempt)));
+      if (!this.#isClosed) await sleep(backoffMs(attempt));
     }
   }
 

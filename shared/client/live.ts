@@ -5,6 +5,7 @@
 import { KvError } from "../errors.ts";
 import { LIVE_BYTES_MAX } from "../limits.ts";
 import { monotonicMs } from "../process/clock.ts";
+import { clearTimeout, queueMicrotask, setTimeout } from "../process/timers.ts";
 import type { WatchedChange } from "../protocol/client-messages.ts";
 import { valueWeight } from "../model/record.ts";
 import { ChangeFeed } from "./change-feed.ts";

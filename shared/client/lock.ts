@@ -10,6 +10,7 @@ import { randomUUID } from "node:crypto";
 import { KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";
 import { parsePair } from "../model/record.ts";
+import { clearTimeout, setTimeout } from "../process/timers.ts";
 import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
 import { pause } from "./requests/retry.ts";
 

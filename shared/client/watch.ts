@@ -4,6 +4,7 @@
 // batch, changes to one key are coalesced. A batch ends with a cursor, so what was delivered up to
 // a cursor is a state that the cluster had (W6).
 import { KvError } from "../errors.ts";
+import { queueMicrotask } from "../process/timers.ts";
 import type { WatchedChange } from "../protocol/client-messages.ts";
 import { onAbort } from "./requests/abort.ts";
 import { ChangeFeed } from "./change-feed.ts";

@@ -16,6 +16,7 @@ import {
   type Identity,
   isAppToken,
 } from "../model/applications.ts";
+import { clearTimeout, setTimeout } from "../process/timers.ts";
 import { mayRead, type Port, type Role } from "../protocol/roles.ts";
 import { errorAnswer, KvError } from "../errors.ts";
 import { monotonicMs } from "../process/clock.ts";

@@ -8,6 +8,7 @@
 // budget for all clients together. Beyond it, the connection that has stalled longest is closed.
 
 import { monotonicMs } from "../process/clock.ts";
+import { clearInterval, setInterval } from "../process/timers.ts";
 
 /** A client that can be slowed down: a TCP connection or an HTTP upload. */
 export interface PausableConnection {

@@ -13,6 +13,7 @@
 import type { Socket } from "node:net";
 import { assert } from "../assert.ts";
 import type { Identity } from "../model/applications.ts";
+import { clearImmediate, clearTimeout, setImmediate, setTimeout } from "../process/timers.ts";
 import type { Backpressure, PausableConnection } from "./backpressure.ts";
 import { releaseBuffer, hasPayload, borrowBuffer } from "../protocol/trailing-payload.ts";
 import type { KeepValue } from "./large-values.ts";

@@ -6,6 +6,7 @@
 //
 // Messages sent on a lost connection may have arrived. The owner decides whether to resend them.
 
+import { clearTimeout, setTimeout } from "../process/timers.ts";
 import { type Credentials, tokenHello } from "./auth.ts";
 import { type ConnectionOptions, NdjsonConnection } from "./connection.ts";
 import { ndjsonParser } from "./ndjson-parser.ts";

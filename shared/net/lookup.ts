@@ -13,6 +13,7 @@
 import dns, { type LookupAddress, type LookupOptions } from "node:dns";
 import type { LookupFunction } from "node:net";
 import { callbackify } from "node:util";
+import { setTimeout } from "../process/timers.ts";
 import { askNameServer } from "./name-server.ts";
 
 /** Most lookups take a few ms. */

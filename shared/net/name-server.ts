@@ -6,6 +6,7 @@
 
 import dns, { type LookupAddress } from "node:dns";
 import { readFile } from "node:fs/promises";
+import { clearTimeout, setTimeout } from "../process/timers.ts";
 
 const TRY_MS = 150;
 const TRIES = 3;

@@ -15,6 +15,8 @@ import {
   expiryText,
   RELOAD_ERROR_CHARS_MAX,
 } from "../model/certificates.ts";
+import { wallClockMs } from "../process/clock.ts";
+import { setTimeout } from "../process/timers.ts";
 import { type Chain, inspectChain } from "./certificate-chain.ts";
 import type { TlsMaterial } from "./sockets.ts";
 
@@ -90,7 +92,7 @@ export class TlsFiles implements TlsMaterial {
 
   /** Polls until the process exits, without keeping it alive. */
   watch(): void {
-    setTimeout(() => void this.poll(Date.now(), processLog).then(() => this.watch()), POLL_MS).unref();
+    setTimeout(() => void this.poll(wallClockMs(), processLog).then(() => this.watch()), POLL_MS).unref();
   }
 
   /** Reads the files once. Never rejects. @param now Milliseconds since 1970. */

@@ -6,6 +6,7 @@
 // priority. So it works in short time slices with pauses, and only skips the pauses while a caller
 // waits for the counts.
 
+import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
 import type { RegisterStore } from "./register-store.ts";
 
 const SLICE_MS = 2;

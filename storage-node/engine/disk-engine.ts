@@ -13,6 +13,7 @@
 // does the loss of its files.
 
 import type { StoredRecord, Version } from "../../shared/model/record.ts";
+import { monotonicMs } from "../../shared/process/clock.ts";
 import { BackgroundCount } from "./background-count.ts";
 import { Checkpoint, type CheckpointMeta, CheckpointStopped } from "./table/checkpoint.ts";
 import { RecordCursor } from "./codec.ts";
@@ -136,7 +137,7 @@ export class DiskEngine implements Engine {
       space,
       limits,
       backlog: () => this.#backlog,
-      now: () => performance.now(),
+      now: monotonicMs,
       ...(committed ? { committed } : {}),
     });
     this.#watch = new DirectoryWatch({
@@ -146,7 +147,7 @@ export class DiskEngine implements Engine {
       logFiles: () => this.#segments.neededFiles,
       lost: failed,
     });
-    this.#count = new BackgroundCount(registers, () => performance.now(), failed);
+    this.#count = new BackgroundCount(registers, monotonicMs, failed);
   }
 
   get position(): number {
@@ -356,9 +357,9 @@ export class DiskEngine implements Engine {
     const { registers } = this.#parts;
     const { immutable } = registers;
     if (!immutable) return;
-    const startedAt = performance.now();
+    const startedAt = monotonicMs();
     await this.#checkpoint.run(immutable, meta);
-    this.counters.checkpoints.record(performance.now() - startedAt);
+    this.counters.checkpoints.record(monotonicMs() - startedAt);
     registers.dropImmutable();
     await this.#segments.release(meta.applied);
     await this.#space.check();

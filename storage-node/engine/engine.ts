@@ -367,7 +367,7 @@ export class EngineCounters {
   /**
    * The longest and the average write since the last call. A write that is still running counts
    * with its duration so far.
-   * @param now From `performance.now()`.
+   * @param now From `monotonicMs()`.
    */
   takeRecent(now: number): { readonly longestMs: number; readonly averageMs: number } {
     const { count, sumMs } = this.syncs;

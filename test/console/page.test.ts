@@ -11,6 +11,7 @@ import { type Api, closeAll, noProcessMetrics, serveFake } from "../coordinator/
 import { freePort } from "../support/processes/cluster-process.ts";
 import { longTest } from "../support/long.ts";
 import { CHROMIUM, openBrowser, openPage, type Watched, widthsThatCut } from "../support/processes/browser.ts";
+import { followFakeTime } from "../support/fake-time.ts";
 
 const WAIT_MS = 60_000;
 const IDS = Array.from({ length: 12 }, (_, index) => `node-${index + 1}`);
@@ -130,6 +131,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   }
 
   test("a node is called slow when it has been slow for a while, not after one slow write", async () => {
+    followFakeTime();
     let now = Date.now();
     vi.spyOn(Date, "now").mockImplementation(() => now);
     const page = await opened();

@@ -1,10 +1,10 @@
 // Writes that arrive late: on a fenced connection (C14), or after their deadline (C15).
-import { performance } from "node:perf_hooks";
 import { expect, test } from "vitest";
 import { simulateSlots } from "../../shared/limits.ts";
 import { libraryClient } from "./workloads/library-client.ts";
 import { addMembers } from "./world/members.ts";
 import { Process } from "./world/process.ts";
+import { timeSource } from "../../shared/process/time-source.ts";
 import { installVirtualTime, replace } from "./world/virtual-time.ts";
 import { RpcConnection, type Message, World } from "./world/world.ts";
 
@@ -78,7 +78,7 @@ test("C15: a client whose clock has stalled writes again at once", async () => {
     const kv = libraryClient(world, new Process("client", world.timers), 2_000);
     await finished(kv.put("k", "before"));
     world.runFor(60_000);
-    replace(performance, { now: () => world.timers.now - 60_000 });
+    replace(timeSource, { monotonicMs: () => world.timers.now - 60_000 });
     await finished(kv.put("k", "after"));
     await finished(kv.close());
   } finally {

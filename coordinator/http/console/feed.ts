@@ -6,7 +6,8 @@
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { type NodeDelays, slowLimits } from "../../../shared/metrics/node-stalls.ts";
-import { monotonicMs } from "../../../shared/process/clock.ts";
+import { monotonicMs, wallClockMs } from "../../../shared/process/clock.ts";
+import { clearInterval, setInterval, sleep } from "../../../shared/process/timers.ts";
 import type { RingAnswer, SlowlogAnswer, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { LatencySeries } from "../../core/requests/metrics.ts";
 import type { Gauges } from "../../core/requests/status.ts";
@@ -84,7 +85,7 @@ export class Feed {
         this.#lost(); // the stream finds out why
         break;
       }
-      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+      await sleep(POLL_MS);
     }
     this.#running = false;
     this.#ring = undefined;
@@ -130,7 +131,7 @@ export class Feed {
     const { id: _id, status: _status, nodes, ...shown } = status;
     const { inFlight, queued, shed } = metrics;
     this.#state = {
-      at: Date.now(),
+      at: wallClockMs(),
       ...shown,
       ...this.#sizeOf(nodes),
       nodes: nodes.map((node) => ({
@@ -385,7 +386,7 @@ export class History {
       this.#nodes.set(id, Math.max(0, reads + writes + read - past.reads - past.writes) / seconds);
     }
     const load = loadBetween(before.series, now.series, seconds);
-    const sample = { at: Date.now(), ...load, readsPerSecond: load.readsPerSecond + readAtNodes };
+    const sample = { at: wallClockMs(), ...load, readsPerSecond: load.readsPerSecond + readAtNodes };
     this.#samples.push(sample);
     if (this.#samples.length > SAMPLES_MAX) this.#samples.shift();
     this.#sampled(sample);

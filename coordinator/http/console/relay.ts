@@ -12,6 +12,7 @@ import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
 import type { Credentials } from "../../../shared/net/auth.ts";
 import { lookupHost } from "../../../shared/net/lookup.ts";
 import { parseAddress, tlsClientOptions } from "../../../shared/net/sockets.ts";
+import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
 import { beginEvents, EVENT_TYPE } from "../watch.ts";
 
 /** Set by the console. Another origin cannot send it without a CORS preflight. */

@@ -5,6 +5,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { KvError } from "../../../shared/errors.ts";
+import { sleep } from "../../../shared/process/timers.ts";
 import type { Backend } from "../backend.ts";
 import type { ProcessMetrics } from "../prometheus.ts";
 import { beginEvents } from "../watch.ts";
@@ -63,7 +64,7 @@ export class Streams {
         if (relayed) return;
         await this.#elsewhere(output, error);
       }
-      if (this.#isOpen(output)) await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+      if (this.#isOpen(output)) await sleep(RETRY_MS);
     }
   }
 

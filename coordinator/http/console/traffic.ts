@@ -4,6 +4,7 @@
 // come from the leader's cache.
 
 import type { FastifyRequest } from "fastify";
+import { wallClockMs } from "../../../shared/process/clock.ts";
 import type { AppStats, HotKeysAnswer } from "../../../shared/protocol/usage-messages.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import type { Backend } from "../backend.ts";
@@ -77,7 +78,7 @@ async function trafficOf(backend: Backend, viewer: Viewer): Promise<Traffic> {
   const apps = stats.apps.filter(({ app }) => table === undefined || facts.has(app));
   return {
     viewer,
-    at: Date.now(),
+    at: wallClockMs(),
     sortsKeys: hello.sortsKeys === true,
     apps: apps.map((row) => ({ ...row, ...facts.get(row.app) })),
     sizeAgeMs: stats.sizeAgeMs,

@@ -7,6 +7,7 @@
 
 import { Buffer } from "node:buffer";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { Entry, EtcdAnswer, EtcdRequest } from "../../core/election/etcd-calls.ts";
 import { type Json, JsonClient } from "./json-client.ts";
 import type { EtcdLocation, EtcdLogin } from "./location.ts";
@@ -41,16 +42,16 @@ export class EtcdGateway {
 
   /** Never rejects. */
   async call(request: EtcdRequest): Promise<EtcdAnswer> {
-    const endsAt = performance.now() + CALL_MS_MAX;
+    const endsAt = monotonicMs() + CALL_MS_MAX;
     let message = "";
     for (let turn = 0; turn < this.#endpoints.length; turn++) {
       const member = (this.#first + turn) % this.#endpoints.length;
       const endpoint = this.#endpoints[member] ?? "";
       const isLast = turn === this.#endpoints.length - 1;
-      const leftMs = Math.min(isLast ? CALL_MS_MAX : MEMBER_MS_MAX, endsAt - performance.now());
+      const leftMs = Math.min(isLast ? CALL_MS_MAX : MEMBER_MS_MAX, endsAt - monotonicMs());
       if (leftMs <= 0 || this.#closed) break;
       try {
-        const found = await this.#ask(endpoint, request, performance.now() + leftMs);
+        const found = await this.#ask(endpoint, request, monotonicMs() + leftMs);
         this.#first = member;
         return decode(request, found);
       } catch (error) {
@@ -90,7 +91,7 @@ export class EtcdGateway {
     call: string,
     { endsAt, ...rest }: { readonly body: object; readonly token: string | undefined; readonly endsAt: number },
   ): Promise<{ ok: boolean; answer: Json }> {
-    const timeoutMs = Math.max(1, endsAt - performance.now());
+    const timeoutMs = Math.max(1, endsAt - monotonicMs());
     return this.#client.post(endpoint, { path: `/v3/${call}`, ...rest, timeoutMs });
   }
 

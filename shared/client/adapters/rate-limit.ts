@@ -5,6 +5,7 @@
 // Increments are atomic, so each request gets a different count, and at most `limit` of them pass
 // across all processes. The store fails fast while the cluster is down.
 
+import { applicationClockMs } from "../../process/clock.ts";
 import type { Counter, KvClient } from "../client.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, checkReachable, deleteAll, wholeTtl } from "./common.ts";
 
@@ -68,6 +69,6 @@ export class RateLimitStore {
   }
 
   #hits(totalHits: number, ttlMs = this.#windowMs): Hits {
-    return { totalHits, resetTime: new Date(Date.now() + ttlMs) };
+    return { totalHits, resetTime: new Date(applicationClockMs() + ttlMs) };
   }
 }

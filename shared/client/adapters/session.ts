@@ -8,6 +8,7 @@
 
 import { EventEmitter } from "node:events";
 import { callbackify } from "node:util";
+import { applicationClockMs } from "../../process/clock.ts";
 import type { KvClient } from "../client.ts";
 import { checkOptions } from "../options.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, deleteAll, wholeTtl } from "./common.ts";
@@ -140,6 +141,6 @@ export class SessionStore extends EventEmitter {
 
   /** Computed for each attempt, so that a retry cannot make the session outlive its cookie. */
   #ttlOf({ cookie: { expires } }: SessionData): number {
-    return expires ? wholeTtl(new Date(expires).getTime() - Date.now()) : this.#ttlMs;
+    return expires ? wholeTtl(new Date(expires).getTime() - applicationClockMs()) : this.#ttlMs;
   }
 }

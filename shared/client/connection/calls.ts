@@ -4,6 +4,7 @@
 // was sent: TIMEOUT and LOST mean that it was, OVERLOADED, NO_LEADER and CANCELLED that it was not.
 
 import { KvError } from "../../errors.ts";
+import { clearTimeout, setTimeout } from "../../process/timers.ts";
 import type { PlainAnswer } from "../../protocol/client-messages.ts";
 import { isOperation, isBatchable, OPERATIONS } from "../../protocol/operations.ts";
 import { monotonicMs } from "../../process/clock.ts";

@@ -11,6 +11,7 @@ import { KvError } from "../../errors.ts";
 import { JSON_GROWTH_MAX, PUBSUB_BATCH_MAX, PUBSUB_QUEUED_BYTES_MAX, PUBSUB_WAIT_MS_MIN } from "../../limits.ts";
 import { type SubscriptionKind, type Topic, Topics } from "../../model/topics.ts";
 import { monotonicMs } from "../../process/clock.ts";
+import { clearTimeout, setImmediate, setTimeout } from "../../process/timers.ts";
 import { checkMessageBytes, checkName, type WireMessage } from "../../protocol/channels.ts";
 import type { AnswerTo, CoordinatorMessage, PlainAnswer } from "../../protocol/client-messages.ts";
 import type { KvClient } from "../client.ts";

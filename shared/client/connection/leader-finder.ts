@@ -18,6 +18,7 @@ import type { Grant } from "../../model/applications.ts";
 import type { Credentials } from "../../net/auth.ts";
 import { lookupHost } from "../../net/lookup.ts";
 import { monotonicMs } from "../../process/clock.ts";
+import { clearInterval, setInterval, setTimeout } from "../../process/timers.ts";
 import { backoffMs, type Deadline, waitFor, type WaitResult } from "../requests/retry.ts";
 import { type OpenSession, openSession, type Session } from "./session.ts";
 

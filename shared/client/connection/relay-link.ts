@@ -3,6 +3,7 @@
 import { KvError } from "../../errors.ts";
 import { LEADER_SILENT_MS_MAX, PORT_SILENT_MS_MAX } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
+import { clearInterval, queueMicrotask, setInterval } from "../../process/timers.ts";
 import type { WireMessage } from "../../protocol/channels.ts";
 import type { AnswerTo, CoordinatorMessage, PlainAnswer } from "../../protocol/client-messages.ts";
 import { PromiseCall } from "./calls.ts";

@@ -4,6 +4,7 @@
 // not track the leader: see ../requests/operation.ts and leader-finder.ts.
 
 import { KvError } from "../../errors.ts";
+import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout } from "../../process/timers.ts";
 import { changesKeys } from "../../protocol/operations.ts";
 import { DEADLINE_MS_DEFAULT, lineBytesMax, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
 import { isAppToken } from "../../model/applications.ts";
@@ -241,7 +242,7 @@ export class Session {
     const timeoutMs = Math.max(SILENT_MS_MAX, this.#calls.largeUntilMs - monotonicMs());
     await this.call({ op: "ping" }, undefined, { timeoutMs }).catch(() => {}); // any answer will do
     // If this process was paused, the reply may be waiting in the socket buffer.
-    await new Promise((resolve) => setImmediate(resolve));
+    await nextTurn();
     this.#isPinging = false;
     const isSilent = this.#chunksReceived === chunksReceived && this.receivedBytes === receivedBytes;
     if (!this.open || this.#connection.isPaused || !isSilent) return;

@@ -11,6 +11,7 @@
 // is omitted, and fetched separately (large-read.ts).
 import { majority } from "../../model/cluster-state.ts";
 import type { KvError } from "../../errors.ts";
+import { clearTimeout, setImmediate, setTimeout } from "../../process/timers.ts";
 import type { GetAnswer, PlainAnswer } from "../../protocol/client-messages.ts";
 import { FOUND_FIELDS } from "../../protocol/compact.ts";
 import type { OpResult, ReadResult } from "../../protocol/node-messages.ts";

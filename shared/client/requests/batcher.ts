@@ -3,6 +3,7 @@
 //
 // Jobs commit in the order of their submission, one batch at a time. A batch that is refused, for
 // example because of its keys or bytes, is split in half. So a bad job fails only itself.
+import { nextTick } from "../../process/timers.ts";
 import { isTransient } from "./retry-transient.ts";
 
 const BATCH_JOBS_MAX = 256;
@@ -71,7 +72,7 @@ export class Batcher<Job, Result> {
  */
 async function microtasksDrained(): Promise<void> {
   await Promise.resolve(); // from a microtask, `nextTick` runs after all other microtasks
-  await new Promise((resolve) => process.nextTick(resolve));
+  await new Promise<void>((resolve) => nextTick(resolve));
 }
 
 export function rejected(reason: unknown): PromiseRejectedResult {

@@ -10,7 +10,7 @@
 
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
-import { monotonicMs } from "../../process/clock.ts";
+import { monotonicMs, wallClockMs } from "../../process/clock.ts";
 import type { GetAnswer, PlainAnswer, ScanAnswer, StatsAnswer, WriteAnswer } from "../../protocol/client-messages.ts";
 import type { UsageAnswer } from "../../protocol/usage-messages.ts";
 import { valueWeight } from "../../model/record.ts";
@@ -261,7 +261,7 @@ class Operation implements Call, QuorumReader, RetriedOperation {
   prefix = "";
   readonly deadlineAtMs: number;
   /** On the wall clock. */
-  readonly startedAtMs = Date.now();
+  readonly startedAtMs = wallClockMs();
   readonly signal: AbortSignal | undefined;
   /** Null if it has no key. */
   readonly place: Place | null;

@@ -3,6 +3,7 @@
 
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_MAX } from "../../limits.ts";
+import { wallClockMs } from "../../process/clock.ts";
 import { ANSWER_MARGIN_MS } from "../connection/calls.ts";
 import type { Place } from "./per-key-ordering.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
@@ -67,7 +68,7 @@ export class RetryLoop {
       const session = await this.#waitForLeader(failure?.error ?? null);
       // C8: the leader remembers outcomes only for some minutes. The monotonic clock, and with it
       // the deadline, may pause while this machine sleeps.
-      const hasSlept = Date.now() - this.#operation.startedAtMs > DEADLINE_MS_MAX;
+      const hasSlept = wallClockMs() - this.#operation.startedAtMs > DEADLINE_MS_MAX;
       if (hasSlept && failure !== null && this.#attempts.mayHaveHappened)
         throw this.#attempts.finalError(failure.error);
       place?.sent(session);

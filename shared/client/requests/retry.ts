@@ -8,6 +8,7 @@
 import type { ErrorCode } from "../../errors.ts";
 import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
+import { clearTimeout, setTimeout } from "../../process/timers.ts";
 import type { DataRequest, ScanRequest, WithoutId } from "../../protocol/client-messages.ts";
 import { changesKeys, type RequestOf } from "../../protocol/operations.ts";
 import { parsePair } from "../../model/record.ts";

@@ -11,6 +11,7 @@ import { existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
 import { chmod, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
 import { type Incarnation, type NodeId, ZERO } from "../../../shared/model/record.ts";
 import { RecordCursor } from "../codec.ts";
@@ -181,7 +182,7 @@ async function replayLog(
       else registers.write(cursor.slot, cursor.key, cursor);
     }
   };
-  const recovered = await recover({ files, directory, from: meta, replay, log, now: () => performance.now() });
+  const recovered = await recover({ files, directory, from: meta, replay, log, now: monotonicMs });
   return { summaries, registers, control, recovered };
 }
 

@@ -6,6 +6,7 @@
 // mistaken for an empty one: only ENOENT counts, or a different file under the same name.
 
 import { join } from "node:path";
+import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
 import { type FileLayer, failIfStuck } from "../wal/files.ts";
 
 const TABLE_FILE = "table/data.mdb";

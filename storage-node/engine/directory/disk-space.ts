@@ -8,6 +8,7 @@
 // The node recovers by itself when there is space again. The table's file never shrinks, but LMDB
 // reuses its free pages, so they count as free space.
 
+import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
 import type { EngineLimits, Admission } from "../engine.ts";
 import { type FileLayer, isIoError, isNoSpace } from "../wal/files.ts";
 

@@ -10,9 +10,10 @@
 // If the disk is full, the checkpoint waits: log and memory have everything. Any other failure
 // stops the node (N10).
 
-import { setImmediate as turn, setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../../shared/assert.ts";
 import { SLOTS } from "../../../shared/limits.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { nextTurn, sleep } from "../../../shared/process/timers.ts";
 import { type Body, RecordWriter } from "../codec.ts";
 import type { DiskSpace } from "../directory/disk-space.ts";
 import type { EngineLimits } from "../engine.ts";
@@ -151,7 +152,7 @@ export class Checkpoint {
     const { now } = this.#options;
     this.#periodMs = now() - this.#startedAt;
     this.#startedAt = now();
-    this.#sliceStart = performance.now();
+    this.#sliceStart = monotonicMs();
     this.#done = 0;
     this.#total = SLOTS + memtable.size;
     for (let slot = 0; slot < SLOTS; slot++) {
@@ -203,15 +204,15 @@ export class Checkpoint {
     if (!this.#isAhead || this.#stopped) return;
     await this.#committing;
     await sleep(Math.min(REST_MS_MAX, REST_FACTOR * this.#lastCommitMs));
-    this.#sliceStart = performance.now();
+    this.#sliceStart = monotonicMs();
   }
 
   /** Yields to the event loop when the time slice is over. */
   async #yield(): Promise<void> {
     const slice = this.#options.backlog() > HURRIED_BACKLOG ? HURRIED_SLICE_MS : SLICE_MS;
-    if (performance.now() - this.#sliceStart < slice) return;
-    await turn();
-    this.#sliceStart = performance.now();
+    if (monotonicMs() - this.#sliceStart < slice) return;
+    await nextTurn();
+    this.#sliceStart = monotonicMs();
   }
 
   #add(slot: number, entry: Entry, memtable: Memtable): void {
@@ -265,7 +266,7 @@ export class Checkpoint {
 
   async #commit(commit: TableCommit): Promise<void> {
     const { table, space, limits, committed } = this.#options;
-    const startedAt = performance.now();
+    const startedAt = monotonicMs();
     for (;;) {
       if (this.#stopped) throw new CheckpointStopped("the engine is closing");
       try {
@@ -279,7 +280,7 @@ export class Checkpoint {
         await space.waitFor(needed);
       }
     }
-    this.#lastCommitMs = performance.now() - startedAt;
+    this.#lastCommitMs = monotonicMs() - startedAt;
     space.writeSucceeded("table");
     table.refresh();
     await committed?.();

@@ -20,6 +20,7 @@ import { type Database, open, type RootDatabase } from "lmdb";
 import { KEY_BYTES_MAX, SLOTS } from "../../../shared/limits.ts";
 import { addressBytesLeft } from "../../../shared/process/system-limits.ts";
 import type { StoredRecord, Version } from "../../../shared/model/record.ts";
+import { sleep } from "../../../shared/process/timers.ts";
 import { type Body, LazyEntry, readBody, RecordWriter, versionAt } from "../codec.ts";
 import type { TableSpace } from "../directory/disk-space.ts";
 import type { KeyRange, ListedEntry, WalkRange } from "../engine.ts";
@@ -476,7 +477,7 @@ async function commitCause(error: unknown): Promise<unknown> {
       () => error,
       (reason: unknown) => reason,
     ),
-    new Promise((resolve) => setTimeout(resolve, 100, error)),
+    sleep(100).then(() => error),
   ]);
 }
 

@@ -6,6 +6,7 @@ import { close, constants, fdatasync, fdatasyncSync, open, write, writeSync } fr
 import { mkdir, open as openHandle, readdir, readFile, rename, rm, stat, statfs } from "node:fs/promises";
 import { constants as osConstants } from "node:os";
 import { promisify } from "node:util";
+import { clearInterval, setInterval } from "../../../shared/process/timers.ts";
 
 /** A file of fixed size that is written in place. */
 export interface DurableFile {

@@ -5,7 +5,8 @@
 // and recovery reports it as corruption. If a write fails, the log stops for good, because the
 // disk's contents are unknown after a failed fsync. A full disk is the exception: the log waits.
 
-import { setImmediate as turn } from "node:timers/promises";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { nextTurn, setImmediate } from "../../../shared/process/timers.ts";
 import { RecordWriter, writeRecord } from "../codec.ts";
 import type { DiskSpace } from "../directory/disk-space.ts";
 import type { EngineCounters, EngineLimits, WalRecord } from "../engine.ts";
@@ -120,7 +121,7 @@ export class Wal {
    */
   async idle(): Promise<void> {
     await this.#running;
-    await turn();
+    await nextTurn();
   }
 
   /** Stops at once, as a crash would. */
@@ -230,14 +231,14 @@ export class Wal {
   #writeBlocking(batch: Batch): boolean {
     const segment = this.#segmentForBlocking(batch);
     if (!segment) return false;
-    const startedAt = performance.now();
+    const startedAt = monotonicMs();
     try {
       segment.file.writeBlocking(this.#framed(batch, segment), this.#offset);
     } catch (error) {
       if (isNoSpace(error)) return false;
       throw error;
     }
-    const now = performance.now();
+    const now = monotonicMs();
     this.#syncPolicy.record(now - startedAt, now);
     this.#options.durable(this.#written(batch, segment, now - startedAt));
     this.#recycle(batch.writer);
@@ -249,7 +250,7 @@ export class Wal {
     const segment = this.#segment;
     const { limits, isDiskBusy } = this.#options;
     if (!segment || batch.writer.length > limits.blockingBytesMax || isDiskBusy()) return undefined;
-    return this.#fits(segment, batch) && this.#syncPolicy.mayBlock(performance.now()) ? segment : undefined;
+    return this.#fits(segment, batch) && this.#syncPolicy.mayBlock(monotonicMs()) ? segment : undefined;
   }
 
   /** Undefined if the engine was closed while it waited for a segment. */
@@ -259,10 +260,10 @@ export class Wal {
     // previous batch is then applied while the disk works.
     const segment = current && this.#fits(current, batch) ? current : await this.#nextSegment(batch);
     if (!segment) return undefined;
-    const startedAt = performance.now();
+    const startedAt = monotonicMs();
     this.#options.counters?.syncStarted(startedAt);
     await this.#writeDurably(segment, this.#framed(batch, segment));
-    return this.#written(batch, segment, performance.now() - startedAt);
+    return this.#written(batch, segment, monotonicMs() - startedAt);
   }
 
   /** The bytes of a batch, followed by an end mark. */

@@ -9,6 +9,7 @@ import { connect, type KvClient } from "../../../shared/client/client.ts";
 import type { ConnectOptions } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { FakeServer, memory, type Script, until } from "./fake-server.ts";
+import { followFakeTime } from "../../support/fake-time.ts";
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
@@ -173,6 +174,7 @@ test("C8: the client reports an unknown outcome as unknown", async () => {
 });
 
 test("C8: a lost write is not sent again after the machine has slept, because the leader may have evicted its id", async () => {
+  followFakeTime();
   const now = vi.spyOn(Date, "now");
   closing.push(async () => now.mockRestore());
   const server = await start((asked) => {

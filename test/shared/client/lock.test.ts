@@ -3,8 +3,10 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { acquire } from "../../../shared/client/lock.ts";
 import type { PutOptions } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { followFakeTime } from "../../support/fake-time.ts";
 
 beforeEach(() => {
+  followFakeTime();
   vi.spyOn(performance, "now").mockImplementation(() => Date.now()); // which is a fake now, too
   vi.useFakeTimers();
 });

@@ -4,8 +4,10 @@ import { Atomic, type AtomicRequest, type Committed } from "../../../shared/clie
 import { Entry } from "../../../shared/client/entry.ts";
 import { runTransaction, type Transaction } from "../../../shared/client/transaction.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { followFakeTime } from "../../support/fake-time.ts";
 
 beforeEach(() => {
+  followFakeTime();
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "Date"] });
   vi.spyOn(performance, "now").mockImplementation(() => Date.now());
 });

@@ -5,6 +5,7 @@ import type { DialerHandlers } from "../../../shared/net/dialer.ts";
 import { Dialer } from "../../../shared/net/dialer.ts";
 import type { TestServer } from "./loopback.ts";
 import { OPTIONS, recorderOf, testServer, until } from "./loopback.ts";
+import { followFakeTime } from "../../support/fake-time.ts";
 
 class Log implements DialerHandlers {
   readonly events: string[] = [];
@@ -42,6 +43,7 @@ async function freePort(): Promise<number> {
 
 /** How long the dialer waits before each attempt, if every random number is 0.5. */
 function recordWaits(): () => readonly number[] {
+  followFakeTime();
   vi.spyOn(Math, "random").mockReturnValue(0.5);
   const timers = vi.spyOn(globalThis, "setTimeout");
   // `until` waits for 1 ms, and the limits for a slow peer are longer.

@@ -6,6 +6,7 @@ import { connect } from "../../../shared/client/client.ts";
 import { cachingLookup } from "../../../shared/net/lookup.ts";
 import { fullNames } from "../../../shared/net/name-server.ts";
 import { FakeServer } from "../client/fake-server.ts";
+import { followFakeTime } from "../../support/fake-time.ts";
 
 afterEach(() => void vi.restoreAllMocks().useRealTimers());
 
@@ -26,6 +27,7 @@ function lookupWith(answers: (() => Promise<LookupAddress[]>)[], nameServer = ()
 }
 
 test("a client finds a new leader that has moved, while the DNS server does not answer", async () => {
+  followFakeTime();
   vi.useFakeTimers({ toFake: ["setInterval"] });
   const addresses = new Map([
     ["db1", "127.0.0.1"],

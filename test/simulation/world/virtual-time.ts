@@ -3,6 +3,7 @@
 // numbers come from the seed.
 import { performance } from "node:perf_hooks";
 import { assert } from "../../../shared/assert.ts";
+import { timeSource } from "../../../shared/process/time-source.ts";
 import type { Timer, Timers } from "../../../shared/timers.ts";
 import { WALL_TIME_AT_START } from "./process.ts";
 import type { Random } from "./random.ts";
@@ -53,17 +54,21 @@ export function installVirtualTime(timers: Timers, random: Random): () => void {
   const immediate = (callback: Callback, ...args: unknown[]): VirtualTimer =>
     new VirtualTimer(timers, IMMEDIATE_MS, () => callback(...args), false);
   const clear = (known: VirtualTimer | undefined): void => known?.cancel();
+  const virtualTimers = {
+    setTimeout: timer(false),
+    setInterval: timer(true),
+    setImmediate: immediate,
+    clearTimeout: clear,
+    clearInterval: clear,
+    clearImmediate: clear,
+  };
+  const monotonicMs = (): number => timers.now;
+  const wallClockMs = (): number => Math.floor(WALL_TIME_AT_START + timers.now);
   const undo = [
-    replace(globalThis, {
-      setTimeout: timer(false),
-      setInterval: timer(true),
-      setImmediate: immediate,
-      clearTimeout: clear,
-      clearInterval: clear,
-      clearImmediate: clear,
-    }),
-    replace(performance, { now: () => timers.now }),
-    replace(Date, { now: () => Math.floor(WALL_TIME_AT_START + timers.now) }),
+    replace(timeSource, { ...virtualTimers, monotonicMs, wallClockMs }),
+    replace(globalThis, virtualTimers),
+    replace(performance, { now: monotonicMs }),
+    replace(Date, { now: wallClockMs }),
     replace(Math, { random }),
   ];
   return () => {

@@ -13,6 +13,7 @@ import { recount, SLOT, value, write } from "../../contract/engine-fixtures.ts";
 import { DiskHarness, removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
 import { LONG } from "../../support/long.ts";
 import { seededRandom } from "../../support/random.ts";
+import { followFakeTime } from "../../support/fake-time.ts";
 
 const SLOTS_USED = [7, 8];
 const KEYS = 60;
@@ -131,6 +132,7 @@ test("a start looks up no key, and the counts follow on request", async () => {
 });
 
 test("a large backlog is counted in a fifth of the time, and at once if a caller waits", async () => {
+  followFakeTime();
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "setImmediate", "clearImmediate", "Date"] });
   try {
     let left = 10_000;

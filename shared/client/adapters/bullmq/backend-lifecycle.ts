@@ -5,8 +5,8 @@
 // disconnects or closes the backend, and no failure is cached.
 
 import { EventEmitter } from "node:events";
-import { setTimeout as sleep } from "node:timers/promises";
 import { monotonicMs } from "../../../process/clock.ts";
+import { sleep } from "../../../process/timers.ts";
 import { onAbort } from "../../requests/abort.ts";
 import { Listener } from "./events.ts";
 import { nextClaimAt } from "./operations/claim-and-finish.ts";
@@ -208,7 +208,7 @@ async function unlessAborted(work: Promise<unknown>, signal: AbortSignal): Promi
 async function within(work: Promise<unknown>, timeoutMs: number): Promise<void> {
   const timer = new AbortController();
   try {
-    await Promise.race([work, sleep(timeoutMs, undefined, { signal: timer.signal })]);
+    await Promise.race([work, sleep(timeoutMs, timer.signal)]);
   } finally {
     timer.abort();
   }

@@ -6,8 +6,10 @@ import { Reservations as LeaderReservations } from "../../../../coordinator/core
 import { HeadCache } from "../../../../shared/client/adapters/bullmq/store/head-cache.ts";
 import { Reservations } from "../../../../shared/client/adapters/bullmq/store/reservations.ts";
 import { RESERVATION_MS } from "../../../../shared/limits.ts";
+import { followFakeTime } from "../../../support/fake-time.ts";
 
 let nowMs = 0;
+beforeEach(followFakeTime);
 beforeEach(() => void vi.spyOn(performance, "now").mockImplementation(() => nowMs));
 afterEach(() => vi.restoreAllMocks());
 

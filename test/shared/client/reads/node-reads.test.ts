@@ -3,6 +3,7 @@ import { afterEach, expect, test, vi } from "vitest";
 import { tableText } from "../../../../shared/model/cluster-state.ts";
 import { connect, type KvClient } from "../../../../shared/client/client.ts";
 import { CLUSTER, FakeServer, type Script, until } from "../fake-server.ts";
+import { followFakeTime } from "../../../support/fake-time.ts";
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
@@ -104,6 +105,7 @@ test("a silent node delays one read, and gets no others for a while", async () =
   const a = await node("A", () => {});
   const { leader, kv } = await leaderOf([a]);
   await expect.poll(async () => (await textOf(kv, "one"), a.of("reads").length)).toBe(1);
+  followFakeTime();
   const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now()); // however long the reads take
   for (let n = 0; n < 10; n++) expect(await textOf(kv, "quorum")).toBe("from the leader");
   clock.mockRestore();
@@ -135,6 +137,7 @@ test("a node that answers late gets reads again at once", async () => {
   a.script = script;
   expect(await textOf(kv, "quorum")).toBe("from the leader");
   // Without the answer, the client would avoid the node until some time has passed.
+  followFakeTime();
   const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now());
   if (late) script(late);
   await expect.poll(() => textOf(kv, "quorum")).toBe("1");

@@ -6,12 +6,14 @@
 // of the cluster's time. Between samples, the monotonic clock advances it. BullMQ itself uses the
 // local wall clock, so times are converted where they enter and leave the backend.
 
-import { monotonicMs } from "../../../../process/clock.ts";
+import { applicationClockMs, monotonicMs } from "../../../../process/clock.ts";
 import type { Entry } from "../../../entry.ts";
 
 /** A wall clock this close to the cluster's time is used as it is, so conversions are exact. */
 const TOLERANCE_MS = 1_000;
 const SAMPLE_EVERY_MS = 10_000;
+/** A fake `Date` moves without notice, so it is polled. */
+const FAKE_POLL_MS = 5;
 
 /** The clock with the latest sample in this process. */
 let latest: Clock | undefined;
@@ -21,13 +23,13 @@ export class Clock {
   /** The cluster's time at which the monotonic clock was 0. Undefined before the first sample. */
   #originMs: number | undefined;
   /** The same for the local wall clock. It moves if that clock is set, or the machine sleeps. */
-  #localOriginMs = Date.now() - monotonicMs();
+  #localOriginMs = applicationClockMs() - monotonicMs();
   #hasMoved = false;
   #nextSampleAtMs = 0;
 
   /** In ms since 1970 */
   nowMs(): number {
-    const localMs = Date.now();
+    const localMs = applicationClockMs();
     if (this.#originMs === undefined || isFaked()) return localMs;
     const clusterMs = Math.floor(this.#originMs + monotonicMs());
     return Math.abs(clusterMs - localMs) <= TOLERANCE_MS ? localMs : clusterMs;
@@ -43,9 +45,14 @@ export class Clock {
   }
 
   #aheadMs(): number {
-    const aheadMs = this.nowMs() - Date.now();
+    const aheadMs = this.nowMs() - applicationClockMs();
     // The wall clock may tick between the two readings.
     return Math.abs(aheadMs) < TOLERANCE_MS / 2 ? 0 : aheadMs;
+  }
+
+  /** How long a waiter may sleep before it reads this clock again */
+  get sleepMsMax(): number {
+    return isFaked() ? FAKE_POLL_MS : SAMPLE_EVERY_MS;
   }
 
   get needsSample(): boolean {
@@ -58,7 +65,7 @@ export class Clock {
   }
 
   #hasMovedSinceSample(): boolean {
-    return Math.abs(Date.now() - monotonicMs() - this.#localOriginMs) > TOLERANCE_MS;
+    return Math.abs(applicationClockMs() - monotonicMs() - this.#localOriginMs) > TOLERANCE_MS;
   }
 
   /**
@@ -71,7 +78,7 @@ export class Clock {
     const nowMs = monotonicMs();
     const readAtMs = expiresAt.getTime() - ttlMs;
     this.#hasMoved ||= this.#hasMovedSinceSample();
-    this.#localOriginMs = Date.now() - nowMs;
+    this.#localOriginMs = applicationClockMs() - nowMs;
     const estimateMs = this.#originMs ?? this.#localOriginMs;
     this.#originMs = Math.min(Math.max(estimateMs, readAtMs - nowMs), readAtMs - askedAtMs);
     this.#nextSampleAtMs = nowMs + (nowMs - askedAtMs > TOLERANCE_MS ? TOLERANCE_MS : SAMPLE_EVERY_MS);
@@ -92,7 +99,7 @@ function isFaked(): boolean {
 
 /** The time for code that has no client. It is the local time until a client has a sample. */
 export function processNowMs(): number {
-  return latest?.nowMs() ?? Date.now();
+  return latest?.nowMs() ?? applicationClockMs();
 }
 
 /** Microseconds since 1970, strictly increasing from the first sample on. */

@@ -5,6 +5,7 @@
 // The list is informational, so an outage never stops a worker: the write is repeated later.
 
 import { hostname } from "node:os";
+import { clearTimeout, setTimeout } from "../../../../process/timers.ts";
 import { isTransient } from "../../../requests/retry-transient.ts";
 import { type Connection, rethrow } from "./connection.ts";
 import { QUORUM } from "./transaction.ts";

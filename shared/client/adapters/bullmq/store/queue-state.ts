@@ -6,6 +6,7 @@
 import { randomUUID } from "node:crypto";
 import { KvError } from "../../../../errors.ts";
 import { RESERVATION_MS } from "../../../../limits.ts";
+import { clearTimeout, setTimeout } from "../../../../process/timers.ts";
 import type { KvClient } from "../../../client.ts";
 import type { Change } from "../../../watch.ts";
 import { Clock } from "./clock.ts";
@@ -393,7 +394,7 @@ export class QueueState {
     for (const listener of this.#listeners) listener();
   }
 
-  /** Waits for the queue's next commit, or for the timeout. */
+  /** Waits for the queue's next commit, or at most for the timeout. */
   async waitForChange(timeoutMs: number, signal: AbortSignal): Promise<void> {
     if (signal.aborted) return;
     await new Promise<void>((resolve) => {
@@ -403,7 +404,7 @@ export class QueueState {
         signal.removeEventListener("abort", end);
         resolve();
       };
-      const timer = setTimeout(end, Math.max(1, Math.min(timeoutMs, 2 ** 31 - 1)));
+      const timer = setTimeout(end, Math.max(1, Math.min(timeoutMs, this.clock.sleepMsMax)));
       this.#listeners.add(end);
       signal.addEventListener("abort", end);
     });

@@ -9,10 +9,10 @@
 // Each transaction also writes a unique event key, which notifies other processes. If the reply is
 // lost, that key shows whether the transaction committed (fences.ts).
 
-import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../../../errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../../limits.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
+import { sleep } from "../../../../process/timers.ts";
 import { Batcher, rejected } from "../../../requests/batcher.ts";
 import { SERIALIZED, retryConflicts } from "../../../requests/retry-conflicts.ts";
 import { isTransient, retryTransient } from "../../../requests/retry-transient.ts";
