@@ -57,6 +57,7 @@ export const ERRORS = {
   MOVING: definite(true, 503, "the slot of the key was moving to another node for longer than the deadline"),
   DISK_FULL: definite(true, 507, "a node's disk is full; reads and deletes still work"),
   SHUTTING_DOWN: definite(true, 503, "the process is stopping"),
+  STORE_FAILED: definite(false, 503, "the embedded store has stopped, as after a disk error: open it again"),
   // The outcome is unknown.
   TIMEOUT: unknown("too few replicas confirmed it in time"),
   LOST: unknown("the connection broke before the answer came"),

@@ -11,6 +11,7 @@ import { STORED_LINE_BYTES_MAX } from "../shared/limits.ts";
 import { type Credentials, TOKEN_HELLO_ID, tokenHello } from "../shared/net/auth.ts";
 import { Backpressure } from "../shared/net/backpressure.ts";
 import { type ConnectionHandlers, type ConnectionOptions, NdjsonConnection } from "../shared/net/connection.ts";
+import type { InsideNetwork } from "../shared/net/inside.ts";
 import type { KeepValue } from "../shared/net/large-values.ts";
 import type { LineProblem } from "../shared/net/line-reader.ts";
 import { listen, type Listener } from "../shared/net/listener.ts";
@@ -18,11 +19,12 @@ import { ndjsonParser } from "../shared/net/ndjson-parser.ts";
 import { NO_SECURITY, type Security } from "../shared/net/security.ts";
 import { type Address, dial, parseAddress } from "../shared/net/sockets.ts";
 import { monotonicMs, wallClockMs } from "../shared/process/clock.ts";
-import { type NodeId, RawValue } from "../shared/model/record.ts";
+import { type ClusterId, type NodeId, RawValue } from "../shared/model/record.ts";
 import { clearTimeout, queueMicrotask, setTimeout } from "../shared/process/timers.ts";
 import { type NodeEffect, type NodeEvent, type PeerNumber, StorageNode } from "./core/node.ts";
+import type { DiskEngineOptions } from "./engine/directory/data-directory.ts";
 import { type DiskEngine, openDiskEngine } from "./engine/disk-engine.ts";
-import type { EngineCounters } from "./engine/engine.ts";
+import type { ControlState, EngineCounters } from "./engine/engine.ts";
 import { DelayMonitor } from "./metrics.ts";
 
 interface NodeServerOptions {
@@ -34,11 +36,14 @@ interface NodeServerOptions {
   readonly zone?: string | undefined;
   /** Tokens and TLS, for incoming and outgoing connections. Default: none. */
   readonly security?: Security;
+  /** For the node of an embedded store: it listens only there, and throws nothing uncaught. */
+  readonly inside?: InsideNetwork;
+  readonly engine?: Pick<DiskEngineOptions, "baseLimits" | "files">;
   /** Messages for the operator. */
   readonly log: (message: string) => void;
   /** N11: the data is stale. Restart with an empty directory, and join at this address. */
   readonly startEmpty?: (leader: string) => void;
-  /** N10: must end the process. */
+  /** N10: must end the process, or call `abandon`. */
   readonly failed: (error: Error) => void;
 }
 
@@ -67,11 +72,13 @@ export class NodeServer {
   readonly #security: Security;
   readonly #log: (message: string) => void;
   readonly #startEmpty: ((leader: string) => void) | undefined;
+  readonly #inside: InsideNetwork | undefined;
   readonly #node: StorageNode;
   readonly #delays: DelayMonitor;
   readonly #connections = new Map<PeerNumber, NdjsonConnection>();
   #listener: Listener | undefined;
   #stopping = false;
+  #isAbandoned = false;
   #peers = 0;
   #calls = 0;
   #whenIdle: (() => void) | undefined;
@@ -84,7 +91,7 @@ export class NodeServer {
     const { dataDirectory: directory, log, failed } = options;
     let durable = (_position: number): void => undefined; // replaced below, before anything is appended
     const events = { durable: (position: number) => durable(position), failed };
-    const server = new NodeServer(await openDiskEngine({ directory, log, events }), options);
+    const server = new NodeServer(await openDiskEngine({ ...options.engine, directory, log, events }), options);
     durable = (position) => server.#durable(position);
     try {
       await server.#listen(options);
@@ -95,10 +102,14 @@ export class NodeServer {
     return server;
   }
 
-  private constructor(engine: DiskEngine, { security = NO_SECURITY, log, startEmpty, zone }: NodeServerOptions) {
+  private constructor(
+    engine: DiskEngine,
+    { security = NO_SECURITY, log, startEmpty, zone, inside }: NodeServerOptions,
+  ) {
     this.#engine = engine;
     this.#security = security;
     this.#log = log;
+    this.#inside = inside;
     this.#startEmpty = startEmpty;
     this.#delays = new DelayMonitor(engine.counters, log);
     this.#node = new StorageNode(engine, wallClockMs, undefined, () => this.#delays.longest);
@@ -114,6 +125,16 @@ export class NodeServer {
   /** Undefined until the node is added to a cluster. */
   get id(): NodeId | undefined {
     return this.#node.identity.id;
+  }
+
+  /** Undefined until the node is added to one. */
+  get cluster(): ClusterId | undefined {
+    return this.#node.identity.cluster;
+  }
+
+  /** What the directory held at the start, apart from the keys. */
+  get recovered(): ControlState {
+    return this.#engine.recovered;
   }
 
   get incarnation(): string {
@@ -151,7 +172,25 @@ export class NodeServer {
 
   /** Passes an event to the core and executes its effects. */
   handle(event: NodeEvent): void {
-    this.#perform(this.#node.handle(event, monotonicMs()));
+    if (this.#isAbandoned) return;
+    try {
+      this.#perform(this.#node.handle(event, monotonicMs()));
+    } catch (error) {
+      if (!this.#inside) throw error;
+      this.#inside.crashed(error);
+    }
+  }
+
+  /** Resolves when no checkpoint is running. */
+  checkpointed(): Promise<void> {
+    return this.#engine.checkpointed();
+  }
+
+  /** Stops as a crash would, but releases the directory and all else. Never rejects. */
+  async abandon(): Promise<void> {
+    this.#isAbandoned = true;
+    this.#delays.stop();
+    await Promise.all([this.#engine.abandon(), this.#listener?.close()]);
   }
 
   /**
@@ -167,7 +206,7 @@ export class NodeServer {
     await this.#engine.close();
   }
 
-  async #listen({ host, port, log }: NodeServerOptions): Promise<void> {
+  async #listen({ host, port, log, inside }: NodeServerOptions): Promise<void> {
     const backpressure = new Backpressure({
       bytesMax: REQUEST_BYTES_MAX,
       requestBytesMax: CONNECTION.lineBytesMax,
@@ -177,7 +216,7 @@ export class NodeServer {
     const connection = { ...CONNECTION, requireObjectFirst: true, backpressure, keepValue };
     const security = this.#security;
     this.#listener = await listen(
-      { host, port, connectionsMax: CONNECTIONS_MAX, log, connection, security, kind: "node" },
+      { host, port, inside, connectionsMax: CONNECTIONS_MAX, log, connection, security, kind: "node" },
       (peer) => this.#accept(peer),
     );
   }

@@ -8,7 +8,7 @@
 // Requests for the same node in one turn are batched into one message.
 
 import { randomUUID } from "node:crypto";
-import { KvError } from "../../shared/errors.ts";
+import { errorAnswer, KvError } from "../../shared/errors.ts";
 import type { AppIdentity, Grant } from "../../shared/model/applications.ts";
 import { newAppToken } from "../../shared/net/auth.ts";
 import { clearTimeout, setImmediate, setTimeout } from "../../shared/process/timers.ts";
@@ -18,6 +18,7 @@ import { Backpressure } from "../../shared/net/backpressure.ts";
 import type { NdjsonConnection } from "../../shared/net/connection.ts";
 import type { KeepValue } from "../../shared/net/large-values.ts";
 import { Dialer } from "../../shared/net/dialer.ts";
+import type { InsideNetwork } from "../../shared/net/inside.ts";
 import { listen, type Listener } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { type Address, advertisedAddress, formatAddress } from "../../shared/net/sockets.ts";
@@ -47,6 +48,13 @@ const OUTPUT_BYTES_MAX = 256 * 1024 * 1024;
 const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
 /** Operations that the core handles at a time, if many arrive together. */
 const SLICE_OPS = 128;
+
+/** No other process can reach the node of an embedded store, so none can join it. */
+const NEED_A_CLUSTER: ReadonlySet<unknown> = new Set(["addnode", "join", "removenode", "setreplica", "stepdown"]);
+const IS_EMBEDDED = new KvError(
+  "BAD_REQUEST",
+  "an embedded store has one node and one coordinator. To grow it, end its application and type ./runtime up --nodes 3",
+);
 
 /** Forwards a large value to the nodes without decoding it. */
 const keepValue: KeepValue = ({ bytes, isText, pieces: piecesOf }) => {
@@ -79,6 +87,11 @@ export interface ServerOptions {
   readonly security?: Security;
   /** The etcd that elects the leader and stores the cluster state. Default: storage nodes vote. */
   readonly etcd?: EtcdLocation | undefined;
+  /**
+   * Makes it the leader of an embedded store. It then listens and dials only there, and has no vote
+   * and no files: `foundCluster` says which cluster it leads.
+   */
+  readonly inside?: InsideNetwork;
   readonly role: (news: RoleChange) => void;
   readonly notice: (about: NoticeSubject, text: string) => void;
   /** Logs what a client's token does not allow, and requests that our parser failed on. */
@@ -100,7 +113,7 @@ export class CoordinatorServer {
   #listener: Listener | undefined;
   #files: CoordinatorFiles | undefined;
   readonly #clients = new Clients(
-    (event) => this.#enqueue(event),
+    (event) => this.#fromClient(event),
     () => this.#core?.requestBytes ?? 0,
   );
   readonly #dialers = new Map<string, Record<Channel, Dialer>>();
@@ -165,37 +178,26 @@ export class CoordinatorServer {
   async start(): Promise<void> {
     const { host, port, clusterFile, foundCluster, join, valueBytesMax, etcd, replaceAfterMs, readCacheBytes } =
       this.#options;
-    const connection = {
-      lineBytesMax: lineBytesMax(valueBytesMax),
-      requireObjectFirst: true,
-      outputBytesMax: OUTPUT_BYTES_MAX,
-      backpressure: this.backpressure,
-      keepValue,
-    };
-    const files = await CoordinatorFiles.open(clusterFile, (text) => this.#options.notice("coordinator", text));
+    const { inside, notice } = this.#options;
+    const files = inside ? undefined : await CoordinatorFiles.open(clusterFile, (text) => notice("coordinator", text));
     this.#files = files;
     try {
-      const log = (text: string): void => this.#options.rejected?.(text);
-      const security = this.#security;
-      this.#listener = await listen(
-        { host, port, connectionsMax: CONNECTIONS_MAX, log, connection, security, kind: "coordinator" },
-        (client) => this.#clients.accept(client),
-      );
+      this.#listener = await this.#listen({ host, port }, this.#security, inside);
     } catch (error) {
-      await files.close();
+      await files?.close();
       throw error;
     }
     const { warning } = this.#security;
     if (warning !== undefined) this.#options.notice("coordinator", warning);
-    const known = files.readCluster() ?? foundCluster;
-    if (known !== undefined && known === foundCluster) files.saveCluster(foundCluster, true);
+    const known = files?.readCluster() ?? foundCluster;
+    if (known !== undefined && known === foundCluster) files?.saveCluster(foundCluster, true);
     this.#core = new Coordinator(
       {
         owner: randomUUID() as OwnerId,
         address: this.address,
         clusterFile: known,
         join,
-        voterFile: files.readVoter(known?.cluster),
+        voterFile: files?.readVoter(known?.cluster),
         voterId: `coordinator:${randomUUID()}`,
         directory: this.#options.directory,
         valueBytesMax,
@@ -212,6 +214,32 @@ export class CoordinatorServer {
       monotonicMs(),
     );
     this.#enqueue({ type: "start" });
+  }
+
+  /** Opens a further port, which the caller closes. @throws Error if it is not available */
+  listenAlso(address: Address, security: Security): Promise<Listener> {
+    return this.#listen(address, security, undefined);
+  }
+
+  #listen({ host, port }: Address, security: Security, inside: InsideNetwork | undefined): Promise<Listener> {
+    const connection = {
+      lineBytesMax: lineBytesMax(this.#options.valueBytesMax),
+      requireObjectFirst: true,
+      outputBytesMax: OUTPUT_BYTES_MAX,
+      backpressure: this.backpressure,
+      keepValue,
+    };
+    const log = (text: string): void => this.#options.rejected?.(text);
+    return listen(
+      { host, port, inside, connectionsMax: CONNECTIONS_MAX, log, connection, security, kind: "coordinator" },
+      (client) => this.#clients.accept(client),
+    );
+  }
+
+  /** Drops the core at once, as a crash would. `stop` closes the rest. */
+  halt(): void {
+    this.#core = undefined;
+    this.#onHandedOver();
   }
 
   /** Hands over the leadership, answers open requests, then closes everything. */
@@ -255,12 +283,25 @@ export class CoordinatorServer {
     return this.#core?.grantOf(identity) ?? new KvError("NO_LEADER", "this coordinator is starting or stopping");
   }
 
+  #fromClient(event: CoordinatorEvent): void {
+    if (this.#options.inside && event.type === "line" && NEED_A_CLUSTER.has(event.line["op"]) && this.role !== "new")
+      return this.#clients.send(event.client, { id: event.line["id"] ?? null, ...errorAnswer(IS_EMBEDDED) });
+    this.#enqueue(event);
+  }
+
   /** Queues an event for the end of this event loop turn. */
   #enqueue(event: CoordinatorEvent): void {
     this.#events.push(event);
     if (this.#scheduled) return;
     this.#scheduled = true;
-    setImmediate(() => this.#turn());
+    setImmediate(() => {
+      try {
+        this.#turn();
+      } catch (error) {
+        if (!this.#options.inside) throw error;
+        this.#options.inside.crashed(error);
+      }
+    });
   }
 
   #turn(): void {
@@ -305,6 +346,7 @@ export class CoordinatorServer {
       this.#timer = undefined;
       this.#enqueue({ type: "tick" });
     }, delayMs);
+    if (this.#options.inside) this.#timer.unref();
   }
 
   #execute(effect: CoordinatorEffect): void {
@@ -404,7 +446,7 @@ export class CoordinatorServer {
     };
     return new Dialer(
       address,
-      { connection, credentials: this.#security.credentials },
+      { connection, credentials: this.#security.credentials, inside: this.#options.inside },
       {
         connected: () => this.#enqueue({ type: "linkUp", address, channel }),
         lines: (lines: Answer[]) => {

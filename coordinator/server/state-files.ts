@@ -242,7 +242,7 @@ function writeDurably(file: string, content: object, install: (written: string) 
   syncDirectory(directory);
 }
 
-function syncDirectory(directory: string): void {
+export function syncDirectory(directory: string): void {
   const handle = openSync(directory, "r");
   try {
     fsyncSync(handle);

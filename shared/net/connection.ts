@@ -10,7 +10,6 @@
 // A server can apply backpressure to its clients (backpressure.ts). Connections between nodes and
 // coordinators are exempt: if both sides stopped reading, they would deadlock.
 
-import type { Socket } from "node:net";
 import { assert } from "../assert.ts";
 import type { Identity } from "../model/applications.ts";
 import { clearImmediate, clearTimeout, setImmediate, setTimeout } from "../process/timers.ts";
@@ -18,7 +17,7 @@ import type { Backpressure, PausableConnection } from "./backpressure.ts";
 import { releaseBuffer, hasPayload, borrowBuffer } from "../protocol/trailing-payload.ts";
 import type { KeepValue } from "./large-values.ts";
 import { type LineProblem, NdjsonReader, type OpenParser } from "./line-reader.ts";
-import { peerOf } from "./sockets.ts";
+import { peerOf, type Transport } from "./sockets.ts";
 
 export interface ConnectionOptions {
   /** A longer line is reported and closes the connection. */
@@ -90,7 +89,7 @@ export class NdjsonConnection implements PausableConnection {
   readonly peer: string;
   /** With backpressure: called when the client stops reading answers, and when it catches up. */
   onBacklog: (isBacklogged: boolean) => void = () => {};
-  readonly #socket: Socket;
+  readonly #socket: Transport;
   readonly #options: ConnectionOptions;
   readonly #reader: NdjsonReader;
   #handlers: ConnectionHandlers | null = null;
@@ -113,7 +112,7 @@ export class NdjsonConnection implements PausableConnection {
   #timer: NodeJS.Timeout | null = null;
 
   /** @param socket Connected, not yet read from, made with `allowHalfOpen: true`. */
-  constructor(socket: Socket, options: ConnectionOptions) {
+  constructor(socket: Transport, options: ConnectionOptions) {
     this.peer = peerOf(socket);
     this.#socket = socket;
     this.#options = options;

@@ -9,13 +9,16 @@
 import { clearTimeout, setTimeout } from "../process/timers.ts";
 import { type Credentials, tokenHello } from "./auth.ts";
 import { type ConnectionOptions, NdjsonConnection } from "./connection.ts";
+import type { InsideNetwork } from "./inside.ts";
 import { ndjsonParser } from "./ndjson-parser.ts";
-import { type Address, dial, parseAddress } from "./sockets.ts";
+import { type Address, dial, type Dialled, parseAddress, type Transport } from "./sockets.ts";
 
 export interface DialerOptions {
   readonly connection: ConnectionOptions;
   /** With a token, a connection only counts once the other side has accepted it. */
   readonly credentials: Credentials;
+  /** Default: TCP. */
+  readonly inside?: InsideNetwork | undefined;
 }
 
 /** No handler is called after `stop`. */
@@ -67,8 +70,10 @@ export class Dialer {
   }
 
   #dial(): NdjsonConnection {
-    const { credentials, connection: options } = this.#options;
-    const { socket, ready } = dial(this.#address, credentials.tls);
+    const { credentials, connection: options, inside } = this.#options;
+    const { socket, ready }: { socket: Transport; ready: Dialled["ready"] } = inside
+      ? { socket: inside.dial(this.#address), ready: "connect" }
+      : dial(this.#address, credentials.tls);
     const connection = new NdjsonConnection(socket, { parser: ndjsonParser, ...options });
     const limit = (ms: number): NodeJS.Timeout => setTimeout(() => connection.destroy(), ms);
     let timer = limit(CONNECT_MS_MAX);

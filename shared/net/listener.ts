@@ -2,14 +2,15 @@
 // closed.
 
 import { once } from "node:events";
-import type { AddressInfo, Server, Socket } from "node:net";
+import type { AddressInfo, Server } from "node:net";
 import type { Port } from "../protocol/roles.ts";
 import { type Guard, refusalLog, tokenGuard } from "./auth.ts";
 import { openFilesMax } from "../process/system-limits.ts";
 import { type ConnectionHandlers, type ConnectionOptions, NdjsonConnection } from "./connection.ts";
+import type { InsideNetwork } from "./inside.ts";
 import { ndjsonParser } from "./ndjson-parser.ts";
 import type { Security } from "./security.ts";
-import { type Address, formatAddress, serve } from "./sockets.ts";
+import { type Address, formatAddress, serve, type Transport } from "./sockets.ts";
 
 export interface ListenOptions {
   /** 127.0.0.1 for this machine only, 0.0.0.0 for all interfaces. */
@@ -26,6 +27,8 @@ export interface ListenOptions {
   readonly security: Security;
   /** Decides which operations a read-only token may use. */
   readonly kind: Port;
+  /** Listens only there, and opens no port. */
+  readonly inside?: InsideNetwork | undefined;
 }
 
 export interface Listener {
@@ -55,17 +58,28 @@ export async function listen(
 ): Promise<Listener> {
   const limit = limitOf(options.connectionsMax);
   const acceptor = new Acceptor(options, limit, onConnection);
+  const { host, port, stop } = options.inside
+    ? { ...options, stop: options.inside.listen(options, (socket) => acceptor.accept(socket)) }
+    : await openPort(options, limit, acceptor);
+  let closing: Promise<void> | null = null;
+  const close = (): Promise<void> => {
+    stop();
+    return (closing ??= acceptor.closeAll());
+  };
+  return { host, port, connections: acceptor.served, close };
+}
+
+/** `stop` frees the port. */
+async function openPort(
+  options: ListenOptions,
+  limit: Limit,
+  acceptor: Acceptor,
+): Promise<Address & { readonly stop: () => void }> {
   const { tls } = options.security.credentials;
   const server = serve(tls, (socket) => acceptor.accept(socket));
   // Connections in their handshake are not counted by the acceptor.
   if (tls) server.maxConnections = limit.connectionsMax + limit.handshakesMax;
-  const address = await opened(server, options);
-  let closing: Promise<void> | null = null;
-  const close = (): Promise<void> => {
-    server.close(); // frees the port
-    return (closing ??= acceptor.closeAll());
-  };
-  return { ...address, connections: acceptor.served, close };
+  return { ...(await opened(server, options)), stop: () => void server.close() };
 }
 
 interface Limit {
@@ -112,7 +126,7 @@ class Acceptor {
     this.#guard = tokenGuard({ port, tokens, refused: refusalLog(log) });
   }
 
-  accept(socket: Socket): void {
+  accept(socket: Transport): void {
     const connection = new NdjsonConnection(socket, this.#connectionOptions);
     if (this.served.size >= this.#limit.connectionsMax) this.#refuse(connection);
     else this.#serve(connection);

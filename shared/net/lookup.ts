@@ -33,9 +33,17 @@ interface Lookup {
   readonly late: Promise<void>;
 }
 
+/** The host in the addresses of an embedded store (inside.ts). It is never looked up. */
+export const EMBEDDED_HOST = "embedded.invalid";
+const IS_EMBEDDED =
+  "the store is embedded in an application. Pass a port to its open(), or end it and type ./runtime up";
+
 /** For the option `lookup` of sockets and of HTTP agents. */
 export const lookupHost = cachingLookup({
-  system: (name, options) => dns.promises.lookup(name, { ...options, all: true }),
+  system: (name, options) =>
+    name === EMBEDDED_HOST
+      ? Promise.reject(new Error(IS_EMBEDDED))
+      : dns.promises.lookup(name, { ...options, all: true }),
   nameServer: askNameServer,
 });
 

@@ -97,6 +97,27 @@ export function tlsClientOptions({ ca, cert, key }: TlsMaterial, host: string): 
   return { ca, cert, key, minVersion: "TLSv1.2", ...(isIP(host) === 0 && { servername: host }) };
 }
 
+/** What a connection needs of a socket. inside.ts has the second implementation. */
+export interface Transport extends Pick<
+  Socket,
+  "remoteAddress" | "remotePort" | "bytesRead" | "bytesWritten" | "writableLength"
+> {
+  on(event: "data", listener: (chunk: Buffer) => void): unknown;
+  on(event: "error", listener: (error: Error) => void): unknown;
+  on(event: "drain" | "end" | "close", listener: () => void): unknown;
+  once(event: Dialled["ready"], listener: () => void): unknown;
+  write(data: string | Uint8Array, written?: () => void): unknown;
+  cork(): void;
+  uncork(): void;
+  pause(): unknown;
+  resume(): unknown;
+  end(): unknown;
+  destroySoon(): void;
+  destroy(): unknown;
+  setNoDelay(isOn: boolean): unknown;
+  setKeepAlive(isOn: boolean, idleMs: number): unknown;
+}
+
 /** A socket that is connecting. */
 export interface Dialled {
   readonly socket: Socket;

@@ -112,7 +112,8 @@ export function listenOn(path: string): Promise<Server | undefined> {
       if (error.code === "EADDRINUSE") resolve(undefined);
       else reject(NO_SOCKETS.includes(error.code ?? "") ? new Error(noSocketsText(path)) : error);
     });
-    server.listen(path, () => resolve(server));
+    // Without `exclusive`, the workers of `node:cluster` would share one socket, and so the lock.
+    server.listen({ path, exclusive: true }, () => resolve(server));
   });
 }
 

@@ -272,6 +272,25 @@ export class DiskEngine implements Engine {
     if (lost > 0) throw new Error(`the log failed before ${lost} records were on disk; none of them was acknowledged`);
   }
 
+  /** Resolves when no checkpoint is running. */
+  async checkpointed(): Promise<void> {
+    await this.#checkpointing;
+  }
+
+  /**
+   * Drops what is not written yet, and releases everything, also after a failure. A write that is
+   * running ends first, or it could land in the log of the next engine. Never rejects.
+   */
+  async abandon(): Promise<void> {
+    if (this.#closing) return;
+    this.#closing = true;
+    this.#wal.abandon();
+    this.#segments.stopWaiting();
+    this.#space.close();
+    await this.#wal.close().catch(() => {});
+    await this.#release().catch(() => {});
+  }
+
   /** Drops everything at once, as a crash would, and releases the directory. For tests. */
   async crash(): Promise<void> {
     if (this.#closing) return;
@@ -285,11 +304,21 @@ export class DiskEngine implements Engine {
     const lostFiles = await this.#watch.close();
     this.#space.close();
     this.#checkpoint.stop();
-    await this.#segments.close();
-    await this.#checkpointing;
-    await this.#parts.table.close();
-    await this.#parts.lock.release();
+    try {
+      await this.#segments.close();
+    } finally {
+      await this.#closeTable();
+    }
     return lostFiles;
+  }
+
+  async #closeTable(): Promise<void> {
+    try {
+      await this.#checkpointing;
+      await this.#parts.table.close();
+    } finally {
+      await this.#parts.lock.release();
+    }
   }
 
   #durable(batch: DurableBatch): void {

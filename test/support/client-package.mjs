@@ -4,7 +4,8 @@
 // and many compilers cannot load ES modules with `require`. The package `holdfast` uses the second
 // form.
 //
-// The entries are those of `exports` in package.json that have a `require`.
+// The entries are those of `exports` in package.json that have a `require`. Those that need the
+// store itself are only compiled here, and `holdfast-client` does not export them.
 
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
@@ -36,12 +37,17 @@ It is the same code as \`import { connect } from "holdfast"\`, and needs no othe
 export async function buildClientPackage(root, compile) {
   const folder = path.join(root, "dist", "client");
   const manifest = JSON.parse(readFileSync(path.join(root, "package.json"), "utf8"));
-  const entries = Object.entries(manifest.exports)
+  const required = Object.entries(manifest.exports)
     .filter(([, target]) => target.require !== undefined)
-    .map(([name, target]) => ({ name, module: /^\.\/dist\/shared\/(.*)\.js$/.exec(target.import.default)?.[1] }));
+    .map(([name, target]) => ({
+      name,
+      module: /^\.\/dist\/client\/cjs\/(.*)\.js$/.exec(target.require.default)?.[1],
+      needsStore: !target.import.default.startsWith("./dist/shared/"),
+    }));
+  const entries = required.filter(({ needsStore }) => !needsStore);
   rmSync(folder, { recursive: true, force: true });
-  const sources = entries.map(({ module }) => `shared/${module}.ts`);
   for (const [form, { module, type }] of Object.entries(FORMS)) {
+    const sources = (form === "cjs" ? required : entries).map((entry) => `shared/${entry.module}.ts`);
     const output = ["--module", module, "--outDir", `dist/client/${form}`];
     if (!(await compile([...OPTIONS, ...output, ...sources]))) return false;
     writeJson(path.join(folder, form, "package.json"), { type });

@@ -53,13 +53,13 @@ function isImpure(specifier: string, target: string): boolean {
   return OURS.includes(topOf(target)) && !PURE.some((folder) => folder.test(target));
 }
 
-/** `holdfast/testing` runs coordinators and storage nodes in one process, so it needs both. */
-const BOTH_HALVES = "coordinator/testing/cluster.ts";
+/** `holdfast/testing` and `holdfast/embedded` run coordinators and storage nodes in one process. */
+const BOTH_HALVES = /^coordinator\/(?:testing\/cluster\.ts$|embedded\/)/;
 
 /** The two programs may import `shared`, and nothing from each other. */
 export const importsPointOneWay: Rule = (files) =>
   files.filter(isOurs).flatMap((file) => {
-    const allowed = file.path === BOTH_HALVES ? OURS : [topOf(file.path), "shared"];
+    const allowed = BOTH_HALVES.test(file.path) ? OURS : [topOf(file.path), "shared"];
     const wrong = importsOf(file).filter(
       ({ specifier, target }) => specifier.startsWith(".") && !allowed.includes(topOf(target)),
     );

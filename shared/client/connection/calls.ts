@@ -127,6 +127,7 @@ export class Calls {
     call.id = this.#nextId++;
     if (signal !== undefined) this.#listen(call, signal);
     if (call.deadlineAtMs < this.#timerAtMs) this.#setTimer(call.deadlineAtMs);
+    else if (this.pending === 0) this.#timer?.ref();
     this.#waiting.push(call);
     this.#on.work();
   }
@@ -263,7 +264,9 @@ export class Calls {
       this.#inFlight.remove(call);
       this.#largeBytes -= call.bytes;
     } else this.#waiting.splice(this.#waiting.indexOf(call), 1); // rare, and nearly always the first
-    if (this.#drained.length > 0 && this.pending === 0) for (const resolve of this.#drained.splice(0)) resolve();
+    if (this.pending > 0) return;
+    this.#timer?.unref(); // with an embedded store, only this timer keeps the process alive
+    if (this.#drained.length > 0) for (const resolve of this.#drained.splice(0)) resolve();
   }
 
   /** One timer serves all calls. A timer for each would cost as much as the rest of the call. */

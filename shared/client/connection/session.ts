@@ -392,7 +392,7 @@ function numberOr(value: unknown, otherwise: number): number {
   return typeof value === "number" && Number.isFinite(value) ? value : otherwise;
 }
 
-const CONNECTION = {
+export const CONNECTION = {
   lineBytesMax: STORED_LINE_BYTES_MAX, // the other side's limit is not known before hello
   requireObjectFirst: false,
   outputBytesMax: 64 * 1024 * 1024,

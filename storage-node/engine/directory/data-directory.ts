@@ -36,6 +36,8 @@ export interface DiskEngineOptions {
   readonly events: EngineEvents;
   /** Messages for the operator, about damage and disk space. */
   readonly log?: (message: string) => void;
+  /** The limits on a large volume. Default: ENGINE_LIMITS. */
+  readonly baseLimits?: EngineLimits;
   /** Smaller limits, for tests. */
   readonly limits?: Partial<EngineLimits>;
   /** For tests: file operations that fail. */
@@ -60,9 +62,9 @@ export interface EngineParts {
 
 /** @throws DirectoryInUseError, DataDirectoryError, DamagedLogError, or an error of the system */
 export async function openParts(options: DiskEngineOptions): Promise<EngineParts> {
-  const { directory, files = realFiles } = options;
+  const { directory, files = realFiles, baseLimits = ENGINE_LIMITS } = options;
   await files.makeDirectory(directory);
-  const limits = { ...fitTo(await files.volumeBytes(directory), ENGINE_LIMITS), ...options.limits };
+  const limits = { ...fitTo(await files.volumeBytes(directory), baseLimits), ...options.limits };
   const lock = await lockDirectory(directory);
   let table: Table | undefined;
   try {

@@ -49,7 +49,7 @@ export class DirectoryWatch {
     if (!lost) this.freeBytes = await files.freeBytes(directory).catch(() => undefined);
     if (this.#closed) return;
     if (lost) this.#options.lost(lost);
-    else this.#timer = setTimeout(() => void this.#watch(), this.#options.checkMs);
+    else this.#timer = setTimeout(() => void this.#watch(), this.#options.checkMs).unref();
   }
 
   async #check(): Promise<LostFilesError | undefined> {

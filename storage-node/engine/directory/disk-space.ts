@@ -145,7 +145,7 @@ export class DiskSpace {
       this.#watch = undefined;
       // A failure of statfs says nothing about the space.
       this.check().catch(() => this.#closed || this.#checkLater());
-    }, this.#options.retryMs);
+    }, this.#options.retryMs).unref();
   }
 
   #decide(freeBytes: number): void {

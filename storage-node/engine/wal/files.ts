@@ -51,12 +51,17 @@ const dsync: number | undefined = process.platform === "linux" ? constants.O_DSY
 
 class RealFile implements DurableFile {
   readonly #descriptor: number;
+  #writing: Promise<void> | undefined;
 
   constructor(descriptor: number) {
     this.#descriptor = descriptor;
   }
 
-  async write(bytes: Uint8Array, offset: number): Promise<void> {
+  write(bytes: Uint8Array, offset: number): Promise<void> {
+    return (this.#writing = this.#write(bytes, offset));
+  }
+
+  async #write(bytes: Uint8Array, offset: number): Promise<void> {
     for (let done = 0; done < bytes.length;) {
       const { bytesWritten } = await writeFile(this.#descriptor, bytes, done, bytes.length - done, offset + done);
       done += bytesWritten;
@@ -70,8 +75,10 @@ class RealFile implements DurableFile {
     if (dsync === undefined) fdatasyncSync(this.#descriptor);
   }
 
-  close(): Promise<void> {
-    return closeFile(this.#descriptor);
+  /** A stuck write must end first: it would continue in the next file with this descriptor. */
+  async close(): Promise<void> {
+    await this.#writing?.catch(() => {}); // its caller got the error
+    await closeFile(this.#descriptor);
   }
 }
 

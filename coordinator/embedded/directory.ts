@@ -1,0 +1,163 @@
+// Decides whether `open` may use a directory, locks it, and keeps its cluster file. The layout is
+// that of `./runtime up` with one node (shared/process/data-directory.ts).
+//
+// A directory with other files is refused, because a mistyped path would litter them. So is that
+// of a cluster: one node of several has neither all keys nor their newest versions.
+
+import { existsSync, readdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
+import { KvError } from "../../shared/errors.ts";
+import { decodeState } from "../../shared/model/cluster-state.ts";
+import type { ClusterId, NodeId } from "../../shared/model/record.ts";
+import { EMBEDDED_NODE } from "../../shared/net/inside.ts";
+import { monotonicMs } from "../../shared/process/clock.ts";
+import { createDataDirectory, EMBEDDED_MARKER, storeDirectory } from "../../shared/process/data-directory.ts";
+import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../shared/process/directory-lock.ts";
+import { sleep } from "../../shared/process/timers.ts";
+import { replaceClusterFile, syncDirectory } from "../server/state-files.ts";
+
+export const NODE_ID = "A" as NodeId;
+
+/** What version control and operating systems put into a directory that is otherwise empty. */
+const HARMLESS = new Set([".gitignore", ".gitkeep", ".keep", ".DS_Store", "lost+found"]);
+const LOCK_RETRY_MS = 25;
+const USE_CLUSTER = "start it with `npx holdfast up`, and use connect() instead of open()";
+
+/** Creates the directory if it is missing, and resolves its links. @throws KvError BAD_REQUEST */
+export function realDirectory(given: string): string {
+  try {
+    createDurably(path.resolve(given));
+    return realpathSync.native(given);
+  } catch (error) {
+    throw new KvError("BAD_REQUEST", `${given} cannot be used as a directory: ${(error as Error).message}`);
+  }
+}
+
+/** After a power cut, a new directory only exists if its parent was synced. */
+function createDurably(directory: string): void {
+  const missing: string[] = [];
+  for (let one = directory; !existsSync(one); one = path.dirname(one)) missing.push(one);
+  createDataDirectory(directory);
+  for (const one of missing) syncDirectory(path.dirname(one));
+}
+
+/** A directory that this process has checked and locked. */
+export class StoreDirectory {
+  /** As given to `open`, but the real path. */
+  readonly path: string;
+  readonly node: string;
+  readonly clusterFile: string;
+  readonly lock: DirectoryLock;
+  readonly #identity: string | undefined;
+
+  /**
+   * @param waitMs For a process that is just ending, as under `node --watch`.
+   * @throws KvError BAD_REQUEST or LOCKED, or an error of the system
+   */
+  static async claim(directory: string, waitMs: number): Promise<StoreDirectory> {
+    checkContents(directory);
+    createDurably(directory); // it may have been deleted while this waited for its turn
+    createDurably(storeDirectory(directory));
+    return new StoreDirectory(directory, await lockWithin(directory, waitMs));
+  }
+
+  private constructor(directory: string, lock: DirectoryLock) {
+    this.path = directory;
+    this.node = path.join(storeDirectory(directory), NODE_ID);
+    this.clusterFile = path.join(storeDirectory(directory), "cluster.json");
+    this.lock = lock;
+    this.#identity = identityOf(storeDirectory(directory));
+  }
+
+  /** False if it was deleted, moved or replaced since it was locked. */
+  get isInPlace(): boolean {
+    return identityOf(storeDirectory(this.path)) === this.#identity;
+  }
+
+  /**
+   * Other nodes may be on other machines, so the files do not show them.
+   * @param accepted The encoded state that the node has accepted. Empty if it does not vote.
+   * @throws KvError BAD_REQUEST
+   */
+  checkIsAlone(accepted: string): void {
+    if (accepted === "") throw ofCluster(this.path);
+    const { members, voters, operations } = decodeState(accepted);
+    const isAlone = [...members, ...voters].every(({ id }) => id === NODE_ID);
+    if (!isAlone || operations.length > 0) throw ofCluster(this.path);
+  }
+
+  /**
+   * Writes what `up` and the tools read, unless it is there already.
+   * @param address Of the port, if there is one.
+   * @throws an error of the system
+   */
+  describe(cluster: ClusterId, address?: string): void {
+    const marker = path.join(storeDirectory(this.path), EMBEDDED_MARKER);
+    if (!existsSync(marker)) writeFileSync(marker, "");
+    const addresses = address === undefined ? [EMBEDDED_NODE] : [address, EMBEDDED_NODE];
+    const known = readClusterFile(this.clusterFile);
+    if (known?.cluster === cluster && known.addresses.join() === addresses.join()) return;
+    replaceClusterFile(this.clusterFile, { format: 1, cluster, addresses });
+  }
+}
+
+/** Writes nothing. @throws KvError BAD_REQUEST */
+function checkContents(directory: string): void {
+  const store = storeDirectory(directory);
+  const nodes = namesIn(store).filter((name) => existsSync(path.join(store, name, "format.json")));
+  if (nodes.some((name) => name !== NODE_ID)) throw ofCluster(directory);
+  const known = readClusterFile(path.join(store, "cluster.json"));
+  if (known?.copied) throw ofCluster(directory);
+  if (nodes.length > 0) return;
+  if (known !== undefined) {
+    const text = `the data of the store is missing: there is none in ${path.join(store, NODE_ID)}`;
+    throw new KvError("BAD_REQUEST", `${text}. Put it back, or delete ${store} to start empty`);
+  }
+  if (namesIn(directory).includes("cluster.json")) throw ofCluster(directory);
+  const foreign = namesIn(directory).find((name) => !HARMLESS.has(name) && name !== path.basename(store));
+  if (foreign === undefined) return;
+  const text = `${directory} has other files, such as ${JSON.stringify(foreign)}, and no store`;
+  const example = JSON.stringify(path.join(directory, "holdfast"));
+  throw new KvError("BAD_REQUEST", `${text}. Use an empty or new directory, as in open(${example})`);
+}
+
+function namesIn(directory: string): string[] {
+  return existsSync(directory) ? readdirSync(directory).sort() : [];
+}
+
+function identityOf(directory: string): string | undefined {
+  try {
+    const { dev, ino } = statSync(directory, { bigint: true });
+    return `${dev}:${ino}`;
+  } catch {
+    return undefined;
+  }
+}
+
+function ofCluster(directory: string): KvError {
+  return new KvError("BAD_REQUEST", `${directory} belongs to a cluster: ${USE_CLUSTER}`);
+}
+
+/** The lock of the node's directory is taken, although that of the store was free. */
+export function servedByCluster(directory: string, { pid }: DirectoryInUseError): KvError {
+  const text = `a storage node${pid === "" ? "" : ` (pid ${pid})`} runs with the data in ${directory}`;
+  return new KvError("LOCKED", `${text}. Use connect() instead of open(), or stop it with \`npx holdfast down\``);
+}
+
+async function lockWithin(directory: string, waitMs: number): Promise<DirectoryLock> {
+  for (const untilMs = monotonicMs() + waitMs; ; await sleep(LOCK_RETRY_MS)) {
+    try {
+      return await lockDirectory(storeDirectory(directory));
+    } catch (error) {
+      if (!(error instanceof DirectoryInUseError)) throw error;
+      if (monotonicMs() >= untilMs) throw openElsewhere(directory, error.pid);
+    }
+  }
+}
+
+function openElsewhere(directory: string, pid: string): KvError {
+  const other = pid === "" ? "another process" : `another process (pid ${pid})`;
+  const who = pid === String(process.pid) ? "another thread of this process" : other;
+  return new KvError("LOCKED", `${who} has opened ${directory}. To share the store, ${USE_CLUSTER}`);
+}

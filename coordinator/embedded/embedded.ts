@@ -1,0 +1,25 @@
+// Holdfast without a server:
+//
+//   import { open } from "holdfast/embedded";
+//
+//   const kv = await open("./data");
+//
+// The real leader and one real storage node run in the application's process (store.ts). Clients
+// of the same directory share them (stores.ts).
+
+import type { KvClient } from "../../shared/client/client.ts";
+import { openWith } from "../../shared/client/embedded/open.ts";
+import type { OpenOptions } from "../../shared/client/embedded/options.ts";
+import { attach } from "./stores.ts";
+
+export type { OpenOptions } from "../../shared/client/embedded/options.ts";
+
+/**
+ * Opens the store in a directory, or creates it, and returns a client like that of `connect`. The
+ * store runs in this process, and keeps one copy of the data.
+ * @throws KvError LOCKED if another process has it open, BAD_REQUEST if the directory has other
+ * files or belongs to a cluster, STORE_FAILED if it cannot be read or written
+ */
+export function open(directory: string, options: OpenOptions = {}): Promise<KvClient> {
+  return openWith(attach, directory, options);
+}

@@ -1,0 +1,198 @@
+// One embedded store: a storage node and the leader, on a network inside this process.
+//
+// Where a server would crash, the store fails instead: it cuts its connections at once, so that
+// nothing untrue is acknowledged, and releases the directory. A failed store never runs again.
+// Opening the directory starts a new one, which recovers as after a crash.
+
+import { KvError } from "../../shared/errors.ts";
+import { VALUE_BYTES_MAX_DEFAULT, WRITE_STUCK_MS } from "../../shared/limits.ts";
+import type { ClusterId } from "../../shared/model/record.ts";
+import { EMBEDDED_LEADER, EMBEDDED_NODE, InsideNetwork } from "../../shared/net/inside.ts";
+import { parseAddress, type Transport } from "../../shared/net/sockets.ts";
+import { DirectoryInUseError } from "../../shared/process/directory-lock.ts";
+import { ENGINE_LIMITS, type EngineLimits } from "../../storage-node/engine/engine.ts";
+import { failIfStuck, type FileLayer } from "../../storage-node/engine/wal/files.ts";
+import { NodeServer } from "../../storage-node/server.ts";
+import { EventLog } from "../http/events.ts";
+import { CoordinatorServer } from "../server/server.ts";
+import { NODE_ID, servedByCluster, StoreDirectory } from "./directory.ts";
+import { type OpenPorts, openPorts, type PortSettings } from "./ports.ts";
+
+const MIB = 1024 * 1024;
+/**
+ * Checkpoints come earlier than in a node of its own: `open` has to replay the log, and the
+ * memtable takes the application's memory.
+ */
+const LIMITS: EngineLimits = {
+  ...ENGINE_LIMITS,
+  memtableBytesMax: 64 * MIB,
+  walBytesMax: 64 * MIB,
+  walRecordsMax: 200_000,
+  segmentBytesMax: 16 * MIB,
+};
+
+interface StoreOptions {
+  /** How long another process may still hold the directory. */
+  readonly waitMs: number;
+  readonly files: FileLayer | undefined;
+}
+
+export class Store {
+  readonly #directory: StoreDirectory;
+  readonly #network = new InsideNetwork((error) => this.#fail(error));
+  /** For the console. Nothing is printed. */
+  readonly #events = new EventLog();
+  #node: NodeServer | undefined;
+  #leader: CoordinatorServer | undefined;
+  #ports: Promise<OpenPorts | undefined> = Promise.resolve(undefined);
+  #cluster = "" as ClusterId;
+  #failure: KvError | undefined;
+  #onFailure: (failure: KvError) => void = () => {};
+  #closing: Promise<void> | undefined;
+
+  /** Resolves when it leads. @throws KvError */
+  static async open(directory: string, { waitMs, files }: StoreOptions): Promise<Store> {
+    let store: Store | undefined;
+    try {
+      store = new Store(await StoreDirectory.claim(directory, waitMs));
+      await store.#start(files);
+      return store;
+    } catch (error) {
+      await store?.close();
+      if (error instanceof KvError) throw error;
+      if (error instanceof DirectoryInUseError) throw servedByCluster(directory, error);
+      throw new KvError("STORE_FAILED", `the store in ${directory} cannot be opened: ${causeOf(error)}`);
+    }
+  }
+
+  private constructor(directory: StoreDirectory) {
+    this.#directory = directory;
+  }
+
+  get cluster(): ClusterId {
+    return this.#cluster;
+  }
+
+  /** Why it has stopped, if it has failed. */
+  get failure(): KvError | undefined {
+    return this.#failure;
+  }
+
+  /** Returns whether it works. By itself, it notices a deleted directory only within a second. */
+  checkHealth(): boolean {
+    if (!this.#directory.isInPlace) this.#fail(new Error("its directory was deleted, moved or replaced"));
+    return this.#failure === undefined;
+  }
+
+  dial(address: string): Transport {
+    return this.#network.dialAsClient(address === EMBEDDED_NODE ? address : EMBEDDED_LEADER);
+  }
+
+  /** Opens the ports, unless they are open. Calls must not overlap. @throws KvError */
+  async serve(settings: PortSettings): Promise<void> {
+    const known = await this.#ports;
+    if (this.#failure) throw this.#failure;
+    if (known && JSON.stringify(known.settings) === JSON.stringify(settings)) return;
+    if (known) {
+      const text = `this process has opened ${this.#directory.path} with other options for its ports`;
+      throw new KvError("BAD_REQUEST", `${text}. To change them, close all of its clients, or restart the process`);
+    }
+    const opening = openPorts(this.#leader as CoordinatorServer, this.#events, settings);
+    this.#ports = opening.catch(() => undefined);
+    this.#publish((await opening).address);
+  }
+
+  /** Releases everything. Never rejects: what was acknowledged is on the disk already. */
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close());
+  }
+
+  async #start(files: FileLayer | undefined): Promise<void> {
+    const node = await NodeServer.start({
+      ...parseAddress(EMBEDDED_NODE),
+      inside: this.#network,
+      dataDirectory: this.#directory.node,
+      engine: { baseLimits: LIMITS, ...(files && { files }) },
+      log: (text) => this.#events.notice("node", text),
+      failed: (error) => this.#fail(error),
+    });
+    this.#node = node;
+    // The node knows its cluster even if a crash came before the cluster file was written.
+    const { identity, voter } = node.recovered;
+    if (identity.cluster !== undefined) this.#directory.checkIsAlone(voter?.state ?? "");
+    const elected = new Promise<void>((resolve, reject) => {
+      this.#onFailure = reject;
+      if (this.#failure) reject(this.#failure);
+      else this.#lead(identity.cluster, resolve).catch(reject);
+    });
+    await failIfStuck("the first write", elected, WRITE_STUCK_MS);
+    this.#cluster = node.cluster as ClusterId;
+    if (identity.cluster === undefined) this.#directory.describe(this.#cluster);
+    else this.#publish(undefined);
+  }
+
+  /** @param cluster Undefined: the node is blank, and becomes the first one of a new cluster. */
+  async #lead(cluster: ClusterId | undefined, elected: () => void): Promise<void> {
+    const leader = new CoordinatorServer({
+      ...parseAddress(EMBEDDED_LEADER),
+      inside: this.#network,
+      clusterFile: this.#directory.clusterFile,
+      foundCluster: cluster && { format: 1, cluster, addresses: [EMBEDDED_NODE] },
+      directory: this.#directory.path,
+      join: [],
+      valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
+      role: (change) => {
+        this.#events.role(change, EMBEDDED_LEADER);
+        if (change.role === "leader") elected();
+      },
+      notice: (about, text) => this.#events.notice(about, text),
+      failed: (error) => this.#fail(error),
+    });
+    this.#leader = leader;
+    await leader.start();
+    if (cluster !== undefined) return;
+    const client = leader.openLocalClient(({ status, message }) => {
+      client.close();
+      if (status !== "ok") this.#fail(new Error(String(message)));
+    });
+    client.send({ id: 1, op: "addnode", node: NODE_ID, address: EMBEDDED_NODE });
+  }
+
+  /** Best effort: the store itself does not need the cluster file, and must open on a full disk. */
+  #publish(address: string | undefined): void {
+    try {
+      if (this.#directory.isInPlace) this.#directory.describe(this.#cluster, address);
+    } catch (error) {
+      this.#events.notice("coordinator", `cannot write ${this.#directory.clusterFile}: ${causeOf(error)}`);
+    }
+  }
+
+  #fail(error: unknown): void {
+    if (this.#failure) return;
+    const text = `the store in ${this.#directory.path} has failed: ${causeOf(error)}`;
+    this.#failure = new KvError("STORE_FAILED", `${text}. Open it again`);
+    this.#network.cut("the store has failed");
+    this.#leader?.halt();
+    this.#onFailure(this.#failure);
+    void this.close();
+  }
+
+  async #close(): Promise<void> {
+    const ports = await this.#ports;
+    // The leader answers the open requests of tools, which lets their ports drain.
+    await Promise.allSettled([ports?.close(), this.#leader?.stop()]);
+    this.#network.cut("the store was closed");
+    // Otherwise a process that never lives long would never finish one, and its log would only grow.
+    if (this.#node && !this.#failure)
+      await failIfStuck("a checkpoint", this.#node.checkpointed(), WRITE_STUCK_MS).catch(() => {});
+    await this.#node?.abandon();
+    if (ports) this.#publish(undefined);
+    await this.#directory.lock.release().catch(() => {}); // its sockets are closed first
+  }
+}
+
+/** A node advises to start empty and copy from other replicas. Here that would lose everything. */
+function causeOf(error: unknown): string {
+  const text = error instanceof Error ? error.message : String(error);
+  return text.replace(/(?:Or s|S|s)tart the node with an empty data directory.*$/s, "Restore the store from a backup");
+}

@@ -1,0 +1,74 @@
+// The options of `open`, and what a client needs of an embedded store.
+//
+// The store may come from another copy of this package, even of another version: after a reload in
+// a development server, for example. So `Attach` and `Attachment` can only be extended.
+
+import { KvError } from "../../errors.ts";
+import type { TlsMaterial, Transport } from "../../net/sockets.ts";
+import { checkOptions, credentialsOf } from "../options.ts";
+
+/** How tools reach an embedded store. Default: they do not. */
+export interface PortOptions {
+  /** The port for the shell, `export`, `follow` and `connect`, such as 7401. */
+  readonly port?: number | undefined;
+  /** The port for the console and the REST API, such as 8001. */
+  readonly http?: number | undefined;
+  /** Where both listen. Beyond loopback, they need `token` and `tls`. Default: 127.0.0.1. */
+  readonly host?: string | undefined;
+  /** The admin token that both require. The contents of a token file are accepted, too. */
+  readonly token?: string | undefined;
+  /** Certificates and key as PEM, for TLS on both. */
+  readonly tls?: TlsMaterial | undefined;
+}
+
+export interface OpenOptions extends PortOptions {
+  /**
+   * Time to wait for another process to release the directory, and the default timeout of each
+   * operation, in ms. 1 to 60,000. Default: 2000.
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Opens the store in a directory, or shares the open one. @throws KvError, of any copy */
+export type Attach = (directory: string, options: OpenOptions) => Promise<Attachment>;
+
+/** One client's share of a store. */
+export interface Attachment {
+  /** The real path. */
+  readonly directory: string;
+  /** Connects to the storage node if this is its address, else to the leader. @throws KvError */
+  dial(address: string): Transport;
+  /** The store closes with its last attachment. Never rejects. */
+  release(): Promise<void>;
+}
+
+const NAMES = ["timeoutMs", "port", "http", "host", "token", "tls"] satisfies (keyof OpenOptions)[];
+const PORT_MAX = 65_535;
+
+/** @throws KvError BAD_REQUEST */
+export function checkOpen(directory: unknown, options: OpenOptions): void {
+  if (typeof directory !== "string" || directory === "" || directory.includes("\0"))
+    throw bad('open needs the path of a directory, as in open("./data")');
+  if (typeof options !== "object" || options === null) throw bad("the options of open must be an object");
+  const unknown = Object.keys(options).find((name) => !(NAMES as string[]).includes(name));
+  if (unknown !== undefined) throw bad(`open has no option ${unknown}, only ${NAMES.join(", ")}`);
+  const { timeoutMs, port, http, host, token, tls } = options;
+  checkOptions("connect", { timeoutMs });
+  checkPort("port", port);
+  checkPort("http", http);
+  if (port !== undefined && port === http) throw bad(`port and http must differ, but both are ${port}`);
+  if (host !== undefined && (typeof host !== "string" || host === ""))
+    throw bad("host must be an address of this machine, such as 127.0.0.1");
+  if (tls === null) throw bad("tls needs ca, cert and key, each as PEM text");
+  credentialsOf({ token, tls });
+}
+
+function checkPort(name: string, port: unknown): void {
+  if (port === undefined || (Number.isInteger(port) && Number(port) >= 1 && Number(port) <= PORT_MAX)) return;
+  const given = typeof port === "number" ? port : `a value of type ${port === null ? "null" : typeof port}`;
+  throw bad(`${name} must be a whole number from 1 to ${PORT_MAX}, not ${given}`);
+}
+
+function bad(message: string): KvError {
+  return new KvError("BAD_REQUEST", message);
+}
