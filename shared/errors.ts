@@ -37,7 +37,7 @@ export const ERRORS = {
   INVALID_VALUE: definite(false, 422, "the value does not match the schema that the client library was given"),
   LOCKED: definite(true, 409, "another client holds the lock"),
   LOCK_LOST: definite(false, 409, "the lock had expired, or another client holds it"),
-  CURSOR_EXPIRED: definite(false, 410, "tombstones since this cursor were purged: watch again without it"),
+  CURSOR_EXPIRED: definite(false, 410, "a watch or a stream cannot continue from this position without a gap"),
   UNSUPPORTED_PROTOCOL: definite(
     false,
     400,

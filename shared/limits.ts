@@ -153,6 +153,15 @@ export const CLIENT_NAME_CHARS_MAX = 64;
 /** A node serves applications for this long after a leader last confirmed its table (A5). */
 export const APP_TABLE_AGE_MS_MAX = 600_000;
 
+/** The name of a stream, with the client's prefix. */
+export const STREAM_NAME_BYTES_MAX = 512;
+/** A message as JSON. It fits into one transaction, with the keys of its stream. */
+export const STREAM_MESSAGE_BYTES_MAX = 250 * 1024;
+export const STREAM_TTL_MS_DEFAULT = 24 * 3_600_000;
+/** The unconfirmed adds of one client. Further ones are refused as OVERLOADED. */
+export const STREAM_WAITING_ADDS_MAX = 16_384;
+export const STREAM_WAITING_BYTES_MAX = 128 * 1024 * 1024;
+
 export const SCAN_LIMIT_DEFAULT = 100;
 export const SCAN_LIMIT_MAX = 1_000;
 /** Scan pages that a leader builds concurrently. Further ones are queued. */

@@ -6,6 +6,8 @@ import { type AtomicChange, atomicBytes, type AtomicCheck } from "../protocol/at
 import type { WireValue } from "../model/record.ts";
 import { toJson } from "./json.ts";
 import { checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
+import type { NewMessage } from "./streams/commit.ts";
+import type { Stream } from "./streams/stream.ts";
 
 export interface AtomicRequest {
   readonly checks: readonly AtomicCheck[];
@@ -15,7 +17,13 @@ export interface AtomicRequest {
 export interface AtomicHost {
   /** @throws KvError BAD_REQUEST, TOO_LARGE */
   readonly wireValue: (value: unknown) => WireValue;
-  readonly commit: (request: AtomicRequest, options: CommitOptions) => Promise<Committed>;
+  /** @throws KvError BAD_REQUEST, INVALID_VALUE, TOO_LARGE */
+  readonly message: <Value>(stream: Stream<Value, unknown>, value: Value) => NewMessage;
+  readonly commit: (
+    request: AtomicRequest,
+    messages: readonly NewMessage[],
+    options: CommitOptions,
+  ) => Promise<Committed>;
 }
 
 export interface Committed {
@@ -31,6 +39,7 @@ export class Atomic {
   readonly #host: AtomicHost;
   readonly #checks: AtomicCheck[] = [];
   readonly #changes: AtomicChange[] = [];
+  readonly #messages: NewMessage[] = [];
   #isCommitted = false;
 
   /** Use `kv.atomic()`. */
@@ -86,6 +95,12 @@ export class Atomic {
     return this;
   }
 
+  /** Appends a message to a stream, as `stream.add` does. */
+  add<Input, Value extends Input>(stream: Stream<Input, unknown>, value: Value): this {
+    this.#messages.push(this.#host.message(stream, value));
+    return this;
+  }
+
   /**
    * Applies all changes atomically. On failure, check `error.outcome`, as for `put`.
    * @throws KvError CONDITION_FAILED if a check fails: `details.key` is its key, and
@@ -97,6 +112,6 @@ export class Atomic {
       throw new KvError("BAD_REQUEST", "commit was called before: begin a new one with kv.atomic(); nothing was sent");
     this.#isCommitted = true;
     atomicBytes(this.#checks, this.#changes);
-    return await this.#host.commit({ checks: this.#checks, changes: this.#changes }, options);
+    return await this.#host.commit({ checks: this.#checks, changes: this.#changes }, this.#messages, options);
   }
 }

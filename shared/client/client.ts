@@ -31,6 +31,8 @@ export type { LiveMap } from "./live.ts";
 export type { Lock } from "./lock.ts";
 export type { Appended, Counter, Deleted, Found, Previous, ScanPage, Written } from "./results.ts";
 export type { StandardSchema } from "./schema.ts";
+export type { Message, StreamReader } from "./streams/reader.ts";
+export type { Stream } from "./streams/stream.ts";
 export type { TracedOperation } from "./tracing.ts";
 export type { Transaction } from "./transaction.ts";
 export type { Change, Watch } from "./watch.ts";
@@ -45,8 +47,10 @@ export type {
   LockOptions,
   OperationOptions,
   PutOptions,
+  ReadOptions,
   ScanOptions,
   ScanPageOptions,
+  StreamOptions,
   WatchOptions,
 } from "./options.ts";
 

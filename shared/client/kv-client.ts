@@ -6,7 +6,8 @@ import { DEADLINE_MS_DEFAULT, SCAN_LIMIT_DEFAULT } from "../limits.ts";
 import { hiddenPrefix } from "../model/applications.ts";
 import type { Level, UpdateName } from "../protocol/operations.ts";
 import { checkIsSorted } from "../protocol/sorted-scan.ts";
-import { Atomic } from "./atomic.ts";
+import { Atomic, type AtomicRequest, type Committed } from "./atomic.ts";
+import { ChangeFeed } from "./change-feed.ts";
 import { countKeys, countOwnKeys, isCountOfRange } from "./count.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
@@ -21,6 +22,7 @@ import {
   checkLive,
   checkOptions,
   checkScan,
+  checkStream,
   checkWatch,
   type CommitOptions,
   type ConnectOptions,
@@ -35,6 +37,7 @@ import {
   type PutOptions,
   type ScanOptions,
   type ScanPageOptions,
+  type StreamOptions,
   type WatchOptions,
   wireValue,
 } from "./options.ts";
@@ -54,6 +57,10 @@ import {
   toWritten,
   type Written,
 } from "./results.ts";
+import { checkStreamName } from "./streams/format.ts";
+import type { StreamStore } from "./streams/store.ts";
+import { commitWithMessages, Stream, type StreamHost } from "./streams/stream.ts";
+import { Streams } from "./streams/streams.ts";
 import { runTransaction, type Transaction } from "./transaction.ts";
 import { type AskedUpdate, updateMessage } from "./requests/update-message.ts";
 import { Watch } from "./watch.ts";
@@ -70,6 +77,7 @@ export class KvClient implements AsyncDisposable {
   /** The client that `prefix` was called on. The root client owns the connections. */
   readonly #parent: KvClient | undefined;
   readonly #ids: OperationIds;
+  readonly #streams: Streams;
   /** Includes the watches of clients derived with `prefix`. */
   readonly #watches = new Set<{ close(): void }>();
   #closing: Promise<void> | null = null;
@@ -83,6 +91,7 @@ export class KvClient implements AsyncDisposable {
     this.#parent = parent;
     this.#prefix = parent ? wholeKey(parent.#prefix, prefix) : hiddenPrefix(finder.grant);
     this.#ids = new OperationIds(finder.grant);
+    this.#streams = parent ? parent.#streams : new Streams(this.#streamStore(), this.#prefix);
     CLIENT_INTERNALS.set(this, { finder, timeoutMs: options.timeoutMs ?? DEADLINE_MS_DEFAULT, prefix: this.#prefix });
   }
 
@@ -208,13 +217,17 @@ export class KvClient implements AsyncDisposable {
   atomic(): Atomic {
     return new Atomic({
       wireValue: (value) => wireValue(value, this.#finder.valueBytesMax),
-      commit: (request, options) =>
-        this.#run(
-          { op: "atomic", ...request, operation: request.changes.length === 0 ? undefined : this.#ids.next() },
-          options,
-          toWritten,
-        ),
+      message: (stream, value) => Stream.messageFor(this.#streams, stream, value),
+      commit: (request, messages, options) =>
+        messages.length === 0
+          ? this.#commit(request, options)
+          : commitWithMessages(this.#streamHost, request, messages, options),
     });
+  }
+
+  #commit(request: AtomicRequest, options: CommitOptions): Promise<Committed> {
+    const operation = request.changes.length === 0 ? undefined : this.#ids.next();
+    return this.#run({ op: "atomic", ...request, operation }, options, toWritten);
   }
 
   /**
@@ -414,6 +427,48 @@ export class KvClient implements AsyncDisposable {
     });
   }
 
+  /**
+   * Returns a stream: a log of JSON messages with consecutive ids. Every reader gets every message
+   * once, in the same order, also through a failover.
+   *
+   * ```ts
+   * const chat = kv.stream(key`chat:${room}`, { schema: ChatMessage });
+   * await chat.add({ from: "ann", text: "hi" });
+   * for await (const { id, value } of chat.read({ last: 20 })) console.log(id, value.text);
+   * ```
+   * @throws KvError BAD_REQUEST if the name has a `~` or ends with `/`
+   */
+  stream<Input = unknown, Output = Input>(
+    name: string,
+    options: StreamOptions<Input, Output> = NO_OPTIONS,
+  ): Stream<Input, Output> {
+    checkStreamName(name, this.#prefix);
+    checkStream(options);
+    return new Stream(this.#streamHost, name, options);
+  }
+
+  get #streamHost(): StreamHost {
+    const root = [...this.#owners()].at(-1) as KvClient;
+    return {
+      streams: this.#streams,
+      prefix: this.#prefix.slice(root.#prefix.length),
+      checkIsOpen: () => this.#checkIsOpen(),
+      own: (reader) => {
+        for (const owner of this.#owners()) owner.#watches.add(reader);
+        return () => this.#disown(reader);
+      },
+    };
+  }
+
+  #streamStore(): StreamStore {
+    return {
+      client: this,
+      timeoutMs: this.#options.timeoutMs ?? DEADLINE_MS_DEFAULT,
+      commit: (request, options) => this.#commit(request, options),
+      feed: (prefix, listener) => new ChangeFeed(this.#finder, { prefix, clientPrefix: this.#prefix }, listener),
+    };
+  }
+
   /** @throws KvError if the client is closed. Operations have their own check, in the runner. */
   #checkIsOpen(): void {
     for (const owner of this.#owners())
@@ -468,6 +523,8 @@ export class KvClient implements AsyncDisposable {
   async #close(): Promise<void> {
     for (const watch of this.#watches) watch.close();
     if (this.#parent) return;
+    const adds = this.#streams.writers.drained();
+    if (adds) await adds; // otherwise the runner closes in this tick
     await this.#runner.close();
     await this.#finder.close();
   }

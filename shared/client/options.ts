@@ -12,6 +12,7 @@ import { type Level, LEVELS } from "../protocol/operations.ts";
 import { checkSortedScan } from "../protocol/sorted-scan.ts";
 import type { WireValue } from "../model/record.ts";
 import type { Entry } from "./entry.ts";
+import { checkSchema, type StandardSchema } from "./schema.ts";
 
 export interface ConnectOptions {
   /**
@@ -155,6 +156,24 @@ export interface LiveOptions<Value = Entry> {
    * Default: the entry itself. Declared as a method, so that the ESM and CommonJS types match.
    */
   parse?(this: void, entry: Entry): Value;
+}
+
+export interface StreamOptions<Input = unknown, Output = Input> {
+  /** How long the messages that are added here are kept, in ms. Default: a day. */
+  readonly ttlMs?: number | undefined;
+  /** Validates each message, in `add` and in `read`, and gives it its type. */
+  readonly schema?: StandardSchema<Input, Output> | undefined;
+}
+
+export interface ReadOptions {
+  /** Begin after the message with this id. 0: with the oldest message that is kept. */
+  readonly after?: number | undefined;
+  /** Begin with the last messages: at most this many. */
+  readonly last?: number | undefined;
+  /** False: end after the messages that exist, instead of waiting for new ones. */
+  readonly wait?: boolean | undefined;
+  /** Ends the loop. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface LockOptions {
@@ -308,6 +327,26 @@ export function checkLive(options: LiveOptions<unknown>): void {
   if (parse !== undefined && typeof parse !== "function") throw bad("parse must be a function that gets an entry");
 }
 
+/** @throws KvError BAD_REQUEST */
+export function checkStream<Input, Output>(options: StreamOptions<Input, Output>): void {
+  checkOptions("stream", options);
+  const { ttlMs, schema } = options;
+  if ((ttlMs as unknown) === null) throw bad("ttlMs must be a number: the messages of a stream always expire");
+  if (schema !== undefined) checkSchema(schema);
+}
+
+/** @throws KvError BAD_REQUEST */
+export function checkRead(options: ReadOptions): void {
+  checkNames("read", options);
+  const { after, last, wait = true } = options;
+  for (const [name, number] of Object.entries({ after, last })) {
+    if (number === undefined || (Number.isSafeInteger(number) && number >= 0)) continue;
+    throw bad(`${name} must be a whole number from 0 on, not ${typeof number === "number" ? number : kindOf(number)}`);
+  }
+  if (after !== undefined && last !== undefined) throw bad("use either after or last, not both");
+  if (typeof wait !== "boolean") throw bad(`wait must be true or false, not ${kindOf(wait)}`);
+}
+
 type Names<Options> = Readonly<Record<keyof Options, true>>;
 
 const OPERATION: Names<OperationOptions> = { consistency: true, timeoutMs: true, signal: true };
@@ -364,6 +403,9 @@ const NAMES = {
   live: { prefix: true, parse: true } satisfies Names<LiveOptions>,
   scan: { ...SCAN_PAGE, limit: true } satisfies Names<ScanPageOptions & ScanOptions>,
   scanPage: SCAN_PAGE,
+  stream: { ttlMs: true, schema: true } satisfies Names<StreamOptions>,
+  add: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
+  read: { after: true, last: true, wait: true, signal: true } satisfies Names<ReadOptions>,
 } as const;
 
 /**

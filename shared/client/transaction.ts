@@ -10,6 +10,7 @@ import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
 import { type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
 import { retryConflicts, CONCURRENT } from "./requests/retry-conflicts.ts";
+import type { Stream } from "./streams/stream.ts";
 
 const RUNS_MAX = 20;
 /** The read set cannot be validated: too many keys, a read-only token, an older coordinator. */
@@ -31,6 +32,7 @@ export class Transaction {
   readonly #atomic: Atomic;
   readonly #read = new Map<string, Promise<Entry | null>>();
   readonly #written = new Set<string>();
+  #hasMessages = false;
 
   /** Use `kv.transaction`. */
   constructor(store: Store, options: CommitOptions) {
@@ -72,6 +74,12 @@ export class Transaction {
     this.#written.add(key);
   }
 
+  /** Appends a message to a stream at commit. Concurrent adds do not conflict with it. */
+  add<Input, Value extends Input>(stream: Stream<Input, unknown>, value: Value): void {
+    this.#atomic.add(stream, value);
+    this.#hasMessages = true;
+  }
+
   /**
    * Called by `kv.transaction`.
    * @param hasFailed The function threw: validate the reads, and write nothing.
@@ -83,7 +91,7 @@ export class Transaction {
     if (hasFailed && (reads.length < 2 || reads.some(({ status }) => status === "rejected"))) return undefined;
     const atomic = hasFailed ? this.#store.atomic() : this.#atomic;
     for (const [key, entry] of this.#read) atomic.check(key, await entry);
-    if (this.#read.size === 0 && this.#written.size === 0) return undefined;
+    if (this.#read.size === 0 && this.#written.size === 0 && !this.#hasMessages) return undefined;
     try {
       return await atomic.commit(this.#options);
     } catch (error) {

@@ -28,6 +28,7 @@ const CHAPTERS = {
     "transactions",
     "locks",
     "watches",
+    "streams",
     "errors",
     "tracing",
     "testing",

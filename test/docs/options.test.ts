@@ -19,6 +19,8 @@ const TABLES = [
   { page: "docs/client.md", of: "`count`", type: "CountOptions" },
   { page: "docs/watches.md", of: "`watch`", type: "WatchOptions" },
   { page: "docs/watches.md", of: "`live`", type: "LiveOptions" },
+  { page: "docs/streams.md", of: "`stream`", type: "StreamOptions" },
+  { page: "docs/streams.md", of: "`read`", type: "ReadOptions" },
   { page: "docs/locks.md", of: "`lock`", type: "LockOptions" },
 ];
 

@@ -1,5 +1,6 @@
 // An in-memory store with the update operations of the real one. It can overlay another store: then
 // it reads through to that store, and buffers its writes until `commit`.
+import { expect } from "vitest";
 import { Atomic, type AtomicRequest, type Committed } from "../../../shared/client/atomic.ts";
 import type { Counter } from "../../../shared/client/client.ts";
 import type { Store } from "../../../coordinator/redis/store.ts";
@@ -91,6 +92,7 @@ export class StagedStore {
   atomic: Store["atomic"] = () =>
     new Atomic({
       wireValue: wire,
+      message: () => expect.unreachable("the Redis port has no streams"),
       commit: (request) => this.#changeSeveral(request),
     });
 

@@ -63,6 +63,7 @@ const CLIENT: Uses<KvClient> = {
   scanPage: [(it) => it.scanPage({ values: true }), { keys: ["k"], entries: [entry] }],
   watch: [(it) => firstChange(it.watch({ prefix: "k" })), expect.objectContaining({ key: "k", entry })],
   live: [async (it) => [...(await it.live({ prefix: "k" }))], [["k", entry]]],
+  stream: [(it) => it.stream("k").add(1), { id: 1 }],
   count: [(it) => it.count(), "BAD_REQUEST undefined"],
   prefix: [(it) => it.prefix("k:").put("2", "1"), written],
   isReachable: [(it) => it.isReachable, true],
@@ -75,6 +76,7 @@ const ATOMIC: Uses<Atomic> = {
   putJson: [(it) => it.putJson("k", [1]).commit(), written],
   delete: [(it) => it.delete("k").commit(), written],
   increment: [(it) => it.increment("k").commit(), written],
+  add: [(it) => it.check("k", null).add(app.stream("k"), 1).commit(), "CONDITION_FAILED k"],
   commit: [(it) => it.put("k2", "1").commit(), written],
 };
 const TRANSACTION: Uses<Transaction> = {
@@ -83,6 +85,7 @@ const TRANSACTION: Uses<Transaction> = {
   putJson: [(it) => it.putJson("k", [1]), undefined],
   delete: [(it) => it.delete("k"), undefined],
   increment: [(it) => it.increment("k"), undefined],
+  add: [(it) => it.add(app.stream("k"), 1), undefined],
   commit: [() => undefined, undefined], // only for `kv.transaction`
 };
 

@@ -28,6 +28,7 @@ class SlowStore {
   atomic(): Atomic {
     return new Atomic({
       wireValue: () => "",
+      message: () => expect.unreachable(),
       commit: async ({ checks }) => {
         await this.#wait();
         if (checks[0]?.version !== `1.${this.changes}`)
@@ -75,7 +76,7 @@ class MovingStore {
       if (changed) throw new KvError("CONDITION_FAILED", "changed", { key: changed.key });
       return { version: "1.9" };
     };
-    return new Atomic({ wireValue: () => "", commit });
+    return new Atomic({ wireValue: () => "", message: () => expect.unreachable(), commit });
   }
 }
 

@@ -1,0 +1,246 @@
+// Commits a batch of adds, with the checks and changes that came with them (S1 to S3).
+//
+// It is an optimistic transaction on the head: the messages get the ids after it, and the commit
+// checks its version. Two things go beyond `kv.transaction`:
+//
+// - Contention never fails it. After a few conflicts it takes the stream's turn, a key that every
+//   other commit checks for absence. Otherwise a writer near the leader could starve a distant one.
+// - An unknown outcome is resolved. A write to the head fences the lost commit off, and the first
+//   message then shows whether it had committed.
+import { randomBytes } from "node:crypto";
+import { KvError } from "../../errors.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import type { AtomicChange, AtomicCheck } from "../../protocol/atomic.ts";
+import type { AtomicRequest, Committed } from "../atomic.ts";
+import { attempt } from "../attempt.ts";
+import type { OperationOptions } from "../options.ts";
+import { conflictingKey, retryConflicts, SERIALIZED } from "../requests/retry-conflicts.ts";
+import { decodeMessage, encodeMessage, headKey, headOf, messageKey, turnKey } from "./format.ts";
+import type { StreamStore } from "./store.ts";
+
+/** After this many conflicts, a commit takes the turn. */
+const CONFLICTS_MAX = 3;
+/** How long the other writers wait if the one with the turn dies. */
+const TURN_MS = 1_000;
+/** A head that this process has written longer ago is read again. */
+const HEAD_CACHE_MS = 1_000;
+const HEAD_CACHE_MAX = 10_000;
+
+export interface NewMessage {
+  /** The stream's name at the root client. */
+  readonly stream: string;
+  readonly json: string;
+  readonly ttlMs: number;
+}
+
+/** One call of `add`, or one atomic commit with messages. */
+export interface Addition extends AtomicRequest {
+  readonly messages: readonly NewMessage[];
+  /** Whether a commit with it may have been applied. */
+  isInDoubt: boolean;
+  /** Its caller has aborted, so it is not sent again. */
+  isAborted: boolean;
+}
+
+export interface Added extends Committed {
+  /** The id of the addition's first message. */
+  readonly id: number;
+}
+
+interface Head {
+  readonly id: number;
+  /** Null: there is no head yet. */
+  readonly version: string | null;
+}
+
+/** By stream. */
+type Heads = ReadonlyMap<string, Head>;
+
+/** The heads that a client has just written, which saves a busy writer one read per commit. */
+export class HeadCache {
+  readonly #heads = new Map<string, { readonly head: Head; readonly atMs: number }>();
+
+  set(stream: string, head: Head): void {
+    if (this.#heads.size === HEAD_CACHE_MAX) this.#heads.clear();
+    this.#heads.set(stream, { head, atMs: monotonicMs() });
+  }
+
+  take(stream: string): Head | undefined {
+    const known = this.#heads.get(stream);
+    this.#heads.delete(stream);
+    return known && monotonicMs() - known.atMs < HEAD_CACHE_MS ? known.head : undefined;
+  }
+}
+
+/** A conflict on a key that the caller has checked. Wrapped, so that it is not retried. */
+class CallersConflict extends Error {}
+
+/** Only `run` is for callers. The simulator replaces the other public methods to plant bugs. */
+export class StreamCommit {
+  readonly #store: StreamStore;
+  readonly #cache: HeadCache;
+  readonly #streams: readonly string[];
+  readonly #additions: readonly Addition[];
+  readonly #options: OperationOptions;
+  readonly #id = randomBytes(12).toString("base64url");
+  /** The keys of the turns that it has taken. */
+  readonly #turns = new Set<string>();
+  #contended: string;
+  #wasLost = false;
+
+  /** @param streams Every addition has a message for each of them. */
+  constructor(
+    store: StreamStore,
+    cache: HeadCache,
+    streams: readonly string[],
+    additions: readonly Addition[],
+    timeoutMs: number,
+  ) {
+    this.#store = store;
+    this.#cache = cache;
+    this.#streams = streams;
+    this.#additions = additions;
+    this.#options = { consistency: "quorum", timeoutMs };
+    this.#contended = streams[0] as string;
+  }
+
+  /** @returns nothing for an addition that was aborted before it was sent */
+  async run(): Promise<ReadonlyMap<Addition, Added>> {
+    try {
+      for (;;) {
+        const added = await retryConflicts((run) => this.#runOnce(run), { runsMax: Infinity, backoff: SERIALIZED });
+        if (added) return added;
+      }
+    } catch (error) {
+      throw error instanceof CallersConflict ? error.cause : error;
+    } finally {
+      // Its TTL releases a turn, too.
+      for (const turn of this.#turns) this.#store.client.delete(turn, this.#options).catch(() => {});
+    }
+  }
+
+  /** @returns undefined if the commit was lost, and is known not to have committed */
+  async #runOnce(run: number): Promise<ReadonlyMap<Addition, Added> | undefined> {
+    if (run > CONFLICTS_MAX) await this.takeTurn().catch(nothingAdded);
+    const heads = await this.#readHeads().catch(nothingAdded);
+    const additions = this.#additions.filter(({ isAborted }) => !isAborted);
+    if (additions.length === 0) return new Map();
+    const { request, firstIds, lastIds } = this.#build(additions, heads);
+    for (const addition of additions) addition.isInDoubt = true;
+    const version = await this.send(request, heads).catch((error: unknown) => {
+      if (!isUnknown(error)) for (const addition of additions) addition.isInDoubt = false;
+      throw this.#blamed(error);
+    });
+    if (version === undefined) {
+      for (const addition of additions) addition.isInDoubt = false;
+      return undefined;
+    }
+    this.#turns.clear();
+    for (const [stream, id] of lastIds) this.#cache.set(stream, { id, version });
+    return new Map(additions.map((addition, index) => [addition, { id: firstIds[index] as number, version }]));
+  }
+
+  /** S2. @throws KvError CONDITION_FAILED if another writer has the turn */
+  async takeTurn(): Promise<void> {
+    const key = turnKey(this.#contended);
+    if (this.#turns.delete(key)) await this.#store.client.delete(key, this.#options); // it may have expired
+    await this.#store.client.put(key, this.#id, { ...this.#options, ifAbsent: true, ttlMs: TURN_MS });
+    this.#turns.add(key);
+  }
+
+  async #readHeads(): Promise<Heads> {
+    const read = async (stream: string): Promise<[string, Head]> => [
+      stream,
+      this.#cache.take(stream) ?? (await this.#readHead(stream)),
+    ];
+    return new Map(await Promise.all(this.#streams.map(read)));
+  }
+
+  async #readHead(stream: string): Promise<Head> {
+    const entry = await this.#store.client.get(headKey(stream), this.#options);
+    return { id: headOf(stream, entry), version: entry?.version ?? null };
+  }
+
+  /** S1 */
+  #build(
+    additions: readonly Addition[],
+    heads: Heads,
+  ): { request: AtomicRequest; firstIds: number[]; lastIds: ReadonlyMap<string, number> } {
+    // The callers' checks come first, so that one that fails is reported without a retry.
+    const checks: AtomicCheck[] = additions.flatMap((addition) => addition.checks);
+    const changes: AtomicChange[] = additions.flatMap((addition) => addition.changes);
+    const lastIds = new Map([...heads].map(([stream, { id }]) => [stream, id]));
+    const firstIds: number[] = [];
+    for (const { messages } of additions) {
+      for (const [index, { stream, json, ttlMs }] of messages.entries()) {
+        const id = (lastIds.get(stream) as number) + 1;
+        lastIds.set(stream, id);
+        if (index === 0) firstIds.push(id);
+        changes.push({ op: "put", key: messageKey(stream, id), value: encodeMessage(this.#id, json), ttlMs });
+      }
+    }
+    for (const [stream, { version }] of heads) {
+      checks.push({ key: headKey(stream), version });
+      // A commit with one turn ignores all others. Two that each had one would block each other.
+      if (this.#turns.size === 0) checks.push({ key: turnKey(stream), version: null });
+      changes.push({ op: "put", key: headKey(stream), value: String(lastIds.get(stream)) });
+    }
+    for (const key of this.#turns) changes.push({ op: "delete", key });
+    return { request: { checks, changes }, firstIds, lastIds };
+  }
+
+  /** @returns the commit's version. Undefined if it was lost, and may be tried again */
+  async send(request: AtomicRequest, heads: Heads): Promise<string | undefined> {
+    try {
+      return (await this.#store.commit(request, { timeoutMs: this.#options.timeoutMs })).version;
+    } catch (error) {
+      if (!isUnknown(error)) throw error;
+      const stream = this.#streams[0] as string;
+      const version = await this.lookUp(stream, heads.get(stream) as Head).catch(() => Promise.reject(error));
+      // Once more, but not for ever: the slot of one of the callers' keys may be unavailable.
+      if (version === undefined && this.#wasLost) nothingAdded(error);
+      this.#wasLost = true;
+      return version;
+    }
+  }
+
+  /**
+   * S3: finds out whether a commit with an unknown outcome has committed.
+   * @param head What that commit has checked.
+   * @returns its version. Undefined if it has not committed, and never will
+   * @throws if the outcome stays unknown
+   */
+  async lookUp(stream: string, head: Head): Promise<string | undefined> {
+    if (await this.fence(stream, head)) return undefined;
+    if ((await this.#readHead(stream)).id === head.id) return undefined; // another writer's fence
+    const first = await this.#store.client.get(messageKey(stream, head.id + 1), this.#options);
+    if (!first) throw new KvError("TIMEOUT", "the message has expired since");
+    return decodeMessage(first).commit === this.#id ? first.version : undefined;
+  }
+
+  /** Gives the head a new version. @returns false if it had one already */
+  async fence(stream: string, { id, version }: Head): Promise<boolean> {
+    const condition = version === null ? { ifAbsent: true } : { ifVersion: version };
+    return (await attempt(this.#store.client.put(headKey(stream), String(id), { ...this.#options, ...condition }))).ok;
+  }
+
+  /** Tells contention on a stream from a failed check of a caller. */
+  #blamed(error: unknown): unknown {
+    const key = conflictingKey(error);
+    if (key === undefined) return error;
+    const stream = this.#streams.find((name) => key === headKey(name) || key === turnKey(name));
+    if (stream === undefined) return new CallersConflict("a check has failed", { cause: error });
+    this.#contended = stream;
+    return error;
+  }
+}
+
+function isUnknown(error: unknown): error is KvError {
+  return error instanceof KvError && error.outcome === "unknown";
+}
+
+/** For a request that has failed while no commit was in doubt: the add has definitely failed. */
+function nothingAdded(error: unknown): never {
+  if (!isUnknown(error)) throw error;
+  throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
+}

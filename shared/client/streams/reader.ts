@@ -1,0 +1,195 @@
+// `stream.read`: the messages of a stream as an async iterator (S4).
+//
+// Its whole state is the id of the last message that it has delivered. It reads the next page when
+// the loop asks for more, so a slow loop buffers one page, and a failover only repeats a read.
+import { KvError } from "../../errors.ts";
+import type { Entry } from "../entry.ts";
+import type { ReadOptions } from "../options.ts";
+import { onAbort } from "../requests/abort.ts";
+import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
+import { backoffMs } from "../requests/retry.ts";
+import { idOf } from "./format.ts";
+import type { StreamSource } from "./source.ts";
+
+/** A message of a stream. */
+export interface Message<Value = unknown> {
+  /** 1 for the first message of a stream, and one more for each further one. */
+  readonly id: number;
+  readonly value: Value;
+}
+
+export interface ReaderHost<Value> {
+  /** For error messages. */
+  readonly name: string;
+  readonly source: StreamSource;
+  /** @throws KvError INVALID_VALUE */
+  readonly decode: (entry: Entry, id: number) => Value;
+  /** Called once, at the end. */
+  readonly closed: () => void;
+}
+
+/** The result of `stream.read`. */
+export class StreamReader<Value = unknown> implements AsyncIterable<Message<Value>>, Disposable {
+  /**
+   * Resolves when the position is fixed: the reader gets every message that is added from then on.
+   * Rejects if it cannot begin there, or is closed first.
+   */
+  readonly ready: Promise<void>;
+  readonly #host: ReaderHost<Value>;
+  readonly #waits: boolean;
+  readonly #closing = new AbortController();
+  readonly #messages = this.#deliver();
+  #lastId = 0;
+  /** The highest id that is known to exist. */
+  #head = 0;
+  #page: readonly Entry[] = [];
+  /** Ends the wait for the cluster, or for a new message. */
+  #interrupt: () => void = () => {};
+  #unsubscribeAbort: (() => void) | undefined;
+  #isClosed = false;
+
+  /** Use `stream.read`. */
+  constructor(host: ReaderHost<Value>, options: ReadOptions) {
+    const { wait = true, signal } = options;
+    this.#host = host;
+    this.#waits = wait;
+    this.#lastId = options.after ?? 0;
+    this.ready = this.#begin(options);
+    this.ready.catch(() => this.#release()); // the loop gets the error, too
+    if (signal?.aborted === true) queueMicrotask(() => this.close()); // the caller gets the reader before it ends
+    else if (signal) this.#unsubscribeAbort = onAbort(signal, () => this.close());
+  }
+
+  /**
+   * The id of the last message that the loop has received. Once `ready`, and before the first
+   * message, it is the id that the reader starts after. Pass it as `after` to resume.
+   */
+  get lastId(): number {
+    return this.#lastId;
+  }
+
+  /** Ends the loop. */
+  close(): void {
+    this.#isClosed = true;
+    this.#release();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  /** @throws KvError CURSOR_EXPIRED if the next message has expired, INVALID_VALUE, … */
+  [Symbol.asyncIterator](): AsyncGenerator<Message<Value>, void, undefined> {
+    return this.#messages;
+  }
+
+  async #begin({ after, last = 0 }: ReadOptions): Promise<void> {
+    this.#head = await this.#readHead();
+    const start = after ?? Math.max(0, this.#head - last);
+    this.#lastId = start;
+    if (start === this.#head) return;
+    this.#page = await this.#readPage();
+    const [first] = this.#page;
+    // Only a given id must be continued. Otherwise it begins with the oldest message that is kept.
+    if (after === undefined || after === 0) this.#lastId = first ? idOf(first.key) - 1 : this.#head;
+    else this.#checkIsNext(first);
+  }
+
+  async *#deliver(): AsyncGenerator<Message<Value>, void, undefined> {
+    try {
+      await this.ready;
+      for (;;) {
+        for (const entry of this.#page) {
+          if (this.#isClosed) return;
+          this.#checkIsNext(entry);
+          const id = idOf(entry.key);
+          const value = this.#host.decode(entry, id);
+          this.#lastId = id;
+          yield { id, value };
+        }
+        this.#page = [];
+        if (this.#lastId >= this.#head && !this.#waits) return;
+        if (this.#lastId >= this.#head) this.#head = await this.#nextHead();
+        this.#page = await this.#readPage();
+        this.#checkIsNext(this.#page[0]);
+      }
+    } catch (error) {
+      if (!this.#isClosed) throw error;
+    } finally {
+      this.close();
+    }
+  }
+
+  /** S4. @throws KvError CURSOR_EXPIRED */
+  #checkIsNext(entry: Entry | undefined): void {
+    const id = this.#lastId + 1;
+    if (entry && idOf(entry.key) === id) return;
+    const next = entry ? idOf(entry.key) : this.#head + 1;
+    const text = `message ${id} of the stream ${JSON.stringify(this.#host.name)} has expired`;
+    throw new KvError("CURSOR_EXPIRED", `${text}: reload your state, and read after ${next - 1}`, { id, next });
+  }
+
+  /** @throws KvError CURSOR_EXPIRED if the reader is beyond it */
+  async #readHead(): Promise<number> {
+    const head = await this.#ask(() => this.#host.source.readHead());
+    if (head >= this.#lastId) return head;
+    const text = `the stream ${JSON.stringify(this.#host.name)} ends at ${head}, before message ${this.#lastId}`;
+    const advice = "It was deleted or restored: reload your state, and read it anew";
+    throw new KvError("CURSOR_EXPIRED", `${text}. ${advice}`, { id: this.#lastId + 1, next: head + 1 });
+  }
+
+  #readPage(): Promise<readonly Entry[]> {
+    return this.#ask(() => this.#host.source.readPage(this.#lastId, this.#head));
+  }
+
+  /** Waits until there is a message after the last one. */
+  async #nextHead(): Promise<number> {
+    const { source } = this.#host;
+    for (;;) {
+      this.#checkIsOpen();
+      let unsubscribe = (): void => {};
+      const changed = new Promise<void>((resolve) => (unsubscribe = source.onChange(resolve)));
+      try {
+        const watched = source.watchedHead() ?? this.#lastId;
+        // A lower head means that the watch lags, or that the stream has gone back.
+        const head = watched < this.#lastId ? await this.#readHead() : watched;
+        if (head > this.#lastId) return head;
+        await this.#unlessClosed(changed);
+      } finally {
+        unsubscribe();
+      }
+    }
+  }
+
+  /** A reader that waits for messages also waits for the cluster. */
+  #ask<Result>(read: () => Promise<Result>): Promise<Result> {
+    this.#checkIsOpen();
+    const { signal } = this.#closing;
+    const options = { pauseMs: backoffMs, shouldRetry: isRetryable, signal };
+    return this.#unlessClosed(this.#waits ? retryTransient(read, options) : read());
+  }
+
+  #unlessClosed<Result>(work: Promise<Result>): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      this.#interrupt = () => reject(cancelled());
+      if (this.#isClosed) this.#interrupt();
+      work.then(resolve, reject);
+    });
+  }
+
+  #checkIsOpen(): void {
+    if (this.#isClosed) throw cancelled();
+  }
+
+  #release(): void {
+    if (this.#closing.signal.aborted) return;
+    this.#closing.abort();
+    this.#interrupt();
+    this.#unsubscribeAbort?.();
+    this.#host.closed();
+  }
+}
+
+function cancelled(): KvError {
+  return new KvError("CANCELLED", "the reader was closed");
+}

@@ -1,0 +1,112 @@
+// What the readers of one stream in a client share: one watch on its head, and the reads in flight.
+// So a room with a thousand browsers costs the cluster as much as a room with one.
+//
+// The watch may skip states of the head. That loses nothing, because it only wakes the readers.
+import { KvError } from "../../errors.ts";
+import { SCAN_LIMIT_MAX } from "../../limits.ts";
+import type { ChangeFeed } from "../change-feed.ts";
+import type { Entry } from "../entry.ts";
+import { headKey, headOf, messageKey, messagePrefix, parseHead, sortKey } from "./format.ts";
+import type { StreamStore } from "./store.ts";
+
+/** Overrides the consistency level of the application's client. */
+const QUORUM = { consistency: "quorum" } as const;
+
+export class StreamSource {
+  readonly #store: StreamStore;
+  readonly #stream: string;
+  /** By range of ids. */
+  readonly #reading = new Map<string, Promise<readonly Entry[]>>();
+  readonly #waiting = new Set<() => void>();
+  #feed: ChangeFeed | undefined;
+  /** The value of the head, as the watch has reported it. Undefined: not yet. */
+  #head: unknown;
+  #error: KvError | undefined;
+
+  constructor(store: StreamStore, stream: string) {
+    this.#store = store;
+    this.#stream = stream;
+  }
+
+  /** Whether the watch has ended for good. New readers need a new source then. */
+  get hasFailed(): boolean {
+    return this.#error !== undefined;
+  }
+
+  /** The id of the last message. */
+  async readHead(): Promise<number> {
+    return headOf(this.#stream, await this.#store.client.get(headKey(this.#stream), QUORUM));
+  }
+
+  /**
+   * The first page of the messages after `after`, up to `head`. Expired ones are left out.
+   * @returns nothing if all have expired
+   */
+  readPage(after: number, head: number): Promise<readonly Entry[]> {
+    const range = `${after} ${head}`;
+    const page = this.#reading.get(range) ?? this.#read(after, head).finally(() => this.#reading.delete(range));
+    this.#reading.set(range, page);
+    return page;
+  }
+
+  async #read(after: number, head: number): Promise<readonly Entry[]> {
+    if (head === after + 1) {
+      const entry = await this.#store.client.get(messageKey(this.#stream, head), QUORUM);
+      return entry ? [entry] : [];
+    }
+    const range = { prefix: messagePrefix(this.#stream), from: sortKey(after + 1), to: sortKey(head + 1) };
+    for (let cursor: string | undefined; ;) {
+      const page = await this.#store.client.scanPage({ ...range, values: true, pageKeys: SCAN_LIMIT_MAX, cursor });
+      if (page.keys.length > 0 || page.cursor === undefined) return page.entries ?? [];
+      ({ cursor } = page);
+    }
+  }
+
+  /**
+   * The head that the watch has reported last, which may be stale. The first call starts the watch.
+   * @throws KvError if the watch has ended
+   */
+  watchedHead(): number | undefined {
+    if (this.#error) throw this.#error;
+    this.#feed ??= this.#watch();
+    return this.#head === undefined ? undefined : parseHead(this.#stream, this.#head);
+  }
+
+  /** Calls back whenever `watchedHead` may have changed. Returns a function that unsubscribes. */
+  onChange(wake: () => void): () => void {
+    this.#waiting.add(wake);
+    return () => void this.#waiting.delete(wake);
+  }
+
+  close(): void {
+    this.#feed?.close();
+  }
+
+  #watch(): ChangeFeed {
+    const key = headKey(this.#stream);
+    const feed = this.#store.feed(key, {
+      reset: (isRewound) => {
+        this.#head = undefined;
+        if (isRewound) this.#fail(new KvError("CURSOR_EXPIRED", "the cluster was rolled back: read the stream anew"));
+      },
+      changed: (changes) => {
+        for (const change of changes) if (change.key === key) this.#report(change.value);
+      },
+      reached: () => void (this.#head === undefined && this.#report(null)),
+      failed: (error, isTransient) => void (isTransient || this.#fail(error)),
+    });
+    feed.start();
+    return feed;
+  }
+
+  #report(head: unknown): void {
+    this.#head = head;
+    for (const wake of this.#waiting) wake();
+  }
+
+  #fail(error: KvError): void {
+    this.#error = error;
+    this.close();
+    for (const wake of this.#waiting) wake();
+  }
+}

@@ -1,0 +1,150 @@
+// `kv.stream`: a log of JSON messages with consecutive ids, built on sorted keys.
+//
+//   format.ts    its keys
+//   writers.ts   batches concurrent adds; commit.ts commits one batch
+//   reader.ts    delivers the messages; source.ts reads and watches for all readers of a stream
+//
+// The cluster knows nothing of streams. There are no consumer groups: that is what BullMQ is for.
+import { KvError } from "../../errors.ts";
+import { STREAM_MESSAGE_BYTES_MAX, STREAM_TTL_MS_DEFAULT } from "../../limits.ts";
+import { utf8Bytes } from "../../model/record.ts";
+import type { AtomicRequest, Committed } from "../atomic.ts";
+import type { Entry } from "../entry.ts";
+import { toJson } from "../json.ts";
+import {
+  checkOptions,
+  checkRead,
+  type CommitOptions,
+  NO_OPTIONS,
+  type ReadOptions,
+  type StreamOptions,
+} from "../options.ts";
+import { errorWithoutPrefix, wholeKey } from "../prefix.ts";
+import { type StandardSchema, validated } from "../schema.ts";
+import type { NewMessage } from "./commit.ts";
+import { decodeMessage, messageKey } from "./format.ts";
+import { StreamReader } from "./reader.ts";
+import type { Streams } from "./streams.ts";
+
+const NO_CHANGES = { checks: [], changes: [] };
+
+/** The client that a stream was made with. */
+export interface StreamHost {
+  readonly streams: Streams;
+  /** What it adds to the names of the root client. */
+  readonly prefix: string;
+  /** @throws KvError SHUTTING_DOWN */
+  checkIsOpen(): void;
+  /** Closes the reader together with the client. Returns a function that undoes this. */
+  own(reader: { close(): void }): () => void;
+}
+
+/** A stream, created by `kv.stream`. It holds no resources: only its readers do. */
+export class Stream<Input = unknown, Output = Input> {
+  readonly name: string;
+  readonly #host: StreamHost;
+  readonly #ttlMs: number;
+  readonly #schema: StandardSchema<Input, Output> | undefined;
+
+  /** Use `kv.stream`. */
+  constructor(host: StreamHost, name: string, { ttlMs = STREAM_TTL_MS_DEFAULT, schema }: StreamOptions<Input, Output>) {
+    this.name = name;
+    this.#host = host;
+    this.#ttlMs = ttlMs;
+    this.#schema = schema;
+  }
+
+  /**
+   * Appends a message: any value that JSON can hold. The adds of one client keep their order.
+   *
+   * ```ts
+   * const { id } = await kv.stream("chat:lobby").add({ from: "ann", text: "hi" });
+   * ```
+   *
+   * Contention never fails it. On failure, check `error.outcome`, as for `put`.
+   * @throws KvError INVALID_VALUE if it does not match the schema, TOO_LARGE, TIMEOUT, …
+   */
+  async add(value: Input, options: CommitOptions = NO_OPTIONS): Promise<{ readonly id: number }> {
+    checkOptions("add", options);
+    const { streams } = this.#host;
+    this.#host.checkIsOpen();
+    const { id } = await streams.writers.add(NO_CHANGES, [Stream.messageFor(streams, this, value)], options);
+    return { id };
+  }
+
+  /**
+   * Yields each message once, in order, and then waits for new ones. It resumes automatically after
+   * a failover or a disconnect.
+   *
+   * ```ts
+   * for await (const { id, value } of stream.read({ after: 0 })) console.log(id, value);
+   * ```
+   *
+   * Without `after` or `last`, it begins with the next message that is added.
+   */
+  read(options: ReadOptions = NO_OPTIONS): StreamReader<Output> {
+    checkRead(options);
+    const host = this.#host;
+    host.checkIsOpen();
+    const { source, release } = host.streams.share(host.prefix + this.name);
+    const closed = (): void => {
+      disown();
+      release();
+    };
+    const decode = (entry: Entry, id: number): Output => this.#decode(entry, id);
+    const reader = new StreamReader({ name: this.name, source, decode, closed }, options);
+    const disown = host.own(reader);
+    return reader;
+  }
+
+  #decode(entry: Entry, id: number): Output {
+    try {
+      const { value } = decodeMessage(entry);
+      return this.#schema ? validated(this.#schema, messageKey(this.name, id), value) : (value as Output);
+    } catch (error) {
+      throw error instanceof KvError ? new KvError(error.code, error.message, { ...error.details, id }) : error;
+    }
+  }
+
+  /**
+   * Validates and encodes a message, for `add` here and in `Atomic`.
+   * @param streams Of the client that will commit it.
+   * @throws KvError BAD_REQUEST, INVALID_VALUE, TOO_LARGE
+   */
+  static messageFor<Value>(streams: Streams, stream: Stream<Value, unknown>, value: Value): NewMessage {
+    if (!(stream instanceof Stream) || stream.#host.streams !== streams)
+      throw new KvError("BAD_REQUEST", "add needs a stream from kv.stream() of the same client; nothing was sent");
+    const json = toJson(stream.name, value);
+    const bytes = utf8Bytes(json);
+    if (bytes > STREAM_MESSAGE_BYTES_MAX) {
+      const text = `the message has ${bytes} bytes as JSON, the limit is ${STREAM_MESSAGE_BYTES_MAX}`;
+      throw new KvError("TOO_LARGE", `${text}; nothing was sent: put the value under a key, and add that key`);
+    }
+    // What readers will get is validated: a Date has become text, for example.
+    if (stream.#schema) validated(stream.#schema, stream.name, JSON.parse(json));
+    return { stream: stream.#host.prefix + stream.name, json, ttlMs: stream.#ttlMs };
+  }
+}
+
+/** Commits an `Atomic` that has messages. It waits in the queue of its streams, like an `add`. */
+export async function commitWithMessages(
+  host: StreamHost,
+  request: AtomicRequest,
+  messages: readonly NewMessage[],
+  options: CommitOptions,
+): Promise<Committed> {
+  const { streams, prefix } = host;
+  host.checkIsOpen();
+  const atRoot = <Named extends { readonly key: string }>(named: Named): Named => ({
+    ...named,
+    key: wholeKey(prefix, named.key),
+  });
+  try {
+    const whole = { checks: request.checks.map(atRoot), changes: request.changes.map(atRoot) };
+    return { version: (await streams.writers.add(whole, messages, options)).version };
+  } catch (error) {
+    throw error instanceof KvError
+      ? errorWithoutPrefix(error, { op: "atomic", operation: undefined, ...request }, prefix)
+      : error;
+  }
+}

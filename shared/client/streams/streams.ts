@@ -1,0 +1,36 @@
+// The streams of one root client: it owns the writers, and the source of each stream that is read.
+import { StreamSource } from "./source.ts";
+import type { StreamStore } from "./store.ts";
+import { StreamWriters } from "./writers.ts";
+
+interface Shared {
+  readonly source: StreamSource;
+  readers: number;
+}
+
+export class Streams {
+  readonly writers: StreamWriters;
+  readonly #store: StreamStore;
+  readonly #sources = new Map<string, Shared>();
+
+  /** @param prefix The hidden prefix of the root client. */
+  constructor(store: StreamStore, prefix: string) {
+    this.#store = store;
+    this.writers = new StreamWriters(store, prefix);
+  }
+
+  /** A source ends when its last reader has released it. */
+  share(stream: string): { readonly source: StreamSource; readonly release: () => void } {
+    const known = this.#sources.get(stream);
+    const shared =
+      known?.source.hasFailed === false ? known : { source: new StreamSource(this.#store, stream), readers: 0 };
+    this.#sources.set(stream, shared);
+    shared.readers++;
+    const release = (): void => {
+      if (--shared.readers > 0) return;
+      shared.source.close();
+      if (this.#sources.get(stream) === shared) this.#sources.delete(stream);
+    };
+    return { source: shared.source, release };
+  }
+}

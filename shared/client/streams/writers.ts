@@ -1,0 +1,203 @@
+// Queues the adds of one client, so that concurrent ones share a commit (commit.ts).
+//
+// There is one queue for each stream, or combination of streams, and it commits in order. Atomic
+// commits share a commit, too, as long as none names a key that an earlier one changes.
+import { KvError } from "../../errors.ts";
+import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX, STREAM_WAITING_ADDS_MAX, STREAM_WAITING_BYTES_MAX } from "../../limits.ts";
+import { utf8Bytes } from "../../model/record.ts";
+import { monotonicMs } from "../../process/clock.ts";
+import { atomicBytes } from "../../protocol/atomic.ts";
+import type { AtomicRequest } from "../atomic.ts";
+import type { CommitOptions } from "../options.ts";
+import { onAbort } from "../requests/abort.ts";
+import { Batcher, rejected } from "../requests/batcher.ts";
+import { isTransient } from "../requests/retry-transient.ts";
+import { type Added, type Addition, HeadCache, type NewMessage, StreamCommit } from "./commit.ts";
+import { headKey, turnKey } from "./format.ts";
+import type { StreamStore } from "./store.ts";
+
+/** The head and the turn of a stream. A commit names each up to twice. */
+const STREAM_KEYS = 2;
+/** What a key and a value of a stream have at most besides its name and the message. */
+const FORMAT_BYTES = 64;
+
+interface Size {
+  readonly keys: number;
+  readonly bytes: number;
+}
+
+interface Queued extends Addition {
+  readonly size: Size;
+  readonly timeoutMs: number;
+  readonly queuedAtMs: number;
+}
+
+export class StreamWriters {
+  readonly #store: StreamStore;
+  /** Of the root client. It counts towards the size of each key. */
+  readonly #prefixBytes: number;
+  readonly #heads = new HeadCache();
+  /** Only those with waiting adds. */
+  readonly #queues = new Map<string, Batcher<Queued, Added>>();
+  readonly #waiting = { adds: 0, bytes: 0 };
+  #onIdle: (() => void) | undefined;
+
+  constructor(store: StreamStore, prefix: string) {
+    this.#store = store;
+    this.#prefixBytes = utf8Bytes(prefix);
+  }
+
+  /** Resolves when every add has ended. Undefined if there is none. */
+  drained(): Promise<void> | undefined {
+    return this.#queues.size === 0 ? undefined : new Promise((resolve) => (this.#onIdle = resolve));
+  }
+
+  async add(
+    { checks, changes }: AtomicRequest,
+    messages: readonly NewMessage[],
+    { timeoutMs = this.#store.timeoutMs, signal }: CommitOptions,
+  ): Promise<Added> {
+    if (signal?.aborted) throw aborted(false);
+    const streams = [...new Set(messages.map(({ stream }) => stream))].sort();
+    checkSparesStreams([...checks, ...changes], streams);
+    const size = this.#sizeOf({ checks, changes }, messages);
+    checkFits(size, this.#roomBeside(streams));
+    this.#admit(size.bytes);
+    const queuedAtMs = monotonicMs();
+    const queued = { checks, changes, messages, size, timeoutMs, queuedAtMs, isInDoubt: false, isAborted: false };
+    const added = this.#queueOf(streams)
+      .submit(queued)
+      .finally(() => this.#release(size.bytes));
+    return await (signal ? unlessAborted(added, queued, signal) : added);
+  }
+
+  #sizeOf({ checks, changes }: AtomicRequest, messages: readonly NewMessage[]): Size {
+    let bytes = atomicBytes(checks, changes) + this.#prefixBytes * (checks.length + changes.length);
+    for (const { stream, json } of messages) bytes += this.#bytesPerKey(stream) + utf8Bytes(json);
+    return { keys: new Set(changes.map(({ key }) => key)).size + messages.length, bytes };
+  }
+
+  /** What is left of a transaction's limits. */
+  #roomBeside(streams: readonly string[]): Size {
+    const bytes = streams.reduce((sum, stream) => sum + 2 * STREAM_KEYS * this.#bytesPerKey(stream), 0);
+    return { keys: ATOMIC_KEYS_MAX - STREAM_KEYS * streams.length, bytes: ATOMIC_BYTES_MAX - bytes };
+  }
+
+  #bytesPerKey(stream: string): number {
+    return this.#prefixBytes + utf8Bytes(stream) + FORMAT_BYTES;
+  }
+
+  #admit(bytes: number): void {
+    const waiting = this.#waiting;
+    if (waiting.adds === STREAM_WAITING_ADDS_MAX || waiting.bytes + bytes > STREAM_WAITING_BYTES_MAX) {
+      const limit = `${STREAM_WAITING_ADDS_MAX} adds or ${STREAM_WAITING_BYTES_MAX / 1024 / 1024} MiB of messages`;
+      const text = `this client is running ${limit}, which is its limit; nothing was sent: wait for some to finish`;
+      throw new KvError("OVERLOADED", text);
+    }
+    waiting.adds++;
+    waiting.bytes += bytes;
+  }
+
+  #release(bytes: number): void {
+    this.#waiting.adds--;
+    this.#waiting.bytes -= bytes;
+  }
+
+  #queueOf(streams: readonly string[]): Batcher<Queued, Added> {
+    const name = JSON.stringify(streams);
+    const known = this.#queues.get(name);
+    if (known) return known;
+    const queue = new Batcher(this.#committer(streams), () => {
+      this.#queues.delete(name);
+      if (this.#queues.size === 0) this.#onIdle?.();
+    });
+    this.#queues.set(name, queue);
+    return queue;
+  }
+
+  #committer(streams: readonly string[]): (waiting: readonly Queued[]) => Promise<PromiseSettledResult<Added>[]> {
+    const room = this.#roomBeside(streams);
+    /** Why the last commit has failed, if the cluster was unavailable. */
+    let outage: KvError | undefined;
+    return async (waiting) => {
+      // Otherwise each batch of a long queue would wait for its whole timeout.
+      const overdue = outage ? leading(waiting, isOverdue) : [];
+      if (overdue.length > 0) return overdue.map(() => rejected(neverSent(outage as KvError)));
+      const batch = leading(waiting, fitsInto(room));
+      const { timeoutMs } = batch[0] as Queued;
+      outage = undefined;
+      try {
+        const added = await new StreamCommit(this.#store, this.#heads, streams, batch, timeoutMs).run();
+        return batch.map((queued) => outcomeOf(added.get(queued)));
+      } catch (error) {
+        if (isTransient(error)) outage = error;
+        else if (batch.length > 1) throw error; // the batcher splits it, to find the add that fails
+        return batch.map(() => rejected(error));
+      }
+    };
+  }
+}
+
+function outcomeOf(added: Added | undefined): PromiseSettledResult<Added> {
+  return added ? { status: "fulfilled", value: added } : rejected(aborted(false));
+}
+
+function leading(waiting: readonly Queued[], isTaken: (queued: Queued) => boolean): readonly Queued[] {
+  const end = waiting.findIndex((queued) => !isTaken(queued));
+  return end === -1 ? waiting : waiting.slice(0, end);
+}
+
+function isOverdue({ queuedAtMs, timeoutMs }: Queued): boolean {
+  return monotonicMs() - queuedAtMs >= timeoutMs;
+}
+
+/** Returns a function that is asked for each add in turn, and says whether it joins the batch. */
+function fitsInto(room: Size): (queued: Queued) => boolean {
+  let { keys, bytes } = room;
+  let batchTimeoutMs: number | undefined;
+  const changed = new Set<string>();
+  const isChanged = ({ key }: { readonly key: string }): boolean => changed.has(key);
+  return ({ size, timeoutMs, checks, changes }) => {
+    keys -= size.keys;
+    bytes -= size.bytes;
+    batchTimeoutMs ??= timeoutMs;
+    // Two changes of one key would get one version, which a later compare-and-set cannot tell apart.
+    const isIndependent = !checks.some(isChanged) && !changes.some(isChanged);
+    for (const { key } of changes) changed.add(key);
+    return keys >= 0 && bytes >= 0 && timeoutMs === batchTimeoutMs && isIndependent;
+  };
+}
+
+/** @throws KvError BAD_REQUEST */
+function checkSparesStreams(named: readonly { readonly key: string }[], streams: readonly string[]): void {
+  const own = named.find(({ key }) => streams.some((stream) => key === headKey(stream) || key === turnKey(stream)));
+  if (own) throw new KvError("BAD_REQUEST", `"${own.key}" belongs to a stream of this commit; nothing was sent`);
+}
+
+/** @throws KvError TOO_LARGE */
+function checkFits(size: Size, room: Size): void {
+  const refuse = (limit: string): KvError =>
+    new KvError("TOO_LARGE", `a transaction has at most ${limit}, with those of its streams; nothing was sent`);
+  if (size.keys > room.keys) throw refuse(`${ATOMIC_KEYS_MAX} changed keys`);
+  if (size.bytes > room.bytes) throw refuse(`${ATOMIC_BYTES_MAX / 1024} KiB of keys and values`);
+}
+
+function unlessAborted(added: Promise<Added>, addition: Addition, signal: AbortSignal): Promise<Added> {
+  return new Promise((resolve, reject) => {
+    const unsubscribe = onAbort(signal, () => {
+      addition.isAborted = true;
+      reject(aborted(addition.isInDoubt));
+    });
+    added.then(resolve, reject).finally(unsubscribe).catch(reject);
+  });
+}
+
+function aborted(isInDoubt: boolean): KvError {
+  if (isInDoubt) return new KvError("TIMEOUT", "add was aborted by the caller after it was sent", { aborted: true });
+  return new KvError("CANCELLED", "add was aborted by the caller; nothing was changed", { aborted: true });
+}
+
+function neverSent({ code, outcome }: KvError): KvError {
+  const text = `earlier adds to this stream have failed with ${code} for the whole timeout; nothing was sent`;
+  return new KvError(outcome === "failed" ? code : "NO_QUORUM", text);
+}
