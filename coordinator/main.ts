@@ -64,7 +64,7 @@ async function run(flags: Flags, words: readonly string[]): Promise<number> {
     checkName(command);
     return await runOneShot(words, shellOptions(flags));
   }
-  const [extra] = rest;
+  const extra = rest[command === "up" && !rest[0]?.startsWith("-") ? 1 : 0]; // `up` takes a directory
   if (extra !== undefined && command !== "recover" && command !== "follow")
     throw new UsageError(`${command} does not take ${extra}; see ./runtime ${command} --help`);
   const program = await PROGRAM[command]();

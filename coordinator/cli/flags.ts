@@ -212,15 +212,20 @@ const PROGRAM_COMMANDS = {
   up: {
     summary: "start a whole cluster on this machine, with a shell",
     options: ["nodes", "redis", "database-0-for", "detach", "as-copy", ...SHELL, ...SERVING],
+    usage: "[options] [directory]",
     details: `\`exit\` stops the cluster. Its data stays in ${UP_DIRECTORY}. While it runs, the same
 command restarts its dead nodes and opens another shell. Without a terminal,
 the lines of standard input are run as commands, and the cluster then runs until
 SIGTERM.
 
+If your application keeps its data in ./data with open(), this serves that
+store, and --nodes 3 grows it to three copies. Name any other directory.
+
 Examples:
   ./runtime up
   ./runtime up --nodes 5 --detach
-  ./runtime up --redis                  also serves Redis clients`,
+  ./runtime up --redis                  also serves Redis clients
+  ./runtime up ./store --nodes 3        grows the store of open("./store")`,
   },
   down: { summary: "stop the cluster that `up` has started in this directory", options: [], usage: "" },
   serve: {

@@ -34,6 +34,8 @@ export interface RunningCluster {
   readonly redis?: number | undefined;
   /** The answer to `restart`: lines for the user. Or the answer to `add`: the id. */
   readonly restarted?: readonly string[];
+  /** While it is starting: how far an embedded store has grown. */
+  readonly progress?: string | undefined;
   /** Of the program. Missing in 0.1.0. */
   readonly version?: string;
   /** Missing if the directory was deleted: then the cluster is shutting down. */
@@ -163,8 +165,14 @@ export async function peekRunningCluster(directory: string): Promise<RunningClus
 }
 
 /** Waits until the cluster is ready. Returns undefined if there is none. */
-export async function findRunningCluster(directory: string): Promise<RunningCluster | undefined> {
-  for await (const running of descriptions(await reach(directory))) if (running.address !== "") return running;
+export async function findRunningCluster(
+  directory: string,
+  onProgress?: (text: string) => void,
+): Promise<RunningCluster | undefined> {
+  for await (const running of descriptions(await reach(directory))) {
+    if (running.address !== "") return running;
+    if (running.progress !== undefined) onProgress?.(running.progress);
+  }
   return undefined;
 }
 

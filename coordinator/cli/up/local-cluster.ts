@@ -14,7 +14,7 @@ import { openSession, type Session } from "../../../shared/client/connection/ses
 import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { openLog } from "../../../shared/process/log.ts";
-import type { NodeState, NodeStatus } from "../../../shared/protocol/client-messages.ts";
+import type { NodeState, NodeStatus, OperationStatus } from "../../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { parseAddress } from "../../../shared/net/sockets.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
@@ -23,7 +23,9 @@ import { RestartBackoff } from "./child-process.ts";
 import { logFileOf, refuseCopy } from "../connect.ts";
 import { askRunningCluster, ControlSocket, type RunningCluster, type RunningNode } from "./control-socket.ts";
 import { beginOwnCluster, damagedCopy, nodesWithData } from "./copied-directory.ts";
+import { isEmbedded } from "./embedded-store.ts";
 import type { Flags, Seat } from "../flags.ts";
+import { forgetEmbedded, grow, ONE_COPY_LINES } from "./growth.ts";
 import { type SupervisedNode, type LocalNode, LocalNodes, nodesInUse } from "./local-nodes.ts";
 import { knownPorts, rememberPorts, usualPorts } from "./local-ports.ts";
 import { LocalRedis, portCommand } from "./local-redis.ts";
@@ -43,6 +45,11 @@ export interface ReadyCluster {
   readonly warnings: readonly string[];
 }
 
+interface JoinOptions {
+  readonly lostData: boolean;
+  readonly report?: (status: OperationStatus) => void;
+}
+
 export class LocalCluster {
   readonly notices: Notices = new EventEmitter();
   readonly #flags: Flags;
@@ -58,6 +65,8 @@ export class LocalCluster {
   #controlSocket: ControlSocket | undefined;
   #coordinator: StartedCoordinator | undefined;
   #redis: LocalRedis | undefined;
+  /** Until then, the control socket has no address, even if a node dies and is restarted. */
+  #isReady = false;
   #ended: Promise<readonly RunningNode[]> | undefined;
 
   constructor(flags: Flags) {
@@ -75,8 +84,11 @@ export class LocalCluster {
     });
   }
 
-  /** @throws KvError if a process cannot start. Then call `end`. */
-  async start(): Promise<ReadyCluster> {
+  /**
+   * @param progress Called while an embedded store grows.
+   * @throws KvError if a process cannot start. Then call `end`.
+   */
+  async start(progress: (text: string) => void): Promise<ReadyCluster> {
     const { clusterFile, asCopy, nodes: count } = this.#flags;
     if (!(await this.#openControlSocket()))
       throw new KvError("NODE_UNREACHABLE", `another ./runtime up is starting in ${UP_DIRECTORY}`);
@@ -84,17 +96,19 @@ export class LocalCluster {
     else await refuseCopy(this.#flags);
     const known = readClusterFile(clusterFile); // if it is damaged, fail before anything is started
     if (known?.copied) this.#nodes.newClusterId = known.cluster;
-    const starting = this.#nodes.start(count);
+    const embedded = isEmbedded(UP_DIRECTORY);
+    const starting = this.#nodes.start(count, embedded);
     preloadHttp(this.#flags);
     const nodes = await starting.catch((error: unknown) => {
       throw known?.copied ? damagedCopy(UP_DIRECTORY, error as Error) : error;
     });
     const coordinator = await this.#startCoordinator(known ? nodes.map(({ address }) => address) : []);
-    const present = await this.#addMissing(nodes);
+    const present = embedded ? await this.#serveEmbedded(nodes, progress) : await this.#addMissing(nodes);
     const redis = await this.#startRedis();
     const partner = this.#startPartner();
     if (this.#flags.background) await partner; // from now on, any process may die
-    this.#publish({ redis });
+    this.#isReady = true;
+    this.#publish({ redis, progress: undefined });
     return { coordinator, nodes: present, redis, warnings: this.#warnings };
   }
 
@@ -117,6 +131,7 @@ export class LocalCluster {
       await sleep(RETRY_MS);
     }
     this.#log.warn("the first process has died: this one takes its place");
+    this.#isReady = true;
     this.#publish();
     void this.#startPartner();
     // It was just starting.
@@ -172,7 +187,7 @@ export class LocalCluster {
 
   /** Publishes the current addresses on the control socket. */
   #publish(changes: Partial<RunningCluster> = {}): void {
-    const address = this.#coordinator?.server.localAddress ?? "";
+    const address = (this.#isReady && this.#coordinator?.server.localAddress) || "";
     this.#controlSocket?.publish({ address, nodes: this.#nodes.running, ...changes });
   }
 
@@ -259,6 +274,29 @@ export class LocalCluster {
   }
 
   /**
+   * Grows the store of an application if there are nodes for it. The partner starts afterwards: if
+   * it took over earlier, it would report a cluster as ready that lacks copies.
+   */
+  async #serveEmbedded(nodes: readonly LocalNode[], progress: (text: string) => void): Promise<readonly LocalNode[]> {
+    if (nodes.length === 1) {
+      const members = (await this.#members(nodes)) ?? [];
+      if (members.length === 1) this.#warnings.push(...ONE_COPY_LINES);
+      if (members.length > 1) forgetEmbedded(); // it was grown with `addnode`
+      return await this.#addMissing(nodes);
+    }
+    const lines = await grow(nodes, {
+      join: (node, report) => this.#join(node, { lostData: false, report }),
+      openLeader: () => this.#openLeader(),
+      progress: (text) => {
+        this.#controlSocket?.publish({ progress: text });
+        progress(text);
+      },
+    });
+    this.#warnings.push(...lines);
+    return nodes;
+  }
+
+  /**
    * The cluster's nodes. Undefined if there is no leader: the shell will say why.
    * @param expected Waits until the leader is connected to these, unless their address is new.
    */
@@ -342,12 +380,11 @@ export class LocalCluster {
    * Adds a node, and waits until that is done. If it replaces a member that has lost its data, only
    * waits until the rebuild has begun, because that may take long.
    */
-  async #join({ id, address }: LocalNode, { lostData }: { readonly lostData: boolean }): Promise<void> {
+  async #join({ id, address }: LocalNode, { lostData, report }: JoinOptions): Promise<void> {
     const request = async (): Promise<void> => {
       await using session = await this.#openLeader();
       await new Promise((resolve, reject) => {
-        const begun = lostData ? resolve : undefined;
-        session.call({ op: "join", node: id, address }, begun).then(resolve, reject);
+        session.call({ op: "join", node: id, address }, lostData ? resolve : report).then(resolve, reject);
       });
     };
     try {

@@ -82,10 +82,14 @@ export class LocalNodes {
   /**
    * Starts the nodes A, B, C, … and waits until they are ready.
    * @param count Default: all that have data, or three.
+   * @param isEmbedded Then no node is created unless those with data have started: `open` refuses
+   * a store that has a second node.
    * @throws KvError if one cannot start. The others keep running until `stop`.
    */
-  async start(count: number | undefined): Promise<LocalNode[]> {
-    return await Promise.all(nodeNames(count).map((id) => this.restart(id)));
+  async start(count: number | undefined, isEmbedded: boolean): Promise<LocalNode[]> {
+    const first = isEmbedded ? await Promise.all(nodeNames(undefined).map((id) => this.restart(id))) : [];
+    const start = async (id: NodeId): Promise<LocalNode> => first.find((node) => node.id === id) ?? this.restart(id);
+    return await Promise.all(nodeNames(count).map(start));
   }
 
   /** Adopts nodes that another process has started. */

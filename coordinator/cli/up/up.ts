@@ -2,12 +2,15 @@
 //
 // If a cluster already runs in this directory, `up` restarts its dead nodes and opens another
 // shell. With `--detach`, the cluster runs in the background until `./runtime down`.
+// The store of an application's `open` is such a cluster with one node (embedded-store.ts).
 
 import { spawn } from "node:child_process";
+import { setTimeout as sleep } from "node:timers/promises";
 import { UP_CLUSTER_FILE, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ownVersion } from "../../../shared/process/command-line.ts";
+import { createDataDirectory } from "../../../shared/process/data-directory.ts";
 import { announce } from "../../../shared/process/log.ts";
 import { shownOn } from "../../shell/io/output.ts";
 import { runShell } from "../../shell/io/shell.ts";
@@ -21,7 +24,9 @@ import {
   type RunningNode,
   stopRunningCluster,
 } from "./control-socket.ts";
+import { checkLink, checkStore, isEmbedded, linkStore, otherStoresText } from "./embedded-store.ts";
 import type { Flags } from "../flags.ts";
+import { progressOutput } from "./growth.ts";
 import { LocalCluster } from "./local-cluster.ts";
 import { type LocalNode, nodesInUse } from "./local-nodes.ts";
 import { portCommand, redisLine } from "./local-redis.ts";
@@ -29,21 +34,43 @@ import { nodesLeftBehind, sameCommand } from "./co-supervisor.ts";
 import { listeningLine, restLine, type StartedCoordinator } from "../start.ts";
 
 const PARENT_POLL_MS = 500;
+const SOCKET_POLL_MS = 50;
 
-export async function up(given: Flags): Promise<number> {
+/** @param words The directory of an embedded store, if it is not `data`. */
+export async function up(given: Flags, [directory]: readonly string[]): Promise<number> {
   const flags = { ...given, clusterFile: UP_CLUSTER_FILE };
   if (flags.partner !== undefined) return await runPartner(flags);
   process.stderr.write(deletedText(await endDeletedClusters(UP_DIRECTORY)));
-  const found = await findRunningCluster(UP_DIRECTORY);
+  if (directory !== undefined) await linkStore(directory);
+  const found = await waitForCluster();
   if (found) await checkVersion(found, flags);
   const running = found && (await askRunningCluster(UP_DIRECTORY, "restart"));
-  if (!running) return given.detach ? await detach(flags) : await run(flags);
+  if (!running) return await start(flags);
   if (flags.asCopy)
     throw new KvError("BAD_REQUEST", `a cluster runs here already; before --as-copy, stop it with ./runtime down`);
   for (const line of running.restarted ?? []) process.stderr.write(`${line}\n`);
   checkRedis(flags, running);
+  checkGrowth(flags, running);
   process.stderr.write(notYetText(flags, running));
   return given.detach ? printRunning(flags, running, "Already running") : await attach(flags, running);
+}
+
+async function start(flags: Flags): Promise<number> {
+  checkLink();
+  await checkStore(UP_DIRECTORY);
+  if (!flags.background) process.stderr.write(shownOn(process.stderr, otherStoresText()));
+  try {
+    createDataDirectory(UP_DIRECTORY);
+  } catch {
+    // The control socket reports a directory that cannot be written.
+  }
+  return flags.detach ? await detach(flags) : await run(flags);
+}
+
+/** Waits for a cluster that is starting, and shows how its store grows. Undefined if there is none. */
+async function waitForCluster(): Promise<RunningCluster | undefined> {
+  const { show, hide } = progressOutput();
+  return await findRunningCluster(UP_DIRECTORY, show).finally(hide);
 }
 
 /**
@@ -103,6 +130,13 @@ function checkRedis(flags: Flags, { redis }: RunningCluster): void {
   throw new KvError("BAD_REQUEST", `a cluster runs here already, ${state}; ${advice}`);
 }
 
+/** @throws KvError instead of reporting a store as ready that has not grown */
+function checkGrowth({ nodes = 0 }: Flags, running: RunningCluster): void {
+  if (nodes <= running.nodes.length || !isEmbedded(UP_DIRECTORY)) return;
+  const advice = "to grow it, type ./runtime down and then this command again";
+  throw new KvError("BAD_REQUEST", `the store is being served with one copy; ${advice}`);
+}
+
 /** A running cluster keeps some of the options that it began with. */
 function notYetText({ nodes, database0For }: Flags, running: RunningCluster): string {
   const ignored = [
@@ -131,7 +165,11 @@ async function detach(flags: Flags): Promise<number> {
   // If the user stops this command before the cluster is ready, the cluster ends, too.
   const stop = (): void => void child.kill("SIGTERM");
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, stop);
-  const started = await readyOrProblem(child);
+  const starting = readyOrProblem(child);
+  // Its control socket reports the progress, as soon as it is there.
+  while (isEmbedded(UP_DIRECTORY) && !(await waitForCluster()))
+    if (await Promise.race([starting, sleep(SOCKET_POLL_MS)])) break;
+  const started = await starting;
   const running = await findRunningCluster(UP_DIRECTORY);
   if (started.problem !== undefined || running === undefined)
     throw new KvError(
@@ -180,8 +218,10 @@ async function run(flags: Flags): Promise<number> {
   const cluster = new LocalCluster(flags);
   for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.on(signal, cluster.leave);
   if (flags.withParent) whenOrphaned(cluster.leave);
+  if (flags.background) process.stderr.on("error", () => {}); // the command that reads it may be killed
+  const { show, hide } = progressOutput();
   try {
-    const ready = await cluster.start();
+    const ready = await cluster.start(flags.background ? () => {} : show).finally(hide);
     const { coordinator, nodes, redis } = ready;
     const options = shellOptions(flags, [coordinator.server.localAddress]);
     const waiting = coordinator.server.role === "leader" ? [] : coordinator.lines();

@@ -1,0 +1,124 @@
+// Finds the store of an application's `open` for `./runtime up`, and checks that it can be served.
+//
+// `open("./data")` writes to data/up, so its store is a cluster of `up` with one node. For any
+// other directory, data/up becomes a link to the store. No data moves, so there is no step that a
+// crash could leave half done, and commands and `connect()` find the cluster where they always do.
+
+import { existsSync, lstatSync, readdirSync, readlinkSync, realpathSync, statSync, symlinkSync } from "node:fs";
+import path from "node:path";
+import { findDefaultSeeds, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { createDataDirectory, EMBEDDED_MARKER, storeDirectory } from "../../../shared/process/data-directory.ts";
+import { LOCK_FILE, lockHolder } from "../../../shared/process/directory-lock.ts";
+import { UsageError } from "../../shell/failure.ts";
+import { safeText } from "../../shell/text.ts";
+import { syncDirectory } from "../../server/state-files.ts";
+import { shellText } from "./child-process.ts";
+import { nodesWithData } from "./copied-directory.ts";
+
+/** The search for stores ends after this many directories, so that it never delays `up`. */
+const SEARCHED_MAX = 1_000;
+const SEARCH_DEPTH = 2;
+const NOT_SEARCHED = new Set(["node_modules", ".git"]);
+
+/** Whether an application has opened this store, and it has not grown since. */
+export function isEmbedded(store: string): boolean {
+  return existsSync(path.join(store, EMBEDDED_MARKER));
+}
+
+/**
+ * Makes data/up the store in a directory of `open`, unless it is already.
+ * @throws KvError or UsageError, before anything is written
+ */
+export async function linkStore(directory: string): Promise<void> {
+  const store = storeDirectory(directory);
+  if (!existsSync(directory)) throw new UsageError(`up does not take ${directory}; see ./runtime up --help`);
+  if (!isEmbedded(store) && nodesWithData(store).length === 0)
+    throw new UsageError(`${safeText(directory)} has no store; name the directory that your application opens`);
+  checkLink();
+  if (existsSync(UP_DIRECTORY)) {
+    if (realpathSync.native(UP_DIRECTORY) === realpathSync.native(store)) return;
+    const advice = `type the command in another directory, or ./runtime down and move ${UP_DIRECTORY} away`;
+    throw new KvError("BAD_REQUEST", `${UP_DIRECTORY} has other data than ${safeText(directory)}; ${advice}`);
+  }
+  await checkStore(store);
+  const parent = path.dirname(UP_DIRECTORY);
+  createDataDirectory(parent);
+  // A relative link survives a move of the project.
+  const target = path.isAbsolute(store) ? store : path.relative(realpathSync(parent), realpathSync(store));
+  symlinkSync(target, UP_DIRECTORY);
+  for (const changed of [parent, "."]) syncDirectory(changed);
+}
+
+/** @throws KvError if data/up links to a directory that is gone, as on a disk that is not mounted */
+export function checkLink(): void {
+  if (existsSync(UP_DIRECTORY) || !isLink(UP_DIRECTORY)) return;
+  const text = `${UP_DIRECTORY} is a link to ${safeText(readlinkSync(UP_DIRECTORY))}, which is missing`;
+  throw new KvError("BAD_REQUEST", `${text}; put it back, or delete the link`);
+}
+
+function isLink(file: string): boolean {
+  try {
+    return lstatSync(file).isSymbolicLink();
+  } catch {
+    return false; // the start says why it cannot be written
+  }
+}
+
+/** @throws KvError if an application has the store open, or `up` would replace it by an empty one */
+export async function checkStore(store: string): Promise<void> {
+  const shown = safeText(store);
+  const pid = existsSync(path.join(store, LOCK_FILE)) ? await lockHolder(store) : undefined;
+  if (pid !== undefined) {
+    const who = pid === "" ? "an application" : `an application (pid ${pid})`;
+    throw new KvError("LOCKED", `${who} has the store in ${shown} open; stop it, then type this command again`);
+  }
+  if (!isEmbedded(store)) return;
+  if (nodesWithData(store).length === 0)
+    throw new KvError("BAD_REQUEST", `the store in ${shown} has no data; put its folder A back, or delete ${shown}`);
+  if (!existsSync(path.join(store, "cluster.json")))
+    throw new KvError("BAD_REQUEST", `the store in ${shown} lacks cluster.json; open() writes it again`);
+}
+
+/** Names the stores of applications nearby that this cluster does not serve. */
+export function otherStoresText(): string {
+  const own = identityOf(UP_DIRECTORY);
+  const above = findDefaultSeeds(process.cwd(), {}).files.map((file) => path.dirname(path.dirname(file)));
+  const stores = [...new Set([...directoriesBelow(), ...above])].filter(
+    (directory) => isEmbedded(storeDirectory(directory)) && identityOf(storeDirectory(directory)) !== own,
+  );
+  const cluster = nodesWithData(UP_DIRECTORY).length === 0 ? "This new cluster is empty" : "This is another cluster";
+  const lines = stores.flatMap((directory) => [
+    `${cluster}. Your application's store is in ${safeText(directory)}.`,
+    `To grow that instead: ./runtime down, move ${UP_DIRECTORY} away, and then`,
+    `  ./runtime up ${safeText(shellText([directory.startsWith("-") ? `./${directory}` : directory]))} --nodes 3`,
+  ]);
+  return lines.map((line) => `${line}\n`).join("");
+}
+
+function identityOf(directory: string): string | undefined {
+  if (!existsSync(directory)) return undefined;
+  const { dev, ino } = statSync(directory, { bigint: true });
+  return `${dev}:${ino}`;
+}
+
+/** The working directory and its descendants, the nearest first. */
+function directoriesBelow(): string[] {
+  const found = ["."];
+  for (const directory of found) {
+    const depth = directory === "." ? 0 : directory.split(path.sep).length;
+    if (depth >= SEARCH_DEPTH || found.length >= SEARCHED_MAX) break;
+    for (const name of subdirectories(directory)) found.push(path.join(directory, name));
+  }
+  return found.slice(0, SEARCHED_MAX);
+}
+
+function subdirectories(directory: string): string[] {
+  try {
+    const entries = readdirSync(directory, { withFileTypes: true });
+    const names = entries.filter((entry) => entry.isDirectory() || entry.isSymbolicLink()).map(({ name }) => name);
+    return names.filter((name) => !NOT_SEARCHED.has(name)).sort();
+  } catch {
+    return []; // unreadable, or a link to a file
+  }
+}

@@ -1,0 +1,95 @@
+// How `./runtime up` finds the store of an application, and when it refuses.
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import fc from "fast-check";
+import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "vitest";
+import { checkLink, checkStore, linkStore, otherStoresText } from "../../../../coordinator/cli/up/embedded-store.ts";
+import { open } from "../../../../coordinator/embedded/embedded.ts";
+import { LONG } from "../../../support/long.ts";
+
+const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
+const before = process.cwd();
+const root = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-stores-"));
+const original = path.join(root, "original");
+
+beforeAll(async () => await (await open(original)).close());
+afterAll(() => fs.rmSync(root, { recursive: true }));
+beforeEach(newProject);
+afterEach(() => process.chdir(before));
+
+function newProject(): void {
+  process.chdir(fs.mkdtempSync(path.join(root, "project-")));
+}
+
+/** Has only the files that `up` looks at, because the log of a store is large. */
+function storeIn(directory: string): void {
+  fs.mkdirSync(path.join(directory, "up/A"), { recursive: true });
+  for (const file of ["up/embedded", "up/cluster.json", "up/A/format.json"])
+    fs.copyFileSync(path.join(original, file), path.join(directory, file));
+}
+
+test(`data/up leads to the store that was named, and up mentions exactly the others (seed ${SEED})`, async () => {
+  const name = fc.constantFrom("data", "store", "a b", "it's", "日本語", "-x", ".hidden");
+  const directories = fc.uniqueArray(
+    fc.array(name, { minLength: 1, maxLength: 2 }).map((names) => names.join("/")),
+    { minLength: 1, maxLength: 3 },
+  );
+  const spelling = fc.constantFrom<(directory: string) => string>(
+    (directory) => `./${directory}`,
+    (directory) => `./${directory}/`,
+    (directory) => path.resolve(directory),
+  );
+  const mentioned = (): string[] => [...otherStoresText().matchAll(/ store is in (.*)\.$/gm)].map(([, at = ""]) => at);
+  const property = fc.asyncProperty(directories, spelling, async (all, spell) => {
+    newProject();
+    for (const directory of all) storeIn(directory);
+    expect(mentioned().sort()).toEqual(all.filter((directory) => directory !== "data").sort());
+    const [named = ""] = all;
+    if (named !== "data" && all.includes("data")) {
+      await expect(linkStore(spell(named))).rejects.toThrow("data/up has other data than");
+      return;
+    }
+    await linkStore(spell(named));
+    await linkStore(spell(named)); // the command may be typed again
+    expect(fs.realpathSync("data/up")).toBe(fs.realpathSync(path.join(named, "up")));
+    expect(mentioned().sort()).toEqual(all.slice(1).sort());
+  });
+  await fc.assert(property, { seed: SEED, numRuns: LONG ? 1_000 : 30 });
+});
+
+test("a new cluster says that it is empty, also in a subdirectory of the project", () => {
+  storeIn("data");
+  fs.mkdirSync("src");
+  process.chdir("src");
+  expect(otherStoresText()).toMatch(/^This new cluster is empty\. .* in \.\.\/data\.\n[^]* up \.\.\/data --nodes 3\n$/);
+});
+
+test("the link survives a move of the project, and is not replaced if the store is gone", async () => {
+  storeIn("store");
+  await linkStore("store");
+  fs.renameSync(process.cwd(), `${process.cwd()}-moved`);
+  expect(fs.existsSync("data/up/A")).toBe(true);
+  expect(fs.readdirSync("data").sort()).toEqual([".gitignore", "up"]);
+  fs.rmSync("store", { recursive: true });
+  expect(checkLink).toThrow("data/up is a link to ../store/up, which is missing");
+});
+
+test("nothing is written for a directory that is open, or has no store", async () => {
+  await using _ = await open("store");
+  await expect(linkStore("store")).rejects.toThrow(
+    `an application (pid ${process.pid}) has the store in store/up open`,
+  );
+  fs.mkdirSync("src");
+  await expect(linkStore("src")).rejects.toThrow("src has no store");
+  expect(fs.existsSync("data")).toBe(false);
+});
+
+test.each([
+  ["A", "has no data"],
+  ["cluster.json", "lacks cluster.json"],
+])("a store without its %s is refused, because an empty cluster would take its place", async (file, text) => {
+  storeIn("data");
+  fs.rmSync(path.join("data/up", file), { recursive: true });
+  await expect(checkStore("data/up")).rejects.toThrow(text);
+});
