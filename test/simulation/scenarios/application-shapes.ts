@@ -143,6 +143,28 @@ function revoking(random: Random): Scenario {
   };
 }
 
+/** Clients add to streams and read them. Short timeouts leave many outcomes unknown (S1–S4). */
+function streaming(random: Random): Scenario {
+  const timeoutMs = pick(random, [150, 400, 2_000]);
+  const pauseMsMax = pick(random, [10, 500]);
+  return {
+    ...only(random, 1, { does: "streams", clients: between(random, 2, 4), turns: 8, pauseMsMax, timeoutMs }),
+    slots: 16,
+    nodes: between(random, 3, 5),
+    faults: pick<readonly Fault[]>(random, [
+      ["lose answers", "delay answers"],
+      ["break connections", "crash coordinator", "hand over"],
+      ["pause node", "partition", "crash node", "pause coordinator"],
+      ["strand leader", "one-way partition", "power cut"],
+    ]),
+    faultEveryMs: pick(random, [300, 1_000]),
+    lateness: pick(random, [0, 1]),
+    delayMsMax: pick(random, [3, 20]),
+    syncMsMax: pick(random, [3, 100]),
+    downMsMax: 2_000,
+  };
+}
+
 export const APPLICATION_SHAPES = {
   locking,
   transferring,
@@ -151,4 +173,5 @@ export const APPLICATION_SHAPES = {
   retransmitting,
   publishing,
   revoking,
+  streaming,
 } as const;

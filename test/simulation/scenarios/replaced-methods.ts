@@ -10,6 +10,7 @@ import { RelayedChannels } from "../../../shared/client/connection/channels.ts";
 import { RelayLink } from "../../../shared/client/connection/relay-link.ts";
 import { KeyOrder } from "../../../shared/client/requests/per-key-ordering.ts";
 import { LockClaim } from "../../../shared/client/lock.ts";
+import { StreamCommit } from "../../../shared/client/streams/commit.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { replace } from "../world/virtual-time.ts";
@@ -78,6 +79,21 @@ const BUGS: Readonly<Record<string, () => () => void>> = {
       },
     });
   },
+  /** A commit does not check the head. */
+  S1: () => {
+    const send = Reflect.get(StreamCommit.prototype, "send") as Method<StreamCommit, [object, unknown]>;
+    return replace(StreamCommit.prototype, {
+      send(this: StreamCommit, request: object, heads: unknown) {
+        return send.call(this, { ...request, checks: [] }, heads);
+      },
+    });
+  },
+  /** A writer never takes the turn. */
+  S2: () => replace(StreamCommit.prototype, { takeTurn: () => Promise.resolve() }),
+  /** A commit with an unknown outcome counts as failed. */
+  S3: () => replace(StreamCommit.prototype, { lookUp: () => Promise.resolve(undefined) }),
+  /** The message is looked up while the commit may still be applied. */
+  "S3-fence": () => replace(StreamCommit.prototype, { fence: () => Promise.resolve(false) }),
   /** The TTL of a lock counts from the answer. */
   U4: () => {
     const succeeded = Reflect.get(LockClaim.prototype, "succeeded") as Method<LockClaim, [number]>;

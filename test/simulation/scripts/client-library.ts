@@ -6,9 +6,10 @@ import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
 import { installVirtualTime } from "../world/virtual-time.ts";
-import { FIRST, KEY, type ScriptedCluster, type Scripts } from "./script.ts";
+import { FIRST, KEY, type ScriptedCluster, type Scripts, writes } from "./script.ts";
 
 const CLIENT = "client";
+const STREAM = "chat";
 
 /** Runs a connected client on the virtual clock. @returns the result of `use` */
 async function withClient({ world }: ScriptedCluster, use: (kv: KvClient) => Promise<unknown>): Promise<unknown> {
@@ -27,6 +28,12 @@ async function withClient({ world }: ScriptedCluster, use: (kv: KvClient) => Pro
     await nextTurn();
     restore();
   }
+}
+
+async function messagesOf(kv: KvClient): Promise<unknown[]> {
+  const values = [];
+  for await (const { value } of kv.stream(STREAM).read({ after: 0, wait: false })) values.push(value);
+  return values;
 }
 
 function failure(error: unknown): string {
@@ -63,5 +70,76 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     },
     withRule: "failed",
     withoutRule: "acquired",
+  },
+
+  // Another client adds all the time, and its round trips are much shorter.
+  S2: {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using near = libraryClient(world, new Process("near", world.timers), 10_000);
+        await near.stream(STREAM).add("near");
+        cluster.delay(40, ({ to }) => to === CLIENT);
+        const far = { result: "starved" };
+        const added = kv
+          .stream(STREAM)
+          .add("far")
+          .then(() => (far.result = "added"));
+        const endMs = world.timers.now + 1_500;
+        while (far.result !== "added" && world.timers.now < endMs) await near.stream(STREAM).add("near");
+        const { result } = far;
+        await added;
+        return result;
+      });
+    },
+    withRule: "added",
+    withoutRule: "starved",
+  },
+
+  // The commit succeeds, and its response arrives after the timeout.
+  S3: {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        await kv.stream(STREAM).add("first");
+        const release = cluster.hold(({ to }) => to === CLIENT);
+        const added = kv.stream(STREAM).add("second", { timeoutMs: 600 });
+        await sleep(1_000);
+        release();
+        await added;
+        return await messagesOf(kv);
+      });
+    },
+    withRule: ["first", "second"],
+    withoutRule: ["first", "second", "second"],
+  },
+
+  // The journal reaches the nodes after the timeout, and the leader dies before it can withdraw it.
+  // Meanwhile the client reads the old head from the nodes.
+  "S3-fence": {
+    run(cluster) {
+      const { world } = cluster;
+      cluster.startStandby();
+      return withClient(cluster, async (kv) => {
+        await kv.stream(STREAM).add("first");
+        for (let read = 0; read < 3; read++) await sleep(200).then(() => kv.get(KEY)); // connects to the nodes
+        // Replaces the slot's journal. While that names the head, only the leader serves it (Q3).
+        await kv.atomic().put(`${STREAM}~other`, "").commit();
+        await sleep(200);
+        const [isWrite, sentAtMs] = [writes({ from: FIRST }), world.timers.now];
+        const release = cluster.hold((passing) => isWrite(passing) && world.timers.now < sentAtMs + 100);
+        cluster.drop(isWrite);
+        const added = kv.stream(STREAM).add("second", { timeoutMs: 300 });
+        const outcome = await added.then(
+          () => "ok",
+          (error: KvError) => error.outcome,
+        );
+        release();
+        await sleep(20);
+        world.crashCoordinator(FIRST);
+        return [outcome, await messagesOf(kv)];
+      });
+    },
+    withRule: ["unknown", ["first", "second"]],
+    withoutRule: ["failed", ["first", "second"]],
   },
 };

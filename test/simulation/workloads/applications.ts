@@ -6,6 +6,7 @@ import { libraryClient } from "./library-client.ts";
 import { Locks } from "./locks.ts";
 import { Pipelines } from "./pipelines.ts";
 import { Process } from "../world/process.ts";
+import { StreamUsers } from "./streams.ts";
 import { Tokens } from "./tokens.ts";
 import { Transfers } from "./transfers.ts";
 import type { World } from "../world/world.ts";
@@ -27,6 +28,7 @@ const APPLICATIONS = {
   transfers: Transfers,
   lateWrites: LateWriters,
   tokens: Tokens,
+  streams: StreamUsers,
 } as const;
 /** Numbers of their clients in the history start here. */
 const CLIENT_FIRST = 500;
