@@ -3,6 +3,7 @@
 // Its whole state is the id of the last message that it has delivered. It reads the next page when
 // the loop asks for more, so a slow loop buffers one page, and a failover only repeats a read.
 import { KvError } from "../../errors.ts";
+import { queueMicrotask } from "../../process/timers.ts";
 import type { Entry } from "../entry.ts";
 import type { ReadOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
