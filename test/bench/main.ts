@@ -19,6 +19,7 @@
 //
 //   --only redis-benchmark  the load tool of Redis, against Redis and against `./runtime redis`
 //   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts
+//   --only streams   adds, delivery and reads of streams, beside those of Redis
 //   --only addnode   puts while a fourth node joins
 //   --only expiry    puts while many expired keys are deleted
 //   --only growth    cost of puts and gets as keys, nodes and value sizes grow, one at a time.
@@ -54,6 +55,7 @@ import { pubsub } from "./pubsub.ts";
 import { besideRedis } from "./systems/redis-tool.ts";
 import { tableOf } from "./report/report-text.ts";
 import type { Plan } from "./rounds.ts";
+import { streams } from "./streams.ts";
 import type { Store } from "./systems/store.ts";
 import { Systems } from "./systems/systems.ts";
 import { addedNode, expiredKeys } from "./upkeep.ts";
@@ -127,6 +129,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   jobs: async (flags, systems) => await jobs(systems, flags, planOf(flags)),
   backlog: async (flags, systems) => await backlog(systems, planOf(flags)),
   pubsub: async (flags, systems) => await pubsub(systems, planOf(flags)),
+  streams: async (flags, systems) => await streams(systems, flags, planOf(flags)),
   idle: async ({ against }) => ({ singles: await idle(against, note) }),
   applications: async (flags, systems) => ({ rows: await applications(systems, planOf(flags)) }),
   addnode: ADDNODE,
@@ -135,7 +138,17 @@ const ALONE: Readonly<Record<string, Measurement>> = {
 };
 
 /** What follows the puts and gets. The report is saved after each, because they take long. */
-const WHOLE_RUN = ["redis-benchmark", "jobs", "applications", "failover", "idle", "backlog", "addnode", "growth"];
+const WHOLE_RUN = [
+  "redis-benchmark",
+  "jobs",
+  "streams",
+  "applications",
+  "failover",
+  "idle",
+  "backlog",
+  "addnode",
+  "growth",
+];
 
 /** Uses a fresh cluster, because rebalancing takes longer the more keys there are. */
 function upkeep(measured: typeof addedNode): Measurement {

@@ -8,6 +8,7 @@ import { measureJobs } from "./jobs-load.ts";
 import type { FromLoad, Measured, ToLoad } from "./load-process.ts";
 import { measureMessages } from "./messages-load.ts";
 import { OpenLoop } from "./open-loop.ts";
+import { measureStream } from "./streams-load.ts";
 import { keyOf, valueOf, workload } from "./workload.ts";
 
 /** Limits of what is in flight while keys are written for the first time. */
@@ -27,6 +28,8 @@ async function carryOut(order: ToLoad): Promise<void> {
       return notify({ type: "measured", ...(await measureJobs(order, (type) => notify({ type }))) });
     if (order.type === "messages")
       return notify({ type: "measured", ...(await measureMessages(order, (type) => notify({ type }))) });
+    if (order.type === "stream")
+      return notify({ type: "measured", ...(await measureStream(order, (type) => notify({ type }))) });
     if (order.type === "fill") await fill(order.target, order.keys, order.valueBytes);
     else return notify({ type: "measured", ...(await measure(order)) });
     notify({ type: "filled" });

@@ -10,6 +10,7 @@ import type { Workload } from "./workload.ts";
 export type ToLoad =
   | ({ readonly type: "jobs" } & JobOrder)
   | ({ readonly type: "messages" } & MessageOrder)
+  | ({ readonly type: "stream" } & StreamOrder)
   | { readonly type: "fill"; readonly target: Target; readonly keys: number; readonly valueBytes: number }
   | {
       readonly type: "measure";
@@ -47,6 +48,17 @@ export interface MessageOrder {
   readonly ms: number;
   /** `flood`: each publisher waits for its reply. `single`: also for all subscribers. */
   readonly pace: "flood" | "single" | { readonly perSecond: number };
+}
+
+export interface StreamOrder {
+  readonly target: Target;
+  readonly name: string;
+  /** `deliver`: how long it takes until an idle reader has a new message. `read`: old messages. */
+  readonly work: "add" | "deliver" | "read";
+  readonly inFlight?: number;
+  /** It ends after so many messages, or after this time. */
+  readonly messages?: number;
+  readonly ms?: number;
 }
 
 export type FromLoad =
@@ -105,6 +117,10 @@ export class LoadProcess {
 
   async measureMessages(order: MessageOrder, roles: Roles): Promise<RunFigures> {
     return await this.#measure({ type: "messages", ...order }, { roles });
+  }
+
+  async measureStream(order: StreamOrder, store: Pick<Store, "roles">): Promise<RunFigures> {
+    return await this.#measure({ type: "stream", ...order }, store);
   }
 
   /** @param store Is asked twice, because PostgreSQL starts a process for each connection. */
