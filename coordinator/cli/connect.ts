@@ -6,6 +6,7 @@
 
 import { existsSync } from "node:fs";
 import path from "node:path";
+import type { KvClient } from "../../shared/client/client.ts";
 import {
   checkOwner,
   DEFAULT_PORT,
@@ -70,6 +71,7 @@ export function shellOptions(flags: Flags, addresses?: readonly string[]): Shell
     connect: (address) => (address === undefined ? connectHome() : sessionWith(address, credentials)),
     tokenKind: tokenKindOf(credentials),
     watch: (address, prefix) => openWatch(address, prefix, credentials),
+    client: (address) => openClient(address, credentials),
     input: stdin,
     output: stdout,
     errorOutput: stderr,
@@ -98,10 +100,13 @@ function tokenKindOf({ token }: Credentials): TokenKind {
   return isAppToken(token) ? "app" : "operator";
 }
 
-async function openWatch(address: string, prefix: string, credentials: Credentials): Promise<OpenedWatch> {
+async function openClient(address: string, { token, tls }: Credentials): Promise<KvClient> {
   const { connect } = await import("../../shared/client/client.ts"); // other commands start faster without it
-  const { token, tls } = credentials;
-  const kv = await connect(address, { ...(token !== undefined && { token }), ...(tls && { tls }) });
+  return await connect(address, { ...(token !== undefined && { token }), ...(tls && { tls }) });
+}
+
+async function openWatch(address: string, prefix: string, credentials: Credentials): Promise<OpenedWatch> {
+  const kv = await openClient(address, credentials);
   const watch = kv.watch({ prefix });
   return {
     changes: changesOf(watch),

@@ -28,6 +28,7 @@ export type ArgumentKind =
   | "version"
   | "duration"
   | "prefix"
+  | "stream"
   | "node"
   | "newnode"
   | "level"
@@ -229,6 +230,17 @@ export interface ShellFiles {
   readonly isRepeatable: (file: string) => Promise<boolean>;
 }
 
+export interface StreamAccess {
+  /** Resolves with the id of the message. */
+  add(name: string, value: unknown, options: { readonly ttlMs: number | undefined }): Promise<number>;
+  /** Delivers messages until the user stops it. Resolves with the id to resume after. */
+  read(
+    name: string,
+    options: { readonly after?: number; readonly last?: number; readonly wait: boolean },
+    received: (id: number, value: unknown) => void,
+  ): Promise<number>;
+}
+
 /** Where commands go. */
 export interface Connection {
   readonly kind: "leader" | "coordinator" | "node";
@@ -259,6 +271,7 @@ export interface ShellContext {
   /** Whether the user has pressed Ctrl-C, or the output pipe is closed. */
   readonly isCancelled: boolean;
   readonly files: ShellFiles;
+  readonly streams: StreamAccess;
   /** Connects to a Redis to read its keys. @throws KvError, UsageError */
   openRedis(options: RedisSourceOptions): Promise<RedisSource>;
   /** Reports the progress of a long command, rate-limited. */

@@ -33,7 +33,8 @@ export async function complete(line: string, commands: readonly CommandSpec[], a
   if (words.length === 0) candidates = commandNames(commands).filter((name) => /^[a-z]/.test(name));
   else if (family.length > 0) candidates = family.map(({ name }) => name.replace(/.* /, ""));
   else if (command && typed.startsWith("--")) candidates = [...optionsOf(command), "--json"];
-  else if (kind === "key" || kind === "prefix") return [keyCandidates(typed, await ask(kind, typed)), typed];
+  else if (kind === "key" || kind === "prefix" || kind === "stream")
+    return [keyCandidates(typed, await ask(kind, typed)), typed];
   else if (kind !== undefined) candidates = wordsOfKind(kind, commands) ?? (await ask(kind, typed, words.at(-1)));
   const matching = candidates.filter((candidate) => candidate.toLowerCase().startsWith(typed.toLowerCase()));
   return [matching.map((candidate) => `${candidate} `), typed];

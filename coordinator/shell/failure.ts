@@ -72,6 +72,7 @@ const STATUS_ONE: ReadonlySet<ErrorCode> = new Set([
   "NOT_FOUND",
   "CONDITION_FAILED",
   "NOT_A_NUMBER",
+  "CURSOR_EXPIRED",
   "NO_SUCH_NODE",
   "NODE_EXISTS",
   "NODE_TAKEN",

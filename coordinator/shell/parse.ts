@@ -79,8 +79,8 @@ export function findCommand(typed: string, commands: readonly CommandSpec[]): Co
   if (found) return found;
   const name = typed.toLowerCase();
   const family = familyOf(name, commands);
-  if (family.length > 0)
-    throw new UsageError(`${name} needs a subcommand`, { hint: `${listHint(family)}; \`${name}s\` lists them` });
+  const listing = commandNamed(`${name}s`, commands) ? `; \`${name}s\` lists them` : "";
+  if (family.length > 0) throw new UsageError(`${name} needs a subcommand`, { hint: listHint(family) + listing });
   const names = commandNames(commands);
   const meant = commandMeant(name);
   const isHere = meant !== undefined && ["./runtime", ...names].includes(meant.split(" ")[0] ?? "");
@@ -267,6 +267,7 @@ const CHECKS: Partial<
   Readonly<Record<ArgumentKind, (word: string, command: CommandSpec, all: readonly string[]) => string>>
 > = {
   key: checkedKey,
+  stream: checkedStream,
   level: checkedLevel,
   copies: checkedCopies,
   node: checkedNode,
@@ -288,6 +289,12 @@ function checkedKey(key: string): string {
   if (bytes === 0) throw new UsageError(`a key must have 1 to ${KEY_BYTES_MAX} bytes, this one is empty`);
   if (bytes > KEY_BYTES_MAX) throw new UsageError(`a key must have 1 to ${KEY_BYTES_MAX} bytes, this one has ${bytes}`);
   return key;
+}
+
+/** The client library checks this, too, but its advice is for programs. */
+function checkedStream(name: string): string {
+  if (name !== "" && !name.includes("~") && !name.endsWith("/")) return name;
+  throw new UsageError("the name of a stream is text without ~ and without a final /", { hint: "try chat:lobby" });
 }
 
 function isLevel(word: string): boolean {

@@ -10,8 +10,10 @@ const MISSING: Readonly<Record<string, string>> = {
     "rare commands for collections. Instead, read the collection, and compute the result",
   "hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl":
     "fields that expire. Instead, store a key for each field",
-  "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim":
-    "streams. Instead, keep this data in Redis, or follow keys with `watch` of the package holdfast",
+  "xadd xdel xinfo xlen xrange xread xrevrange xsetid xtrim":
+    "streams of Redis. Instead, use `kv.stream` of the package holdfast, or /streams of its REST API",
+  "xack xautoclaim xclaim xgroup xpending xreadgroup":
+    "streams with consumer groups. Instead, use BullMQ with the package holdfast, or keep this data in Redis",
   "spublish ssubscribe sunsubscribe": "sharded channels. Instead, use PUBLISH and SUBSCRIBE",
   "bitcount bitfield bitfield_ro bitop bitpos getbit setbit":
     "bitmaps. Instead, store a key for each bit, or the bits as JSON with SET",

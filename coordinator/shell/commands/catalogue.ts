@@ -10,6 +10,7 @@ import { DEL } from "./delete.ts";
 import { EXPORT, IMPORT } from "./import-export.ts";
 import { RESTORE } from "./restore.ts";
 import { RETYPE } from "./retype.ts";
+import { STREAM_ADD, STREAM_READ } from "./stream.ts";
 import { CLEAR, CONSISTENCY, EXIT, HELP, LOGS, SWITCH } from "./builtins.ts";
 import { APPEND, DECR, EXPIRE, INCR, PERSIST, TTL_OF } from "./updates.ts";
 import { HOTKEYS, USAGE } from "./usage.ts";
@@ -30,6 +31,8 @@ export const COMMANDS: readonly CommandSpec[] = [
   SCAN,
   COUNT,
   WATCH,
+  STREAM_ADD,
+  STREAM_READ,
   EXPORT,
   IMPORT,
   RESTORE,

@@ -2,6 +2,7 @@
 
 import type { EventEmitter } from "node:events";
 import type { Readable, Writable } from "node:stream";
+import type { KvClient } from "../../../shared/client/client.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
 import type { LogTail, TokenKind } from "../command.ts";
 import type { Connect } from "./connection.ts";
@@ -14,6 +15,8 @@ export interface ShellOptions {
   readonly tokenKind?: TokenKind;
   /** Subscribes to changes. Default: `watch` is not available. */
   readonly watch?: OpenWatch;
+  /** Connects the client library, from this coordinator. Default: streams are not available. */
+  readonly client?: (address: string) => Promise<KvClient>;
   readonly input: Readable;
   readonly output: Writable;
   readonly errorOutput: Writable;

@@ -18,6 +18,7 @@ import type { CoordinatorConnection } from "./connection.ts";
 import { shellFiles } from "./files.ts";
 import { followOperation, isYes } from "./track-progress.ts";
 import type { ShellOptions } from "./options.ts";
+import { streamAccess } from "./stream-access.ts";
 import type { ShellStreams } from "./streams.ts";
 import { jsonText } from "../text.ts";
 
@@ -228,6 +229,7 @@ export class Runner {
         return isCancelled();
       },
       files: this.#files,
+      streams: streamAccess(options, connection, streams, isCancelled),
       // Loaded lazily, so that other commands start faster.
       openRedis: async (source) => await (await import("./redis/source.ts")).openRedis(source),
       progress,

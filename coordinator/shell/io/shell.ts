@@ -114,6 +114,16 @@ function openShell(options: ShellOptions, mode: Mode): OpenShell {
   return { runner, streams, connection, close };
 }
 
+/** The names of the streams that some of these keys belong to. */
+async function streamsOf(keys: readonly string[]): Promise<readonly string[]> {
+  const { headKey, messagePrefix } = await import("../../../shared/client/streams/format.ts"); // rarely needed
+  const names = keys.flatMap((key) => {
+    const [name = ""] = key.split("~", 1);
+    return key === headKey(name) || key.startsWith(messagePrefix(name)) ? [name] : [];
+  });
+  return [...new Set(names)];
+}
+
 /** Completions from the cluster. If it does not answer in time, the cached ones are used. */
 function clusterWords(connection: CoordinatorConnection): AskCluster {
   const known = new Map<ArgumentKind, readonly string[]>();
@@ -123,8 +133,10 @@ function clusterWords(connection: CoordinatorConnection): AskCluster {
       if (kind === "app") return apps.map(({ app }) => app);
       return apps.find(({ app }) => app === previous)?.tokens.map(({ name }) => name) ?? [];
     }
-    if (kind === "key" || kind === "prefix")
-      return (await connection.call<"scan">({ op: "scan", prefix: typed, limit: KEYS_ASKED_MAX })).keys;
+    if (kind === "key" || kind === "prefix" || kind === "stream") {
+      const { keys } = await connection.call<"scan">({ op: "scan", prefix: typed, limit: KEYS_ASKED_MAX });
+      return kind === "stream" ? await streamsOf(keys) : keys;
+    }
     if (kind === "operation")
       return (await connection.call<"ops">({ op: "ops" })).operations
         .filter(({ endedAgoMs }) => endedAgoMs === undefined)

@@ -6,7 +6,7 @@ import path from "node:path";
 import { expect } from "vitest";
 import { shellOptions } from "../../../coordinator/cli/connect.ts";
 import { parseInvocation } from "../../../coordinator/cli/flags.ts";
-import { HTTP_TIMEOUTS, type HttpServer, startHttp } from "../../../coordinator/http/http-server.ts";
+import { HTTP_TIMEOUTS, type HttpServer, type HttpTimeouts, startHttp } from "../../../coordinator/http/http-server.ts";
 import { CoordinatorServer } from "../../../coordinator/server/server.ts";
 import type { ShellOptions } from "../../../coordinator/shell/io/options.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
@@ -42,6 +42,11 @@ export interface Asked {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
+interface TeamOptions {
+  readonly hasAdminToken: boolean;
+  readonly timeouts?: HttpTimeouts;
+}
+
 export class Team {
   readonly folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-team-"));
   /** What the coordinators have logged. */
@@ -57,16 +62,18 @@ export class Team {
   session!: Session;
   kv!: KvClient;
   readonly #security: Security;
+  readonly #timeouts: HttpTimeouts;
   readonly #closers: (() => Promise<unknown>)[] = [];
 
-  static async start(options: { readonly hasAdminToken: boolean }): Promise<Team> {
-    const team = new Team(options.hasAdminToken);
+  static async start(options: TeamOptions): Promise<Team> {
+    const team = new Team(options);
     await team.#start();
     await team.#fill();
     return team;
   }
 
-  private constructor(hasAdminToken: boolean) {
+  private constructor({ hasAdminToken, timeouts = { ...HTTP_TIMEOUTS, drainMs: 100 } }: TeamOptions) {
+    this.#timeouts = timeouts;
     this.admin = hasAdminToken ? ADMIN : undefined;
     const tokens = new TokenSet({ admin: [ADMIN], read: [READER] });
     this.#security = hasAdminToken ? { credentials: { token: ADMIN }, tokens, insecure: false } : NO_SECURITY;
@@ -94,12 +101,12 @@ export class Team {
   }
 
   /** What `./runtime --token-file …` gives the shell, without the streams of this process. */
-  shell(token: string | undefined): Pick<ShellOptions, "connect" | "watch" | "tokenKind"> {
+  shell(token: string | undefined): Pick<ShellOptions, "connect" | "watch" | "client" | "tokenKind"> {
     const file = path.join(this.folder, "token");
     fs.writeFileSync(file, token ?? "", { mode: 0o600 });
     const { flags } = parseInvocation(["--connect", this.address, ...(token ? ["--token-file", file] : [])]);
-    const { connect: open, watch, tokenKind } = shellOptions(flags);
-    return { connect: open, ...(watch && { watch }), ...(tokenKind && { tokenKind }) };
+    const { connect: open, watch, client, tokenKind } = shellOptions(flags);
+    return { connect: open, ...(watch && { watch }), ...(client && { client }), ...(tokenKind && { tokenKind }) };
   }
 
   /** Runs one command. */
@@ -169,7 +176,7 @@ export class Team {
         credentials: this.#security.credentials,
       },
       report: (text, error) => log(`${text}: ${String(error)}`),
-      timeouts: { ...HTTP_TIMEOUTS, drainMs: 100 },
+      timeouts: this.#timeouts,
       forwards,
     });
     server.httpAddress = http.address;
@@ -188,6 +195,7 @@ export class Team {
     );
     const own = ["blog/", "news:"].flatMap((prefix) => KEYS.map((key) => [prefix + key, "1"] as const));
     await Promise.all([...others, ...own].map(([key, value]) => kv.put(key, value)));
+    await Promise.all(["apple", `${SHOP}/apple`].map((name) => kv.stream(name).add("SECRET")));
     await soon(async () => expect((await this.ask(tokens.news, { target: "/docs" }, this.standby)).status).toBe(200));
   }
 }
