@@ -169,6 +169,8 @@ export const SCANS_MAX = 64;
 export const SCANS_WAITING_MAX = 1_000;
 /** Watchers of a leader. Further ones are refused as OVERLOADED. */
 export const WATCHERS_MAX = 1_000;
+/** Open responses of `GET /streams/…`. Each costs the leader its own reads, and a page of memory. */
+export const HTTP_STREAM_READERS_MAX = 1_000;
 /** Keys and values that a client keeps for each `live`. */
 export const LIVE_BYTES_MAX = 64 * 1024 * 1024;
 /** Issues of a schema that an INVALID_VALUE error keeps, and the length of each of their texts. */

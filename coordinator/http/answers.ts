@@ -342,6 +342,7 @@ export const ANSWERS = {
   Count: open({ count: { type: "integer", minimum: 0, examples: [42] } }),
   BatchResults: open({ results: list(BATCH_RESULT) }),
   Committed: open({ version: VERSION }),
+  Added: { ...open({ id: { type: "integer", minimum: 1 } }), examples: [{ id: 42 }] },
   App: APP,
   Apps: open({ apps: list(ref("App")), notes: { ...list(TEXT), description: "what the figures lack" } }, ["notes"]),
   NewToken: NEW_TOKEN,

@@ -21,9 +21,14 @@ const MAXIMUM_SHOWN = 1_000_000;
 
 const GROUPS = [
   { id: "keys", title: "Keys", paths: /^\/(?:keys|batch|atomic|watch)\b/ },
+  { id: "streams", title: "Streams", paths: /^\/streams\b/ },
   { id: "applications", title: "Applications", paths: /^\/(?:apps|usage|hotkeys)\b/ },
   { id: "cluster", title: "Cluster", paths: /^\/admin\b/ },
-  { id: "health", title: "Health and metrics", paths: /^\/(?!apps|usage|hotkeys|keys|batch|atomic|watch|admin)/ },
+  {
+    id: "health",
+    title: "Health and metrics",
+    paths: /^\/(?!apps|usage|hotkeys|keys|batch|atomic|watch|streams|admin)/,
+  },
 ];
 
 /**

@@ -100,6 +100,7 @@ export function exampleRequest({ method, path, query = {}, body }: Route): Examp
   const parameters = shown.map((name) => `${name}=${String(exampleInQuery(query[name] ?? {}, name))}`);
   const inPath = path
     .replace("{key}", "apple")
+    .replace("{name}", "orders")
     .replace("{id}", String(id))
     .replace("{app}", "shop")
     .replace("{token}", "1");

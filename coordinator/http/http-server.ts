@@ -35,6 +35,8 @@ import { keyAsOnePart, keyRoutes, validatorCompiler } from "./keys.ts";
 import { type ProcessMetrics, metricsRoute } from "./prometheus.ts";
 import { type PlainOptions, type PlainRoute, plainRequests } from "./plain.ts";
 import { isForApps, refuseEncoded, registerRoutes, type Route, takeJson, unroutable } from "./routes.ts";
+import { StreamClients } from "./streams/clients.ts";
+import { streamRoutes } from "./streams/routes.ts";
 import { usageRoutes } from "./usage.ts";
 import { EVENT_TYPE, tryAgainEvents, watchRoute } from "./watch.ts";
 
@@ -50,6 +52,8 @@ export interface HttpTimeouts {
   readonly checkMs: number;
   /** For answering open requests when the server closes. */
   readonly drainMs: number;
+  /** Between two comments in a stream without messages. Proxies close idle connections. */
+  readonly commentMs: number;
 }
 
 export const HTTP_TIMEOUTS: HttpTimeouts = {
@@ -58,6 +62,7 @@ export const HTTP_TIMEOUTS: HttpTimeouts = {
   keepAliveMs: 72_000,
   checkMs: 2_000,
   drainMs: 5_000,
+  commentMs: 15_000,
 };
 
 export interface HttpOptions {
@@ -150,7 +155,10 @@ function build(
   app.addHook("preClose", async () => streams.close());
   const forLeader = leaderRoutes(options);
   const keys = forLeader(keyRoutesOf(options));
-  const routes = [...keys, ...otherRoutes(options, streams, keys, forLeader)];
+  const clients = new StreamClients(options.open);
+  app.addHook("onClose", () => clients.close());
+  const data = [...keys, ...forLeader(streamRoutes(clients, timeouts))];
+  const routes = [...data, ...otherRoutes(options, streams, data, forLeader)];
   const check = headerCheck(routes, authenticatorFor(options));
   takeJson(app);
   app.setValidatorCompiler(compile);
@@ -196,7 +204,7 @@ function leaderRoutes({ forwards = false, open, security = NO_SECURITY }: HttpOp
   return (routes) => routes.map((route) => forwarder.route(route));
 }
 
-function otherRoutes(options: HttpOptions, streams: Streams, keys: readonly Route[], forLeader: ForLeader): Route[] {
+function otherRoutes(options: HttpOptions, streams: Streams, data: readonly Route[], forLeader: ForLeader): Route[] {
   const { version, open, processMetrics } = options;
   const backend = localBackend(open);
   const aboutCluster = forLeader([
@@ -211,7 +219,7 @@ function otherRoutes(options: HttpOptions, streams: Streams, keys: readonly Rout
   ];
   const served = [...aboutCluster, ...aboutProcess];
   const forConsole = forLeader(consoleRoutes(backend, streams, processMetrics));
-  return [...served, ...docsRoutes([...keys, ...served], version), ...forConsole];
+  return [...served, ...docsRoutes([...data, ...served], version), ...forConsole];
 }
 
 /** Console pages get separate handlers for these routes, which are excluded from the metrics. */
@@ -330,7 +338,7 @@ function refusal(options: HttpOptions): PlainOptions["refuse"] {
         .code(307)
         .header("location", `${schemeOf(options)}://${leaderHttp}${request.url}`)
         .send();
-    if (error.retryable && request.headers.accept === EVENT_TYPE)
+    if (safe && error.retryable && request.headers.accept === EVENT_TYPE)
       return void reply.type(EVENT_TYPE).send(tryAgainEvents(error));
     void reply
       .code(status)

@@ -402,7 +402,7 @@ function deleteCondition(headers: IncomingHttpHeaders): { ifVersion?: string } {
  * Other writes support no conditions, and ignoring one could overwrite data.
  * @throws KvError BAD_REQUEST
  */
-function refuseCondition(headers: IncomingHttpHeaders): void {
+export function refuseCondition(headers: IncomingHttpHeaders): void {
   const name = ["If-Match", "If-None-Match"].find((one) => headers[one.toLowerCase()] !== undefined);
   if (name !== undefined) throw bad(`${name}: only PUT and DELETE of a key have this condition; see also POST /atomic`);
 }

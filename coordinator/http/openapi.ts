@@ -13,7 +13,7 @@ const HEADERS: Readonly<Record<string, object>> = {
 };
 
 /** A coordinator that does not lead redirects these. */
-const FOR_THE_LEADER = /^\/(?:apps|usage|hotkeys|keys|batch|atomic|watch|admin)\b/;
+const FOR_THE_LEADER = /^\/(?:apps|usage|hotkeys|keys|batch|atomic|watch|streams|admin)\b/;
 const REDIRECT = {
   description: "this coordinator does not lead: repeat the request at Location, with the same method and body",
   headers: { Location: { description: "the same URL at the leader", schema: TEXT } },

@@ -4,6 +4,7 @@
 import { isUtf8 } from "node:buffer";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
+import { checkExactIntegers } from "../../shared/model/exact-integers.ts";
 import type { AnswerName } from "./answers.ts";
 import { closed, type Properties, type Schema } from "./schemas.ts";
 
@@ -19,9 +20,19 @@ export interface AnswerForm {
   readonly headers?: readonly ("ETag" | "Location")[];
 }
 
+/** A JSON body. */
+export interface BodyForm {
+  readonly schema: Schema;
+  /** Any other content type is accepted as raw bytes. */
+  readonly bytes?: boolean;
+  readonly optional?: boolean;
+  /** Any JSON value is stored as it is. So it must not be missing, nor lose digits when parsed. */
+  readonly exact?: boolean;
+}
+
 export interface Route {
   readonly method: Method;
-  /** As OpenAPI writes it. If `{key}` comes last, it may contain slashes. */
+  /** As OpenAPI writes it. If `{key}` or `{name}` comes last, it may contain slashes. */
   readonly path: string;
   /** Its name in OpenAPI. */
   readonly name: string;
@@ -29,8 +40,7 @@ export interface Route {
   readonly query?: Properties;
   /** Header fields that it uses, each with a description. */
   readonly headers?: Readonly<Record<string, string>>;
-  /** The JSON body. With `bytes`, any other content type is accepted as raw bytes. */
-  readonly body?: { readonly schema: Schema; readonly bytes?: boolean; readonly optional?: boolean };
+  readonly body?: BodyForm;
   readonly answers: Readonly<Record<number, AnswerForm>>;
   /** Status codes of errors that callers should expect. */
   readonly refusals?: readonly number[];
@@ -42,6 +52,9 @@ export interface Route {
   readonly head?: string;
   readonly handle: (request: FastifyRequest, reply: FastifyReply) => Promise<unknown>;
 }
+
+/** The parameter that takes the rest of a path. */
+const REST_OF_PATH = /\{(?:key|name)\}$/;
 
 export function parametersOf(path: string): string[] {
   return [...path.matchAll(/\{(\w+)\}/g)].map(([, name]) => name ?? "");
@@ -66,10 +79,11 @@ function registerOne(app: FastifyInstance, { method, path, query, body, forApps,
     body && (body.bytes === true ? { content: { "application/json": { schema: body.schema } } } : body.schema);
   app.route({
     method,
-    url: path.replace(/\{key\}$/, "*").replace(/\{(\w+)\}/g, ":$1"),
+    url: path.replace(REST_OF_PATH, "*").replace(/\{(\w+)\}/g, ":$1"),
     schema: { querystring: closed(query ?? {}, Object.keys(query ?? {})), ...(bodySchema && { body: bodySchema }) },
     ...(body?.optional === true && { preValidation: emptyBody }),
-    config: { forApps },
+    ...(body?.exact === true && { preValidation: requireBody }),
+    config: { forApps, exact: body?.exact },
     handler: handle,
   });
 }
@@ -82,11 +96,16 @@ async function emptyBody(request: FastifyRequest): Promise<void> {
   request.body ??= {};
 }
 
+/** Validation would turn a missing body into null. */
+async function requireBody({ body }: FastifyRequest): Promise<void> {
+  if (body === undefined) throw new KvError("BAD_REQUEST", 'the body is empty; send JSON, such as {"item": "tea"}');
+}
+
 /** Why no route matches: the path is unknown, or it has other methods. */
 export function unroutable(routes: readonly Route[]): (method: string, url: string) => KvError {
   const patterns = new Map<string, { readonly pattern: RegExp; readonly methods: string[] }>();
   for (const { path, method } of routes) {
-    const source = path.replace(/\{key\}$/, ".*").replace(/\{\w+\}/g, "[^/]+");
+    const source = path.replace(REST_OF_PATH, ".*").replace(/\{\w+\}/g, "[^/]+");
     const known = patterns.get(path) ?? { pattern: new RegExp(`^${source}$`, "s"), methods: [] };
     known.methods.push(...(method === "GET" ? ["GET", "HEAD"] : [method]));
     patterns.set(path, known);
@@ -106,9 +125,11 @@ export function unroutable(routes: readonly Route[]): (method: string, url: stri
 /** Accepts JSON only. */
 export function takeJson(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
-  app.addContentTypeParser("application/json", { parseAs: "buffer" }, (_request, body, done) => {
+  app.addContentTypeParser("application/json", { parseAs: "buffer" }, ({ routeOptions }, body, done) => {
     try {
-      done(null, jsonOf(body as Buffer));
+      const value = jsonOf(body as Buffer);
+      if ((routeOptions.config as Pick<BodyForm, "exact">).exact === true) checkExactIntegers(body.toString());
+      done(null, value);
     } catch (error) {
       done(error as KvError);
     }

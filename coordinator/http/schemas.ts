@@ -11,6 +11,7 @@ import {
   REPLICAS_MAX,
   SCAN_LIMIT_DEFAULT,
   SCAN_LIMIT_MAX,
+  TTL_MS_MAX,
   WEIGHT_MAX,
 } from "../../shared/limits.ts";
 import { ATOMIC_FIELDS } from "../../shared/protocol/atomic.ts";
@@ -93,6 +94,17 @@ export const WATCH_QUERY: Properties = {
   prefix: { type: "string" },
   since: { type: "string", description: "the event id to resume from; now: only new changes" },
 };
+
+const MESSAGE_COUNT: Schema = { type: "integer", minimum: 0, maximum: Number.MAX_SAFE_INTEGER };
+export const STREAM_READ_QUERY: Properties = {
+  after: { ...MESSAGE_COUNT, description: "start after this id; 0: with the oldest message that is kept" },
+  last: { ...MESSAGE_COUNT, description: "start with the last n messages; without either: only new messages" },
+};
+export const STREAM_ADD_QUERY: Properties = {
+  ttlMs: { type: "integer", minimum: 1, maximum: TTL_MS_MAX, description: "when the message expires; default: a day" },
+  timeoutMs: TIMEOUT,
+};
+export const MESSAGE_BODY: Schema = { description: "the message: any JSON value", examples: [{ item: "tea" }] };
 
 /** 64-bit integers. A JSON number is exact up to 2^53, so larger ones are sent as text. */
 const DECIMAL: Schema = { anyOf: [{ type: "integer" }, { type: "string" }] };

@@ -76,7 +76,7 @@ const EVENT_HEADERS = {
 };
 
 /** The browser's reconnect delay. */
-const RETRY_MS = 500;
+export const RETRY_MS = 500;
 
 /**
  * Replaces a transient error for browsers: an empty stream, with the reason as a comment.

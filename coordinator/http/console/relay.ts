@@ -104,7 +104,7 @@ export async function askLeader(
 
 /** The body of a request, which has been parsed, as bytes. */
 export function payloadOf({ body }: Pick<Relayed, "body">): Buffer | undefined {
-  if (body === undefined || body === null) return undefined;
+  if (body === undefined) return undefined;
   return Buffer.isBuffer(body) ? body : Buffer.from(JSON.stringify(body));
 }
 

@@ -8,6 +8,7 @@ import type { Route } from "../../../coordinator/http/routes.ts";
 import type { ArgumentKind, CommandSpec } from "../../../coordinator/shell/command.ts";
 import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
 import type { OpenedWatch } from "../../../coordinator/shell/io/options.ts";
+import { headKey, messageKey } from "../../../shared/client/streams/format.ts";
 import { LONG } from "../../support/long.ts";
 import { runLines } from "../shell/run-shell.ts";
 import { quoteWord } from "../../../coordinator/shell/parse.ts";
@@ -32,12 +33,13 @@ function expectNothingOfOthers(answer: string, what: string): void {
 function requestsFor(route: Route, probes: readonly string[]): readonly (Asked & { readonly probe: string })[] {
   const { method, target, body } = exampleRequest(route);
   const query = route.query ?? {};
-  const takesKeys = route.path.includes("{key}") || "prefix" in query || "key" in query || body !== undefined;
+  const takesKeys = /\{(?:key|name)\}/.test(route.path) || "prefix" in query || "key" in query || body !== undefined;
   return (route.forApps && takesKeys ? probes : ["apple"]).map((probe) => {
     const encoded = encodeURIComponent(probe);
     const withProbe = target
       .replace("/shop", `/${SHOP}`)
       .replace("/apple", `/${encoded}`)
+      .replace("/streams/orders", `/streams/${encoded}${method === "GET" ? "?after=0" : ""}`)
       .replace(/\b(prefix|key)=[^&]*/, `$1=${encoded}${"values" in query ? "&values=true" : ""}`);
     const sent =
       body && (JSON.parse(JSON.stringify(body), (name, value) => (name === "key" ? probe : value)) as object);
@@ -52,6 +54,7 @@ function linesFor({ name, args, options = [] }: CommandSpec, probe: string, team
   const samples: Partial<Readonly<Record<ArgumentKind, string>>> = {
     key: probe,
     prefix: probe,
+    stream: probe,
     file,
     address: team.nodeAddress,
     app: SHOP,
@@ -67,7 +70,7 @@ function linesFor({ name, args, options = [] }: CommandSpec, probe: string, team
     name === "atomic" ? [`check ${key} absent`, `put ${key} 1`, "commit", "atomic", `del ${key}`, "commit"] : [];
   const hasPrefix = flags("prefix").length > 0 && args[0]?.kind === "key";
   return [
-    [name, ...words, ...flags("values", "force")].join(" "),
+    [name, ...words, ...flags("values", "force", "no-wait")].join(" "),
     ...(hasPrefix ? [[name, "--prefix", key, ...flags("list", "yes")].join(" ")] : []),
     ...more,
   ];
@@ -94,7 +97,9 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
 
   /** Otherwise `usage` would list a folder of the blog that has the name of the shop. */
   async function forget(probe: string): Promise<void> {
-    if (probe.includes(SHOP)) await team.kv.delete(`blog/${probe}`);
+    if (!probe.includes(SHOP)) return;
+    const name = `blog/${probe}`;
+    await team.kv.deleteMany([name, headKey(name), messageKey(name, 1), messageKey(name, 2)]);
   }
 
   test("the routes include those of the console and the metrics", () => {
@@ -121,7 +126,17 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
           expect(json, what).toMatchObject({ status: 403, code: "FORBIDDEN", detail });
         }
     expect([...served]).toEqual(
-      expect.arrayContaining(["putKey", "getKey", "listKeys", "watch", "batch", "usage", "console /"]),
+      expect.arrayContaining([
+        "putKey",
+        "getKey",
+        "listKeys",
+        "watch",
+        "addMessage",
+        "readStream",
+        "batch",
+        "usage",
+        "console /",
+      ]),
     );
     expect(await team.ofOthers()).toEqual(before);
   });

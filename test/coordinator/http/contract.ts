@@ -70,7 +70,7 @@ export class Contract {
   #operation(method: string, path: string): { responses: Readonly<Record<string, Answer>> } | undefined {
     const name = method.toLowerCase();
     for (const [pattern, methods] of Object.entries(this.document.paths)) {
-      const source = pattern.replace("{key}", ".*").replaceAll(/\{\w+\}/g, "[^/]+");
+      const source = pattern.replace(/\{(?:key|name)\}/, ".*").replaceAll(/\{\w+\}/g, "[^/]+");
       if (methods[name] && new RegExp(`^${source}$`, "s").test(path)) return methods[name];
     }
     return undefined;

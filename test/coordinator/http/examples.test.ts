@@ -9,8 +9,8 @@ const REFUSED: Readonly<Record<string, string>> = {
   "POST /admin/stepdown": "NO_STANDBY",
   "DELETE /admin/operations/4": "NO_SUCH_OPERATION",
 };
-/** Its answer never ends. */
-const ENDLESS = "/watch?prefix=app";
+/** Their answers never end. */
+const ENDLESS = ["GET /watch?prefix=app", "GET /streams/orders"];
 const CURL =
   /^curl (?:-X (?<method>\w+) )?'?http:\/\/[\w.:]+(?<target>\/[^\s']*)'?(?: \\\n {2}-H 'Content-Type: application\/json' \\\n {2}-d '(?<body>.*)')?$/;
 
@@ -28,7 +28,7 @@ test("every curl example of the page works", async () => {
   for (const command of commands) {
     const { method = "GET", target = "", body } = CURL.exec(command)?.groups ?? {};
     expect(target, command).not.toBe("");
-    if (target === ENDLESS) {
+    if (ENDLESS.includes(`${method} ${target}`)) {
       if (!(await firstEvent(cluster.api.server.url + target)).startsWith("retry:")) wrong.push(command);
       continue;
     }

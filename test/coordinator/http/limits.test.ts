@@ -9,7 +9,7 @@ import { always, closeAll, serveFake, type Api } from "./rest.ts";
 afterEach(closeAll);
 
 const ANSWER = { status: "ok", version: "1.1" };
-const SHORT = { headersMs: 500, requestMs: 700, keepAliveMs: 500, checkMs: 50, drainMs: 2_000 };
+const SHORT = { headersMs: 500, requestMs: 700, keepAliveMs: 500, checkMs: 50, drainMs: 2_000, commentMs: 15_000 };
 /** Long enough that no connection of these tests is cut. */
 const PATIENT = { ...SHORT, headersMs: 20_000, requestMs: 20_000, keepAliveMs: 20_000 };
 

@@ -45,6 +45,8 @@ test("the document has exactly these calls", () => {
       "GET /keys",
       "GET /count",
       "GET /watch",
+      "GET /streams/{name}",
+      "POST /streams/{name}",
       "POST /batch",
       "POST /atomic",
       "GET /usage",
