@@ -114,10 +114,11 @@ export class KvError extends Error {
 
   /**
    * Makes `instanceof` work when an application has loaded the client library twice: as an ES
-   * module and with `require`.
+   * module and with `require`, or inside and outside Jest's sandbox, which has its own `Error`.
    */
   static override [Symbol.hasInstance](value: unknown): boolean {
-    return value instanceof Error && value.name === "KvError";
+    if ((value as Partial<Error> | null | undefined)?.name !== "KvError") return false;
+    return value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";
   }
 
   /** `failed`: it had no effect. `unknown`: it may have had one, or may still have one. */

@@ -1,6 +1,7 @@
 // The methods of the client. They validate their arguments, and give every write an operation id,
 // which makes retries idempotent. requests/operation.ts sends the operations.
 
+import { types } from "node:util";
 import { KvError } from "../errors.ts";
 import { DEADLINE_MS_DEFAULT, SCAN_LIMIT_DEFAULT } from "../limits.ts";
 import { hiddenPrefix } from "../model/applications.ts";
@@ -555,11 +556,11 @@ export class KvClient implements AsyncDisposable {
 
 /** In bytes or UTF-16 units. 0 for an invalid value, which `put` rejects. */
 function sizeOf(value: unknown): number {
-  if (value instanceof Uint8Array) return value.byteLength;
+  if (types.isUint8Array(value)) return value.byteLength;
   return typeof value === "string" ? value.length : 0;
 }
 
 /** Bad arguments reject the promise, like all other errors. */
 function rejected(error: unknown): Promise<never> {
-  return Promise.reject(error instanceof Error ? error : new Error(String(error)));
+  return Promise.reject(error instanceof Error || error instanceof KvError ? error : new Error(String(error)));
 }

@@ -2,6 +2,7 @@
 //
 // Everything is validated before it is sent. Invalid input is a KvError BAD_REQUEST or TOO_LARGE.
 
+import { types } from "node:util";
 import { KvError } from "../errors.ts";
 import { checkClientName, isAppToken } from "../model/applications.ts";
 import { isJournal } from "../model/journal.ts";
@@ -212,7 +213,7 @@ export function checkKey(key: unknown): asserts key is string {
  * @throws KvError BAD_REQUEST, TOO_LARGE
  */
 export function wireValue(value: unknown, bytesMax: number): WireValue {
-  if (value instanceof Uint8Array) {
+  if (types.isUint8Array(value)) {
     checkSize(value.byteLength, bytesMax);
     return { base64: Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString("base64") };
   }
@@ -252,7 +253,7 @@ function checkCombination(options: PutOptions | ExpireOptions, level: Level | un
   const { ifVersion, expiresAt } = options as PutOptions;
   if (ifVersion !== undefined && (typeof ifVersion !== "string" || ifVersion === ""))
     throw bad("ifVersion must be a version that put or get returned, such as 3.1042");
-  if (expiresAt !== undefined && !(expiresAt instanceof Date && expiresAt.getTime() > 0))
+  if (expiresAt !== undefined && !(types.isDate(expiresAt) && expiresAt.getTime() > 0))
     throw bad("expiresAt must be a Date after 1970");
   const isGiven = (name: keyof PutOptions): boolean => {
     const value = (options as PutOptions)[name];

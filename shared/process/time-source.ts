@@ -31,9 +31,11 @@ export interface TimeSource extends Timers {
   wallClockMs: () => number;
 }
 
+export const REAL_TIMERS: Readonly<Timers> = realTimers();
+
 /** Only the simulator and Holdfast's own tests replace these fields. */
 export const timeSource: TimeSource = {
-  ...realTimers(),
+  ...REAL_TIMERS,
   queueMicrotask: original(globalThis, "queueMicrotask"),
   nextTick: original(process, "nextTick"),
   monotonicMs: performance.now.bind(performance),
@@ -49,9 +51,12 @@ function realTimers(): Timers {
     setImmediate: original(timers, "setImmediate"),
     clearImmediate: original(timers, "clearImmediate"),
   };
-  // The fakes of `node:test` are bound private methods.
-  const isMocked = Object.values(found).some(({ name }: () => void) => name.startsWith("bound #"));
-  return (isMocked ? rebuiltTimers() : undefined) ?? found;
+  return (Object.values(found).some(isFakeTimer) ? rebuiltTimers() : undefined) ?? found;
+}
+
+/** Sinon's fakes have a clock, Jest's legacy ones are mocks, and Node's are bound private methods. */
+export function isFakeTimer(timer: { readonly name: string } | undefined): boolean {
+  return timer !== undefined && ("clock" in timer || "mock" in timer || timer.name.startsWith("bound #"));
 }
 
 /** Looks behind a fake of `@sinonjs/fake-timers`, which Jest and Vitest use, too. */

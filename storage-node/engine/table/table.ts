@@ -11,6 +11,8 @@
 // - Do not use its cache, its synchronous writes, `clear` or `backup`.
 // - Do not change the bytes of keys and values before the commit has ended.
 // - Do not await anything while reading a range.
+// - It uses the global timers, which an application's test may fake. Call `#beginRead` before every
+//   read, and write within `withRealTimers`.
 
 import { constants, statSync } from "node:fs";
 import { mkdir, open as openFile } from "node:fs/promises";
@@ -20,6 +22,7 @@ import { type Database, open, type RootDatabase } from "lmdb";
 import { KEY_BYTES_MAX, SLOTS } from "../../../shared/limits.ts";
 import { addressBytesLeft } from "../../../shared/process/system-limits.ts";
 import type { StoredRecord, Version } from "../../../shared/model/record.ts";
+import { isTimeoutFaked, withRealTimers } from "../../../shared/process/library-timers.ts";
 import { sleep } from "../../../shared/process/timers.ts";
 import { type Body, LazyEntry, readBody, RecordWriter, versionAt } from "../codec.ts";
 import type { TableSpace } from "../directory/disk-space.ts";
@@ -267,7 +270,7 @@ export class Table {
       maxDbs: 4,
       maxReaders: 16,
     });
-    return new Table(root, { stuckMs: options.stuckMs, bytesMax: Math.max(mapSize, half / 2) });
+    return withRealTimers(() => new Table(root, { stuckMs: options.stuckMs, bytesMax: Math.max(mapSize, half / 2) }));
   }
 
   /** @param rawFrom See `Engine.read`. */
@@ -301,6 +304,7 @@ export class Table {
    * We therefore use views that have the right length. `get` and `getRange` return plain copies.
    */
   #body(slot: number, key: string): Body | undefined {
+    this.#beginRead();
     const bytes = this.#keyBytes(slot, key);
     const shared = this.#registers.getBinaryFast(bytes);
     if (!shared) return undefined;
@@ -310,6 +314,7 @@ export class Table {
 
   /** The registers of a key range. At most TABLE_PAGE_MAX. */
   page(slot: number, keys: KeyRange, limit: number): ListedEntry[] {
+    this.#beginRead();
     const { start, end } = this.#bounds(slot, keys);
     const range =
       keys.reverse === true
@@ -327,6 +332,7 @@ export class Table {
    * @returns whether it has reached the end of the range
    */
   walk(slot: number, range: WalkRange, visit: (key: string, body: Body) => boolean): boolean {
+    this.#beginRead();
     for (const { key, value } of this.#inPlace.getRange(this.#bounds(slot, range)))
       if (!visit(key as string, value)) return false;
     return true;
@@ -342,6 +348,7 @@ export class Table {
    * TABLE_PAGE_MAX.
    */
   keys(slot: number, after: Buffer | undefined): (readonly [key: Buffer, removableFrom: number])[] {
+    this.#beginRead();
     const keys: (readonly [Buffer, number])[] = [];
     const start = after ? Buffer.concat([after, Buffer.from([0])]) : slotKey(slot);
     const range = { start, end: slotKey(slot + 1), limit: TABLE_PAGE_MAX };
@@ -365,6 +372,7 @@ export class Table {
 
   *#removableKeys(start: Buffer, end: Buffer): Generator<RemovableKey, void> {
     for (let from = start; ;) {
+      this.#beginRead();
       const page = [...this.#removable.getKeys({ start: from, end, limit: TABLE_PAGE_MAX })];
       for (const place of page) yield { key: place.toString("utf8", 8), place };
       const last = page.at(-1);
@@ -376,8 +384,14 @@ export class Table {
   /** When the next value expires after `time`. Infinity: none does. */
   nextExpiry(slot: number, time: number): number {
     const range = { start: indexKey(slotKey(slot), Math.floor(time) + 1), end: slotKey(slot + 1), limit: 1 };
+    this.#beginRead();
     const [key] = this.#removable.getKeys(range);
     return key ? key.readUIntBE(2, 6) : Infinity;
+  }
+
+  /** The first read of a turn begins a transaction, and sets a timer that ends it. */
+  #beginRead(): void {
+    if (isTimeoutFaked()) withRealTimers(() => this.#meta.doesExist(META_KEY));
   }
 
   #keyBytes(slot: number, key: string): Buffer {
@@ -389,12 +403,14 @@ export class Table {
 
   /** The state of the last complete checkpoint. Undefined in a new table. */
   meta(): TableMeta | undefined {
+    this.#beginRead();
     const bytes = this.#meta.get(META_KEY);
     return bytes && decodeMeta(bytes);
   }
 
   /** One summary for each slot. */
   summaries(): MutableSummary[] {
+    this.#beginRead();
     const summaries = Array.from({ length: SLOTS }, emptySummary);
     for (const { key, value } of this.#meta.getRange({ start: summaryKey(0), end: summaryKey(SLOTS) })) {
       summaries[key.readUInt16BE(1)] = decodeSummary(value);
@@ -407,7 +423,7 @@ export class Table {
    * @throws StuckError if it does not end. Otherwise the error of LMDB; then nothing was changed.
    */
   async commit({ changes = [], summaries = [], meta, tombstones = [] }: TableCommit): Promise<void> {
-    const committed = this.#registers.batch(() => {
+    const write = (): void => {
       const owned = new IgnoredRejections();
       for (const { key, value, oldRemovableFrom: before } of changes) {
         const after = value ? removableFrom(value) : NEVER;
@@ -422,7 +438,8 @@ export class Table {
       for (const key of tombstones) owned.take(this.#removable.put(indexKey(key, AT_ANY_TIME), NOTHING));
       for (const [slot, summary] of summaries) owned.take(this.#meta.put(summaryKey(slot), encodeSummary(summary)));
       if (meta) owned.take(this.#meta.put(META_KEY, encodeMeta(meta)));
-    });
+    };
+    const committed = withRealTimers(() => this.#registers.batch(write));
     try {
       await failIfStuck("a transaction of the table", committed, this.#stuckMs);
     } catch (error) {
@@ -432,6 +449,7 @@ export class Table {
 
   /** Takes about 20 µs. */
   space(): TableSpace {
+    this.#beginRead();
     const registers = this.#registers.getStats() as Stats;
     const others = [this.#meta, this.#removable].map((database) => database.getStats() as Stats);
     const pages = [registers, ...others, registers.root, registers.free].flatMap((stats) =>
