@@ -66,6 +66,8 @@ export const DEADLINE_MS_MAX = 60_000;
 
 /** The longest time to live: ten years. */
 export const TTL_MS_MAX = 10 * 366 * 24 * 3_600_000;
+/** How far a test may advance the clock of one cluster, in all. */
+export const CLOCK_ADVANCE_MS_MAX = 10 * TTL_MS_MAX;
 /** The latest time at which a key can expire, in ms since 1970: 48 bits on disk. */
 export const TIME_MS_MAX = 2 ** 48 - 1;
 

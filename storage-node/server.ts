@@ -39,6 +39,8 @@ interface NodeServerOptions {
   /** For the node of an embedded store: it listens only there, and throws nothing uncaught. */
   readonly inside?: InsideNetwork;
   readonly engine?: Pick<DiskEngineOptions, "baseLimits" | "files">;
+  /** See `StorageNode`. */
+  readonly advancedMs?: () => number;
   /** Messages for the operator. */
   readonly log: (message: string) => void;
   /** N11: the data is stale. Restart with an empty directory, and join at this address. */
@@ -104,7 +106,7 @@ export class NodeServer {
 
   private constructor(
     engine: DiskEngine,
-    { security = NO_SECURITY, log, startEmpty, zone, inside }: NodeServerOptions,
+    { security = NO_SECURITY, log, startEmpty, zone, inside, advancedMs }: NodeServerOptions,
   ) {
     this.#engine = engine;
     this.#security = security;
@@ -114,6 +116,7 @@ export class NodeServer {
     this.#delays = new DelayMonitor(engine.counters, log);
     this.#node = new StorageNode(engine, wallClockMs, undefined, () => this.#delays.longest);
     this.#node.zone = zone;
+    if (advancedMs) this.#node.advancedMs = advancedMs;
     this.#node.certificate = () => security.tlsFiles?.report;
   }
 

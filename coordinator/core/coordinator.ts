@@ -56,6 +56,8 @@ export type CoordinatorEvent =
   | { readonly type: "tick" }
   /** Hand over to a standby, if there is one. The effect `retired` follows. */
   | { readonly type: "retire" }
+  /** Delete expired keys now. The effect `swept` follows. */
+  | { readonly type: "sweep" }
   /** Precedes the lines of a client. Without it, the client is an admin. */
   | ({ readonly type: "identified"; readonly client: ClientNumber } & Presented)
   | { readonly type: "line"; readonly client: ClientNumber; readonly line: Readonly<Record<string, unknown>> }
@@ -87,7 +89,7 @@ export type CoordinatorEffect =
   /** `create`: the file must not exist yet (C0). */
   | { readonly type: "saveCluster"; readonly file: ClusterFile; readonly create: boolean }
   | ({ readonly type: "role" } & RoleChange)
-  | { readonly type: "retired" }
+  | { readonly type: "retired" | "swept" }
   | { readonly type: "notice"; readonly about: NoticeSubject; readonly text: string }
   /** For the log: a client's message made the parser throw. */
   | { readonly type: "fault"; readonly text: string };
@@ -260,6 +262,9 @@ export class Coordinator {
       case "retire":
         run(this.#retire());
         return;
+      case "sweep":
+        run(this.#sweep());
+        return;
       case "tick":
         return;
       case "identified":
@@ -417,6 +422,11 @@ export class Coordinator {
   *#retire(): Coroutine<void> {
     if (this.#leader?.active === true) yield* this.#leader.retire();
     this.#effects.push({ type: "retired" });
+  }
+
+  *#sweep(): Coroutine<void> {
+    if (this.#leader) yield* this.#leader.sweep();
+    this.#effects.push({ type: "swept" });
   }
 
   #accepted(state: ClusterState): void {

@@ -13,7 +13,7 @@
 import type { CertificateReport } from "../../shared/model/certificates.ts";
 import { type ClusterState, FORMAT_PURGED } from "../../shared/model/cluster-state.ts";
 import { LeaderTime } from "../../shared/model/cluster-time.ts";
-import { type Coroutine, Future, gather, run, wait } from "./coroutine.ts";
+import { type Coroutine, Future, gather, run, sleep, wait } from "./coroutine.ts";
 import { KvError } from "../../shared/errors.ts";
 import { AWAY_AFTER_MS, READ_CACHE_BYTES, REPLACE_AFTER_MS, TOMBSTONE_GC_AFTER_MS } from "../../shared/limits.ts";
 import type { CoordinatorRole, StatusAnswer } from "../../shared/protocol/client-messages.ts";
@@ -37,7 +37,7 @@ import type { NewNode } from "./rebalance/change.ts";
 import { checkZone, followZones } from "./rebalance/spread-zones.ts";
 import { Topology } from "./rebalance/topology.ts";
 import { AntiEntropy } from "./repair/anti-entropy.ts";
-import { sweepExpired } from "./repair/expiry.ts";
+import { sweepExpired, sweepOnce } from "./repair/expiry.ts";
 import { Hints } from "./repair/hints.ts";
 import { NodeReplacement, type ReplacementTimes } from "./repair/replace-node.ts";
 import { settleDoubts } from "./repair/settle.ts";
@@ -56,6 +56,7 @@ import { expireCursors } from "./watch/timelines.ts";
 /** For a planned hand-over: time for running operations, and then for the standby. */
 const DRAIN_MS = 200;
 const HAND_OVER_MS = 1_000;
+const TIME_POLL_MS = 10;
 
 export interface LeaderOptions {
   readonly owner: OwnerId;
@@ -69,6 +70,8 @@ export interface LeaderOptions {
   /** The size of the leader's cache. 0: no cache. */
   readonly readCacheBytes?: number;
   readonly maintenance?: Partial<Maintenance>;
+  /** For `holdfast/testing`: is added to the cluster's time, here and on every node. */
+  readonly advancedMs?: (() => number) | undefined;
   /**
    * Protocol rules that the simulator has switched off, to prove that its checker finds the bug.
    */
@@ -195,7 +198,7 @@ export class Leader {
       peers,
       hints,
       doubts,
-      time: () => this.time.at(timers.now),
+      time: () => this.time.at(timers.now) + (host.advancedMs?.() ?? 0),
       everyCoordinatorReads: (format) => this.standbys.outdated(format) === undefined,
     });
     this.standbys = new StandbyList(this.epoch, http, () => this.heartbeats.hasMajority);
@@ -280,6 +283,12 @@ export class Leader {
   *retire(): Coroutine<void> {
     const found = yield* this.stepDown();
     if (found instanceof KvError && this.#active) yield* this.#host.agreement.resign();
+  }
+
+  /** Deletes the keys that have expired by now, without waiting for the background sweep. */
+  *sweep(): Coroutine<void> {
+    while (this.#active && !this.time.known) yield* wait(sleep(this.#host.timers, TIME_POLL_MS));
+    yield* sweepOnce(this.epoch, this.sequencer);
   }
 
   /** A higher epoch exists (C4, C10). The outcome of open writes is unknown. */

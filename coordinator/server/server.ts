@@ -79,6 +79,8 @@ export interface ServerOptions {
   readonly directory?: string | undefined;
   /** Size of the read cache. 0 for none. */
   readonly readCacheBytes?: number;
+  /** See `LeaderOptions`. */
+  readonly advancedMs?: () => number;
   readonly join: readonly string[];
   readonly valueBytesMax: number;
   /** The address to advertise, if it differs from the listening one (containers, NAT). */
@@ -124,6 +126,7 @@ export class CoordinatorServer {
   #wakeAt = Number.POSITIVE_INFINITY;
   #resolveRoleDecided: () => void = () => {};
   #onHandedOver: () => void = () => {};
+  readonly #onSwept: (() => void)[] = [];
   /** Resolves when the coordinator has its first role: leader, standby, new or waiting. */
   readonly roleDecided = new Promise<void>((resolve) => (this.#resolveRoleDecided = resolve));
 
@@ -208,6 +211,7 @@ export class CoordinatorServer {
         newToken: newAppToken,
         random: Math.random,
         wallClock: wallClockMs,
+        advancedMs: this.#options.advancedMs,
         ...(replaceAfterMs !== undefined && { maintenance: { replaceAfterMs } }),
         ...(readCacheBytes !== undefined && { readCacheBytes }),
       },
@@ -253,6 +257,12 @@ export class CoordinatorServer {
     this.#etcd?.close();
     await this.#listener?.close();
     await this.#files?.close();
+  }
+
+  /** Deletes the keys that have expired, if it leads. Stays pending if it stops meanwhile. */
+  sweep(): Promise<void> {
+    this.#enqueue({ type: "sweep" });
+    return new Promise((resolve) => void this.#onSwept.push(resolve));
   }
 
   /** Waits until a standby leads, if there is one. */
@@ -395,6 +405,8 @@ export class CoordinatorServer {
       case "retired":
         this.#onHandedOver();
         return;
+      case "swept":
+        return this.#onSwept.shift()?.();
       case "notice":
         return this.#options.notice(effect.about, effect.text);
       case "refused":

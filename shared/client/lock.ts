@@ -8,11 +8,13 @@
 // system that it writes to should reject a fencing token that is lower than the last one.
 import { randomUUID } from "node:crypto";
 import { KvError } from "../errors.ts";
+import { DEADLINE_MS_MAX } from "../limits.ts";
 import { monotonicMs } from "../process/clock.ts";
 import { parsePair } from "../model/record.ts";
 import { clearTimeout, setTimeout } from "../process/timers.ts";
 import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
 import { pause } from "./requests/retry.ts";
+import { type TestClock, testClockOf } from "./test-clock.ts";
 
 interface Store {
   put(key: string, value: string, options: PutOptions): Promise<{ readonly version: string }>;
@@ -28,6 +30,8 @@ const CLOCK_TOLERANCE = 0.01;
 const RENEWALS = 3;
 const RETRY_MS_MIN = 10;
 const RETRY_MS_MAX = 250;
+/** Node.js takes a longer delay for 1 ms. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
 /** A version is an epoch and a number below 2^48. */
 const NUMBER_BITS = 48n;
 
@@ -75,6 +79,9 @@ export class Lock {
   readonly #kv: Store;
   readonly #claim: LockClaim;
   readonly #lost = new AbortController();
+  readonly #testClock: TestClock | undefined;
+  /** When a test advances the clock, the lease may have ended. Only a renewal can tell. */
+  readonly #renewNow = (): Promise<void> => this.#renew();
   #timer: NodeJS.Timeout | undefined;
   #released = false;
 
@@ -88,6 +95,8 @@ export class Lock {
     this.#claim = claim;
     this.fencingToken = fencingTokenOf(version);
     this.#renewLater(claim.ttlMs / RENEWALS);
+    this.#testClock = testClockOf(kv);
+    this.#testClock?.listeners.add(this.#renewNow);
   }
 
   /** Aborts when the lock is lost, because it could not be renewed in time. */
@@ -120,9 +129,10 @@ export class Lock {
   }
 
   #renewLater(ms: number): void {
+    clearTimeout(this.#timer);
     this.#timer = setTimeout(
       () => void this.#renew(),
-      Math.max(0, Math.min(ms, this.#claim.heldUntil - monotonicMs())),
+      Math.max(0, Math.min(ms, this.#claim.heldUntil - monotonicMs(), TIMER_MS_MAX)),
     );
     this.#timer.unref();
   }
@@ -132,7 +142,7 @@ export class Lock {
     const askedAt = monotonicMs();
     const leftMs = heldUntil - askedAt;
     if (leftMs < 1) return this.#lose();
-    const timeoutMs = Math.min(leftMs, ttlMs / RENEWALS);
+    const timeoutMs = Math.min(leftMs, ttlMs / RENEWALS, DEADLINE_MS_MAX);
     try {
       await this.#kv.put(this.name, secret, { ...condition, consistency: "quorum", ttlMs, timeoutMs });
       this.#claim.succeeded(askedAt);
@@ -152,6 +162,7 @@ export class Lock {
   #stop(): void {
     this.#released = true;
     clearTimeout(this.#timer);
+    this.#testClock?.listeners.delete(this.#renewNow);
   }
 
   #lostError(): KvError {

@@ -99,6 +99,8 @@ export class StorageNode {
   zone: string | undefined;
   /** Its TLS certificate, for `stats`. */
   certificate: () => CertificateReport | undefined = () => undefined;
+  /** For `holdfast/testing`: is added to the cluster's time, as the leader does. */
+  advancedMs: () => number = () => 0;
   readonly #engine: Engine;
   readonly #control: Control;
   readonly #registers: Registers;
@@ -472,10 +474,14 @@ export class StorageNode {
     const known = { ...found, ...(value instanceof RawValue ? bytesBehind(value) : { value }) };
     if (expiresAt === 0) return this.#answer(peer, line.id, known, 0);
     // E5: use the cluster's time. The clock of this machine may be wrong.
-    const { time, wallTime } = this.#time.report(this.#now);
-    const now = this.#control.disabledRules.has("E5") ? wallTime : time;
+    const now = this.#control.disabledRules.has("E5") ? this.#time.report(this.#now).wallTime : this.#clusterTime();
     if (now === undefined) throw notGreeted();
     this.#answer(peer, line.id, expiresAt <= now ? { ...found, value: null } : { ...known, expiresAt, time: now }, 0);
+  }
+
+  #clusterTime(): number | undefined {
+    const time = this.#time.at(this.#now);
+    return time === undefined ? undefined : time + this.advancedMs();
   }
 
   #heartbeat(peer: PeerNumber, line: NodeRequestOf<"heartbeat">): void {
@@ -507,7 +513,7 @@ export class StorageNode {
       return openJournals.mayChange(slot, key) && !disabledRules.has("Q3") ? ASK_LEADER : result;
     });
     const expires = results.some((result) => expiryIn(result) !== 0);
-    const known = expires ? this.#time.at(this.#now) : undefined;
+    const known = expires ? this.#clusterTime() : undefined;
     const time = known === undefined ? undefined : known + BEHIND_MS;
     const fields = foundFields(results);
     this.#answer(

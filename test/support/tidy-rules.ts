@@ -54,7 +54,7 @@ function isImpure(specifier: string, target: string): boolean {
 }
 
 /** `holdfast/testing` and `holdfast/embedded` run coordinators and storage nodes in one process. */
-const BOTH_HALVES = /^coordinator\/(?:testing\/cluster\.ts$|embedded\/)/;
+const BOTH_HALVES = /^coordinator\/(?:testing\/test-cluster\.ts$|embedded\/)/;
 
 /** The two programs may import `shared`, and nothing from each other. */
 export const importsPointOneWay: Rule = (files) =>

@@ -40,6 +40,11 @@ export function* sweepExpired(epoch: Epoch, sequencer: Sequencer): Coroutine<voi
   }
 }
 
+/** Sweeps all slots once, without pauses. It may run beside `sweepExpired`. */
+export function* sweepOnce(epoch: Epoch, sequencer: Sequencer): Coroutine<void> {
+  for (let slot = 0; slot < SLOTS && epoch.active();) slot = (yield* sweep(epoch, sequencer, slot)).next;
+}
+
 function* sweep(epoch: Epoch, sequencer: Sequencer, first: number): Coroutine<Swept> {
   const { slots, moving, throttle, timers, disabledRules } = epoch;
   const end = first + SLOTS_AT_ONCE;

@@ -14,13 +14,15 @@ import type { KvClient } from "../client.ts";
 import type { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";
 import { newJobKeys } from "./bullmq/operations/jobs.ts";
-import { processNowMs } from "./bullmq/store/clock.ts";
+import { advancedMsOf, processNowMs } from "./bullmq/store/clock.ts";
 import type { JobOptions } from "./bullmq/store/schema.ts";
 import type { BackendNeeds } from "./bullmq/options.ts";
 import { QueueRegistry } from "./bullmq/store/queue-state.ts";
 import { checkAdapter } from "./common.ts";
 
 const registries = new WeakMap<object, QueueRegistry>();
+/** By backend: its client, once that is known. */
+const clients = new WeakMap<object, () => KvClient | undefined>();
 
 /**
  * Returns the factory for BullMQ's `setDefaultBackendFactory` and `withBackend`. All queues share
@@ -37,7 +39,9 @@ export function bullmqBackend(
     const registry =
       registries.get(client) ?? new QueueRegistry(typeof client === "function" ? client : Promise.resolve(client));
     registries.set(client, registry);
-    return new BullmqBackend(registry, name, options, needs);
+    const backend = new BullmqBackend(registry, name, options, needs);
+    clients.set(backend, () => (typeof client === "function" ? registry.connection.client : client));
+    return backend;
   };
 }
 
@@ -72,7 +76,9 @@ export function addJob(
       `addJob does not take ${refused}: add such a job with queue.add; nothing was sent`,
     );
   const id = randomUUID();
-  const job = { name, data: JSON.stringify(data ?? {}), opts, timestamp: processNowMs() };
+  const { backend = queue } = queue as { readonly backend?: object };
+  const timestamp = processNowMs() + advancedMsOf(clients.get(backend)?.());
+  const job = { name, data: JSON.stringify(data ?? {}), opts, timestamp };
   const { sizeLimit } = opts as { readonly sizeLimit?: number };
   // With BullMQ's own message, which programs may match.
   if (sizeLimit && utf8Bytes(job.data) > sizeLimit)

@@ -165,6 +165,11 @@ export class LeaderFinder {
     return this.#session?.open ? this.#session : null;
   }
 
+  /** The cluster's id, once a leader has reported it. */
+  get cluster(): string | null {
+    return this.#cluster;
+  }
+
   /** The cluster's limit for values, as the latest leader reported it. */
   get valueBytesMax(): number {
     return this.#valueBytesMax;

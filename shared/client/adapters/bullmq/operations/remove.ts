@@ -262,7 +262,7 @@ const ORPHAN_AGE_MS = 24 * 3_600_000;
 
 /** The `large/…` keys that no record references. */
 async function orphanedValues(queue: QueueState): Promise<string[]> {
-  const orphans = new Set(await queue.keys("large/", { to: orderAt(queue.clock.nowMs() - ORPHAN_AGE_MS) }));
+  const orphans = new Set(await queue.keys("large/", { to: orderAt(queue.clock.unadvancedMs() - ORPHAN_AGE_MS) }));
   if (orphans.size === 0) return [];
   // In this order, because values move from the earlier lists to the later ones.
   for (const prefix of ["flow/", "next/", "scheduler/", "job/", "child/"])

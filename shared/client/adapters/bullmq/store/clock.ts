@@ -5,14 +5,21 @@
 // A read of an expiring key has the expiry and the remaining TTL, so their difference is a sample
 // of the cluster's time. Between samples, the monotonic clock advances it. BullMQ itself uses the
 // local wall clock, so times are converted where they enter and leave the backend.
+//
+// A test moves this clock in one of two ways. While `Date` is faked, it alone is the time.
+// Otherwise, what `advanceClock` has added to the cluster's time is added here, too.
 
 import { applicationClockMs, monotonicMs } from "../../../../process/clock.ts";
+import { clearTimeout, setTimeout } from "../../../../process/timers.ts";
 import type { Entry } from "../../../entry.ts";
+import { testClockOf } from "../../../test-clock.ts";
+import type { Connection } from "./connection.ts";
 
 /** A wall clock this close to the cluster's time is used as it is, so conversions are exact. */
 const TOLERANCE_MS = 1_000;
 const SAMPLE_EVERY_MS = 10_000;
-/** A fake `Date` moves without notice, so it is polled. */
+/** A fake `Date` comes and moves without notice, so a waiter polls for it. */
+const POLL_MS = 500;
 const FAKE_POLL_MS = 5;
 
 /** The clock with the latest sample in this process. */
@@ -20,6 +27,7 @@ let latest: Clock | undefined;
 let lastMicros = 0;
 
 export class Clock {
+  readonly #connection: Pick<Connection, "client">;
   /** The cluster's time at which the monotonic clock was 0. Undefined before the first sample. */
   #originMs: number | undefined;
   /** The same for the local wall clock. It moves if that clock is set, or the machine sleeps. */
@@ -27,8 +35,17 @@ export class Clock {
   #hasMoved = false;
   #nextSampleAtMs = 0;
 
+  constructor(connection: Pick<Connection, "client">) {
+    this.#connection = connection;
+  }
+
   /** In ms since 1970 */
   nowMs(): number {
+    return this.unadvancedMs() + advancedMsOf(this.#connection.client);
+  }
+
+  /** The time without a test's `advanceClock`, which all clusters of a process have in common */
+  unadvancedMs(): number {
     const localMs = applicationClockMs();
     if (this.#originMs === undefined || isFaked()) return localMs;
     const clusterMs = Math.floor(this.#originMs + monotonicMs());
@@ -45,14 +62,30 @@ export class Clock {
   }
 
   #aheadMs(): number {
-    const aheadMs = this.nowMs() - applicationClockMs();
+    const skewMs = this.unadvancedMs() - applicationClockMs();
     // The wall clock may tick between the two readings.
-    return Math.abs(aheadMs) < TOLERANCE_MS / 2 ? 0 : aheadMs;
+    return (Math.abs(skewMs) < TOLERANCE_MS / 2 ? 0 : skewMs) + advancedMsOf(this.#connection.client);
   }
 
-  /** How long a waiter may sleep before it reads this clock again */
-  get sleepMsMax(): number {
-    return isFaked() ? FAKE_POLL_MS : SAMPLE_EVERY_MS;
+  /**
+   * Calls back when the delay has passed, by this clock or in real time.
+   * @returns a function that cancels it, and that the callback must call, too
+   */
+  after(delayMs: number, callback: () => void): () => void {
+    const [dueAtMs, deadlineAtMs] = [this.nowMs() + delayMs, monotonicMs() + delayMs];
+    const checkIn = (ms: number): NodeJS.Timeout => setTimeout(check, Math.min(ms, isFaked() ? FAKE_POLL_MS : POLL_MS));
+    const check = (): void => {
+      clearTimeout(timer);
+      const leftMs = Math.min(dueAtMs - this.nowMs(), deadlineAtMs - monotonicMs());
+      if (leftMs < 1) callback();
+      else timer = checkIn(leftMs);
+    };
+    let timer = checkIn(Math.max(1, delayMs));
+    const listeners = testClockOf(this.#connection.client)?.listeners.add(check);
+    return () => {
+      clearTimeout(timer);
+      listeners?.delete(check);
+    };
   }
 
   get needsSample(): boolean {
@@ -71,12 +104,23 @@ export class Clock {
   /**
    * The key was read at some point of the round trip, which bounds the cluster's time. The clock
    * moves only as far as these bounds require, so a slow read does not spoil an exact estimate.
-   * @param askedAtMs When the read began, on the monotonic clock
+   * @param read Reads an expiring key
+   * @returns false if the key is missing
    */
-  sample({ expiresAt, ttlMs }: Entry, askedAtMs: number): void {
+  async sample(read: () => Promise<Entry | undefined>): Promise<boolean> {
+    const advancedMs = testClockOf(this.#connection.client)?.advancedMs;
+    const askedAtMs = monotonicMs();
+    const entry = await read();
+    if (entry === undefined) return false;
+    // Otherwise it is unknown whether the read came before the advance.
+    if (testClockOf(this.#connection.client)?.advancedMs === advancedMs) this.#record(entry, askedAtMs, advancedMs);
+    return true;
+  }
+
+  #record({ expiresAt, ttlMs }: Entry, askedAtMs: number, advancedMs = 0): void {
     if (expiresAt === undefined || ttlMs === undefined) return;
     const nowMs = monotonicMs();
-    const readAtMs = expiresAt.getTime() - ttlMs;
+    const readAtMs = expiresAt.getTime() - ttlMs - advancedMs;
     this.#hasMoved ||= this.#hasMovedSinceSample();
     this.#localOriginMs = applicationClockMs() - nowMs;
     const estimateMs = this.#originMs ?? this.#localOriginMs;
@@ -88,7 +132,7 @@ export class Clock {
 
 function adopt(clock: Clock): void {
   // Up to the first sample, the sequence followed the local clock, which may be far ahead.
-  if (latest === undefined && clock.fromLocal(0) < 0) lastMicros = 0;
+  if (latest === undefined && clock.unadvancedMs() < applicationClockMs() - TOLERANCE_MS / 2) lastMicros = 0;
   latest = clock;
 }
 
@@ -97,9 +141,15 @@ function isFaked(): boolean {
   return "isFake" in Date || "isMock" in Date;
 }
 
+/** What a test's `advanceClock` adds to the time of this client's jobs. */
+export function advancedMsOf(client: object | undefined): number {
+  const advancedMs = testClockOf(client)?.advancedMs ?? 0;
+  return advancedMs > 0 && isFaked() ? 0 : advancedMs;
+}
+
 /** The time for code that has no client. It is the local time until a client has a sample. */
 export function processNowMs(): number {
-  return latest?.nowMs() ?? applicationClockMs();
+  return latest?.unadvancedMs() ?? applicationClockMs();
 }
 
 /** Microseconds since 1970, strictly increasing from the first sample on. */

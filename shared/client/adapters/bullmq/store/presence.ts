@@ -7,6 +7,7 @@
 import { hostname } from "node:os";
 import { clearTimeout, setTimeout } from "../../../../process/timers.ts";
 import { isTransient } from "../../../requests/retry-transient.ts";
+import { testClockOf } from "../../../test-clock.ts";
 import { type Connection, rethrow } from "./connection.ts";
 import { QUORUM } from "./transaction.ts";
 
@@ -18,6 +19,8 @@ export class Presence {
   readonly #prefix: string;
   readonly #key: string;
   readonly #names: string[] = [];
+  /** A test's `advanceClock` may have ended the lease. */
+  readonly #renewNow = (): Promise<void> => this.#save();
   #renewal: NodeJS.Timeout | undefined;
   /** Writes run one at a time, so that the latest list is the one that stays. */
   #written: Promise<void> = Promise.resolve();
@@ -73,6 +76,9 @@ export class Presence {
       if (!isTransient(error)) throw error;
       pauseMs = RETRY_PAUSE_MS;
     } finally {
+      const listeners = testClockOf(this.#connection.client)?.listeners;
+      if (this.#names.length > 0) listeners?.add(this.#renewNow);
+      else listeners?.delete(this.#renewNow);
       if (this.#names.length > 0) this.#renewal = setTimeout(() => void this.#save().catch(() => {}), pauseMs).unref();
     }
   }

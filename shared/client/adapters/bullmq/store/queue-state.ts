@@ -6,7 +6,6 @@
 import { randomUUID } from "node:crypto";
 import { KvError } from "../../../../errors.ts";
 import { RESERVATION_MS } from "../../../../limits.ts";
-import { clearTimeout, setTimeout } from "../../../../process/timers.ts";
 import type { KvClient } from "../../../client.ts";
 import type { Change } from "../../../watch.ts";
 import { Clock } from "./clock.ts";
@@ -64,7 +63,7 @@ export class QueueRegistry {
   readonly process = randomUUID().slice(0, 8);
   readonly connection: Connection;
   readonly cache: ReadCache;
-  readonly clock = new Clock();
+  readonly clock: Clock;
   readonly fences: Fences;
   /** Weak, because a process may use any number of queues over time, such as one per user. */
   readonly #queues = new Map<string, WeakRef<QueueState>>();
@@ -77,6 +76,7 @@ export class QueueRegistry {
   constructor(source: ClientSource) {
     this.connection = new Connection(source);
     this.cache = new ReadCache(this.connection);
+    this.clock = new Clock(this.connection);
     this.fences = new Fences(this.connection, this.process);
   }
 
@@ -394,17 +394,17 @@ export class QueueState {
     for (const listener of this.#listeners) listener();
   }
 
-  /** Waits for the queue's next commit, or at most for the timeout. */
+  /** Waits for the queue's next commit, or for the timeout. */
   async waitForChange(timeoutMs: number, signal: AbortSignal): Promise<void> {
     if (signal.aborted) return;
     await new Promise<void>((resolve) => {
       const end = (): void => {
-        clearTimeout(timer);
+        cancel();
         this.#listeners.delete(end);
         signal.removeEventListener("abort", end);
         resolve();
       };
-      const timer = setTimeout(end, Math.max(1, Math.min(timeoutMs, this.clock.sleepMsMax)));
+      const cancel = this.clock.after(timeoutMs, end);
       this.#listeners.add(end);
       signal.addEventListener("abort", end);
     });

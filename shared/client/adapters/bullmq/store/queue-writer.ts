@@ -215,11 +215,9 @@ export class QueueWriter {
   async #sampleClock(): Promise<void> {
     const kv = await this.#connection.connectOnce();
     const fence = this.#fences.keyOf(this.#queueKey);
-    for (;;) {
-      const askedAtMs = monotonicMs();
-      // A cluster that cannot sort refuses `from`, before anything is written to it.
-      const { entries: [entry] = [] } = await kv.scanPage({ prefix: fence, from: "", pageKeys: 1, values: true });
-      if (entry) return this.#clock.sample(entry, askedAtMs);
+    // A cluster that cannot sort refuses `from`, before anything is written to it.
+    const options = { prefix: fence, from: "", pageKeys: 1, values: true };
+    while (!(await this.#clock.sample(async () => (await kv.scanPage(options)).entries?.[0]))) {
       this.#listed.clear(); // another process may have obliterated the queue
       await this.#fences.raise(fence);
     }

@@ -1,0 +1,212 @@
+// The cluster of `holdfast/testing`. Nothing is mocked: these are the real storage nodes and
+// coordinators, on free ports of this machine. Their data is in a temporary directory, which is
+// removed at the end.
+
+import { mkdtempSync, rmSync } from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { connect, type KvClient } from "../../shared/client/client.ts";
+import type { ConnectOptions } from "../../shared/client/options.ts";
+import { openSession } from "../../shared/client/connection/session.ts";
+import { KvError } from "../../shared/errors.ts";
+import { VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
+import { formatAddress } from "../../shared/net/sockets.ts";
+import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
+import type { NodeId } from "../../shared/model/record.ts";
+import { sleep } from "../../shared/process/timers.ts";
+import { NodeServer } from "../../storage-node/server.ts";
+import { CoordinatorServer } from "../server/server.ts";
+import { AdvancingClock } from "./clock.ts";
+
+export interface ClusterOptions {
+  /** Number of storage nodes, 1 to 26, with the ids A, B, C, … Default: 1, which starts fastest. */
+  readonly nodes?: number;
+  /** Number of coordinators, 1 to 5. The first one leads, the others are standbys. Default: 1. */
+  readonly coordinators?: number;
+  /** The replication factor. Default: 3, or the number of nodes if there are fewer. */
+  readonly replicas?: number;
+  /** Limit for the size of a value. Default: 1 MiB. */
+  readonly valueBytesMax?: number;
+}
+
+const NODES_MAX = 26;
+const COORDINATORS_MAX = 5;
+const ADD_TIMEOUT_MS = 20_000;
+/** Without a quorum, the effects of `advanceClock` have to wait. The caller does not. */
+const SETTLE_MS_MAX = 5_000;
+/**
+ * Keeps `connect` from reading HOLDFAST_TOKEN, which is for another cluster. This one requires
+ * none.
+ */
+const IGNORED_TOKEN = "no-token-is-required";
+
+/** `startCluster`. @param connectClient That of the caller's copy of the client library */
+export async function startClusterFor(
+  connectClient: typeof connect,
+  options: ClusterOptions = {},
+): Promise<TestCluster> {
+  const { nodes = 1, coordinators = 1 } = options;
+  checkCount("nodes", nodes, NODES_MAX);
+  checkCount("coordinators", coordinators, COORDINATORS_MAX);
+  const cluster = new TestCluster(options.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT, connectClient);
+  try {
+    await cluster.startCoordinator();
+    for (let index = 0; index < nodes; index++) await cluster.addNode(String.fromCharCode(65 + index));
+    if (options.replicas !== undefined) await cluster.setReplicas(options.replicas);
+    for (let index = 1; index < coordinators; index++) await cluster.startCoordinator();
+    return cluster;
+  } catch (error) {
+    await cluster.close();
+    throw error;
+  }
+}
+
+/** A running cluster. Use `startCluster` to get one. */
+export class TestCluster implements AsyncDisposable {
+  readonly #folder = mkdtempSync(path.join(os.tmpdir(), "holdfast-testing-"));
+  readonly #valueBytesMax: number;
+  readonly #nodes = new Map<string, { server: NodeServer | undefined; readonly port: number }>();
+  readonly #coordinators: CoordinatorServer[] = [];
+  readonly #clients = new Set<KvClient>();
+  readonly #clock = new AdvancingClock();
+  readonly #connect: typeof connect;
+  #closing: Promise<void> | undefined;
+
+  /** Use `startCluster`. */
+  constructor(valueBytesMax: number, connectClient = connect) {
+    this.#connect = connectClient;
+    this.#valueBytesMax = valueBytesMax;
+  }
+
+  /** Addresses of the running coordinators, for `connect`. */
+  get addresses(): string[] {
+    return this.#coordinators.map(({ address }) => address);
+  }
+
+  /** Ids of all nodes, including stopped ones. */
+  get nodeIds(): string[] {
+    return [...this.#nodes.keys()];
+  }
+
+  /** Returns a new client. It is closed together with the cluster. */
+  async connect(options: ConnectOptions = {}): Promise<KvClient> {
+    const client = await this.#connect(this.addresses, { ...options, token: options.token ?? IGNORED_TOKEN });
+    this.#clients.add(client);
+    return client;
+  }
+
+  /** Starts another node and adds it. Resolves when the rebalance is done. */
+  async addNode(id: string): Promise<void> {
+    if (this.#nodes.has(id)) throw new KvError("NODE_EXISTS", `there is already a node ${id}`);
+    const server = await this.#serveNode(id, 0);
+    this.#nodes.set(id, { server, port: server.address.port });
+    await this.#change({ op: "addnode", node: id as NodeId, address: formatAddress(server.address) });
+    this.#clock.cluster ??= server.cluster;
+  }
+
+  /** Stops a node, as an upgrade or a reboot would. It keeps its data. */
+  async stopNode(id: string): Promise<void> {
+    const node = this.#node(id);
+    const { server } = node;
+    node.server = undefined;
+    await server?.stop();
+  }
+
+  /** Starts a stopped node again, with its old port and data. It catches up by itself. */
+  async startNode(id: string): Promise<void> {
+    const node = this.#node(id);
+    node.server ??= await this.#serveNode(id, node.port);
+  }
+
+  async setReplicas(count: number): Promise<void> {
+    await this.#change({ op: "setreplica", rf: count });
+  }
+
+  /** Starts another coordinator. If there is a leader, it becomes a standby. */
+  async startCoordinator(): Promise<void> {
+    const server = new CoordinatorServer({
+      host: "127.0.0.1",
+      port: 0,
+      clusterFile: path.join(this.#folder, "cluster.json"), // all coordinators share it, and so find the cluster
+      join: [],
+      valueBytesMax: this.#valueBytesMax,
+      advancedMs: () => this.#clock.advancedMs,
+      role: () => {},
+      notice: () => {},
+      failed: fail,
+    });
+    await server.start();
+    this.#coordinators.push(server);
+    await server.roleDecided;
+  }
+
+  /** Stops the leader. If there is a standby, it takes over. */
+  async stopLeader(): Promise<void> {
+    const index = this.#coordinators.findIndex(({ role }) => role === "leader");
+    if (index === -1) throw new KvError("NO_LEADER", "there is no leader at the moment");
+    const [leader] = this.#coordinators.splice(index, 1);
+    await leader?.stop();
+  }
+
+  /**
+   * Moves the cluster's clock forward. When it resolves, keys have expired, and the locks and
+   * BullMQ workers in this process have noticed. `Date`, timers and timeouts do not move.
+   * @throws KvError BAD_REQUEST unless `ms` is a whole number, 0 or more
+   */
+  async advanceClock(ms: number): Promise<void> {
+    this.#clock.advance(ms);
+    const settle = async (): Promise<void> => {
+      await Promise.all(this.#coordinators.map((coordinator) => coordinator.sweep()));
+      await this.#clock.notifyClients();
+    };
+    const settled = new AbortController();
+    await Promise.race([settle(), sleep(SETTLE_MS_MAX, settled.signal)]);
+    settled.abort();
+  }
+
+  /** Stops everything and removes the data. */
+  async close(): Promise<void> {
+    await (this.#closing ??= this.#closeAll());
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #closeAll(): Promise<void> {
+    await Promise.all([...this.#clients].map((client) => client.close()));
+    this.#clock.close();
+    // Standbys first, so that none of them takes over.
+    for (const coordinator of this.#coordinators.splice(0).reverse()) await coordinator.stop();
+    await Promise.all([...this.#nodes.keys()].map((id) => this.stopNode(id)));
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  #node(id: string): { server: NodeServer | undefined; readonly port: number } {
+    const node = this.#nodes.get(id);
+    if (!node) throw new KvError("NO_SUCH_NODE", `there is no node ${id}, only ${this.nodeIds.join(", ")}`);
+    return node;
+  }
+
+  async #serveNode(id: string, port: number): Promise<NodeServer> {
+    const dataDirectory = path.join(this.#folder, id);
+    const advancedMs = (): number => this.#clock.advancedMs;
+    return await NodeServer.start({ host: "127.0.0.1", port, dataDirectory, advancedMs, log: () => {}, failed: fail });
+  }
+
+  async #change(change: TopologyChange): Promise<void> {
+    const address = this.addresses[0] ?? "";
+    await using session = await openSession(address, { timeoutMs: ADD_TIMEOUT_MS });
+    await session.call(change);
+  }
+}
+
+function checkCount(what: string, count: number, max: number): void {
+  if (Number.isInteger(count) && count >= 1 && count <= max) return;
+  throw new KvError("BAD_REQUEST", `${what} must be a whole number from 1 to ${max}, not ${count}`);
+}
+
+/** A real process would end with this error. Here it is uncaught, so the test fails. */
+function fail(error: Error): void {
+  throw error;
+}

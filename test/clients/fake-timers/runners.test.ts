@@ -1,0 +1,83 @@
+// The built package under the fake timers of real test runners. program.cjs is the generator.
+import { execFile } from "node:child_process";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { LONG } from "../../support/long.ts";
+import { buildProgram } from "../../support/processes/node-process.ts";
+import { PACKAGES } from "../packages.ts";
+
+const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+const SEED = process.env["HOLDFAST_SEED"] ?? String(LONG ? Date.now() % 2 ** 31 : 1);
+const TIMEOUT_MS = LONG ? 900_000 : 300_000;
+const JEST = path.join(PACKAGES, "jest/bin/jest.js");
+const run = promisify(execFile);
+
+type Build = (root: string, compile: (args: string[]) => Promise<boolean>) => Promise<boolean>;
+const { buildClientPackage } = (await import(path.join(ROOT, "test/support/client-package.mjs"))) as {
+  readonly buildClientPackage: Build;
+};
+
+let project = "";
+
+/** Installs a copy of the package, because another test rebuilds dist/client/. */
+beforeAll(async () => {
+  buildProgram();
+  project = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-runners-")));
+  fs.cpSync(import.meta.dirname, project, { recursive: true, filter: (file) => !file.endsWith(".ts") });
+  fs.writeFileSync(path.join(project, "package.json"), "{}");
+  const installed = path.join(project, "node_modules/holdfast");
+  for (const name of ["package.json", "LICENSE", "dist/shared", "dist/coordinator", "dist/storage-node"])
+    fs.cpSync(path.join(ROOT, name), path.join(installed, name), { recursive: true });
+  fs.symlinkSync(path.join(ROOT, "node_modules"), path.join(installed, "node_modules"));
+  for (const name of ["fast-check", "vitest"])
+    fs.symlinkSync(path.join(ROOT, "node_modules", name), path.join(project, "node_modules", name));
+  await buildClientPackage(installed, async (args) => {
+    const moved = args.map((arg) => (arg.startsWith("dist/") ? path.join(installed, arg) : arg));
+    if (args.includes("commonjs")) await run(path.join(ROOT, "node_modules/.bin/tsc"), moved, { cwd: ROOT });
+    return true;
+  });
+});
+afterAll(() => fs.rmSync(project, { recursive: true, force: true }));
+
+/** Resolves with the output if the runner has succeeded and ended by itself. */
+async function outputOf(args: readonly string[], isEarly: boolean): Promise<string> {
+  const { PATH, HOLDFAST_LONG } = process.env;
+  const env = { PATH, HOLDFAST_LONG, NO_COLOR: "1", SEED, EARLY: isEarly ? "1" : "" };
+  const options = { cwd: project, env, timeout: TIMEOUT_MS };
+  const { stdout, stderr } = await run(process.execPath, args, options).catch((error: Error & { stdout: string }) => {
+    throw new Error(`HOLDFAST_SEED=${SEED}: ${error.message}\n${error.stdout}`);
+  });
+  return stdout + stderr;
+}
+
+/** Fakes that come early are also removed and installed again, so that case covers most. */
+const MOMENTS = [["before", true] as const, ...(LONG ? [["after", false] as const] : [])];
+
+test.each(MOMENTS)("node:test, with fakes from %s the library has loaded", async (_when, isEarly) => {
+  expect(await outputOf(["--test-reporter=tap", "node.mjs"], isEarly)).toContain("# pass 1");
+});
+
+test.each(MOMENTS)("Vitest, with fakes from %s the library has loaded", async (_when, isEarly) => {
+  fs.copyFileSync(path.join(project, "vitest.mjs"), path.join(project, "vitest.test.mjs"));
+  const args = [path.join(ROOT, "node_modules/vitest/vitest.mjs"), "run", `--testTimeout=${TIMEOUT_MS}`];
+  expect(await outputOf(args, isEarly)).toMatch(/Tests +1 passed/);
+});
+
+test.skipIf(!fs.existsSync(JEST)).each(MOMENTS)(
+  "Jest, with fakes from %s the library has loaded",
+  async (_when, isEarly) => {
+    const config = {
+      testMatch: ["<rootDir>/jest.cjs"],
+      transform: {},
+      cacheDirectory: path.join(project, "cache"),
+      testTimeout: TIMEOUT_MS,
+      fakeTimers: { enableGlobally: isEarly },
+    };
+    const args = [JEST, "--runInBand", "--no-watchman", `--config=${JSON.stringify(config)}`];
+    expect(await outputOf(args, isEarly)).toMatch(/Tests: +2 passed/);
+  },
+);
