@@ -33,7 +33,7 @@ const CHAPTERS = {
     "tracing",
     "testing",
   ),
-  adapters: inDocs("adapters"),
+  adapters: inDocs("schemas", "adapters"),
   http: inDocs("http"),
   applications: inDocs("applications"),
   // The last page stops the cluster.
