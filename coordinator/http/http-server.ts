@@ -243,6 +243,9 @@ function headerCheck(routes: readonly Route[], authenticator: HttpAuthenticator)
     if (request.is404 === true) throw why(request.method, request.url);
     if (request.headers.host === undefined && request.raw.httpVersion !== "1.0")
       throw new KvError("BAD_REQUEST", "Host: HTTP/1.1 needs this header field");
+    // The query parser would leave it undecoded, so a scan would silently get another bound.
+    if (/^[^?]*\?.*%ED%[AB][\dA-F]/i.test(request.url))
+      throw new KvError("BAD_REQUEST", "query: has an unpaired surrogate, so it is not valid text; send UTF-8");
     refuseEncoded(request.headers["content-encoding"]);
     return caller;
   };
