@@ -1,7 +1,7 @@
 // The three promises of `key`: isolation, order and the round trip. The oracles are the cluster's
 // own partition function, UTF-8 byte order, and scans of a real cluster in this process.
 import fc from "fast-check";
-import { expect, expectTypeOf, test } from "vitest";
+import { expect, expectTypeOf, onTestFinished, test } from "vitest";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { key, type KeyPart } from "../../../shared/client/client.ts";
 import { checkKey } from "../../../shared/client/options.ts";
@@ -225,6 +225,7 @@ test("the limit for keys applies to the bytes after escaping", () => {
 
 test(`a cluster returns exactly the keys of one owner and range, in order (seed ${seed})`, async () => {
   const cluster = await startCluster();
+  onTestFinished(() => cluster.close());
   const root = await cluster.connect({ timeoutMs: 30_000 });
   type Sortable = number | bigint | Date;
   const lists = [number, date].map((value: fc.Arbitrary<Sortable>) =>
@@ -244,5 +245,5 @@ test(`a cluster returns exactly the keys of one owner and range, in order (seed 
     expect(found).toEqual(expected.map((value) => key`${owners[0]}~${value}:${id}`));
     expect(await kv.count({ prefix })).toEqual({ count: values.length });
   });
-  await fc.assert(property, { seed, numRuns: LONG ? 500 : 30 }).finally(() => cluster.close());
+  await fc.assert(property, { seed, numRuns: LONG ? 500 : 30 });
 });
