@@ -34,6 +34,7 @@ export const ERRORS = {
   NOT_FOUND: definite(false, 404, "the key has no value"),
   CONDITION_FAILED: definite(false, 412, "a condition or check does not hold; the answer has the current version"),
   NOT_A_NUMBER: definite(false, 409, "the value is not a 64-bit integer, or the result would not be one"),
+  OUT_OF_BOUNDS: definite(false, 409, "an increment in a transaction would have passed its min or max"),
   INVALID_VALUE: definite(false, 422, "the value does not match the schema that the client library was given"),
   LOCKED: definite(true, 409, "another client holds the lock"),
   LOCK_LOST: definite(false, 409, "the lock had expired, or another client holds it"),

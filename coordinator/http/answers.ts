@@ -240,7 +240,7 @@ const CHANGED = {
   previous: { ...nullable(VALUE), description: "the previous value, if the request asked for it" },
   found: { ...FLAG, description: "whether there was a value" },
   value: { ...VALUE, description: "the value of the counter, as text" },
-  applied: { ...FLAG, description: "false if the counter would have exceeded max" },
+  applied: { ...FLAG, description: "false if the counter would have passed min or max" },
   bytes: { ...COUNT, description: "length of the whole value" },
   ...LIFETIME,
 };
@@ -316,11 +316,12 @@ const PROBLEM = open(
       description: "with CONDITION_FAILED: the current version; absent if the key does not exist",
     },
     key: { ...KEY, description: "for /atomic: the key that made it fail" },
+    value: { ...TEXT, description: "with OUT_OF_BOUNDS: the counter before that increment" },
     leader: { ...TEXT, description: "with NOT_LEADER: its address, where known" },
     allow: { ...TEXT, description: "with METHOD_NOT_ALLOWED: the methods of the path" },
     checks: list(ref("Check")),
   },
-  ["requestId", "version", "key", "leader", "allow", "checks"],
+  ["requestId", "version", "key", "value", "leader", "allow", "checks"],
 );
 
 export const ANSWERS = {

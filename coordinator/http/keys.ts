@@ -280,6 +280,7 @@ function toSend<Message extends DataMessage | AtomicChange>(message: Message, va
   if ("ifValue" in message) sent["ifValue"] = wire(message.ifValue);
   // JSON may have these as numbers.
   if ("by" in message) sent["by"] = String(message.by);
+  if ("min" in message) sent["min"] = String(message.min);
   if ("max" in message) sent["max"] = String(message.max);
   return sent as typeof message;
 }

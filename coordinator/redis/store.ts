@@ -1,10 +1,11 @@
 // The subset of the client library that the Redis port uses. Tests implement it in memory.
-import type { Counter, KvClient } from "../../shared/client/client.ts";
-import type { IncrementOptions } from "../../shared/client/options.ts";
+import type { Counter, KvClient, ScanPage } from "../../shared/client/client.ts";
+import type { IncrementOptions, ScanPageOptions } from "../../shared/client/options.ts";
 
 export interface Store extends Pick<
   KvClient,
-  "get" | "put" | "delete" | "deleteMany" | "expire" | "append" | "scanPage" | "atomic"
+  "get" | "put" | "delete" | "deleteMany" | "expire" | "append" | "atomic"
 > {
   increment(key: string, by: bigint, options?: IncrementOptions): Promise<Counter<bigint>>;
+  scanPage(options?: ScanPageOptions): Promise<ScanPage>;
 }

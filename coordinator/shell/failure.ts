@@ -73,6 +73,7 @@ const STATUS_ONE: ReadonlySet<ErrorCode> = new Set([
   "CONDITION_FAILED",
   "NOT_A_NUMBER",
   "CURSOR_EXPIRED",
+  "OUT_OF_BOUNDS",
   "NO_SUCH_NODE",
   "NODE_EXISTS",
   "NODE_TAKEN",

@@ -4,8 +4,9 @@
 import { KvError } from "../errors.ts";
 import { type AtomicChange, atomicBytes, type AtomicCheck } from "../protocol/atomic.ts";
 import type { WireValue } from "../model/record.ts";
+import { atomicBounds } from "./bounds.ts";
 import { toJson } from "./json.ts";
-import { checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
+import { type Bounds, checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
 import type { NewMessage } from "./streams/commit.ts";
 import type { Stream } from "./streams/stream.ts";
 
@@ -86,12 +87,15 @@ export class Atomic {
     return this;
   }
 
-  /** Adds to a counter, as `kv.increment` does. */
-  increment(key: string, by: number | bigint = 1): this {
+  /**
+   * Adds to a counter, as `kv.increment` does.
+   * @param bounds If the counter would pass one, the whole commit fails with OUT_OF_BOUNDS.
+   */
+  increment(key: string, by: number | bigint = 1, bounds?: Bounds): this {
     checkKey(key);
     if (typeof by !== "bigint" && !Number.isSafeInteger(by))
       throw new KvError("BAD_REQUEST", `by must be a whole number, not ${String(by)}; nothing was sent`);
-    this.#changes.push({ op: "increment", key, by: String(by) });
+    this.#changes.push({ op: "increment", key, by: String(by), ...atomicBounds(bounds) });
     return this;
   }
 
@@ -104,7 +108,8 @@ export class Atomic {
   /**
    * Applies all changes atomically. On failure, check `error.outcome`, as for `put`.
    * @throws KvError CONDITION_FAILED if a check fails: `details.key` is its key, and
-   * `details.version` the current version. Also NOT_A_NUMBER, TOO_LARGE, TIMEOUT, …
+   * `details.version` the current version. OUT_OF_BOUNDS if an increment would pass `min` or `max`.
+   * Also NOT_A_NUMBER, TOO_LARGE, TIMEOUT, …
    */
   async commit(options: CommitOptions = NO_OPTIONS): Promise<Committed> {
     checkOptions("commit", options);

@@ -9,19 +9,19 @@ export type Attempt<Value> =
   | { readonly ok: true; readonly value: Value; readonly error?: undefined }
   | { readonly ok: false; readonly value?: undefined; readonly error: KvError };
 
-/** The errors that only mean contention with another client. */
-const EXPECTED: ReadonlySet<ErrorCode> = new Set(["CONDITION_FAILED", "LOCKED"]);
+/** The errors that only mean that another client was there first. */
+const EXPECTED: ReadonlySet<ErrorCode> = new Set(["CONDITION_FAILED", "OUT_OF_BOUNDS", "LOCKED"]);
 
 /**
- * Awaits an operation, and returns a failed condition or a held lock as `{ ok: false, error }`. All
- * other errors are thrown.
+ * Awaits an operation, and returns a failed condition or bound, or a held lock, as
+ * `{ ok: false, error }`. All other errors are thrown.
  *
  * ```ts
  * const { ok } = await attempt(kv.put("email:ann@example.org", "user:7", { ifAbsent: true }));
  * const { ok, error } = await attempt(kv.atomic().check("a", version).put("b", "1").commit());
  * const { value: lock } = await attempt(kv.lock("nightly-report"));
  * ```
- * @throws KvError as the operation does, except CONDITION_FAILED and LOCKED
+ * @throws KvError as the operation does, except CONDITION_FAILED, OUT_OF_BOUNDS and LOCKED
  */
 export async function attempt<Value>(operation: Promise<Value>): Promise<Attempt<Value>> {
   try {

@@ -29,7 +29,7 @@ export { key } from "./key.ts";
 export type { KeyPart } from "./key.ts";
 export type { LiveMap } from "./live.ts";
 export type { Lock } from "./lock.ts";
-export type { Appended, Counter, Deleted, Found, Previous, ScanPage, Written } from "./results.ts";
+export type { Appended, Counter, Deleted, Found, Previous, ScanPage, ScanPageWithEntries, Written } from "./results.ts";
 export type { StandardSchema } from "./schema.ts";
 export type { Message, StreamReader } from "./streams/reader.ts";
 export type { Stream } from "./streams/stream.ts";
@@ -37,6 +37,7 @@ export type { TracedOperation } from "./tracing.ts";
 export type { Transaction } from "./transaction.ts";
 export type { Change, Watch } from "./watch.ts";
 export type {
+  Bounds,
   CommitOptions,
   ConnectOptions,
   CountOptions,

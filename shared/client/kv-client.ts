@@ -48,6 +48,7 @@ import {
   type Counter,
   type Found,
   type ScanPage,
+  type ScanPageWithEntries,
   toAppended,
   toBigCounter,
   toCount,
@@ -177,6 +178,7 @@ export class KvClient implements AsyncDisposable {
    * ```ts
    * const { value } = await kv.increment("visits");
    * const { applied } = await kv.increment("hits:203.0.113.7", 1, { ttlMs: 60_000, max: 100 });
+   * const { applied: isSold } = await kv.increment("stock:tea", -1, { min: 0 });
    * ```
    *
    * A counter is a 64-bit integer, stored as text. If `by` is a bigint, so is the result.
@@ -194,7 +196,7 @@ export class KvClient implements AsyncDisposable {
     if (isNumber && !Number.isSafeInteger(by))
       throw new KvError("BAD_REQUEST", `by must be a whole number, not ${String(by)}; nothing was sent`);
     const counter = await this.#update("increment", key, { options, by }, toBigCounter);
-    return isNumber ? toNumberCounter(counter, { key, by, max: options.max }) : counter;
+    return isNumber ? toNumberCounter(counter, { key, by, bounds: options }) : counter;
   }
 
   /** Atomically appends text or bytes to a value. */
@@ -351,7 +353,7 @@ export class KvClient implements AsyncDisposable {
     let { cursor }: ScanPageOptions = options;
     let left = limit;
     do {
-      const page = await this.scanPage({ ...asked, pageKeys: Math.min(pageKeys, left), cursor });
+      const page: ScanPage = await this.scanPage({ ...asked, pageKeys: Math.min(pageKeys, left), cursor });
       yield* page.entries ?? page.keys;
       left -= page.keys.length;
       cursor = page.cursor;
@@ -367,15 +369,16 @@ export class KvClient implements AsyncDisposable {
    * ```
    *
    * A page can have fewer keys than you asked for, even none. Only a missing cursor means the end.
+   * With `values: true`, it has `entries`.
    */
-  async scanPage(options: ScanPageOptions = NO_OPTIONS): Promise<ScanPage> {
+  async scanPage(options: ScanPageOptions = NO_OPTIONS): Promise<ScanPageWithEntries> {
     checkScan("scanPage", options, this.#prefix);
     const { prefix = "", pageKeys: limit, cursor, values, reverse, from, to } = options;
     const range = { reverse, from, to };
     const what = { prefix: prefix === "" ? undefined : prefix, ...range };
     const { sorted, page } = await this.#run({ op: "scan", ...what, limit, cursor, values }, options, toPage);
     checkIsSorted(range, { sorted });
-    return page;
+    return page as ScanPageWithEntries;
   }
 
   /**

@@ -33,8 +33,8 @@ export interface ConnectOptions {
    * Names this client in `clients`, the slow log and the log, such as `web-3`. Up to 64 characters.
    */
   readonly name?: string | undefined;
-  /** Certificates and key as PEM, if the cluster uses TLS. Default: plain TCP. */
-  readonly tls?: TlsMaterial | undefined;
+  /** Certificates and key as PEM, in text or Buffers, if the cluster uses TLS. Default: plain TCP. */
+  readonly tls?: Readonly<Record<keyof TlsMaterial, string | Uint8Array>> | undefined;
   /** Aborts connecting. It has no effect on later operations. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -90,11 +90,17 @@ export interface ExpireOptions extends OperationOptions {
   readonly previous?: boolean | undefined;
 }
 
-export interface IncrementOptions extends OperationOptions {
-  /** The TTL of a new counter, in ms. Later increments do not extend it. */
-  readonly ttlMs?: number | undefined;
+/** The range in which a counter must be after an increment. Both ends are included. */
+export interface Bounds {
+  /** The increment is not applied if the counter would end below this number. */
+  readonly min?: number | bigint | undefined;
   /** The increment is not applied if the counter would exceed this number. */
   readonly max?: number | bigint | undefined;
+}
+
+export interface IncrementOptions extends OperationOptions, Bounds {
+  /** The TTL of a new counter, in ms. Later increments do not extend it. */
+  readonly ttlMs?: number | undefined;
 }
 
 /** For `commit` and `transaction`. */
@@ -219,7 +225,7 @@ export function wireValue(value: unknown, bytesMax: number): WireValue {
   }
   if (typeof value !== "string")
     throw bad(`a value must be a string or a Uint8Array, not ${kindOf(value)}${hintFor(value)}`);
-  checkText(value, "the value");
+  checkText(value, "the value", ": pass other bytes as a Uint8Array");
   if (value.length * BYTES_PER_UNIT_MAX > bytesMax) checkSize(Buffer.byteLength(value), bytesMax);
   return value;
 }
@@ -273,10 +279,9 @@ function appTokenInEnvironment(): string | undefined {
 }
 
 /** @throws KvError BAD_REQUEST; the message never contains the token */
-export function credentialsOf({ token = appTokenInEnvironment(), tls, name }: ConnectOptions): Credentials {
+export function credentialsOf({ token = appTokenInEnvironment(), tls: pems, name }: ConnectOptions): Credentials {
   const named = name === undefined ? {} : { name: checkClientName(name) };
-  if (tls !== undefined && ![tls.ca, tls.cert, tls.key].every((pem) => typeof pem === "string" && pem !== ""))
-    throw bad("tls needs ca, cert and key, each as PEM text");
+  const tls = pems === undefined ? undefined : tlsMaterialOf(pems);
   if (token === undefined) return { tls, ...named };
   if (typeof token !== "string") throw bad(`the token must be a string, not ${kindOf(token)}`);
   try {
@@ -284,6 +289,25 @@ export function credentialsOf({ token = appTokenInEnvironment(), tls, name }: Co
   } catch (error) {
     throw bad((error as Error).message);
   }
+}
+
+/** Has getters, because an application renews its certificates by changing the object. */
+function tlsMaterialOf(pems: NonNullable<ConnectOptions["tls"]>): TlsMaterial {
+  const text = (pem: string | Uint8Array): string => (types.isUint8Array(pem) ? Buffer.from(pem).toString() : pem);
+  const given = [pems?.ca, pems?.cert, pems?.key].map(text);
+  if (!given.every((pem) => typeof pem === "string" && pem !== ""))
+    throw bad("tls needs ca, cert and key, each as PEM in a string or a Buffer");
+  return {
+    get ca(): string {
+      return text(pems.ca);
+    },
+    get cert(): string {
+      return text(pems.cert);
+    },
+    get key(): string {
+      return text(pems.key);
+    },
+  };
 }
 
 /**
@@ -303,10 +327,10 @@ export function checkScan(
     throw bad(`pageKeys must be a whole number from 1 to ${SCAN_LIMIT_MAX}, not ${String(pageKeys)}`);
   if (limit !== undefined && !(Number.isInteger(limit) && limit >= 1))
     throw bad(`limit must be a whole number from 1 on, not ${String(limit)}`);
-  for (const name of ["from", "to"] as const) {
-    const { [name]: bound = "" } = options;
-    if (typeof bound !== "string") throw bad(`${name} must be text, not ${kindOf(bound)}`);
-    checkText(bound, name);
+  for (const name of ["from", "to", "cursor"] as const) {
+    const { [name]: text = "" } = options;
+    if (typeof text !== "string") throw bad(`${name} must be text, not ${kindOf(text)}`);
+    checkText(text, name);
   }
   const count = method === "count with a prefix";
   if (count && prefix === undefined) throw bad("prefix must be text, not undefined");
@@ -318,6 +342,7 @@ export function checkWatch(options: WatchOptions): void {
   const { prefix, since } = options;
   if (prefix !== undefined && prefix !== "") checkKey(prefix);
   if (since !== undefined && typeof since !== "string") throw bad("since must be the cursor of an earlier change");
+  checkText(since ?? "", "since");
 }
 
 /** @throws KvError BAD_REQUEST */
@@ -387,7 +412,7 @@ const NAMES = {
     previous: true,
   } satisfies Names<PutOptions>,
   expire: { ...OPERATION, ttlMs: true, expiresAt: true, previous: true } satisfies Names<ExpireOptions>,
-  increment: { ...OPERATION, ttlMs: true, max: true } satisfies Names<IncrementOptions>,
+  increment: { ...OPERATION, ttlMs: true, min: true, max: true } satisfies Names<IncrementOptions>,
   append: OPERATION,
   lock: { ttlMs: true, waitMs: true, signal: true } satisfies Names<LockOptions>,
   count: { timeoutMs: true, signal: true },
@@ -434,10 +459,10 @@ function checkSize(bytes: number, bytesMax: number): void {
   throw new KvError("TOO_LARGE", `the value has ${bytes} bytes, the limit is ${bytesMax}; nothing was sent`);
 }
 
-function checkText(text: string, what: string): void {
+function checkText(text: string, what: string, hint = ""): void {
   // Every supported Node.js has `isWellFormed`, but the ES2023 types do not.
   if ((text as unknown as { isWellFormed(): boolean }).isWellFormed()) return;
-  throw bad(`${what} has an unpaired surrogate, so it is not valid text: pass other bytes as a Uint8Array`);
+  throw bad(`${what} has an unpaired surrogate, so it is not valid text${hint}`);
 }
 
 function hintFor(value: unknown): string {

@@ -7,6 +7,7 @@ import { KvError } from "../errors.ts";
 import type { GetAnswer, ScanAnswer, StatsAnswer, WriteAnswer } from "../protocol/client-messages.ts";
 import type { WireValue } from "../model/record.ts";
 import { Entry } from "./entry.ts";
+import type { Bounds } from "./options.ts";
 import type { GetMessage, UpdateMessage } from "./connection/wire.ts";
 
 /** The text or bytes that were replaced or deleted. Null if the key did not exist. */
@@ -37,7 +38,7 @@ export type Deleted = Found;
 export interface Counter<Value extends number | bigint> {
   /** The counter's current value. */
   readonly value: Value;
-  /** False if the counter would have exceeded `max`, and is therefore unchanged. */
+  /** False if the counter would have passed `min` or `max`, and is therefore unchanged. */
   readonly applied: boolean;
   readonly version: string;
   /** The remaining TTL, in ms. Undefined if the counter never expires. */
@@ -60,6 +61,15 @@ export interface ScanPage {
   readonly cursor?: string;
 }
 
+/**
+ * What `scanPage` returns. `entries` is in the type whatever the options are. A type that depends on
+ * them would make the usual loop, `cursor = page.cursor`, circular for TypeScript (error 7022).
+ */
+export interface ScanPageWithEntries extends ScanPage {
+  /** The same keys with their values. Only there if you asked for `values`. */
+  readonly entries: readonly Entry[];
+}
+
 export function toWritten(answer: WriteAnswer | null): Written {
   const { version, previous } = present(answer);
   return previous === undefined ? { version } : { version, previous: toPrevious(previous) };
@@ -77,16 +87,16 @@ export function toFound(answer: WriteAnswer | null, { op }: Pick<UpdateMessage, 
 
 /**
  * Converts a counter for a caller that passed `by` as a number.
- * @param asked `max` is the caller's own limit.
+ * @param asked With the caller's own bounds.
  * @throws KvError NOT_A_NUMBER instead of rounding
  */
 export function toNumberCounter(
   { value, ...rest }: Counter<bigint>,
-  asked: { readonly key: string; readonly by: number; readonly max?: number | bigint | undefined },
+  asked: { readonly key: string; readonly by: number; readonly bounds: Bounds },
 ): Counter<number> {
-  const { key, by, max } = asked;
+  const { key, by, bounds } = asked;
   const wanted = rest.applied ? value : value + BigInt(by);
-  const isRefused = !rest.applied && (max === undefined || wanted <= max);
+  const isRefused = !rest.applied && wanted >= (bounds.min ?? wanted) && wanted <= (bounds.max ?? wanted);
   if (!isRefused && Number.isSafeInteger(Number(value))) return { value: Number(value), ...rest };
   const text = `"${key}" is ${value}, and numbers are exact only up to 2^53: use increment("${key}", ${by}n)`;
   // Only a coordinator of an earlier release applies it, because it does not support `min`.

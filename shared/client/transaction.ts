@@ -8,7 +8,7 @@ import { type ErrorCode, KvError } from "../errors.ts";
 import type { Atomic, Committed } from "./atomic.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
-import { type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
+import { type Bounds, type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
 import { retryConflicts, CONCURRENT } from "./requests/retry-conflicts.ts";
 import type { Stream } from "./streams/stream.ts";
 
@@ -68,9 +68,12 @@ export class Transaction {
     this.#written.add(key);
   }
 
-  /** Adds to a counter at commit. Concurrent increments do not conflict with it. */
-  increment(key: string, by?: number | bigint): void {
-    this.#atomic.increment(key, by);
+  /**
+   * Adds to a counter at commit. Concurrent increments do not conflict with it.
+   * @param bounds If the counter would pass one, the transaction fails with OUT_OF_BOUNDS.
+   */
+  increment(key: string, by?: number | bigint, bounds?: Bounds): void {
+    this.#atomic.increment(key, by, bounds);
     this.#written.add(key);
   }
 

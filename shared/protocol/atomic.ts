@@ -18,11 +18,25 @@ export type AtomicChange =
       readonly expiresAt?: number;
     }
   | { readonly op: "delete"; readonly key: string }
-  /** `by` is a 64-bit integer as text. Default: 1. */
-  | { readonly op: "increment"; readonly key: string; readonly by?: string };
+  /** 64-bit integers as text. `by` is 1 by default. A sum out of bounds fails the transaction. */
+  | {
+      readonly op: "increment";
+      readonly key: string;
+      readonly by?: string;
+      readonly min?: string;
+      readonly max?: string;
+    };
 
 /** The fields that each change may have besides `op` and `key`. */
-export const ATOMIC_FIELDS = { put: ["value", "ttlMs", "expiresAt"], delete: [], increment: ["by"] } as const;
+export const ATOMIC_FIELDS = {
+  put: ["value", "ttlMs", "expiresAt"],
+  delete: [],
+  increment: ["by", "min", "max"],
+} as const;
+
+export function hasBounds(change: AtomicChange): boolean {
+  return change.op === "increment" && (change.min !== undefined || change.max !== undefined);
+}
 
 /**
  * The size of a transaction's keys and values. Clients check it before sending, because the leader

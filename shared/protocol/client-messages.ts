@@ -114,6 +114,8 @@ export interface ClientHelloAnswer extends Ok {
   readonly anyText?: boolean;
   /** It supports transactions. */
   readonly atomic?: boolean;
+  /** It enforces `min` and `max` of the increments in a transaction. */
+  readonly atomicBounds?: boolean;
   /** It supports pub/sub. */
   readonly relays?: boolean;
   /** It supports `reserve`. */
@@ -173,7 +175,7 @@ export interface WriteAnswer extends Ok {
   readonly previous?: WireValue | null;
   /** For `increment`: the value of the counter. */
   readonly value?: string;
-  /** For `increment`: false if the counter would have exceeded `max`. */
+  /** For `increment`: false if the counter would have passed `min` or `max`. */
   readonly applied?: boolean;
   /** For `increment`: when the counter expires. */
   readonly expiresAt?: number;

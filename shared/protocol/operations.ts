@@ -221,7 +221,11 @@ export const OPERATIONS = {
     {
       by: { type: "decimal", optional: true, about: "a 64-bit integer as text; default: 1" },
       max: { type: "decimal", optional: true, about: "upper limit: an increment that would exceed it changes nothing" },
-      min: { type: "decimal", optional: true, about: "the same for a lower limit" },
+      min: {
+        type: "decimal",
+        optional: true,
+        about: "lower limit: an increment that would end below it changes nothing",
+      },
       ttlMs: { ...LIFETIME.ttlMs, about: "a new counter expires after this many ms" },
     },
     ["by", "max", "min", "ttlMs"],

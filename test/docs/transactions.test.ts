@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { afterAll, expect, test } from "vitest";
-import { connect, type KvClient } from "../../shared/client/client.ts";
+import { attempt, connect, key, type KvClient } from "../../shared/client/client.ts";
 import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { codeBlocks } from "./markdown.ts";
 
@@ -13,25 +13,26 @@ const PAGE = fileURLToPath(new URL("../../docs/transactions.md", import.meta.url
 afterAll(() => closeClusters());
 
 interface Example {
-  readonly run: (kv: KvClient, console: { readonly log: (text: string) => void }) => Promise<void>;
+  readonly run: (kv: KvClient, holdfast: object, console: Pick<Console, "log">) => Promise<void>;
 }
 
-test("a unique index, a transfer and a list of jobs survive a failover", async () => {
+test("a unique index, a stock, a transfer and a list of jobs survive a failover", async () => {
   const blocks = codeBlocks({ path: PAGE, text: fs.readFileSync(PAGE, "utf8") }).map(({ text }) => text);
-  expect(blocks).toHaveLength(3);
+  expect(blocks).toHaveLength(4);
   const cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2 });
   const kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
   const leader = await cluster.leader();
   const printed = blocks.map(async (text, index) => {
     const file = path.join(cluster.folder, `example-${index}.mjs`); // without types, TypeScript is JavaScript
-    fs.writeFileSync(file, `export async function run(kv, console) {\n${text}\n}\n`);
+    const body = text.replace(/^import (.*) from "holdfast";$/m, "const $1 = holdfast;");
+    fs.writeFileSync(file, `export async function run(kv, holdfast, console) {\n${body}\n}\n`);
     const { run } = (await import(pathToFileURL(file).href)) as Example;
     const lines: string[] = [];
-    await run(kv, { log: (line) => lines.push(line) });
+    await run(kv, { attempt, key }, { log: (...words: unknown[]) => lines.push(words.join(" ")) });
     return lines;
   });
   await cluster.killCoordinator(leader);
-  expect(await Promise.all(printed)).toEqual([["user:7"], ["70"], ["3"]]);
+  expect(await Promise.all(printed)).toEqual([["user:7"], ["bob OUT_OF_BOUNDS"], ["70"], ["3"]]);
   expect(await cluster.leader()).not.toBe(leader);
   expect((await kv.get("balance:bob"))?.text()).toBe("30");
   await kv.close();

@@ -72,7 +72,15 @@ export interface RequestsHost extends TopologyRequestsHost, ApplicationRequestsH
 }
 
 /** What `hello` announces. Clients use a feature only if the coordinator has it. */
-const FEATURES = { compact: true, encodedText: true, atomic: true, relays: true, reserves: true, incrementRows: true };
+const FEATURES = {
+  compact: true,
+  encodedText: true,
+  atomic: true,
+  relays: true,
+  reserves: true,
+  incrementRows: true,
+  atomicBounds: true,
+};
 
 export class Requests {
   /** Everything that this process has answered since it started. */

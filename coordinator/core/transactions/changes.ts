@@ -1,8 +1,11 @@
-// Validates a transaction's version checks and computes its write set, as one pure function. It
-// takes the current values, and returns the new ones or the reason to abort.
+// Validates a transaction's version checks and bounds, and computes its write set, as one pure
+// function. It takes the current values, and returns the new ones or the reason to abort.
+//
+// Checks come first. After a conflict, the client's next run may not want the increment at all.
 import { KvError } from "../../../shared/errors.ts";
 import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import { format } from "../../../shared/model/record.ts";
+import { textOf } from "../../../shared/model/value.ts";
 import { applyUpdate, type Content, type Current, expiryOf, type UpdateContext } from "../sequencer/apply-update.ts";
 
 /**
@@ -26,16 +29,26 @@ export function changesOf(
     else if (change.op === "delete") after.set(key, ABSENT);
     else {
       const current = { ...(before.get(key) ?? ABSENT), ...after.get(key) };
-      const { by } = change;
-      const counted = applyUpdate(current, { id: 0, op: "increment", key, ...(by !== undefined && { by }) }, now);
+      const counted = applyUpdate(current, { id: 0, ...change }, now);
       if (counted.type === "refuse") return new KvError(counted.error.code, counted.error.message, { key });
-      if (counted.type === "write") after.set(key, counted.content);
+      if (counted.type === "keep") return outOfBounds(change, current);
+      after.set(key, counted.content);
     }
   }
   return after;
 }
 
 const ABSENT: Current = { value: null, expiresAt: 0, version: [0, 0] };
+
+function outOfBounds(
+  { key, by = "1", min, max }: AtomicChange & { readonly op: "increment" },
+  current: Current,
+): KvError {
+  const value = textOf(current.value ?? "0") ?? "0";
+  const isLow = min !== undefined && BigInt(value) + BigInt(by) < BigInt(min);
+  const text = `"${key}" is ${value}, so adding ${by} would end ${isLow ? `below ${min}` : `above ${max}`}`;
+  return new KvError("OUT_OF_BOUNDS", `${text}; nothing was changed`, { key, value });
+}
 
 function unmet({ key, version: wanted }: AtomicCheck, version: string | null): KvError {
   const expected = wanted === null ? "be absent" : `be at version ${wanted}`;

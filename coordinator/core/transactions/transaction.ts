@@ -1,4 +1,4 @@
-// Commits a transaction: updates several keys atomically (T1 to T12). The commit point is in
+// Commits a transaction: updates several keys atomically (T1 to T14). The commit point is in
 // `#commit`, when a quorum has stored the record in the journal of every slot involved.
 //
 // Transactions are serializable and optimistic. A client reads without locks, and then sends its
@@ -195,7 +195,11 @@ export class Transaction implements Ticking {
 
   #changes(before: ReadonlyMap<string, Current>): ReadonlyMap<string, Content> | KvError {
     const { time, valueBytesMax } = this.#epoch;
-    return changesOf(this.operation, before, { time: time(), valueBytesMax });
+    const now = { time: time(), valueBytesMax };
+    const after = changesOf(this.operation, before, now);
+    if (!(after instanceof KvError && after.code === "OUT_OF_BOUNDS" && this.#isOff("T14"))) return after;
+    const others = this.operation.changes.filter(({ key }) => key !== after.details["key"]);
+    return changesOf({ checks: [], changes: others }, before, now);
   }
 
   /** The keys whose current values are needed. */
@@ -207,7 +211,7 @@ export class Transaction implements Ticking {
 
   /**
    * The fast path: validates against cached values (C7). Undefined if the replicas must be read.
-   * That includes a failed check, because no write would confirm that this leader still leads.
+   * That includes a failed check or bound: no write would confirm that this leader still leads.
    */
   #changesFromCache(): ReadonlyMap<string, Content> | undefined {
     if (isRetry(this.operation)) return undefined; // T10

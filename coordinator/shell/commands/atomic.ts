@@ -21,7 +21,7 @@ import {
 import { PUT, valueOf } from "./data.ts";
 import { DEL } from "./delete.ts";
 import { HELP } from "./builtins.ts";
-import { DECR, INCR } from "./updates.ts";
+import { boundsOf, DECR, INCR, MAX, MIN } from "./updates.ts";
 import { UsageError } from "../failure.ts";
 import { parseCommand, parseDuration, required, splitWords, withoutId } from "../parse.ts";
 import { countOf, safeText, truncate } from "../text.ts";
@@ -42,7 +42,8 @@ export const ATOMIC: CommandSpec = {
     "  check <key> <version>   only if the key still has this version",
     "  check <key> absent      only if the key has no value",
     "  put, del, incr, decr    as usual, but without a level",
-    "`get <key> --json` shows versions. If a check does not hold, nothing changes.",
+    "`get <key> --json` shows versions. If a check does not hold, or a counter",
+    "would pass its --min or --max, nothing changes.",
     "A single command reads these lines from standard input:",
     "  printf 'decr ann 5\\nincr bob 5\\ncommit\\n' | ./runtime atomic",
   ],
@@ -120,7 +121,7 @@ function recordingCommands({ checks, changes }: PendingTransaction): readonly Co
   const check = { name: "check", help: "only if the key has this version, or no value" };
   const increment = (args: Arguments, sign: bigint): void => {
     const by = sign * BigInt(args.words["by"] ?? "1");
-    changes.push({ op: "increment", key: required(args, "key"), by: String(by) });
+    changes.push({ op: "increment", key: required(args, "key"), by: String(by), ...boundsOf(args) });
   };
   return [
     subcommand(check, "check email:a absent", [KEY, VERSION], (args) => {
@@ -145,7 +146,7 @@ function recordingCommands({ checks, changes }: PendingTransaction): readonly Co
       options: (PUT.options ?? []).filter(({ name }) => !name.startsWith("if-")),
     },
     subcommand(DEL, "del apple", [KEY], (args) => changes.push({ op: "delete", key: required(args, "key") })),
-    subcommand(INCR, "incr stock 5", INCR.args, (args) => increment(args, 1n)),
-    subcommand(DECR, "decr stock 5", INCR.args, (args) => increment(args, -1n)),
+    { ...subcommand(INCR, "incr stock 5", INCR.args, (args) => increment(args, 1n)), options: [MIN, MAX] },
+    { ...subcommand(DECR, "decr stock 5 --min 0", INCR.args, (args) => increment(args, -1n)), options: [MIN] },
   ];
 }

@@ -18,7 +18,12 @@ import { countOf, durationText, safeText } from "../text.ts";
 
 const INTEGER = /^-?\d{1,19}$/;
 
-const MAX: OptionSpec = { name: "max", value: "n", help: "the counter stays as it is if it would pass this" };
+export const MIN: OptionSpec = {
+  name: "min",
+  value: "n",
+  help: "the counter stays as it is if it would fall below this",
+};
+export const MAX: OptionSpec = { name: "max", value: "n", help: "the counter stays as it is if it would pass this" };
 const TTL: OptionSpec = { name: "ttl", value: "time", help: "let a new counter expire after 30s, 1h, …" };
 
 export const INCR: CommandSpec = {
@@ -27,7 +32,7 @@ export const INCR: CommandSpec = {
   group: "data",
   forApps: true,
   args: [KEY, { name: "by", kind: "integer", optional: true }],
-  options: [MAX, TTL],
+  options: [MIN, MAX, TTL],
   help: "add to a counter",
   details: ["A key without a value counts as 0."],
   examples: ["incr visits", "incr stock -5", "incr logins:ann --max 3 --ttl 1h"],
@@ -42,8 +47,9 @@ export const DECR: CommandSpec = {
   group: "data",
   forApps: true,
   args: INCR.args,
+  options: [MIN],
   help: "subtract from a counter",
-  examples: ["decr stock", "decr stock 5"],
+  examples: ["decr stock", "decr stock 5 --min 0"],
   writes: true,
   checkWith,
   run: (context, args) => increment(context, args, String(-BigInt(args.words["by"] ?? "1"))),
@@ -113,12 +119,24 @@ function checkWith(args: Arguments): string {
 
 async function increment(context: ShellContext, args: Arguments, by: string): Promise<Reply> {
   const key = required(args, "key");
-  const { max, ttl } = args.options;
-  if (max !== undefined && !INTEGER.test(max)) throw new UsageError(`--max is a whole number, not ${safeText(max)}`);
+  const { ttl } = args.options;
+  const bounds = boundsOf(args);
   const ttlMs = ttl === undefined ? {} : { ttlMs: parseDuration(ttl, TTL_MS_MAX) };
-  const answer = await context.call<"increment">({ op: "increment", key, by, ...(max && { max }), ...ttlMs });
+  const answer = await context.call<"increment">({ op: "increment", key, by, ...bounds, ...ttlMs });
   const reply = { lines: [`${safeText(key)} -> ${answer.value}`], json: { status: "ok", key, ...withoutId(answer) } };
-  return answer.applied === false ? { ...reply, notes: [`(not changed: it would pass ${max})`] } : reply;
+  if (answer.applied !== false) return reply;
+  const { min, max } = bounds;
+  const isLow = min !== undefined && BigInt(answer.value ?? 0) + BigInt(by) < BigInt(min);
+  return { ...reply, notes: [`(not changed: it would ${isLow ? `fall below ${min}` : `pass ${max}`})`] };
+}
+
+/** @throws UsageError */
+export function boundsOf({ options: { min, max } }: Arguments): { readonly min?: string; readonly max?: string } {
+  for (const [name, bound] of Object.entries({ min, max }))
+    if (bound !== undefined && !INTEGER.test(bound))
+      throw new UsageError(`--${name} is a whole number, not ${safeText(bound)}`);
+  if (min && max && BigInt(min) > BigInt(max)) throw new UsageError(`--min ${min} is above --max ${max}`);
+  return { ...(min && { min }), ...(max && { max }) };
 }
 
 async function expire(context: ShellContext, args: Arguments, ttlMs: number | null): Promise<Reply> {

@@ -17,6 +17,8 @@ import { errorOf, LineBuilder, type SessionMessage } from "./wire.ts";
  */
 export interface Call {
   readonly op: SessionMessage["op"];
+  /** The request, if it may need a feature that an older coordinator lacks. */
+  readonly message?: object;
   readonly signal: AbortSignal | undefined;
   /** On the monotonic clock, in ms. Infinity once a long operation has reported progress. */
   readonly deadlineAtMs: number;
@@ -318,6 +320,10 @@ export class PromiseCall implements Call {
     this.signal = request.signal;
     this.deadlineAtMs = request.deadlineAtMs;
     this.#request = request;
+  }
+
+  get message(): SessionMessage {
+    return this.#request.message;
   }
 
   json(): string {

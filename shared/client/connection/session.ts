@@ -5,6 +5,7 @@
 
 import { KvError } from "../../errors.ts";
 import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout } from "../../process/timers.ts";
+import { lacksBounds } from "../../protocol/bounds.ts";
 import { changesKeys } from "../../protocol/operations.ts";
 import { DEADLINE_MS_DEFAULT, lineBytesMax, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
 import { isAppToken } from "../../model/applications.ts";
@@ -220,6 +221,10 @@ export class Session {
     // An older coordinator would reject the whole line, including unrelated requests.
     if (call.op === "atomic" && !this.#isNode && this.hello.atomic !== true) {
       const text = `the coordinator at ${this.address} is older and knows no transactions: upgrade it; nothing was sent`;
+      return call.failed(new KvError("UNSUPPORTED_PROTOCOL", text, { address: this.address }));
+    }
+    if ((call.op === "increment" || call.op === "atomic") && !this.#isNode && lacksBounds(call.message, this.hello)) {
+      const text = `the coordinator at ${this.address} is older and cannot enforce this min or max: upgrade it; nothing was sent`;
       return call.failed(new KvError("UNSUPPORTED_PROTOCOL", text, { address: this.address }));
     }
     // The leader would close the connection, which leaves the outcome unknown.

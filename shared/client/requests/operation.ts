@@ -26,7 +26,7 @@ import { NodeSessions } from "../connection/node-sessions.ts";
 import { errorWithoutPrefix, withoutPrefix, withPrefix } from "../prefix.ts";
 import type { OperationOptions } from "../options.ts";
 import { type QuorumReader, QuorumReads } from "../reads/quorum-read.ts";
-import { mayChange, RetryBudget } from "./retry.ts";
+import { isAboutKey, mayChange, RetryBudget } from "./retry.ts";
 import { type FailedAttempt, type RetriedOperation, type RetryContext, RetryLoop } from "./retry-loop.ts";
 import type { Session } from "../connection/session.ts";
 import { operations, traced } from "../tracing.ts";
@@ -244,8 +244,8 @@ export class OperationRunner {
 }
 
 /** Whether the operation changed nothing, and its caller learned nothing about the key. */
-function isWithoutEffect({ message }: Operation, { code, outcome }: KvError): boolean {
-  return (outcome === "failed" || !mayChange(message)) && code !== "CONDITION_FAILED" && code !== "NOT_FOUND";
+function isWithoutEffect({ message }: Operation, error: KvError): boolean {
+  return (error.outcome === "failed" || !mayChange(message)) && !isAboutKey(error);
 }
 
 /** Memory that the value of an operation takes, in UTF-16 units. */

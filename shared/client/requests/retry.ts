@@ -33,6 +33,11 @@ export function endOf({ code, outcome }: KvError): FailedEnd {
   return code === "NOT_LEADER" || code === "SHUTTING_DOWN" ? "turned away" : "refused";
 }
 
+/** Whether the leader has refused because of a key's current value. */
+export function isAboutKey({ code }: KvError): boolean {
+  return code === "CONDITION_FAILED" || code === "NOT_FOUND" || code === "OUT_OF_BOUNDS";
+}
+
 /** Whether it can change a key. A transaction can have nothing but checks. */
 export function mayChange(message: {
   readonly op: string;
@@ -106,8 +111,7 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
    */
   finalError(last: KvError): KvError {
     const first = this.#firstUnknown?.error;
-    const isSettled = last.code === "CONDITION_FAILED" || last.code === "NOT_FOUND";
-    if (!this.#writes || first === undefined || last.outcome === "unknown" || isSettled) return last;
+    if (!this.#writes || first === undefined || last.outcome === "unknown" || isAboutKey(last)) return last;
     const text = `${first.message}; the retry failed: ${last.message}`;
     const isAborted = last.details["aborted"] === true;
     return new KvError("TIMEOUT", text, { ...first.details, last: last.code, ...(isAborted && { aborted: true }) });

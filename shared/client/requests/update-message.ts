@@ -1,8 +1,10 @@
 // Validates the arguments of a single-key write, and builds its message.
 
 import { KvError } from "../../errors.ts";
+import { SAFE_MIN } from "../../protocol/bounds.ts";
 import { isDecimal } from "../../protocol/fields.ts";
 import type { Level, UpdateName } from "../../protocol/operations.ts";
+import { wireBounds } from "../bounds.ts";
 import {
   checkKey,
   checkOptions,
@@ -71,17 +73,21 @@ function fieldsOf(op: UpdateName, options: UpdateOptions, { level, valueBytesMax
   return Object.values(all).some((value) => value !== undefined) ? all : undefined;
 }
 
-const [SAFE_MIN, SAFE_MAX] = [String(Number.MIN_SAFE_INTEGER), String(Number.MAX_SAFE_INTEGER)];
+const SAFE_MAX = String(Number.MAX_SAFE_INTEGER);
 
 /** With a number, bounds keep the counter a safe integer: no increment beyond them is applied. */
-function incrementFields(by: number | bigint, { max, ttlMs }: UpdateOptions): IncrementFields {
+function incrementFields(by: number | bigint, options: UpdateOptions): IncrementFields {
   // The coordinator would refuse the whole line, with the other operations in it.
   if (!isDecimal(String(by))) throw refusal(`by must be a 64-bit integer, not ${by}`);
-  if (ttlMs === null) throw refusal("ttlMs must be a whole number of ms, not null");
-  const isBounded = max !== undefined && (typeof by === "bigint" || !(max > Number.MAX_SAFE_INTEGER));
-  if (isBounded && !isDecimal(String(max))) throw refusal(`max must be a 64-bit integer, not ${max}`);
-  if (typeof by === "bigint") return max === undefined ? { by: String(by) } : { by: String(by), max: String(max) };
-  return { by: String(by), min: SAFE_MIN, max: isBounded ? String(max) : SAFE_MAX };
+  if (options.ttlMs === null) throw refusal("ttlMs must be a whole number of ms, not null");
+  const bounds = wireBounds(options);
+  if (typeof by === "bigint") return { by: String(by), ...bounds };
+  const { min, max } = bounds;
+  return {
+    by: String(by),
+    min: min === undefined || Number(min) < Number.MIN_SAFE_INTEGER ? SAFE_MIN : min,
+    max: max === undefined || Number(max) > Number.MAX_SAFE_INTEGER ? SAFE_MAX : max,
+  };
 }
 
 function refusal(text: string): KvError {

@@ -210,7 +210,7 @@ test("no package that installers get for it needs a newer Node.js", () => {
 });
 
 test("its types are strict and complete for TypeScript, as ES modules and CommonJS, with nodenext and bundler resolution", () => {
-  const source = `import { connect, type ConnectOptions, type Entry, type KvClient, KvError, type Written } from "holdfast";
+  const source = `import { connect, type ConnectOptions, type Entry, key, type KvClient, KvError, type StandardSchema, type Written } from "holdfast";
 import { KeyvStore } from "holdfast/keyv";
 import { RateLimitStore } from "holdfast/rate-limit";
 import { SessionStore } from "holdfast/session";
@@ -222,6 +222,10 @@ export async function use(options: ConnectOptions): Promise<string | undefined> 
   const kv: KvClient = await connect(["127.0.0.1:7401"], { ...options, token: "0123456789abcdef" });
   const written: Written = await kv.put("a", new Uint8Array(1), { consistency: "quorum" });
   const entry: Entry | null = await kv.get("a");
+  const [user, when]: [string, Date] = key.parse\`\${String}~\${Date}\`(key\`\${"ann"}~\${new Date()}\`);
+  const age: number | undefined = (await (await cluster.connect()).get(user))?.json({} as StandardSchema<string, number>);
+  // @ts-expect-error a part cannot be undefined
+  key\`\${when}:\${age}\`;
   // @ts-expect-error the level is one of three
   await kv.get("a", { consistency: "most" });
   adapters(await cluster.connect());

@@ -261,8 +261,11 @@ test.skipIf(!canBuild)(
       const seen = () => copies.flatMap((copy) => [copy.get("count:a")?.text(), copy.get("count:b")?.text()]);
       await expect.poll(() => [...new Set(seen())]).toEqual([String(count)]);
     };
+    const sell = () => clients[1]?.atomic().increment("stock", -1, { min: 0 }).commit();
+    await expect(sell()).rejects.toMatchObject({ code: "UNSUPPORTED_PROTOCOL", outcome: "failed" });
     await step();
     await upgrade(cluster, step);
+    await expect(sell()).rejects.toMatchObject({ code: "OUT_OF_BOUNDS" });
     for (const load of loads) await expectNoneFailed(load);
   },
 );

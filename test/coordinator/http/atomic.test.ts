@@ -113,3 +113,19 @@ test("C11: a coordinator that does not lead sends the transaction on to the lead
   const answer = await standby.ask("POST", "/atomic?timeoutMs=100", { body: { changes: [put("a")] } });
   expect([answer.status, answer.headers.get("location")]).toEqual([307, "http://h:2/atomic?timeoutMs=100"]);
 });
+
+test("min and max bound an increment, and in a transaction they get 409 with the key and its value", async () => {
+  await cluster.api.put("/keys/stock", { value: "2" });
+  const take = { op: "increment", key: "stock", by: -3, min: 0 };
+  const alone = await cluster.api.ask("POST", "/keys/stock/increment", { body: { by: -3, min: "0" } });
+  expect(alone.json).toMatchObject({ value: "2", applied: false });
+  const batch = await cluster.api.ask("POST", "/batch", { body: { operations: [take] } });
+  expect(batch.json).toMatchObject({ results: [{ value: "2", applied: false }] });
+  for (const change of [take, { op: "increment", key: "stock", max: 2 }]) {
+    const { json } = await atomic({ changes: [put("a"), change] });
+    expect(json).toMatchObject({ status: 409, code: "OUT_OF_BOUNDS", outcome: "failed", key: "stock", value: "2" });
+  }
+  expect((await atomic({ changes: [{ ...take, min: "none" }] })).status).toBe(400);
+  expect((await atomic({ changes: [{ ...take, by: -2 }] })).status).toBe(200);
+  expect([await valueOf("a"), await valueOf("stock")]).toEqual([undefined, "0"]);
+});

@@ -63,3 +63,16 @@ test.each([
 test("the partition key counts for the size of a key", async () => {
   await expect(kv.put(`${"x".repeat(1_024)}~1`, "v")).rejects.toMatchObject({ code: "TOO_LARGE" });
 });
+
+test("a page with values has entries in its type, and a loop over pages needs no annotation", async () => {
+  const texts: string[] = [];
+  // With overloads, TypeScript would find the type of `page` circular.
+  let cursor: string | undefined = undefined;
+  do {
+    const page = await kv.scanPage({ prefix: "orders:ann~", values: true, pageKeys: 20, cursor });
+    texts.push(...page.entries.map((entry) => entry.text()));
+    cursor = page.cursor;
+  } while (cursor !== undefined);
+  expect(texts).toEqual(days.map((day) => `order of ${day}`));
+  expect(await kv.scanPage({ prefix: "nothing~", values: true })).toEqual({ keys: [], entries: [] });
+});

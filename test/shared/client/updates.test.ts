@@ -51,7 +51,8 @@ test("an option that the cluster cannot use is refused at once", async () => {
   const calls = [
     kv.get("bad", { timeoutMs: "500" as never }),
     kv.count({ prefix: "bad~", from: "\ud83d" }),
-    kv.scanPage({ prefix: "bad~", to: "\ud83d" }),
+    ...["prefix", "from", "to", "cursor"].map((name) => kv.scanPage({ prefix: "bad~", [name]: "0.up.bad~\ud83d" })),
+    (async () => kv.watch({ since: "\ud83d" }))(),
     kv.increment("bad", 1, { ttlMs: null as never }),
   ];
   expect(await Promise.allSettled(calls)).toMatchObject(calls.map(() => ({ reason: { code: "BAD_REQUEST" } })));

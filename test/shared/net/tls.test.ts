@@ -4,6 +4,7 @@ import { connect as connectPlain } from "node:net";
 import { connect as connectTls, type ConnectionOptions } from "node:tls";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { openSession } from "../../../shared/client/connection/session.ts";
+import { credentialsOf } from "../../../shared/client/options.ts";
 import { type Credentials, TokenSet } from "../../../shared/net/auth.ts";
 import { Dialer } from "../../../shared/net/dialer.ts";
 import { listen, type Listener } from "../../../shared/net/listener.ts";
@@ -98,6 +99,23 @@ describe("a port with TLS", () => {
     const answer = await callNode(address, { op: "probe" }, { timeoutMs: 5_000, connection: OPTIONS, credentials });
     expect(answer).toMatchObject({ id: 1, status: "ok" });
     expect(passed).toEqual(["hello", "status", "hello", "probe"]);
+  });
+
+  test("accepts a client whose certificates are bytes, which it reads again for each connection", async () => {
+    const { address, passed } = await portWith({ tls: material });
+    const bytesOf = ({ ca, cert, key }: TlsMaterial): Record<keyof TlsMaterial, Uint8Array> => ({
+      ca: Buffer.from(ca),
+      cert: Buffer.from(cert),
+      key: new TextEncoder().encode(key),
+    });
+    const tls = bytesOf(theirs.material());
+    const credentials = credentialsOf({ tls });
+    expect((await refusal(address, credentials)).message).toContain("not signed by a CA that this client trusts");
+    Object.assign(tls, bytesOf(material));
+    await (await openSession(address, { credentials, timeoutMs: 30_000 })).close();
+    expect(passed).toEqual(["hello"]);
+    for (const wrong of [{ ...tls, key: Buffer.alloc(0) }, { ...tls, ca: [tls.ca] }, { ca: tls.ca }, null])
+      expect(() => credentialsOf({ tls: wrong as never })).toThrow("tls needs ca, cert and key");
   });
 
   test("closes a connection without TLS, executes nothing, and serves the next client", async () => {

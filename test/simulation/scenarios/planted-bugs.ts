@@ -81,6 +81,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("T11", "lagging", "a transaction writes a key before the one that it follows"),
   bug("T13", "transacting", "a new leader takes slots over in their order, although a client waits"),
   bug("T13-undecided", "transacting", "a new leader does not hurry to decide a transaction that a client waits for"),
+  bug("T14", "transacting", "a bound that does not hold skips only its own increment", 0.59),
   bug("Q1", "doubtful", "a client believes one node although another one disagrees", 0.81),
   bug("Q2", "lagging", "a client gets the new stamp of a slot with its old members"),
   bug("Q2-stamp", "lagging", "a client reads from nodes that have lost the slot"),

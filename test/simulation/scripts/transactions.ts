@@ -198,4 +198,25 @@ export const TRANSACTION_SCRIPTS: Scripts = {
     withRule: "after its own journals",
     withoutRule: "after all journals",
   },
+
+  // The last item is sold, and the leader dies. The buyer retries, and another one comes too late.
+  T14: {
+    run(cluster) {
+      const changes = [
+        { op: "increment", key: "orders" },
+        { op: "increment", key: "stock", by: "-1", min: "0" },
+      ];
+      const order = { op: "atomic", changes, operation: "client:1" };
+      cluster.must({ op: "put", key: "stock", value: "1" });
+      const retry = retryOf(cluster, order);
+      cluster.must(order);
+      cluster.failOver();
+      const results = [retry, { ...order, operation: "client:2" }].map(
+        (request) => cluster.ask(request)["code"] ?? "ok",
+      );
+      return { results, orders: cluster.get("orders"), stock: cluster.get("stock") };
+    },
+    withRule: { results: ["ok", "OUT_OF_BOUNDS"], orders: "1", stock: "0" },
+    withoutRule: { results: ["ok", "ok"], orders: "2", stock: "0" },
+  },
 };

@@ -1,8 +1,8 @@
-// The transactional workload (T1 to T13). It runs beside the other clients, and has keys of
+// The transactional workload (T1 to T14). It runs beside the other clients, and has keys of
 // its own. There are four kinds of keys:
 //
 //   left, right    get the same value, or are deleted together
-//   debit, credit  counters that go up together
+//   debit, credit  counters: one goes up and the other down, together, often with a bound
 //   seat 1, …      are never deleted: one is taken if another one is free
 //   spare 1, …     are never written: some transactions check all of them
 import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retry.ts";
@@ -15,6 +15,7 @@ import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
 import type { Reading } from "./quorum-readers.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
+import { checkBounds, type Count } from "../checkers/bounds.ts";
 import { type AtomicRecord, checkAtomic, type Seen } from "../checkers/serializability.ts";
 import { RpcConnection, type World } from "../world/world.ts";
 
@@ -57,6 +58,10 @@ export class Transactors {
   readonly #marks = new Map<string, AtomicRecord>();
   /** Reads from the nodes. They may see a write before the leader knows that a quorum has it. */
   readonly #directReads = new Set<AtomicRecord>();
+  /** The transactions on the counters. */
+  readonly #counts = new Map<AtomicRecord, Count>();
+  /** A lower bound for `debit`. */
+  #counted = 0;
   #running = 0;
   #values = 0;
 
@@ -102,14 +107,25 @@ export class Transactors {
       return deletes ? { op: "delete", key, timeoutMs } : { op: "put", key, value, timeoutMs };
     }
     const shuffled = <T>(items: readonly T[]): readonly T[] => (chance(random, 0.5) ? items : items.toReversed());
-    if (dice < 0.6)
-      return { op: "atomic", changes: shuffled(this.#counters).map((key) => ({ op: "increment", key })), timeoutMs };
+    if (dice < 0.6) return { op: "atomic", changes: shuffled(this.#drawCount()), timeoutMs };
     if (dice < 0.8) return { op: "atomic", ...this.#drawPair(random, shuffled(this.#pair), value), timeoutMs };
     const free = between(random, 0, this.#seats.length - 1);
     const taken = this.#seats[(free + between(random, 1, this.#seats.length - 1)) % this.#seats.length] ?? "";
     const check = { key: dice < 0.85 ? (pick(random, this.#pair) ?? "") : (this.#seats[free] ?? ""), version: null };
     const checks = dice < 0.97 ? [check] : [...this.#spareChecks, check];
     return { op: "atomic", checks, changes: [{ op: "put", key: taken, value }], timeoutMs };
+  }
+
+  /** A bound is close to the count, so that many transactions take the last unit or just miss it. */
+  #drawCount(): readonly AtomicChange[] {
+    const random = this.#world.stream("bounds");
+    const limit = this.#counted + between(random, 0, 3);
+    const [debit = "", credit = ""] = this.#counters;
+    const bound = pick(random, ["min", "max", "none"]);
+    return [
+      { op: "increment", key: debit, ...(bound === "max" && { max: String(limit) }) },
+      { op: "increment", key: credit, by: "-1", ...(bound === "min" && { min: String(-limit) }) },
+    ];
   }
 
   #drawPair(
@@ -148,6 +164,7 @@ export class Transactors {
       absent: [],
     };
     this.#records.push(record);
+    if (changes[0]?.op === "increment") this.#counts.set(record, { record, limit: Math.min(...changes.map(limitOf)) });
     return {
       ok: (answer) => this.#ok(record, message, answer),
       failed: (error) => this.#failed(record, message, error),
@@ -166,6 +183,7 @@ export class Transactors {
       return;
     }
     if (answer["version"] !== undefined) record.version = version;
+    if (this.#counts.has(record)) this.#counted++;
     const checks = message.op === "atomic" ? (message.checks ?? []) : [];
     record.absent = checks.flatMap(({ key, version: wanted }) => (wanted === null ? [key] : []));
     if (message.op === "atomic") record.reads = (message.checks ?? []).flatMap((check) => this.#seenBy(check));
@@ -190,7 +208,12 @@ export class Transactors {
 
   #failed(record: AtomicRecord, message: Sent, error: KvError): void {
     this.#world.trace(`${record.name}: ${error.code}`);
-    if (error.code === "CONDITION_FAILED") {
+    const count = this.#counts.get(record);
+    if (count && error.code === "OUT_OF_BOUNDS") {
+      this.#end(record, "refused");
+      count.found = Math.abs(Number(error.details["value"]));
+      this.#counted = Math.max(this.#counted, count.found);
+    } else if (error.code === "CONDITION_FAILED") {
       this.#end(record, "refused");
       const { key, version } = error.details;
       if (typeof version === "string") record.reads = [{ key: String(key), version, value: "?" }];
@@ -249,12 +272,14 @@ export class Transactors {
 
   violation(): string | undefined {
     const [debit, credit] = this.#counters.map((counter) => this.#countAtTheEnd(counter));
-    if (debit !== credit) return `debit is ${debit}, and credit is ${credit}`;
-    const counts = this.#records.filter(({ writes }) => this.#counters.some((counter) => writes.has(counter)));
+    if (Number(debit ?? 0) !== -Number(credit ?? 0)) return `debit is ${debit}, and credit is ${credit}`;
+    const counts = [...this.#counts.keys()];
     const sure = counts.filter(({ outcome }) => outcome === "ok").length;
     const possible = sure + counts.filter(({ outcome }) => outcome === "unknown").length;
     const counted = Number(debit ?? 0);
     if (counted < sure || counted > possible) return `debit is ${counted} after ${sure} to ${possible} transactions`;
+    const outOfBounds = checkBounds([...this.#counts.values()]);
+    if (outOfBounds !== undefined) return outOfBounds;
     const viaLeader = this.#records.filter((record) => !this.#directReads.has(record));
     return checkAtomic(this.#records) ?? checkAtomic([...viaLeader, ...this.#marks.values()]);
   }
@@ -264,13 +289,22 @@ export class Transactors {
   }
 }
 
+/** How far from 0 the change may take its counter. */
+function limitOf(change: AtomicChange): number {
+  return change.op === "increment" ? Math.abs(Number(change.min ?? change.max ?? Infinity)) : Infinity;
+}
+
+function limitText(change: AtomicChange): string {
+  return limitOf(change) === Infinity ? "" : ` up to ${limitOf(change)}`;
+}
+
 function describe(message: Sent): string {
   if (message.op !== "atomic")
     return `${message.op} ${"key" in message ? message.key : ""}${"value" in message ? `=${textOf(message.value)}` : ""}`;
   const checks = (message.checks ?? []).map(({ key, version }) => `check ${key}=${version}`);
   if (checks.length > SPARES.length) checks.splice(0, SPARES.length, "check all spares");
   const changes = (message.changes ?? []).map((change) =>
-    change.op === "put" ? `${change.key}=${textOf(change.value)}` : `${change.op} ${change.key}`,
+    change.op === "put" ? `${change.key}=${textOf(change.value)}` : `${change.op} ${change.key}${limitText(change)}`,
   );
   return `[${[...checks, ...changes].join(", ")}]`;
 }

@@ -37,6 +37,15 @@ test("a single command reads its lines from standard input", async () => {
   expect((await kv.get("email:a"))?.ttlMs).toBeGreaterThan(0);
 });
 
+test("a bound that does not hold ends with 1, and nothing changes", async () => {
+  expect(await atomic(["put order 1", "incr stock 2 --max 2", "decr stock 3 --min 0", "commit"])).toEqual({
+    status: 1,
+    output: "",
+    errors: 'Error: "stock" is 2, so adding -3 would end below 0; nothing was changed\n',
+  });
+  expect(await Promise.all(["order", "stock"].map(textOf))).toEqual([undefined, undefined]);
+});
+
 test("a check that fails names the key and its version", async () => {
   const { version } = await kv.put("taken", "1");
   const lines = ["check taken absent", "put other 1", "commit"];

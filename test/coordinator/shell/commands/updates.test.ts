@@ -40,6 +40,17 @@ test("counters", async () => {
     output: "visits -> 36\n",
     errors: "(not changed: it would pass 36)\n",
   });
+  expect(await shell(["decr", "visits", "42", "--min", "-5"])).toEqual({
+    status: 0,
+    output: "visits -> 36\n",
+    errors: "(not changed: it would fall below -5)\n",
+  });
+  expect(await printed("incr", "visits", "-36", "--min", "0", "--max", "9")).toBe("visits -> 0\n");
+  for (const bounds of [
+    ["--min", "few"],
+    ["--min", "2", "--max", "1"],
+  ])
+    expect(await shell(["incr", "visits", ...bounds])).toMatchObject({ status: 2 });
   expect(await shell(["incr", "visits", "many"])).toMatchObject({ status: 2 });
   await printed("put", "word", "seven");
   expect(await shell(["incr", "word"])).toMatchObject({ status: 1, output: "" });
