@@ -28,8 +28,12 @@ export function isJournal(key: string): boolean {
   return key.charCodeAt(0) === 0x7f && key.startsWith(JOURNAL_PREFIX);
 }
 
+/** Finding the names takes 35,000 hashes, and a process rarely has a second seed. */
+let latest: { readonly seed: number; readonly names: readonly string[] } | undefined;
+
 /** The journal key of each slot: the prefix, plus the first number that hashes into the slot. */
 export function journalNames(seed: number): readonly string[] {
+  if (latest?.seed === seed) return latest.names;
   const names: string[] = [];
   let found = 0;
   for (let number = 0; found < SLOTS; number++) {
@@ -39,5 +43,6 @@ export function journalNames(seed: number): readonly string[] {
     names[slot] = name;
     found++;
   }
+  latest = { seed, names };
   return names;
 }

@@ -17,6 +17,7 @@ import type {
   Refusal,
   WriteOp,
 } from "../../shared/protocol/node-messages.ts";
+import { JOURNAL_PREFIX, journalNames } from "../../shared/model/journal.ts";
 import { compare, equal, nextKey, ZERO } from "../../shared/model/record.ts";
 import type { CountedPart, Engine, ListedEntry, ScanRange } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
@@ -68,6 +69,11 @@ export function list(engine: Engine, control: Control, op: DataOpOf<"list">): Li
     listRange(engine, op, op.range, page);
     return page.result();
   }
+  const { seed } = control.state.identity;
+  if (op.prefix === JOURNAL_PREFIX && !op.after && seed !== undefined) {
+    listJournals(engine, op.slots, seed, page);
+    return page.result();
+  }
   const start = op.after ? op.slots.indexOf(op.after.slot) : 0;
   if (start < 0) return notOwner(op.after?.slot ?? 0);
   for (const [index, slot] of op.slots.slice(start).entries()) {
@@ -79,6 +85,23 @@ export function list(engine: Engine, control: Control, op: DataOpOf<"list">): Li
 
 function countedRow({ count, digest: [lane0, lane1], last }: CountedPart): CountedRow {
   return last === undefined ? [count, lane0, lane1] : [count, lane0, lane1, last];
+}
+
+/**
+ * A new leader serves no client before it has the journals of all slots (T7). Each is read by its
+ * name, because a search for the prefix would first sort the keys of the whole memtable.
+ */
+function listJournals(engine: Engine, slots: readonly number[], seed: number, page: Page): void {
+  const names = journalNames(seed);
+  for (const slot of slots) if (engine.mayHold(slot) && !addKey(engine, slot, names[slot] as string, page)) return;
+}
+
+/** Adds a key if it exists. Returns false when the page is full. */
+function addKey(engine: Engine, slot: number, key: string, page: Page): boolean {
+  const record = engine.read(slot, key);
+  if (!record) return true;
+  const { version, value, expiresAt } = record;
+  return page.add(slot, { key, version, tombstone: value === null, expiresAt, record });
 }
 
 /** Adds the entries of a slot. Returns false when the page is full. */
@@ -94,12 +117,7 @@ function listSlot(
   let after = range.after;
   let chunk = prefix === "" ? CHUNK : CHUNK_FIRST;
   if (prefix !== "" && after === undefined) {
-    const exact = engine.read(slot, prefix);
-    if (exact) {
-      const { version, value, expiresAt } = exact;
-      const entry = { key: prefix, version, tombstone: value === null, expiresAt, record: exact };
-      if (!page.add(slot, entry)) return false;
-    }
+    if (!addKey(engine, slot, prefix, page)) return false;
     after = prefix;
   }
   for (;;) {
