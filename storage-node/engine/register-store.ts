@@ -208,8 +208,8 @@ export class RegisterStore {
   /** Registers whose values have expired by a time, at most `limit`. */
   expired(slot: number, time: number, limit: number): ListedEntry[] {
     if (time < (this.#nextExpiry[slot] ?? 0)) return [];
-    const hidden = this.#isTableHidden(slot);
-    let next = hidden ? Infinity : this.#table.nextExpiry(slot, time);
+    const skipsTable = this.#isTableHidden(slot) || !this.#table.hasRemovable(slot);
+    let next = skipsTable ? Infinity : this.#table.nextExpiry(slot, time);
     const keys: string[] = [];
     for (const memtable of this.#memtables(slot)) {
       const queue = memtable.expiring(slot);
@@ -220,7 +220,7 @@ export class RegisterStore {
       next = Math.min(next, queue.next);
     }
     let isChanged = true;
-    for (const { key, place } of hidden ? [] : this.#table.expired(slot, time, this.#expiredFrom.get(slot))) {
+    for (const { key, place } of skipsTable ? [] : this.#table.expired(slot, time, this.#expiredFrom.get(slot))) {
       if (keys.length >= limit) break;
       if (this.#holder(slot, key) === "table") {
         keys.push(key);

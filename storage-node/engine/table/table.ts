@@ -232,6 +232,8 @@ export class Table {
   readonly #key = new RecordWriter(KEY_BUFFER_BYTES);
   readonly #keyViews = new ViewCache(this.#key.buffer);
   #valueViews = new ViewCache(NOTHING);
+  /** The index has no entries of the slots in this range, but some of the slot `until`. */
+  #indexGap: { readonly from: number; readonly until: number } | undefined;
 
   private constructor(
     root: RootDatabase<Buffer, Buffer>,
@@ -381,6 +383,18 @@ export class Table {
     }
   }
 
+  /**
+   * Whether a slot has tombstones or expiries. Each new leader asks all slots in order, and most
+   * have none. So one lookup answers for all slots up to the next entry.
+   */
+  hasRemovable(slot: number): boolean {
+    if (!this.#indexGap || slot < this.#indexGap.from || slot > this.#indexGap.until) {
+      const [next] = this.#removable.getKeys({ start: slotKey(slot), limit: 1 });
+      this.#indexGap = { from: slot, until: next ? next.readUInt16BE(0) : SLOTS };
+    }
+    return slot === this.#indexGap.until;
+  }
+
   /** When the next value expires after `time`. Infinity: none does. */
   nextExpiry(slot: number, time: number): number {
     const range = { start: indexKey(slotKey(slot), Math.floor(time) + 1), end: slotKey(slot + 1), limit: 1 };
@@ -464,6 +478,7 @@ export class Table {
   /** Makes the next read see everything that was committed. */
   refresh(): void {
     this.#root.resetReadTxn();
+    this.#indexGap = undefined;
   }
 
   async close(): Promise<void> {
