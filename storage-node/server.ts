@@ -24,7 +24,7 @@ import { clearTimeout, queueMicrotask, setTimeout } from "../shared/process/time
 import { type NodeEffect, type NodeEvent, type PeerNumber, StorageNode } from "./core/node.ts";
 import type { DiskEngineOptions } from "./engine/directory/data-directory.ts";
 import { type DiskEngine, openDiskEngine } from "./engine/disk-engine.ts";
-import type { ControlState, EngineCounters } from "./engine/engine.ts";
+import type { EngineCounters } from "./engine/engine.ts";
 import { DelayMonitor } from "./metrics.ts";
 
 interface NodeServerOptions {
@@ -38,7 +38,7 @@ interface NodeServerOptions {
   readonly security?: Security;
   /** For the node of an embedded store: it listens only there, and throws nothing uncaught. */
   readonly inside?: InsideNetwork;
-  readonly engine?: Pick<DiskEngineOptions, "baseLimits" | "files">;
+  readonly engine?: Pick<DiskEngineOptions, "baseLimits" | "unref" | "files">;
   /** See `StorageNode`. */
   readonly advancedMs?: () => number;
   /** Messages for the operator. */
@@ -114,6 +114,7 @@ export class NodeServer {
     this.#inside = inside;
     this.#startEmpty = startEmpty;
     this.#delays = new DelayMonitor(engine.counters, log);
+    if (inside) this.#delays.stop(); // the stalls are the application's, and each tick wakes it up
     this.#node = new StorageNode(engine, wallClockMs, undefined, () => this.#delays.longest);
     this.#node.zone = zone;
     if (advancedMs) this.#node.advancedMs = advancedMs;
@@ -135,9 +136,9 @@ export class NodeServer {
     return this.#node.identity.cluster;
   }
 
-  /** What the directory held at the start, apart from the keys. */
-  get recovered(): ControlState {
-    return this.#engine.recovered;
+  /** For an embedded store, which decides about checkpoints itself. */
+  get engine(): Pick<DiskEngine, "recovered" | "logFiles" | "checkpoint" | "checkpointed"> {
+    return this.#engine;
   }
 
   get incarnation(): string {
@@ -182,11 +183,6 @@ export class NodeServer {
       if (!this.#inside) throw error;
       this.#inside.crashed(error);
     }
-  }
-
-  /** Resolves when no checkpoint is running. */
-  checkpointed(): Promise<void> {
-    return this.#engine.checkpointed();
   }
 
   /** Stops as a crash would, but releases the directory and all else. Never rejects. */

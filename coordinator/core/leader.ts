@@ -72,6 +72,8 @@ export interface LeaderOptions {
   readonly maintenance?: Partial<Maintenance>;
   /** For `holdfast/testing`: is added to the cluster's time, here and on every node. */
   readonly advancedMs?: (() => number) | undefined;
+  /** The cluster has one node for as long as this process leads, so no replicas can differ. */
+  readonly isAlone?: boolean;
   /**
    * Protocol rules that the simulator has switched off, to prove that its checker finds the bug.
    */
@@ -174,7 +176,7 @@ export class Leader {
     const options = { epoch: won.epoch, changes: this.slotChanges, hasJournal, doubts, disabledRules };
     const slots = won.state.slots.map(({ members, stamp }, slot) => new Slot(slot, members, stamp, options));
     const hints = new Hints(() => timers.now);
-    hints.markUnchecked(won.state);
+    if (!host.isAlone) hints.markUnchecked(won.state);
     const peers = new Peers({
       links,
       logs: voters.logs,
@@ -227,7 +229,7 @@ export class Leader {
       }),
       notice: (text) => host.notice("operation", text),
     });
-    this.antiEntropy = new AntiEntropy(this.epoch, this.journals, this.#maintenance.collectAfterMs);
+    this.antiEntropy = new AntiEntropy(this.epoch, this.journals, this.#maintenance.collectAfterMs, host.isAlone);
   }
 
   get state(): ClusterState {

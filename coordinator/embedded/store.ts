@@ -27,9 +27,11 @@ const LIMITS: EngineLimits = {
   ...ENGINE_LIMITS,
   memtableBytesMax: 64 * MIB,
   walBytesMax: 64 * MIB,
-  walRecordsMax: 200_000,
-  segmentBytesMax: 16 * MIB,
+  walRecordsMax: 150_000,
+  segmentBytesMax: 8 * MIB,
 };
+/** Each `open` adds a file to the log, however little is written. Only a checkpoint deletes it. */
+const LOG_FILES_MAX = 8;
 
 interface StoreOptions {
   /** How long another process may still hold the directory. */
@@ -112,13 +114,13 @@ export class Store {
       ...parseAddress(EMBEDDED_NODE),
       inside: this.#network,
       dataDirectory: this.#directory.node,
-      engine: { baseLimits: LIMITS, ...(files && { files }) },
+      engine: { baseLimits: LIMITS, unref: true, ...(files && { files }) },
       log: (text) => this.#events.notice("node", text),
       failed: (error) => this.#fail(error),
     });
     this.#node = node;
     // The node knows its cluster even if a crash came before the cluster file was written.
-    const { identity, voter } = node.recovered;
+    const { identity, voter } = node.engine.recovered;
     if (identity.cluster !== undefined) this.#directory.checkIsAlone(voter?.state ?? "");
     const elected = new Promise<void>((resolve, reject) => {
       this.#onFailure = reject;
@@ -129,6 +131,7 @@ export class Store {
     this.#cluster = node.cluster as ClusterId;
     if (identity.cluster === undefined) this.#directory.describe(this.#cluster);
     else this.#publish(undefined);
+    if (node.engine.logFiles >= LOG_FILES_MAX) node.engine.checkpoint().catch((error) => this.#fail(error));
   }
 
   /** @param cluster Undefined: the node is blank, and becomes the first one of a new cluster. */
@@ -184,7 +187,7 @@ export class Store {
     this.#network.cut("the store was closed");
     // Otherwise a process that never lives long would never finish one, and its log would only grow.
     if (this.#node && !this.#failure)
-      await failIfStuck("a checkpoint", this.#node.checkpointed(), WRITE_STUCK_MS).catch(() => {});
+      await failIfStuck("a checkpoint", this.#node.engine.checkpointed(), WRITE_STUCK_MS).catch(() => {});
     await this.#node?.abandon();
     if (ports) this.#publish(undefined);
     await this.#directory.lock.release().catch(() => {}); // its sockets are closed first

@@ -204,6 +204,7 @@ export class CoordinatorServer {
         voterId: `coordinator:${randomUUID()}`,
         directory: this.#options.directory,
         valueBytesMax,
+        isAlone: inside !== undefined,
         ...(etcd && { etcd }),
         http: () => this.httpAddress,
         certificate: () => this.#security.tlsFiles?.report,

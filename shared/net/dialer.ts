@@ -74,7 +74,7 @@ export class Dialer {
     const { socket, ready }: { socket: Transport; ready: Dialled["ready"] } = inside
       ? { socket: inside.dial(this.#address), ready: "connect" }
       : dial(this.#address, credentials.tls);
-    const connection = new NdjsonConnection(socket, { parser: ndjsonParser, ...options });
+    const connection = new NdjsonConnection(socket, inside ? options : { parser: ndjsonParser, ...options });
     const limit = (ms: number): NodeJS.Timeout => setTimeout(() => connection.destroy(), ms);
     let timer = limit(CONNECT_MS_MAX);
     const connected = (): void => {

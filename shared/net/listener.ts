@@ -119,7 +119,9 @@ class Acceptor {
   ) {
     this.#limit = limit;
     this.#log = options.log;
-    this.#connectionOptions = { answerGraceMs: ANSWER_GRACE_MS, parser: ndjsonParser, ...options.connection };
+    // Inside the process, most chunks are one short line, and a stream would cost more than parsing.
+    const parser = options.inside ? {} : { parser: ndjsonParser };
+    this.#connectionOptions = { answerGraceMs: ANSWER_GRACE_MS, ...parser, ...options.connection };
     this.#onConnection = onConnection;
     const { log = () => {}, kind: port } = options;
     const { tokens } = options.security;

@@ -100,6 +100,7 @@ export class DiskEngine implements Engine {
       directory,
       freeBytesMin: limits.freeBytesMin,
       retryMs: limits.spaceRetryMs,
+      unref: options.unref,
       log,
       table: () => table.space(),
       bytesNeeded: () =>
@@ -250,7 +251,7 @@ export class DiskEngine implements Engine {
     return this.#wal.append(records);
   }
 
-  /** Moves everything that was appended so far to the table. For tests. */
+  /** Moves everything that was appended so far to the table. */
   async checkpoint(): Promise<void> {
     const position = this.#wal.appended;
     while (this.#alive && this.#position < position) await this.#wal.idle();
@@ -272,9 +273,16 @@ export class DiskEngine implements Engine {
     if (lost > 0) throw new Error(`the log failed before ${lost} records were on disk; none of them was acknowledged`);
   }
 
-  /** Resolves when no checkpoint is running. */
+  /** The files of the log that recovery would read. Each start adds one. */
+  get logFiles(): number {
+    return this.#segments.neededFiles.length;
+  }
+
+  /** Resolves when the checkpoint that is due or running has ended, or the disk is full. */
   async checkpointed(): Promise<void> {
-    await this.#checkpointing;
+    const mayWait = (): boolean => this.#alive && this.admission === "puts";
+    while (mayWait() && this.#wantsSegment) await this.#wal.idle();
+    if (mayWait()) await this.#checkpointing;
   }
 
   /**

@@ -64,6 +64,7 @@ export class AntiEntropy {
   /** Everything repaired during this leadership. */
   #totals = NOTHING_REPAIRED;
   readonly tombstoneGc: TombstoneGc;
+  readonly #quietAfterMs: number;
   #idleNext = 0;
   #idleAt = 0;
   #repairing = false;
@@ -72,9 +73,13 @@ export class AntiEntropy {
    */
   #firstNode = 0;
 
-  /** @param collectAfterMs The age at which tombstones are removed (N9). */
-  constructor(epoch: Epoch, journals: Journals, collectAfterMs: number) {
+  /**
+   * @param collectAfterMs The age at which tombstones are removed (N9).
+   * @param isAlone With one node, a round only removes tombstones. It slows down with the clients.
+   */
+  constructor(epoch: Epoch, journals: Journals, collectAfterMs: number, isAlone = false) {
     this.#epoch = epoch;
+    this.#quietAfterMs = isAlone ? IDLE_EVERY_MS : (SLOTS / IDLE_SLOTS) * IDLE_EVERY_MS;
     this.tombstoneGc = new TombstoneGc(epoch, journals, collectAfterMs);
   }
 
@@ -130,7 +135,7 @@ export class AntiEntropy {
       for (const slot of hints.hintedSlots(id, this.#slotsAtOnce - found.size, own)) found.add(slot);
     }
     if (found.size > 0 || timers.now < this.#idleAt) return [...found];
-    const isQuiet = timers.now - this.#epoch.load.idleSince > (SLOTS / IDLE_SLOTS) * IDLE_EVERY_MS;
+    const isQuiet = timers.now - this.#epoch.load.idleSince > this.#quietAfterMs;
     this.#idleAt = timers.now + (isQuiet ? QUIET_EVERY_MS : IDLE_EVERY_MS);
     return this.#idleSlots().filter(ready);
   }

@@ -38,6 +38,8 @@ export interface DiskEngineOptions {
   readonly log?: (message: string) => void;
   /** The limits on a large volume. Default: ENGINE_LIMITS. */
   readonly baseLimits?: EngineLimits;
+  /** Waiting for disk space does not keep the process alive. */
+  readonly unref?: boolean;
   /** Smaller limits, for tests. */
   readonly limits?: Partial<EngineLimits>;
   /** For tests: file operations that fail. */

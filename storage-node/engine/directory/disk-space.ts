@@ -80,6 +80,8 @@ export interface SpaceOptions {
   /** The reserve, which puts never use. */
   readonly freeBytesMin: number;
   readonly retryMs: number;
+  /** Waiting for space does not keep the process alive. */
+  readonly unref?: boolean | undefined;
   readonly log: (message: string) => void;
   readonly table: () => TableSpace;
   /** Disk space that the next checkpoints will need. Negative if they free more than that. */
@@ -211,6 +213,7 @@ export class DiskSpace {
         resolve();
       };
       const timer = setTimeout(wake, this.#options.retryMs);
+      if (this.#options.unref) timer.unref();
       this.#sleepers.add(wake);
     });
   }
