@@ -22,6 +22,7 @@ const CHAPTERS = {
   readme: ["README.md"],
   client: inDocs(
     "install",
+    "embedded",
     "client",
     "keys",
     "sorted-keys",
@@ -109,6 +110,8 @@ function writeCommand(name: string, script: string): void {
 }
 
 const withOwnPorts = (text: string): string => text.replaceAll(PORTS, (port) => ports.get(port) ?? port);
+/** The cluster of the examples has ./data. */
+const withOwnStore = (text: string): string => text.replaceAll('open("./data"', 'open("./store"');
 
 /** @returns everything that was printed. @throws Error with the same where the command failed */
 async function run(command: string, args: readonly string[]): Promise<string> {
@@ -139,7 +142,9 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT`;
 }
 
 async function runTypeScript(at: string, blocks: readonly CodeBlock[]): Promise<void> {
-  const examples = blocks.filter(({ language }) => language === "ts").map(({ text }) => withOwnPorts(text));
+  const examples = blocks
+    .filter(({ language }) => language === "ts")
+    .map(({ text }) => withOwnStore(withOwnPorts(text)));
   if (examples.length === 0) return;
   fs.mkdirSync(at);
   if (HAS_PACKAGES) fs.symlinkSync(PACKAGES, path.join(at, "node_modules"));

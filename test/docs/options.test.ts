@@ -21,12 +21,14 @@ const TABLES = [
   { page: "docs/watches.md", of: "`live`", type: "LiveOptions" },
   { page: "docs/streams.md", of: "`stream`", type: "StreamOptions" },
   { page: "docs/streams.md", of: "`read`", type: "ReadOptions" },
+  { page: "docs/embedded.md", of: "`open`", type: "OpenOptions" },
   { page: "docs/locks.md", of: "`lock`", type: "LockOptions" },
 ];
 
 const INTERFACE = /^export interface (\w+)([^{]*)\{$(.*?)^\}/gms;
 const MEMBER = /^ {2}(?:readonly )?(\w+)\??[:(]/gm;
-const declarations = [...read("shared/client/options.ts").matchAll(INTERFACE)];
+const SOURCES = ["shared/client/options.ts", "shared/client/embedded/options.ts"];
+const declarations = SOURCES.flatMap((file) => [...read(file).matchAll(INTERFACE)]);
 const interfaces = new Map(declarations.map(([, name = "", header = "", body = ""]) => [name, { header, body }]));
 
 /** The interface and its ancestors. Ignores `Omit`, so that `scan` and `scanPage` share a table. */

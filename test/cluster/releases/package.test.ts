@@ -146,6 +146,19 @@ test("an application in CommonJS loads all entries with require, without the lib
     expect(said).toContain(name);
 });
 
+test("require and import of holdfast/embedded share a store, and each has the client of its own kind", () => {
+  const said = script(
+    "embedded.cjs",
+    `const { KvClient } = require("holdfast");
+     (async () => {
+       const opens = [require("holdfast/embedded").open, (await import("holdfast/embedded")).open];
+       for (const kv of await Promise.all(opens.map((open) => open("store", { timeoutMs: 60_000 }))))
+         console.log(kv instanceof KvClient, (await kv.increment("count")).value);
+     })();`,
+  );
+  expect(said).toBe("true 1\nfalse 2\n");
+});
+
 const CLIENTS = ["holdfast", "holdfast-client"];
 
 // npm refuses to install a package beside a peer that is out of range, even an optional one. The

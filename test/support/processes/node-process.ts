@@ -61,7 +61,7 @@ export function startNode(args: readonly string[], folder: string): NodeProcess 
  * @param build The folder of the build
  */
 export function startProgram(
-  program: "node_server" | "runtime",
+  program: "node_server" | "runtime" | `${string}.mjs`,
   args: readonly string[],
   folder: string,
   wrapper: readonly string[] = [],

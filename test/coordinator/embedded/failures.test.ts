@@ -1,0 +1,158 @@
+// Where a server would crash, an embedded store fails its operations until it is opened again.
+// Vitest fails a run with an uncaught error, so each test also shows that there is none.
+import fs from "node:fs";
+import path from "node:path";
+import fc from "fast-check";
+import { expect, test, vi } from "vitest";
+import { Coordinator } from "../../../coordinator/core/coordinator.ts";
+import { AssertionError } from "../../../shared/assert.ts";
+import type { KvClient, KvError } from "../../../shared/client/client.ts";
+import { StorageNode } from "../../../storage-node/core/node.ts";
+import { NotOnDiskError, SimulatedFiles } from "../../support/engine/files.ts";
+import { LONG } from "../../support/long.ts";
+import { soon } from "../../support/soon.ts";
+import { data, folder, opened, openedOn, textOf, useDataDirectories } from "./folders.ts";
+
+useDataDirectories();
+
+const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+
+/** A simulated disk has the node's format file, but `open` looks for it on the real one. */
+async function openedOnSimulated(files: SimulatedFiles, directory = data): Promise<KvClient> {
+  const kv = await openedOn(files, directory);
+  fs.writeFileSync(path.join(directory, "up", "A", "format.json"), "");
+  return kv;
+}
+
+async function expectAllToFail(kv: KvClient, cause: string): Promise<void> {
+  const message = expect.stringMatching(new RegExp(`has failed: .*${cause}.*Open it again`));
+  const failed = { code: "STORE_FAILED", outcome: "failed", retryable: false, message };
+  const operations = [
+    () => kv.put("never", "1"),
+    () => kv.get("before"),
+    () => kv.scanPage(),
+    () => kv.atomic().put("never", "1").commit(),
+    () => kv.live(),
+  ];
+  for (const operation of operations) await expect(operation()).rejects.toMatchObject(failed);
+  await Promise.all(operations.map((operation) => expect(operation()).rejects.toMatchObject(failed)));
+}
+
+test("after a disk error, the write is unknown, and all operations fail until the next open", async () => {
+  const files = new SimulatedFiles(1);
+  const kv = await openedOnSimulated(files);
+  await kv.put("before", "1");
+  const changes = kv.watch()[Symbol.asyncIterator]();
+  await changes.next();
+  files.before = (operation, name) =>
+    operation === "write" && name.includes("log-") ? new NotOnDiskError("EIO: the disk is broken") : undefined;
+  const unknown = { outcome: "unknown", message: expect.stringContaining("the disk is broken") };
+  await expect(kv.put("during", "1")).rejects.toMatchObject(unknown);
+  await expectAllToFail(kv, "the disk is broken");
+  await expect(changes.next()).rejects.toMatchObject({ code: "STORE_FAILED" });
+  await expect(opened()).rejects.toMatchObject({ code: "STORE_FAILED" });
+
+  files.before = undefined;
+  const again = await opened();
+  expect([await textOf(again, "before"), await textOf(again, "never")]).toEqual(["1", undefined]);
+  await again.close();
+  await soon(() => kv.put("after", "1")); // the first client works again, too
+});
+
+test.each([
+  ["leader", Coordinator],
+  ["node", StorageNode],
+])("a failed assertion in the %s stops the store, and not the process", async (_part, { prototype }) => {
+  const kv = await opened();
+  await kv.put("before", "1");
+  const broken = vi.spyOn(prototype, "handle").mockImplementation(() => {
+    throw new AssertionError("invariant broken: a bug");
+  });
+  await expect(kv.put("during", "1")).rejects.toThrow(/invariant broken: a bug/);
+  broken.mockRestore();
+  await expectAllToFail(kv, "a bug");
+  expect(await textOf(await opened(), "before")).toBe("1");
+});
+
+test("a full disk fails puts, until there is space again", async () => {
+  const files = new SimulatedFiles(1);
+  const first = await openedOnSimulated(files);
+  await first.putMany([
+    ["a", "1"],
+    ["b", "2"],
+  ]);
+  await first.close();
+  files.free = 100 * 1024 * 1024;
+  const kv = await openedOnSimulated(files);
+  await expect(kv.put("c", "3")).rejects.toMatchObject({ code: "DISK_FULL", outcome: "failed" });
+  expect(await textOf(kv, "a")).toBe("1");
+  expect(await kv.delete("b")).toMatchObject({ found: true });
+  files.free = 2 ** 40;
+  await soon(() => kv.put("c", "3"));
+});
+
+test("a directory that is deleted while it is open fails its clients, and opens empty", async () => {
+  const kv = await opened();
+  await kv.put("before", "1");
+  fs.renameSync(data, path.join(folder, "trash"));
+  const fresh = await opened();
+  expect(await textOf(fresh, "before")).toBeUndefined();
+  await expect(kv.put("a", "1")).rejects.toMatchObject({ code: "STORE_FAILED" });
+  await kv.close();
+  await fresh.put("a", "2");
+});
+
+test("damaged data is refused, without the advice for a node with replicas", async () => {
+  await (await opened()).close();
+  fs.writeFileSync(path.join(data, "up", "A", "table", "data.mdb"), "not a table");
+  const message = expect.stringMatching(/is damaged\. Restore the store from a backup$/);
+  await expect(opened()).rejects.toMatchObject({ code: "STORE_FAILED", message });
+});
+
+test(`a power cut loses no confirmed write, and tears no transaction (seed ${seed})`, async () => {
+  const life = fc.record({ writers: fc.integer({ min: 1, max: 8 }), writesBeforeCut: fc.integer({ min: 1, max: 30 }) });
+  let runs = 0;
+  const property = fc.asyncProperty(fc.nat(), fc.array(life, { minLength: 2, maxLength: 3 }), async (disk, lives) => {
+    const directory = path.join(folder, `run-${runs++}`);
+    let files = new SimulatedFiles(disk);
+    /** For each writer, the values that its counter may have. */
+    const bounds = Array.from({ length: 8 }, () => ({ min: 0, max: 0 }));
+    const openAndCheck = async (): Promise<KvClient> => {
+      const kv = await openedOnSimulated(files, directory);
+      for (const [writer, bound] of bounds.entries()) {
+        const count = Number((await textOf(kv, `count:${writer}`)) ?? 0);
+        expect(count).toBeGreaterThanOrEqual(bound.min);
+        expect(count).toBeLessThanOrEqual(bound.max);
+        if (writer % 2 === 1) expect(Number((await textOf(kv, `twin:${writer}`)) ?? 0)).toBe(count);
+        bound.min = bound.max = count;
+      }
+      return kv;
+    };
+    for (const { writers, writesBeforeCut } of lives) {
+      const kv = await openAndCheck();
+      const running = files;
+      let writes = 0;
+      running.before = (operation) => {
+        if (operation === "write" && ++writes === writesBeforeCut) files = running.cut();
+        return undefined;
+      };
+      const write = async (bound: { min: number; max: number }, writer: number): Promise<void> => {
+        for (;;) {
+          const both = kv.atomic().increment(`count:${writer}`).increment(`twin:${writer}`);
+          const written = writer % 2 === 1 ? both.commit() : kv.increment(`count:${writer}`);
+          const error = await written.then(
+            () => undefined,
+            (thrown: KvError) => thrown,
+          );
+          if (error?.outcome !== "failed") bound.max++;
+          if (error) return;
+          bound.min++;
+        }
+      };
+      await Promise.all(bounds.slice(0, writers).map(write));
+      await kv.close();
+    }
+    await (await openAndCheck()).close();
+  });
+  await fc.assert(property, { seed, numRuns: LONG ? 40 : 1, endOnFailure: true });
+});
