@@ -66,7 +66,7 @@ async function counts(load: LoadProcess, store: Store, { rounds }: Plan): Promis
   ];
 }
 
-function needPackages(): void {
+export function needPackages(): void {
   if (!HAS_PACKAGES) throw new Error("BullMQ is missing: run test/clients/install <folder>, and set HOLDFAST_CLIENTS");
 }
 
@@ -92,7 +92,12 @@ async function compare(load: LoadProcess, stores: readonly Store[], plan: Plan, 
 }
 
 /** @param atOnce 0: the worker is idle when a job is added. */
-async function turn(load: LoadProcess, store: Store, atOnce: number, ms: number): Promise<[string, RunFigures][]> {
+export async function turn(
+  load: LoadProcess,
+  store: Store,
+  atOnce: number,
+  ms: number,
+): Promise<[string, RunFigures][]> {
   const measure = (order: Omit<JobOrder, "target">): Promise<RunFigures> =>
     load.measureJobs({ target: store.target, ...order }, store);
   if (atOnce === 0) return [["from add to start", await measure({ work: "start", atOnce: 1, ms })]];

@@ -29,6 +29,7 @@
 //                    read, never finish a line, or get large values; also with --against
 //   --only jobs      BullMQ on Holdfast, Redis and PostgreSQL, and with several worker processes
 //   --only backlog   BullMQ while a million jobs wait, beside a thousand
+//   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost
 //   --only idle      CPU time of an idle `./runtime up`; also with --against
 //   --only applications  puts and gets with an application's token, beside an admin's
 //   --only failover  kills the leader again and again, and measures how long writes stop;
@@ -42,6 +43,7 @@ import { applications } from "./applications.ts";
 import { compareBuilds, notBuilt, workloadsFor } from "./against.ts";
 import { medianOf } from "./report/average.ts";
 import { measureClients } from "./client-rounds.ts";
+import { embedded } from "./embedded.ts";
 import { failover } from "./failover.ts";
 import { OURS, regressions, type Report, type Single } from "./report/figures.ts";
 import { type Flags, parseFlags, USAGE } from "./flags.ts";
@@ -130,6 +132,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   backlog: async (flags, systems) => await backlog(systems, planOf(flags)),
   pubsub: async (flags, systems) => await pubsub(systems, planOf(flags)),
   streams: async (flags, systems) => await streams(systems, flags, planOf(flags)),
+  embedded: async (flags, systems) => await embedded(systems, flags, planOf(flags)),
   idle: async ({ against }) => ({ singles: await idle(against, note) }),
   applications: async (flags, systems) => ({ rows: await applications(systems, planOf(flags)) }),
   addnode: ADDNODE,
@@ -142,6 +145,7 @@ const WHOLE_RUN = [
   "redis-benchmark",
   "jobs",
   "streams",
+  "embedded",
   "applications",
   "failover",
   "idle",
@@ -199,7 +203,10 @@ async function compare(flags: Flags, systems: Systems): Promise<Report> {
 }
 
 async function withWholeRun(first: Report, flags: Flags, systems: Systems): Promise<Report> {
-  const skipped = [...(flags.alone ? ["redis-benchmark"] : []), ...(HAS_PACKAGES ? [] : ["jobs", "backlog"])];
+  const skipped = [
+    ...(flags.alone ? ["redis-benchmark"] : []),
+    ...(HAS_PACKAGES ? [] : ["jobs", "backlog", "embedded"]),
+  ];
   let report = first;
   for (const name of WHOLE_RUN.filter((each) => !skipped.includes(each))) {
     save(report, flags);

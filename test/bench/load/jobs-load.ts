@@ -9,7 +9,7 @@ import * as ownBackend from "../../../shared/client/adapters/bullmq.ts";
 import * as ownClient from "../../../shared/client/client.ts";
 import type { BullMq, Work } from "../../clients/bullmq.ts";
 import { load } from "../../clients/packages.ts";
-import type { Target } from "../systems/driver.ts";
+import { openEmbedded, type Target } from "../systems/driver.ts";
 import type { JobOrder, Measured } from "./load-process.ts";
 import { Tally } from "./tally.ts";
 
@@ -54,9 +54,9 @@ async function libraryOf(build: string | undefined): Promise<typeof ownBackend &
 async function open({ store, address, build }: Target): Promise<Side> {
   // This copy is installed beside ioredis and pg, which BullMQ needs for the other stores.
   const bullmq = load<typeof Package>("bullmq");
-  if (store === "holdfast") {
+  if (store === "holdfast" || store === "embedded") {
     const { bullmqBackend, connect } = await libraryOf(build);
-    const kv = await connect(address, { timeoutMs: 10_000 });
+    const kv = await (store === "embedded" ? openEmbedded(address) : connect(address, { timeoutMs: 10_000 }));
     return { bull: bullmq.withBackend(bullmqBackend(kv)), connection: {}, kv, close: () => kv.close() };
   }
   const [host, port] = address.split(":");

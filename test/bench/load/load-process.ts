@@ -1,6 +1,7 @@
 // Controls the load process: sends orders, receives figures, and measures the CPU time of every
 // process of a store meanwhile.
 import { type ChildProcess, fork } from "node:child_process";
+import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { cpuByRole, cpuMicros, type Roles } from "../systems/process-figures.ts";
 import type { Target } from "../systems/driver.ts";
@@ -135,8 +136,8 @@ export class LoadProcess {
     return { ...measured, cpu: cpuMicros(before, after, measured.operations) };
   }
 
-  stop(): void {
-    this.#child.kill("SIGKILL");
+  async stop(): Promise<void> {
+    if (this.#child.kill("SIGKILL")) await once(this.#child, "exit");
   }
 
   #order(order: ToLoad): void {

@@ -1,11 +1,12 @@
 // Starts the stores of a run, and makes sure that no process and no directory is left over.
+import path from "node:path";
 import { closeClusters } from "../../support/processes/cluster-process.ts";
 import { startEtcd } from "./etcd-store.ts";
 import { type HoldfastStore, startHoldfast } from "./holdfast-store.ts";
 import { LoadProcess } from "../load/load-process.ts";
 import { startPostgres } from "./postgres-store.ts";
 import { startRedis } from "./redis-store.ts";
-import type { Store } from "./store.ts";
+import { PeerProcesses, type Store } from "./store.ts";
 
 export class Systems {
   readonly #stores: Store[] = [];
@@ -39,6 +40,19 @@ export class Systems {
     return store && this.#kept(store);
   }
 
+  /** A store that runs inside a load process of its own, with its files in a temporary folder. */
+  inProcess(store: "embedded" | "sqlite", about: Pick<Store, "name" | "version">): Store & { load: LoadProcess } {
+    const files = new PeerProcesses(store);
+    const load = this.load();
+    const target = { store, address: path.join(files.folder, "data") };
+    const roles = [{ role: "application", pid: load.pid }];
+    const stop = async (): Promise<void> => {
+      await load.stop();
+      await files.stop();
+    };
+    return this.#kept({ ...about, target, http: null, roles, load, stop });
+  }
+
   load(): LoadProcess {
     const load = new LoadProcess();
     this.#loads.push(load);
@@ -53,7 +67,7 @@ export class Systems {
 
   /** Stops all stores and loads, so that the next measurement has the machine to itself. */
   async clear(): Promise<void> {
-    for (const load of this.#loads.splice(0)) load.stop();
+    await Promise.all(this.#loads.splice(0).map((load) => load.stop()));
     await Promise.all(this.#stores.splice(0).map((store) => store.stop()));
   }
 

@@ -1,0 +1,135 @@
+// The embedded store beside Redis, SQLite and PostgreSQL. Each confirms a write when it is on one
+// disk, and Redis also waits for a replica.
+//
+// The embedded store and SQLite each run inside a load process of their own. So their CPU time
+// includes that of the load, and their background work does not slow the client of another store.
+import { EmbeddedApplications } from "./embedded-applications.ts";
+import type { Flags } from "./flags.ts";
+import { needPackages, turn as jobsTurn } from "./jobs.ts";
+import type { LoadProcess, RunFigures } from "./load/load-process.ts";
+import { KEYS, VALUE_BYTES, WARM_UP, workload } from "./load/workload.ts";
+import { short } from "./report/figure-text.ts";
+import { OURS, rateOf, type Report, type Row, rowOf, type Single } from "./report/figures.ts";
+import { orderOfRound, type Plan } from "./rounds.ts";
+import { sqliteVersion } from "./systems/sqlite-driver.ts";
+import type { Store } from "./systems/store.ts";
+import type { Systems } from "./systems/systems.ts";
+import { undisturbed } from "./undisturbed.ts";
+
+/** Turns are this much shorter than `--seconds`, so that the run takes at most 90 s. */
+const TURN_SHARE = 1 / 6;
+const WARM_SHARE = 0.1;
+const MANY = 64;
+const NO_SQLITE = "SQLite has no binary (npm rebuild better-sqlite3, in HOLDFAST_CLIENTS): its column stays empty";
+
+/** The least throughput that we aim for, as a multiple of a peer's. */
+const TARGETS = [
+  { row: "put, 1 in flight", peer: "redis", atLeast: 1.2 },
+  { row: "get, 1 in flight", peer: "redis", atLeast: 1 },
+  { row: "jobs added, 1 at once", peer: "postgres", atLeast: 0.75 },
+  { row: "jobs finished, 1 at once", peer: "postgres", atLeast: 0.8 },
+];
+
+type Contestant = Store & { readonly load: LoadProcess };
+/** The figures of one turn, by the name of their row. */
+type Turn = readonly (readonly [row: string, figures: RunFigures])[];
+
+export async function embedded(systems: Systems, { alone }: Flags, given: Plan): Promise<Partial<Report>> {
+  needPackages();
+  const plan = { ...given, measureMs: given.measureMs * TURN_SHARE };
+  await using applications = new EmbeddedApplications();
+  const starts = await applications.measureStarts(plan);
+  const idle = await applications.leaveIdle(); // it settles and is measured while the others run
+  const ours = systems.inProcess("embedded", { name: OURS, version: "open(), one copy: on its disk" });
+  const load = systems.load();
+  const served = (store: Store | undefined): Contestant[] => (store ? [Object.assign(store, { load })] : []);
+  const redis = alone ? [] : served(await systems.redis(plan.note, 1));
+  const sqlite = alone ? [] : startSqlite(systems, plan);
+  await prepare([ours, ...redis, ...sqlite], plan);
+  idle.begin();
+  const rows = await putsAndGets(ours, { redis, sqlite }, plan);
+  const postgres = alone ? [] : served(await systems.postgres(plan.note));
+  rows.push(...(await jobs([ours, ...postgres], plan)));
+  const peers = [...redis, ...sqlite, ...postgres].map(({ name, version }) => [name, version] as const);
+  return {
+    rows: rows.map((row) => ({ ...row, workload: `embedded: ${row.workload}` })),
+    singles: [...besideTargets(rows), ...starts, ...idle.end()],
+    versions: { embedded: ours.version, ...Object.fromEntries(peers) },
+  };
+}
+
+function startSqlite(systems: Systems, { note }: Plan): Contestant[] {
+  const version = sqliteVersion();
+  if (version === undefined) note(NO_SQLITE);
+  if (version === undefined) return [];
+  return [systems.inProcess("sqlite", { name: "sqlite", version: `${version}, WAL, synchronous=FULL: on its disk` })];
+}
+
+function batched(store: Contestant): Contestant {
+  return { ...store, name: `${store.name}, batched`, target: { ...store.target, batched: true } };
+}
+
+async function prepare(stores: readonly Contestant[], { measureMs, note }: Plan): Promise<void> {
+  note("embedded · filling in the keys …");
+  for (const { load, target } of stores.map(batched)) {
+    await load.fill(target, KEYS, VALUE_BYTES);
+    await load.measure({ target, workload: WARM_UP, seed: 0, warmMs: 0, measureMs: 2 * measureMs }, []);
+  }
+}
+
+/** With many callers, each peer also runs in the way that suits it best. */
+async function putsAndGets(
+  ours: Contestant,
+  { redis, sqlite }: Readonly<Record<"redis" | "sqlite", readonly Contestant[]>>,
+  plan: Plan,
+): Promise<Row[]> {
+  const { measureMs } = plan;
+  const rows: Row[] = [];
+  let seed = 0;
+  for (const [work, inFlight, peers] of [
+    ["put", 1, [...redis, ...sqlite]],
+    ["get", 1, [...redis, ...sqlite]],
+    ["put", MANY, [...redis.map(batched), ...sqlite, ...sqlite.map(batched)]],
+    ["get", MANY, [...redis.map(batched), ...sqlite]],
+  ] as const) {
+    const asked = workload(`${work}, ${inFlight} in flight`, work, inFlight);
+    const order = { workload: asked, warmMs: measureMs * WARM_SHARE, measureMs };
+    const turn = async ({ load, target, roles }: Contestant): Promise<Turn> => [
+      [asked.name, await load.measure({ ...order, target, seed: ++seed }, roles)],
+    ];
+    rows.push(...(await inRounds([ours, ...peers], turn, plan)));
+  }
+  return rows;
+}
+
+async function jobs(stores: readonly Contestant[], plan: Plan): Promise<Row[]> {
+  for (const store of stores) await jobsTurn(store.load, store, MANY, 2 * plan.measureMs); // to warm up
+  return await inRounds(stores, (store) => jobsTurn(store.load, store, 1, plan.measureMs), plan);
+}
+
+async function inRounds(
+  stores: readonly Contestant[],
+  turn: (store: Contestant) => Promise<Turn>,
+  { rounds, note }: Plan,
+): Promise<Row[]> {
+  const runs: Record<string, Record<string, RunFigures[]>> = {};
+  for (let round = 1; round <= rounds; round++)
+    for (const store of orderOfRound(stores, round))
+      for (const [row, figures] of await undisturbed(() => turn(store))) {
+        const { application } = figures.cpu; // it is the load process, which must not count twice
+        const cpu = application === undefined ? figures.cpu : { application };
+        ((runs[row] ??= {})[store.name] ??= []).push({ ...figures, cpu });
+        note(`embedded · ${row} · round ${round} · ${store.name}: ${short(rateOf(figures))}/s`);
+      }
+  return Object.entries(runs).map(([row, byStore]) => rowOf(row, byStore));
+}
+
+/** A missed target fails nothing. */
+function besideTargets(rows: readonly Row[]): Single[] {
+  return TARGETS.flatMap(({ row, peer, atLeast }) => {
+    const value = rows.find(({ workload }) => workload === row)?.ratios[peer]?.throughput;
+    if (value === undefined) return [];
+    const note = `${value >= atLeast ? "meets" : "BELOW"} the target of ${atLeast}`;
+    return [{ name: `embedded: ${row}, times ${peer}`, value, unit: "×", note }];
+  });
+}
