@@ -73,8 +73,14 @@ async function prepare(stores: readonly Contestant[], { measureMs, note }: Plan)
   note("embedded · filling in the keys …");
   for (const { load, target } of stores.map(batched)) {
     await load.fill(target, KEYS, VALUE_BYTES);
-    await load.measure({ target, workload: WARM_UP, seed: 0, warmMs: 0, measureMs: 2 * measureMs }, []);
+    const order = { target, seed: 0, warmMs: 0, measureMs: warmUpMs(target, measureMs) };
+    for (const inFlight of [MANY, 1]) await load.measure({ ...order, workload: { ...WARM_UP, inFlight } }, []);
   }
+}
+
+/** V8 has to compile the whole embedded store, and of a peer only the client. */
+function warmUpMs({ store }: Store["target"], measureMs: number): number {
+  return store === "embedded" ? 5 * measureMs : measureMs;
 }
 
 /** With many callers, each peer also runs in the way that suits it best. */
@@ -103,7 +109,7 @@ async function putsAndGets(
 }
 
 async function jobs(stores: readonly Contestant[], plan: Plan): Promise<Row[]> {
-  for (const store of stores) await jobsTurn(store.load, store, MANY, 2 * plan.measureMs); // to warm up
+  for (const store of stores) await jobsTurn(store.load, store, 1, warmUpMs(store.target, plan.measureMs));
   return await inRounds(stores, (store) => jobsTurn(store.load, store, 1, plan.measureMs), plan);
 }
 
