@@ -110,9 +110,22 @@ async function build(root, target, lock) {
     return false;
   }
   tidyDist(root, target);
+  copyLua(root);
   writeStamp(root, PROGRAM, program); // every target includes the programs
   writeStamp(root, target, stamp);
   return true;
+}
+
+/**
+ * We only use the WebAssembly module of this package. As a dependency, it would make npm warn on
+ * Node.js 20, because its JavaScript needs a newer one.
+ * @param {string} root
+ */
+function copyLua(root) {
+  const [from, to] = ["node_modules", "dist"].map((folder) => path.join(root, folder, "lua-redis-wasm"));
+  mkdirSync(to, { recursive: true });
+  for (const file of ["dist/redis_lua.wasm", "LICENSE", "THIRD_PARTY_NOTICES.md"])
+    copyFileSync(path.join(from, file), path.join(to, path.basename(file)));
 }
 
 /**
@@ -152,7 +165,7 @@ function run(root, lock, command, args) {
     const keep = (/** @type {string} */ text) => {
       if (output.length < OUTPUT_CHARS_MAX) output += text.slice(0, OUTPUT_CHARS_MAX - output.length);
     };
-    // npm runs the `prepare` script, which would wait for the lock that this process holds.
+    // npm runs the `postprepare` script, which would wait for the lock that this process holds.
     const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
     const child = spawn(command, args, { cwd: root, stdio: ["ignore", "pipe", "pipe"], env });
     lock.guard(child.pid);

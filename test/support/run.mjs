@@ -4,7 +4,9 @@
 //
 //   build                  installs packages, and builds dist/
 //   package                also builds dist/client/, the client library for applications. npm runs
-//                          this after `npm ci`, and before it packs or installs a git repository
+//                          this after `npm ci`, and before it packs or installs a git repository.
+//                          The hooks are `postprepare` and `prepack`: npm warns of a `prepare`
+//                          script in a package that it installs from a file
 //   check [--long] [...]   build, lint, format, types and vitest. With a filter: vitest only
 //   fast [...]             vitest, with the test files that start no processes
 //   versions [...]         runs some tests on other versions of Node.js. Default: 26 and 24

@@ -7,7 +7,7 @@
 //
 // The host stops a script by throwing. No `pcall` catches that, and the VM is unusable afterwards.
 import { createHash } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { assert } from "../../../shared/assert.ts";
 import type { Args } from "../arguments.ts";
 import { RedisError } from "../resp.ts";
@@ -86,7 +86,9 @@ function withMoreMemory(wasm: Buffer): Buffer {
   return wasm;
 }
 
-const WASM_FILE = new URL("redis_lua.wasm", import.meta.resolve("lua-redis-wasm"));
+/** The build puts it into dist/. Without a build, as in tests, it comes from the package. */
+const COPY = new URL("../../../lua-redis-wasm/redis_lua.wasm", import.meta.url);
+const WASM_FILE = existsSync(COPY) ? COPY : new URL("redis_lua.wasm", import.meta.resolve("lua-redis-wasm"));
 const MODULE = new WebAssembly.Module(withMoreMemory(readFileSync(WASM_FILE)));
 
 /** Files, clocks and `exit`. The libraries only call them when they give up. */

@@ -68,8 +68,6 @@ interface Manifest {
 /** An entry of package-lock.json. */
 interface LockedPackage {
   readonly dev?: true;
-  /** It is inside of our package. */
-  readonly inBundle?: true;
   readonly engines?: { readonly node?: string };
 }
 
@@ -95,16 +93,18 @@ function script(name: string, text: string): string {
 
 test("it holds programs, library and types, and neither sources, tests nor anything that runs when it is installed", () => {
   const { scripts = {}, bin } = manifest();
-  for (const name of ["preinstall", "install", "postinstall"]) expect(scripts).not.toHaveProperty(name);
+  for (const name of ["preinstall", "install", "postinstall", "prepare"]) expect(scripts).not.toHaveProperty(name);
   for (const file of Object.values(bin)) expect(statSync(path.join(installed, file)).mode & 0o111).not.toBe(0);
   for (const file of ["README.md", "LICENSE", "SECURITY.md"]) expect(existsSync(path.join(installed, file))).toBe(true);
   const all = readdirSync(installed, { recursive: true, encoding: "utf8" });
-  const own = all.filter((file) => !/^node_modules(?:$|\/lua-redis-wasm(?:\/|$))/.test(file)); // this one is inside
-  const foreign = own.filter((file) =>
+  const foreign = all.filter((file) =>
     /(?:^|\/)(?:test|\.git|node_modules)(?:\/|$)|\.map$|(?<!\.d)\.ts$|tsconfig/.test(file),
   );
   expect(foreign).toEqual([]);
   expect(all).toContain("dist/coordinator/http/console/static/index.html");
+  expect(all).toContain("dist/lua-redis-wasm/LICENSE");
+  // It compiles its WebAssembly module when it is loaded.
+  run(process.execPath, [path.join(installed, "dist/coordinator/redis/lua/vm.js")], project);
 });
 
 test("both commands run where there is nothing to build with, and say how to start them there", () => {
@@ -205,10 +205,6 @@ test.each(CLIENTS)("the client library of %s fits into one file, which needs no 
   }
 });
 
-/**
- * Installers ignore what a package that is inside of ours says about Node.js. Our tests run
- * it on the oldest.
- */
 test("no package that installers get for it needs a newer Node.js", () => {
   const { overrides } = manifest();
   const { packages } = JSON.parse(readFileSync(path.join(ROOT, "package-lock.json"), "utf8")) as {
@@ -216,7 +212,7 @@ test("no package that installers get for it needs a newer Node.js", () => {
   };
   const oldest = oldestMajor(packages[""]?.engines?.node);
   const demanding = Object.entries(packages).filter(
-    ([, { dev, inBundle, engines }]) => !dev && !inBundle && oldestMajor(engines?.node) > oldest,
+    ([, { dev, engines }]) => !dev && oldestMajor(engines?.node) > oldest,
   );
   expect(demanding.map(([name]) => name)).toEqual([]);
   expect(overrides).toBeUndefined(); // npm ignores those of a package that is installed into an application
