@@ -5,12 +5,11 @@
 
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
-import type { AtomicRequest } from "../../shared/client/atomic.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { countPages } from "../../shared/protocol/count-pages.ts";
 import { checkKey, wireValue } from "../../shared/client/options.ts";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
-import type { AtomicChange } from "../../shared/protocol/atomic.ts";
+import type { AtomicChange, AtomicRequest } from "../../shared/protocol/atomic.ts";
 import { hiddenPrefix } from "../../shared/model/applications.ts";
 import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";
 import type { Level, UpdateName } from "../../shared/protocol/operations.ts";

@@ -2,18 +2,14 @@
 //
 //   await kv.atomic().check("ann@b.c", null).put("ann@b.c", "1").put("user:1", json).commit();
 import { KvError } from "../errors.ts";
-import { type AtomicChange, atomicBytes, type AtomicCheck } from "../protocol/atomic.ts";
+import { type AtomicChange, atomicBytes, type AtomicCheck, type AtomicRequest } from "../protocol/atomic.ts";
 import type { WireValue } from "../model/record.ts";
 import { atomicBounds } from "./bounds.ts";
 import { toJson } from "./json.ts";
 import { type Bounds, checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
-import type { NewMessage } from "./streams/commit.ts";
+import type { Committed } from "./results.ts";
+import type { NewMessage } from "./streams/format.ts";
 import type { Stream } from "./streams/stream.ts";
-
-export interface AtomicRequest {
-  readonly checks: readonly AtomicCheck[];
-  readonly changes: readonly AtomicChange[];
-}
 
 export interface AtomicHost {
   /** @throws KvError BAD_REQUEST, TOO_LARGE */
@@ -25,11 +21,6 @@ export interface AtomicHost {
     messages: readonly NewMessage[],
     options: CommitOptions,
   ) => Promise<Committed>;
-}
-
-export interface Committed {
-  /** The new version of every key that the commit wrote. */
-  readonly version: string;
 }
 
 /**

@@ -23,13 +23,23 @@ export { KvError } from "../errors.ts";
 export type { ErrorCode, Outcome } from "../errors.ts";
 export type { TlsMaterial } from "../net/sockets.ts";
 export type { Level } from "../protocol/operations.ts";
-export type { Atomic, Committed } from "./atomic.ts";
+export type { Atomic } from "./atomic.ts";
 export type { Entry } from "./entry.ts";
 export { key } from "./key.ts";
 export type { KeyPart } from "./key.ts";
 export type { LiveMap } from "./live.ts";
 export type { Lock } from "./lock.ts";
-export type { Appended, Counter, Deleted, Found, Previous, ScanPage, ScanPageWithEntries, Written } from "./results.ts";
+export type {
+  Appended,
+  Committed,
+  Counter,
+  Deleted,
+  Found,
+  Previous,
+  ScanPage,
+  ScanPageWithEntries,
+  Written,
+} from "./results.ts";
 export type { StandardSchema } from "./schema.ts";
 export type { Message, StreamReader } from "./streams/reader.ts";
 export type { Stream } from "./streams/stream.ts";

@@ -7,7 +7,8 @@ import { DEADLINE_MS_DEFAULT, SCAN_LIMIT_DEFAULT } from "../limits.ts";
 import { hiddenPrefix } from "../model/applications.ts";
 import type { Level, UpdateName } from "../protocol/operations.ts";
 import { checkIsSorted } from "../protocol/sorted-scan.ts";
-import { Atomic, type AtomicRequest, type Committed } from "./atomic.ts";
+import { Atomic } from "./atomic.ts";
+import type { AtomicRequest } from "../protocol/atomic.ts";
 import { ChangeFeed } from "./change-feed.ts";
 import { countKeys, countOwnKeys, isCountOfRange } from "./count.ts";
 import type { Entry } from "./entry.ts";
@@ -45,6 +46,7 @@ import {
 import { wholeKey } from "./prefix.ts";
 import {
   type Appended,
+  type Committed,
   type Counter,
   type Found,
   type ScanPage,
@@ -468,6 +470,7 @@ export class KvClient implements AsyncDisposable {
     return {
       client: this,
       timeoutMs: this.#options.timeoutMs ?? DEADLINE_MS_DEFAULT,
+      valueBytesMax: () => this.#finder.valueBytesMax,
       commit: (request, options) => this.#commit(request, options),
       feed: (prefix, listener) => new ChangeFeed(this.#finder, { prefix, clientPrefix: this.#prefix }, listener),
     };

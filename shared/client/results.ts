@@ -45,6 +45,12 @@ export interface Counter<Value extends number | bigint> {
   readonly ttlMs?: number;
 }
 
+/** The result of `commit`. */
+export interface Committed {
+  /** The new version of every key that the commit wrote. */
+  readonly version: string;
+}
+
 /** The result of `append`. */
 export interface Appended {
   /** Length of the whole value. */

@@ -5,7 +5,8 @@
 // Reads are not from a snapshot. So the function's result or exception only counts once its read
 // set has been validated.
 import { type ErrorCode, KvError } from "../errors.ts";
-import type { Atomic, Committed } from "./atomic.ts";
+import type { Atomic } from "./atomic.ts";
+import type { Committed } from "./results.ts";
 import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
 import { type Bounds, type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";

@@ -27,6 +27,11 @@ export type AtomicChange =
       readonly max?: string;
     };
 
+export interface AtomicRequest {
+  readonly checks: readonly AtomicCheck[];
+  readonly changes: readonly AtomicChange[];
+}
+
 /** The fields that each change may have besides `op` and `key`. */
 export const ATOMIC_FIELDS = {
   put: ["value", "ttlMs", "expiresAt"],

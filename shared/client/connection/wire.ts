@@ -7,7 +7,7 @@
 import { ERRORS, isErrorCode, KvError } from "../../errors.ts";
 import { BATCH_LINE_BYTES, lineBytesMax, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
 import type { CoordinatorMessage, ScanRequest, WithoutId } from "../../protocol/client-messages.ts";
-import type { AtomicRequest } from "../atomic.ts";
+import type { AtomicRequest } from "../../protocol/atomic.ts";
 import { fitsLine, fitted, type Receiver } from "./line-fit.ts";
 import { merged } from "../../merged.ts";
 import { Scratch } from "../../net/scratch.ts";

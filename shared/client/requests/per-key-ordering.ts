@@ -10,7 +10,7 @@
 // Two reads never conflict.
 
 import { GenerationalMap } from "../../generational-map.ts";
-import type { AtomicRequest } from "../atomic.ts";
+import type { AtomicRequest } from "../../protocol/atomic.ts";
 
 export class KeyOrder {
   /** The last place in the queue of each key. A key without running operations has no entry. */

@@ -10,13 +10,13 @@
 import { randomBytes } from "node:crypto";
 import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
-import type { AtomicChange, AtomicCheck } from "../../protocol/atomic.ts";
-import type { AtomicRequest, Committed } from "../atomic.ts";
+import type { AtomicChange, AtomicCheck, AtomicRequest } from "../../protocol/atomic.ts";
+import type { Committed } from "../results.ts";
 import { attempt } from "../attempt.ts";
 import type { OperationOptions } from "../options.ts";
 import { conflictingKey, retryConflicts, SERIALIZED } from "../requests/retry-conflicts.ts";
-import { decodeMessage, encodeMessage, headKey, headOf, messageKey, turnKey } from "./format.ts";
-import type { StreamStore } from "./store.ts";
+import { decodeChunk, encodeChunks, headKey, headOf, type NewMessage, turnKey } from "./format.ts";
+import { readChunks, type StreamStore } from "./store.ts";
 
 /** After this many conflicts, a commit takes the turn. */
 const CONFLICTS_MAX = 3;
@@ -25,13 +25,6 @@ const TURN_MS = 1_000;
 /** A head that this process has written longer ago is read again. */
 const HEAD_CACHE_MS = 1_000;
 const HEAD_CACHE_MAX = 10_000;
-
-export interface NewMessage {
-  /** The stream's name at the root client. */
-  readonly stream: string;
-  readonly json: string;
-  readonly ttlMs: number;
-}
 
 /** One call of `add`, or one atomic commit with messages. */
 export interface Addition extends AtomicRequest {
@@ -172,14 +165,13 @@ export class StreamCommit {
     const lastIds = new Map([...heads].map(([stream, { id }]) => [stream, id]));
     const firstIds: number[] = [];
     for (const { messages } of additions) {
-      for (const [index, { stream, json, ttlMs }] of messages.entries()) {
-        const id = (lastIds.get(stream) as number) + 1;
-        lastIds.set(stream, id);
-        if (index === 0) firstIds.push(id);
-        changes.push({ op: "put", key: messageKey(stream, id), value: encodeMessage(this.#id, json), ttlMs });
-      }
+      firstIds.push((lastIds.get((messages[0] as NewMessage).stream) as number) + 1);
+      for (const { stream } of messages) lastIds.set(stream, (lastIds.get(stream) as number) + 1);
     }
-    for (const [stream, { version }] of heads) {
+    const messages = additions.flatMap((addition) => addition.messages);
+    for (const [stream, { id, version }] of heads) {
+      const own = messages.filter((message) => message.stream === stream);
+      changes.push(...encodeChunks(this.#id, id, own, this.#store.valueBytesMax()));
       checks.push({ key: headKey(stream), version });
       // A commit with one turn ignores all others. Two that each had one would block each other.
       if (this.#turns.size === 0) checks.push({ key: turnKey(stream), version: null });
@@ -213,9 +205,11 @@ export class StreamCommit {
   async lookUp(stream: string, head: Head): Promise<string | undefined> {
     if (await this.fence(stream, head)) return undefined;
     if ((await this.#readHead(stream)).id === head.id) return undefined; // another writer's fence
-    const first = await this.#store.client.get(messageKey(stream, head.id + 1), this.#options);
-    if (!first) throw new KvError("TIMEOUT", "the message has expired since");
-    return decodeMessage(first).commit === this.#id ? first.version : undefined;
+    const [first] = await readChunks(this.#store, stream, { after: head.id, pageKeys: 1 }, this.#options.timeoutMs);
+    const chunk = first && decodeChunk(first);
+    if (chunk instanceof KvError) throw chunk;
+    if (!first || chunk?.firstId !== head.id + 1) throw new KvError("TIMEOUT", "the message has expired since");
+    return chunk.commit === this.#id ? first.version : undefined;
   }
 
   /** Gives the head a new version. @returns false if it had one already */

@@ -1,22 +1,39 @@
 // The keys of a stream. They are a data format (docs/streams.md), all in one partition:
 //
-//   chat~head                     the id of the last message, such as 42. It never expires
-//   chat~msg:0000000000000042     {"commit":"<random>","value":<the message>}, with a TTL
-//   chat~turn                     exists briefly while one writer has priority (commit.ts)
+//   chat~head                   the id of the last message, such as 42. It never expires
+//   chat~msg:0000000000000042   a chunk: {"commit":"<random>","values":[…]}, with a TTL
+//   chat~turn                   exists briefly while one writer has priority (commit.ts)
+//
+// A key costs the cluster far more than its bytes, so the messages of one commit share chunks. A
+// chunk is named after its last id. So a scan from any id begins with the chunk that has it.
 import { KvError } from "../../errors.ts";
 import { STREAM_NAME_BYTES_MAX } from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";
+import type { AtomicChange } from "../../protocol/atomic.ts";
 import type { Entry } from "../entry.ts";
 import { checkKey } from "../options.ts";
-import { notJson } from "../schema.ts";
 
 /** Enough for every safe integer. */
 const ID_DIGITS = 16;
+/** A larger message has a chunk of its own. */
+const CHUNK_BYTES = 16 * 1024;
+/** What a chunk has besides its messages. */
+const ENVELOPE_BYTES = 41;
 
-export interface StoredMessage {
-  /** Identifies the commit that has added it. */
+export interface NewMessage {
+  /** The stream's name at the root client. */
+  readonly stream: string;
+  readonly json: string;
+  readonly bytes: number;
+  readonly ttlMs: number;
+}
+
+/** Consecutive messages of one commit. */
+export interface Chunk {
+  /** Identifies that commit. */
   readonly commit: string;
-  readonly value: unknown;
+  readonly values: readonly unknown[];
+  readonly firstId: number;
 }
 
 /**
@@ -48,12 +65,9 @@ export function sortKey(id: number): string {
   return String(id).padStart(ID_DIGITS, "0");
 }
 
+/** The key of the chunk that ends with this id. */
 export function messageKey(stream: string, id: number): string {
   return messagePrefix(stream) + sortKey(id);
-}
-
-export function idOf(key: string): number {
-  return Number(key.slice(-ID_DIGITS));
 }
 
 /**
@@ -72,17 +86,42 @@ export function headOf(stream: string, entry: Entry | null): number {
   return parseHead(stream, entry && (entry.isText ? entry.text() : entry.bytes));
 }
 
-export function encodeMessage(commit: string, json: string): string {
-  return `{"commit":"${commit}","value":${json}}`;
+/**
+ * Packs the messages of one commit to one stream into chunks.
+ * @param head The id that they follow.
+ * @param valueBytesMax The cluster's limit for values.
+ */
+export function encodeChunks(
+  commit: string,
+  head: number,
+  messages: readonly NewMessage[],
+  valueBytesMax: number,
+): AtomicChange[] {
+  const bytesMax = Math.min(CHUNK_BYTES, valueBytesMax) - ENVELOPE_BYTES;
+  const puts: AtomicChange[] = [];
+  let values: string[] = [];
+  let chunkBytes = 0;
+  for (const [index, { stream, json, bytes, ttlMs }] of messages.entries()) {
+    values.push(json);
+    chunkBytes += bytes + 1;
+    const next = messages[index + 1];
+    if (next?.ttlMs === ttlMs && chunkBytes + next.bytes <= bytesMax) continue;
+    const value = `{"commit":"${commit}","values":[${values.join(",")}]}`;
+    puts.push({ op: "put", key: messageKey(stream, head + index + 1), value, ttlMs });
+    [values, chunkBytes] = [[], 0];
+  }
+  return puts;
 }
 
-/** @throws KvError INVALID_VALUE if something other than `add` has written the key */
-export function decodeMessage(entry: Entry): StoredMessage {
+/** @returns the error INVALID_VALUE if something other than `add` has written the key */
+export function decodeChunk(entry: Entry): Chunk | KvError {
+  const { key } = entry;
+  const id = Number(key.slice(-ID_DIGITS));
   try {
-    const stored = entry.json<StoredMessage>();
-    if ("value" in stored) return stored;
+    const { commit, values } = entry.json<Omit<Chunk, "firstId">>();
+    if (Array.isArray(values) && values.length > 0) return { commit, values, firstId: id - values.length + 1 };
   } catch {
     // Reported below.
   }
-  throw notJson(entry.key);
+  return new KvError("INVALID_VALUE", `${JSON.stringify(key)} has no messages of a stream`, { key, id });
 }

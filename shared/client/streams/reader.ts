@@ -4,12 +4,11 @@
 // the loop asks for more, so a slow loop buffers one page, and a failover only repeats a read.
 import { KvError } from "../../errors.ts";
 import { queueMicrotask } from "../../process/timers.ts";
-import type { Entry } from "../entry.ts";
 import type { ReadOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
 import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
 import { backoffMs } from "../requests/retry.ts";
-import { idOf } from "./format.ts";
+import { decodeChunk } from "./format.ts";
 import type { StreamSource } from "./source.ts";
 
 /** A message of a stream. */
@@ -19,12 +18,17 @@ export interface Message<Value = unknown> {
   readonly value: Value;
 }
 
+interface Stored extends Message {
+  /** Of its chunk. */
+  readonly key: string;
+}
+
 export interface ReaderHost<Value> {
   /** For error messages. */
   readonly name: string;
   readonly source: StreamSource;
   /** @throws KvError INVALID_VALUE */
-  readonly decode: (entry: Entry, id: number) => Value;
+  readonly validate: (key: string, message: Message) => Value;
   /** Called once, at the end. */
   readonly closed: () => void;
 }
@@ -43,7 +47,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   #lastId = 0;
   /** The highest id that is known to exist. */
   #head = 0;
-  #page: readonly Entry[] = [];
+  #page: readonly Stored[] = [];
   /** Ends the wait for the cluster, or for a new message. */
   #interrupt: () => void = () => {};
   #unsubscribeAbort: (() => void) | undefined;
@@ -92,7 +96,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     this.#page = await this.#readPage();
     const [first] = this.#page;
     // Only a given id must be continued. Otherwise it begins with the oldest message that is kept.
-    if (after === undefined || after === 0) this.#lastId = first ? idOf(first.key) - 1 : this.#head;
+    if (after === undefined || after === 0) this.#lastId = first ? first.id - 1 : this.#head;
     else this.#checkIsNext(first);
   }
 
@@ -100,13 +104,12 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     try {
       await this.ready;
       for (;;) {
-        for (const entry of this.#page) {
+        for (const stored of this.#page) {
           if (this.#isClosed) return;
-          this.#checkIsNext(entry);
-          const id = idOf(entry.key);
-          const value = this.#host.decode(entry, id);
-          this.#lastId = id;
-          yield { id, value };
+          this.#checkIsNext(stored);
+          const value = this.#host.validate(stored.key, stored);
+          this.#lastId = stored.id;
+          yield { id: stored.id, value };
         }
         this.#page = [];
         if (this.#lastId >= this.#head && !this.#waits) return;
@@ -122,10 +125,10 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   }
 
   /** S4. @throws KvError CURSOR_EXPIRED */
-  #checkIsNext(entry: Entry | undefined): void {
+  #checkIsNext(found: Message | undefined): void {
     const id = this.#lastId + 1;
-    if (entry && idOf(entry.key) === id) return;
-    const next = entry ? idOf(entry.key) : this.#head + 1;
+    if (found?.id === id) return;
+    const next = found?.id ?? this.#head + 1;
     const text = `message ${id} of the stream ${JSON.stringify(this.#host.name)} has expired`;
     throw new KvError("CURSOR_EXPIRED", `${text}: reload your state, and read after ${next - 1}`, { id, next });
   }
@@ -139,8 +142,18 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     throw new KvError("CURSOR_EXPIRED", `${text}. ${advice}`, { id: this.#lastId + 1, next: head + 1 });
   }
 
-  #readPage(): Promise<readonly Entry[]> {
-    return this.#ask(() => this.#host.source.readPage(this.#lastId, this.#head));
+  /** The messages after the last one, without those that have expired. */
+  async #readPage(): Promise<readonly Stored[]> {
+    const page: Stored[] = [];
+    for (const entry of await this.#ask(() => this.#host.source.readPage(this.#lastId, this.#head))) {
+      const chunk = decodeChunk(entry);
+      if (chunk instanceof KvError && page.length === 0) throw chunk;
+      if (chunk instanceof KvError) break; // the messages before it are delivered first
+      const { firstId, values } = chunk;
+      for (const [index, value] of values.entries())
+        if (firstId + index > this.#lastId) page.push({ id: firstId + index, value, key: entry.key });
+    }
+    return page;
   }
 
   /** Waits until there is a message after the last one. */

@@ -6,8 +6,8 @@ import { KvError } from "../../errors.ts";
 import { SCAN_LIMIT_MAX } from "../../limits.ts";
 import type { ChangeFeed } from "../change-feed.ts";
 import type { Entry } from "../entry.ts";
-import { headKey, headOf, messageKey, messagePrefix, parseHead, sortKey } from "./format.ts";
-import type { StreamStore } from "./store.ts";
+import { headKey, headOf, messageKey, parseHead } from "./format.ts";
+import { readChunks, type StreamStore } from "./store.ts";
 
 /** Overrides the consistency level of the application's client. */
 const QUORUM = { consistency: "quorum" } as const;
@@ -39,8 +39,8 @@ export class StreamSource {
   }
 
   /**
-   * The first page of the messages after `after`, up to `head`. Expired ones are left out.
-   * @returns nothing if all have expired
+   * The first page of the chunks with the messages after `after`, up to `head`.
+   * @returns nothing only if all have expired
    */
   readPage(after: number, head: number): Promise<readonly Entry[]> {
     const range = `${after} ${head}`;
@@ -50,16 +50,10 @@ export class StreamSource {
   }
 
   async #read(after: number, head: number): Promise<readonly Entry[]> {
-    if (head === after + 1) {
-      const entry = await this.#store.client.get(messageKey(this.#stream, head), QUORUM);
-      return entry ? [entry] : [];
-    }
-    const range = { prefix: messagePrefix(this.#stream), from: sortKey(after + 1), to: sortKey(head + 1) };
-    for (let cursor: string | undefined; ;) {
-      const page = await this.#store.client.scanPage({ ...range, values: true, pageKeys: SCAN_LIMIT_MAX, cursor });
-      if (page.keys.length > 0 || page.cursor === undefined) return page.entries ?? [];
-      ({ cursor } = page);
-    }
+    if (head > after + 1)
+      return await readChunks(this.#store, this.#stream, { after, upTo: head, pageKeys: SCAN_LIMIT_MAX });
+    const entry = await this.#store.client.get(messageKey(this.#stream, head), QUORUM);
+    return entry ? [entry] : [];
   }
 
   /**

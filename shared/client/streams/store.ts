@@ -1,10 +1,11 @@
 // What streams need of the root client. All keys and stream names here are relative to it, so
 // clients with different prefixes share writers and watches.
-import type { AtomicRequest, Committed } from "../atomic.ts";
+import type { AtomicRequest } from "../../protocol/atomic.ts";
 import type { ChangeFeed, FeedListener } from "../change-feed.ts";
 import type { Entry } from "../entry.ts";
 import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPageOptions } from "../options.ts";
-import type { ScanPage } from "../results.ts";
+import type { Committed, ScanPage } from "../results.ts";
+import { messagePrefix, sortKey } from "./format.ts";
 
 interface Client {
   get(key: string, options: OperationOptions): Promise<Entry | null>;
@@ -17,6 +18,32 @@ export interface StreamStore {
   readonly client: Client;
   /** The client's default. */
   readonly timeoutMs: number;
+  valueBytesMax(): number;
   commit(request: AtomicRequest, options: CommitOptions): Promise<Committed>;
   feed(prefix: string, listener: FeedListener): ChangeFeed;
+}
+
+interface ChunkRange {
+  readonly after: number;
+  /** The id of a head, which always ends a chunk. Default: no limit. */
+  readonly upTo?: number;
+  readonly pageKeys: number;
+}
+
+/**
+ * The first page of the chunks that have messages in a range of ids.
+ * @returns nothing only if all have expired
+ */
+export async function readChunks(
+  { client }: StreamStore,
+  stream: string,
+  { after, upTo = Number.MAX_SAFE_INTEGER - 1, pageKeys }: ChunkRange,
+  timeoutMs?: number,
+): Promise<readonly Entry[]> {
+  const range = { prefix: messagePrefix(stream), from: sortKey(after + 1), to: sortKey(upTo + 1) };
+  for (let cursor: string | undefined; ;) {
+    const page = await client.scanPage({ ...range, values: true, pageKeys, cursor, timeoutMs });
+    if (page.keys.length > 0 || page.cursor === undefined) return page.entries ?? [];
+    ({ cursor } = page);
+  }
 }

@@ -8,8 +8,8 @@
 import { KvError } from "../../errors.ts";
 import { STREAM_MESSAGE_BYTES_MAX, STREAM_TTL_MS_DEFAULT } from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";
-import type { AtomicRequest, Committed } from "../atomic.ts";
-import type { Entry } from "../entry.ts";
+import type { AtomicRequest } from "../../protocol/atomic.ts";
+import type { Committed } from "../results.ts";
 import { toJson } from "../json.ts";
 import {
   checkOptions,
@@ -21,9 +21,8 @@ import {
 } from "../options.ts";
 import { errorWithoutPrefix, wholeKey } from "../prefix.ts";
 import { type StandardSchema, validated } from "../schema.ts";
-import type { NewMessage } from "./commit.ts";
-import { decodeMessage, messageKey } from "./format.ts";
-import { StreamReader } from "./reader.ts";
+import type { NewMessage } from "./format.ts";
+import { type Message, StreamReader } from "./reader.ts";
 import type { Streams } from "./streams.ts";
 
 const NO_CHANGES = { checks: [], changes: [] };
@@ -91,18 +90,20 @@ export class Stream<Input = unknown, Output = Input> {
       disown();
       release();
     };
-    const decode = (entry: Entry, id: number): Output => this.#decode(entry, id);
-    const reader = new StreamReader({ name: this.name, source, decode, closed }, options);
+    const validate = (key: string, message: Message): Output => this.#validated(key, message);
+    const reader = new StreamReader({ name: this.name, source, validate, closed }, options);
     const disown = host.own(reader);
     return reader;
   }
 
-  #decode(entry: Entry, id: number): Output {
+  /** @param key Of its chunk, at the root client. */
+  #validated(key: string, { id, value }: Message): Output {
     try {
-      const { value } = decodeMessage(entry);
-      return this.#schema ? validated(this.#schema, messageKey(this.name, id), value) : (value as Output);
+      return this.#schema ? validated(this.#schema, key.slice(this.#host.prefix.length), value) : (value as Output);
     } catch (error) {
-      throw error instanceof KvError ? new KvError(error.code, error.message, { ...error.details, id }) : error;
+      throw error instanceof KvError
+        ? new KvError(error.code, `message ${id}: ${error.message}`, { ...error.details, id })
+        : error;
     }
   }
 
@@ -122,7 +123,7 @@ export class Stream<Input = unknown, Output = Input> {
     }
     // What readers will get is validated: a Date has become text, for example.
     if (stream.#schema) validated(stream.#schema, stream.name, JSON.parse(json));
-    return { stream: stream.#host.prefix + stream.name, json, ttlMs: stream.#ttlMs };
+    return { stream: stream.#host.prefix + stream.name, json, bytes, ttlMs: stream.#ttlMs };
   }
 }
 

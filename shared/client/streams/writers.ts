@@ -6,14 +6,13 @@ import { KvError } from "../../errors.ts";
 import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX, STREAM_WAITING_ADDS_MAX, STREAM_WAITING_BYTES_MAX } from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";
 import { monotonicMs } from "../../process/clock.ts";
-import { atomicBytes } from "../../protocol/atomic.ts";
-import type { AtomicRequest } from "../atomic.ts";
+import { atomicBytes, type AtomicRequest } from "../../protocol/atomic.ts";
 import type { CommitOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
 import { Batcher, rejected } from "../requests/batcher.ts";
 import { isTransient } from "../requests/retry-transient.ts";
-import { type Added, type Addition, HeadCache, type NewMessage, StreamCommit } from "./commit.ts";
-import { headKey, turnKey } from "./format.ts";
+import { type Added, type Addition, HeadCache, StreamCommit } from "./commit.ts";
+import { headKey, type NewMessage, turnKey } from "./format.ts";
 import type { StreamStore } from "./store.ts";
 
 /** The head and the turn of a stream. A commit names each up to twice. */
@@ -73,7 +72,8 @@ export class StreamWriters {
 
   #sizeOf({ checks, changes }: AtomicRequest, messages: readonly NewMessage[]): Size {
     let bytes = atomicBytes(checks, changes) + this.#prefixBytes * (checks.length + changes.length);
-    for (const { stream, json } of messages) bytes += this.#bytesPerKey(stream) + utf8Bytes(json);
+    // Each message may need a chunk of its own.
+    for (const message of messages) bytes += this.#bytesPerKey(message.stream) + message.bytes;
     return { keys: new Set(changes.map(({ key }) => key)).size + messages.length, bytes };
   }
 

@@ -75,7 +75,7 @@ class Events {
 }
 
 async function filled(name: string, count: number, value: unknown = "x"): Promise<void> {
-  await Promise.all(Array.from({ length: count }, () => team.kv.stream(name).add(value)));
+  for (let left = count; left > 0; left--) await team.kv.stream(name).add(value); // a key for each
 }
 
 async function stored(name: string): Promise<unknown[]> {
@@ -119,7 +119,7 @@ test(`any message under any name arrives unchanged, also through a standby (seed
 test("concurrent adds get consecutive ids, and a message expires after its ttlMs", async () => {
   const answers = await Promise.all(range(1, 20).map(() => post("many?ttlMs=3600000", "1")));
   expect(answers.map(({ id = 0 }) => id).sort((a, b) => a - b)).toEqual(range(1, 20));
-  const { ttlMs } = (await team.session.call({ op: "get", key: messageKey("many", 1) })) as { ttlMs: number };
+  const { ttlMs } = (await team.session.call({ op: "get", key: messageKey("many", 20) })) as { ttlMs: number };
   expect(ttlMs).toBeLessThanOrEqual(3_600_000);
 });
 

@@ -1,7 +1,8 @@
 // An in-memory store with the update operations of the real one. It can overlay another store: then
 // it reads through to that store, and buffers its writes until `commit`.
 import { expect } from "vitest";
-import { Atomic, type AtomicRequest, type Committed } from "../../../shared/client/atomic.ts";
+import { Atomic } from "../../../shared/client/atomic.ts";
+import type { AtomicRequest } from "../../../shared/protocol/atomic.ts";
 import type { Counter } from "../../../shared/client/client.ts";
 import type { Store } from "../../../coordinator/redis/store.ts";
 import { Entry } from "../../../shared/client/entry.ts";
@@ -15,6 +16,7 @@ import {
 } from "../../../shared/client/options.ts";
 import {
   type Appended,
+  type Committed,
   type Found,
   toAppended,
   toBigCounter,

@@ -45,20 +45,20 @@ async function take(messages: AsyncIterable<Message>, count = Infinity): Promise
 const existing = async (stream: Stream, options: ReadOptions = { after: 0 }): Promise<unknown[]> =>
   (await take(stream.read({ ...options, wait: false }))).map(({ value }) => value);
 
-/** Readers cannot tell this from expiry. */
-const expire = (stream: Stream, ids: readonly number[]): Promise<unknown> =>
-  kv.deleteMany(ids.map((id) => messageKey(stream.name, id)));
-
 test("any start in any stream gives the model's messages, or an error at the first gap", async () => {
   const start = fc.oneof(fc.record({ after: fc.nat(14) }), fc.record({ last: fc.nat(14) }));
-  const property = fc.asyncProperty(fc.nat(12), fc.nat(12), fc.subarray(range(12)), start, async (...drawn) => {
-    const [count, oldest, holes, options] = drawn;
-    const stream = await filled(count);
-    const kept = range(count).filter((id) => id > oldest && !holes.slice(0, 1).includes(id));
-    await expire(
-      stream,
-      range(count).filter((id) => !kept.includes(id)),
-    );
+  const chunk = fc.record({ size: fc.integer({ min: 1, max: 4 }), isExpired: fc.boolean() });
+  const property = fc.asyncProperty(fc.array(chunk, { maxLength: 5 }), start, async (chunks, options) => {
+    const stream = await filled(0);
+    const kept: number[] = [];
+    let count = 0;
+    for (const { size, isExpired } of chunks) {
+      const ids = range(size, count + 1);
+      count += size;
+      await Promise.all(ids.map((id) => stream.add(id)));
+      if (isExpired) await kv.delete(messageKey(stream.name, count)); // readers cannot tell this from expiry
+      else kept.push(...ids);
+    }
     const after = "after" in options ? options.after : count - options.last;
     const isExact = "after" in options && after > 0;
     let next = isExact ? after + 1 : (kept.find((id) => id > after) ?? count + 1);
@@ -110,7 +110,17 @@ test("contending clients all succeed in their own order, and live readers agree"
   const values = first.map(({ value }) => value as [number, number]);
   for (const writer of range(4, 0))
     expect(values.filter(([who]) => who === writer).map(([, number]) => number)).toEqual(range(300, 0));
-  expect(await existing(kv.stream("busy"))).toEqual(values); // two pages
+  expect(await existing(kv.stream("busy"))).toEqual(values);
+});
+
+test("chunks stay within a low limit for values", async () => {
+  await using small = await startCluster({ valueBytesMax: 100 });
+  const client = await small.connect(PATIENT);
+  const stream = client.stream("s");
+  const texts = range(58, 0).map((length) => "x".repeat(length));
+  await texts.reduce((atomic, text) => atomic.add(stream, text), client.atomic()).commit();
+  await expect(stream.add("x".repeat(58))).rejects.toMatchObject({ code: "TOO_LARGE" });
+  expect(await existing(stream)).toEqual(texts);
 });
 
 test("concurrent commits share a version, unless one names a key that another changes", async () => {
@@ -148,14 +158,14 @@ test("another writer does not rerun a transaction, and an aborted one adds nothi
 });
 
 test("the keys are those of the documented format, and only the messages expire", async () => {
-  await kv.stream("format").add({ a: 1 });
-  await kv.stream("format", { ttlMs: 3_600_000 }).add(null);
+  const [day, hour] = [kv.stream("format"), kv.stream("format", { ttlMs: 3_600_000 })];
+  await Promise.all([day.add({ a: 1 }), day.add("b"), hour.add(null)]);
   const { entries = [] } = await kv.scanPage({ prefix: "format~", values: true });
   const hours = (ms: number | undefined) => ms && Math.round(ms / 3_600_000);
   expect(entries.map((entry) => [entry.key, entry.json(), hours(entry.ttlMs)])).toEqual([
-    ["format~head", 2, undefined],
-    ["format~msg:0000000000000001", { commit: expect.any(String), value: { a: 1 } }, 24],
-    ["format~msg:0000000000000002", { commit: expect.any(String), value: null }, 1],
+    ["format~head", 3, undefined],
+    ["format~msg:0000000000000002", { commit: expect.any(String), values: [{ a: 1 }, "b"] }, 24],
+    ["format~msg:0000000000000003", { commit: expect.any(String), values: [null] }, 1],
   ]);
 });
 

@@ -1,6 +1,8 @@
 // Transactions that compete for one key, with a slow store and simulated time.
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { Atomic, type AtomicRequest, type Committed } from "../../../shared/client/atomic.ts";
+import { Atomic } from "../../../shared/client/atomic.ts";
+import type { AtomicRequest } from "../../../shared/protocol/atomic.ts";
+import type { Committed } from "../../../shared/client/results.ts";
 import { Entry } from "../../../shared/client/entry.ts";
 import { runTransaction, type Transaction } from "../../../shared/client/transaction.ts";
 import { KvError } from "../../../shared/errors.ts";

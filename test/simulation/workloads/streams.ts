@@ -1,8 +1,7 @@
 // Clients that add to two streams, and read both (S1 to S4). Checks that there is one order without
 // gaps, that every confirmed message is in it once and no failed one, and that readers catch up.
 import type { KvClient } from "../../../shared/client/client.ts";
-import { decodeMessage, headKey, messageKey } from "../../../shared/client/streams/format.ts";
-import { Entry } from "../../../shared/client/entry.ts";
+import { headKey, messageKey } from "../../../shared/client/streams/format.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
@@ -131,7 +130,7 @@ function messageKeys(name: Name): string[] {
 function logOf(name: Name, valueOf: (key: string) => unknown): string[] {
   return messageKeys(name).flatMap((key) => {
     const value = valueOf(key);
-    return typeof value === "string" ? [String(decodeMessage(new Entry({ key, value, version: "" })).value)] : [];
+    return typeof value === "string" ? (JSON.parse(value) as { values: string[] }).values : [];
   });
 }
 
