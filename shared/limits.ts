@@ -169,10 +169,16 @@ export const SCAN_LIMIT_MAX = 1_000;
 /** Scan pages that a leader builds concurrently. Further ones are queued. */
 export const SCANS_MAX = 64;
 export const SCANS_WAITING_MAX = 1_000;
-/** Watchers of a leader. Further ones are refused as OVERLOADED. */
-export const WATCHERS_MAX = 1_000;
 /** Open responses of `GET /streams/…`. Each costs the leader its own reads, and a page of memory. */
 export const HTTP_STREAM_READERS_MAX = 1_000;
+/** Watches of a leader. Further ones are refused as OVERLOADED. An application may have half. */
+export const WATCHES_MAX = 100_000;
+/** The same for their prefixes together. */
+export const WATCH_PREFIX_BYTES_MAX = 32 * 1024 * 1024;
+/** The same for those with a connection each, as over REST. A slow one can buffer a megabyte. */
+export const SINGLE_WATCHES_MAX = 2_000;
+/** All watches of a leader without `sharesWatches`. */
+export const OLDER_LEADER_WATCHES_MAX = 1_000;
 /** Keys and values that a client keeps for each `live`. */
 export const LIVE_BYTES_MAX = 64 * 1024 * 1024;
 /** Issues of a schema that an INVALID_VALUE error keeps, and the length of each of their texts. */

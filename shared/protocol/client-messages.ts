@@ -122,6 +122,8 @@ export interface ClientHelloAnswer extends Ok {
   readonly reserves?: boolean;
   /** It accepts increments as compact rows. */
   readonly incrementRows?: boolean;
+  /** It supports `watches`: many watches on one connection. */
+  readonly sharesWatches?: boolean;
   /** What the client's token opens, if it is an application's. */
   readonly grant?: Grant;
   /** From a leader, with `grant`: as in `status`, which an application may not ask for. */
@@ -154,6 +156,18 @@ export interface WatchAnswer extends Ok {
   readonly reset?: true;
   /** With a reset: the cluster was rewound to older data, and reuses versions (W7). */
   readonly rewound?: true;
+}
+
+/** An answer to `watches`. Watches are named by their numbers. */
+export interface WatchesAnswer extends WatchAnswer {
+  /** With `changes` or `reset`: the watches that they are for. */
+  readonly watches?: readonly number[];
+  /** With a cursor: this one and later ones hold for these watches (W9). */
+  readonly live?: readonly number[];
+  /** With a cursor: this one and later ones do not hold for these watches. */
+  readonly behind?: readonly number[];
+  /** With a cursor: it is the one that comes every second. */
+  readonly beat?: true;
 }
 
 export interface ReplicaReport {
@@ -535,6 +549,7 @@ interface Answers extends ApplicationAnswers {
   get: GetAnswer;
   scan: ScanAnswer;
   watch: WatchAnswer;
+  watches: WatchesAnswer;
   /** The first answer has no messages. It says that the leader relays. */
   listen: Ok & { readonly messages?: readonly WireMessage[] };
   publish: Ok & { readonly receivers: readonly number[] };

@@ -182,6 +182,16 @@ const CHANNEL = { type: "text", charsMax: CHANNEL_BYTES_MAX } as const;
 /** The port numbers its subscribers. */
 const SUBSCRIPTION = { subscriber: { type: "integer" }, name: CHANNEL, pattern: FLAG } as const;
 
+/** What a watch covers, and where it begins. */
+const WATCHED = {
+  prefix: { type: "text", optional: true, charsMax: 1024 },
+  since: { type: "text", optional: true, charsMax: 64, about: "the cursor of an earlier change, or `now`" },
+  /** The timeline of `since` (cursor.ts). */
+  timeline: { type: "text", optional: true, charsMax: 8 },
+} as const;
+/** The client numbers the watches of a connection. */
+const WATCH = { type: "integer" } as const;
+
 export const OPERATIONS = {
   get: {
     kind: "read",
@@ -269,20 +279,30 @@ export const OPERATIONS = {
     },
     app: ["prefix", "limit", "cursor", "values", "reverse", "from", "to", "count", "timeoutMs"],
   },
-  /** Streams answers until the client closes its connection. */
+  /** A watch that has its connection to itself. Streams answers until the client closes that. */
   watch: {
     ...VIEW,
     fields: {
-      prefix: { type: "text", optional: true, charsMax: 1024 },
-      since: { type: "text", optional: true, charsMax: 64, about: "the cursor of an earlier change, or `now`" },
+      ...WATCHED,
       follower: { type: "text", optional: true, charsMax: 256, about: "the name of a follower, as `status` shows it" },
-      /** The timeline of `since` (cursor.ts). */
-      timeline: { type: "text", optional: true, charsMax: 8 },
       /** The follower returns the `token` of each cursor that it has stored. */
       acknowledges: FLAG,
     },
     app: ["prefix", "since", "timeline"],
   },
+  /**
+   * Precedes the next four requests on a connection. Its answers carry the changes and cursors of
+   * all watches that are added (W9). It ends the earlier `watches` of the connection, and of the
+   * `owner`.
+   */
+  watches: { ...VIEW, fields: { owner: { type: "text", optional: true, charsMax: 64 } }, app: ["owner"] },
+  /** Replaces a watch with the same number. */
+  addwatch: { ...VIEW, fields: { watch: WATCH, ...WATCHED }, app: ["watch", "prefix", "since", "timeline"] },
+  endwatch: { ...VIEW, fields: { watch: WATCH }, app: ["watch"] },
+  /** Backpressure for one watch (W10). Without `paused`, the watch resumes. */
+  pausewatch: { ...VIEW, fields: { watch: WATCH, paused: FLAG }, app: ["watch", "paused"] },
+  /** Asks for a cursor now. It comes as an answer to `watches`. */
+  getcursor: { ...VIEW, app: [] },
   /** Advice for clients that compete for the keys `prefix + name`: which ones to try. */
   reserve: {
     kind: "view",

@@ -27,7 +27,7 @@ import { anyScenario, CLIENT_LATE_MS_WITH_COLLECTION, type Load, type Scenario }
 import { starvedIn } from "./checkers/starvation.ts";
 import { Transactors } from "./workloads/transactors.ts";
 import { installVirtualTime } from "./world/virtual-time.ts";
-import { Watchers } from "./workloads/watchers.ts";
+import { prefixesFor, type SharedWatcher, Watchers } from "./workloads/watchers.ts";
 import { World } from "./world/world.ts";
 import { hasZones, zoneAt, Zones } from "./scenarios/zones.ts";
 
@@ -64,6 +64,7 @@ const READ_MS_MAX = 20_000;
 /** On the narrowest connection, one large value takes 10 s. */
 const EQUAL_MS_MAX = 60_000;
 const WATCH_MS_MAX = 30_000;
+const WATCHER_ACTIONS = 40;
 
 /**
  * Runs one seed. An error that is thrown on the way, such as a failed assertion, is a violation,
@@ -93,6 +94,7 @@ class Run {
   readonly #pubsub: PubSub | undefined;
   readonly #directReads: DirectReads;
   readonly #watchers: Watchers;
+  readonly #sharedWatcher: SharedWatcher;
   readonly #quorumReaders: readonly QuorumReader[];
   readonly #scanners: readonly Scanner[] = [];
   readonly #counter: Counter | undefined;
@@ -145,6 +147,7 @@ class Run {
     const { scanned, counted } = this.#scenario;
     if (counted !== undefined) this.#counter = new Counter(this.#world, counted, this.#keys);
     this.#watchers = new Watchers(this.#world, ["", scanned ?? this.#keys[0] ?? ""], this.#transactors?.marked);
+    this.#sharedWatcher = this.#watchers.share(prefixesFor([...(scanned ? [scanned] : []), ...readKeys]));
     if (scanned !== undefined)
       this.#scanners = [3, 4].map(
         (number) => new Scanner(this.#world, number, scanned, this.#keys, this.#beginReading),
@@ -203,6 +206,7 @@ class Run {
     this.#applications?.start();
     this.#transactors?.start();
     this.#watchers.start();
+    this.#sharedWatcher.actAtRandom(WATCHER_ACTIONS);
     this.#pubsub?.start();
     if (this.#scenario.directReadEveryMs !== undefined) this.#directReads.start(this.#scenario.directReadEveryMs);
     for (const reader of [...this.#quorumReaders, ...this.#scanners]) reader.start();

@@ -1,7 +1,6 @@
 // The messages that one watcher receives (W1 to W8).
 import { expect, test } from "vitest";
 import { slotOf } from "../../shared/model/hash.ts";
-import { WATCHERS_MAX } from "../../shared/limits.ts";
 import type { Connection, Message } from "./world/network.ts";
 import { Process } from "./world/process.ts";
 import type { SimulatedNode } from "./world/simulated-node.ts";
@@ -278,17 +277,6 @@ test("W7: --accept-old-data expires all cursors once, and the leader drops what 
   world.crashNode(NODE);
   world.startNode(NODE);
   expect(resumed(after.cursor).lines.some(isReset)).toBe(false);
-});
-
-test(`W5: watcher ${WATCHERS_MAX + 1} is refused, and a place is free again when one leaves`, () => {
-  const world = cluster();
-  const watchers = Array.from({ length: WATCHERS_MAX }, () => new Listener(world, { prefix: "a" }));
-  world.runUntil(() => watchers.every(({ lines }) => lines.length > 0));
-  expect(world.ask({ op: "watch" })).toMatchObject({ code: "OVERLOADED" });
-  watchers[0]?.leave();
-  world.runFor(500);
-  const next = new Listener(world);
-  world.runUntil(() => next.cursor !== undefined);
 });
 
 test("W8: a follower is up to date only when it has acknowledged every change, and lately", () => {

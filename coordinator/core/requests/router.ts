@@ -5,6 +5,7 @@
 //   addapp, addtoken, revoketoken, …  applications.ts
 //   status, nodes, ring, …            status.ts
 //   usage, appstats, hotkeys          ../usage/requests.ts
+//   watch, watches, addwatch, …       ../watch/watches.ts
 //   publish, subscribe, …             ../pubsub/relay.ts
 //   prepare, accept, …                the coordinator's own vote, see election/local-voter.ts
 //
@@ -80,6 +81,7 @@ const FEATURES = {
   reserves: true,
   incrementRows: true,
   atomicBounds: true,
+  sharesWatches: true,
 };
 
 export class Requests {
@@ -183,7 +185,7 @@ export class Requests {
 
   setBacklogged(client: ClientNumber, isBacklogged: boolean): void {
     if (isBacklogged) this.#backlogged.add(client);
-    else this.#backlogged.delete(client);
+    else if (this.#backlogged.delete(client)) this.#watches?.drained(client);
   }
 
   /** Whether the client keeps up with reading its answers. */
@@ -262,7 +264,12 @@ export class Requests {
       case "stats":
         return this.#answerWith(client, id, stats(this.#leader()));
       case "watch":
-        return this.#watchesOf(this.#leader()).add(client, request);
+      case "watches":
+      case "addwatch":
+      case "endwatch":
+      case "pausewatch":
+      case "getcursor":
+        return this.#watchesOf(this.#leader()).handle(client, request);
       case "listen":
       case "publish":
       case "subscribe":
@@ -334,9 +341,9 @@ export class Requests {
   }
 
   #clientDetails(leader: Leader): ClientDetails {
-    const watches = this.#watchesOf(leader).counts();
+    const watches = this.#watchesOf(leader);
     const detailsOf = (client: ClientNumber) => ({
-      watches: watches.get(client) ?? 0,
+      watches: watches.countOf(client),
       ...this.#callers.fieldsOf(client),
     });
     return new Map(this.#callers.clients().map((client) => [client, detailsOf(client)]));
@@ -349,6 +356,7 @@ export class Requests {
       ...this.#replies,
       canReceive: (client) => this.canReceive(client),
       clockOf: (client) => this.#transitTimes.get(client)?.clientClock(this.#host.timers.now),
+      appOf: (client) => this.#callers.grantOf(client)?.app,
     });
     return this.#watches;
   }

@@ -28,7 +28,7 @@ export const LIST_TIMEOUT_MS = 600;
  * Slots of a window with a prefix. A node has to search all of them. Without a prefix it can stop
  * when its list is full.
  */
-const SEARCHED_SLOTS_MAX = 512;
+export const SEARCHED_SLOTS_MAX = 512;
 
 /** A key in the merged lists of a majority. */
 export interface ListedKey {
@@ -100,7 +100,7 @@ export function* listWindow(leader: Leader, request: WindowRequest): Coroutine<W
   if ("type" in slots) return slots;
   const { from, prefix, range } = request;
   const isListed = (key: string): boolean => (range ? isIn(range, key) : key.startsWith(prefix));
-  for (const slot of leader.journals.busySlots) {
+  for (const slot of slots.length === 1 ? [from.slot] : leader.journals.busySlots) {
     if (slot < from.slot || slot >= from.slot + slots.length) continue;
     if (yield* leader.journals.ended(slot, LIST_TIMEOUT_MS, isListed)) continue;
     if (slot === from.slot) return { type: "undecided" };

@@ -1,140 +1,242 @@
-// Catches watchers up: sends the latest state of all keys with a prefix, or of those that changed
-// since a version (W3). A majority of each slot's members lists its keys. Each key then gets a
-// quorum read, which also does read repair (C6).
+// One catch-up: sends its watchers the latest state of all keys with their prefixes, or of those
+// that changed since a version (W3). A majority of each slot's members lists its keys. Each key
+// then gets a quorum read, which also does read repair (C6).
 //
 // A slot that cannot be listed does not block the others: it is retried in the next round,
-// together with its neighbours that failed too.
-import { all, type Coroutine, Future, sleep, wait } from "../coroutine.ts";
+// together with its neighbours that failed too. Nor does a slow watcher: it leaves the catch-up,
+// and takes along what is left to list (W10).
+import { all, type Coroutine, Future, wait } from "../coroutine.ts";
 import { partitionKeyOf, PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
-import type { NodeId, Version } from "../../../shared/model/record.ts";
-import type { Timers } from "../../../shared/timers.ts";
+import { compare, type NodeId, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Leader } from "../leader.ts";
-import { type ListedKey, listWindow } from "../scan/list-window.ts";
-import type { Position } from "../replicas/listing.ts";
+import { type ListedKey, listWindow, SEARCHED_SLOTS_MAX } from "../scan/list-window.ts";
+import { comparePositions, type Position } from "../replicas/listing.ts";
 import { ownRead, type ReadOutcome } from "../sequencer/operation.ts";
+import type { ChangeLines, KeyState } from "./change-lines.ts";
+import { addTo, type Outlet, type Range, type Rest, sendTo, type Watcher } from "./outlet.ts";
+import type { Permits } from "./permits.ts";
+import { PrefixIndex } from "./prefix-index.ts";
 
-/** Concurrent reads of one catch-up. */
+/** Concurrent reads of one catch-up. Each takes a permit, and so does the listing of one slot. */
 const READS_AT_ONCE = 64;
-/** Pause before slots that could not be listed are tried again. */
-const RETRY_MS = 200;
+/** For the listing of many slots. */
+const WINDOW_PERMITS = 64;
 
-/** The latest state of a key. Without a value, it is absent. */
-export interface KeyState extends Omit<Extract<ReadOutcome, { readonly type: "value" }>, "type" | "stale"> {
-  readonly key: string;
-}
-
-export interface CatchUpProgress {
-  /** When the reads for the next batch began. Infinity: none is in flight. */
-  readAt: number;
-}
-
-interface CatchUpRequest {
-  readonly prefix: string;
-  /** Undefined: all keys that have a value. */
-  readonly since: Version | undefined;
-  /** Whether it is throttled in favour of client traffic. */
-  readonly inBackground: boolean;
-  /** Whether a watcher is still subscribed. */
-  readonly wanted: () => boolean;
-  readonly progress: CatchUpProgress;
-  /** Receives the keys in batches. The catch-up waits for it, which gives backpressure. */
-  readonly send: (states: readonly KeyState[]) => Coroutine<void>;
-}
-
-/** From a position up to the slot `end`, which is not included. */
-interface Range {
-  readonly from: Position;
-  readonly end: number;
-}
-
-interface Round {
-  readonly range: Range;
-  /** How long the read of a key may take. */
-  readonly timeoutMs: number;
-  /** Nodes that have failed to list. Each try would cost another timeout. */
-  readonly avoid: Set<NodeId>;
+export interface CatchUpHost {
+  readonly leader: Leader;
+  readonly permits: Permits;
+  readonly lines: ChangeLines;
+  /** The watcher has left, and needs another catch-up for its `rest`. */
+  readonly interrupted: (watcher: Watcher) => void;
+  /** Waits before slots that could not be listed are tried again. */
+  readonly backOff: () => Coroutine<void>;
 }
 
 /** A prefix that contains the whole partition key lies in one slot. */
-function slotsOf(prefix: string, seed: number): Range {
-  if (seed < PARTITIONED_SEED_MIN || partitionKeyOf(prefix) === undefined) return { from: { slot: 0 }, end: SLOTS };
+export function isInOneSlot(prefix: string, seed: number): boolean {
+  return seed >= PARTITIONED_SEED_MIN && partitionKeyOf(prefix) !== undefined;
+}
+
+export function slotsOf(prefix: string, seed: number): Range {
+  if (!isInOneSlot(prefix, seed)) return { from: { slot: 0 }, end: SLOTS };
   const slot = slotOf(prefix, seed);
   return { from: { slot }, end: slot + 1 };
 }
 
-/** Returns when every slot was listed, or when no watcher is left. */
-export function* catchUp(leader: Leader, timers: Timers, request: CatchUpRequest): Coroutine<void> {
-  const whole = slotsOf(request.prefix, leader.state.seed);
-  if (whole.end === whole.from.slot + 1) leader.epoch.slot(whole.from.slot).isAwaited = true;
-  let ranges: Range[] = [whole];
-  const avoid = new Set<NodeId>();
-  // The timeout doubles, because a large value can take longer on a slow network. With a fixed one
-  // it might never arrive, and the retries would saturate the network.
-  for (let timeoutMs = DEADLINE_MS_DEFAULT; ranges.length > 0; timeoutMs = Math.min(2 * timeoutMs, DEADLINE_MS_MAX)) {
-    const later: Range[] = [];
-    for (let range = ranges.shift(); range; range = ranges.shift()) {
-      const { left, failed } = yield* listRange(leader, timers, { ...request, range, timeoutMs, avoid });
-      if (!leader.active || !request.wanted()) return;
-      if (left) ranges.unshift(left);
-      for (const next of failed) append(later, next);
+export class CatchUp {
+  /** Those that have neither ended nor left. */
+  readonly watchers = new Set<Watcher>();
+  readonly #host: CatchUpHost;
+  readonly #index = new PrefixIndex<Watcher>();
+  /** What all prefixes begin with. The nodes list these keys. */
+  readonly #prefix: string;
+  /**
+   * The lowest cursor of all watchers, and of those of each prefix. Undefined: they need all keys.
+   */
+  readonly #since: Version | undefined;
+  readonly #sinceOf = new Map<string, Version>();
+  /** Whether it is throttled in favour of client traffic. */
+  readonly #inBackground: boolean;
+  /** What this round still has to list, and what the next one has. */
+  #ranges: Range[];
+  #later: Range[] = [];
+  /** Nodes that have failed to list. Each try would cost another timeout. */
+  readonly #avoid = new Set<NodeId>();
+  /** How long the read of a key may take. */
+  #timeoutMs = DEADLINE_MS_DEFAULT;
+  #windows = 0;
+
+  /** @param watchers At least one. Either all have a `since`, or none. */
+  constructor(host: CatchUpHost, watchers: readonly Watcher[], ranges: readonly Range[]) {
+    this.#host = host;
+    for (const watcher of watchers) {
+      const { prefix, since } = watcher;
+      this.watchers.add(watcher);
+      this.#index.add(prefix, watcher);
+      watcher.catchUp = this;
+      watcher.rest = undefined;
+      if (since) this.#sinceOf.set(prefix, lowest(since, this.#sinceOf.get(prefix) ?? since));
     }
-    ranges = later;
-    if (ranges.length > 0) yield* wait(sleep(timers, RETRY_MS));
+    this.#prefix = watchers.map(({ prefix }) => prefix).reduce(commonStart);
+    this.#ranges = ranges.map((range) => within(range, this.#prefix));
+    this.#since = this.#sinceOf.size === 0 ? undefined : [...this.#sinceOf.values()].reduce(lowest);
+    this.#inBackground = !this.#since && watchers.every(({ outlet }) => outlet.kind === "follower");
   }
-}
 
-/** Extends the last range if the next one is adjacent, so that one window lists both. */
-function append(ranges: Range[], next: Range): void {
-  const last = ranges.at(-1);
-  if (last?.end === next.from.slot) ranges[ranges.length - 1] = { from: last.from, end: next.end };
-  else ranges.push(next);
-}
+  remove(watcher: Watcher): void {
+    this.watchers.delete(watcher);
+    this.#index.delete(watcher.prefix, watcher);
+    watcher.catchUp = undefined;
+  }
 
-/** Lists one window at the beginning of the range. Returns what is left of it, and what failed. */
-function* listRange(
-  leader: Leader,
-  timers: Timers,
-  { range: { from, end }, timeoutMs, avoid, prefix, since, inBackground, progress, send }: CatchUpRequest & Round,
-): Coroutine<{ readonly left: Range | undefined; readonly failed: readonly Range[] }> {
-  const window = yield* listWindow(leader, {
-    from,
-    width: end - from.slot,
-    prefix,
-    ...(since && { since }),
-    limit: PAGE_KEYS_UNDER_LOAD,
-    avoid,
-  });
-  if (window.type === "refused") for (const node of window.refusals.keys()) avoid.add(node);
-  if (window.type !== "listed")
-    return { left: rangeFrom({ slot: from.slot + 1 }, end), failed: [{ from, end: from.slot + 1 }] };
-  const failed = new Set<number>();
-  const wanted = window.found.filter(
-    ({ tombstone, hasOlderValue }) => since !== undefined || !tombstone || hasOlderValue,
-  );
-  for (let start = 0; start < wanted.length; start += READS_AT_ONCE) {
-    const group = wanted.slice(start, start + READS_AT_ONCE);
-    progress.readAt = timers.now;
-    const readGroup = (): Coroutine<ReadOutcome[]> => wait(all(group.map((listed) => read(leader, listed, timeoutMs))));
-    const outcomes = yield* inBackground ? leader.epoch.throttle.run(readGroup) : readGroup();
-    const states: KeyState[] = [];
+  /**
+   * Returns when every slot was listed, or when no watcher is left, or the leadership has ended.
+   */
+  *run(): Coroutine<void> {
+    for (;;) {
+      while (this.#ranges.length > 0 && this.#isWanted) yield* this.#nextWindow();
+      if (this.#later.length === 0 || !this.#isWanted) return;
+      [this.#ranges, this.#later] = [this.#later, []];
+      // A large value can take longer on a slow network. With a fixed timeout it might never
+      // arrive, and the retries would saturate the network.
+      this.#timeoutMs = Math.min(2 * this.#timeoutMs, DEADLINE_MS_MAX);
+      yield* this.#host.backOff();
+      this.#makeUpForMissed();
+    }
+  }
+
+  /** Dropped changes are usually listed after the catch-up, but a lost slot never lets it end. */
+  #makeUpForMissed(): void {
+    const missed = [...this.watchers].filter((watcher) => watcher.missed);
+    if (!missed[0]) return;
+    const whole = { ...slotsOf(this.#prefix, this.#host.leader.state.seed), changedSince: missed[0].begunAt };
+    this.#ranges = [whole, ...this.#ranges.filter(({ changedSince }) => !changedSince)];
+    for (const watcher of missed) watcher.missed = false;
+  }
+
+  get #range(): Range {
+    return this.#ranges[0] as Range;
+  }
+
+  get #isWanted(): boolean {
+    return this.watchers.size > 0 && this.#host.leader.active;
+  }
+
+  /** Lists one window at the beginning of the first range, and sends its keys. */
+  *#nextWindow(): Coroutine<void> {
+    const { leader, permits } = this.#host;
+    const { from, end, changedSince: since = this.#since } = this.#range;
+    const width = end - from.slot;
+    const weight = width === 1 ? 1 : WINDOW_PERMITS;
+    if (width === 1) leader.epoch.slot(from.slot).isAwaited = true;
+    const about = { prefix: this.#prefix, ...(since && { since }), limit: PAGE_KEYS_UNDER_LOAD, avoid: this.#avoid };
+    yield* permits.acquire(weight);
+    const window = yield* listWindow(leader, { from, width, ...about });
+    permits.release(weight);
+    if (window.type === "refused") for (const node of window.refusals.keys()) this.#avoid.add(node);
+    if (window.type !== "listed") {
+      this.#retry(from);
+      return this.#advance({ slot: from.slot + 1 });
+    }
+    const wanted = window.found.filter((listed) => this.#prefixesFor(listed).length > 0);
+    for (let start = 0; start < wanted.length && this.#isWanted; start += READS_AT_ONCE) {
+      const group = wanted.slice(start, start + READS_AT_ONCE);
+      const send = (): Coroutine<number[]> => this.#send(group);
+      const failedSlots = yield* this.#inBackground ? leader.epoch.throttle.run(send) : send();
+      // A slot with a failed read is listed again. Sending a state twice is harmless.
+      for (const slot of failedSlots) this.#retry(slot === from.slot ? from : { slot });
+      const { slot, key } = group.at(-1) as ListedKey;
+      this.#advance({ slot, key });
+    }
+    this.#advance(window.upTo);
+    this.#splitIfWasteful();
+  }
+
+  #advance(from: Position): void {
+    if (from.slot < this.#range.end) this.#ranges[0] = { ...this.#range, from };
+    else this.#ranges.shift();
+  }
+
+  /**
+   * The next round lists the rest of this slot. Adjacent slots are joined, so one window lists
+   * both.
+   */
+  #retry(from: Position): void {
+    const next = { ...this.#range, from, end: from.slot + 1 };
+    const last = this.#later.at(-1);
+    if (!last || last.changedSince !== next.changedSince) this.#later.push(next);
+    else if (last.end === from.slot) this.#later[this.#later.length - 1] = { ...last, end: next.end };
+    else if (last.end !== next.end || comparePositions(from, last.from) < 0) this.#later.push(next);
+  }
+
+  /** The prefixes whose watchers need this key. */
+  #prefixesFor({ key, version, tombstone, hasOlderValue }: ListedKey): string[] {
+    if (this.#range.changedSince) return this.#index.prefixesOf(key);
+    if (!this.#since) return tombstone && !hasOlderValue ? [] : this.#index.prefixesOf(key);
+    return this.#index.prefixesOf(key).filter((prefix) => compare(version, this.#sinceOf.get(prefix) ?? ZERO) >= 0);
+  }
+
+  /** Reads the keys, and sends them. @returns the slots in which a read has failed */
+  *#send(group: readonly ListedKey[]): Coroutine<number[]> {
+    const { leader, permits, lines } = this.#host;
+    yield* permits.acquire(group.length);
+    // Before the reads, so that no value is kept here for a slow client.
+    this.#dismissSlow(new Set(group.flatMap((listed) => this.#prefixesFor(listed))));
+    const needed = group.filter((listed) => this.#prefixesFor(listed).length > 0);
+    const readEnded = lines.readBegan();
+    const outcomes = yield* wait(all(needed.map((listed) => read(leader, listed, this.#timeoutMs))));
+    const failedSlots = new Set<number>();
+    const states = new Map<string, KeyState[]>();
     outcomes.forEach((outcome, index) => {
-      const { key, slot } = group[index] as ListedKey;
-      if (outcome.type === "error") failed.add(slot);
-      else if (since !== undefined || outcome.value !== null) states.push({ ...outcome, key });
+      const listed = needed[index] as ListedKey;
+      if (outcome.type === "error") failedSlots.add(listed.slot);
+      else if (this.#since || this.#range.changedSince || outcome.value !== null)
+        for (const prefix of this.#prefixesFor(listed)) addTo(states, prefix, { ...outcome, key: listed.key });
     });
-    if (states.length > 0) yield* send(states);
-    progress.readAt = Infinity;
+    for (const [prefix, own] of states) sendTo(this.#index.get(prefix) ?? [], lines.of(own));
+    readEnded();
+    permits.release(group.length);
+    return [...failedSlots];
   }
-  // A slot with a failed read is listed again. Sending a state twice is harmless.
-  return {
-    left: rangeFrom(window.upTo, end),
-    failed: [...failed].map((slot) => ({ from: slot === from.slot ? from : { slot }, end: slot + 1 })),
-  };
-}
 
-function rangeFrom(from: Position, end: number): Range | undefined {
-  return from.slot < end ? { from, end } : undefined;
+  /** A paused watcher leaves alone. If a connection is backlogged, all of its watchers leave. */
+  #dismissSlow(prefixes: ReadonlySet<string>): void {
+    const backlogged = new Map<Outlet, Watcher[]>();
+    for (const prefix of prefixes) {
+      for (const watcher of this.#index.get(prefix) ?? []) {
+        if (!watcher.outlet.canReceive) backlogged.set(watcher.outlet, []);
+        else if (watcher.isPaused) this.#dismiss([watcher]);
+      }
+    }
+    if (backlogged.size === 0) return;
+    for (const watcher of this.watchers) backlogged.get(watcher.outlet)?.push(watcher);
+    for (const watchers of backlogged.values()) this.#dismiss(watchers);
+  }
+
+  /**
+   * Several prefixes share a listing of what they begin with, which also has keys that none of them
+   * wants. Once that has cost as much as a listing for each, each continues alone.
+   */
+  #splitIfWasteful(): void {
+    const prefixes = this.#index.size;
+    const windowsOfEach = Math.ceil(SLOTS / SEARCHED_SLOTS_MAX);
+    if (++this.#windows <= prefixes * windowsOfEach || this.#ranges.length === 0) return;
+    const byPrefix = new Map<string, Watcher[]>();
+    const [first] = this.watchers;
+    if (prefixes > 1 || first?.prefix !== this.#prefix)
+      for (const watcher of this.watchers) addTo(byPrefix, watcher.prefix, watcher);
+    for (const watchers of byPrefix.values()) this.#dismiss(watchers);
+  }
+
+  #dismiss(watchers: readonly Watcher[]): void {
+    const rest: Rest = { ranges: [...this.#ranges, ...this.#later], watchers };
+    for (const watcher of watchers) {
+      this.remove(watcher);
+      watcher.rest = rest;
+      this.#host.interrupted(watcher);
+    }
+  }
 }
 
 function read({ sequencer }: Leader, listed: ListedKey, timeoutMs: number): Future<ReadOutcome> {
@@ -142,4 +244,25 @@ function read({ sequencer }: Leader, listed: ListedKey, timeoutMs: number): Futu
   const operation = ownRead(listed, sequencer.epoch.timers.now, timeoutMs);
   sequencer.read(operation, (found) => outcome.resolve(found));
   return outcome;
+}
+
+/**
+ * A position can come from the listing of a shorter prefix. A node would stop at the key after it,
+ * so that slot is listed from its start.
+ */
+function within(range: Range, prefix: string): Range {
+  const { slot, key = prefix } = range.from;
+  return key.startsWith(prefix) ? range : { ...range, from: { slot } };
+}
+
+function lowest(a: Version, b: Version): Version {
+  return compare(a, b) <= 0 ? a : b;
+}
+
+/** It never ends in the middle of a surrogate pair, which the nodes would refuse. */
+function commonStart(a: string, b: string): string {
+  if (b.startsWith(a)) return a;
+  let length = 0;
+  while (a[length] === b[length]) length++;
+  return a.slice(0, length).replace(/[\ud800-\udbff]$/, "");
 }

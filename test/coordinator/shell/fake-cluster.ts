@@ -240,6 +240,11 @@ export class FakeCluster {
       case "nodes":
       case "ping":
       case "watch":
+      case "watches":
+      case "addwatch":
+      case "endwatch":
+      case "pausewatch":
+      case "getcursor":
       case "listen":
       case "publish":
       case "subscribe":

@@ -89,6 +89,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("W2", "narrow", "a watcher's cursor passes writes that are in flight or in doubt"),
   bug("W3", "any", "a catch-up read ends after a newer change was published", 0.005),
   bug("W6", "transacting", "a transaction is published only when its keys are written", 0.22),
+  bug("W9", "any", "the cursor of a connection passes changes that were dropped for a slow watch"),
+  bug("W10", "any", "a catch-up that continues after a pause forgets the changes that were dropped"),
   bug("P1", "publishing", "a leader relays messages after its lease has run out"),
   bug("P1-sleep", "publishing", "a leader trusts its lease after its machine has slept"),
   bug("P2", "publishing", "a new leader relays messages while the old one still may"),

@@ -63,4 +63,53 @@ export const WATCH_SCRIPTS: Scripts = {
     withRule: "up to date",
     withoutRule: "stale",
   },
+
+  // A change is dropped for a paused watch. Its connection gets cursors, and it resumes from its
+  // last.
+  W9: {
+    run(cluster) {
+      const { world } = cluster;
+      const watchers = new Watchers(world, []);
+      const client = watchers.share([KEY, "pear"]);
+      watchers.start();
+      world.runUntil(() => client.isLive(0) && client.isLive(1));
+      client.setPaused(0, true);
+      world.runFor(20);
+      cluster.put("new");
+      cluster.put("later", { key: "pear" });
+      world.runUntil(() => watchers.wrongAbout("pear", "later") === undefined);
+      world.runFor(1_500);
+      client.replace(0);
+      client.setPaused(0, false);
+      world.runFor(500);
+      return judge(watchers, "new");
+    },
+    withRule: "up to date",
+    withoutRule: "stale",
+  },
+
+  // A watch is paused in the middle of its catch-up, and a key that it has got already changes.
+  W10: {
+    run(cluster) {
+      const { world } = cluster;
+      cluster.put("old");
+      // Listed after it, and more than one group of reads.
+      for (let index = 0; index < 200; index++) cluster.must({ op: "put", key: `${KEY}:${index}`, value: "1" });
+      const watchers = new Watchers(world, []);
+      const client = watchers.share([KEY]);
+      cluster.delay(20, ({ to, message }) => to === FIRST && "found" in message);
+      watchers.start();
+      world.runUntil(() => watchers.wrongAbout(KEY, "old") === undefined);
+      client.setPaused(0, true);
+      world.runFor(200);
+      cluster.put("new");
+      world.runFor(200);
+      client.setPaused(0, false);
+      world.runFor(1_000);
+      return judge(watchers, "new");
+    },
+    slots: 1,
+    withRule: "up to date",
+    withoutRule: "stale",
+  },
 };

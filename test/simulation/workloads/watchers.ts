@@ -1,151 +1,255 @@
-// Clients that watch keys (W1 to W7) through every fault. No watcher may see a key go back, and at
-// the end each must know the state of every key. Its state at each cursor must be a consistent
-// snapshot.
-import { resumeFields, withTimeline } from "../../../shared/protocol/cursor.ts";
-import { compare, format, parsePair, type Version } from "../../../shared/model/record.ts";
+// Clients that watch keys (W1 to W10) through every fault. At the end each watch must know the
+// state of every key, and its state at each cursor must be a consistent snapshot. watched-copy.ts
+// checks what arrives on the way.
+//
+// A `SingleWatcher` has a connection for one watch, like a follower or an older client. A
+// `SharedWatcher` has many on one, and pauses, ends and resumes them at random.
 import type { Connection, Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
 import { pick, type Random } from "../world/random.ts";
-import type { Seen } from "../checkers/serializability.ts";
 import type { World } from "../world/world.ts";
+import { type CopyListener, type Marked, shown, WatchedCopy } from "./watched-copy.ts";
 
 /** The leader sends a message every second. After this much silence, a watcher reconnects. */
 const SILENT_MS_MAX = 3_000;
 const CHECK_MS = 500;
 const RECONNECT_MS_MAX = 300;
+const ACTIONS = ["pause", "pause", "pause", "resume elsewhere", "start over", "cursor", "reconnect"] as const;
+const ACTION_MS_MAX = 300;
+const PAUSE_MS_MAX = 1_500;
+/** The id of the request whose answers carry the changes. */
+const STREAM = 1;
 
 export class Watchers {
   /** A description of the first anomaly that a watcher observed. */
   violation: string | undefined;
-  readonly #watchers: readonly Watcher[];
+  readonly #world: World;
+  readonly #listener: CopyListener;
+  readonly #copies: WatchedCopy[] = [];
+  readonly #clients: { connect(): void }[] = [];
 
-  /** @param marked Gets what a watcher knows when it gets a cursor. */
+  /**
+   * @param prefixes Each gets a `SingleWatcher`.
+   * @param marked Gets what a watcher knows when it gets a cursor.
+   */
   constructor(world: World, prefixes: readonly string[], marked: Marked = () => undefined) {
+    this.#world = world;
     const violated = (text: string): void => void (this.violation ??= text);
-    this.#watchers = prefixes.map((prefix, index) => {
-      return new Watcher(world, `watcher ${index + 1}`, prefix, { violated, marked });
-    });
+    this.#listener = { violated, marked, trace: (text) => world.trace(text) };
+    for (const [index, prefix] of prefixes.entries()) {
+      const copy = new WatchedCopy(`watcher ${index + 1}`, prefix, this.#listener);
+      this.#copies.push(copy);
+      this.#clients.push(new SingleWatcher(world, copy));
+    }
+  }
+
+  /** Adds a client that has all of these watches. Only the first one reports its snapshots. */
+  share(prefixes: readonly string[]): SharedWatcher {
+    const name = `watcher ${this.#clients.length + 1}`;
+    const unmarked = { ...this.#listener, marked: () => undefined };
+    const copies = prefixes.map(
+      (prefix, index) => new WatchedCopy(`${name} of "${prefix}"`, prefix, index === 0 ? this.#listener : unmarked),
+    );
+    const client = new SharedWatcher(this.#world, name, copies);
+    this.#copies.push(...copies);
+    this.#clients.push(client);
+    return client;
   }
 
   start(): void {
-    for (const watcher of this.#watchers) watcher.connect();
+    for (const client of this.#clients) client.connect();
   }
 
-  /** Describes the first watcher that has another value for the key. */
+  /** Describes the first watch that has another value for the key. */
   wrongAbout(key: string, value: unknown): string | undefined {
-    const wrong = this.#watchers.find((watcher) => key.startsWith(watcher.prefix) && watcher.valueOf(key) !== value);
+    const wrong = this.#copies.find((copy) => key.startsWith(copy.prefix) && copy.valueOf(key) !== value);
     if (!wrong) return undefined;
     return `W1: ${wrong.name} believes that ${key} is ${shown(wrong.valueOf(key))}, and it is ${shown(value)}`;
   }
 }
 
-function shown(value: unknown): string {
-  return value === null ? "absent" : JSON.stringify(value)?.slice(0, 40);
+/** For a `SharedWatcher`: all keys, each of these, and what they begin with. Some come twice. */
+export function prefixesFor(keys: readonly string[]): string[] {
+  const some = keys.slice(0, 6);
+  const unused = ["unused", "unused:", "unused:a", "unused~"]; // enough to share a listing
+  return ["", ...some, ...some.slice(0, 3).map((key) => key.slice(0, -1)), ...unused];
 }
 
-type Marked = (watcher: string, state: readonly Seen[]) => void;
+class SingleWatcher {
+  readonly #link: LeaderLink;
 
-interface Listener {
-  readonly violated: (text: string) => void;
-  readonly marked: Marked;
+  constructor(world: World, copy: WatchedCopy) {
+    this.#link = new LeaderLink(world, copy.name, {
+      connected: () => this.#link.send({ id: STREAM, op: "watch", ...copy.request }),
+      line: (line) => {
+        copy.received(line);
+        if (line["cursor"] !== undefined) copy.reached(line);
+      },
+    });
+  }
+
+  connect(): void {
+    this.#link.connect();
+  }
 }
 
-interface Change {
-  readonly key: string;
-  readonly value: unknown;
-  readonly version: string;
+export class SharedWatcher {
+  readonly #world: World;
+  readonly #link: LeaderLink;
+  readonly #random: Random;
+  readonly #copies: readonly WatchedCopy[];
+  /** The number of each watch, by its index. */
+  readonly #numbers: number[] = [];
+  readonly #live = new Set<number>();
+  readonly #paused = new Set<number>();
+  #lastId = STREAM;
+
+  constructor(world: World, name: string, copies: readonly WatchedCopy[]) {
+    this.#world = world;
+    this.#copies = copies;
+    this.#random = world.stream(`${name}: actions`);
+    this.#link = new LeaderLink(world, name, {
+      connected: () => {
+        this.#link.send({ id: STREAM, op: "watches", owner: name });
+        for (const index of copies.keys()) this.#add(index);
+      },
+      line: (line) => this.#received(line),
+    });
+  }
+
+  connect(): void {
+    this.#link.connect();
+  }
+
+  /** Whether the cursors hold for this watch. */
+  isLive(index: number): boolean {
+    return this.#live.has(this.#numbers[index] ?? 0);
+  }
+
+  setPaused(index: number, paused: boolean): void {
+    if (paused) this.#paused.add(index);
+    else this.#paused.delete(index);
+    this.#send({ op: "pausewatch", watch: this.#numbers[index], paused });
+  }
+
+  /** Ends the watch, and resumes it under a new number. */
+  replace(index: number): void {
+    this.#send({ op: "endwatch", watch: this.#numbers[index] });
+    this.#add(index);
+  }
+
+  /** Does so many things, one after the other. Every pause ends by itself. */
+  actAtRandom(count: number): void {
+    if (count === 0) return;
+    this.#world.timers.after(this.#random() * ACTION_MS_MAX, () => {
+      if (this.#numbers.length > 0) this.#act();
+      this.actAtRandom(count - 1);
+    });
+  }
+
+  #act(): void {
+    const random = this.#random;
+    const index = Math.floor(random() ** 2 * this.#copies.length); // the first ones have the most keys
+    const action = pick(random, ACTIONS);
+    this.#world.trace(`${this.#copies[index]?.name}: ${action}`);
+    if (action === "reconnect") return this.#link.reconnect();
+    if (action === "cursor") return this.#send({ op: "getcursor" });
+    if (action === "start over") this.#copies[index]?.dropCursor();
+    if (action !== "pause") return this.replace(index);
+    this.setPaused(index, true);
+    this.#world.timers.after(random() * PAUSE_MS_MAX, () => this.setPaused(index, false));
+  }
+
+  #add(index: number): void {
+    this.#live.delete(this.#numbers[index] ?? 0);
+    this.#numbers[index] = ++this.#lastId;
+    this.#send({ op: "addwatch", watch: this.#numbers[index], ...this.#copies[index]?.request });
+    if (this.#paused.has(index)) this.setPaused(index, true);
+  }
+
+  #send(message: Message): void {
+    this.#link.send({ id: ++this.#lastId, ...message });
+  }
+
+  #received(line: Message): void {
+    const numbers = (field: string): readonly number[] => (line[field] ?? []) as number[];
+    for (const number of numbers("watches")) this.#copies[this.#numbers.indexOf(number)]?.received(line);
+    if (line["cursor"] === undefined) return;
+    for (const number of numbers("behind")) this.#live.delete(number);
+    for (const number of numbers("live")) this.#live.add(number);
+    for (const [index, copy] of this.#copies.entries()) if (this.isLive(index)) copy.reached(line);
+  }
 }
 
-class Watcher {
-  readonly name: string;
-  readonly prefix: string;
+interface LinkEvents {
+  readonly connected: () => void;
+  readonly line: (message: Message) => void;
+}
+
+/** Keeps a connection to the leader. It reconnects after any error. */
+class LeaderLink {
   readonly #world: World;
   readonly #process: Process;
   readonly #random: Random;
-  readonly #listener: Listener;
-  readonly #values = new Map<string, unknown>();
-  readonly #newest = new Map<string, Version>();
-  /** The changes that it has received since the last reset. */
-  readonly #seen = new Map<string, Seen>();
-  #cursor: string | undefined;
+  readonly #on: LinkEvents;
   #connection: Connection | undefined;
   /** Rises with every connection. Events of earlier ones do not count. */
   #attempt = 0;
   #receivedAt = 0;
 
-  constructor(world: World, name: string, prefix: string, listener: Listener) {
+  constructor(world: World, name: string, on: LinkEvents) {
     this.#world = world;
-    this.name = name;
-    this.prefix = prefix;
-    this.#listener = listener;
+    this.#on = on;
     this.#process = new Process(name, world.timers);
     this.#process.start();
-    this.#random = world.stream(this.#process.name);
+    this.#random = world.stream(name);
   }
 
-  valueOf(key: string): unknown {
-    return this.#values.get(key) ?? null;
+  /** Without a connection, the message is lost. */
+  send(message: Message): void {
+    this.#connection?.send(this.#process, message);
   }
 
   connect(): void {
     const { network, leader, coordinators, timers } = this.#world;
-    const random = this.#random;
     const attempt = ++this.#attempt;
     const isCurrent = (): boolean => attempt === this.#attempt;
-    const address = leader?.process.name ?? pick(random, [...coordinators.keys()]) ?? "";
+    const address = leader?.process.name ?? pick(this.#random, [...coordinators.keys()]) ?? "";
     this.#receivedAt = timers.now;
     network.connect(this.#process, address, {
       up: (connection) => {
         if (!isCurrent()) return connection.break();
         this.#connection = connection;
-        const since = this.#cursor === undefined ? {} : resumeFields(this.#cursor);
-        connection.send(this.#process, { id: 1, op: "watch", prefix: this.prefix, ...since });
+        this.#on.connected();
       },
       line: (_connection, message) => {
-        if (isCurrent()) this.#received(message);
+        if (!isCurrent()) return;
+        this.#receivedAt = timers.now;
+        if (message["status"] === "ok") this.#on.line(message);
+        else this.reconnect();
       },
       down: () => {
-        if (isCurrent()) this.#reconnect();
+        if (isCurrent()) this.reconnect();
       },
     });
     this.#checkLater(attempt);
+  }
+
+  reconnect(): void {
+    const attempt = ++this.#attempt;
+    this.#connection?.break();
+    this.#connection = undefined;
+    this.#world.timers.after(this.#random() * RECONNECT_MS_MAX, () => {
+      if (attempt === this.#attempt) this.connect();
+    });
   }
 
   #checkLater(attempt: number): void {
     const { timers } = this.#world;
     timers.after(CHECK_MS, () => {
       if (attempt !== this.#attempt) return;
-      if (timers.now - this.#receivedAt > SILENT_MS_MAX) this.#reconnect();
+      if (timers.now - this.#receivedAt > SILENT_MS_MAX) this.reconnect();
       else this.#checkLater(attempt);
     });
-  }
-
-  #reconnect(): void {
-    this.#attempt++;
-    this.#connection?.break();
-    this.#connection = undefined;
-    this.#world.timers.after(this.#random() * RECONNECT_MS_MAX, () => this.connect());
-  }
-
-  #received(message: Message): void {
-    this.#receivedAt = this.#world.timers.now;
-    if (message["status"] !== "ok") return this.#reconnect();
-    if (message["rewound"] === true) this.#listener.violated(`W7: ${this.name} was reset, and no history was lost`);
-    if (message["reset"] === true) for (const known of [this.#values, this.#seen]) known.clear();
-    for (const change of (message["changes"] ?? []) as readonly Change[]) this.#changed(change);
-    if (typeof message["cursor"] !== "string") return;
-    this.#cursor = withTimeline(message["cursor"], message["timeline"] as string | undefined);
-    this.#listener.marked(this.name, [...this.#seen.values()]);
-  }
-
-  #changed({ key, value, version }: Change): void {
-    this.#world.trace(`${this.name}: ${key} is ${shown(value)} ${version}`);
-    const received = parsePair(version) as Version;
-    const newest = this.#newest.get(key) ?? received;
-    if (compare(received, newest) < 0 && value !== null)
-      this.#listener.violated(`W3: ${this.name} saw version ${version} of ${key} after ${format(newest)}`);
-    else this.#newest.set(key, received);
-    this.#values.set(key, value);
-    this.#seen.set(key, { key, version, value: value as string | null });
   }
 }

@@ -1,0 +1,79 @@
+// Turns the states of keys into the lines that watchers get.
+//
+// It remembers the versions recently sent, so that no watcher sees a key go backwards: a catch-up
+// read can finish after a newer write was published (W3).
+import { BATCH_LINE_BYTES } from "../../../shared/limits.ts";
+import { compare, format, valueWeight, type Version } from "../../../shared/model/record.ts";
+import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
+import { lifetimeOf } from "../sequencer/apply-update.ts";
+import type { Epoch } from "../sequencer/epoch.ts";
+import type { ReadOutcome } from "../sequencer/operation.ts";
+
+const GENERATION_MS = 5_000;
+
+/** The latest state of a key. Without a value, it is absent. */
+export interface KeyState extends Omit<Extract<ReadOutcome, { readonly type: "value" }>, "type" | "stale"> {
+  readonly key: string;
+}
+
+export interface ChangesLine {
+  readonly changes: WatchedChange[];
+}
+
+export class ChangeLines {
+  readonly #epoch: Epoch;
+  #young = new Map<string, Version>();
+  #old = new Map<string, Version>();
+  #rotatedAt = 0;
+  /** The reads in flight, oldest first. Each may have missed the versions after its start. */
+  readonly #reads = new Set<{ readonly startedAt: number }>();
+
+  constructor(epoch: Epoch) {
+    this.#epoch = epoch;
+  }
+
+  /** Skips states that are older than one already sent. */
+  of(states: Iterable<KeyState>): ChangesLine[] {
+    const time = this.#epoch.time();
+    const lines: ChangesLine[] = [];
+    let bytes = Infinity;
+    for (const { key, value, origin, expiresAt } of states) {
+      if (!this.#admit(key, origin) && !this.#epoch.disabledRules.has("W3")) continue;
+      const weight = key.length + valueWeight(value);
+      if (bytes + weight > BATCH_LINE_BYTES) {
+        lines.push({ changes: [] });
+        bytes = 0;
+      }
+      bytes += weight;
+      const lifetime = value === null ? undefined : lifetimeOf({ expiresAt }, time);
+      lines.at(-1)?.changes.push({ key, value, version: format(origin), ...lifetime });
+    }
+    return lines;
+  }
+
+  /** @returns a function to call once the lines for what was read are made */
+  readBegan(): () => void {
+    const read = { startedAt: this.#epoch.timers.now };
+    this.#reads.add(read);
+    return () => void this.#reads.delete(read);
+  }
+
+  /** Forgets the versions that no read in flight can have missed. */
+  rotate(): void {
+    const { now } = this.#epoch.timers;
+    if (now - this.#rotatedAt < GENERATION_MS) return;
+    const [oldest] = this.#reads;
+    if (oldest && oldest.startedAt < this.#rotatedAt) return;
+    this.#rotatedAt = now;
+    this.#old = this.#young;
+    this.#young = new Map();
+  }
+
+  /** False if a newer version of the key was sent. Otherwise records this one. */
+  #admit(key: string, version: Version): boolean {
+    const known = this.#young.get(key) ?? this.#old.get(key);
+    if (known && compare(known, version) > 0) return false;
+    this.#young.set(key, version);
+    return true;
+  }
+}
