@@ -1,31 +1,16 @@
 // Subscribes to the leader's change stream, and resumes from the last cursor after a disconnect.
 //
-// The feed has its own connection, so a slow listener delays no operation. It caches no keys.
-import { KvError } from "../errors.ts";
-import { monotonicMs } from "../process/clock.ts";
-import { clearInterval, setInterval, sleep } from "../process/timers.ts";
+// The feeds of a client share one connection (connection/watch-hub.ts), which carries no
+// operations. A feed is cheap: it has no timer, and caches no keys.
+import type { KvError } from "../errors.ts";
 import type { WatchAnswer, WatchedChange } from "../protocol/client-messages.ts";
-import { resumeFields, withTimeline } from "../protocol/cursor.ts";
+import { resumeFields } from "../protocol/cursor.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
+import { hubOf, type WatchHub } from "./connection/watch-hub.ts";
+import type { ReachedCursor, Subscription } from "./connection/watch-link.ts";
 import { isTransient } from "./requests/retry-transient.ts";
-import { backoffMs } from "./requests/retry.ts";
-import type { Session } from "./connection/session.ts";
 
-const DIAL_TIMEOUT_MS = 2_000;
-/** The leader sends a heartbeat every second. */
-const SILENT_MS_MAX = 5_000;
-const CHECK_MS = 1_000;
-
-export interface ReachedCursor {
-  readonly cursor: string;
-  /**
-   * On the monotonic clock: every write acknowledged before this time has been delivered. With an
-   * older leader, which does not report it, this is the time of arrival.
-   */
-  readonly asOfMs: number;
-  /** For a follower: reports to the leader that everything up to the cursor is durable. */
-  readonly acknowledge: () => void;
-}
+export type { ReachedCursor };
 
 export interface FeedListener {
   /**
@@ -35,7 +20,10 @@ export interface FeedListener {
   reset(isRewound: boolean): void;
   /** The keys have no client prefix. */
   changed(changes: readonly WatchedChange[]): void;
-  /** All changes up to this cursor are delivered, and they form a consistent state (W6). */
+  /**
+   * All changes up to this cursor are delivered, and they form a consistent state (W6). Without
+   * changes, it is called every second.
+   */
   reached(reached: ReachedCursor): void;
   /** The connection has ended. The feed reconnects unless the listener closes it. */
   failed(error: KvError, isTransient: boolean): void;
@@ -51,130 +39,110 @@ interface FeedOptions {
 }
 
 export class ChangeFeed {
-  readonly #finder: LeaderFinder;
-  readonly #prefix: string;
-  /** The length of the client's prefix. */
-  readonly #hiddenChars: number;
-  readonly #listener: FeedListener;
-  readonly #follower: string | undefined;
-  /** The cursor from which the next connection resumes. */
-  #since: string | undefined;
-  #session: Session | undefined;
-  #isPaused = false;
-  #receivedAtMs = 0;
-  #wasAccepted = false;
+  readonly #hub: WatchHub;
+  readonly #subscription: FeedSubscription;
   #isClosed = false;
 
-  constructor(finder: LeaderFinder, { prefix, clientPrefix, since, follower }: FeedOptions, listener: FeedListener) {
-    this.#finder = finder;
-    this.#prefix = clientPrefix + prefix;
-    this.#hiddenChars = clientPrefix.length;
-    this.#since = since;
-    this.#follower = follower;
-    this.#listener = listener;
+  constructor(finder: LeaderFinder, options: FeedOptions, listener: FeedListener) {
+    this.#hub = hubOf(finder);
+    this.#subscription = new FeedSubscription(options, listener);
   }
 
+  /** The listener gets no call before this one has returned. */
   start(): void {
-    void this.#run();
+    if (!this.#isClosed) this.#hub.add(this.#subscription);
   }
 
   /**
-   * Backpressure: stops reading from this connection. The leader buffers nothing for a slow
-   * listener. A new connection starts unpaused.
+   * Backpressure, for this feed alone. What is in transit still arrives. The leader buffers nothing
+   * for a slow listener.
    */
   pause(): void {
-    if (this.#isPaused) return;
-    this.#isPaused = true;
-    this.#session?.pauseReading();
+    this.#setPaused(true);
   }
 
   resume(): void {
-    if (!this.#isPaused) return;
-    this.#isPaused = false;
-    this.#receivedAtMs = monotonicMs();
-    this.#session?.resumeReading();
+    this.#setPaused(false);
+  }
+
+  /** Asks for the next cursor now. A leader of an older version sends it within a second. */
+  requestCursor(): void {
+    this.#subscription.link?.requestCursor(this.#subscription);
   }
 
   /** Drops the cursor and restarts with a full listing. */
   startOver(): void {
-    this.#since = undefined;
-    this.#session?.abandon("the watch restarts");
+    this.#subscription.since = undefined;
+    if (!this.#subscription.link) return;
+    this.#hub.remove(this.#subscription);
+    this.start();
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#session?.abandon("the watch was closed");
+    this.#hub.remove(this.#subscription);
   }
 
-  async #run(): Promise<void> {
-    await Promise.resolve(); // the caller gets the watch before it can end
-    for (let attempt = 0; !this.#isClosed; attempt++) {
-      const error = await this.#follow();
-      if (this.#isClosed) return;
-      this.#listener.failed(error, canReconnect(error, this.#wasAccepted));
-      if (!this.#isClosed) await sleep(backoffMs(attempt));
-    }
+  #setPaused(isPaused: boolean): void {
+    const subscription = this.#subscription;
+    if (subscription.isPaused === isPaused) return;
+    subscription.isPaused = isPaused;
+    subscription.link?.pauseChanged(subscription);
+  }
+}
+
+/** Passes what the link receives to the listener. */
+class FeedSubscription implements Subscription {
+  link: Subscription["link"];
+  isPaused = false;
+  wasAccepted = false;
+  failures = 0;
+  /** The cursor from which the next link resumes. */
+  since: string | undefined;
+  readonly #prefix: string;
+  /** The length of the client's prefix. */
+  readonly #hiddenChars: number;
+  readonly #follower: string | undefined;
+  readonly #listener: FeedListener;
+
+  constructor({ prefix, clientPrefix, since, follower }: FeedOptions, listener: FeedListener) {
+    this.#prefix = clientPrefix + prefix;
+    this.#hiddenChars = clientPrefix.length;
+    this.since = since;
+    this.#follower = follower;
+    this.#listener = listener;
   }
 
-  /** Watches over one connection. Returns why it ended. */
-  async #follow(): Promise<KvError> {
-    await this.#finder.wait({ deadlineAtMs: monotonicMs() + DIAL_TIMEOUT_MS, signal: undefined });
-    const leader = this.#finder.session;
-    if (!leader || this.#isClosed) return this.#finder.noLeader("for a watch");
-    let session: Session | undefined;
-    let check: NodeJS.Timeout | undefined;
-    try {
-      session = await this.#finder.open(leader.address, { timeoutMs: DIAL_TIMEOUT_MS });
-      if (this.#isClosed) return new KvError("CANCELLED", "the watch was closed");
-      const used = session;
-      this.#session = used;
-      this.#receivedAtMs = monotonicMs();
-      let receivedBytes = used.receivedBytes;
-      check = setInterval(() => {
-        if (used.receivedBytes !== receivedBytes) this.#receivedAtMs = monotonicMs(); // a large value on a slow link
-        ({ receivedBytes } = used);
-        if (!this.#isPaused && monotonicMs() - this.#receivedAtMs > SILENT_MS_MAX) used.abandon("the leader is silent");
-      }, CHECK_MS);
-      const about = {
-        ...(this.#since !== undefined && resumeFields(this.#since)),
-        ...(this.#follower !== undefined && { follower: this.#follower, acknowledges: true }),
-      };
-      const onAnswer = (answer: WatchAnswer): void => this.#received(used, answer);
-      await used.call({ op: "watch", prefix: this.#prefix, ...about }, onAnswer, { timeoutMs: SILENT_MS_MAX });
-      return new KvError("LOST", "the leader ended the watch");
-    } catch (error) {
-      if (!(error instanceof KvError)) throw error;
-      if (error.code === "NOT_LEADER") this.#finder.notLeader(leader, error.details["leader"]);
-      return error;
-    } finally {
-      clearInterval(check);
-      this.#session = undefined;
-      this.#isPaused = false;
-      await session?.close();
-    }
+  get isFollower(): boolean {
+    return this.#follower !== undefined;
   }
 
-  #received(session: Session, { reset, rewound, changes = [], cursor, timeline, asOf, token }: WatchAnswer): void {
-    if (this.#isClosed) return;
-    this.#wasAccepted = true;
-    this.#receivedAtMs = monotonicMs();
+  request(): ReturnType<Subscription["request"]> {
+    return {
+      prefix: this.#prefix,
+      ...(this.since !== undefined && resumeFields(this.since)),
+      ...(this.#follower !== undefined && { follower: this.#follower, acknowledges: true }),
+    };
+  }
+
+  received({ reset, rewound, changes = [] }: WatchAnswer): void {
     if (reset === true) {
-      this.#since = undefined; // the listener has dropped the state that it belongs to
+      this.since = undefined; // the listener drops the state that it belongs to
       this.#listener.reset(rewound === true);
     }
-    if (changes.length > 0 && !this.#isClosed)
-      this.#listener.changed(this.#hiddenChars === 0 ? changes : this.#withoutPrefix(changes));
-    if (cursor === undefined || this.#isClosed) return;
-    this.#since = withTimeline(cursor, timeline);
-    const acknowledge = (): void => {
-      // If this acknowledgement is lost, the next one covers it.
-      if (token !== undefined) session.call({ op: "ping", stored: token }).catch(() => {});
-    };
-    this.#listener.reached({
-      cursor: this.#since,
-      asOfMs: Math.min(asOf ?? Infinity, this.#receivedAtMs),
-      acknowledge,
-    });
+    if (changes.length > 0) this.#listener.changed(this.#hiddenChars === 0 ? changes : this.#withoutPrefix(changes));
+  }
+
+  reached(reached: ReachedCursor): void {
+    this.since = reached.cursor;
+    this.failures = 0;
+    this.#listener.reached(reached);
+  }
+
+  failed(error: KvError): void {
+    const canReconnect =
+      error.code === "OVERLOADED" ? this.wasAccepted : error.code === "NODE_UNREACHABLE" || isTransient(error);
+    this.#listener.failed(error, canReconnect);
   }
 
   /** Drops a key that equals the prefix, because it would become the empty key. */
@@ -182,10 +150,4 @@ export class ChangeFeed {
     const own = changes.filter(({ key }) => key.length > this.#hiddenChars);
     return own.map((change) => ({ ...change, key: change.key.slice(this.#hiddenChars) }));
   }
-}
-
-/** @param hasWorked Whether the leader has accepted this watch before. */
-function canReconnect(error: KvError, hasWorked: boolean): boolean {
-  if (error.code === "OVERLOADED") return hasWorked;
-  return error.code === "NODE_UNREACHABLE" || isTransient(error);
 }

@@ -416,6 +416,7 @@ export class KvClient implements AsyncDisposable {
    * or a disconnect. Keys and values are limited to 64 MiB in total.
    * @throws KvError TOO_LARGE, NO_LEADER, …
    */
+  live<Value>(options: LiveOptions<Value> & { readonly schema: object }): Promise<LiveMap<Value>>;
   live(options?: LiveOptions): Promise<LiveMap>;
   live<Value>(options: LiveOptions<Value> & Required<Pick<LiveOptions<Value>, "parse">>): Promise<LiveMap<Value>>;
   async live<Value>(options: LiveOptions<Value> = NO_OPTIONS): Promise<LiveMap<Value>> {
@@ -426,6 +427,7 @@ export class KvClient implements AsyncDisposable {
       const map: LiveMap<Value> = new LiveMap(options, {
         finder: this.#finder,
         clientPrefix: this.#prefix,
+        timeoutMs: this.#options.timeoutMs ?? DEADLINE_MS_DEFAULT,
         begun: (error) => (error ? reject(error) : resolve(map)),
         closed: () => this.#disown(map),
       });

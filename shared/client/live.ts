@@ -8,13 +8,16 @@ import { monotonicMs } from "../process/clock.ts";
 import { clearTimeout, queueMicrotask, setTimeout } from "../process/timers.ts";
 import type { WatchedChange } from "../protocol/client-messages.ts";
 import { valueWeight } from "../model/record.ts";
-import { ChangeFeed } from "./change-feed.ts";
+import { ChangeFeed, type ReachedCursor } from "./change-feed.ts";
 import { Entry } from "./entry.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
-import type { LiveOptions } from "./options.ts";
+import { LiveProgress, type Versioned } from "./live-progress.ts";
+import { checkOptions, type CommitOptions, type LiveOptions, NO_OPTIONS } from "./options.ts";
 
 /** The delay before retrying after the cache has exceeded its size limit. */
 const TOO_LARGE_MS = 60_000;
+/** Of the changes between two cursors, `waitFor` recognizes so many by their version. */
+const VERSIONS_MAX = 1_000;
 
 interface Item<Value> {
   readonly entry: Entry;
@@ -29,6 +32,8 @@ type Items<Item> = ReturnType<ReadonlyMap<string, Item>["values"]>;
 interface LiveContext {
   readonly finder: LeaderFinder;
   readonly clientPrefix: string;
+  /** The default of `waitFor`. */
+  readonly timeoutMs: number;
   /** Called once, when the initial load has succeeded or failed. */
   readonly begun: (error?: KvError) => void;
   /** Called once, at the end. */
@@ -52,6 +57,7 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   /** The changes since the last cursor. Null: deleted. */
   #staged = new Map<string, Item<Value> | null>();
   #stagedBytes = 0;
+  #stagedVersions: Set<string> | undefined;
   /** Whether `#staged` starts with a full listing. */
   #isFullListing = false;
   /** Whether `#staged` may have different values under known versions (W7). */
@@ -60,13 +66,13 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   #retry: NodeJS.Timeout | undefined;
   #hasBegun = false;
   #isClosed = false;
-  #currentAtMs = Number.NEGATIVE_INFINITY;
+  readonly #progress = new LiveProgress();
   #error: KvError | undefined;
   readonly #listeners = new Set<(key: string) => void>();
 
-  constructor({ prefix = "", parse }: LiveOptions<Value>, context: LiveContext) {
+  constructor({ prefix = "", parse, schema }: LiveOptions<Value>, context: LiveContext) {
     this.#prefix = prefix;
-    this.#parse = parse;
+    this.#parse = schema ? (entry) => entry.json(schema) : parse;
     this.#context = context;
     this.#follow();
   }
@@ -81,7 +87,7 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
 
   /**
    * Returns the same object until the entry changes.
-   * @throws what `parse` throws
+   * @throws what `parse` throws, or KvError INVALID_VALUE if the value does not match `schema`
    */
   get(key: string): Value | undefined {
     const item = this.#items.get(key);
@@ -123,11 +129,34 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   }
 
   /**
+   * Resolves when the map has this write, or a later one of its key. The key may be any.
+   *
+   * ```ts
+   * await flags.waitFor(await kv.put("flag:beta", "on"));
+   * flags.get("flag:beta"); // never the value from before
+   * ```
+   * @param written A version, or anything that has one, such as the result of a write.
+   * @throws KvError TIMEOUT, or CANCELLED if the signal aborts or the map is closed first
+   */
+  async waitFor(written: Versioned, options: CommitOptions = NO_OPTIONS): Promise<void> {
+    checkOptions("waitFor", options);
+    const { timeoutMs = this.#context.timeoutMs, signal } = options;
+    const deadline = { deadlineAtMs: monotonicMs() + timeoutMs, signal };
+    const result = await this.#progress.until(written, deadline, () => this.#feed?.requestCursor());
+    if (result === "aborted") throw new KvError("CANCELLED", "waitFor was aborted by the caller", { aborted: true });
+    if (result === "closed") throw new KvError("CANCELLED", "the copy was closed before it had this write");
+    if (result === "done") return;
+    const why = this.#error ? ` (${this.#error.message})` : "";
+    const text = `the copy did not get this write within ${timeoutMs} ms${why}: wait again, or read the key with get`;
+    throw new KvError("TIMEOUT", text);
+  }
+
+  /**
    * An upper bound on staleness, in ms: the map has every write that was acknowledged longer ago.
    * It is normally about a second, and grows on a slow link or while the leader is unreachable.
    */
   get ageMs(): number {
-    return Math.round(monotonicMs() - this.#currentAtMs);
+    return Math.round(monotonicMs() - this.#progress.currentAtMs);
   }
 
   /** Why the map is not receiving updates. Undefined while it is current. */
@@ -142,6 +171,7 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
     clearTimeout(this.#retry);
     this.#feed?.close();
     this.#error ??= new KvError("CANCELLED", "the copy was closed");
+    this.#progress.close();
     this.#begin(this.#error);
     this.#context.closed();
   }
@@ -168,7 +198,7 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
     this.#feed = new ChangeFeed(finder, about, {
       reset: (isRewound) => this.#reset(isRewound),
       changed: (changes) => this.#changed(changes),
-      reached: ({ asOfMs }) => this.#reached(asOfMs),
+      reached: (reached) => this.#reached(reached),
       failed: (error, isTransient) => this.#failed(error, isTransient),
     });
     this.#feed.start();
@@ -182,6 +212,7 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
   #clearStaged(isFullListing: boolean): void {
     this.#staged = new Map();
     this.#stagedBytes = 0;
+    this.#stagedVersions = undefined;
     this.#isFullListing = isFullListing;
   }
 
@@ -190,21 +221,28 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
       const bytes = key.length + valueWeight(value);
       this.#stagedBytes += bytes - (this.#staged.get(key)?.bytes ?? 0);
       this.#staged.set(key, value === null ? null : { entry: new Entry({ key, value, ...about }), bytes });
+      if (!this.#isFullListing && (this.#stagedVersions ??= new Set()).size < VERSIONS_MAX)
+        this.#stagedVersions.add(about.version);
     }
     if (this.#stagedBytes > LIVE_BYTES_MAX) this.#tooLarge();
   }
 
-  #reached(asOfMs: number): void {
+  #reached(reached: ReachedCursor): void {
+    const versions = this.#stagedVersions;
+    this.#error = undefined;
+    if (this.#isFullListing || this.#staged.size > 0) this.#applyStaged();
+    this.#isRewound = false;
+    this.#progress.advance(reached, versions);
+    this.#begin();
+    if (this.#bytes > LIVE_BYTES_MAX) this.#tooLarge();
+  }
+
+  #applyStaged(): void {
     const staged = this.#staged;
     if (this.#isFullListing) for (const key of this.#items.keys()) if (!staged.has(key)) staged.set(key, null);
     this.#clearStaged(false);
-    this.#currentAtMs = asOfMs;
-    this.#error = undefined;
     const changed = [...staged].filter(([key, item]) => this.#replace(key, item));
-    this.#isRewound = false;
-    this.#begin();
     for (const [key] of changed) for (const listener of this.#listeners) queueMicrotask(() => listener(key));
-    if (this.#bytes > LIVE_BYTES_MAX) this.#tooLarge();
   }
 
   /** @returns whether the entry changed */

@@ -163,6 +163,8 @@ export interface LiveOptions<Value = Entry> {
    * Default: the entry itself. Declared as a method, so that the ESM and CommonJS types match.
    */
   parse?(this: void, entry: Entry): Value;
+  /** Instead of `parse`: the values are JSON, and this Standard Schema validates them. */
+  readonly schema?: StandardSchema<unknown, Value> | undefined;
 }
 
 export interface StreamOptions<Input = unknown, Output = Input> {
@@ -348,9 +350,12 @@ export function checkWatch(options: WatchOptions): void {
 /** @throws KvError BAD_REQUEST */
 export function checkLive(options: LiveOptions<unknown>): void {
   checkNames("live", options);
-  const { prefix, parse } = options;
+  const { prefix, parse, schema } = options;
   if (prefix !== undefined && prefix !== "") checkKey(prefix);
   if (parse !== undefined && typeof parse !== "function") throw bad("parse must be a function that gets an entry");
+  if (schema === undefined) return;
+  checkSchema(schema);
+  if (parse !== undefined) throw bad("use only one of parse, schema");
 }
 
 /** @throws KvError BAD_REQUEST */
@@ -426,7 +431,8 @@ const NAMES = {
   commit: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   atomicPut: { ttlMs: true, expiresAt: true },
   watch: { prefix: true, since: true, signal: true } satisfies Names<WatchOptions>,
-  live: { prefix: true, parse: true } satisfies Names<LiveOptions>,
+  live: { prefix: true, parse: true, schema: true } satisfies Names<LiveOptions>,
+  waitFor: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   scan: { ...SCAN_PAGE, limit: true } satisfies Names<ScanPageOptions & ScanOptions>,
   scanPage: SCAN_PAGE,
   stream: { ttlMs: true, schema: true } satisfies Names<StreamOptions>,

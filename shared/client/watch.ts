@@ -5,6 +5,7 @@
 // a cursor is a state that the cluster had (W6).
 import { KvError } from "../errors.ts";
 import { queueMicrotask } from "../process/timers.ts";
+import { valueWeight } from "../model/record.ts";
 import type { WatchedChange } from "../protocol/client-messages.ts";
 import { onAbort } from "./requests/abort.ts";
 import { ChangeFeed } from "./change-feed.ts";
@@ -24,13 +25,15 @@ export interface Change {
   readonly cursor: string | undefined;
 }
 
-/** The high-water mark of buffered changes. Above it, the connection is paused. */
+/** The high-water marks of buffered changes. Above either, the watch is paused. */
 const WAITING_MAX = 10_000;
+const WAITING_BYTES_MAX = 16 * 1024 * 1024;
 
 interface Waiting {
   readonly key: string;
   readonly entry: Entry | null;
   readonly version: string;
+  readonly bytes: number;
 }
 
 interface Batch {
@@ -51,6 +54,10 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   /** What is being delivered. */
   #batch = emptyBatch();
   #next: Batch | undefined;
+  /** The values in both. */
+  #waitingBytes = 0;
+  /** Whether the loop has handled everything, and waits for more. */
+  #isIdle = false;
   /**
    * The version of every existing key. After a reset, it reveals deletes whose tombstones the
    * cluster has purged. A watch with `since` ends on a reset, and so needs no such map.
@@ -126,7 +133,11 @@ export class Watch implements AsyncIterable<Change>, Disposable {
         if (next) yield next;
         else if (this.#error) throw this.#error;
         else if (this.#ended) return;
-        else await new Promise<void>((resolve) => (this.#wake = resolve));
+        else {
+          this.#isIdle = true;
+          await new Promise<void>((resolve) => (this.#wake = resolve));
+          this.#isIdle = false;
+        }
       }
     } finally {
       this.close();
@@ -143,9 +154,10 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     }
     const [next] = this.#batch.changes.values();
     if (!next) return undefined;
-    const { key, entry, version } = next;
+    const { key, entry, version, bytes } = next;
     this.#batch.changes.delete(key);
-    if (this.#waitingCount < WAITING_MAX / 2) this.#feed.resume();
+    this.#waitingBytes -= bytes;
+    if (this.#waitingCount < WAITING_MAX / 2 && this.#waitingBytes < WAITING_BYTES_MAX / 2) this.#feed.resume();
     const value = entry === null ? null : entry.isText ? entry.text() : entry.bytes;
     return { key, value, entry, version, cursor: this.#cursor };
   }
@@ -180,14 +192,21 @@ export class Watch implements AsyncIterable<Change>, Disposable {
 
   #changed(changes: readonly WatchedChange[]): void {
     for (const change of changes) this.#add(change);
-    if (this.#waitingCount > WAITING_MAX) this.#feed.pause();
+    if (this.#waitingCount > WAITING_MAX || this.#waitingBytes > WAITING_BYTES_MAX) this.#feed.pause();
     this.#wake();
   }
 
   #reached(cursor: string): void {
-    const version = cursor.split("-", 1)[0] ?? "";
-    for (const key of this.#unconfirmed ?? []) this.#add({ key, value: null, version });
-    this.#unconfirmed = undefined;
+    if (this.#unconfirmed) {
+      const version = cursor.split("-", 1)[0] ?? "";
+      for (const key of this.#unconfirmed) this.#add({ key, value: null, version });
+      this.#unconfirmed = undefined;
+    }
+    // Every idle watch gets here once a second, which is no reason to wake its loop.
+    if (this.#isIdle && this.#batch.changes.size === 0) {
+      this.#cursor = cursor;
+      return this.#resolveReady();
+    }
     (this.#next ?? this.#batch).cursor = cursor;
     this.#wake();
   }
@@ -198,7 +217,9 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     const entry = value === null ? null : new Entry({ key, value, version, expiresAt, ttlMs });
     const batch = this.#batch.cursor === undefined ? this.#batch : (this.#next ??= emptyBatch());
     batch.cursor = undefined;
-    batch.changes.set(key, { key, entry, version });
+    const bytes = valueWeight(value);
+    this.#waitingBytes += bytes - (batch.changes.get(key)?.bytes ?? 0);
+    batch.changes.set(key, { key, entry, version, bytes });
   }
 }
 

@@ -108,6 +108,8 @@ export class LeaderFinder {
   #checkedAtMs = Number.NEGATIVE_INFINITY;
   /** Old sessions that are draining. */
   readonly #retiring = new Set<Session>();
+  /** See `closeWith`. */
+  readonly #others = new Set<Session>();
   readonly #silenceDetector: SilenceDetector;
   readonly #lookups: NodeJS.Timeout;
   #closed = false;
@@ -243,6 +245,13 @@ export class LeaderFinder {
     });
   }
 
+  /** `close` closes this session too, unless it has ended by then. */
+  closeWith(session: Session): void {
+    if (this.#closed) return session.abandon("the client is closed");
+    this.#others.add(session);
+    void session.closed.then(() => this.#others.delete(session));
+  }
+
   /** Closes all sessions. All operations must have ended before. */
   async close(): Promise<void> {
     this.#closed = true;
@@ -250,6 +259,7 @@ export class LeaderFinder {
     this.#silenceDetector.stop();
     clearInterval(this.#lookups);
     for (const done of this.#waiters) done();
+    for (const session of this.#others) session.abandon("the client is closed");
     const sessions = [...this.#retiring, ...(this.#session === null ? [] : [this.#session])];
     this.#session = null;
     await Promise.all(sessions.map((session) => session.close()));

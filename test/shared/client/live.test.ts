@@ -1,7 +1,8 @@
 // The copy that `live` keeps, with a real cluster in this process.
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, expectTypeOf, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
+import type { StandardSchema } from "../../../shared/client/schema.ts";
 import { longTest } from "../../support/long.ts";
 import { slowLink } from "../../support/slow-link.ts";
 import { soon } from "../../support/soon.ts";
@@ -10,12 +11,14 @@ interface Flag {
   readonly on: boolean;
 }
 
+const PATIENT = { timeoutMs: 30_000 };
+
 let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 10_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 
@@ -54,6 +57,58 @@ test("a value that `parse` refuses is an error only for those who read it", asyn
   expect(() => map.get("bad:1")).toThrow('"bad:1" is not JSON');
 });
 
+test("a schema types the values, and names the key and field of one that does not match", async () => {
+  const validate = (value: unknown) =>
+    typeof (value as Flag).on === "boolean"
+      ? { value: value as Flag }
+      : { issues: [{ message: "no boolean", path: ["on"] }] };
+  const schema: StandardSchema<unknown, Flag> = { "~standard": { version: 1, validate } };
+  await kv.putJson("typed:good", { on: true });
+  await kv.putJson("typed:bad", { on: "yes" });
+  using flags = await kv.live({ prefix: "typed:", schema });
+  expectTypeOf(flags.get("typed:good")).toEqualTypeOf<Flag | undefined>();
+  expect(flags.get("typed:good")).toEqual({ on: true });
+  expect(() => flags.get("typed:bad")).toThrow('the value of "typed:bad" does not match the schema at on');
+  await expect(kv.live({ schema, parse: () => ({ on: true }) })).rejects.toThrow("use only one of parse, schema");
+  await expect(kv.live({ schema: null } as object)).rejects.toThrow("must be a Standard Schema");
+});
+
+test("after waitFor, the copy has the write: a put, a delete, a commit, or one of another key", async () => {
+  await using other = await cluster.connect(PATIENT);
+  using copy = await kv.prefix("own:").live({ parse: (entry) => entry.text() });
+  for (let round = 0; round < 10; round++) {
+    await copy.waitFor(await other.put("own:a", `${round}`));
+    expect(copy.get("a")).toBe(`${round}`);
+    await copy.waitFor(await other.atomic().put("own:b", `${round}`).delete("own:a").commit());
+    expect([...copy]).toEqual([["b", `${round}`]]);
+    await other.put("own:c", "1");
+    await copy.waitFor((await other.atomic().put("elsewhere", "1").commit()).version);
+    expect(copy.has("c")).toBe(true);
+    await copy.waitFor(await other.delete("own:b"));
+    await other.delete("own:c");
+    await copy.waitFor(await other.delete("own:c")); // it finds nothing, and has no version
+    expect(copy.size).toBe(0);
+  }
+});
+
+test("waitFor ends at its timeout, at an abort, and when the copy is closed without the write", async () => {
+  const copy = await kv.live({ prefix: "ends:" });
+  const written = await kv.put("ends:a", "1");
+  await copy.waitFor(written);
+  const never = "99.1";
+  await expect(copy.waitFor(never, { timeoutMs: 20 })).rejects.toMatchObject({ code: "TIMEOUT" });
+  await expect(copy.waitFor(never, { signal: AbortSignal.abort() })).rejects.toMatchObject({ code: "CANCELLED" });
+  for (const wrong of ["soon", 3.1, null, undefined, {}, { version: 7 }])
+    await expect(copy.waitFor(wrong as string)).rejects.toMatchObject({ code: "BAD_REQUEST" });
+  await expect(copy.waitFor(Promise.resolve(written) as object)).rejects.toThrow("await the write first");
+  await expect(copy.waitFor(written, { timeout: 1 } as object)).rejects.toThrow("waitFor has no option timeout");
+  const waiting = copy.waitFor(never);
+  copy.close();
+  await expect(waiting).rejects.toMatchObject({ code: "CANCELLED" });
+  await copy.waitFor(written);
+  await expect(copy.waitFor(await kv.put("ends:a", "2"))).rejects.toMatchObject({ code: "CANCELLED" });
+});
+
 longTest("more than 64 MiB are refused, and the error says what to do", async () => {
   const value = "x".repeat(1024 * 1024);
   const keys = Array.from({ length: 65 }, (_, index) => `large:${index}`);
@@ -66,7 +121,9 @@ longTest("more than 64 MiB are refused, and the error says what to do", async ()
 });
 
 test("a mistake in the options is refused at once", async () => {
-  await expect(kv.live({ perfix: "a" } as object)).rejects.toThrow("live has no option perfix, only prefix, parse");
+  await expect(kv.live({ perfix: "a" } as object)).rejects.toThrow(
+    "live has no option perfix, only prefix, parse, schema",
+  );
 });
 
 test("ageMs counts the time that a cursor has spent on a slow link", async () => {

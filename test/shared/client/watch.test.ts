@@ -1,14 +1,15 @@
-// How a watch ends, with a real cluster in this process.
+// How a watch ends, and what it does to others, with a real cluster in this process.
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
+import { soon } from "../../support/soon.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 10_000 });
+  kv = await cluster.connect({ timeoutMs: 30_000 });
   await kv.putMany(Array.from({ length: 20 }, (_, index) => [`present:${index}`, "1"]));
 });
 afterAll(() => cluster.close());
@@ -51,4 +52,29 @@ test("a closed client refuses to watch", async () => {
   const refusal = { code: "SHUTTING_DOWN", message: "the client is closed; nothing was sent" };
   expect(() => closed.watch()).toThrow(expect.objectContaining(refusal));
   await expect(closed.prefix("a:").live()).rejects.toMatchObject(refusal);
+});
+
+test("a loop that does not read holds up no other watch of its client, and later gets every key", async () => {
+  const keys = Array.from({ length: 200 }, (_, index) => `slow:${index}`);
+  const value = "x".repeat(100_000); // together above the limit at which a watch pauses
+  const slow = kv.watch({ prefix: "slow:" });
+  using other = await kv.live({ prefix: "slow:last" });
+  await kv.putMany(keys.map((key) => [key, value] as const));
+  await other.waitFor(await kv.put("slow:last", "1"));
+  expect(other.size).toBe(1);
+  const missing = new Set([...keys, "slow:last"]);
+  for await (const { key } of slow) if (missing.delete(key) && missing.size === 0) break;
+  await kv.deleteMany(keys);
+});
+
+test("the cursor of an idle watch advances, and a refused watch does not end the others", async () => {
+  using idle = kv.watch({ prefix: "idle:" });
+  const loop = idle[Symbol.asyncIterator]().next();
+  await idle.ready;
+  const first = idle.cursor;
+  await expect(kv.watch({ since: "yesterday" }).ready).rejects.toMatchObject({ code: "BAD_REQUEST" });
+  await kv.put("elsewhere", "1");
+  await soon(() => expect(idle.cursor).not.toBe(first));
+  await kv.put("idle:a", "1");
+  expect((await loop).value).toMatchObject({ key: "idle:a" });
 });

@@ -12,7 +12,10 @@ const CLIENT = "client";
 const STREAM = "chat";
 
 /** Runs a connected client on the virtual clock. @returns the result of `use` */
-async function withClient({ world }: ScriptedCluster, use: (kv: KvClient) => Promise<unknown>): Promise<unknown> {
+export async function withClient(
+  { world }: ScriptedCluster,
+  use: (kv: KvClient) => Promise<unknown>,
+): Promise<unknown> {
   const restore = installVirtualTime(world.timers, world.stream("Math.random"));
   const connectAndUse = async (): Promise<unknown> => {
     await using kv = libraryClient(world, new Process(CLIENT, world.timers), 10_000);

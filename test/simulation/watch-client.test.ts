@@ -1,0 +1,124 @@
+// The watches of the real client library, on the virtual clock: its connections, failovers, and
+// leaders of an older version.
+import { expect, test } from "vitest";
+import type { KvClient, LiveMap } from "../../shared/client/client.ts";
+import { OLDER_LEADER_WATCHES_MAX } from "../../shared/limits.ts";
+import { longTest } from "../support/long.ts";
+import { withClient } from "./scripts/client-library.ts";
+import { FIRST, KEY, ScriptedCluster, SECOND } from "./scripts/script.ts";
+import { sleep } from "./workloads/application.ts";
+
+function start(): ScriptedCluster {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  cluster.startStandby();
+  return cluster;
+}
+
+function connections({ world }: ScriptedCluster, address: string): number {
+  return world.network.connectionsOf("client").filter(({ server }) => server.process.name === address).length;
+}
+
+/**
+ * Takes the feature out of this coordinator's hello. It still serves `watch`, as an older one does.
+ */
+function actOlder(cluster: ScriptedCluster, address: string): void {
+  cluster.drop(({ from, message }) => {
+    if (from === address) Reflect.deleteProperty(message, "sharesWatches");
+    return false;
+  });
+}
+
+function rooms(kv: KvClient, count: number): Promise<LiveMap[]> {
+  return Promise.all(Array.from({ length: count }, (_, index) => kv.prefix(`room ${index}~`).live()));
+}
+
+async function expectCurrent(kv: KvClient, copies: readonly LiveMap[], value: string): Promise<void> {
+  const check = async (copy: LiveMap, index: number): Promise<void> => {
+    await copy.waitFor(await kv.put(`room ${index}~topic`, value));
+    expect(copy.get("topic")?.text()).toBe(value);
+  };
+  await Promise.all(copies.map(check));
+}
+
+test("all watches share one connection, which outlives the last one for a while, but not the client", async () => {
+  const cluster = start();
+  await withClient(cluster, async (kv) => {
+    const copies = await rooms(kv, 20);
+    await expectCurrent(kv, copies, "first");
+    expect(connections(cluster, FIRST)).toBe(2);
+    for (let count = 0; count < 12; count++) {
+      await sleep(250);
+      expect(copies[0]?.ageMs).toBeLessThan(1_200);
+    }
+    for (const copy of copies) copy.close();
+    await sleep(1_000);
+    expect(connections(cluster, FIRST)).toBe(2);
+    await sleep(10_000);
+    expect(connections(cluster, FIRST)).toBe(1);
+    await expectCurrent(kv, await rooms(kv, 1), "second");
+  });
+  expect(connections(cluster, FIRST)).toBe(0);
+});
+
+test("waitFor does not wait for the next beat, also for a commit of other keys", async () => {
+  const cluster = start();
+  await withClient(cluster, async (kv) => {
+    const copy = await kv.live({ prefix: "flag:" });
+    for (let count = 0; count < 5; count++) {
+      await copy.waitFor(await kv.put(KEY, "1"), { timeoutMs: 50 });
+      await copy.waitFor(await kv.atomic().put(KEY, "2").commit(), { timeoutMs: 50 });
+    }
+    expect(copy.size).toBe(0);
+  });
+});
+
+test("waitFor holds across a failover, for a write whose change the old leader never delivered", async () => {
+  const cluster = start();
+  await withClient(cluster, async (kv) => {
+    const copy = await kv.live({ prefix: KEY });
+    const end = cluster.drop(({ from, message }) => from === FIRST && message["done"] === false);
+    const waiting = copy.waitFor(await kv.put(KEY, "new"));
+    cluster.world.crashCoordinator(FIRST);
+    end();
+    await waiting;
+    expect(copy.get(KEY)?.text()).toBe("new");
+  });
+});
+
+test("a client that only watches finds the next leader if the first one is cut off in silence", async () => {
+  const cluster = start();
+  const { world } = cluster;
+  await withClient(cluster, async (kv) => {
+    const copy = await kv.live({ prefix: KEY });
+    cluster.drop(({ from, to }) => from === FIRST || to === FIRST);
+    await sleep(8_000);
+    world.request({ op: "put", key: KEY, value: "new" }, () => undefined, SECOND);
+    await sleep(100);
+    expect(copy.get(KEY)?.text()).toBe("new");
+  });
+});
+
+test.each([
+  ["an older leader to a new one", FIRST, [6, 2]],
+  ["a new leader to an older one", SECOND, [2, 6]],
+])("watches survive a failover from %s, which needs a connection for each", async (_, older, expected) => {
+  const cluster = start();
+  actOlder(cluster, older);
+  await withClient(cluster, async (kv) => {
+    const copies = await rooms(kv, 5);
+    await expectCurrent(kv, copies, "before");
+    const before = connections(cluster, FIRST);
+    cluster.world.crashCoordinator(FIRST);
+    await expectCurrent(kv, copies, "after");
+    expect([before, connections(cluster, SECOND)]).toEqual(expected);
+  });
+});
+
+longTest("at the limit of an older leader, the error says to upgrade it", async () => {
+  const cluster = start();
+  actOlder(cluster, FIRST);
+  await withClient(cluster, async (kv) => {
+    await rooms(kv, OLDER_LEADER_WATCHES_MAX);
+    await expect(kv.live()).rejects.toThrow("runs an older version, which serves 1000 watches in all: upgrade it");
+  });
+});
