@@ -32,6 +32,8 @@
 //   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost
 //   --only idle      CPU time of an idle `./runtime up`; also with --against
 //   --only applications  puts and gets with an application's token, beside an admin's
+//   --only watches   10,000 readers of streams: opening them, their idle cost, and a failover; then
+//                    100,000 watches
 //   --only failover  kills the leader again and again, and measures how long writes stop;
 //                    --kills 20
 //
@@ -61,6 +63,7 @@ import { streams } from "./streams.ts";
 import type { Store } from "./systems/store.ts";
 import { Systems } from "./systems/systems.ts";
 import { addedNode, expiredKeys } from "./upkeep.ts";
+import { watches } from "./watches.ts";
 
 /** Measurements of `ALONE` that take `--against`. */
 const COMPARES_BUILDS = ["greedy", "jobs", "idle"];
@@ -135,6 +138,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   embedded: async (flags, systems) => await embedded(systems, flags, planOf(flags)),
   idle: async ({ against }) => ({ singles: await idle(against, note) }),
   applications: async (flags, systems) => ({ rows: await applications(systems, planOf(flags)) }),
+  watches: async () => ({ singles: await watches(note) }),
   addnode: ADDNODE,
   expiry: upkeep(expiredKeys),
   "redis-benchmark": async (flags, systems) => await besideRedis(systems, planOf(flags)),
