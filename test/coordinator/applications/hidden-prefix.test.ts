@@ -150,10 +150,10 @@ test("a terminal names the token, and help and Tab offer only what it may use", 
   terminal.type("help\r");
   await terminal.shows(/^ {2}put [^]*> $/m);
   expect(terminal.screen()).not.toMatch(/^ {2}(?:addnode|status|apps|restore)/m);
-  terminal.type("s");
+  terminal.type("st");
   terminal.type("\t");
-  await terminal.shows(/scan $/);
-  terminal.type("orders:ann~");
+  await terminal.shows(/stream $/);
+  terminal.type("\u0015scan orders:ann~"); // Ctrl-U clears the line
   // Tab gives up on a slow cluster, so it may take several.
   await soon(() => {
     terminal.type("\t");
