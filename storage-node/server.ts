@@ -137,7 +137,7 @@ export class NodeServer {
   }
 
   /** For an embedded store, which decides about checkpoints itself. */
-  get engine(): Pick<DiskEngine, "recovered" | "logFiles" | "checkpoint" | "checkpointed"> {
+  get engine(): Pick<DiskEngine, "recovered" | "admission" | "logFiles" | "checkpoint" | "checkpointed"> {
     return this.#engine;
   }
 

@@ -15,6 +15,7 @@ import { monotonicMs } from "../../shared/process/clock.ts";
 import { createDataDirectory, EMBEDDED_MARKER, storeDirectory } from "../../shared/process/data-directory.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../shared/process/directory-lock.ts";
 import { sleep } from "../../shared/process/timers.ts";
+import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
 import { replaceClusterFile, syncDirectory } from "../server/state-files.ts";
 
 export const NODE_ID = "A" as NodeId;
@@ -24,12 +25,13 @@ const HARMLESS = new Set([".gitignore", ".gitkeep", ".keep", ".DS_Store", "lost+
 const LOCK_RETRY_MS = 25;
 const USE_CLUSTER = "start it with `npx holdfast up`, and use connect() instead of open()";
 
-/** Creates the directory if it is missing, and resolves its links. @throws KvError BAD_REQUEST */
+/** Creates the directory if it is missing, and resolves its links. @throws KvError */
 export function realDirectory(given: string): string {
   try {
     createDurably(path.resolve(given));
     return realpathSync.native(given);
   } catch (error) {
+    if (isNoSpace(error)) throw diskIsFull(given);
     throw new KvError("BAD_REQUEST", `${given} cannot be used as a directory: ${(error as Error).message}`);
   }
 }
@@ -133,6 +135,10 @@ function identityOf(directory: string): string | undefined {
   } catch {
     return undefined;
   }
+}
+
+export function diskIsFull(directory: string): KvError {
+  return new KvError("DISK_FULL", `the store in ${directory} cannot be opened: the disk is full. Free some space`);
 }
 
 function ofCluster(directory: string): KvError {

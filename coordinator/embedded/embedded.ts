@@ -18,7 +18,7 @@ export type { OpenOptions } from "../../shared/client/embedded/options.ts";
  * Opens the store in a directory, or creates it, and returns a client like that of `connect`. The
  * store runs in this process, and keeps one copy of the data.
  * @throws KvError LOCKED if another process has it open, BAD_REQUEST if the directory has other
- * files or belongs to a cluster, STORE_FAILED if it cannot be read or written
+ * files or belongs to a cluster, DISK_FULL or STORE_FAILED if it cannot be read or written
  */
 export function open(directory: string, options: OpenOptions = {}): Promise<KvClient> {
   return openWith(attach, directory, options);

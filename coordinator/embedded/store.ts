@@ -11,11 +11,11 @@ import { EMBEDDED_LEADER, EMBEDDED_NODE, InsideNetwork } from "../../shared/net/
 import { parseAddress, type Transport } from "../../shared/net/sockets.ts";
 import { DirectoryInUseError } from "../../shared/process/directory-lock.ts";
 import { ENGINE_LIMITS, type EngineLimits } from "../../storage-node/engine/engine.ts";
-import { failIfStuck, type FileLayer } from "../../storage-node/engine/wal/files.ts";
+import { failIfStuck, type FileLayer, isNoSpace, StuckError } from "../../storage-node/engine/wal/files.ts";
 import { NodeServer } from "../../storage-node/server.ts";
 import { EventLog } from "../http/events.ts";
 import { CoordinatorServer } from "../server/server.ts";
-import { NODE_ID, servedByCluster, StoreDirectory } from "./directory.ts";
+import { diskIsFull, NODE_ID, servedByCluster, StoreDirectory } from "./directory.ts";
 import { type OpenPorts, openPorts, type PortSettings } from "./ports.ts";
 
 const MIB = 1024 * 1024;
@@ -60,7 +60,10 @@ export class Store {
       await store.#start(files);
       return store;
     } catch (error) {
+      // An election is a write, and the log waits for space.
+      const isFull = error instanceof StuckError && store && store.#node?.engine.admission === "nothing";
       await store?.close();
+      if (isFull || isNoSpace(error)) throw diskIsFull(directory);
       if (error instanceof KvError) throw error;
       if (error instanceof DirectoryInUseError) throw servedByCluster(directory, error);
       throw new KvError("STORE_FAILED", `the store in ${directory} cannot be opened: ${causeOf(error)}`);

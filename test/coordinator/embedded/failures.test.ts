@@ -9,7 +9,7 @@ import { AssertionError } from "../../../shared/assert.ts";
 import type { KvClient, KvError } from "../../../shared/client/client.ts";
 import { StorageNode } from "../../../storage-node/core/node.ts";
 import { NotOnDiskError, SimulatedFiles } from "../../support/engine/files.ts";
-import { LONG } from "../../support/long.ts";
+import { LONG, longTest } from "../../support/long.ts";
 import { soon } from "../../support/soon.ts";
 import { data, folder, opened, openedOn, textOf, useDataDirectories } from "./folders.ts";
 
@@ -89,6 +89,16 @@ test("a full disk fails puts, until there is space again", async () => {
   expect(await kv.delete("b")).toMatchObject({ found: true });
   files.free = 2 ** 40;
   await soon(() => kv.put("c", "3"));
+});
+
+longTest("open says that the disk is full if it cannot write at all", async () => {
+  const files = new SimulatedFiles(1);
+  await (await openedOnSimulated(files)).close();
+  files.before = (operation, name) =>
+    operation === "open" && name.startsWith("preparing-")
+      ? Object.assign(new Error("full"), { code: "ENOSPC" })
+      : undefined;
+  await expect(openedOnSimulated(files)).rejects.toMatchObject({ code: "DISK_FULL" });
 });
 
 test("a directory that is deleted while it is open fails its clients, and opens empty", async () => {
