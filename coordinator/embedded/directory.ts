@@ -23,7 +23,6 @@ export const NODE_ID = "A" as NodeId;
 /** What version control and operating systems put into a directory that is otherwise empty. */
 const HARMLESS = new Set([".gitignore", ".gitkeep", ".keep", ".DS_Store", "lost+found"]);
 const LOCK_RETRY_MS = 25;
-const USE_CLUSTER = "start it with `npx holdfast up`, and use connect() instead of open()";
 
 /** Creates the directory if it is missing, and resolves its links. @throws KvError */
 export function realDirectory(given: string): string {
@@ -116,7 +115,8 @@ function checkContents(directory: string): void {
     const text = `the data of the store is missing: there is none in ${path.join(store, NODE_ID)}`;
     throw new KvError("BAD_REQUEST", `${text}. Put it back, or delete ${store} to start empty`);
   }
-  if (namesIn(directory).includes("cluster.json")) throw ofCluster(directory);
+  if (namesIn(directory).includes("cluster.json"))
+    throw new KvError("BAD_REQUEST", `${directory} belongs to a cluster: use connect(), or open another directory`);
   const foreign = namesIn(directory).find((name) => !HARMLESS.has(name) && name !== path.basename(store));
   if (foreign === undefined) return;
   const text = `${directory} has other files, such as ${JSON.stringify(foreign)}, and no store`;
@@ -141,8 +141,15 @@ export function diskIsFull(directory: string): KvError {
   return new KvError("DISK_FULL", `the store in ${directory} cannot be opened: the disk is full. Free some space`);
 }
 
+/** Without the directory, `up` would start an empty cluster in ./data. */
+function useCluster(directory: string): string {
+  const quoted = /^[\w./-]+$/.test(directory) ? directory : `'${directory.replaceAll("'", `'\\''`)}'`;
+  const isUsual = identityOf(storeDirectory(directory)) === identityOf(storeDirectory("data"));
+  return `start it with \`npx holdfast up${isUsual ? "" : ` ${quoted}`}\`, and use connect() instead of open()`;
+}
+
 function ofCluster(directory: string): KvError {
-  return new KvError("BAD_REQUEST", `${directory} belongs to a cluster: ${USE_CLUSTER}`);
+  return new KvError("BAD_REQUEST", `${directory} belongs to a cluster: ${useCluster(directory)}`);
 }
 
 /** The lock of the node's directory is taken, although that of the store was free. */
@@ -165,5 +172,5 @@ async function lockWithin(directory: string, waitMs: number): Promise<DirectoryL
 function openElsewhere(directory: string, pid: string): KvError {
   const other = pid === "" ? "another process" : `another process (pid ${pid})`;
   const who = pid === String(process.pid) ? "another thread of this process" : other;
-  return new KvError("LOCKED", `${who} has opened ${directory}. To share the store, ${USE_CLUSTER}`);
+  return new KvError("LOCKED", `${who} has opened ${directory}. To share the store, ${useCluster(directory)}`);
 }

@@ -53,7 +53,7 @@ const SLICE_OPS = 128;
 const NEED_A_CLUSTER: ReadonlySet<unknown> = new Set(["addnode", "join", "removenode", "setreplica", "stepdown"]);
 const IS_EMBEDDED = new KvError(
   "BAD_REQUEST",
-  "an embedded store has one node and one coordinator. To grow it, end its application and type ./runtime up --nodes 3",
+  "an embedded store has one node and one coordinator. To grow it into a cluster, see docs/grow.md",
 );
 
 /** Forwards a large value to the nodes without decoding it. */

@@ -157,7 +157,7 @@ test("it waits for a holder that is ending, and refuses one that stays", async (
   await expect(opened()).rejects.toMatchObject({ code: "LOCKED", message: expect.stringContaining("Use connect()") });
   await node.release();
   const holder = await lockDirectory(path.join(data, "up"));
-  const refusal = { code: "LOCKED", message: expect.stringMatching(/another thread.*holdfast up/) };
+  const refusal = { code: "LOCKED", message: expect.stringMatching(/another thread.*holdfast up .*data/) };
   await expect(opened(data, { timeoutMs: 1 })).rejects.toMatchObject(refusal);
   const opening = opened();
   await sleep(50);
