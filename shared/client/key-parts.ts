@@ -89,7 +89,7 @@ const YEAR_OFFSET = 1_000_000;
 /** ISO 8601 in UTC, without its colons, which are separators. @param date Is valid. */
 export function encodeDate(date: Date): string {
   const iso = date.toISOString().replace("T", "=").replaceAll(":", ".");
-  // Years outside 0 to 9999 have a sign and six digits. `-` sorts before digits, and `Y` after them.
+  // Years outside 0 to 9999 have a sign and six digits. `-` sorts before digits, and `Y` after.
   return iso.replace(/^\+/, "Y").replace(/^-\d+/, (year) => `-${YEAR_OFFSET + Number(year)}`);
 }
 

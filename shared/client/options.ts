@@ -33,7 +33,7 @@ export interface ConnectOptions {
    * Names this client in `clients`, the slow log and the log, such as `web-3`. Up to 64 characters.
    */
   readonly name?: string | undefined;
-  /** Certificates and key as PEM, in text or Buffers, if the cluster uses TLS. Default: plain TCP. */
+  /** Certificates and key for TLS, as PEM in strings or Buffers. Default: plain TCP. */
   readonly tls?: Readonly<Record<keyof TlsMaterial, string | Uint8Array>> | undefined;
   /** Aborts connecting. It has no effect on later operations. */
   readonly signal?: AbortSignal | undefined;

@@ -68,8 +68,8 @@ export interface ScanPage {
 }
 
 /**
- * What `scanPage` returns. `entries` is in the type whatever the options are. A type that depends on
- * them would make the usual loop, `cursor = page.cursor`, circular for TypeScript (error 7022).
+ * What `scanPage` returns. `entries` is in the type whatever the options are. A type that depends
+ * on them would make the usual loop, `cursor = page.cursor`, circular for TypeScript (error 7022).
  */
 export interface ScanPageWithEntries extends ScanPage {
   /** The same keys with their values. Only there if you asked for `values`. */

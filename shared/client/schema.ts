@@ -1,5 +1,5 @@
 // Validates a stored value with a Standard Schema (https://standardschema.dev), the interface that
-// zod, valibot, ArkType and others share. Only its shape is declared here, so there is no dependency.
+// zod, valibot, ArkType and others share. We declare its shape, so there is no dependency.
 //
 // The message of our error names the key and the field, but never repeats the library's text:
 // valibot and ArkType quote the value, which may be secret. That text is in `details.issues`.
@@ -23,7 +23,7 @@ interface Issue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-/** An element of `details.issues`. Plain data, without the references to the value of an `Issue`. */
+/** An element of `details.issues`. Plain data: a library's `Issue` can refer to the value. */
 interface ReportedIssue {
   readonly path: readonly (string | number)[];
   readonly message: string;

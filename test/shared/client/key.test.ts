@@ -46,7 +46,7 @@ const text = fc.oneof(
   fc.constantFrom("", "\u007fjournal:1", "a/", "~a", "%7E", "%25"),
 );
 const part: fc.Arbitrary<KeyPart> = fc.oneof(text, text, number, date);
-/** Often the two are equal, or the second is text that tries to pass for the first, or extends it. */
+/** Often the two are equal, or the second is text that imitates or extends the first. */
 const rivals: fc.Arbitrary<readonly [KeyPart, KeyPart]> = fc.oneof(
   fc.tuple(part, part),
   part.map((first) => [first, first] as const),

@@ -116,7 +116,7 @@ export class Transactors {
     return { op: "atomic", checks, changes: [{ op: "put", key: taken, value }], timeoutMs };
   }
 
-  /** A bound is close to the count, so that many transactions take the last unit or just miss it. */
+  /** A bound is close to the count, so many transactions take the last unit or just miss it. */
   #drawCount(): readonly AtomicChange[] {
     const random = this.#world.stream("bounds");
     const limit = this.#counted + between(random, 0, 3);
