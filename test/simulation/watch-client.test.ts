@@ -60,6 +60,25 @@ test("all watches share one connection, which outlives the last one for a while,
   expect(connections(cluster, FIRST)).toBe(0);
 });
 
+test("a loop that does not read is sent little more than 16 MiB, delays no other, and later gets all", async () => {
+  const cluster = start();
+  let sent = 0;
+  cluster.drop(({ to, message }) => {
+    if (to === "client" && "watches" in message) sent += (message["changes"] as unknown[] | undefined)?.length ?? 0;
+    return false;
+  });
+  await withClient(cluster, async (kv) => {
+    const slow = kv.watch({ prefix: "slow:" });
+    const other = await kv.live({ prefix: "slow:last" });
+    const missing = new Set(Array.from({ length: 45 }, (_, index) => `slow:${index}`));
+    for (const key of missing) await kv.put(key, "x".repeat(512 * 1024));
+    await other.waitFor(await kv.put("slow:last", "1"), { timeoutMs: 50 });
+    expect(sent).toBeLessThan(40);
+    for await (const { key } of slow) if (missing.delete(key) && missing.size === 0) break;
+    expect([missing.size, other.size]).toEqual([0, 1]);
+  });
+});
+
 test("waitFor does not wait for the next beat, also for a commit of other keys", async () => {
   const cluster = start();
   await withClient(cluster, async (kv) => {

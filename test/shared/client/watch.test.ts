@@ -54,19 +54,6 @@ test("a closed client refuses to watch", async () => {
   await expect(closed.prefix("a:").live()).rejects.toMatchObject(refusal);
 });
 
-test("a loop that does not read holds up no other watch of its client, and later gets every key", async () => {
-  const keys = Array.from({ length: 200 }, (_, index) => `slow:${index}`);
-  const value = "x".repeat(100_000); // together above the limit at which a watch pauses
-  const slow = kv.watch({ prefix: "slow:" });
-  using other = await kv.live({ prefix: "slow:last" });
-  await kv.putMany(keys.map((key) => [key, value] as const));
-  await other.waitFor(await kv.put("slow:last", "1"));
-  expect(other.size).toBe(1);
-  const missing = new Set([...keys, "slow:last"]);
-  for await (const { key } of slow) if (missing.delete(key) && missing.size === 0) break;
-  await kv.deleteMany(keys);
-});
-
 test("the cursor of an idle watch advances, and a refused watch does not end the others", async () => {
   using idle = kv.watch({ prefix: "idle:" });
   const loop = idle[Symbol.asyncIterator]().next();
