@@ -3,7 +3,7 @@
 // It is an optimistic transaction on the head: the messages get the ids after it, and the commit
 // checks its version. Two things go beyond `kv.transaction`:
 //
-// - Contention never fails it. After a few conflicts it takes the stream's turn, a key that every
+// - Contention never fails it. After two conflicts it takes the stream's turn, a key that every
 //   other commit checks for absence. Otherwise a writer near the leader could starve a distant one.
 // - An unknown outcome is resolved. A write to the head fences the lost commit off, and the first
 //   message then shows whether it had committed.
@@ -14,12 +14,18 @@ import type { AtomicChange, AtomicCheck, AtomicRequest } from "../../protocol/at
 import type { Committed } from "../results.ts";
 import { attempt } from "../attempt.ts";
 import type { OperationOptions } from "../options.ts";
-import { conflictingKey, retryConflicts, SERIALIZED } from "../requests/retry-conflicts.ts";
+import { conflictingKey, retryConflicts } from "../requests/retry-conflicts.ts";
 import { decodeChunk, encodeChunks, headKey, headOf, type NewMessage, turnKey } from "./format.ts";
 import { readChunks, type StreamStore } from "./store.ts";
 
 /** After this many conflicts, a commit takes the turn. */
-const CONFLICTS_MAX = 3;
+const CONFLICTS_MAX = 2;
+/**
+ * The longest pause after a conflict grows with the batch. A lone message is retried soon, and busy
+ * writers each get the stream for many commits in a row, because a change of writer costs several.
+ */
+const PAUSE_MS_PER_ADD = 4;
+const PAUSE_MS_MAX = 250;
 /** How long the other writers wait if the one with the turn dies. */
 const TURN_MS = 1_000;
 /** A head that this process has written longer ago is read again. */
@@ -44,6 +50,7 @@ interface Head {
   readonly id: number;
   /** Null: there is no head yet. */
   readonly version: string | null;
+  readonly isCached?: true;
 }
 
 /** By stream. */
@@ -79,6 +86,8 @@ export class StreamCommit {
   /** The keys of the turns that it has taken. */
   readonly #turns = new Set<string>();
   #contended: string;
+  /** The last run has conflicted because its cached head was stale, which is no contention. */
+  #wasStale = false;
   #wasLost = false;
 
   /** @param streams Every addition has a message for each of them. */
@@ -99,9 +108,11 @@ export class StreamCommit {
 
   /** @returns nothing for an addition that was aborted before it was sent */
   async run(): Promise<ReadonlyMap<Addition, Added>> {
+    const pauseMs = Math.min(PAUSE_MS_MAX, PAUSE_MS_PER_ADD * this.#additions.length);
+    const backoff = (): number => (this.#wasStale ? 0 : pauseMs);
     try {
       for (;;) {
-        const added = await retryConflicts((run) => this.#runOnce(run), { runsMax: Infinity, backoff: SERIALIZED });
+        const added = await retryConflicts((run) => this.#runOnce(run), { runsMax: Infinity, backoff });
         if (added) return added;
       }
     } catch (error) {
@@ -114,6 +125,7 @@ export class StreamCommit {
 
   /** @returns undefined if the commit was lost, and is known not to have committed */
   async #runOnce(run: number): Promise<ReadonlyMap<Addition, Added> | undefined> {
+    this.#wasStale = false;
     if (run > CONFLICTS_MAX) await this.takeTurn().catch(nothingAdded);
     const heads = await this.#readHeads().catch(nothingAdded);
     const additions = this.#additions.filter(({ isAborted }) => !isAborted);
@@ -122,14 +134,14 @@ export class StreamCommit {
     for (const addition of additions) addition.isInDoubt = true;
     const version = await this.send(request, heads).catch((error: unknown) => {
       if (!isUnknown(error)) for (const addition of additions) addition.isInDoubt = false;
-      throw this.#blamed(error);
+      throw this.#blamed(error, heads);
     });
     if (version === undefined) {
       for (const addition of additions) addition.isInDoubt = false;
       return undefined;
     }
     this.#turns.clear();
-    for (const [stream, id] of lastIds) this.#cache.set(stream, { id, version });
+    for (const [stream, id] of lastIds) this.#cache.set(stream, { id, version, isCached: true });
     return new Map(additions.map((addition, index) => [addition, { id: firstIds[index] as number, version }]));
   }
 
@@ -219,12 +231,13 @@ export class StreamCommit {
   }
 
   /** Tells contention on a stream from a failed check of a caller. */
-  #blamed(error: unknown): unknown {
+  #blamed(error: unknown, heads: Heads): unknown {
     const key = conflictingKey(error);
     if (key === undefined) return error;
     const stream = this.#streams.find((name) => key === headKey(name) || key === turnKey(name));
     if (stream === undefined) return new CallersConflict("a check has failed", { cause: error });
     this.#contended = stream;
+    this.#wasStale = key === headKey(stream) && heads.get(stream)?.isCached === true;
     return error;
   }
 }
