@@ -9,13 +9,13 @@ import { toJson } from "./json.ts";
 import { type Bounds, checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
 import type { Committed } from "./results.ts";
 import type { NewMessage } from "./streams/format.ts";
-import type { Stream } from "./streams/stream.ts";
+import type { StreamOf } from "./streams/stream.ts";
 
 export interface AtomicHost {
   /** @throws KvError BAD_REQUEST, TOO_LARGE */
   readonly wireValue: (value: unknown) => WireValue;
   /** @throws KvError BAD_REQUEST, INVALID_VALUE, TOO_LARGE */
-  readonly message: <Value>(stream: Stream<Value, unknown>, value: Value) => NewMessage;
+  readonly message: <Value>(stream: StreamOf<Value>, value: Value) => NewMessage;
   readonly commit: (
     request: AtomicRequest,
     messages: readonly NewMessage[],
@@ -91,7 +91,7 @@ export class Atomic {
   }
 
   /** Appends a message to a stream, as `stream.add` does. */
-  add<Input, Value extends Input>(stream: Stream<Input, unknown>, value: Value): this {
+  add<Value>(stream: StreamOf<Value>, value: Value): this {
     this.#messages.push(this.#host.message(stream, value));
     return this;
   }

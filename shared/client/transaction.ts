@@ -11,7 +11,7 @@ import type { Entry } from "./entry.ts";
 import { toJson } from "./json.ts";
 import { type Bounds, type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
 import { retryConflicts, CONCURRENT } from "./requests/retry-conflicts.ts";
-import type { Stream } from "./streams/stream.ts";
+import type { StreamOf } from "./streams/stream.ts";
 
 const RUNS_MAX = 20;
 /** The read set cannot be validated: too many keys, a read-only token, an older coordinator. */
@@ -79,7 +79,7 @@ export class Transaction {
   }
 
   /** Appends a message to a stream at commit. Concurrent adds do not conflict with it. */
-  add<Input, Value extends Input>(stream: Stream<Input, unknown>, value: Value): void {
+  add<Value>(stream: StreamOf<Value>, value: Value): void {
     this.#atomic.add(stream, value);
     this.#hasMessages = true;
   }

@@ -38,6 +38,15 @@ export interface StreamHost {
   own(reader: { close(): void }): () => void;
 }
 
+/**
+ * A stream that takes such values. It is structural, so that the ESM and CommonJS types match, and
+ * `add` is a property, so that a value cannot widen the type.
+ */
+export interface StreamOf<Value> {
+  readonly name: string;
+  readonly add: (value: Value) => Promise<{ readonly id: number }>;
+}
+
 /** A stream, created by `kv.stream`. It holds no resources: only its readers do. */
 export class Stream<Input = unknown, Output = Input> {
   readonly name: string;
@@ -112,7 +121,7 @@ export class Stream<Input = unknown, Output = Input> {
    * @param streams Of the client that will commit it.
    * @throws KvError BAD_REQUEST, INVALID_VALUE, TOO_LARGE
    */
-  static messageFor<Value>(streams: Streams, stream: Stream<Value, unknown>, value: Value): NewMessage {
+  static messageFor<Value>(streams: Streams, stream: StreamOf<Value>, value: Value): NewMessage {
     if (!(stream instanceof Stream) || stream.#host.streams !== streams)
       throw new KvError("BAD_REQUEST", "add needs a stream from kv.stream() of the same client; nothing was sent");
     const json = toJson(stream.name, value);

@@ -197,6 +197,8 @@ test("a schema refuses a bad message in add, and names one that another writer h
   const untyped = await filled(1);
   const typed = kv.stream(untyped.name, { schema });
   await expect(typed.add("2" as never)).rejects.toMatchObject({ code: "INVALID_VALUE", outcome: "failed" });
+  // @ts-expect-error A value does not widen the stream's type.
+  expect(() => kv.atomic().add(typed, "2" as number | string)).toThrow("does not match");
   await untyped.add("2");
   await typed.add(3);
   await expect(take(typed.read({ after: 0 }))).rejects.toMatchObject({ code: "INVALID_VALUE", details: { id: 2 } });
