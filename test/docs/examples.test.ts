@@ -83,7 +83,8 @@ beforeAll(async () => {
   fs.writeFileSync(path.join(folder, ".curlrc"), "silent\nshow-error\nfail-with-body\nretry = 10\nretry-delay = 1\n");
   fs.mkdirSync(path.join(folder, "node_modules"));
   fs.symlinkSync(ROOT, path.join(folder, "node_modules/holdfast"));
-  fs.symlinkSync(path.join(ROOT, "node_modules/@opentelemetry"), path.join(folder, "node_modules/@opentelemetry"));
+  for (const name of ["node_modules/@opentelemetry", "node_modules/bullmq"])
+    fs.symlinkSync(path.join(ROOT, name), path.join(folder, name));
 });
 
 afterAll(async () => {
@@ -116,8 +117,12 @@ const withOwnStore = (text: string): string => text.replaceAll('open("./data"', 
 /** @returns everything that was printed. @throws Error with the same where the command failed */
 async function run(command: string, args: readonly string[]): Promise<string> {
   const env = { ...process.env, ROOT, NODE: process.execPath, HOME: folder, HOLDFAST_SKIP_BUILD: "1" };
-  const { stdout } = await promisify(execFile)(command, args, { cwd: folder, env });
-  return stdout;
+  try {
+    return (await promisify(execFile)(command, args, { cwd: folder, env })).stdout;
+  } catch (error) {
+    const { message, stdout } = error as Error & { stdout: string };
+    throw new Error(message + stdout, { cause: error }); // the compiler reports on standard output
+  }
 }
 
 test.for(chapters())("the $chapter examples work, and print what they say", async ({ chapter, blocks }, { skip }) => {
