@@ -1,8 +1,10 @@
-// The client library on Bun and Deno.
+// The client library and the embedded store on Bun and Deno.
 import { execFile } from "node:child_process";
-import { existsSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import os from "node:os";
+import path from "node:path";
 import { promisify } from "node:util";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { PACKAGES } from "./packages.ts";
 
@@ -13,6 +15,8 @@ const RUNTIMES: readonly (readonly [name: string, program: string, ...words: str
 ];
 const CLIENT = new URL("../../dist/shared/client/client.js", import.meta.url).pathname;
 const APP = new URL("runtimes-app.mjs", import.meta.url).pathname;
+const EMBEDDED = new URL("../../dist/coordinator/embedded/embedded.js", import.meta.url).pathname;
+const EMBEDDED_APP = new URL("runtimes-embedded.mjs", import.meta.url).pathname;
 
 let cluster: TestCluster;
 beforeAll(async () => void (cluster = await startCluster()));
@@ -25,4 +29,13 @@ test.each(INSTALLED)("%s reads, writes, watches and locks", async (name, program
   const call = [...words, APP, CLIENT, cluster.addresses[0] as string, `${name}:`];
   const { stdout } = await promisify(execFile)(program, call, { timeout: 60_000 });
   expect(JSON.parse(stdout)).toEqual({ keys: 3, watched: "Bob", seen: "2", held: true });
+});
+
+test.each(INSTALLED)("%s keeps an embedded store through a kill, and ends when idle", async (_, program, ...words) => {
+  const directory = mkdtempSync(path.join(os.tmpdir(), "holdfast-runtime-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const run = (end: string): Promise<{ readonly stdout: string }> =>
+    promisify(execFile)(program, [...words, EMBEDDED_APP, EMBEDDED, directory, end], { timeout: 120_000 });
+  await expect(run("kill")).rejects.toMatchObject({ signal: "SIGKILL" });
+  expect(JSON.parse((await run("idle")).stdout)).toEqual({ starts: "2", messages: ["kill", "idle"] });
 });
