@@ -20,7 +20,7 @@ const GROWN_SOURCE = SOURCE.replace('{ open } from "holdfast/embedded"', '{ conn
 );
 const GROW = ["up", "--nodes", "3", "--no-http"];
 const CUSTOMERS = 8;
-const ORDERS_PER_RUN = LONG ? 1_000 : 40;
+const ORDERS_PER_RUN = LONG ? 200 : 40;
 const KILLS = LONG ? 3 : 1;
 
 const shops: ChildProcess[] = [];

@@ -15,7 +15,7 @@ const feed = kv.stream("orders");
 // A job that was active at a kill is retried after a second.
 const soon = { lockDuration: 1_000, stalledInterval: 1_000, maxStalledCount: 1_000 };
 const sendMail = async ({ data }) => void (await kv.put(`mailed:${data.id}`, "yes"));
-new bullmq.Worker("mail", sendMail, { connection: {}, concurrency: 2, ...soon }).on("error", () => {});
+new bullmq.Worker("mail", sendMail, { connection: {}, concurrency: 8, ...soon }).on("error", () => {});
 
 const app = express();
 app.use(session({ store: new SessionStore(kv), secret: "of a test", resave: false, saveUninitialized: false }));
