@@ -15,13 +15,19 @@ export function isTimeoutFaked(): boolean {
   return false;
 }
 
+/** The callback of lmdb-js's immediate calls `clearImmediate`, so it gets the real timers, too. */
+const SUBSTITUTES: typeof REAL_TIMERS = {
+  ...REAL_TIMERS,
+  setImmediate: (callback) => REAL_TIMERS.setImmediate(() => withRealTimers(callback)),
+};
+
 /** Runs synchronous work with the real timers in place of the globals that are fakes. */
 export function withRealTimers<Result>(work: () => Result): Result {
   const faked = (Object.keys(REAL_TIMERS) as (keyof typeof REAL_TIMERS)[]).filter((name) =>
     isFakeTimer(globalThis[name]),
   );
   const fakes = Object.fromEntries(faked.map((name) => [name, globalThis[name]]));
-  for (const name of faked) Reflect.set(globalThis, name, REAL_TIMERS[name]);
+  for (const name of faked) Reflect.set(globalThis, name, SUBSTITUTES[name]);
   try {
     return work();
   } finally {

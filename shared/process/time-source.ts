@@ -7,6 +7,8 @@
 //   Vitest, Sinon    also fake `node:timers`, but keep the originals in the fake's `clock`
 //   node:test        also fakes `node:timers`, and hides the originals: see `rebuiltTimers`
 //   any fake `Date`  does not reach a new vm context
+//
+// The test runners of Bun and Deno fake timers inside the runtime, where no module can avoid them.
 
 import { createHook } from "node:async_hooks";
 import { Socket } from "node:net";
@@ -38,7 +40,7 @@ export const timeSource: TimeSource = {
   ...REAL_TIMERS,
   queueMicrotask: original(globalThis, "queueMicrotask"),
   nextTick: original(process, "nextTick"),
-  monotonicMs: performance.now.bind(performance),
+  monotonicMs: realMonotonicClock(),
   wallClockMs: isNative(Date.now, "now") ? Date.now : (runInNewContext("Date.now") as () => number),
 };
 
@@ -63,6 +65,14 @@ export function isFakeTimer(timer: { readonly name: string } | undefined): boole
 function original<Owner, Name extends keyof Owner & string>(owner: Owner, name: Name): Owner[Name] {
   const { clock } = owner[name] as { clock?: Record<string, Owner[Name] | undefined> };
   return (clock?.[`_${name}`] ?? owner[name]) as Owner[Name];
+}
+
+/** Sinon and spies hide the method behind a property of the object. */
+function realMonotonicClock(): () => number {
+  const { value: own } = Object.getOwnPropertyDescriptor(performance, "now") ?? {};
+  const isFaked = typeof own === "function" && ("mock" in own || own.name.startsWith("fake"));
+  const { now } = (isFaked ? Object.getPrototypeOf(performance) : performance) as Partial<typeof performance>;
+  return now?.bind(performance) ?? (() => process.uptime() * 1_000); // Bun's prototype has none
 }
 
 /** A bound function also prints as native code, but has another name. */

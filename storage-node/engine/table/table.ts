@@ -389,6 +389,7 @@ export class Table {
    */
   hasRemovable(slot: number): boolean {
     if (!this.#indexGap || slot < this.#indexGap.from || slot > this.#indexGap.until) {
+      this.#beginRead();
       const [next] = this.#removable.getKeys({ start: slotKey(slot), limit: 1 });
       this.#indexGap = { from: slot, until: next ? next.readUInt16BE(0) : SLOTS };
     }

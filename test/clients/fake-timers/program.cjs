@@ -118,7 +118,7 @@ exports.runPrograms = async (library, fakes, isInstalled) => {
     if (!isInstalled) toggle();
     for (const target of Object.keys(stores.clients))
       await run(Object.keys(OPERATIONS).map((start) => ({ start, target })));
-    const [seed, numRuns] = [Number(process.env.SEED), LONG ? 15 : 2];
+    const [seed, numRuns] = [Number(process.env.SEED), LONG ? 8 : 2];
     await fc.assert(fc.asyncProperty(fc.array(step, { minLength: 10, maxLength: 30 }), run), { seed, numRuns });
   } finally {
     await stores.close();

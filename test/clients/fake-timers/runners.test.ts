@@ -6,7 +6,7 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { LONG } from "../../support/long.ts";
+import { LONG, longTest } from "../../support/long.ts";
 import { buildProgram } from "../../support/processes/node-process.ts";
 import { PACKAGES } from "../packages.ts";
 
@@ -81,3 +81,9 @@ test.skipIf(!fs.existsSync(JEST)).each(MOMENTS)(
     expect(await outputOf(args, isEarly)).toMatch(/Tests: +2 passed/);
   },
 );
+
+longTest("Sinon, which also fakes `node:perf_hooks`", async ({ skip }) => {
+  const sinon = path.join(PACKAGES, "@sinonjs/fake-timers");
+  if (!fs.existsSync(sinon)) skip("test/clients/install brings it, with Jest");
+  expect(await outputOf(["sinon.cjs", sinon], true)).toBe("passed\n");
+});

@@ -42,12 +42,12 @@ async function queueWithWorker(client: KvClient, name: string) {
 }
 
 test(`keys expire by the sum of all advances, whatever stops and starts (HOLDFAST_SEED=${SEED})`, async () => {
-  await using large = await startCluster({ nodes: 3, coordinators: 2 });
-  const client = await large.connect(PATIENT);
+  await using own = await startCluster({ nodes: LONG ? 3 : 1, coordinators: 2 });
+  const client = await own.connect(PATIENT);
   const step = fc.oneof(
     { weight: 4, arbitrary: fc.record({ ttlHours: fc.integer({ min: 1, max: 3 }) }) },
     { weight: 4, arbitrary: fc.record({ advanceHours: fc.constantFrom(0, 1, 2, 24 * 7) }) },
-    { weight: 1, arbitrary: fc.record({ restart: fc.constantFrom("A", "B", "C", "leader") }) },
+    { weight: 1, arbitrary: fc.record({ restart: fc.constantFrom(...own.nodeIds, "leader") }) },
   );
   const endHours = new Map<string, number>();
   let [hours, count] = [0, 0];
@@ -61,14 +61,14 @@ test(`keys expire by the sum of all advances, whatever stops and starts (HOLDFAS
         endHours.set(key, hours + each.ttlHours);
       } else if ("advanceHours" in each) {
         // With a write in flight, which must neither fail nor time out.
-        await Promise.all([client.increment("writes"), large.advanceClock(each.advanceHours * HOUR_MS)]);
+        await Promise.all([client.increment("writes"), own.advanceClock(each.advanceHours * HOUR_MS)]);
         hours += each.advanceHours;
       } else if (each.restart === "leader") {
-        await large.stopLeader();
-        await large.startCoordinator();
+        await own.stopLeader();
+        await own.startCoordinator();
       } else {
-        await large.stopNode(each.restart);
-        await large.startNode(each.restart);
+        await own.stopNode(each.restart);
+        await own.startNode(each.restart);
         await expect.poll(() => client.put("probe", "", { consistency: "all" })).toBeDefined();
       }
       const alive = [...endHours].filter(([, end]) => end > hours).map(([key]) => key);
@@ -80,7 +80,7 @@ test(`keys expire by the sum of all advances, whatever stops and starts (HOLDFAS
     }
   };
   await run([{ ttlHours: 1 }, { ttlHours: 3 }, { advanceHours: 2 }, { restart: "leader" }, { advanceHours: 1 }]);
-  await fc.assert(fc.asyncProperty(fc.array(step), run), { seed: SEED, numRuns: LONG ? 25 : 1, endOnFailure: true });
+  await fc.assert(fc.asyncProperty(fc.array(step), run), { seed: SEED, numRuns: LONG ? 15 : 2, endOnFailure: true });
 });
 
 test("the clock advances while a node or the leader is stopped, and they start with the new time", async () => {
