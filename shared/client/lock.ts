@@ -193,7 +193,7 @@ export async function acquire(kv: Store, name: string, options: LockOptions): Pr
     } catch (error) {
       if (!(error instanceof KvError) || signal?.aborted === true) throw error;
       const isTaken = error.code === "CONDITION_FAILED";
-      if (!isTaken && !error.retryable) throw error;
+      if (!isTaken && (!error.retryable || error.details["final"] === true)) throw error;
       const leftMs = until - monotonicMs();
       if (leftMs <= 0) throw isTaken ? lockedError(name) : error;
       claim.failed(error);

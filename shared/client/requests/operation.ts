@@ -178,7 +178,7 @@ export class OperationRunner {
   #start(message: ClientMessage, limits: TimeLimits, toResult: AnyToResult): Operation {
     const valueUnits = valueUnitsOf(message);
     if (this.#closed && !this.many.isContinuing)
-      throw new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent");
+      throw new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent", { final: true });
     if (this.#running >= OPERATIONS_MAX || (this.#running > 0 && this.#valueUnits + valueUnits > VALUE_UNITS_MAX)) {
       const limit = `${OPERATIONS_MAX} operations or ${VALUE_UNITS_MAX / 1024 / 1024} MiB of values`;
       const text = `this client is running ${limit}, which is its limit; nothing was sent: wait for some to finish`;

@@ -65,3 +65,11 @@ test("the cursor of an idle watch advances, and a refused watch does not end the
   await kv.put("idle:a", "1");
   expect((await loop).value).toMatchObject({ key: "idle:a" });
 });
+
+test("closing a client also ends its wait for a lock", async () => {
+  await using _held = await kv.lock("held", { ttlMs: 600_000 });
+  const client = await cluster.connect({ timeoutMs: 30_000 });
+  const ended = expect(client.lock("held", { waitMs: 600_000 })).rejects.toMatchObject({ code: "SHUTTING_DOWN" });
+  await client.close();
+  await ended;
+});
