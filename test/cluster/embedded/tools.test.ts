@@ -2,7 +2,7 @@
 // it through the cluster file, without flags.
 import fs from "node:fs";
 import path from "node:path";
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { longTest } from "../../support/long.ts";
 import { freePort } from "../../support/processes/cluster-process.ts";

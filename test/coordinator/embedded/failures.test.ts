@@ -44,10 +44,12 @@ test("after a disk error, the write is unknown, and all operations fail until th
   await kv.put("before", "1");
   const changes = kv.watch()[Symbol.asyncIterator]();
   await changes.next();
+  const during = kv.put("during", "1");
+  await new Promise(setImmediate); // it was sent, and the node writes it in a later turn
   files.before = (operation, name) =>
     operation === "write" && name.includes("log-") ? new NotOnDiskError("EIO: the disk is broken") : undefined;
   const unknown = { outcome: "unknown", message: expect.stringContaining("the disk is broken") };
-  await expect(kv.put("during", "1")).rejects.toMatchObject(unknown);
+  await expect(during).rejects.toMatchObject(unknown);
   await expectAllToFail(kv, "the disk is broken");
   await expect(changes.next()).rejects.toMatchObject({ code: "STORE_FAILED" });
   await expect(opened()).rejects.toMatchObject({ code: "STORE_FAILED" });

@@ -6,10 +6,12 @@ import { Queue, Worker } from "bullmq";
 import fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
+import { attach } from "../../../coordinator/embedded/stores.ts";
 import { CoordinatorServer } from "../../../coordinator/server/server.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
+import { openWith } from "../../../shared/client/embedded/open.ts";
 import { formatAddress } from "../../../shared/net/sockets.ts";
 import { lockDirectory, lockHolder } from "../../../shared/process/directory-lock.ts";
 import { timeSource } from "../../../shared/process/time-source.ts";
@@ -93,10 +95,10 @@ test("all spellings of a directory and all copies of the module share one store"
   fs.symlinkSync(folder, path.join(folder, "link"));
   const spellings = [data, `${data}/`, path.relative("", data), `${folder}/link/data`];
   const clients = await Promise.all(spellings.map((spelling) => opened(spelling)));
-  vi.resetModules();
-  const copy = await import("../../../coordinator/embedded/embedded.ts");
-  expect(copy.open).not.toBe(open);
-  clients.push(await copy.open(data, PATIENT));
+  const reloaded = `${path.join(import.meta.dirname, "../../../coordinator/embedded/stores.ts")}?reloaded`;
+  const copy = (await import(reloaded)) as { readonly attach: typeof attach };
+  expect(copy.attach).not.toBe(attach);
+  clients.push(await openWith(copy.attach, data, PATIENT));
   for (const [index, kv] of clients.entries()) {
     expect(await isLocked()).toBe(true);
     expect(await kv.increment("count")).toMatchObject({ value: index + 1, version: expect.stringMatching(/^1\./) });
