@@ -42,9 +42,9 @@ async function notReady() {
   const { get } = tls === undefined ? http : await import("node:https");
   const signal = AbortSignal.timeout(TIMEOUT_MS);
   return await new Promise((resolve) => {
-    const request = get({ host, port, path: "/readyz", signal, ...tls }, async (response) => {
-      const body = await response.setEncoding("utf8").toArray();
-      resolve(response.statusCode === 200 ? undefined : body.join("").trim());
+    const request = get({ host, port, path: "/readyz", signal, ...tls }, (response) => {
+      const read = response.setEncoding("utf8").toArray();
+      resolve(read.then((body) => (response.statusCode === 200 ? undefined : body.join("").trim())));
     });
     request.on("error", ({ message }) => resolve(message));
   });

@@ -250,7 +250,9 @@ export function checkOptions(
     throw bad(`consistency must be one of ${LEVELS.join(", ")}, not ${JSON.stringify(consistency)}`);
   checkTimeout(timeoutMs);
   if (ttlMs !== undefined && ttlMs !== null && !(Number.isInteger(ttlMs) && ttlMs >= 1 && ttlMs <= TTL_MS_MAX))
-    throw bad(`ttlMs must be a whole number of ms, from 1 to ten years, not ${String(ttlMs)}`);
+    throw bad(
+      `ttlMs must be a whole number of ms, from 1 to ten years, not ${typeof ttlMs === "number" ? ttlMs : kindOf(ttlMs)}`,
+    );
   checkCombination(options, consistency);
 }
 

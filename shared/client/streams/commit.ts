@@ -10,13 +10,14 @@
 import { randomBytes } from "node:crypto";
 import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
+import { sleep } from "../../process/timers.ts";
 import type { AtomicChange, AtomicCheck, AtomicRequest } from "../../protocol/atomic.ts";
 import type { Committed } from "../results.ts";
 import { attempt } from "../attempt.ts";
-import type { OperationOptions } from "../options.ts";
 import { conflictingKey, retryConflicts } from "../requests/retry-conflicts.ts";
+import { retryTransient } from "../requests/retry-transient.ts";
 import { decodeChunk, encodeChunks, headKey, headOf, type NewMessage, turnKey } from "./format.ts";
-import { readChunks, type StreamStore } from "./store.ts";
+import { lastStoredId, readChunks, type StreamStore } from "./store.ts";
 
 /** After this many conflicts, a commit takes the turn. */
 const CONFLICTS_MAX = 2;
@@ -31,6 +32,7 @@ const TURN_MS = 1_000;
 /** A head that this process has written longer ago is read again. */
 const HEAD_CACHE_MS = 1_000;
 const HEAD_CACHE_MAX = 10_000;
+const RETRY_MS = 20;
 
 /** One call of `add`, or one atomic commit with messages. */
 export interface Addition extends AtomicRequest {
@@ -81,14 +83,15 @@ export class StreamCommit {
   readonly #cache: HeadCache;
   readonly #streams: readonly string[];
   readonly #additions: readonly Addition[];
-  readonly #options: OperationOptions;
+  readonly #options: { readonly consistency: "quorum"; readonly timeoutMs: number };
   readonly #id = randomBytes(12).toString("base64url");
   /** The keys of the turns that it has taken. */
   readonly #turns = new Set<string>();
   #contended: string;
   /** The last run has conflicted because its cached head was stale, which is no contention. */
   #wasStale = false;
-  #wasLost = false;
+  /** Since when its requests end without a result, as in a failover. */
+  #interruptedAtMs: number | undefined;
 
   /** @param streams Every addition has a message for each of them. */
   constructor(
@@ -114,6 +117,7 @@ export class StreamCommit {
       for (;;) {
         const added = await retryConflicts((run) => this.#runOnce(run), { runsMax: Infinity, backoff });
         if (added) return added;
+        await sleep(RETRY_MS);
       }
     } catch (error) {
       throw error instanceof CallersConflict ? error.cause : error;
@@ -123,11 +127,11 @@ export class StreamCommit {
     }
   }
 
-  /** @returns undefined if the commit was lost, and is known not to have committed */
+  /** @returns undefined if it was interrupted, and is known not to have committed */
   async #runOnce(run: number): Promise<ReadonlyMap<Addition, Added> | undefined> {
     this.#wasStale = false;
-    if (run > CONFLICTS_MAX) await this.takeTurn().catch(nothingAdded);
-    const heads = await this.#readHeads().catch(nothingAdded);
+    const heads = await this.#prepare(run).catch((error: unknown) => this.#interrupted(error));
+    if (!heads) return undefined;
     const additions = this.#additions.filter(({ isAborted }) => !isAborted);
     if (additions.length === 0) return new Map();
     const { request, firstIds, lastIds } = this.#build(additions, heads);
@@ -145,6 +149,23 @@ export class StreamCommit {
     return new Map(additions.map((addition, index) => [addition, { id: firstIds[index] as number, version }]));
   }
 
+  async #prepare(run: number): Promise<Heads> {
+    if (run > CONFLICTS_MAX) await this.takeTurn();
+    return await this.#readHeads();
+  }
+
+  /**
+   * A request has failed, and no commit is in doubt. One without a result is tried again, but not
+   * for ever: the slot of one of the callers' keys may be unavailable.
+   * @throws the reason to give up
+   */
+  #interrupted(error: unknown): undefined {
+    if (!isUnknown(error)) throw error;
+    this.#interruptedAtMs ??= monotonicMs();
+    if (monotonicMs() - this.#interruptedAtMs < this.#options.timeoutMs) return undefined;
+    throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
+  }
+
   /** S2. @throws KvError CONDITION_FAILED if another writer has the turn */
   async takeTurn(): Promise<void> {
     const key = turnKey(this.#contended);
@@ -156,9 +177,19 @@ export class StreamCommit {
   async #readHeads(): Promise<Heads> {
     const read = async (stream: string): Promise<[string, Head]> => [
       stream,
-      this.#cache.take(stream) ?? (await this.#readHead(stream)),
+      this.#cache.take(stream) ?? (await this.#readEnd(stream)),
     ];
     return new Map(await Promise.all(this.#streams.map(read)));
+  }
+
+  /**
+   * An import or a partial restore can set the head back, and leave newer chunks. Their ids are not
+   * used again, or readers would get those chunks in place of the new messages.
+   */
+  async #readEnd(stream: string): Promise<Head> {
+    const { timeoutMs } = this.#options;
+    const [head, lastId] = await Promise.all([this.#readHead(stream), lastStoredId(this.#store, stream, timeoutMs)]);
+    return { id: Math.max(head.id, lastId), version: head.version };
   }
 
   async #readHead(stream: string): Promise<Head> {
@@ -200,11 +231,13 @@ export class StreamCommit {
     } catch (error) {
       if (!isUnknown(error)) throw error;
       const stream = this.#streams[0] as string;
-      const version = await this.lookUp(stream, heads.get(stream) as Head).catch(() => Promise.reject(error));
-      // Once more, but not for ever: the slot of one of the callers' keys may be unavailable.
-      if (version === undefined && this.#wasLost) nothingAdded(error);
-      this.#wasLost = true;
-      return version;
+      const retry = {
+        pauseMs: RETRY_MS,
+        deadlineAtMs: monotonicMs() + this.#options.timeoutMs,
+        shouldRetry: isUnknown,
+      };
+      const lookUp = (): Promise<string | undefined> => this.lookUp(stream, heads.get(stream) as Head);
+      return (await retryTransient(lookUp, retry).catch(() => Promise.reject(error))) ?? this.#interrupted(error);
     }
   }
 
@@ -216,11 +249,11 @@ export class StreamCommit {
    */
   async lookUp(stream: string, head: Head): Promise<string | undefined> {
     if (await this.fence(stream, head)) return undefined;
-    if ((await this.#readHead(stream)).id === head.id) return undefined; // another writer's fence
+    if ((await this.#readHead(stream)).id <= head.id) return undefined; // another writer's fence
     const [first] = await readChunks(this.#store, stream, { after: head.id, pageKeys: 1 }, this.#options.timeoutMs);
     const chunk = first && decodeChunk(first);
     if (chunk instanceof KvError) throw chunk;
-    if (!first || chunk?.firstId !== head.id + 1) throw new KvError("TIMEOUT", "the message has expired since");
+    if (!first || !chunk || chunk.firstId > head.id + 1) throw new Error("the message has expired since");
     return chunk.commit === this.#id ? first.version : undefined;
   }
 
@@ -237,6 +270,7 @@ export class StreamCommit {
     const stream = this.#streams.find((name) => key === headKey(name) || key === turnKey(name));
     if (stream === undefined) return new CallersConflict("a check has failed", { cause: error });
     this.#contended = stream;
+    this.#interruptedAtMs = undefined;
     this.#wasStale = key === headKey(stream) && heads.get(stream)?.isCached === true;
     return error;
   }
@@ -244,10 +278,4 @@ export class StreamCommit {
 
 function isUnknown(error: unknown): error is KvError {
   return error instanceof KvError && error.outcome === "unknown";
-}
-
-/** For a request that has failed while no commit was in doubt: the add has definitely failed. */
-function nothingAdded(error: unknown): never {
-  if (!isUnknown(error)) throw error;
-  throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
 }

@@ -61,6 +61,11 @@ export function messagePrefix(stream: string): string {
   return `${stream}~msg:`;
 }
 
+/** @param key Of a chunk. */
+export function lastIdOf(key: string): number {
+  return Number(key.slice(-ID_DIGITS));
+}
+
 export function sortKey(id: number): string {
   return String(id).padStart(ID_DIGITS, "0");
 }
@@ -116,7 +121,7 @@ export function encodeChunks(
 /** @returns the error INVALID_VALUE if something other than `add` has written the key */
 export function decodeChunk(entry: Entry): Chunk | KvError {
   const { key } = entry;
-  const id = Number(key.slice(-ID_DIGITS));
+  const id = lastIdOf(key);
   try {
     const { commit, values } = entry.json<Omit<Chunk, "firstId">>();
     if (Array.isArray(values) && values.length > 0) return { commit, values, firstId: id - values.length + 1 };

@@ -128,7 +128,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   #checkIsNext(found: Message | undefined): void {
     const id = this.#lastId + 1;
     if (found?.id === id) return;
-    const next = found?.id ?? this.#head + 1;
+    const next = Math.max(found?.id ?? this.#head + 1, id + 1);
     const text = `message ${id} of the stream ${JSON.stringify(this.#host.name)} has expired`;
     throw new KvError("CURSOR_EXPIRED", `${text}: reload your state, and read after ${next - 1}`, { id, next });
   }

@@ -5,7 +5,7 @@ import type { ChangeFeed, FeedListener } from "../change-feed.ts";
 import type { Entry } from "../entry.ts";
 import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPageOptions } from "../options.ts";
 import type { Committed, ScanPage } from "../results.ts";
-import { messagePrefix, sortKey } from "./format.ts";
+import { lastIdOf, messagePrefix, sortKey } from "./format.ts";
 
 interface Client {
   get(key: string, options: OperationOptions): Promise<Entry | null>;
@@ -46,4 +46,11 @@ export async function readChunks(
     if (page.keys.length > 0 || page.cursor === undefined) return page.entries ?? [];
     ({ cursor } = page);
   }
+}
+
+/** The last id of the last chunk. 0 if there is none, or a page of expired ones hides it. */
+export async function lastStoredId({ client }: StreamStore, stream: string, timeoutMs: number): Promise<number> {
+  const { keys } = await client.scanPage({ prefix: messagePrefix(stream), reverse: true, pageKeys: 1, timeoutMs });
+  const id = keys[0] === undefined ? 0 : lastIdOf(keys[0]);
+  return Number.isSafeInteger(id) ? id : 0;
 }

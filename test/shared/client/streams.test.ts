@@ -160,7 +160,7 @@ test("another writer does not rerun a transaction, and an aborted one adds nothi
 test("the keys are those of the documented format, and only the messages expire", async () => {
   const [day, hour] = [kv.stream("format"), kv.stream("format", { ttlMs: 3_600_000 })];
   await Promise.all([day.add({ a: 1 }), day.add("b"), hour.add(null)]);
-  const { entries = [] } = await kv.scanPage({ prefix: "format~", values: true });
+  const { entries } = await kv.scanPage({ prefix: "format~", values: true });
   const hours = (ms: number | undefined) => ms && Math.round(ms / 3_600_000);
   expect(entries.map((entry) => [entry.key, entry.json(), hours(entry.ttlMs)])).toEqual([
     ["format~head", 3, undefined],
@@ -185,6 +185,14 @@ test("a waiting reader fails when its stream is deleted", async () => {
   const ended = expect(take(reader)).rejects.toMatchObject({ code: "CURSOR_EXPIRED" });
   await kv.delete(`${stream.name}~head`);
   await ended;
+});
+
+test("after an import has set the head back, new messages follow those that it has left", async () => {
+  const stream = await filled(1);
+  for (const value of [2, 3]) await stream.add(value);
+  await kv.put(`${stream.name}~head`, "1");
+  expect(await Promise.all([4, 5, 6].map((value) => stream.add(value)))).toEqual([{ id: 4 }, { id: 5 }, { id: 6 }]);
+  expect(await existing(stream)).toEqual(range(6));
 });
 
 test("a schema refuses a bad message in add, and names one that another writer has added", async () => {

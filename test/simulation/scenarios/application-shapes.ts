@@ -145,7 +145,7 @@ function revoking(random: Random): Scenario {
 
 /** Clients add to streams and read them. Short timeouts leave many outcomes unknown (S1–S4). */
 function streaming(random: Random): Scenario {
-  const timeoutMs = pick(random, [150, 400, 2_000]);
+  const timeoutMs = pick(random, [150, 400, 2_000, 20_000]);
   const pauseMsMax = pick(random, [10, 500]);
   return {
     ...only(random, 1, { does: "streams", clients: between(random, 2, 4), turns: 8, pauseMsMax, timeoutMs }),

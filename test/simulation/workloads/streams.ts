@@ -2,6 +2,7 @@
 // gaps, that every confirmed message is in it once and no failed one, and that readers catch up.
 import type { KvClient } from "../../../shared/client/client.ts";
 import { headKey, messageKey } from "../../../shared/client/streams/format.ts";
+import { CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
@@ -71,6 +72,7 @@ export class StreamUsers implements Application {
     const sent: Sent = { client, streams, after: { ...this.#confirmed }, outcome: "unknown" };
     this.#sent.set(text, sent);
     const signal = chance(random, 0.1) ? abortedAfter(random() * 50) : undefined;
+    const sentAtMs = this.#world.timers.now;
     try {
       if (isAtomic) {
         const atomic = kv.atomic().increment(COUNTER);
@@ -84,6 +86,9 @@ export class StreamUsers implements Application {
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       if (error.code === "CONDITION_FAILED") this.violation ??= `S2: contention has failed the add of ${text}`;
+      const gaveUp = error.outcome === "unknown" || error.details["last"] !== undefined;
+      const isEarly = this.#world.timers.now - sentAtMs < (CLIENT_INTERNALS.get(kv)?.timeoutMs ?? 0) / 2;
+      if (gaveUp && isEarly && !signal) this.violation ??= `the add of ${text} gave up early: ${error.message}`;
       sent.outcome = error.outcome;
     }
     this.#world.trace(`client ${client} adds ${text} to ${streams.join(", ")}: ${sent.outcome} ${sent.id ?? ""}`);
