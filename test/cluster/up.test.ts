@@ -230,7 +230,7 @@ test("in a folder that cannot hold sockets, as under WSL, `up` says where to go"
     `import { Server } from "node:net";
      const { listen } = Server.prototype;
      Server.prototype.listen = function (where, ...rest) {
-       if (typeof where !== "string" || where.startsWith("\\0")) return listen.call(this, where, ...rest);
+       if (typeof where.path !== "string" || where.path.startsWith("\\0")) return listen.call(this, where, ...rest);
        setImmediate(() => this.emit("error", Object.assign(new Error("listen ENOTSUP"), { code: "ENOTSUP", syscall: "listen" })));
        return this;
      };`,
