@@ -401,7 +401,8 @@ test("`up` starts a stopped node again, and `down` names the nodes that were sta
   stop("B");
   await until("node B down", async () => ((await node("B"))?.state === "down" ? true : undefined));
   expect(runtime(["logs", "--lines", "9"]).out).toMatch(/Node B was stopped\. Start it again with: \S*runtime up$/m);
-  expect(runtime(["status"]).out).toMatch(/^To start dead nodes again: \S*runtime up$/m);
+  // After a stall of the leader, a node is only suspect again for a while.
+  await expect.poll(() => runtime(["status"]).out).toMatch(/^To start dead nodes again: \S*runtime up$/m);
   expect(runtime(["repair"])).toMatchObject({
     out: expect.stringMatching(/^Not compared.*: B\.$/m) as string,
     status: 1,

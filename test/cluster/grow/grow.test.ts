@@ -71,23 +71,24 @@ async function interruptGrowth(random: () => number): Promise<void> {
   await killProcess(up, random() < 0.8 ? "SIGKILL" : "SIGINT");
 }
 
-longTest.for(Array.from({ length: ROUNDS }, (_, round) => SEED + round))(
-  "a growth that is killed again and again ends with three copies of each key and version (seed %i)",
-  async (seed) => {
-    const random = seededRandom(seed);
-    const written = await fill("store", 20_000);
-    for (let kills = 0; kills < KILLS; kills++) await interruptGrowth(random);
-    expect(runtime([...GROW, "--detach"])).toMatchObject({ status: 0 });
-    await expectThreeCopies();
-    await expect(open(inFolder("store"))).rejects.toThrow("use connect()");
-    // The two new nodes have everything.
-    runtime(["down"]);
-    fs.rmSync(inFolder("store/up/A"), { recursive: true });
-    await expect(open(inFolder("store"))).rejects.toThrow("use connect()");
-    expect(runtime(["up", "--no-http", "--detach"])).toMatchObject({ status: 0 });
-    expect(await contentsOfCluster()).toEqual(written);
-  },
-);
+for (let seed = SEED; seed < SEED + ROUNDS; seed++)
+  longTest(
+    `a growth that is killed again and again ends with three copies of each key and version (seed ${seed})`,
+    async () => {
+      const random = seededRandom(seed);
+      const written = await fill("store", 20_000);
+      for (let kills = 0; kills < KILLS; kills++) await interruptGrowth(random);
+      expect(runtime([...GROW, "--detach"])).toMatchObject({ status: 0 });
+      await expectThreeCopies();
+      await expect(open(inFolder("store"))).rejects.toThrow("use connect()");
+      // The two new nodes have everything.
+      runtime(["down"]);
+      fs.rmSync(inFolder("store/up/A"), { recursive: true });
+      await expect(open(inFolder("store"))).rejects.toThrow("use connect()");
+      expect(runtime(["up", "--no-http", "--detach"])).toMatchObject({ status: 0 });
+      expect(await contentsOfCluster()).toEqual(written);
+    },
+  );
 
 longTest("a growth in the background outlives its command, and the next command waits for it", async () => {
   await fill("store", 20_000);
