@@ -196,6 +196,12 @@ test.each([-1, 0.5, Number.NaN, Infinity, "1000", undefined, CLOCK_ADVANCE_MS_MA
   await expect(cluster.advanceClock(ms as number)).rejects.toMatchObject({ code: "BAD_REQUEST" });
 });
 
+test("the clock of a closed cluster does not advance", async () => {
+  const own = await startCluster({ nodes: 1 });
+  await own.close();
+  await expect(own.advanceClock(1)).rejects.toMatchObject({ code: "SHUTTING_DOWN" });
+});
+
 test("keys get a TTL at the end of the clock's range", async () => {
   await using own = await startCluster();
   await own.advanceClock(CLOCK_ADVANCE_MS_MAX);
