@@ -38,7 +38,7 @@ interface NodeServerOptions {
   readonly security?: Security;
   /** For the node of an embedded store: it listens only there, and throws nothing uncaught. */
   readonly inside?: InsideNetwork;
-  readonly engine?: Pick<DiskEngineOptions, "baseLimits" | "unref" | "files">;
+  readonly engine?: Pick<DiskEngineOptions, "baseLimits" | "unref" | "files" | "checkLog">;
   /** See `StorageNode`. */
   readonly advancedMs?: () => number;
   /** Messages for the operator. */
@@ -137,7 +137,7 @@ export class NodeServer {
   }
 
   /** For an embedded store, which decides about checkpoints itself. */
-  get engine(): Pick<DiskEngine, "recovered" | "admission" | "logFiles" | "checkpoint" | "checkpointed"> {
+  get engine(): Pick<DiskEngine, "recovered" | "position" | "admission" | "logFiles" | "checkpoint" | "checkpointed"> {
     return this.#engine;
   }
 

@@ -8,20 +8,28 @@ import { existsSync, readdirSync, realpathSync, statSync, writeFileSync } from "
 import path from "node:path";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import { KvError } from "../../shared/errors.ts";
-import { decodeState } from "../../shared/model/cluster-state.ts";
+import { type ClusterFile, decodeState } from "../../shared/model/cluster-state.ts";
 import type { ClusterId, NodeId } from "../../shared/model/record.ts";
 import { EMBEDDED_NODE } from "../../shared/net/inside.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
-import { createDataDirectory, EMBEDDED_MARKER, storeDirectory } from "../../shared/process/data-directory.ts";
+import {
+  createDataDirectory,
+  EMBEDDED_MARKER,
+  POSITION_FILE,
+  storeDirectory,
+} from "../../shared/process/data-directory.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../shared/process/directory-lock.ts";
 import { sleep } from "../../shared/process/timers.ts";
 import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
 import { replaceClusterFile, syncDirectory } from "../server/state-files.ts";
+import { RESTORE } from "./damage.ts";
 
 export const NODE_ID = "A" as NodeId;
 
 /** What version control and operating systems put into a directory that is otherwise empty. */
 const HARMLESS = new Set([".gitignore", ".gitkeep", ".keep", ".DS_Store", "lost+found"]);
+/** Each of these is written after the node's files. */
+const SIGNS_OF_USE = new Set(["cluster.json", EMBEDDED_MARKER, POSITION_FILE]);
 const LOCK_RETRY_MS = 25;
 
 /** Creates the directory if it is missing, and resolves its links. @throws KvError */
@@ -54,7 +62,7 @@ export class StoreDirectory {
 
   /**
    * @param waitMs For a process that is just ending, as under `node --watch`.
-   * @throws KvError BAD_REQUEST or LOCKED, or an error of the system
+   * @throws KvError BAD_REQUEST or LOCKED, an error about damage, or an error of the system
    */
   static async claim(directory: string, waitMs: number): Promise<StoreDirectory> {
     checkContents(directory);
@@ -97,23 +105,34 @@ export class StoreDirectory {
     const marker = path.join(storeDirectory(this.path), EMBEDDED_MARKER);
     if (!existsSync(marker)) writeFileSync(marker, "");
     const addresses = address === undefined ? [EMBEDDED_NODE] : [address, EMBEDDED_NODE];
-    const known = readClusterFile(this.clusterFile);
+    const known = intactClusterFile(this.clusterFile);
     if (known?.cluster === cluster && known.addresses.join() === addresses.join()) return;
     replaceClusterFile(this.clusterFile, { format: 1, cluster, addresses });
   }
 }
 
-/** Writes nothing. @throws KvError BAD_REQUEST */
+/** The store does not need the file, and replaces a damaged one. @throws KvError if it is too new */
+function intactClusterFile(file: string): ClusterFile | undefined {
+  try {
+    return readClusterFile(file);
+  } catch (error) {
+    if (error instanceof KvError && error.code === "BAD_REQUEST") return undefined;
+    throw error;
+  }
+}
+
+/** Writes nothing. @throws KvError BAD_REQUEST, or an Error if the store is damaged */
 function checkContents(directory: string): void {
   const store = storeDirectory(directory);
   const nodes = namesIn(store).filter((name) => existsSync(path.join(store, name, "format.json")));
-  if (nodes.some((name) => name !== NODE_ID)) throw ofCluster(directory);
-  const known = readClusterFile(path.join(store, "cluster.json"));
-  if (known?.copied) throw ofCluster(directory);
+  const others = nodes.filter((name) => name !== NODE_ID);
+  if (others.length > 0) throw ofCluster(directory, nodes.includes(NODE_ID) ? others : []);
+  if (intactClusterFile(path.join(store, "cluster.json"))?.copied) throw ofCluster(directory);
   if (nodes.length > 0) return;
-  if (known !== undefined) {
-    const text = `the data of the store is missing: there is none in ${path.join(store, NODE_ID)}`;
-    throw new KvError("BAD_REQUEST", `${text}. Put it back, or delete ${store} to start empty`);
+  if (namesIn(store).some((name) => SIGNS_OF_USE.has(name))) throw missingData(store);
+  if (path.basename(directory) === path.basename(store) && namesIn(directory).includes(EMBEDDED_MARKER)) {
+    const parent = JSON.stringify(path.dirname(directory));
+    throw new KvError("BAD_REQUEST", `${directory} is inside the directory of a store. Use open(${parent})`);
   }
   if (namesIn(directory).includes("cluster.json"))
     throw new KvError("BAD_REQUEST", `${directory} belongs to a cluster: use connect(), or open another directory`);
@@ -122,6 +141,12 @@ function checkContents(directory: string): void {
   const text = `${directory} has other files, such as ${JSON.stringify(foreign)}, and no store`;
   const example = JSON.stringify(path.join(directory, "holdfast"));
   throw new KvError("BAD_REQUEST", `${text}. Use an empty or new directory, as in open(${example})`);
+}
+
+function missingData(store: string): Error {
+  const node = path.join(store, NODE_ID);
+  if (namesIn(node).length > 0) return new Error(`${path.join(node, "format.json")} is missing. ${RESTORE}`);
+  return new Error(`its data is missing: there is none in ${node}. Put it back, or delete ${store} to start empty`);
 }
 
 function namesIn(directory: string): string[] {
@@ -148,8 +173,11 @@ function useCluster(directory: string): string {
   return `start it with \`npx holdfast up${isUsual ? "" : ` ${quoted}`}\`, and use connect() instead of open()`;
 }
 
-function ofCluster(directory: string): KvError {
-  return new KvError("BAD_REQUEST", `${directory} belongs to a cluster: ${useCluster(directory)}`);
+/** @param others The nodes with a folder beside A. `removenode` leaves that folder behind. */
+function ofCluster(directory: string, others: readonly string[] = []): KvError {
+  const folders = others.map((id) => path.join(storeDirectory(directory), id)).join(" and ");
+  const back = others.length === 0 ? "" : `. If removenode has removed ${others.join(" and ")}, delete ${folders}`;
+  return new KvError("BAD_REQUEST", `${directory} belongs to a cluster: ${useCluster(directory)}${back}`);
 }
 
 /** The lock of the node's directory is taken, although that of the store was free. */

@@ -15,6 +15,7 @@ import { failIfStuck, type FileLayer, isNoSpace, StuckError } from "../../storag
 import { NodeServer } from "../../storage-node/server.ts";
 import { EventLog } from "../http/events.ts";
 import { CoordinatorServer } from "../server/server.ts";
+import { causeOf, logCheck, recordPosition } from "./damage.ts";
 import { diskIsFull, NODE_ID, servedByCluster, StoreDirectory } from "./directory.ts";
 import { type OpenPorts, openPorts, type PortSettings } from "./ports.ts";
 
@@ -49,6 +50,8 @@ export class Store {
   #ports: Promise<OpenPorts | undefined> = Promise.resolve(undefined);
   #cluster = "" as ClusterId;
   #failure: KvError | undefined;
+  /** Then a synchronous write would block the application. */
+  #isDiskStuck = false;
   #onFailure: (failure: KvError) => void = () => {};
   #closing: Promise<void> | undefined;
 
@@ -117,7 +120,7 @@ export class Store {
       ...parseAddress(EMBEDDED_NODE),
       inside: this.#network,
       dataDirectory: this.#directory.node,
-      engine: { baseLimits: LIMITS, unref: true, ...(files && { files }) },
+      engine: { baseLimits: LIMITS, unref: true, checkLog: logCheck(this.#directory.node), ...(files && { files }) },
       log: (text) => this.#events.notice("node", text),
       failed: (error) => this.#fail(error),
     });
@@ -134,6 +137,7 @@ export class Store {
     this.#cluster = node.cluster as ClusterId;
     if (identity.cluster === undefined) this.#directory.describe(this.#cluster);
     else this.#publish(undefined);
+    this.#recordPosition();
     if (node.engine.logFiles >= LOG_FILES_MAX) node.engine.checkpoint().catch((error) => this.#fail(error));
   }
 
@@ -173,8 +177,19 @@ export class Store {
     }
   }
 
+  /** Best effort too. A directory that was refused stays as it is. */
+  #recordPosition(): void {
+    if (!this.#node || this.#cluster === "" || this.#isDiskStuck || !this.#directory.isInPlace) return;
+    try {
+      recordPosition(this.#directory.node, this.#node.engine.position);
+    } catch (error) {
+      this.#events.notice("node", `cannot record the position of the log: ${causeOf(error)}`);
+    }
+  }
+
   #fail(error: unknown): void {
     if (this.#failure) return;
+    this.#isDiskStuck = error instanceof StuckError;
     const text = `the store in ${this.#directory.path} has failed: ${causeOf(error)}`;
     this.#failure = new KvError("STORE_FAILED", `${text}. Open it again`);
     this.#network.cut("the store has failed");
@@ -192,13 +207,8 @@ export class Store {
     if (this.#node && !this.#failure)
       await failIfStuck("a checkpoint", this.#node.engine.checkpointed(), WRITE_STUCK_MS).catch(() => {});
     await this.#node?.abandon();
+    this.#recordPosition();
     if (ports) this.#publish(undefined);
     await this.#directory.lock.release().catch(() => {}); // its sockets are closed first
   }
-}
-
-/** A node advises to start empty and copy from other replicas. Here that would lose everything. */
-function causeOf(error: unknown): string {
-  const text = error instanceof Error ? error.message : String(error);
-  return text.replace(/(?:Or s|S|s)tart the node with an empty data directory.*$/s, "Restore the store from a backup");
 }

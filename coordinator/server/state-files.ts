@@ -211,6 +211,11 @@ export class CoordinatorFiles {
 
 /** Overwrites even the file of another cluster. */
 export function replaceClusterFile(file: string, content: ClusterFile): void {
+  replaceFile(file, content);
+}
+
+/** Writes JSON atomically and durably. */
+export function replaceFile(file: string, content: object): void {
   writeDurably(file, content, (written) => renameSync(written, file));
 }
 

@@ -1,14 +1,18 @@
 // The data directory of `open` and `./runtime up`. Both use one layout, so that a store grows into
 // a cluster in place:
 //
-//   data/up/cluster.json   the cluster's id and addresses
-//   data/up/A/             a storage node. `open` has only this one
-//   data/up/embedded       an empty file: an application has opened this store
+//   data/up/cluster.json    the cluster's id and addresses
+//   data/up/A/              a storage node. `open` has only this one
+//   data/up/position.json   how long the log of A was when `open` last opened or closed it
+//   data/up/embedded        an empty file: an application has opened this store
+//   data/up/grown           what that file is renamed to when the store has become a cluster
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 
 export const EMBEDDED_MARKER = "embedded";
+export const GROWN_MARKER = "grown";
+export const POSITION_FILE = "position.json";
 
 /** Where `open(directory)` keeps its files. For `data`, that is the directory of `up`. */
 export function storeDirectory(directory: string): string {

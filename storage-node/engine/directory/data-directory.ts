@@ -19,7 +19,7 @@ import { blankControlState, slotState, applyRecord } from "../control-state.ts";
 import { type ControlState, ENGINE_LIMITS, type EngineEvents, type EngineLimits } from "../engine.ts";
 import { fitTo } from "./disk-space.ts";
 import { type FileLayer, isIoError, isNoSpace, realFiles } from "../wal/files.ts";
-import { recover, type Recovered } from "../wal/recovery.ts";
+import { type CheckLog, recover, type Recovered } from "../wal/recovery.ts";
 import { RegisterStore } from "../register-store.ts";
 import { segmentNumber } from "../wal/segments.ts";
 import type { MutableSummary } from "../slot-summary.ts";
@@ -40,6 +40,8 @@ export interface DiskEngineOptions {
   readonly baseLimits?: EngineLimits;
   /** Waiting for disk space does not keep the process alive. */
   readonly unref?: boolean;
+  /** For a node without replicas, which would make up for a log that has lost its end. */
+  readonly checkLog?: CheckLog;
   /** Smaller limits, for tests. */
   readonly limits?: Partial<EngineLimits>;
   /** For tests: file operations that fail. */
@@ -170,7 +172,7 @@ async function indexTombstones(table: Table, meta: TableMeta, limits: EngineLimi
 async function replayLog(
   table: Table,
   meta: TableMeta,
-  { files, directory, log = () => undefined }: DiskEngineOptions & { readonly files: FileLayer },
+  { files, directory, checkLog: check, log = () => undefined }: DiskEngineOptions & { readonly files: FileLayer },
 ): Promise<Pick<EngineParts, "summaries" | "registers" | "control" | "recovered">> {
   const { control, newest } = meta;
   const summaries = table.summaries();
@@ -186,7 +188,7 @@ async function replayLog(
       else registers.write(cursor.slot, cursor.key, cursor);
     }
   };
-  const recovered = await recover({ files, directory, from: meta, replay, log, now: monotonicMs });
+  const recovered = await recover({ files, directory, from: meta, replay, check, log, now: monotonicMs });
   return { summaries, registers, control, recovered };
 }
 

@@ -36,6 +36,14 @@ export interface Recovered {
   readonly tailCut: boolean;
 }
 
+/** Called after the replay, before any file of the log changes. Throws to refuse the log. */
+export type CheckLog = (found: {
+  /** Number of records up to the last whole batch. */
+  readonly position: number;
+  /** A durable batch begins each checkpoint, and stays in the log. Without it, files are lost. */
+  readonly lacksCheckpointBatch: boolean;
+}) => void;
+
 interface RecoveryOptions {
   readonly files: FileLayer;
   readonly directory: string;
@@ -43,6 +51,7 @@ interface RecoveryOptions {
   readonly from: { readonly applied: number; readonly batch: number; readonly position: number };
   /** Called with the records of each batch, in order. */
   readonly replay: (payload: Buffer) => void;
+  readonly check?: CheckLog | undefined;
   readonly log: (message: string) => void;
   /** Milliseconds of a monotonic clock. */
   readonly now: () => number;
@@ -51,25 +60,27 @@ interface RecoveryOptions {
 /** A long replay logs its progress this often. */
 const PROGRESS_INTERVAL_MS = 1_000;
 
-/** @throws DamagedLogError */
+/** @throws DamagedLogError, or what `check` throws */
 export async function recover(options: RecoveryOptions): Promise<Recovered> {
   const { files, directory, from, now } = options;
   const replay = new Replay(options);
   const used: SegmentFile[] = [];
-  const numbers = await segmentNumbers(options);
+  const names = await files.names(directory);
+  const numbers = segmentNumbers(names);
   const unapplied = numbers.filter((number) => number > from.applied);
-  for (const number of numbers) if (number <= from.applied) await files.remove(join(directory, segmentName(number)));
+  const needless = [...names.filter(isPreparing), ...numbers.filter((one) => one <= from.applied).map(segmentName)];
   let loggedAt = now();
   for (const number of unapplied) {
-    const path = join(directory, segmentName(number));
-    const bytes = await files.read(path);
-    // The segment was prepared but never used. Delete it: the disk may be full.
+    const bytes = await files.read(join(directory, segmentName(number)));
     if (replay.segment(number, bytes)) used.push({ number, bytes: bytes.length });
-    else await files.remove(path);
+    else needless.push(segmentName(number)); // prepared, but never used
     if (now() - loggedAt < PROGRESS_INTERVAL_MS) continue;
     loggedAt = now();
     options.log(`replaying the log: ${used.length} of ${unapplied.length} segments, ${replay.records} records`);
   }
+  options.check?.({ position: replay.position, lacksCheckpointBatch: from.batch > 0 && replay.batch === from.batch });
+  // Before the first write, because the disk may be full.
+  for (const name of needless) await files.remove(join(directory, name));
   if (replay.end) await rewriteTail(options, replay.end);
   return {
     batch: replay.batch,
@@ -100,10 +111,8 @@ async function rewriteTail({ files, directory }: RecoveryOptions, { segment, off
   }
 }
 
-/** Numbers of the segments on disk, in order. Deletes files that were still being prepared. */
-async function segmentNumbers({ files, directory }: RecoveryOptions): Promise<number[]> {
-  const names = await files.names(directory);
-  for (const name of names.filter(isPreparing)) await files.remove(join(directory, name));
+/** In ascending order. */
+function segmentNumbers(names: readonly string[]): number[] {
   return names
     .map(segmentNumber)
     .filter((number) => number !== undefined)

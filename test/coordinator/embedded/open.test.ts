@@ -173,8 +173,7 @@ test.each([
   ["other files", { "notes.txt": "" }, /has other files, such as "notes.txt"/],
   ["a node that was started by hand", { "format.json": "{}" }, /has other files/],
   ["a coordinator's files", { "cluster.json": CLUSTER_FILE }, /belongs to a cluster/],
-  ["two nodes", { "up/A/format.json": "{}", "up/B/format.json": "{}" }, /belongs to a cluster/],
-  ["a cluster file and no data", { "up/cluster.json": CLUSTER_FILE }, /the data of the store is missing/],
+  ["two nodes", { "up/A/format.json": "{}", "up/B/format.json": "{}" }, /to a cluster.*removed B, delete .*up\/B$/],
 ])("a directory with %s is refused untouched", async (_what, files, message) => {
   for (const [name, text] of Object.entries(files)) {
     fs.mkdirSync(path.dirname(path.join(data, name)), { recursive: true });
@@ -221,6 +220,11 @@ test.each([
   const refused = open((name && path.join(folder, name)) as string, options as never);
   await expect(refused).rejects.toMatchObject({ code: "BAD_REQUEST", message: expect.stringMatching(message) });
   expect(fs.readdirSync(folder)).toEqual([]);
+});
+
+test("the folder up of a store is refused, and its parent is suggested", async () => {
+  await opened();
+  await expect(opened(path.join(data, "up"))).rejects.toThrow(`Use open(${JSON.stringify(data)})`);
 });
 
 test("a file is refused", async () => {
