@@ -18,6 +18,7 @@ import { openSession, type Session } from "../../shared/client/connection/sessio
 import type { Watch } from "../../shared/client/watch.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
+import { EMBEDDED_NODE } from "../../shared/net/inside.ts";
 import { lastLines, readableLine } from "../../shared/process/log.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { isAppToken } from "../../shared/model/applications.ts";
@@ -29,6 +30,7 @@ import { hasColors } from "../shell/io/output.ts";
 import { commandText } from "./up/child-process.ts";
 import { directoryOf, peekRunningCluster } from "./up/control-socket.ts";
 import { copiedError, idleIncarnations, runsElsewhere } from "./up/copied-directory.ts";
+import { isEmbedded, unreachableStoreText } from "./up/embedded-store.ts";
 import type { Flags } from "./flags.ts";
 
 const SESSION_TIMEOUT_MS = 2_000;
@@ -56,6 +58,8 @@ interface Candidate {
   readonly file?: string;
   /** From `idleIncarnations`: if such a node answers, the data beside the file is a copy. */
   readonly idle?: ReadonlySet<string>;
+  /** The file is that of an application's store, and `up` does not serve it. */
+  readonly isStore?: boolean;
 }
 
 /** @param addresses Default: from `--connect` or the cluster files. */
@@ -174,7 +178,8 @@ async function candidates(flags: Flags): Promise<readonly Candidate[]> {
   return found.size > 0 ? [...found.values()] : [home];
 }
 
-async function candidateIn(file: string): Promise<Candidate | undefined> {
+/** Dials nothing but the control socket beside the file. */
+export async function candidateIn(file: string): Promise<Candidate | undefined> {
   const known = readClusterFile(file);
   if (known === undefined) return undefined;
   const { cluster } = known;
@@ -183,7 +188,9 @@ async function candidateIn(file: string): Promise<Candidate | undefined> {
   if (running !== undefined)
     return { addresses: [running.address, ...running.nodes.map(({ address }) => address)], cluster, file };
   const idle = await idleIncarnations(path.dirname(file));
-  return { addresses: [DEFAULT_ADDRESS, ...known.addresses], cluster, file, idle };
+  if (!isEmbedded(path.dirname(file))) return { addresses: [DEFAULT_ADDRESS, ...known.addresses], cluster, file, idle };
+  const addresses = known.addresses.filter((address) => address !== EMBEDDED_NODE);
+  return { addresses, cluster, file, idle, isStore: true };
 }
 
 /** @throws KvError if the data beside the cluster file is a copy, and the original is running */
@@ -193,7 +200,9 @@ export async function refuseCopy({
 }: Pick<Flags, "clusterFile" | "security">): Promise<void> {
   const candidate = await candidateIn(clusterFile);
   if (candidate?.idle === undefined || candidate.idle.size === 0) return;
-  const { session } = await search(candidate, credentials);
+  // The file of a copied store does not name the port that the original has got since.
+  const addresses = candidate.isStore ? [DEFAULT_ADDRESS, ...candidate.addresses] : candidate.addresses;
+  const { session } = await search({ ...candidate, addresses }, credentials);
   if (session !== undefined) await (await checked(session, candidate)).close();
 }
 
@@ -210,9 +219,10 @@ async function sessionForCommands(
   });
   const [only, other] = found;
   if (only === undefined) {
+    const store = wanted.find(({ isStore }) => isStore);
     throw unreachable(
       searches.flatMap(({ reasons }) => reasons),
-      advice,
+      store?.file ? await unreachableStoreText(path.dirname(store.file), store.addresses.length > 0) : advice,
       credentials.token,
     );
   }
@@ -268,8 +278,9 @@ async function search({ addresses, cluster }: Candidate, credentials: Credential
 
 function unreachable(reasons: readonly KvError[], usualAdvice: string, token?: string): KvError {
   const [first] = reasons;
+  if (first === undefined) return new KvError("NODE_UNREACHABLE", usualAdvice);
   // Every address refused for a specific reason, such as a missing token.
-  if (first !== undefined && reasons.every(({ code }) => code !== "NODE_UNREACHABLE")) return first;
+  if (reasons.every(({ code }) => code !== "NODE_UNREACHABLE")) return first;
   // Advice about addresses would only distract.
   const refusal = reasons.find(({ code }) => code === "UNAUTHORIZED");
   if (refusal && isAppToken(token)) return refusal;

@@ -36,7 +36,7 @@ interface Lookup {
 /** The host in the addresses of an embedded store (inside.ts). It is never looked up. */
 export const EMBEDDED_HOST = "embedded.invalid";
 const IS_EMBEDDED =
-  "the store is embedded in an application. Pass a port to its open(), or end it and type ./runtime up";
+  "the store is embedded in an application that is not running, or has no port. Start it with a port, or type ./runtime up";
 
 /** For the option `lookup` of sockets and of HTTP agents. */
 export const lookupHost = cachingLookup({

@@ -6,10 +6,17 @@
 
 import { existsSync, lstatSync, readdirSync, readlinkSync, realpathSync, statSync, symlinkSync } from "node:fs";
 import path from "node:path";
+import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { findDefaultSeeds, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { createDataDirectory, EMBEDDED_MARKER, storeDirectory } from "../../../shared/process/data-directory.ts";
-import { LOCK_FILE, lockHolder } from "../../../shared/process/directory-lock.ts";
+import {
+  createDataDirectory,
+  EMBEDDED_MARKER,
+  GROWN_MARKER,
+  storeDirectory,
+} from "../../../shared/process/data-directory.ts";
+import { DirectoryInUseError, LOCK_FILE, lockHolder } from "../../../shared/process/directory-lock.ts";
+import { causeOf, checkNode, RESTORE } from "../../embedded/damage.ts";
 import { UsageError } from "../../shell/failure.ts";
 import { safeText } from "../../shell/text.ts";
 import { syncDirectory } from "../../server/state-files.ts";
@@ -24,6 +31,27 @@ const NOT_SEARCHED = new Set(["node_modules", ".git"]);
 /** Whether an application has opened this store, and it has not grown since. */
 export function isEmbedded(store: string): boolean {
   return existsSync(path.join(store, EMBEDDED_MARKER));
+}
+
+/** Whether this cluster was once the store of an application. */
+export function hasGrown(store: string): boolean {
+  return existsSync(path.join(store, GROWN_MARKER));
+}
+
+/** Such as `an application (pid 4711)`. Undefined if none has the store open. */
+export async function applicationOf(store: string): Promise<string | undefined> {
+  const pid = existsSync(path.join(store, LOCK_FILE)) ? await lockHolder(store) : undefined;
+  if (pid === undefined) return undefined;
+  return pid === "" ? "an application" : `an application (pid ${pid})`;
+}
+
+/** Why a command cannot reach a store, and what to do. @param hasPort Its cluster file names one. */
+export async function unreachableStoreText(store: string, hasPort: boolean): Promise<string> {
+  const who = await applicationOf(store);
+  const text = `the store in ${safeText(store)} is embedded in ${who ?? "an application"}`;
+  if (who === undefined) return `${text} that is not running; start it, or serve the store with ./runtime up`;
+  if (hasPort) return `${text}; if that is starting, ending or busy, try again`;
+  return `${text} that has no port open; pass one to its open(), or end it and type ./runtime up`;
 }
 
 /**
@@ -68,16 +96,37 @@ function isLink(file: string): boolean {
 /** @throws KvError if an application has the store open, or `up` would replace it by an empty one */
 export async function checkStore(store: string): Promise<void> {
   const shown = safeText(store);
-  const pid = existsSync(path.join(store, LOCK_FILE)) ? await lockHolder(store) : undefined;
-  if (pid !== undefined) {
-    const who = pid === "" ? "an application" : `an application (pid ${pid})`;
+  const who = await applicationOf(store);
+  if (who !== undefined)
     throw new KvError("LOCKED", `${who} has the store in ${shown} open; stop it, then type this command again`);
-  }
   if (!isEmbedded(store)) return;
+  if (nodesWithData(store).length === 0 && existsSync(path.join(store, "A", "table")))
+    throw new KvError("BAD_REQUEST", `the store in ${shown} lacks A/format.json. ${RESTORE}`);
   if (nodesWithData(store).length === 0)
     throw new KvError("BAD_REQUEST", `the store in ${shown} has no data; put its folder A back, or delete ${shown}`);
   if (!existsSync(path.join(store, "cluster.json")))
     throw new KvError("BAD_REQUEST", `the store in ${shown} lacks cluster.json; open() writes it again`);
+  try {
+    readClusterFile(path.join(store, "cluster.json"));
+  } catch (error) {
+    if (!(error instanceof KvError) || error.code !== "BAD_REQUEST") throw error;
+    throw new KvError("BAD_REQUEST", `the store in ${shown} has a damaged cluster.json; open() writes it again`);
+  }
+}
+
+/**
+ * Recovers the only copy of a store, as `open` does. Its node would accept a log that has lost its
+ * end, and growth would copy the loss.
+ * @throws KvError STORE_FAILED
+ */
+export async function checkOnlyCopy(store: string): Promise<void> {
+  if (!isEmbedded(store) || nodesWithData(store).join() !== "A") return;
+  try {
+    await checkNode(path.join(store, "A"));
+  } catch (error) {
+    if (error instanceof DirectoryInUseError) return; // the start waits for it, or names the process
+    throw new KvError("STORE_FAILED", `the store in ${safeText(store)} cannot be served: ${causeOf(error)}`);
+  }
 }
 
 /** Names the stores of applications nearby that this cluster does not serve. */

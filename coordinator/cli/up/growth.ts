@@ -4,18 +4,19 @@
 // interrupt. The store keeps its marker until every slot has all its copies. While the marker is
 // there, each `up` resumes the growth, and is not ready before the end.
 
-import { rmSync } from "node:fs";
+import { renameSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
-import { EMBEDDED_MARKER } from "../../../shared/process/data-directory.ts";
+import { EMBEDDED_MARKER, GROWN_MARKER } from "../../../shared/process/data-directory.ts";
 import type { OperationStatus, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import { progressBar } from "../../shell/io/progress-bar.ts";
 import { progressText } from "../../shell/operations.ts";
 import { countOf, safeText } from "../../shell/text.ts";
+import { hasGrown, isEmbedded } from "./embedded-store.ts";
 import type { LocalNode } from "./local-nodes.ts";
 
 const POLL_MS = 100;
@@ -51,9 +52,24 @@ export async function grow(nodes: readonly LocalNode[], cluster: GrowingCluster)
   ];
 }
 
-/** From now on, this is a cluster like any other. */
+/** From now on, this is a cluster like any other, except for `checkRegrowth`. */
 export function forgetEmbedded(): void {
-  rmSync(path.join(UP_DIRECTORY, EMBEDDED_MARKER), { force: true });
+  if (!isEmbedded(UP_DIRECTORY)) return;
+  renameSync(path.join(UP_DIRECTORY, EMBEDDED_MARKER), path.join(UP_DIRECTORY, GROWN_MARKER));
+}
+
+/**
+ * `up` does not add a node again that was removed. For a former store, that must not pass as growth.
+ * @param wanted From `--nodes`.
+ * @param members Those of the started nodes that belong to the cluster.
+ * @throws KvError
+ */
+export function checkRegrowth(wanted: number, started: readonly LocalNode[], members: readonly LocalNode[]): void {
+  if (members.length >= wanted || !hasGrown(UP_DIRECTORY)) return;
+  const removed = started.filter((node) => !members.includes(node)).map(({ id }) => id);
+  const text = `the cluster has ${countOf(members.length, "node")}, because removenode has removed ${removed.join(" and ")}`;
+  const folders = removed.map((id) => path.join(UP_DIRECTORY, id)).join(" and ");
+  throw new KvError("BAD_REQUEST", `${text}; for ${wanted} nodes, delete ${folders}, then type this command again`);
 }
 
 /** Waits until no operation runs, and each slot has all its copies on nodes that answer. */

@@ -25,7 +25,7 @@ import { askRunningCluster, ControlSocket, type RunningCluster, type RunningNode
 import { beginOwnCluster, damagedCopy, nodesWithData } from "./copied-directory.ts";
 import { isEmbedded } from "./embedded-store.ts";
 import type { Flags, Seat } from "../flags.ts";
-import { forgetEmbedded, grow, ONE_COPY_LINES } from "./growth.ts";
+import { checkRegrowth, forgetEmbedded, grow, ONE_COPY_LINES } from "./growth.ts";
 import { type SupervisedNode, type LocalNode, LocalNodes, nodesInUse } from "./local-nodes.ts";
 import { knownPorts, rememberPorts, usualPorts } from "./local-ports.ts";
 import { LocalRedis, portCommand } from "./local-redis.ts";
@@ -104,6 +104,7 @@ export class LocalCluster {
     });
     const coordinator = await this.#startCoordinator(known ? nodes.map(({ address }) => address) : []);
     const present = embedded ? await this.#serveEmbedded(nodes, progress) : await this.#addMissing(nodes);
+    if (count !== undefined) checkRegrowth(count, nodes, present);
     const redis = await this.#startRedis();
     const partner = this.#startPartner();
     if (this.#flags.background) await partner; // from now on, any process may die

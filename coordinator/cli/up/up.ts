@@ -24,7 +24,15 @@ import {
   type RunningNode,
   stopRunningCluster,
 } from "./control-socket.ts";
-import { checkLink, checkStore, isEmbedded, linkStore, otherStoresText } from "./embedded-store.ts";
+import {
+  applicationOf,
+  checkLink,
+  checkOnlyCopy,
+  checkStore,
+  isEmbedded,
+  linkStore,
+  otherStoresText,
+} from "./embedded-store.ts";
 import type { Flags } from "../flags.ts";
 import { progressOutput } from "./growth.ts";
 import { LocalCluster } from "./local-cluster.ts";
@@ -58,6 +66,7 @@ export async function up(given: Flags, [directory]: readonly string[]): Promise<
 async function start(flags: Flags): Promise<number> {
   checkLink();
   await checkStore(UP_DIRECTORY);
+  if (!flags.background) await checkOnlyCopy(UP_DIRECTORY);
   if (!flags.background) process.stderr.write(shownOn(process.stderr, otherStoresText()));
   try {
     createDataDirectory(UP_DIRECTORY);
@@ -116,6 +125,8 @@ function nodesText(nodes: readonly RunningNode[]): string {
 
 /** A line about the nodes that outlive the cluster. */
 async function othersText(others: readonly RunningNode[] = []): Promise<string> {
+  const application = await applicationOf(UP_DIRECTORY);
+  if (application !== undefined) return `The store stays open in ${application}, until that ends or closes it.\n`;
   const inUse = await nodesInUse();
   const elsewhere = others.filter(({ id }) => !inUse.has(id));
   const names = [...inUse.values(), ...(elsewhere.length === 0 ? [] : [nodesText(elsewhere)])].join(", ");

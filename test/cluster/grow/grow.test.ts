@@ -119,6 +119,9 @@ longTest("a cluster shrinks to a store again, which can grow again", async () =>
   const written = await contentsOfCluster();
   for (const id of ["B", "C"]) expect(runtime(["removenode", id]).status).toBe(0);
   runtime(["down"]);
+  const leftovers = /delete\s+\S*data\/up\/B\s+and\s+\S*data\/up\/C/;
+  expect(runtime(grow)).toMatchObject({ err: expect.stringMatching(leftovers), status: 1 });
+  await expect(open(inFolder("data"))).rejects.toThrow(leftovers);
   for (const id of ["B", "C"]) fs.rmSync(inFolder(`data/up/${id}`), { recursive: true });
   expect(await fill("data", 0)).toEqual(written);
   expect(runtime(grow).status).toBe(0);

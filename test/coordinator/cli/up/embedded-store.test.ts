@@ -4,9 +4,19 @@ import os from "node:os";
 import path from "node:path";
 import fc from "fast-check";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "vitest";
-import { checkLink, checkStore, linkStore, otherStoresText } from "../../../../coordinator/cli/up/embedded-store.ts";
+import { candidateIn } from "../../../../coordinator/cli/connect.ts";
+import {
+  checkLink,
+  checkStore,
+  linkStore,
+  otherStoresText,
+  unreachableStoreText,
+} from "../../../../coordinator/cli/up/embedded-store.ts";
+import { checkRegrowth, forgetEmbedded } from "../../../../coordinator/cli/up/growth.ts";
 import { open } from "../../../../coordinator/embedded/embedded.ts";
+import type { NodeId } from "../../../../shared/model/record.ts";
 import { LONG } from "../../../support/long.ts";
+import { freePort } from "../../../support/processes/cluster-process.ts";
 
 const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
 const before = process.cwd();
@@ -92,4 +102,33 @@ test.each([
   storeIn("data");
   fs.rmSync(path.join("data/up", file), { recursive: true });
   await expect(checkStore("data/up")).rejects.toThrow(text);
+});
+
+test("a damaged cluster file gets advice for a store", async () => {
+  storeIn("data");
+  fs.truncateSync("data/up/cluster.json");
+  await expect(checkStore("data/up")).rejects.toThrow("damaged cluster.json; open() writes it again");
+});
+
+test("beside a store, commands only try the port of its application, and say why there is none", async () => {
+  const tried = async (): Promise<unknown> => (await candidateIn("data/up/cluster.json"))?.addresses;
+  const port = await freePort();
+  const first = await open("data");
+  expect(await tried()).toEqual([]);
+  expect(await unreachableStoreText("data/up", false)).toContain(`(pid ${process.pid}) that has no port open`);
+  const second = await open("data", { port });
+  expect(await tried()).toEqual([`127.0.0.1:${port}`]);
+  await Promise.all([first.close(), second.close()]);
+  expect(await tried()).toEqual([]);
+  expect(await unreachableStoreText("data/up", false)).toContain("an application that is not running");
+});
+
+test("only a cluster that was a store refuses a --nodes that counts removed nodes", () => {
+  const started = ["A", "B", "C"].map((id) => ({ id: id as NodeId, address: "", http: undefined }));
+  const regrow = (wanted: number) => () => checkRegrowth(wanted, started, started.slice(0, 1));
+  expect(regrow(3)).not.toThrow();
+  storeIn("data");
+  forgetEmbedded();
+  expect(regrow(1)).not.toThrow();
+  expect(regrow(3)).toThrow("for 3 nodes, delete data/up/B and data/up/C");
 });
