@@ -169,7 +169,9 @@ export const SCAN_LIMIT_MAX = 1_000;
 /** Scan pages that a leader builds concurrently. Further ones are queued. */
 export const SCANS_MAX = 64;
 export const SCANS_WAITING_MAX = 1_000;
-/** Open responses of `GET /streams/…`. Each costs the leader its own reads, and a page of memory. */
+/**
+ * Open responses of `GET /streams/…`. Each costs the leader its own reads, and a page of memory.
+ */
 export const HTTP_STREAM_READERS_MAX = 1_000;
 /** Watches of a leader. Further ones are refused as OVERLOADED. An application may have half. */
 export const WATCHES_MAX = 100_000;

@@ -111,7 +111,9 @@ export class StoreDirectory {
   }
 }
 
-/** The store does not need the file, and replaces a damaged one. @throws KvError if it is too new */
+/**
+ * The store does not need the file, and replaces a damaged one. @throws KvError if it is too new
+ */
 function intactClusterFile(file: string): ClusterFile | undefined {
   try {
     return readClusterFile(file);

@@ -203,7 +203,8 @@ export class Store {
     // The leader answers the open requests of tools, which lets their ports drain.
     await Promise.allSettled([ports?.close(), this.#leader?.stop()]);
     this.#network.cut("the store was closed");
-    // Otherwise a process that never lives long would never finish one, and its log would only grow.
+    // Otherwise a process that never lives long would never finish one, and its log would only
+    // grow.
     if (this.#node && !this.#failure)
       await failIfStuck("a checkpoint", this.#node.engine.checkpointed(), WRITE_STUCK_MS).catch(() => {});
     await this.#node?.abandon();

@@ -151,7 +151,8 @@ export class TestCluster implements AsyncDisposable {
   /**
    * Moves the cluster's clock forward. When it resolves, keys have expired, and the locks and
    * BullMQ workers in this process have noticed. `Date`, timers and timeouts do not move.
-   * @throws KvError BAD_REQUEST unless `ms` is a whole number, 0 or more. SHUTTING_DOWN after `close`
+   * @throws KvError BAD_REQUEST unless `ms` is a whole number, 0 or more. SHUTTING_DOWN after
+   * `close`
    */
   async advanceClock(ms: number): Promise<void> {
     if (this.#closing) throw new KvError("SHUTTING_DOWN", "the cluster is closed, so its clock cannot advance");

@@ -119,7 +119,8 @@ class Acceptor {
   ) {
     this.#limit = limit;
     this.#log = options.log;
-    // Inside the process, most chunks are one short line, and a stream would cost more than parsing.
+    // Inside the process, most chunks are one short line, and a stream would cost more than
+    // parsing.
     const parser = options.inside ? {} : { parser: ndjsonParser };
     this.#connectionOptions = { answerGraceMs: ANSWER_GRACE_MS, ...parser, ...options.connection };
     this.#onConnection = onConnection;

@@ -56,7 +56,9 @@ function realTimers(): Timers {
   return (Object.values(found).some(isFakeTimer) ? rebuiltTimers() : undefined) ?? found;
 }
 
-/** Sinon's fakes have a clock, Jest's legacy ones are mocks, and Node's are bound private methods. */
+/**
+ * Sinon's fakes have a clock, Jest's legacy ones are mocks, and Node's are bound private methods.
+ */
 export function isFakeTimer(timer: { readonly name: string } | undefined): boolean {
   return timer !== undefined && ("clock" in timer || "mock" in timer || timer.name.startsWith("bound #"));
 }

@@ -45,7 +45,9 @@ export async function applicationOf(store: string): Promise<string | undefined> 
   return pid === "" ? "an application" : `an application (pid ${pid})`;
 }
 
-/** Why a command cannot reach a store, and what to do. @param hasPort Its cluster file names one. */
+/**
+ * Why a command cannot reach a store, and what to do. @param hasPort Its cluster file names one.
+ */
 export async function unreachableStoreText(store: string, hasPort: boolean): Promise<string> {
   const who = await applicationOf(store);
   const text = `the store in ${safeText(store)} is embedded in ${who ?? "an application"}`;
@@ -78,7 +80,9 @@ export async function linkStore(directory: string): Promise<void> {
   for (const changed of [parent, "."]) syncDirectory(changed);
 }
 
-/** @throws KvError if data/up links to a directory that is gone, as on a disk that is not mounted */
+/**
+ * @throws KvError if data/up links to a directory that is gone, as on a disk that is not mounted
+ */
 export function checkLink(): void {
   if (existsSync(UP_DIRECTORY) || !isLink(UP_DIRECTORY)) return;
   const text = `${UP_DIRECTORY} is a link to ${safeText(readlinkSync(UP_DIRECTORY))}, which is missing`;
@@ -93,7 +97,9 @@ function isLink(file: string): boolean {
   }
 }
 
-/** @throws KvError if an application has the store open, or `up` would replace it by an empty one */
+/**
+ * @throws KvError if an application has the store open, or `up` would replace it by an empty one
+ */
 export async function checkStore(store: string): Promise<void> {
   const shown = safeText(store);
   const who = await applicationOf(store);

@@ -59,7 +59,8 @@ export function forgetEmbedded(): void {
 }
 
 /**
- * `up` does not add a node again that was removed. For a former store, that must not pass as growth.
+ * `up` does not add a node again that was removed. For a former store, that must not pass as
+ * growth.
  * @param wanted From `--nodes`.
  * @param members Those of the started nodes that belong to the cluster.
  * @throws KvError

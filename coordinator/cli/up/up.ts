@@ -76,7 +76,9 @@ async function start(flags: Flags): Promise<number> {
   return flags.detach ? await detach(flags) : await run(flags);
 }
 
-/** Waits for a cluster that is starting, and shows how its store grows. Undefined if there is none. */
+/**
+ * Waits for a cluster that is starting, and shows how its store grows. Undefined if there is none.
+ */
 async function waitForCluster(): Promise<RunningCluster | undefined> {
   const { show, hide } = progressOutput();
   return await findRunningCluster(UP_DIRECTORY, show).finally(hide);

@@ -46,7 +46,9 @@ interface AddQuery {
   readonly timeoutMs?: number;
 }
 
-/** `timeoutMs` is the deadline of the whole call. The library applies it to each of its requests. */
+/**
+ * `timeoutMs` is the deadline of the whole call. The library applies it to each of its requests.
+ */
 async function add({ kv, deposed }: Lease, name: string, message: unknown, query: AddQuery): Promise<object> {
   const { ttlMs, timeoutMs = DEADLINE_MS_DEFAULT } = query;
   const ending = new AbortController();

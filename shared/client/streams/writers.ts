@@ -161,7 +161,8 @@ function fitsInto(room: Size): (queued: Queued) => boolean {
     keys -= size.keys;
     bytes -= size.bytes;
     batchTimeoutMs ??= timeoutMs;
-    // Two changes of one key would get one version, which a later compare-and-set cannot tell apart.
+    // Two changes of one key would get one version, which a later compare-and-set cannot tell
+    // apart.
     const isIndependent = !checks.some(isChanged) && !changes.some(isChanged);
     for (const { key } of changes) changed.add(key);
     return keys >= 0 && bytes >= 0 && timeoutMs === batchTimeoutMs && isIndependent;

@@ -13,7 +13,9 @@ const open = async (options) => (await load())("./data", { timeoutMs: 60_000, ..
 
 let count = 0;
 
-/** @param code An ES module. Its `open(options)` opens ./data, and `load()` only loads the package. */
+/**
+ * @param code An ES module. Its `open(options)` opens ./data, and `load()` only loads the package.
+ */
 export function startApplication(code: string, wrapper: readonly string[] = []): NodeProcess {
   const link = path.join(folder, "node_modules", "holdfast");
   if (fs.mkdirSync(path.dirname(link), { recursive: true })) fs.symlinkSync(ROOT, link);

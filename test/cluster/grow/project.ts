@@ -25,8 +25,9 @@ export function runtime(words: readonly string[], { build = ROOT, input = "" } =
 }
 
 /**
- * Checks the placement, and not which nodes answer: on a busy machine, one may be slow. That changes
- * the placement only after a long time, and so does not make an unfinished growth look complete.
+ * Checks the placement, and not which nodes answer: on a busy machine, one may be slow. That
+ * changes the placement only after a long time, and so does not make an unfinished growth look
+ * complete.
  */
 export async function expectThreeCopies(build = ROOT): Promise<void> {
   const ask = (): Partial<StatusAnswer> => JSON.parse(runtime(["status", "--json"], { build }).out) as StatusAnswer;
