@@ -46,8 +46,8 @@ function recordWaits(): () => readonly number[] {
   followFakeTime();
   vi.spyOn(Math, "random").mockReturnValue(0.5);
   const timers = vi.spyOn(globalThis, "setTimeout");
-  // `until` waits for 1 ms, and the limits for a slow peer are longer.
-  return () => timers.mock.calls.map(([, ms]) => Number(ms)).filter((ms) => ms !== 1 && ms <= 200);
+  // Other timers run too, also those that an earlier file has left in this process.
+  return () => timers.mock.calls.filter(([run]) => String(run).includes("#dial()")).map(([, ms]) => Number(ms));
 }
 afterEach(() => vi.restoreAllMocks());
 
