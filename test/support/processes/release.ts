@@ -15,7 +15,13 @@ const PROGRAMS = ["runtime", "node_server", "package.json", "tsconfig.json", "ts
 const ASSETS = "coordinator/http/console/static";
 
 /** Commits that programs and data may come from. */
-export const RELEASES = { first: "4072573", second: "2d8a18e", third: "c3c1da8", fourth: "a1b35d9" } as const;
+export const RELEASES = {
+  first: "4072573",
+  second: "2d8a18e",
+  third: "c3c1da8",
+  fourth: "a1b35d9",
+  fifth: "3b11b5fd",
+} as const;
 
 /** Whether the history has all releases. A shallow clone has not. */
 export function hasReleases(): boolean {
