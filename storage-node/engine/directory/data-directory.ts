@@ -24,7 +24,7 @@ import { RegisterStore } from "../register-store.ts";
 import { segmentNumber } from "../wal/segments.ts";
 import type { MutableSummary } from "../slot-summary.ts";
 import { AT_ANY_TIME, type TableMeta } from "../table/format.ts";
-import { checkFiles, isTable, rewriteHeader, Table } from "../table/table.ts";
+import { checkFiles, isTable, removeBlankTable, rewriteHeader, Table } from "../table/table.ts";
 
 const START_EMPTY = "Start the node with an empty data directory: the other replicas have the data";
 const RESTORE_FORMAT =
@@ -74,6 +74,7 @@ export async function openParts(options: DiskEngineOptions): Promise<EngineParts
   try {
     const format = await readFormat(files, directory);
     const tableDirectory = join(directory, "table");
+    if (format === undefined) await removeBlankTable(tableDirectory);
     // LMDB may crash the process if it opens a file that is not its own.
     if (!(await isTable(tableDirectory)))
       throw new DataDirectoryError(`the table in ${directory} is damaged. ${START_EMPTY}`);

@@ -15,7 +15,7 @@
 //   read, and write within `withRealTimers`.
 
 import { constants, statSync } from "node:fs";
-import { mkdir, open as openFile } from "node:fs/promises";
+import { mkdir, open as openFile, rm, writeFile } from "node:fs/promises";
 import { totalmem } from "node:os";
 import { join } from "node:path";
 import { type Database, open, type RootDatabase } from "lmdb";
@@ -107,6 +107,7 @@ function summaryKey(slot: number): Buffer {
 
 const TABLE_FILE = "data.mdb";
 const LOCK_FILE = "lock.mdb";
+const PROBE_FILE = "space.tmp";
 /** In the first page of every LMDB file, in the machine's byte order. */
 const LMDB_MAGIC = 0xbe_ef_c0_de;
 const MAGIC_WITHIN_BYTES = 64;
@@ -177,13 +178,31 @@ export async function checkFiles(directory: string): Promise<void> {
           `${join(directory, name)} has ${Math.ceil(size / 1e9)} GB, but this process may not use enough addresses to map it. Raise its limit (\`ulimit -v\`)`,
         );
       }
-      if (size > 0) continue;
-      await file.writeFile(Buffer.alloc(HEADER_BYTES_MAX));
-      await file.truncate(0);
+      if (size === 0) await probeSpace(directory);
     } finally {
       await file.close();
     }
   }
+}
+
+/** Uses a file of its own, because a crash leaves it behind. The next start then probes again. */
+async function probeSpace(directory: string): Promise<void> {
+  const path = join(directory, PROBE_FILE);
+  try {
+    await writeFile(path, Buffer.alloc(HEADER_BYTES_MAX), { mode: 0o600 });
+  } finally {
+    await rm(path, { force: true });
+  }
+}
+
+/**
+ * Deletes a table file that has only zeros, and is no longer than a header. Earlier releases probe
+ * for space in that file, and leave it so if they are interrupted. No data is lost with it.
+ */
+export async function removeBlankTable(directory: string): Promise<void> {
+  const path = join(directory, TABLE_FILE);
+  const head = await firstBytes(path, HEADER_BYTES_MAX + 1);
+  if (head && head.length <= HEADER_BYTES_MAX && head.every((byte) => byte === 0)) await rm(path);
 }
 
 async function firstBytes(path: string, count: number): Promise<Buffer | undefined> {

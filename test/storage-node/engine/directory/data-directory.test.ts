@@ -103,6 +103,30 @@ test("if the first start was interrupted before it wrote the format file, the ne
   await harness.close();
 });
 
+const PROBE_BYTES = 128 * 1024;
+
+async function writeTable(bytes: Buffer): Promise<void> {
+  await mkdir(join(directory, "table"), { recursive: true });
+  await writeFile(join(directory, "table", "data.mdb"), bytes);
+}
+
+test.each([4096, PROBE_BYTES])("%i zeros from an earlier release's probe for space are no damage", async (bytes) => {
+  await writeTable(Buffer.alloc(bytes));
+  await used();
+  expect((await readdir(join(directory, "table"))).sort()).toEqual(["data.mdb", "lock.mdb"]);
+});
+
+test.each([
+  ["is longer than the probe", Buffer.alloc(PROBE_BYTES + 1), false],
+  ["has more than zeros", Buffer.alloc(PROBE_BYTES).fill(1, PROBE_BYTES - 1), false],
+  ["was in use", Buffer.alloc(PROBE_BYTES), true],
+])("a table that begins with zeros is refused and kept if it %s", async (_, bytes, wasUsed) => {
+  if (wasUsed) await used();
+  await writeTable(bytes);
+  expect((await refusal()).message).toContain("is damaged");
+  expect(bytes.equals(await readFile(join(directory, "table", "data.mdb")))).toBe(true);
+});
+
 test("a refused directory is not locked", async () => {
   await used();
   const good = await readFile(join(directory, FORMAT_FILE));
