@@ -1,16 +1,17 @@
-// The present code opens what a release has written: data directories, a job queue and a backup.
-// test/fixtures/make.mjs writes them, and records in expected.json how the release itself read them.
+// The present code opens what a release has written: data directories, a backup and an embedded
+// store. test/fixtures/make.mjs writes them, and records in expected.json how the release read them.
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { open } from "../../../coordinator/embedded/embedded.ts";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
-import { listenOn, until } from "../../support/processes/cluster-process.ts";
+import { freePort, listenOn, until } from "../../support/processes/cluster-process.ts";
 import { buildProgram, killNodes, startProgram } from "../../support/processes/node-process.ts";
 
 const FIXTURES = path.join(import.meta.dirname, "../../fixtures");
@@ -28,6 +29,7 @@ interface Stored {
   readonly expiresAt?: number | undefined;
 }
 type Entries = Readonly<Record<string, Stored>>;
+type Tokens = Readonly<Record<"shop" | "reader" | "revoked" | "billing", string>>;
 
 interface Expected {
   readonly ports: Readonly<Record<"coordinator" | "A" | "B" | "redis", number>>;
@@ -36,12 +38,15 @@ interface Expected {
   readonly jobs: Readonly<Record<string, { readonly queue: string; readonly id: string; readonly state: string }>>;
   /** A mark of each hour, with the entries at that time. */
   readonly backup: readonly { readonly at: string; readonly entries: Entries }[];
+  /** From releases with applications. These have streams and an embedded store, too. */
+  readonly tokens?: Tokens;
+  readonly store?: { readonly data: Entries; readonly tokens: Tokens };
 }
 
 describe.each(RELEASES)("%s", (release) => {
   const fixture = path.join(FIXTURES, release);
   const expected = JSON.parse(fs.readFileSync(path.join(fixture, "expected.json"), "utf8")) as Expected;
-  const { ports } = expected;
+  const { ports, tokens, store } = expected;
   const address = `127.0.0.1:${ports.coordinator}`;
   let folder = "";
 
@@ -63,6 +68,25 @@ describe.each(RELEASES)("%s", (release) => {
       expect(withoutVersions(await entriesOf(kv))).toEqual(withoutVersions(unexpired(entries)));
     }
   });
+
+  if (tokens)
+    test("the backup restores the applications and streams", async () => {
+      await using cluster = await startCluster();
+      const args = ["restore", "backup", "--at", "now", "--connect", cluster.addresses.join()];
+      const { code, stderr } = await startProgram("runtime", args, folder).ended;
+      expect(code, stderr).toBe(0);
+      await expectApplications(cluster.addresses.join(), tokens);
+      await expectStreams(await cluster.connect(PATIENT), 6);
+    });
+
+  if (store)
+    test("the embedded store has every value, its applications and its streams", async () => {
+      const port = await freePort();
+      await using kv = await open(path.join(folder, "store"), { ...PATIENT, port });
+      expect(await entriesOf(kv)).toEqual(unexpired(store.data));
+      await expectApplications(`127.0.0.1:${port}`, store.tokens);
+      await expectStreams(kv, 9);
+    });
 
   describe("the data directories", () => {
     let claim: Awaited<ReturnType<typeof listenOn>>;
@@ -111,6 +135,12 @@ describe.each(RELEASES)("%s", (release) => {
       await transfer.commit();
       expect([(await kv.get("account:a"))?.text(), (await kv.get("account:b"))?.text()]).toEqual(["0", "100"]);
     });
+
+    if (tokens)
+      test("have the applications and streams", async () => {
+        await expectApplications(address, tokens);
+        await expectStreams(kv, 9);
+      });
 
     test("have the Redis collections", async () => {
       const reads = ["HGETALL hash", "SMEMBERS set", "ZRANGE zset 0 -1 WITHSCORES", "RPUSH list d", "LRANGE list 0 -1"];
@@ -176,6 +206,38 @@ describe.each(RELEASES)("%s", (release) => {
     });
   });
 });
+
+async function expectApplications(address: string, tokens: Tokens): Promise<void> {
+  const withToken = (token: string) => connect(address, { ...PATIENT, token });
+  await using shop = await withToken(tokens.shop);
+  await using reader = await withToken(tokens.reader);
+  await using billing = await withToken(tokens.billing);
+  expect((await reader.get("cart"))?.text()).toBe("apples");
+  await expect(reader.put("cart", "pears")).rejects.toMatchObject({ code: "FORBIDDEN" });
+  expect(await shop.stream("sales").add("milk")).toEqual({ id: 2 });
+  expect(await messagesOf(reader, "sales")).toEqual([
+    [1, "tea"],
+    [2, "milk"],
+  ]);
+  expect((await billing.get("billing:7"))?.text()).toBe("paid");
+  await expect(billing.get("shop/cart")).rejects.toMatchObject({ code: "FORBIDDEN" });
+  await expect(withToken(tokens.revoked)).rejects.toMatchObject({ code: "UNAUTHORIZED" });
+}
+
+/** The messages are there, and the ids continue, also where all messages have expired. */
+async function expectStreams(kv: KvClient, count: number): Promise<void> {
+  const ids = Array.from({ length: count }, (_, index) => index + 1);
+  expect(await messagesOf(kv, "chat")).toEqual(ids.map((id) => [id, { text: `message ${id} ü` }]));
+  expect(await kv.stream("chat").add("next")).toEqual({ id: count + 1 });
+  expect(await messagesOf(kv, "expired")).toEqual([]);
+  expect(await kv.stream("expired").add("next")).toEqual({ id: count / 3 + 1 });
+}
+
+async function messagesOf(kv: KvClient, stream: string): Promise<unknown[]> {
+  const found: unknown[] = [];
+  for await (const { id, value } of kv.stream(stream).read({ after: 0, wait: false })) found.push([id, value]);
+  return found;
+}
 
 /** In the form of expected.json, which leaves out the keys of queues. */
 async function entriesOf(kv: KvClient): Promise<Entries> {
