@@ -10,14 +10,13 @@ import { KvError } from "../../shared/errors.ts";
 import type { Application } from "../../shared/model/applications.ts";
 import { KeyTable } from "../../shared/model/key-hash-table.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
+import { type Cursor, parseCursor } from "../../shared/protocol/cursor.ts";
 import type { WireValue } from "../../shared/model/record.ts";
 import { ClusterApplications } from "./applications.ts";
 import type { Sink } from "./follower.ts";
 
 /** Has the cursor of the last mark, a space, and the follower's name. */
 export const FOLLOW_KEY = "holdfast:follow";
-/** While it exists, `switchover` asks the follower to delete `FOLLOW_KEY` and to end. */
-export const SWITCHOVER_KEY = "holdfast:switchover";
 const RETRY_MS = 1_000;
 /** A large value may have to cross a slow link. */
 const WRITE = { timeoutMs: 60_000 } as const;
@@ -27,6 +26,15 @@ export interface Checkpoint {
   readonly cursor: string | undefined;
   /** Older followers did not store it. */
   readonly name: string | undefined;
+}
+
+/**
+ * While this key exists, `switchover` asks the follower to delete `FOLLOW_KEY` and to end.
+ * @param cursor Of the source. Its random cluster id keeps the key apart from users' keys, and from
+ * the request to another follower in a chain of clusters.
+ */
+export function switchoverKey(cursor: Cursor | undefined): string {
+  return `holdfast:switchover:${cursor?.cluster}`;
 }
 
 /** @param text The value of `FOLLOW_KEY`. */
@@ -96,7 +104,7 @@ export class ClusterSink implements Sink {
     await this.#saveCheckpoint(cursor);
     // After the checkpoint, which shows that the cluster is still a copy.
     const isComplete = applications === undefined || (await this.#storeApplications(applications));
-    if ((await this.#kv.get(SWITCHOVER_KEY)) === null) return isComplete;
+    if ((await this.#kv.get(switchoverKey(parseCursor(cursor)))) === null) return isComplete;
     this.#released.abort();
     await this.#kv.delete(FOLLOW_KEY);
     return isComplete;
@@ -134,7 +142,7 @@ export class ClusterSink implements Sink {
 
   /** Retries until it is stored: the changes of a key have to stay in order. */
   async #store({ key, value, expiresAt }: WatchedChange): Promise<void> {
-    if (key === FOLLOW_KEY || key === SWITCHOVER_KEY || this.released.aborted) return;
+    if (key === FOLLOW_KEY || this.released.aborted) return;
     const expiry = expiresAt === undefined ? {} : { expiresAt: new Date(expiresAt) };
     const write = async (): Promise<void> => {
       if (value === null) await this.#kv.delete(key, { ...WRITE, found: false });

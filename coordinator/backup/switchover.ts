@@ -19,13 +19,15 @@ import { type Cursor, parseCursor } from "../../shared/protocol/cursor.ts";
 import { compare, format, highest, parsePair, type Version, ZERO } from "../../shared/model/record.ts";
 import { safeText, truncate } from "../shell/text.ts";
 import { ClusterApplications } from "./applications.ts";
-import { FOLLOW_KEY, parseCheckpoint, SWITCHOVER_KEY } from "./cluster-sink.ts";
+import { FOLLOW_KEY, parseCheckpoint, switchoverKey } from "./cluster-sink.ts";
 
 const POLL_MS = 200;
 /** A running follower reads the request within two seconds. */
 const ANSWER_MS = 10_000;
 /** The source counts as in use for this long after a write. */
 const QUIET_MS = 2_000;
+/** Where a follower of 0.4.0 expects the request. Such a follower never copies this key. */
+const OLD_REQUEST_KEY = "holdfast:switchover";
 
 export interface Switched {
   /** The target has every write of the source up to this version. */
@@ -106,11 +108,21 @@ function transientText(error: unknown): string {
 /** @returns whether the follower has answered */
 async function endFollower(target: KvClient): Promise<boolean> {
   const endAtMs = monotonicMs() + ANSWER_MS;
-  await target.put(SWITCHOVER_KEY, "", { ttlMs: ANSWER_MS }); // it expires if this process is killed
+  const checkpoint = parseCheckpoint((await target.get(FOLLOW_KEY))?.text() ?? "");
+  const request = switchoverKey(parseCursor(checkpoint.cursor ?? ""));
+  const expiry = { ttlMs: ANSWER_MS }; // in case this process is killed
+  await target.put(request, "", expiry);
+  const old = await target.put(OLD_REQUEST_KEY, "", { ...expiry, ifAbsent: true }).catch(unlessConflict);
   while ((await target.get(FOLLOW_KEY)) !== null && monotonicMs() < endAtMs) await sleep(POLL_MS);
   const hasAnswered = (await target.get(FOLLOW_KEY)) === null;
-  for (const key of [FOLLOW_KEY, SWITCHOVER_KEY]) await target.delete(key);
+  for (const key of [FOLLOW_KEY, request]) await target.delete(key);
+  if (old) await target.delete(OLD_REQUEST_KEY, { ifVersion: old.version }).catch(unlessConflict);
   return hasAnswered;
+}
+
+/** The key belongs to a user, or has expired. */
+function unlessConflict(error: unknown): undefined {
+  if (!(error instanceof KvError && error.code === "CONDITION_FAILED")) throw error;
 }
 
 /**
