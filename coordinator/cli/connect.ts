@@ -21,7 +21,7 @@ import type { Credentials } from "../../shared/net/auth.ts";
 import { EMBEDDED_NODE } from "../../shared/net/inside.ts";
 import { lastLines, readableLine } from "../../shared/process/log.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
-import { isAppToken } from "../../shared/model/applications.ts";
+import { isAppToken, resemblesAppToken } from "../../shared/model/applications.ts";
 import { isNodeId } from "../../shared/model/record.ts";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import type { LogTail, TokenKind } from "../shell/command.ts";
@@ -283,7 +283,7 @@ function unreachable(reasons: readonly KvError[], usualAdvice: string, token?: s
   if (reasons.every(({ code }) => code !== "NODE_UNREACHABLE")) return first;
   // Advice about addresses would only distract.
   const refusal = reasons.find(({ code }) => code === "UNAUTHORIZED");
-  if (refusal && isAppToken(token)) return refusal;
+  if (refusal && resemblesAppToken(token)) return refusal;
   const text = reasonsText(reasons);
   const advice = CERTIFICATE_ADVICE.find(([reason]) => reason.test(text))?.[1] ?? usualAdvice;
   const next = text.endsWith("?") ? ` ${advice.charAt(0).toUpperCase()}${advice.slice(1)}` : `; ${advice}`;

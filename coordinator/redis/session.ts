@@ -8,7 +8,8 @@
 import type { Role } from "../../shared/protocol/roles.ts";
 import type { Level } from "../../shared/client/client.ts";
 import { checkKey } from "../../shared/client/options.ts";
-import { isAppToken } from "../../shared/model/applications.ts";
+import { resemblesAppToken } from "../../shared/model/applications.ts";
+import { isMeantForApp } from "../../shared/net/auth.ts";
 import type { RefusalLog, TokenSet } from "../../shared/net/auth.ts";
 import { parseInteger, type Arg } from "./arguments.ts";
 import { databaseFor } from "./keyspace/database-numbers.ts";
@@ -199,9 +200,9 @@ export class RedisSession {
    * @throws RedisError, KvError
    */
   authenticate(user: string, password: string): Promise<void> | undefined {
-    if (isAppToken(password)) return this.#authenticateApp(user, password);
     const { tokens } = this.port;
-    if (tokens === undefined && isAppToken(user)) {
+    if (isMeantForApp(password, tokens)) return this.#authenticateApp(user, password);
+    if (tokens === undefined && resemblesAppToken(user)) {
       if (this.port.app === undefined) this.#role = undefined; // as in `#authenticateApp`
       throw new RedisError(`${WRONG_PASSWORD} The token is the password: redis://:<token>@host`);
     }

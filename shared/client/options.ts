@@ -4,7 +4,7 @@
 
 import { types } from "node:util";
 import { KvError } from "../errors.ts";
-import { checkClientName, isAppToken } from "../model/applications.ts";
+import { checkClientName, resemblesAppToken } from "../model/applications.ts";
 import { isJournal } from "../model/journal.ts";
 import { DEADLINE_MS_MAX, KEY_BYTES_MAX, SCAN_LIMIT_MAX, TTL_MS_MAX } from "../limits.ts";
 import { type Credentials, parseTokens } from "../net/auth.ts";
@@ -14,6 +14,12 @@ import { checkSortedScan } from "../protocol/sorted-scan.ts";
 import type { WireValue } from "../model/record.ts";
 import type { Entry } from "./entry.ts";
 import { checkSchema, type StandardSchema } from "./schema.ts";
+
+/**
+ * A string or a Buffer. The type is as loose as parsed JSON, because programs pass Buffers, and
+ * also read `tls` back as a `TlsMaterial`. No precise type allows both. `connect` checks the value.
+ */
+type Pem = ReturnType<typeof JSON.parse>;
 
 export interface ConnectOptions {
   /**
@@ -34,7 +40,7 @@ export interface ConnectOptions {
    */
   readonly name?: string | undefined;
   /** Certificates and key for TLS, as PEM in strings or Buffers. Default: plain TCP. */
-  readonly tls?: Readonly<Record<keyof TlsMaterial, string | Uint8Array>> | undefined;
+  readonly tls?: Readonly<Record<keyof TlsMaterial, Pem>> | undefined;
   /** Aborts connecting. It has no effect on later operations. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -279,7 +285,7 @@ function checkCombination(options: PutOptions | ExpireOptions, level: Level | un
 /** Not an operator's token, which a program would get without asking for it. */
 function appTokenInEnvironment(): string | undefined {
   const token = process.env["HOLDFAST_TOKEN"]?.trim();
-  return isAppToken(token) ? token : undefined;
+  return resemblesAppToken(token) ? token : undefined;
 }
 
 /** @throws KvError BAD_REQUEST; the message never contains the token */

@@ -58,14 +58,20 @@ export const APP_TOKEN_START = "holdfast-app-";
 export const APP_TOKEN_RANDOM_BYTES = 20;
 const APP_TOKEN_CHARS = APP_TOKEN_START.length + 2 * APP_TOKEN_RANDOM_BYTES;
 
-/** Also matches one that is cut short, or has quotes or spaces around it. */
-const APP_TOKEN_FORM = /^holdfast-app(?:-|$)|holdfast-app-[0-9a-f]{16}/;
+const APP_TOKEN_FORM = /^holdfast-app-[0-9a-f]{40}$/;
+/** Operators are advised to generate 64 digits, so that many are no damaged token. */
+const DAMAGED_FORM = /holdfast-app-[0-9a-f]{16,63}(?![0-9a-f])/;
 /** Backups and second clusters keep their own keys below it. */
 const RESERVED_PREFIX = "holdfast:";
 
-/** Whether a token has the applications' form. Such a token is never ignored (A7). */
+/** Whether a token has exactly the applications' form. Any other can be an operator's. */
 export function isAppToken(token: unknown): token is string {
   return typeof token === "string" && APP_TOKEN_FORM.test(token);
+}
+
+/** Also true for one that is cut short, or has quotes around it. It is never ignored (A7). */
+export function resemblesAppToken(token: unknown): token is string {
+  return typeof token === "string" && DAMAGED_FORM.test(token);
 }
 
 /** How logs and `clients` name a token: `shop/1`. */

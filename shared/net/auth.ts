@@ -14,7 +14,7 @@ import {
   APP_TOKEN_START,
   type AppIdentity,
   type Identity,
-  isAppToken,
+  resemblesAppToken,
 } from "../model/applications.ts";
 import { clearTimeout, setTimeout } from "../process/timers.ts";
 import { mayRead, type Port, type Role } from "../protocol/roles.ts";
@@ -99,6 +99,11 @@ export class TokenSet {
   roleOf(presented: unknown): Role | undefined {
     return this.identify(presented)?.role;
   }
+}
+
+/** Whether to look a token up among the applications. The operators' tokens take precedence. */
+export function isMeantForApp(presented: unknown, operators: TokenSet | undefined): presented is string {
+  return resemblesAppToken(presented) && operators?.identify(presented) === undefined;
 }
 
 /**
@@ -212,7 +217,7 @@ class AuthenticatedHandlers implements ConnectionHandlers {
     const { tokens } = this.#options;
     const { token, ...rest } = message;
     const isHello = message["op"] === "hello";
-    if (isHello && isAppToken(token) && this.#owner.identified) {
+    if (isHello && isMeantForApp(token, tokens) && this.#owner.identified) {
       this.#accept("application", appIdentity(token));
       return rest;
     }

@@ -5,8 +5,16 @@ import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { isIP, type Socket } from "node:net";
 import os from "node:os";
 import { KvError } from "../errors.ts";
-import { type AppIdentity, type Grant, type Identity, isAppToken, tokenLabel } from "../model/applications.ts";
-import { appIdentity, NO_TOKEN, type RefusalLog, refusalLog, type TokenSet, WRONG_TOKEN } from "./auth.ts";
+import { type AppIdentity, type Grant, type Identity, resemblesAppToken, tokenLabel } from "../model/applications.ts";
+import {
+  appIdentity,
+  isMeantForApp,
+  NO_TOKEN,
+  type RefusalLog,
+  refusalLog,
+  type TokenSet,
+  WRONG_TOKEN,
+} from "./auth.ts";
 import { peerOf } from "./sockets.ts";
 
 /**
@@ -105,7 +113,7 @@ export class HttpAuthenticator {
       return new KvError("FORBIDDEN", "Origin: pages of other web sites may not use this server");
     if (isProbe({ method, url })) return ANONYMOUS;
     const token = tokenIn(headers.authorization);
-    if (isAppToken(token)) return this.#application(request, appIdentity(token), forApps);
+    if (isMeantForApp(token, this.#tokens)) return this.#application(request, appIdentity(token), forApps);
     if (this.#tokens === undefined && !mentionsAppToken(headers.authorization)) return ANONYMOUS;
     const operator = this.#tokens?.identify(token);
     if (operator === undefined) {
@@ -171,7 +179,7 @@ function firstSegment(url: string): string {
 function mentionsAppToken(authorization: string | undefined): boolean {
   if (authorization === undefined) return false;
   const decoded = Buffer.from(authorization.replace(/^basic +/i, ""), "base64").toString("utf8");
-  return isAppToken(authorization) || isAppToken(decoded);
+  return resemblesAppToken(authorization) || resemblesAppToken(decoded);
 }
 
 function tokenIn(authorization: string | undefined): string | undefined {

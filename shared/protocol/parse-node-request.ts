@@ -2,7 +2,7 @@
 // says what is wrong with it.
 import { KvError } from "../errors.ts";
 import { type ClusterId, type Incarnation, isWireValue, type OwnerId, type Pair, type Stamp } from "../model/record.ts";
-import { isAppToken } from "../model/applications.ts";
+import { resemblesAppToken } from "../model/applications.ts";
 import { SEED_MAX } from "../model/hash.ts";
 import {
   BATCH_OPS_MAX,
@@ -250,7 +250,7 @@ function operationId(fields: Fields, name: string): string {
  * The port's guard takes the token out of a first hello. A later one must not seem to apply (A7).
  */
 export function checkNoAppToken({ token }: Fields): void {
-  if (isAppToken(token)) throw new KvError("BAD_REQUEST", "token: must be in the first message of a connection");
+  if (resemblesAppToken(token)) throw new KvError("BAD_REQUEST", "token: must be in the first message of a connection");
 }
 
 export function versions(fields: Fields): readonly [number, number] {

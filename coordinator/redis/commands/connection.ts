@@ -1,5 +1,5 @@
 // Connection and server commands: HELLO, AUTH, SELECT, INFO and the rest of a client's handshake.
-import { isAppToken } from "../../../shared/model/applications.ts";
+import { isMeantForApp } from "../../../shared/net/auth.ts";
 import { parseInteger, type Args } from "../arguments.ts";
 import { client, setName } from "./client.ts";
 import { command } from "./command.ts";
@@ -35,7 +35,7 @@ function isAuth(arg: string): boolean {
 }
 
 function involvesApp(args: Args, { port }: RedisSession): boolean {
-  return port.app !== undefined || args.some(isAppToken);
+  return port.app !== undefined || args.some((arg) => isMeantForApp(arg, port.tokens));
 }
 
 /** `HELLO [2 | 3 [AUTH user password] [SETNAME name]]` */

@@ -1,6 +1,6 @@
 // The tokens of applications in a simulated cluster, whose ports have no guard
 // (shared/net/auth.ts).
-import { APP_TOKEN_START, isAppToken } from "../../../shared/model/applications.ts";
+import { APP_TOKEN_START, resemblesAppToken } from "../../../shared/model/applications.ts";
 import { appIdentity } from "../../../shared/net/auth.ts";
 import type { Presented } from "../../../shared/protocol/callers.ts";
 import type { Connection, Message } from "./network.ts";
@@ -10,7 +10,7 @@ import { type Random, uuid } from "./random.ts";
 export const CLOSE_MS = 100;
 
 export function seededToken(random: Random): { readonly token: string; readonly hash: string } {
-  const token = `${APP_TOKEN_START}${uuid(random)}0000`;
+  const token = `${APP_TOKEN_START}${uuid(random).replaceAll("-", "")}00000000`;
   return { token, hash: appIdentity(token).hash };
 }
 
@@ -20,7 +20,7 @@ export function guarded(
   line: Message,
   identified: (event: Presented & { readonly type: "identified"; readonly client: number }) => void,
 ): Message {
-  if (!isAppToken(line["token"])) return line;
+  if (!resemblesAppToken(line["token"])) return line;
   const { token, ...rest } = line;
   identified({ type: "identified", client, peer: process.name, identity: appIdentity(token as string) });
   return rest;

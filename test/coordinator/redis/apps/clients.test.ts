@@ -232,9 +232,9 @@ describe("AUTH", () => {
     UNKNOWN_TOKEN,
     `"${UNKNOWN_TOKEN}"`,
     ` ${UNKNOWN_TOKEN}`,
-    "holdfast-app",
-    "holdfast-app-12",
-    `holdfast-app-${"\xff".repeat(9_000)}`,
+    UNKNOWN_TOKEN.slice(0, 30),
+    `${UNKNOWN_TOKEN}0`,
+    `${UNKNOWN_TOKEN}${"\xff".repeat(9_000)}`,
   ])("a wrong token is refused, also by a port without tokens %#", async (token) => {
     await using open = await servePort(cluster, { security: NO_SECURITY });
     for (const { number } of [port, open]) {
