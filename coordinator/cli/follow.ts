@@ -131,7 +131,7 @@ async function sourceOf(flags: Flags): Promise<LeaderFinder> {
 
 /** @throws KvError NO_LEADER */
 async function targetOf({ toCredentials }: Flags, to: readonly string[], clientId?: string): Promise<KvClient> {
-  const finder = new LeaderFinder(to, toCredentials, openSession, clientId);
+  const finder = new LeaderFinder(to, toCredentials, openSession, { clientId });
   const result = await finder.wait({ deadlineAtMs: monotonicMs() + CONNECT_MS, signal: undefined });
   if (result !== "done") throw finder.noLeader(`searched the other cluster for ${CONNECT_MS} ms`);
   return new KvClient(finder, { timeoutMs: OPERATION_MS });

@@ -80,6 +80,13 @@ export type Search =
       readonly reachable: string | undefined;
     };
 
+interface FinderOptions {
+  /** A process that passes the id of its predecessor fences it (C14). Default: a random one. */
+  readonly clientId?: string | undefined;
+  /** Frees what the sessions lead to. `close` calls it after they have closed. */
+  readonly release?: () => Promise<void>;
+}
+
 export class LeaderFinder {
   /** Opens a session with the credentials of this client. */
   readonly open: OpenSession;
@@ -112,22 +119,21 @@ export class LeaderFinder {
   readonly #others = new Set<Session>();
   readonly #silenceDetector: SilenceDetector;
   readonly #lookups: NodeJS.Timeout;
+  readonly #release: FinderOptions["release"];
   #closed = false;
   /** Aborts the probes in flight on `close`. */
   readonly #closing = new AbortController();
 
-  /**
-   * @param seeds Addresses of coordinators or storage nodes, at least one.
-   * @param clientId A process that passes the id of its predecessor fences it (C14).
-   */
+  /** @param seeds Addresses of coordinators or storage nodes, at least one. */
   constructor(
     seeds: readonly string[],
     credentials: Credentials = {},
     open: OpenSession = openSession,
-    clientId: string = randomUUID(),
+    { clientId = randomUUID(), release }: FinderOptions = {},
   ) {
     this.open = (address, options) => open(address, { ...options, credentials, clientId });
     this.#seeds = seeds;
+    this.#release = release;
     this.refused = new Promise((resolve) => (this.#resolveRefused = resolve));
     this.#silenceDetector = new SilenceDetector(
       () => this.session,
@@ -263,6 +269,7 @@ export class LeaderFinder {
     const sessions = [...this.#retiring, ...(this.#session === null ? [] : [this.#session])];
     this.#session = null;
     await Promise.all(sessions.map((session) => session.close()));
+    await this.#release?.();
   }
 
   #resolveAll(): void {

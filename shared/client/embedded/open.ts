@@ -8,7 +8,7 @@ import { NdjsonConnection } from "../../net/connection.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { KvClient } from "../kv-client.ts";
 import { LeaderFinder } from "../connection/leader-finder.ts";
-import { CONNECTION, openSession } from "../connection/session.ts";
+import { CONNECTION, type OpenSession, openSession } from "../connection/session.ts";
 import { type Attach, type Attachment, checkOpen, type OpenOptions } from "./options.ts";
 
 /** @throws KvError */
@@ -26,11 +26,8 @@ export async function openWith(attach: Attach, directory: string, options: OpenO
 function finderOf(attachment: Attachment): LeaderFinder {
   const connect = async (address: string): Promise<NdjsonConnection> =>
     new NdjsonConnection(attachment.dial(address), CONNECTION);
-  const finder = new LeaderFinder([attachment.directory], {}, (address, options) =>
-    openSession(address, { ...options, connect }).catch(throwAsOwn),
-  );
-  const closeSessions = finder.close.bind(finder);
-  return Object.assign(finder, { close: () => closeSessions().then(() => attachment.release()) });
+  const open: OpenSession = (address, options) => openSession(address, { ...options, connect }).catch(throwAsOwn);
+  return new LeaderFinder([attachment.directory], {}, open, { release: () => attachment.release() });
 }
 
 /** In Jest, an error from outside the sandbox is no `Error`, and so no `KvError` either. */
