@@ -7,7 +7,7 @@
 // The compiler then asks for its answer in client-messages.ts. Applications may use only the
 // operations and fields that a row lists in `app`. Offer it:
 //
-//   client library   shared/client/client.ts, with options in options.ts and results in results.ts
+//   client library   shared/client/kv-client.ts, with its types in options.ts and results.ts
 //   shell            coordinator/shell/commands/updates.ts, and the list in catalogue.ts
 //   REST             coordinator/http/keys.ts, with the schema of its body in schemas.ts
 import {
