@@ -1,17 +1,31 @@
 // Encodes and decodes JSON values, for `putJson` and `entry.json()`.
 //
-// JSON.stringify silently loses data: a Map becomes {}, and NaN becomes null. Such values are
-// rejected, because a later reader could not detect the loss.
+// JSON.stringify silently loses data: a Map becomes {}, and NaN or an invalid Date becomes null.
+// Such values are rejected, because a later reader could not detect the loss.
 
 import { KvError } from "../errors.ts";
 
 /** @throws KvError BAD_REQUEST if JSON cannot hold the value */
 export function toJson(key: string, value: unknown): string {
+  return stringify(key, value, lossOf);
+}
+
+/**
+ * For sessions and jobs, whose libraries promise the rules of `JSON.stringify`.
+ * @throws KvError BAD_REQUEST for an invalid Date
+ */
+export function toLenientJson(key: string, value: unknown): string {
+  const json: string | undefined = JSON.stringify(value);
+  // The check takes several times as long, and a text without a null cannot fail it.
+  return json?.includes("null") ? stringify(key, value, invalidDateOf) : json;
+}
+
+function stringify(key: string, value: unknown, describeLoss: typeof lossOf): string {
   const refuse = (reason: string): KvError =>
     new KvError("BAD_REQUEST", `JSON cannot hold the value of ${JSON.stringify(key)}: ${reason}; nothing was sent`);
   try {
     return JSON.stringify(value, function (this: Readonly<Record<string, unknown>>, name: string, part: unknown) {
-      const kind = lossOf(part, this[name], Array.isArray(this) || name === "");
+      const kind = describeLoss(part, this[name], Array.isArray(this) || name === "");
       if (kind !== undefined) throw refuse(`${name === "" ? "it" : JSON.stringify(name)} is ${kind}`);
       return part;
     });
@@ -37,7 +51,8 @@ export function fromJson(key: string, text: string): unknown {
  * @param original The value before its `toJSON` was called.
  */
 function lossOf(value: unknown, original: unknown, isUndefinedLost: boolean): string | undefined {
-  if (typeof value === "string" || typeof value === "boolean" || value === null) return undefined;
+  if (typeof value === "string" || typeof value === "boolean") return undefined;
+  if (value === null) return invalidDateOf(value, original);
   if (typeof value === "number") return Number.isFinite(value) ? undefined : String(value);
   if (value === undefined) return isUndefinedLost ? "undefined" : undefined;
   if (typeof value !== "object") return `a ${typeof value}`;
@@ -45,4 +60,10 @@ function lossOf(value: unknown, original: unknown, isUndefinedLost: boolean): st
   const { name } = (value.constructor as { readonly name?: string } | undefined) ?? {};
   const isPlain = name === undefined || name === "Object" || Array.isArray(value);
   return isPlain || Object.keys(value).length > 0 ? undefined : `of the class ${name}`;
+}
+
+/** Not by its class: the dates of Day.js, Luxon and Moment also become null, with NaN as value. */
+function invalidDateOf(value: unknown, original: unknown): string | undefined {
+  if (value !== null || original === null || typeof original !== "object") return undefined;
+  return typeof original.valueOf === "function" && Number.isNaN(original.valueOf()) ? "an invalid Date" : undefined;
 }

@@ -11,6 +11,7 @@ import { KvError } from "../../errors.ts";
 import { utf8Bytes } from "../../model/record.ts";
 import type { Atomic } from "../atomic.ts";
 import type { KvClient } from "../client.ts";
+import { toLenientJson } from "../json.ts";
 import type { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";
 import { newJobKeys } from "./bullmq/operations/jobs.ts";
@@ -78,7 +79,7 @@ export function addJob(
   const id = randomUUID();
   const { backend = queue } = queue as { readonly backend?: object };
   const timestamp = processNowMs() + advancedMsOf(clients.get(backend)?.());
-  const job = { name, data: JSON.stringify(data ?? {}), opts, timestamp };
+  const job = { name, data: toLenientJson(name, data ?? {}), opts, timestamp };
   const { sizeLimit } = opts as { readonly sizeLimit?: number };
   // With BullMQ's own message, which programs may match.
   if (sizeLimit && utf8Bytes(job.data) > sizeLimit)

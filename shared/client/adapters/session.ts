@@ -10,6 +10,7 @@ import { EventEmitter } from "node:events";
 import { callbackify } from "node:util";
 import { applicationClockMs } from "../../process/clock.ts";
 import type { KvClient } from "../client.ts";
+import { toLenientJson } from "../json.ts";
 import { checkOptions } from "../options.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, deleteAll, wholeTtl } from "./common.ts";
 
@@ -56,7 +57,7 @@ export class SessionStore extends EventEmitter {
 
   set(id: string, session: SessionData, callback: Callback = NOOP): void {
     this.#write(callback, () =>
-      this.#kv.put(this.#prefix + id, JSON.stringify(session), { ttlMs: this.#ttlOf(session) }),
+      this.#kv.put(this.#prefix + id, toLenientJson("session", session), { ttlMs: this.#ttlOf(session) }),
     );
   }
 

@@ -1,6 +1,10 @@
 // Values that are stored as JSON.
+import { promisify } from "node:util";
+import { runInNewContext } from "node:vm";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { addJob } from "../../../shared/client/adapters/bullmq.ts";
+import { SessionStore } from "../../../shared/client/adapters/session.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 
 interface User {
@@ -42,6 +46,10 @@ test.each([
   [{ id: Symbol("id") }, '"id" is a symbol'],
   [["a", undefined], '"1" is undefined'],
   [{ price: Number.NaN }, '"price" is NaN'],
+  [new Date(Number.NaN), "it is an invalid Date"],
+  [{ orders: [{ placed: new Date("soon") }] }, '"placed" is an invalid Date'],
+  [[runInNewContext("new Date(NaN)")], '"0" is an invalid Date'],
+  [{ due: { toJSON: () => null, valueOf: () => Number.NaN } }, '"due" is an invalid Date'],
   [{ tags: new Set(["a"]) }, '"tags" is of the class Set'],
   [Promise.resolve(1), "it is of the class Promise"],
   [Buffer.from("photo"), "it is of the class Buffer, which put stores as it is"],
@@ -49,6 +57,33 @@ test.each([
 ])("%s is refused, because JSON would lose it", async (value, reason) => {
   const message = `JSON cannot hold the value of "user:1": ${reason}; nothing was sent`;
   await expect(kv.putJson("user:1", value)).rejects.toMatchObject({ code: "BAD_REQUEST", message });
+});
+
+test("every call that encodes JSON refuses an invalid Date, and stores nothing", async () => {
+  const client = kv.prefix("dates:");
+  const value = { cookie: {}, visits: [{ at: new Date("soon") }] };
+  const sessions = new SessionStore(client);
+  const calls: (() => unknown)[] = [
+    () => client.putJson("a", value),
+    () => client.atomic().putJson("a", value).commit(),
+    () => client.transaction((tx) => tx.putJson("a", value)),
+    () => client.stream("s").add(value),
+    () => client.atomic().add(client.stream("s"), value).commit(),
+    () => addJob(client.atomic(), { qualifiedName: "bull:mails" }, "confirm", value),
+    () => promisify(sessions.set.bind(sessions))("id", value),
+  ];
+  for (const call of calls)
+    await expect(Promise.resolve().then(call)).rejects.toThrow('"at" is an invalid Date; nothing was sent');
+  expect((await client.scanPage()).keys).toEqual([]);
+});
+
+test("a null that is meant is stored, and a session keeps the rules of JSON.stringify", async () => {
+  await kv.putJson("meant", [{ toJSON: () => null }, Object.assign(Object.create(null), { toJSON: () => null })]);
+  expect((await kv.get("meant"))?.text()).toBe("[null,null]");
+  const sessions = new SessionStore(kv);
+  const session = { cookie: { expires: null }, score: Number.NaN, greet: () => "hello" };
+  await promisify(sessions.set.bind(sessions))("id", session);
+  expect((await kv.get("session:id"))?.text()).toBe(JSON.stringify(session));
 });
 
 test("the error for a text that is not JSON names the key, and not the value", async () => {
