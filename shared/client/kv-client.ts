@@ -3,7 +3,7 @@
 
 import { types } from "node:util";
 import { KvError } from "../errors.ts";
-import { DEADLINE_MS_DEFAULT, SCAN_LIMIT_DEFAULT } from "../limits.ts";
+import { DEADLINE_MS_DEFAULT } from "../limits.ts";
 import { hiddenPrefix } from "../model/applications.ts";
 import type { Level, UpdateName } from "../protocol/operations.ts";
 import { checkIsSorted } from "../protocol/sorted-scan.ts";
@@ -49,7 +49,6 @@ import {
   type Committed,
   type Counter,
   type Found,
-  type ScanPage,
   type ScanPageWithEntries,
   toAppended,
   toBigCounter,
@@ -61,6 +60,7 @@ import {
   toWritten,
   type Written,
 } from "./results.ts";
+import { scanAll } from "./scan.ts";
 import { checkStreamName } from "./streams/format.ts";
 import type { StreamStore } from "./streams/store.ts";
 import { commitWithMessages, Stream, type StreamHost } from "./streams/stream.ts";
@@ -143,7 +143,7 @@ export class KvClient implements AsyncDisposable {
    * const user = (await kv.get("user:1"))?.json<User>();
    * ```
    * @throws KvError as `put` does, and BAD_REQUEST if JSON would lose something, such as a
-   * function, a Map or NaN. A property that is undefined is left out.
+   * function, a Map, NaN or an invalid Date. A property that is undefined is left out.
    */
   async putJson<Value>(key: string, value: Value, options?: PutOptions): Promise<Written> {
     return await this.put(key, toJson(key, value), options);
@@ -348,18 +348,8 @@ export class KvClient implements AsyncDisposable {
    */
   scan(options: ScanOptions & { readonly values: true }): AsyncGenerator<Entry, void, undefined>;
   scan(options?: ScanPageOptions & ScanOptions): AsyncGenerator<string, void, undefined>;
-  async *scan(options: ScanPageOptions & ScanOptions = NO_OPTIONS): AsyncGenerator<string | Entry> {
-    checkScan("scan", options, this.#prefix);
-    const { limit = Infinity, ...asked } = options;
-    const { pageKeys = SCAN_LIMIT_DEFAULT } = asked;
-    let { cursor }: ScanPageOptions = options;
-    let left = limit;
-    do {
-      const page: ScanPage = await this.scanPage({ ...asked, pageKeys: Math.min(pageKeys, left), cursor });
-      yield* page.entries ?? page.keys;
-      left -= page.keys.length;
-      cursor = page.cursor;
-    } while (cursor !== undefined && left > 0);
+  scan(options: ScanPageOptions & ScanOptions = NO_OPTIONS): AsyncGenerator<string | Entry> {
+    return scanAll(this, options, this.#prefix);
   }
 
   /**

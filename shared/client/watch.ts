@@ -9,6 +9,7 @@ import { valueWeight } from "../model/record.ts";
 import type { WatchedChange } from "../protocol/client-messages.ts";
 import { onAbort } from "./requests/abort.ts";
 import { ChangeFeed } from "./change-feed.ts";
+import { closable } from "./closable.ts";
 import { Entry } from "./entry.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
 import type { WatchOptions } from "./options.ts";
@@ -44,11 +45,10 @@ interface Batch {
 }
 
 export class Watch implements AsyncIterable<Change>, Disposable {
-  /**
-   * Resolves when the loop has handled all keys that existed at the start. Rejects if the watch
-   * ends first.
-   */
-  readonly ready: Promise<void>;
+  /** Resolves when the loop has handled all keys that existed at the start. */
+  readonly #handled: Promise<void>;
+  /** The same, or when they wait for a loop that has not begun. */
+  readonly #handledOrWaiting: Promise<void>;
   readonly #feed: ChangeFeed;
   readonly #closed: () => void;
   /** What is being delivered. */
@@ -56,8 +56,9 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   #next: Batch | undefined;
   /** The values in both. */
   #waitingBytes = 0;
-  /** Whether the loop has handled everything, and waits for more. */
-  #isIdle = false;
+  #hasLoop = false;
+  /** False while the loop handles a change. */
+  #isIdle = true;
   /**
    * The version of every existing key. After a reset, it reveals deletes whose tombstones the
    * cluster has purged. A watch with `since` ends on a reset, and so needs no such map.
@@ -68,8 +69,10 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   #cursor: string | undefined;
   #ended = false;
   #error: KvError | undefined;
-  #wake: () => void = () => {};
+  /** The iterators that wait for a change. */
+  readonly #sleepers: (() => void)[] = [];
   #resolveReady: () => void = () => {};
+  #resolveWaiting: () => void = () => {};
   #rejectReady: (error: KvError) => void = () => {};
   #unsubscribeAbort: (() => void) | undefined;
 
@@ -86,11 +89,15 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     this.#closed = closed;
     this.#cursor = since;
     this.#present = since === undefined ? new Map() : undefined;
-    this.ready = new Promise((resolve, reject) => {
+    this.#handled = new Promise((resolve, reject) => {
       this.#resolveReady = resolve;
       this.#rejectReady = reject;
     });
-    this.ready.catch(() => {}); // the loop gets the error, too
+    this.#handledOrWaiting = new Promise((resolve, reject) => {
+      this.#resolveWaiting = resolve;
+      this.#handled.then(resolve, reject);
+    });
+    this.#handledOrWaiting.catch(() => {}); // the loop gets the error, too
     this.#feed = new ChangeFeed(
       finder,
       { prefix, clientPrefix, since },
@@ -104,6 +111,15 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     this.#feed.start();
     if (signal?.aborted === true) queueMicrotask(() => this.close()); // the caller gets the watch before it ends
     else this.#unsubscribeAbort = signal && onAbort(signal, () => this.close());
+  }
+
+  /**
+   * Resolves when the loop has handled all keys that existed at the start. Before the loop, it
+   * resolves when the watch is established, so that the loop will miss no later change. Rejects if
+   * the watch ends first.
+   */
+  get ready(): Promise<void> {
+    return this.#hasLoop ? this.#handled : this.#handledOrWaiting;
   }
 
   /**
@@ -126,7 +142,13 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   }
 
   /** @throws KvError if the watch cannot continue, such as BAD_REQUEST or CURSOR_EXPIRED */
-  async *[Symbol.asyncIterator](): AsyncGenerator<Change, void, undefined> {
+  [Symbol.asyncIterator](): AsyncGenerator<Change, void, undefined> {
+    return closable(this.#deliver(), () => this.close());
+  }
+
+  async *#deliver(): AsyncGenerator<Change, void, undefined> {
+    this.#hasLoop = true;
+    this.#isIdle = false;
     try {
       for (;;) {
         const next = this.#take();
@@ -135,7 +157,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
         else if (this.#ended) return;
         else {
           this.#isIdle = true;
-          await new Promise<void>((resolve) => (this.#wake = resolve));
+          await new Promise<void>((resolve) => this.#sleepers.push(resolve));
           this.#isIdle = false;
         }
       }
@@ -160,6 +182,10 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     if (this.#waitingCount < WAITING_MAX / 2 && this.#waitingBytes < WAITING_BYTES_MAX / 2) this.#feed.resume();
     const value = entry === null ? null : entry.isText ? entry.text() : entry.bytes;
     return { key, value, entry, version, cursor: this.#cursor };
+  }
+
+  #wake(): void {
+    for (const wake of this.#sleepers.splice(0)) wake();
   }
 
   get #waitingCount(): number {
@@ -192,7 +218,10 @@ export class Watch implements AsyncIterable<Change>, Disposable {
 
   #changed(changes: readonly WatchedChange[]): void {
     for (const change of changes) this.#add(change);
-    if (this.#waitingCount > WAITING_MAX || this.#waitingBytes > WAITING_BYTES_MAX) this.#feed.pause();
+    if (this.#waitingCount > WAITING_MAX || this.#waitingBytes > WAITING_BYTES_MAX) {
+      this.#feed.pause();
+      if (!this.#hasLoop) this.#resolveWaiting(); // no cursor comes until a loop makes room
+    }
     this.#wake();
   }
 
@@ -208,6 +237,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
       return this.#resolveReady();
     }
     (this.#next ?? this.#batch).cursor = cursor;
+    if (!this.#hasLoop) this.#resolveWaiting();
     this.#wake();
   }
 

@@ -5,7 +5,8 @@
 // Keyv serializes the values. There are no multi-key methods: without them, Keyv calls the
 // single-key ones concurrently. As a cache, the store fails fast while the cluster is down.
 
-import type { KvClient } from "../client.ts";
+import type { Entry, KvClient } from "../client.ts";
+import { closable } from "../closable.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, checkReachable, deleteAll, wholeTtl } from "./common.ts";
 
 /** Between a namespace and a key. */
@@ -46,12 +47,17 @@ export class KeyvStore {
   }
 
   /** @param namespace If it is given, Keyv 6 filters the keys by it. */
-  async *iterator(namespace?: string): AsyncGenerator<[key: string, value: string], void> {
-    const prefix = this.#keyPrefix();
-    for await (const entry of this.#kv.scan({ prefix, values: true })) {
-      const key = entry.key.slice(prefix.length);
-      if (namespace !== undefined || this.#isOwn(key)) yield [key, entry.text()];
-    }
+  iterator(namespace?: string): AsyncGenerator<[key: string, value: string], void> {
+    let scan: AsyncGenerator<Entry, void> | undefined;
+    const pairs = async function* (store: KeyvStore): AsyncGenerator<[key: string, value: string], void> {
+      const prefix = store.#keyPrefix();
+      scan = store.#kv.scan({ prefix, values: true });
+      for await (const entry of scan) {
+        const key = entry.key.slice(prefix.length);
+        if (namespace !== undefined || store.#isOwn(key)) yield [key, entry.text()];
+      }
+    };
+    return closable(pairs(this), () => void scan?.return());
   }
 
   /** Without a namespace, the prefix also matches the keys of all namespaces. Skip those. */

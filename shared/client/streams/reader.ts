@@ -4,6 +4,7 @@
 // the loop asks for more, so a slow loop buffers one page, and a failover only repeats a read.
 import { KvError } from "../../errors.ts";
 import { queueMicrotask } from "../../process/timers.ts";
+import { closable } from "../closable.ts";
 import type { ReadOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
 import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
@@ -43,7 +44,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   readonly #host: ReaderHost<Value>;
   readonly #waits: boolean;
   readonly #closing = new AbortController();
-  readonly #messages = this.#deliver();
+  readonly #messages = closable(this.#deliver(), () => this.close());
   #lastId = 0;
   /** The highest id that is known to exist. */
   #head = 0;

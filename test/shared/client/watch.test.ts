@@ -46,6 +46,36 @@ test("a watch whose signal has aborted before ends at once, and so does `ready`"
   for await (const change of watch) expect(change).toBeUndefined();
 });
 
+test.each([
+  ["no keys", { prefix: "early:none:" }, 0, 1],
+  ["since now", { prefix: "early:now:", since: "now" }, 0, 1],
+  ["some keys", { prefix: "early:some:" }, 3, 1],
+  ["more than its buffer holds", { prefix: "early:large:" }, 40, 1_000_000],
+])("before the loop, `ready` resolves with %s, and the loop misses nothing", async (_name, options, count, bytes) => {
+  const keys = Array.from({ length: count }, (_, index) => options.prefix + index);
+  for (const key of keys) await kv.put(key, "x".repeat(bytes));
+  using watch = kv.watch(options);
+  await watch.ready;
+  await kv.put(`${options.prefix}later`, "1");
+  const seen = new Set<string>();
+  for await (const { key } of watch) if (seen.add(key).size > count) break;
+  expect(seen).toEqual(new Set([...keys, `${options.prefix}later`]));
+});
+
+test.each([false, true])("once a loop runs, `ready` waits for it (it begins late: %s)", async (isLate) => {
+  using watch = kv.watch({ prefix: "present:" });
+  const early = watch.ready;
+  if (isLate) await early;
+  let handled = 0;
+  const loop = (async () => {
+    for await (const { key } of watch) if (await kv.get(key)) handled++;
+  })();
+  await (isLate ? watch.ready : early);
+  expect(handled).toBe(20);
+  watch.close();
+  await loop;
+});
+
 test("a closed client refuses to watch", async () => {
   const closed = await cluster.connect();
   await closed.close();
