@@ -7,7 +7,9 @@
 // `npm run test:long` has stricter time limits, so it runs only one file with processes at a time.
 // `npm run test:fast` leaves out all files that can start a process, and the slowest ones.
 import os from "node:os";
+import path from "node:path";
 import { defineConfig } from "vitest/config";
+import { transform } from "./test/simulation/mutants/transform.ts";
 import { filesWithProcesses } from "./test/support/runner/process-files.ts";
 import { LongestFirst } from "./test/support/runner/sequencer.ts";
 import { SkipReporter } from "./test/support/runner/skips.ts";
@@ -28,12 +30,19 @@ const cores = os.availableParallelism();
 const WORKERS_MAX = 8;
 
 export default defineConfig({
+  plugins: [
+    {
+      name: "mutants",
+      enforce: "pre",
+      transform: (code, id) => transform(path.relative(import.meta.dirname, id), code),
+    },
+  ],
   test: {
     environment: "node",
     pool: "forks",
     isolate: false,
     exclude: fast ? [...filesWithProcesses(import.meta.dirname), ...SLOW] : [],
-    setupFiles: ["test/support/runner/all-slots.ts", ...(fast ? ["test/support/runner/no-processes.ts"] : [])],
+    setupFiles: ["test/support/runner/reset-mutants.ts", ...(fast ? ["test/support/runner/no-processes.ts"] : [])],
     passWithNoTests: true, // some files have only long tests
     reporters: [new SkipReporter(), "default"],
     sequence: { sequencer: LongestFirst },

@@ -3,21 +3,9 @@
 import { assert } from "./assert.ts";
 
 /** Hash slots of the key space. Stored data depends on this number. */
-export let SLOTS = 4096;
-
-/** For tests: the simulator runs faster with fewer slots. Call it before anything else. */
-export function simulateSlots(count: number): void {
-  SLOTS = count;
-}
-
-const PART_KEYS_DEFAULT = 1_024;
+export const SLOTS = 4096;
 /** Average number of keys in one digest range of a slot, called a part (C13). */
-export let PART_KEYS = PART_KEYS_DEFAULT;
-
-/** For tests: splits even small slots into several parts. */
-export function simulateParts(keys = PART_KEYS_DEFAULT): void {
-  PART_KEYS = keys;
-}
+export const PART_KEYS = 1_024;
 
 export const KEY_BYTES_MAX = 1024;
 export const VALUE_BYTES_MAX_DEFAULT = 1024 * 1024;

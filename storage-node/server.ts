@@ -115,7 +115,7 @@ export class NodeServer {
     this.#startEmpty = startEmpty;
     this.#delays = new DelayMonitor(engine.counters, log);
     if (inside) this.#delays.stop(); // the stalls are the application's, and each tick wakes it up
-    this.#node = new StorageNode(engine, wallClockMs, undefined, () => this.#delays.longest);
+    this.#node = new StorageNode(engine, wallClockMs, () => this.#delays.longest);
     this.#node.zone = zone;
     if (advancedMs) this.#node.advancedMs = advancedMs;
     this.#node.certificate = () => security.tlsFiles?.report;

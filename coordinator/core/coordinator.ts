@@ -136,7 +136,6 @@ export class Coordinator {
     this.#voters = new Voters(
       this.#links,
       new LocalVoter(voterId, options.voterFile, { persist, wallClock: options.wallClock }),
-      options.disabledRules,
     );
     this.#etcd = new EtcdCalls((effect) => void this.#effects.push(effect));
     this.#agreement = this.#createAgreement(options.etcd);
@@ -455,7 +454,7 @@ export class Coordinator {
   #followApplications({ applications = NO_APPLICATIONS }: ClusterState): void {
     if (applications === this.#appTable?.applications) return;
     this.#appTable = new AppTable(applications);
-    if (!this.#options.disabledRules?.has("A4")) this.#requests.tableChanged(this.#appTable);
+    this.#requests.tableChanged(this.#appTable); // A4
   }
 
   /** Creates the cluster (C0). */

@@ -74,10 +74,6 @@ export interface LeaderOptions {
   readonly advancedMs?: (() => number) | undefined;
   /** The cluster has one node for as long as this process leads, so no replicas can differ. */
   readonly isAlone?: boolean;
-  /**
-   * Protocol rules that the simulator has switched off, to prove that its checker finds the bug.
-   */
-  readonly disabledRules?: ReadonlySet<string>;
 }
 
 export interface LeaderHost extends LeaderOptions {
@@ -157,7 +153,7 @@ export class Leader {
   constructor(host: LeaderHost, won: WonEpoch) {
     this.#host = host;
     const { timers, voters, links, http } = host;
-    const { disabledRules = new Set(), readCacheBytes = READ_CACHE_BYTES } = host;
+    const { readCacheBytes = READ_CACHE_BYTES } = host;
     this.since = timers.now;
     this.#maintenance = { ...MAINTENANCE_DEFAULTS, ...host.maintenance };
     const leading: Leadership = {
@@ -173,7 +169,7 @@ export class Leader {
     voters.logs.onStateChange(won.state);
     const doubts = new InDoubtTotals();
     const hasJournal = won.state.journals === true;
-    const options = { epoch: won.epoch, changes: this.slotChanges, hasJournal, doubts, disabledRules };
+    const options = { epoch: won.epoch, changes: this.slotChanges, hasJournal, doubts };
     const slots = won.state.slots.map(({ members, stamp }, slot) => new Slot(slot, members, stamp, options));
     const hints = new Hints(() => timers.now);
     if (!host.isAlone) hints.markUnchecked(won.state);
@@ -188,13 +184,12 @@ export class Leader {
       lostLogTail: (node) => hints.markUnchecked(stateLog.state, node),
       acceptedOldData: (member, times) => expireCursors(this.epoch, member, times),
     });
-    this.time = new LeaderTime(won.epoch, timers.now, host.wallClock, disabledRules);
+    this.time = new LeaderTime(won.epoch, timers.now, host.wallClock);
     links.heartbeatTime = () => this.time.heartbeatTime(timers.now);
     this.epoch = new Epoch({
       ...host,
       leading,
       stateLog,
-      disabledRules,
       readCacheBytes,
       slots,
       peers,

@@ -59,16 +59,13 @@ const LATE_HEARTBEATS_MS = 2 * HEARTBEAT_MS;
 /** The cluster's time in a process that follows a leader. */
 export class FollowedTime {
   readonly #wallClock: () => number;
-  readonly #disabledRules: ReadonlySet<string>;
   /** The last accepted heartbeat, and our clocks when it arrived. */
   #last: { readonly time: number; readonly step: Pair; readonly at: number; readonly wallTime: number } | undefined;
   /** Heartbeats received before this are not trusted: the machine may have been suspended. */
   #unknownUntil = -Infinity;
 
-  /** @param disabledRules Rules switched off, by the mutation check of the simulator only. */
-  constructor(wallClock: () => number, disabledRules: ReadonlySet<string> = new Set()) {
+  constructor(wallClock: () => number) {
     this.#wallClock = wallClock;
-    this.#disabledRules = disabledRules;
   }
 
   /** Records a heartbeat, which may have been delayed. */
@@ -78,7 +75,7 @@ export class FollowedTime {
     // A leader of an old version never steps the time within its epoch.
     const step = timeStep ?? [epoch, 0];
     const order = this.#last ? compare(step, this.#last.step) : 1;
-    const known = order > 0 || this.#disabledRules.has("E2-late") ? -Infinity : this.#count(now);
+    const known = order > 0 ? -Infinity : this.#count(now); // E2
     if (order >= 0 && time > known) this.#last = { time, step, at: now, wallTime: this.#wallClock() };
   }
 
@@ -158,15 +155,12 @@ export class LeaderTime {
   sleptAt = -Infinity;
   /** Whether it started without the last leader's time, and without some of the wall clocks. */
   isUnsure = false;
-  readonly #disabledRules: ReadonlySet<string>;
 
-  /** @param disabledRules Rules switched off, by the mutation check of the simulator only. */
-  constructor(epoch: number, now: number, wallClock: () => number, disabledRules: ReadonlySet<string> = new Set()) {
+  constructor(epoch: number, now: number, wallClock: () => number) {
     this.#epoch = epoch;
     this.#createdAt = now;
     this.#wallClock = wallClock;
     this.#wallAhead = wallClock() - now;
-    this.#disabledRules = disabledRules;
   }
 
   /**
@@ -219,7 +213,7 @@ export class LeaderTime {
       return 0;
     }
     this.#apartMs += Math.min(passedMs, HEARTBEAT_MS);
-    if (this.#apartMs < STEP_AFTER_MS && !this.#disabledRules.has("E2-step")) return 0;
+    if (this.#apartMs < STEP_AFTER_MS) return 0; // E2
     this.#stepTo(this.#time + aheadMs, now);
     this.isUnsure = false;
     return aheadMs;
@@ -248,7 +242,7 @@ export class LeaderTime {
     if (clocks.length < needed) return 0;
     const reached = reachedBy(needed, clocks);
     const agree = clocks.filter((clock) => Math.abs(clock - reached) <= CLOCKS_AGREE_MS).length;
-    return agree >= needed || this.#disabledRules.has("E2-step") ? now + reached - this.at(now) : 0;
+    return agree >= needed ? now + reached - this.at(now) : 0; // E2
   }
 
   #freshClocks(now: number): [string, ClockReading][] {
@@ -262,9 +256,8 @@ export class LeaderTime {
     const clocks = [...this.#clocks.values()];
     const wallClocks = clocks.map(({ wallTime }) => wallTime);
     const newest = clocks.map(({ step }) => step).reduce(highest, ZERO);
-    const followed = this.#disabledRules.has("E2")
-      ? [Math.max(...wallClocks)]
-      : clocks.flatMap(({ time, step }) => (time !== undefined && equal(step, newest) ? time : []));
+    // E2: continues the time of the last leader, if anybody has followed it.
+    const followed = clocks.flatMap(({ time, step }) => (time !== undefined && equal(step, newest) ? time : []));
     this.isUnsure = followed.length === 0 && size < asked.length;
     if (this.isUnsure && !waitedLong) return;
     this.#started = true;

@@ -33,8 +33,7 @@ let latest: { readonly seed: number; readonly names: readonly string[] } | undef
 
 /** The journal key of each slot: the prefix, plus the first number that hashes into the slot. */
 export function journalNames(seed: number): readonly string[] {
-  // The simulator changes the number of slots.
-  if (latest?.seed === seed && latest.names.length === SLOTS) return latest.names;
+  if (latest?.seed === seed) return latest.names;
   const names: string[] = [];
   let found = 0;
   for (let number = 0; found < SLOTS; number++) {

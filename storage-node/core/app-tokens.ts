@@ -19,14 +19,12 @@ import type { Voter } from "./voter.ts";
 export class AppTokens {
   readonly callers: Callers;
   readonly #voter: Voter;
-  readonly #disabledRules: ReadonlySet<string>;
   #parsed = { ballot: ZERO, table: new AppTable([]) };
   #confirmedAt = -Infinity;
   #now = 0;
 
-  constructor(voter: Voter, disabledRules: ReadonlySet<string>, host: Omit<CallersHost, "lookUp">) {
+  constructor(voter: Voter, host: Omit<CallersHost, "lookUp">) {
     this.#voter = voter;
-    this.#disabledRules = disabledRules;
     this.callers = new Callers("node", { ...host, lookUp: (identity) => this.#lookUp(identity) });
   }
 
@@ -52,11 +50,11 @@ export class AppTokens {
 
   /** Ends the connections of revoked tokens (A4). */
   stateChanged(): void {
-    if (this.callers.hasApps && !this.#disabledRules.has("A4-node")) this.callers.tableChanged(this.table);
+    if (this.callers.hasApps) this.callers.tableChanged(this.table);
   }
 
   get #isCurrent(): boolean {
-    return this.#now - this.#confirmedAt <= APP_TABLE_AGE_MS_MAX || this.#disabledRules.has("A5");
+    return this.#now - this.#confirmedAt <= APP_TABLE_AGE_MS_MAX; // A5
   }
 
   /** A refusal names the leader, which may know a newer token. */

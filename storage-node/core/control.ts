@@ -29,12 +29,8 @@ export class Control {
   /** 1 if this node is a member of the slot. */
   readonly #members = new Uint8Array(SLOTS);
 
-  /** For the simulator only: rules to break on purpose. */
-  readonly disabledRules: ReadonlySet<string>;
-
-  constructor(engine: Engine, disabledRules: ReadonlySet<string>) {
+  constructor(engine: Engine) {
     this.#engine = engine;
-    this.disabledRules = disabledRules;
     this.state = engine.recovered;
     this.#position = engine.position + this.state.positionOffset;
     for (let slot = 0; slot < SLOTS; slot++) this.#refreshSlot(slot);

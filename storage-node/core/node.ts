@@ -125,23 +125,17 @@ export class StorageNode {
 
   /**
    * @param wallClock Milliseconds since 1970.
-   * @param disabledRules For the simulator's mutation check: rules to break on purpose.
    * @param delays Recent stalls, for `ping` and `stats`.
    */
-  constructor(
-    engine: Engine,
-    wallClock: () => number,
-    disabledRules: ReadonlySet<string> = new Set(),
-    delays?: () => NodeDelays,
-  ) {
+  constructor(engine: Engine, wallClock: () => number, delays?: () => NodeDelays) {
     this.#delays = delays;
-    this.#time = new FollowedTime(wallClock, disabledRules);
+    this.#time = new FollowedTime(wallClock);
     this.#engine = engine;
-    this.#control = new Control(engine, disabledRules);
+    this.#control = new Control(engine);
     this.#registers = new Registers(engine, this.#control);
     this.#operations = new BatchOperations(engine, this.#control, this.#registers);
     this.#voter = new Voter(this.#control, this.#time);
-    this.#tokens = new AppTokens(this.#voter, disabledRules, {
+    this.#tokens = new AppTokens(this.#voter, {
       disconnect: (peer) => void this.#effects.push({ type: "disconnect", peer }),
       log: (text) => void this.#effects.push({ type: "refused", text }),
     });
@@ -365,16 +359,13 @@ export class StorageNode {
 
   #batch(peer: PeerNumber, line: BatchRequest): void {
     this.#checkIdentity(line);
-    const { disabledRules } = this.#control;
-    if (!disabledRules.has("N2")) {
-      const fenceUntil = this.#control.raiseFence(line.epoch);
-      if (fenceUntil > this.#control.durable && !disabledRules.has("N3")) return this.#park(peer, line);
-      this.#control.checkFence(line.epoch);
-    }
+    const fenceUntil = this.#control.raiseFence(line.epoch);
+    if (fenceUntil > this.#control.durable) return this.#park(peer, line); // N3
+    this.#control.checkFence(line.epoch); // N2
     // Batches carry the time too, so this node never reports a longer TTL than the writer set.
     this.#time.recordHeartbeat(line, this.#now);
     const stampsUntil = this.#operations.raiseStamps(line.ops);
-    if (stampsUntil > this.#control.durable && !disabledRules.has("N3")) return this.#park(peer, line);
+    if (stampsUntil > this.#control.durable) return this.#park(peer, line); // N3
     const [first] = line.ops;
     if (first?.op === "pull") return this.#pull(peer, line, first);
     const wait = new WaitPosition();
@@ -474,7 +465,7 @@ export class StorageNode {
     const known = { ...found, ...(value instanceof RawValue ? bytesBehind(value) : { value }) };
     if (expiresAt === 0) return this.#answer(peer, line.id, known, 0);
     // E5: use the cluster's time. The clock of this machine may be wrong.
-    const now = this.#control.disabledRules.has("E5") ? this.#time.report(this.#now).wallTime : this.#clusterTime();
+    const now = this.#clusterTime();
     if (now === undefined) throw notGreeted();
     this.#answer(peer, line.id, expiresAt <= now ? { ...found, value: null } : { ...known, expiresAt, time: now }, 0);
   }
@@ -497,7 +488,7 @@ export class StorageNode {
   #clientReads(peer: PeerNumber, line: NodeRequestOf<"reads">): void {
     if (!this.#voter.wasGreeted) throw notGreeted();
     const { id, reads } = line;
-    const { disabledRules, durable } = this.#control;
+    const { durable } = this.#control;
     if (reads.some(({ slot }) => this.#control.slotDurableAt(slot) > durable)) return this.#park(peer, line);
     const request = { form: "reads", ops: reads, valueBytesMax: CLIENT_READ_BYTES_MAX } as const;
     const found = this.#operations.run(request, new WaitPosition());
@@ -510,7 +501,7 @@ export class StorageNode {
     const { openJournals } = this.#registers;
     const results = found.map((result, index) => {
       const { slot, key } = reads[index] as ReadOp;
-      return openJournals.mayChange(slot, key) && !disabledRules.has("Q3") ? ASK_LEADER : result;
+      return openJournals.mayChange(slot, key) ? ASK_LEADER : result; // Q3
     });
     const expires = results.some((result) => expiryIn(result) !== 0);
     const known = expires ? this.#clusterTime() : undefined;

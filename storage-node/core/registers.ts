@@ -76,7 +76,7 @@ export class Registers {
     if (misplaced) return misplaced;
     const current = found ?? ZERO;
     const order = compare(op.version, current);
-    if (order > 0 || (order < 0 && this.#control.disabledRules.has("N4"))) return this.#store(op, handle, wait);
+    if (order > 0) return this.#store(op, handle, wait); // N4
     if (pending) wait.raiseTo(pending.position);
     return order === 0 ? OK : superseded(current);
   }
@@ -92,7 +92,6 @@ export class Registers {
    * written, so only new ones are checked.
    */
   #misplaced({ slot, key }: { readonly slot: number; readonly key: string }): Refusal | undefined {
-    if (this.#control.disabledRules.has("N12")) return undefined;
     const right = slotOf(key, this.#control.state.identity.seed ?? 0);
     return right === slot ? undefined : refuse("BAD_REQUEST", `slot: the key belongs to slot ${right}, not ${slot}`);
   }
@@ -114,7 +113,7 @@ export class Registers {
     pending.position = this.#control.write(pending);
     this.#pending.add(pending);
     if (isJournal(key)) this.openJournals.written(slot, pending.position);
-    if (!this.#control.disabledRules.has("N4-durable")) wait.raiseTo(pending.position);
+    wait.raiseTo(pending.position); // N4
     return OK;
   }
 

@@ -42,7 +42,7 @@ const ROLE_AFTER: Readonly<Record<StepOp["op"], SlotRole>> = {
 /** Applies one step of a migration (M1 to M5) to many slots. */
 function changeSlots(control: Control, op: StepOp, wait: WaitPosition): SlotsResult {
   const { op: step, stamp } = op;
-  const wipe = step !== "install" && !control.disabledRules.has("N7");
+  const wipe = step !== "install"; // N7
   return changeEach(
     op.slots,
     (slot) => judgeStep(control, op, slot),
@@ -184,11 +184,10 @@ export class BatchOperations {
       raised ??= new Map();
       raised.set(slot, highest(stamp, raised.get(slot) ?? ZERO));
     };
-    const onlySeals = this.#control.disabledRules.has("N6-raise");
     for (const op of ops) {
       // This covers nearly all operations.
       if ((op.op === "read" || op.op === "write") && this.#control.compareStamp(op.slot, op.stamp) <= 0) continue;
-      if (!onlySeals || op.op === "seal") forEachStamp(op, note);
+      forEachStamp(op, note); // N6
     }
     if (raised) this.#control.append(stampRecords(raised));
   }
@@ -246,7 +245,7 @@ export class BatchOperations {
       case "list":
         return this.#firstStaleRefusal(op.slots, op.stamps) ?? list(this.#engine, this.#control, op);
       case "roles":
-        if (!this.#control.disabledRules.has("N3")) wait.raiseTo(this.#control.appended);
+        wait.raiseTo(this.#control.appended); // N3
         return roles(this.#control);
       case "pull":
         return refuse("BAD_REQUEST", "pull: must be the only operation of its line");
@@ -258,7 +257,7 @@ export class BatchOperations {
   /** N6: refuses an operation whose stamp is older than the slot's. */
   staleRefusal(slot: number, stamp: Stamp): OpResult | undefined {
     const control = this.#control;
-    if (control.compareStamp(slot, stamp) >= 0 || control.disabledRules.has("N6")) return undefined;
+    if (control.compareStamp(slot, stamp) >= 0) return undefined;
     const floor = control.minStamp(slot);
     return refuse("STALE_SLOT", `slot ${slot} is at stamp ${format(floor)}`, { stamp: floor });
   }

@@ -14,7 +14,6 @@ import { CHANNELS, type Channel } from "../../coordinator/core/replicas/link.ts"
 import { Links } from "../../coordinator/core/replicas/links.ts";
 import type { ClusterState } from "../../shared/model/cluster-state.ts";
 import type { ClusterId, Incarnation, NodeId, OwnerId } from "../../shared/model/record.ts";
-import { simulateSlots } from "../../shared/limits.ts";
 import { type Future, run } from "../../coordinator/core/coroutine.ts";
 import { allSlots } from "../../shared/model/hash.ts";
 import { Timers } from "../../shared/timers.ts";
@@ -22,6 +21,7 @@ import { Process } from "../simulation/world/process.ts";
 import { World } from "../simulation/world/world.ts";
 import { EtcdProcess } from "../support/processes/etcd-process.ts";
 import type { AgreementHarness, Participant } from "./agreement.ts";
+import { simulateSlots } from "../simulation/mutants/switches.ts";
 
 const NODES = ["127.0.0.1:5001", "127.0.0.1:5002", "127.0.0.1:5003"];
 const FIRST_COORDINATOR = "127.0.0.1:7401";

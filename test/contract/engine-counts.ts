@@ -1,12 +1,13 @@
 // The engine contract, part 4: walks and counts of key ranges. The engines cache counts by part.
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import { PART_KEYS, simulateParts } from "../../shared/limits.ts";
+import { PART_KEYS } from "../../shared/limits.ts";
 import { EMPTY_DIGEST, entryDigest, toggle } from "../../shared/model/hash.ts";
 import { compareKeys, nextKey, type StoredRecord, valueBytes, type Version } from "../../shared/model/record.ts";
 import type { CountedPart, CountRange, Engine, Visit, WalkRange, WalRecord } from "../../storage-node/engine/engine.ts";
 import { LONG } from "../support/long.ts";
 import { type EngineContext, SLOT, value, write } from "./engine-fixtures.ts";
+import { simulateParts } from "../simulation/mutants/switches.ts";
 
 const KEYS = 300;
 const WHOLE = { from: "list~", to: "list\u007f" };

@@ -13,8 +13,8 @@ import {
 import type { Engine, ScanRange, WalRecord } from "../../storage-node/engine/engine.ts";
 import { LONG } from "../support/long.ts";
 import { seededRandom } from "../support/random.ts";
-import { simulateParts } from "../../shared/limits.ts";
 import { allParts, type EngineContext, listAll, recount, recountParts, SLOT, value, write } from "./engine-fixtures.ts";
+import { simulateParts } from "../simulation/mutants/switches.ts";
 
 const keyOf = (n: number): string => `queue~${String(n).padStart(6, "0")}`;
 

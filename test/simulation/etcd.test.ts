@@ -1,11 +1,11 @@
 // Clusters in which an etcd elects the leader. It is down for seconds at a time, and loses calls
 // and answers, besides all other faults.
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../shared/limits.ts";
 import { runSeed } from "./run.ts";
 import { addMembers } from "./world/members.ts";
 import { World } from "./world/world.ts";
 import { LONG } from "../support/long.ts";
+import { simulateSlots } from "./mutants/switches.ts";
 
 const SEEDS = LONG ? 3_000 : 10;
 const SECOND = "127.0.0.1:7402";

@@ -1,10 +1,10 @@
 // A put is delayed. Its client sends it again to the next leader, which applies it. Then the first
 // leader leads again, and the delayed put arrives there. It must not be applied a second time (C8).
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../shared/limits.ts";
 import { addMembers } from "./world/members.ts";
 import { Process } from "./world/process.ts";
 import { RpcConnection, World, type Message } from "./world/world.ts";
+import { simulateSlots } from "./mutants/switches.ts";
 
 const FIRST = "127.0.0.1:7401";
 const SECOND = "127.0.0.1:7402";

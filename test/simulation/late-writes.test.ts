@@ -1,12 +1,12 @@
 // Writes that arrive late: on a fenced connection (C14), or after their deadline (C15).
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../shared/limits.ts";
 import { libraryClient } from "./workloads/library-client.ts";
 import { addMembers } from "./world/members.ts";
 import { Process } from "./world/process.ts";
 import { timeSource } from "../../shared/process/time-source.ts";
 import { installVirtualTime, replace } from "./world/virtual-time.ts";
 import { RpcConnection, type Message, World } from "./world/world.ts";
+import { simulateSlots } from "./mutants/switches.ts";
 
 const LEADER = "127.0.0.1:7401";
 

@@ -1,5 +1,6 @@
 // `npm run simulate`: runs seeds and reports. Exit status: 0 without a violation, 1 with one, 2 for
 // wrong arguments.
+import { randomInt } from "node:crypto";
 import { Command, Option } from "commander";
 import { grouped, recordResult } from "../support/record-result.ts";
 import { hitRateAtLeast, PLANTED_BUGS } from "./scenarios/planted-bugs.ts";
@@ -36,7 +37,7 @@ export async function main(argv: readonly string[]): Promise<void> {
   const program = new Command("simulate")
     .description("Runs whole clusters on a virtual clock, network and disk, and checks what the clients saw.")
     .option("--seeds <count>", "how many seeds", "300")
-    .option("--from <seed>", "the first seed", "1")
+    .option("--from <seed>", "the first seed (default: a fresh one, which is printed)")
     .option("--seed <seed>", "only this one")
     .option("--trace", "with --seed: show everything that happens")
     .addOption(new Option("--without <rule...>", "switch rules off").choices(RULES).default([], "none"))
@@ -56,9 +57,10 @@ export async function main(argv: readonly string[]): Promise<void> {
     )
     .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : 2));
   program.parse([...argv], { from: "user" });
-  const given = program.opts<Omit<Flags, "shape"> & Partial<Flags>>();
-  const flags: Flags = { shape: shapeFor(given.without), ...given };
+  const given = program.opts<Omit<Flags, "shape" | "from"> & Partial<Flags>>();
+  const flags: Flags = { shape: shapeFor(given.without), from: String(randomInt(1, 2 ** 31)), ...given };
   if (flags.hitRate === true && flags.without.length === 0) program.error("error: --hit-rate needs --without");
+  if (given.from === undefined && given.seed === undefined) process.stderr.write(`fresh seeds: --from ${flags.from}\n`);
   if (flags.hitRate === true) return await measureHitRate(flags);
   process.exitCode = await (flags.seed === undefined ? many(flags) : one(Number(flags.seed), flags));
 }
@@ -122,7 +124,7 @@ async function many(flags: Flags): Promise<number> {
 }
 
 async function measureHitRate(flags: Flags): Promise<void> {
-  const from = Number(flags.from);
+  const from = Number(flags.seed ?? flags.from);
   const count = Number(flags.seeds);
   let hits = 0;
   for (let seed = from; seed < from + count; seed++) {

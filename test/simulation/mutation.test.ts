@@ -1,5 +1,6 @@
 // Mutation testing: switches each rule of docs/protocol.md off, and expects the simulator to
-// notice, in a scripted scenario or in random runs. scenarios/planted-bugs.ts lists the bugs.
+// notice, in a scripted scenario or in random runs. mutants/table.ts plants the bugs, and
+// scenarios/planted-bugs.ts says how each one is found.
 //
 // Random runs begin at seed 1, at `HOLDFAST_FIRST_SEED`, or under `npm run test:long` at a fresh
 // seed, which is printed.
@@ -61,6 +62,7 @@ describe(`random runs from seed ${FIRST_SEED}`, () => {
       for (let seed = FIRST_SEED; seed < FIRST_SEED + budget; seed++) {
         const planted = await runSeed(seed, { disabledRules: new Set(without), scenario });
         if (planted.violation === undefined) continue;
+        expect(planted.violation, "the row in mutants/table.ts is outdated").not.toMatch(/^(Reference|Type)Error/);
         const replay = `with the rule: npm run simulate -- --shape ${shape} --seed ${seed} --trace`;
         expect((await runSeed(seed, { scenario })).violation, replay).toBeUndefined();
         return;

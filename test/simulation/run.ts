@@ -5,7 +5,6 @@
 // the end all faults are healed. From then on every open operation must finish in time (liveness),
 // and replicas must converge. Every key is read once more, and the histories are checked.
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { simulateParts, simulateSlots } from "../../shared/limits.ts";
 import { ApplicationClients } from "./workloads/applications.ts";
 import { Clients } from "./workloads/clients.ts";
 import { DirectReads } from "./workloads/direct-reads.ts";
@@ -14,7 +13,6 @@ import { labelOf, LargeClients, SLOW_READER } from "./workloads/large-clients.ts
 import { wrongLifetimeIn } from "./checkers/lifetimes.ts";
 import { checkHistory } from "./checkers/linearizability.ts";
 import { COORDINATORS } from "./scenarios/leader-faults.ts";
-import { plantBugs } from "./scenarios/replaced-methods.ts";
 import type { Message } from "./world/network.ts";
 import { hasPubSub, PubSub } from "./workloads/pubsub.ts";
 import { wrongCountIn } from "./checkers/counts.ts";
@@ -30,6 +28,7 @@ import { installVirtualTime } from "./world/virtual-time.ts";
 import { prefixesFor, type SharedWatcher, Watchers } from "./workloads/watchers.ts";
 import { World } from "./world/world.ts";
 import { hasZones, zoneAt, Zones } from "./scenarios/zones.ts";
+import { simulateParts, simulateSlots } from "./mutants/switches.ts";
 
 export interface RunResult {
   readonly seed: number;
@@ -86,7 +85,6 @@ class Run {
   readonly #scenario: Scenario;
   /** Draws the topology changes. */
   readonly #random: Random;
-  readonly #disabledRules: ReadonlySet<string>;
   readonly #clients: Clients;
   #large: LargeClients | undefined;
   readonly #applications: ApplicationClients | undefined;
@@ -129,8 +127,6 @@ class Run {
     const { load, applications, transactors } = this.#scenario;
     if (transactors) this.#transactors = new Transactors(this.#world, transactors);
     if (load) this.#large = this.#underLoad(load);
-    const { disabledRules = new Set() } = options;
-    this.#disabledRules = disabledRules;
     if (applications)
       this.#applications = new ApplicationClients(
         { world: this.#world, history: this.#clients.history, sharedKeys: clients.keys },
@@ -142,7 +138,7 @@ class Run {
     this.#allKeys = [...readKeys, ...(this.#applications?.application.keys ?? [])];
     this.#directReads = new DirectReads(this.#world, this.#keys);
     this.#quorumReaders = [1, 2].map(
-      (number) => new QuorumReader(this.#world, number, { keys: readKeys, begin: this.#beginReading, disabledRules }),
+      (number) => new QuorumReader(this.#world, number, { keys: readKeys, begin: this.#beginReading }),
     );
     const { scanned, counted } = this.#scenario;
     if (counted !== undefined) this.#counter = new Counter(this.#world, counted, this.#keys);
@@ -185,12 +181,10 @@ class Run {
     if (!this.#isAsync) return await this.#toTheEnd();
     const { timers, stream } = this.#world;
     const undo = installVirtualTime(timers, stream("Math.random"));
-    const restore = plantBugs(this.#disabledRules);
     try {
       return await this.#toTheEnd();
     } finally {
       await nextTurn();
-      restore();
       undo();
     }
   }

@@ -5,7 +5,6 @@
 // read and write, and one replica is behind. In the end the operation has finished, every key can
 // be read, and the history is linearizable.
 import { describe, expect, test } from "vitest";
-import { simulateSlots } from "../../shared/limits.ts";
 import { LONG } from "../support/long.ts";
 import { Clients } from "./workloads/clients.ts";
 import { checkHistory } from "./checkers/linearizability.ts";
@@ -13,6 +12,7 @@ import { addMembers } from "./world/members.ts";
 import type { Message, Passing } from "./world/network.ts";
 import { isEqual } from "./checkers/replicas.ts";
 import { World } from "./world/world.ts";
+import { simulateSlots } from "./mutants/switches.ts";
 
 const LEADER = "127.0.0.1:7401";
 const KEYS = ["apple", "pear", "plum", "fig"];

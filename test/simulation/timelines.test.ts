@@ -5,7 +5,6 @@ import { expect, test } from "vitest";
 import type { KvClient } from "../../shared/client/client.ts";
 import type { Change } from "../../shared/client/watch.ts";
 import { KvError } from "../../shared/errors.ts";
-import { simulateSlots } from "../../shared/limits.ts";
 import { LONG } from "../support/long.ts";
 import { sleep } from "./workloads/application.ts";
 import { libraryClient } from "./workloads/library-client.ts";
@@ -14,6 +13,7 @@ import { Process } from "./world/process.ts";
 import type { SimulatedNode } from "./world/simulated-node.ts";
 import { installVirtualTime } from "./world/virtual-time.ts";
 import { World } from "./world/world.ts";
+import { simulateSlots } from "./mutants/switches.ts";
 
 type State = Record<string, string>;
 const STEPS = ["put a", "put b", "delete a", "restart", "copy", "put back", "save cursor", "check"] as const;

@@ -3,11 +3,12 @@
 import { describe, expect, test } from "vitest";
 import type { Maintenance } from "../../coordinator/core/leader.ts";
 import { slotOf } from "../../shared/model/hash.ts";
-import { EPOCH_MAX, simulateSlots } from "../../shared/limits.ts";
+import { EPOCH_MAX } from "../../shared/limits.ts";
 import { foundIn } from "./workloads/quorum-readers.ts";
 import { addMembers } from "./world/members.ts";
 import { Process } from "./world/process.ts";
 import { type Message, RpcConnection, World } from "./world/world.ts";
+import { simulateSlots } from "./mutants/switches.ts";
 
 const [FIRST, SECOND, THIRD] = ["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"] as const;
 

@@ -51,6 +51,7 @@ if (command === "build") {
 } else if (RUNNERS.includes(command)) {
   const entry = `test/${command}/main.js`;
   await prepare(WITH_TESTS, entry);
+  if (command === "simulation") (await import("../../dist/test/simulation/mutants/loader.js")).registerLoader();
   await runMain(entry, args);
 } else {
   process.stderr.write(`usage: run.mjs build | package | check | fast | versions | ${RUNNERS.join(" | ")}\n`);

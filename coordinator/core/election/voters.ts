@@ -23,7 +23,7 @@ const KNOWN_ADDRESSES_MAX = 64;
 export class Voters {
   readonly local: LocalVoter;
   /** The high-water marks of all nodes' logs. */
-  readonly logs: LogPositions;
+  readonly logs = new LogPositions();
   readonly #links: Links;
   /** Where each voter was last found. */
   readonly #addresses = new Map<string, string>();
@@ -31,8 +31,7 @@ export class Voters {
   readonly #hints = new Set<string>();
   readonly #oldCopies = new Set<string>();
 
-  constructor(links: Links, local: LocalVoter, disabledRules?: ReadonlySet<string>) {
-    this.logs = new LogPositions(disabledRules);
+  constructor(links: Links, local: LocalVoter) {
     this.#links = links;
     this.local = local;
   }

@@ -25,16 +25,16 @@ export class RelayLease {
     this.#epoch = epoch;
     this.#heartbeats = heartbeats;
     this.#time = time;
-    this.#hasOutwaitedPredecessor = epoch.number === 1 || epoch.disabledRules.has("P2");
+    this.#hasOutwaitedPredecessor = epoch.number === 1; // P2
   }
 
   get isHeld(): boolean {
-    const { timers, disabledRules } = this.#epoch;
+    const { timers } = this.#epoch;
     const { unconfirmedMs } = this.#heartbeats;
     // The monotonic clock stops while the machine sleeps, so only a later confirmation counts.
     this.#time.noticeSleep(timers.now);
-    const isAwake = unconfirmedMs <= timers.now - this.#time.sleptAt || disabledRules.has("P1-sleep");
-    return this.#hasOutwaitedPredecessor && isAwake && (unconfirmedMs <= LEASE_MS || disabledRules.has("P1"));
+    const isAwake = unconfirmedMs <= timers.now - this.#time.sleptAt;
+    return this.#hasOutwaitedPredecessor && isAwake && unconfirmedMs <= LEASE_MS; // P1
   }
 
   *run(): Coroutine<void> {

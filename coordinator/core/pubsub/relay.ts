@@ -126,14 +126,14 @@ export class Relay {
     const { heartbeats, epoch } = this.leader;
     const { now } = epoch.timers;
     this.#lapsedAt = heartbeats.unconfirmedMs > LEASE_MS ? (this.#lapsedAt ?? now) : undefined;
-    return now - (this.#lapsedAt ?? now) > LOST_AFTER_MS && !epoch.disabledRules.has("P4-leader");
+    return now - (this.#lapsedAt ?? now) > LOST_AFTER_MS; // P4
   }
 
   #addPort(client: ClientNumber, { id, port: name }: RequestOf<"listen">, app: string | undefined): Port {
     if (this.#ports.has(client)) throw new KvError("BAD_REQUEST", "this connection listens already");
     // A message may still be on its way on the port's earlier connection (P6).
     const earlier = [...(this.#namespaces.get(app)?.ports ?? [])].find((port) => port.name === name);
-    if (earlier && !this.leader.epoch.disabledRules.has("P6")) this.#end(earlier, "the port has connected again");
+    if (earlier) this.#end(earlier, "the port has connected again");
     const namespace = this.#namespaces.get(app) ?? {
       app,
       ports: new Set(),
@@ -227,7 +227,7 @@ export class Relay {
     port.unreadBytes = this.#host.canReceive(port.client) ? 0 : port.unreadBytes + messageBytes(messages);
     if (port.unreadBytes <= PORT_UNREAD_BYTES_MAX)
       return this.#host.answer(port.client, port.listenId, { done: false, messages });
-    if (!this.leader.epoch.disabledRules.has("P3-slow")) this.#end(port, "the port reads its messages too slowly");
+    this.#end(port, "the port reads its messages too slowly"); // P3
   }
 
   /** Frees the subscriptions of ports whose connection has died without being closed. */

@@ -21,13 +21,15 @@ export interface LostSlots {
   readonly nodes: ReadonlySet<NodeId>;
 }
 
-/** @param givenUp Dead nodes that the operator removes by force. */
+/**
+ * M7: slots that cannot move now hold up no others.
+ * @param givenUp Dead nodes that the operator removes by force.
+ */
 export function sortMoves(epoch: Epoch, moves: readonly Move[], givenUp: ReadonlySet<NodeId>): SortedMoves {
   const isUp = (id: NodeId): boolean => epoch.peers.get(id)?.up === true;
   const ready: Move[] = [];
   const silent = new Set<NodeId>();
   const lost: (readonly NodeId[])[] = [];
-  if (epoch.disabledRules.has("M7")) return { ready: moves, silent, lost: lostSlots(lost) };
   for (const move of moves) {
     const members = epoch.slots[move.slot]?.members ?? [];
     const old = members.filter((id) => !givenUp.has(id));

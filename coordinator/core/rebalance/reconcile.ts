@@ -30,11 +30,11 @@ import {
 } from "./steps.ts";
 
 /**
+ * M3: brings the new members up to date with the sealed ones.
  * @param asked Digests of all old and new members.
  * @throws Abort
  */
 export function* reconcile(migration: Migration, sealed: SealedMembers, asked: PendingDigests): Coroutine<void> {
-  if (migration.epoch.disabledRules.has("M3")) return;
   const sealedOf = ({ slot }: SlotChange): readonly NodeId[] => sealed.get(slot) ?? [];
   const digests = yield* asked.results(participants(migration, sealedOf));
   const heldIn = ({ slot }: SlotChange): readonly SlotDigest[] => digests.get(slot) ?? [];
@@ -91,8 +91,7 @@ function* reconcileKeys(
   const different = keys.filter((key) => !isExtra(key));
   const written = yield* wait(all(different.map((key) => run(rewrite(migration, change, key)))));
   if (written.some(isZero)) throw new Abort(`a key of slot ${change.slot} could not be copied to enough new members`);
-  if (migration.epoch.disabledRules.has("M3-extra")) return;
-  yield* removeExtra(migration, change, keys.filter(isExtra));
+  yield* removeExtra(migration, change, keys.filter(isExtra)); // M3
   const added = different.map(({ key }, index) => entryDigest(key, written[index] as Version));
   yield* verifyAddedMembers(migration, change, added.reduce(toggle, agreed));
 }

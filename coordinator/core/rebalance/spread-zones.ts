@@ -21,8 +21,8 @@ export function* followZones(epoch: Epoch, topology: Topology): Coroutine<void> 
   let asked = "";
   while (epoch.active()) {
     yield* wait(sleep(epoch.timers, epoch.timers.untilBeat(CHECK_MS)));
-    if (epoch.disabledRules.has("M8") || !epoch.active() || !epoch.everyCoordinatorReads(FORMAT_ZONES)) continue;
-    const change = newZones(epoch);
+    if (!epoch.active() || !epoch.everyCoordinatorReads(FORMAT_ZONES)) continue;
+    const change = newZones(epoch); // M8
     // An operator may have cancelled the same change.
     if (!change || asked === JSON.stringify(change)) continue;
     asked = JSON.stringify(change);

@@ -46,11 +46,11 @@ export function* sweepOnce(epoch: Epoch, sequencer: Sequencer): Coroutine<void> 
 }
 
 function* sweep(epoch: Epoch, sequencer: Sequencer, first: number): Coroutine<Swept> {
-  const { slots, moving, throttle, timers, disabledRules } = epoch;
+  const { slots, moving, throttle, timers } = epoch;
   const end = first + SLOTS_AT_ONCE;
   const swept = slots.slice(first, end).filter(({ slot, held, mayExpire }) => mayExpire && !held && !moving.has(slot));
   if (swept.length === 0) return { next: end, more: false };
-  const quiet = quietSlots(epoch, swept);
+  const quiet = quietSlots(swept);
   const asked = swept.map((slot) => ({ slot, stamp: slot.stamp, members: slot.members }));
   const listing = new Listing(asked, { expiredBy: Math.floor(epoch.time()) });
   yield* listing.nextPage(epoch.peers, throttle.clientsActive ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX, LIST_TIMEOUT_MS);
@@ -62,7 +62,7 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, first: number): Coroutine<Sw
   const isSure = (key: ComparedKey): boolean => {
     const { slot } = key.compared;
     const isQuiet = slot.issuedCount === quiet.get(slot) && !epoch.queues.busy(key.key);
-    return disabledRules.has("E6") || (isQuiet && newestOf(key).holders.length >= slot.quorum);
+    return isQuiet && newestOf(key).holders.length >= slot.quorum; // E6
   };
   const [sure, unsure] = [found.filter(isSure), found.filter((each) => !isSure(each))];
   const readOf = ({ key, compared }: ComparedKey): ReadOperation =>
@@ -80,9 +80,7 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, first: number): Coroutine<Sw
  * The slots in which a quorum has every write so far, with the number of those writes. In the
  * others, a write may reach the replicas after they have made their lists.
  */
-function quietSlots({ disabledRules }: Epoch, slots: readonly Slot[]): ReadonlyMap<Slot, number> {
-  const quiet = slots.filter(
-    ({ inFlight, inDoubt }) => (inFlight === 0 && inDoubt.isEmpty) || disabledRules.has("E6-in-flight"),
-  );
+function quietSlots(slots: readonly Slot[]): ReadonlyMap<Slot, number> {
+  const quiet = slots.filter(({ inFlight, inDoubt }) => inFlight === 0 && inDoubt.isEmpty); // E6
   return new Map(quiet.map((slot) => [slot, slot.issuedCount]));
 }

@@ -111,7 +111,7 @@ function* repairKeys(epoch: Epoch, group: readonly Difference[]): Coroutine<Set<
   const disputed: Difference[] = [];
   for (const difference of group) {
     if (!isCurrent(difference.compared)) continue;
-    const copy = planCopy(epoch, difference);
+    const copy = planCopy(difference);
     if (copy) copies.set(copy, difference);
     else disputed.push(difference);
   }
@@ -139,12 +139,11 @@ function* resolveByRead(epoch: Epoch, { compared, key }: Difference): Coroutine<
 }
 
 /** What to copy to which members. Undefined if no quorum has the highest version. */
-function planCopy({ disabledRules }: Epoch, difference: Difference): Copy | undefined {
+function planCopy(difference: Difference): Copy | undefined {
   const { compared, key } = difference;
   const { version, holders } = newestOf(difference);
   const [holder] = holders;
-  const needed = disabledRules.has("C9") ? 1 : compared.slot.quorum;
-  if (holders.length < needed || holder === undefined) return undefined;
+  if (holders.length < compared.slot.quorum || holder === undefined) return undefined; // C9
   return { compared, key, version, holder, lacking: compared.members.filter((id) => !holders.includes(id)) };
 }
 
@@ -176,7 +175,7 @@ export function* copyVersions(epoch: Epoch, copies: readonly Copy[]): Coroutine<
     // Do not send anything to a slot that was sealed (M2) or moved since it was compared.
     if (!equal(version, copy.version) || !isCurrent(copy.compared)) continue;
     done.add(copy);
-    const op = writeOf(epoch, copy, read as ReadResult);
+    const op = writeOf(copy, read as ReadResult);
     for (const node of copy.lacking) {
       written.push(copy);
       writes.push({ node, op });
@@ -194,8 +193,7 @@ function readOf({ compared, key, holder }: Copy): NodeRequest {
   return { node: holder, op: { op: "read", slot: slot.slot, stamp, key } };
 }
 
-function writeOf({ disabledRules }: Epoch, { compared, key }: Copy, found: ReadResult): DataOp {
+function writeOf({ compared, key }: Copy, found: ReadResult): DataOp {
   const { version, origin, value, operation = "" } = found;
-  const expiresAt = disabledRules.has("E1") ? 0 : found.expiresAt;
-  return buildWrite(compared.slot, version, { key, value, operation, origin }, expiresAt);
+  return buildWrite(compared.slot, version, { key, value, operation, origin }, found.expiresAt); // E1
 }

@@ -10,10 +10,9 @@ import type { Epoch } from "../sequencer/epoch.ts";
 const PAUSE_MS = 500;
 const KEYS_AT_ONCE = 64;
 
-/** Runs until the leadership ends. */
+/** W1. Runs until the leadership ends. */
 export function* settleDoubts(epoch: Epoch): Coroutine<void> {
   const { active, slots, timers } = epoch;
-  if (epoch.disabledRules.has("W1")) return;
   while (active()) {
     yield* wait(sleep(timers, timers.untilBeat(PAUSE_MS)));
     if (!active() || epoch.doubts.count === 0) continue;

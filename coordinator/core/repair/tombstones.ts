@@ -86,7 +86,7 @@ export class TombstoneGc {
   *#announce(upTo: Version): Coroutine<boolean> {
     const epoch = this.#epoch;
     const isAnnounced = (): boolean => compare(epoch.state.purged ?? ZERO, upTo) >= 0;
-    if (epoch.disabledRules.has("W4") || isAnnounced()) return true;
+    if (isAnnounced()) return true;
     if (!epoch.everyCoordinatorReads(FORMAT_PURGED)) return false;
     // While etcd is down, this takes until it is back.
     if (this.#announcing?.done !== false)
@@ -102,10 +102,9 @@ export class TombstoneGc {
     return tombstones && this.#ages.runMs >= (this.#nextCheckAt.get(slot.slot) ?? 0) && this.#isPossible(slot.slot);
   }
 
-  /** All members answer, and the slot is not being moved. */
+  /** N9: all members answer, and the slot is not being moved. */
   #isPossible(slot: number): boolean {
     const present = this.#epoch.moving.has(slot) ? undefined : comparableMembers(this.#epoch, slot);
-    if (this.#epoch.disabledRules.has("N9-all")) return present !== undefined;
     return present !== undefined && present.length === this.#epoch.slots[slot]?.members.length;
   }
 
@@ -179,10 +178,8 @@ function* verifiedSlots(
   asked: PendingDigests,
 ): Coroutine<Set<number>> {
   const { epoch } = migration;
-  if (epoch.disabledRules.has("N9-all")) return new Set(migration.changes.map(({ slot }) => slot));
   // T9: a transaction that is still in a journal may be replayed, and resurrect a deleted key.
-  const isSettled = (slot: number): boolean =>
-    epoch.slot(slot).inDoubt.isEmpty && (journals.isEmpty(slot) || epoch.disabledRules.has("T9"));
+  const isSettled = (slot: number): boolean => epoch.slot(slot).inDoubt.isEmpty && journals.isEmpty(slot);
   const complete = migration.changes.filter(
     ({ slot, old }) => isSettled(slot) && old.every((id) => sealed.get(slot)?.includes(id)),
   );

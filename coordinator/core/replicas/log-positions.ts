@@ -29,11 +29,6 @@ export class LogPositions {
   /** Those that store the positions, by id. */
   #holders = new Map<string, Holder>();
   #changes = 0;
-  readonly #isDisabled: boolean;
-
-  constructor(disabledRules: ReadonlySet<string> = new Set()) {
-    this.#isDisabled = disabledRules.has("N11");
-  }
 
   /** Read this before sending a request to a node, and pass it to `check`. */
   get changes(): number {
@@ -48,14 +43,14 @@ export class LogPositions {
    * @returns the position that the log should have at least. Undefined: no old copy
    */
   check(log: unknown, asked: number): number | undefined {
-    if (!isPosition(log) || this.#isDisabled) return undefined;
+    if (!isPosition(log)) return undefined;
     const known = this.#logs.get(log[0]);
-    return known && known.change <= asked && log[1] < known.position ? known.position : undefined;
+    return known && known.change <= asked && log[1] < known.position ? known.position : undefined; // N11
   }
 
   /** The highest known position of a log. */
   of(log: string): number {
-    return this.#isDisabled ? 0 : (this.#logs.get(log)?.position ?? 0);
+    return this.#logs.get(log)?.position ?? 0;
   }
 
   /** Records positions: a member's own, or those that a voter has stored for others. */

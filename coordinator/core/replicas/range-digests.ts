@@ -83,7 +83,7 @@ interface Differing {
 }
 
 /** Where the nodes differ. Parts are only compared if they begin and end at the same keys (C13). */
-export function differingRanges(nodes: readonly Parts[], disabledRules: ReadonlySet<string>): Differing {
+export function differingRanges(nodes: readonly Parts[]): Differing {
   const ends = [...new Set(nodes.flatMap((parts) => [...parts.keys()]))].filter((end) => end !== undefined);
   const ranges: Range[] = [];
   let agreed = EMPTY_DIGEST;
@@ -92,7 +92,7 @@ export function differingRanges(nodes: readonly Parts[], disabledRules: Readonly
   let open: Range | undefined;
   for (const end of [...ends.sort(compareKeys), undefined]) {
     const digests = nodes.map((parts) => parts.get(end)).filter((digest) => digest !== undefined);
-    const isCommon = digests.length === nodes.length || disabledRules.has("C13");
+    const isCommon = digests.length === nodes.length;
     const [first = EMPTY_DIGEST] = digests;
     const isEqual = digests.every((digest) => digestEqual(digest, first));
     if (!open && isCommon && isEqual) agreed = toggle(agreed, first);
@@ -131,7 +131,7 @@ export function* findDifferences<C extends Compared>(
   const parts = hasParts(keyCount) ? yield* readParts(epoch, { slot: slot.slot, holders }, throttle) : [];
   const isKnown = parts.length > 0 && !parts.includes(undefined);
   const { ranges, agreed: before } = isKnown
-    ? differingRanges(parts as readonly Parts[], epoch.disabledRules)
+    ? differingRanges(parts as readonly Parts[])
     : { ranges: [EVERYTHING], agreed: EMPTY_DIGEST };
   let agreed = before;
   const keys: ComparedKey<C>[] = [];

@@ -130,12 +130,11 @@ export class ApplicationRequests {
 }
 
 /**
- * Waits until the lease of an earlier leader has run out (P2). Until then, that one would call a
- * new token unknown, and accept a revoked one.
+ * A1: waits until the lease of an earlier leader has run out (P2). Until then, that one would call
+ * a new token unknown, and accept a revoked one.
  */
 function* leadsAlone(leader: Leader): Coroutine<boolean> {
-  const { timers, disabledRules } = leader.epoch;
-  if (disabledRules.has("A1-wait")) return true;
+  const { timers } = leader.epoch;
   const until = timers.now + LEASE_WAIT_MS_MAX;
   while (leader.active && !leader.relayLease.isHeld && timers.now < until) yield* wait(sleep(timers, POLL_MS));
   return leader.relayLease.isHeld;

@@ -98,7 +98,7 @@ class CountPage {
     const { epoch, journals } = this.#leader;
     const slot = this.#slot;
     if (!slot.isRecovered) return undefined;
-    this.#hasWaited ||= epoch.disabledRules.has("C16-journal");
+    // C16: the keys of a committed transaction must be written first.
     this.#hasWaited ||= yield* journals.ended(slot.slot, LIST_TIMEOUT_MS, (key) => isIn(this.#range, key));
     const readers = readersOf(this.#leader, slot, { avoid: this.#avoid });
     if (!this.#hasWaited || slot.held || readers.length < slot.quorum) return undefined;
@@ -121,7 +121,7 @@ class CountPage {
 
   /** Adds the parts of the first replica, as far as all have come. */
   *#add([parts = [], ...others]: Reports): Coroutine<KvError | undefined> {
-    const confirmed = this.#leader.epoch.disabledRules.has("C16") ? [] : others.map((rows) => new Set(namesOf(rows)));
+    const confirmed = others.map((rows) => new Set(namesOf(rows))); // C16
     const names = namesOf(parts);
     for (const [index, [keys, , , last]] of parts.entries()) {
       if (confirmed.every((other) => other.has(names[index] as string))) this.#advance(keys, last);

@@ -134,11 +134,7 @@ function listingOf(
   const [{ slot, members }] = slots as [WindowSlot];
   // C12: members without a hint have everything that is settled, so they have the same old deletes.
   const mayDiffer = members.some((id) => epoch.hints.has(id, slot.slot));
-  const leavesOut: Version | undefined = epoch.disabledRules.has("C12")
-    ? [epoch.number, 2 ** 40]
-    : mayDiffer
-      ? undefined
-      : epoch.settledUpTo();
+  const leavesOut = mayDiffer ? undefined : epoch.settledUpTo();
   const { values, ...part } = range;
   return new Listing(slots, { range: { ...part, ...(leavesOut && { leavesOut }) }, values }, from, members[0]);
 }

@@ -32,8 +32,6 @@ export interface EpochOptions {
   readonly doubts: InDoubtTotals;
   /** Also has the outcomes of earlier leaderships of this process (C8). */
   readonly dedup: DedupTable;
-  /** Protocol rules that a test has switched off, such as "C5". Always empty in production. */
-  readonly disabledRules: ReadonlySet<string>;
   readonly valueBytesMax: number;
   readonly readCacheBytes: number;
   /** The cluster's time in ms, by which keys expire (E2). */
@@ -59,7 +57,6 @@ export class Epoch {
   readonly hints: Hints;
   readonly doubts: InDoubtTotals;
   readonly dedup: DedupTable;
-  readonly disabledRules: ReadonlySet<string>;
   readonly valueBytesMax: number;
   readonly time: () => number;
   readonly clientHasCapacity: (client: ClientNumber) => boolean;
@@ -83,7 +80,7 @@ export class Epoch {
   #stamps: number;
 
   constructor(options: EpochOptions) {
-    const { leading, timers, peers, disabledRules } = options;
+    const { leading, timers, peers } = options;
     this.number = leading.epoch;
     this.active = leading.active;
     this.leading = leading;
@@ -96,7 +93,6 @@ export class Epoch {
     this.doubts = options.doubts;
     this.dedup = options.dedup;
     this.dedup.before.clear();
-    this.disabledRules = disabledRules;
     this.valueBytesMax = options.valueBytesMax;
     this.time = options.time;
     this.clientHasCapacity = options.clientHasCapacity;
@@ -105,7 +101,7 @@ export class Epoch {
     this.ticks = new Ticks(timers);
     this.readCache = new ReadCache(options.readCacheBytes);
     // The first state of a cluster has a stamp of its own. The first seal has to be above it (N6).
-    this.#stamps = disabledRules.has("N6-first") ? 0 : FIRST_STAMP[1];
+    this.#stamps = FIRST_STAMP[1];
   }
 
   /** The newest accepted cluster state. */
@@ -150,8 +146,7 @@ export class Epoch {
    * are settled (W2).
    */
   settledUpTo(): Version {
-    const settled = this.doubts.versions.upTo(this.#versions);
-    return [this.number, this.disabledRules.has("W2") ? this.#versions : settled];
+    return [this.number, this.doubts.versions.upTo(this.#versions)];
   }
 
   /**
@@ -171,7 +166,7 @@ export class Epoch {
       if (client !== MAINTENANCE) this.slot(slot).isAwaited = true;
       return false;
     }
-    if (reading.length === 0 || this.disabledRules.has("C3-order")) return true;
-    return reading.every(({ operation }) => operation.client !== client);
+    if (reading.length === 0) return true;
+    return reading.every(({ operation }) => operation.client !== client); // C3
   }
 }

@@ -4,7 +4,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { compare, format, highest, originOf, parsePair, type Version } from "../../../shared/model/record.ts";
-import { answerAgain, isExpired } from "./apply-update.ts";
+import { answerAgain } from "./apply-update.ts";
 import type { Epoch } from "./epoch.ts";
 import { failed, type WriteOperation, type WriteOutcome } from "./operation.ts";
 
@@ -57,14 +57,13 @@ export function isOlder({ dedup }: Epoch, key: string, found: ReadResult, earlie
 export function firstAttempt(epoch: Epoch, retry: Retry, found: ReadResult): WriteOutcome | undefined {
   const { operation, earliest } = retry;
   const origin = originOf(found);
-  if (epoch.disabledRules.has("U2") && isExpired(found, epoch.time())) return undefined;
+  // U2: a value that has expired still shows the first attempt.
   if (operation !== "" && found.operation === operation) {
     const answer = answerAgain(retry.update, found, epoch.time());
     if (answer) return { type: "written", version: origin, answer };
     return failed(new KvError("TIMEOUT", "it was written, but the value that was there before is not known any more"));
   }
-  if (epoch.disabledRules.has("C8-after") && origin[0] === earliest[0]) return undefined;
-  if (epoch.disabledRules.has("C8") || isOlder(epoch, retry.key, found, earliest)) return undefined;
+  if (isOlder(epoch, retry.key, found, earliest)) return undefined;
   const text = `the key was written since (version ${format(origin)}), so it is unknown whether the first attempt was applied`;
   return failed(new KvError("TIMEOUT", text));
 }

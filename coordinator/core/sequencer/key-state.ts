@@ -30,7 +30,6 @@ export class KeyState {
   readonly #found: Omit<ReadResult, "status">;
   /** What has replaced `#found`. */
   #changed: WriteContent | undefined;
-  #isFirst = true;
 
   constructor(epoch: Epoch, key: string, found: Omit<ReadResult, "status">) {
     this.#epoch = epoch;
@@ -54,15 +53,13 @@ export class KeyState {
   /** The version that clients know. */
   get #current(): Version {
     if (this.version) return this.version;
-    return this.#epoch.disabledRules.has("C7-origin") ? this.#found.version : originOf(this.#found);
+    return originOf(this.#found); // C7
   }
 
   apply(operation: ReadOperation | WriteOperation): Applied {
-    const { disabledRules, valueBytesMax } = this.#epoch;
+    const { valueBytesMax } = this.#epoch;
     // E4: the found value may have expired, or an earlier request may have set a time in the past.
-    const checks = !disabledRules.has(this.#isFirst ? "E4" : "E4-batch");
-    this.#isFirst = false;
-    if (checks && isExpired(this, this.#time)) this.#delete();
+    if (isExpired(this, this.#time)) this.#delete();
     const expiresAt = this.expiresAt;
     if (operation.type === "read") {
       const outcome = { type: "value", value: this.#value, expiresAt, origin: this.#current, stale: false } as const;
@@ -83,8 +80,7 @@ export class KeyState {
     this.#changed = content;
     this.expiresAt = expiresAt;
     this.isChanged = true;
-    const hasOwn = this.version === undefined || !this.#epoch.disabledRules.has("C3-batch");
-    const version = hasOwn ? this.#epoch.nextVersion() : (this.version as Version);
+    const version = this.#epoch.nextVersion(); // C3
     this.version = version;
     return { outcome: answer ? { type: "written", version, answer } : { type: "written", version }, writes: true };
   }
@@ -93,6 +89,6 @@ export class KeyState {
   #delete(): void {
     this.#changed = { key: this.#key, value: null, operation: "" };
     this.expiresAt = 0;
-    this.isChanged ||= !this.#epoch.disabledRules.has("E3");
+    this.isChanged = true; // E3
   }
 }

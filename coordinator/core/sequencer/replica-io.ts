@@ -114,8 +114,7 @@ export class ReplicaIo implements Timing {
     const epoch = this.#epoch;
     const slot = this.#slot;
     const isAll = type === "read" && level === "all";
-    const trustsOne = type === "write" && epoch.disabledRules.has("C7-refusal");
-    const needed = isAll ? slot.members.length : trustsOne ? 1 : slot.quorum;
+    const needed = isAll ? slot.members.length : slot.quorum; // C7
     const { answered, isAgreed, result } = yield* this.read(needed);
     if (answered < needed || this.interrupted) return tooFewReplicas({ type }, answered, needed);
     if (!result) return new KvError("NO_QUORUM", "no replica sent the value in time");
@@ -206,7 +205,7 @@ export class ReplicaIo implements Timing {
    */
   *settleInDoubt(): Coroutine<boolean> {
     const doubtful = this.#slot.inDoubt.get(this.#key);
-    if (!doubtful || this.#epoch.disabledRules.has("C5")) return true;
+    if (!doubtful) return true;
     if (this.interrupted) return false;
     const replication = yield* this.replicate(doubtful, "quorum");
     return replication.hasQuorum && !this.interrupted;

@@ -166,11 +166,11 @@ export class Replication implements OpListener {
    * it once.
    */
   start(): void {
-    const { readCache, replicas, disabledRules } = this.#epoch;
+    const { readCache, replicas } = this.#epoch;
     const write = this.#writeAtCurrentStamp();
     this.#slot.writeSent(write.expiresAt !== 0);
     this.#group = this.#epoch.doubts.versions.began();
-    if (!disabledRules.has("C6-issued")) this.#isCached = readCache.writeIssued(this.issued);
+    this.#isCached = readCache.writeIssued(this.issued); // C6
     for (const node of this.#members) replicas.send(node, write, this);
     const { forward } = this.#slot;
     if (!forward) return;

@@ -176,11 +176,11 @@ export class Sequencer {
   };
 
   #remember(id: string, outcome: WriteOutcome, keys: Iterable<string>): void {
-    const { dedup, disabledRules } = this.epoch;
+    const { dedup } = this.epoch;
     if (id !== "") dedup.end(id, outcome);
-    if (outcome.type === "written" || disabledRules.has("C8-before")) return;
+    if (outcome.type === "written") return;
     const { retryable, outcome: effect } = outcome.error;
-    // It may still take effect, or what it should have replaced may come back.
+    // It may still take effect, or what it should have replaced may come back (C8).
     if (retryable || effect === "unknown") for (const key of keys) dedup.before.delete(key);
   }
 

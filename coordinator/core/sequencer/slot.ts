@@ -28,10 +28,6 @@ type SlotState = "open" | "held" | "sealed" | "committed";
 export class Slot {
   readonly slot: number;
   readonly inDoubt: InDoubt;
-  /** False only when the simulator switches M2 off. */
-  readonly #waits: boolean;
-  /** False only when the simulator switches Q2 off. */
-  readonly #hidesStamp: boolean;
   /** Number of the latest change of its state, members or stamp. */
   changedAt = 1;
   /** Whether a client has asked for it, so that a new leader takes it over first (T13). */
@@ -58,8 +54,6 @@ export class Slot {
     this.#quorum = majority(members.length);
     this.#committedStamp = committed;
     this.#stamp = highest(committed, [options.epoch, 0]);
-    this.#waits = !options.disabledRules.has("M2");
-    this.#hidesStamp = !options.disabledRules.has("Q2");
     this.#isRecovered = !options.hasJournal;
     this.#changes = options.changes;
     this.inDoubt = new InDoubt(options.doubts);
@@ -69,9 +63,9 @@ export class Slot {
     return this.#state;
   }
 
-  /** Whether new operations have to wait. */
+  /** Whether new operations have to wait (M2). */
   get held(): boolean {
-    return this.#state !== "open" && this.#waits;
+    return this.#state !== "open";
   }
 
   /** Whether this leader knows the slot's open transactions (T7). Nothing is locked before. */
@@ -93,7 +87,7 @@ export class Slot {
    * the commit of a move has the stamp of its seal (Q2).
    */
   get readStamp(): Stamp | undefined {
-    const mayRead = (this.#state === "open" || !this.#hidesStamp) && this.#isRecovered;
+    const mayRead = this.#state === "open" && this.#isRecovered;
     return mayRead ? this.#stamp : undefined;
   }
 
@@ -241,8 +235,6 @@ interface SlotOptions {
   /** Whether an earlier leader may have left transactions open. */
   readonly hasJournal: boolean;
   readonly doubts: InDoubtTotals;
-  /** Protocol rules that the simulator has switched off. */
-  readonly disabledRules: ReadonlySet<string>;
 }
 
 function memberKeyOf(members: readonly NodeId[]): string {

@@ -269,9 +269,9 @@ class Turn implements ReplicationListener, Timing {
 
   /** Returns what a quorum holds (C6). If the replicas disagree, the requests get another turn. */
   *#read(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
-    const { disabledRules, clientHasCapacity } = this.#epoch;
+    const { clientHasCapacity } = this.#epoch;
     const { members, quorum } = this.#slot;
-    const needed = disabledRules.has("C6") ? 1 : next.level === "all" ? members.length : quorum;
+    const needed = next.level === "all" ? members.length : quorum;
     const hasCapacity = ({ answered, operation }: KeyRequest): boolean =>
       !answered && clientHasCapacity(operation.client);
     const { answered, isAgreed, result } = yield* io.read(needed, () => this.#requests.some(hasCapacity));
@@ -292,7 +292,7 @@ class Turn implements ReplicationListener, Timing {
 
   /** Makes a quorum agree on the value. Returns nothing if the turn has already ended. */
   *#agree(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
-    const { readCache, disabledRules } = this.#epoch;
+    const { readCache } = this.#epoch;
     const retry = isRetry(next) ? next : undefined;
     const agreed = yield* io.quorumRead(next);
     if (agreed instanceof KvError || io.interrupted) return agreed;
@@ -304,10 +304,8 @@ class Turn implements ReplicationListener, Timing {
       return undefined;
     }
     // U1: the requests get the very value in which the first attempt was searched for.
-    const { members } = this.#slot;
-    const found = disabledRules.has("U1") ? ((yield* io.read(members.length)).result ?? agreed) : agreed;
-    if (next.type === "write") readCache.found(next.key, found, this.#slot);
-    return found;
+    if (next.type === "write") readCache.found(next.key, agreed, this.#slot);
+    return agreed;
   }
 
   // Apply.
@@ -353,8 +351,7 @@ class Turn implements ReplicationListener, Timing {
   #send({ content, expiresAt, version }: KeyState): void {
     const epoch = this.#epoch;
     const slot = this.#slot;
-    if (epoch.disabledRules.has("U3"))
-      for (const request of this.#requests) if (request.applied?.writes === false) this.#answer(request);
+    // U3: requests that write nothing wait too, because they depend on those that do.
     slot.operationBegan();
     const issued = buildWrite(slot, version ?? epoch.nextVersion(), content, expiresAt);
     this.#replication = new Replication(epoch, slot, issued, this);

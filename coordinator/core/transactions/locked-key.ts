@@ -151,9 +151,8 @@ export class LockedKey implements KeyTask, Ticking {
    */
   static *apply(writes: readonly [KeyWrite, ...KeyWrite[]], own?: OwnVersion): Coroutine<WriteOp[]> {
     const [{ locked: first }] = writes;
-    const { ticks, timers, disabledRules } = first.#epoch;
-    for (const { locked } of writes)
-      if (locked.#predecessor && !disabledRules.has("T11")) yield* wait(locked.#predecessor.#written);
+    const { ticks, timers } = first.#epoch;
+    for (const { locked } of writes) if (locked.#predecessor) yield* wait(locked.#predecessor.#written); // T11
     const stored: WriteOp[] = [];
     let missing: readonly KeyWrite[] = writes;
     for (let usable = own; missing.length > 0 && !ticks.ended; usable = undefined) {
@@ -173,10 +172,7 @@ export class LockedKey implements KeyTask, Ticking {
   }
 
   #writeOf({ content, expiresAt }: KeyWrite, own: OwnVersion | undefined): WriteOp {
-    const isLatest =
-      own !== undefined &&
-      compare(this.#latest, own.version) < 0 &&
-      (own.stamp === this.#slot.stamp || this.#epoch.disabledRules.has("T5-fresh"));
+    const isLatest = own !== undefined && compare(this.#latest, own.version) < 0 && own.stamp === this.#slot.stamp;
     return buildWrite(this.#slot, isLatest ? own.version : this.#epoch.nextVersion(), content, expiresAt);
   }
 

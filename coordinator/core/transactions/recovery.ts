@@ -19,7 +19,7 @@ import type { ListedRow, ListResult, OpResult, ReadResult } from "../../../share
 import { compare, equal, format, type NodeId, originOf, type Stamp, ZERO } from "../../../shared/model/record.ts";
 import type { Epoch, StoredWrite } from "../sequencer/epoch.ts";
 import { RECOVERY } from "../sequencer/operation.ts";
-import { agreedAmong, highestOf } from "../sequencer/replica-io.ts";
+import { highestOf } from "../sequencer/replica-io.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import type { Journals } from "./journals.ts";
 import { LockedKey } from "./locked-key.ts";
@@ -102,11 +102,9 @@ export class TransactionRecovery {
 
   /** T13: the slots that clients wait for, directly or behind an undecided transaction. */
   #urgentSlots(): ReadonlySet<number> {
-    const { queues, disabledRules } = this.#epoch;
+    const { queues } = this.#epoch;
     const urgent = new Set<number>();
-    if (disabledRules.has("T13")) return urgent;
     for (const { slot, isAwaited } of this.#slots) if (isAwaited) urgent.add(slot);
-    if (disabledRules.has("T13-undecided")) return urgent;
     const isInTheWay = ({ key, slot }: LockedKey): boolean =>
       queues.isContended(key) || this.#epoch.slot(slot).isAwaited;
     for (const { isDecided, keys, record } of this.#transactions.values())
@@ -177,15 +175,13 @@ export class TransactionRecovery {
   }
 
   #settleJournal(slot: Slot, reading: JournalRead, isUrgent: boolean): void {
-    const { timers, disabledRules } = this.#epoch;
+    const { timers } = this.#epoch;
     if (slot.held || reading.isWriting || reading.answers.size < slot.quorum) return;
     const answers = [...reading.answers.values()];
     reading.quorumAt ??= timers.now;
     const newest = highestOf(answers);
     const isComplete = answers.length === slot.members.length;
-    const isSettled = disabledRules.has("T7-settle")
-      ? agreedAmong(answers, slot.quorum) !== undefined
-      : isComplete && answers.every(({ version }) => equal(version, newest.version));
+    const isSettled = isComplete && answers.every(({ version }) => equal(version, newest.version)); // T7
     if (isSettled) return this.#adopt(slot, newest);
     if (isUrgent) return this.#rewrite(slot, reading, newest);
     if (this.#writing >= SLOTS * BACKGROUND_SHARE) return;
@@ -235,9 +231,8 @@ export class TransactionRecovery {
     for (const { key, write } of [...writes, ...checked]) {
       const locked = new LockedKey(this.#epoch, key, slot, RECOVERY, Infinity);
       found.keys.push({ locked, write });
-      if (this.#epoch.disabledRules.has("T7-lock")) continue;
       locked.isCommitted = true;
-      locked.lock();
+      locked.lock(); // T7
     }
   }
 
@@ -255,7 +250,6 @@ export class TransactionRecovery {
   }
 
   *#finish({ record, keys }: OpenTransaction): Coroutine<void> {
-    if (this.#epoch.disabledRules.has("T7-lock")) for (const { locked } of keys) locked.lock();
     const written = yield* wait(all(keys.map(({ locked, write }) => run(this.#apply(record, locked, write)))));
     this.#journals.remove(record.slots, record.id);
     finish(this.#epoch, written);
@@ -263,7 +257,7 @@ export class TransactionRecovery {
 
   /** T5: writes the key, unless it has a newer value. */
   *#apply({ id, operation }: JournalRecord, locked: LockedKey, write: JournalWrite | undefined): Coroutine<WrittenKey> {
-    const { ticks, timers, disabledRules } = this.#epoch;
+    const { ticks, timers } = this.#epoch;
     yield* wait(locked.acquired);
     while (write && !ticks.ended) {
       const agreed = yield* locked.quorumRead();
@@ -271,8 +265,7 @@ export class TransactionRecovery {
         yield* wait(sleep(timers, RETRY_MS));
         continue;
       }
-      if (compare(originOf(agreed), id) >= 0 && !disabledRules.has("T5-origin"))
-        return { locked, stored: { ...agreed, key: locked.key } };
+      if (compare(originOf(agreed), id) >= 0) return { locked, stored: { ...agreed, key: locked.key } };
       const [, value, expiresAt] = write;
       const content = { key: locked.key, value, operation, origin: id };
       const [stored] = yield* LockedKey.apply([{ locked, content, expiresAt }]);

@@ -1,5 +1,5 @@
 // Commits a transaction: updates several keys atomically (T1 to T14). The commit point is in
-// `#commit`, when a quorum has stored the record in the journal of every slot involved.
+// `#storeRecord`, when a quorum has stored the record in the journal of every slot involved.
 //
 // Transactions are serializable and optimistic. A client reads without locks, and then sends its
 // changes with the versions that it read. The leader locks the keys only to validate those versions
@@ -18,8 +18,8 @@
 import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { JournalRecord, JournalWrite } from "../../../shared/model/journal.ts";
-import { DEADLINE_MS_DEFAULT, SLOTS } from "../../../shared/limits.ts";
-import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
+import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
+import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { originOf, type Version } from "../../../shared/model/record.ts";
 import { type Content, type Current, isExpired } from "../sequencer/apply-update.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
@@ -32,6 +32,7 @@ import {
   type Ticking,
   type WriteOutcome,
 } from "../sequencer/operation.ts";
+import type { WriteGroup } from "../sequencer/settled-versions.ts";
 import { changesOf } from "./changes.ts";
 import type { Journals } from "./journals.ts";
 import { type KeyWrite, LockedKey, type OwnVersion } from "./locked-key.ts";
@@ -53,6 +54,18 @@ const CONCURRENT_READS_MAX = 128;
 const NOTHING: ReadonlyMap<string, Current> = new Map();
 
 type KeysBySlot = ReadonlyMap<number, readonly string[]>;
+/** The new content of each key that changes. */
+type Changes = ReadonlyMap<string, Content>;
+
+interface Commit {
+  readonly version: Version;
+  /** The slots whose journals have the record. */
+  readonly slots: readonly number[];
+  /** By slot. */
+  readonly owned: ReadonlyMap<number, OwnVersion | undefined>;
+  /** Holds the watchers' cursors back until the keys are written (W2). */
+  readonly group: WriteGroup;
+}
 
 export class Transaction implements Ticking {
   readonly operation: AtomicOperation;
@@ -82,6 +95,247 @@ export class Transaction implements Ticking {
     this.#epoch.ticks.add(this);
     run(this.#execute());
   }
+
+  *#execute(): Coroutine<void> {
+    const after = (yield* this.#lock()) ?? (yield* this.#validate());
+    if ("type" in after) return this.#end(after);
+    const commit = yield* this.#commit(after);
+    if ("type" in commit) return this.#end(commit);
+    if (this.#epoch.ticks.ended) return;
+    this.#answer({ type: "written", version: commit.version });
+    yield* this.#apply(after, commit);
+  }
+
+  // Lock.
+
+  /**
+   * T2: requests all locks in one step, so that transactions cannot deadlock.
+   * @returns the outcome, if it did not get them in time
+   */
+  *#lock(): Coroutine<WriteOutcome | undefined> {
+    const keys = [...this.#keys.values()];
+    for (const key of keys) key.lock();
+    const acquired = yield* wait(all(keys.map((key) => key.acquired)));
+    const late = keys.find((_key, index) => acquired[index] === false);
+    return late && this.#failure(neverBegan(this.#epoch.slot(late.slot).held));
+  }
+
+  // Validate.
+
+  /** @returns what to write, or the outcome if that is nothing */
+  *#validate(): Coroutine<Changes | WriteOutcome> {
+    const cached = this.#changesFromCache();
+    if (cached) return cached;
+    const before = yield* this.#readCurrent();
+    if (before instanceof KvError) return this.#failure(before);
+    if ("type" in before) return before;
+    const after = this.#changes(before);
+    if (after instanceof KvError) return failed(after);
+    return after.size > 0 ? after : { type: "written", version: this.#epoch.nextVersion() };
+  }
+
+  /**
+   * The fast path: validates against cached values (C7). Undefined if the replicas must be read.
+   * That includes a failed check or bound: no write would confirm that this leader still leads.
+   */
+  #changesFromCache(): Changes | undefined {
+    if (isRetry(this.operation)) return undefined; // T10
+    const before = new Map<string, Current>();
+    for (const { key, known } of this.#readKeys) {
+      if (!known) return undefined;
+      before.set(key, known);
+    }
+    const after = this.#changes(before);
+    return after instanceof KvError || after.size === 0 ? undefined : after;
+  }
+
+  /** @returns the values of `#readKeys`, or the outcome of the first attempt */
+  *#readCurrent(): Coroutine<ReadonlyMap<string, Current> | WriteOutcome | KvError> {
+    const { earliest } = this.operation;
+    const keys = this.#readKeys;
+    if (keys.length === 0) return NOTHING;
+    const found = yield* readAll(keys);
+    if (found instanceof KvError) return found;
+    const earlier = earliest && this.#firstAttempt(found, earliest);
+    if (earlier) return earlier;
+    // E3, E4: an expired value is absent, once a quorum has its tombstone.
+    const time = this.#epoch.time();
+    const expired = keys.filter(({ key }) => isExpired(found.get(key) as ReadResult, time));
+    const deleted = yield* wait(all(expired.map((key) => run(key.deleteExpired()))));
+    const failure = deleted.find((result) => result instanceof KvError);
+    if (failure) return failure;
+    for (const { key } of expired) found.set(key, { status: "ok", version: [0, 0], value: null, expiresAt: 0 });
+    return new Map([...found].map(([key, result]) => [key, { ...result, version: originOf(result) }]));
+  }
+
+  /** T10: makes a retry idempotent, by searching the keys that its first attempt would write. */
+  #firstAttempt(found: ReadonlyMap<string, ReadResult>, earliest: Version): WriteOutcome | undefined {
+    const { changes, operation } = this.operation;
+    const written = changes.map(({ key }) => [key, found.get(key) as ReadResult] as const);
+    const own = written.find(([, result]) => operation !== "" && result.operation === operation);
+    if (own) return { type: "written", version: originOf(own[1]) };
+    if (written.some(([key, result]) => isOlder(this.#epoch, key, result, earliest))) return undefined;
+    const text = "all keys were written since, so it is unknown whether the first attempt committed";
+    return failed(new KvError("TIMEOUT", text));
+  }
+
+  /** The keys whose current values are needed. */
+  get #readKeys(): LockedKey[] {
+    const { checks, changes } = this.operation;
+    const read = isRetry(this.operation) ? changes : changes.filter(({ op }) => op === "increment");
+    return [...new Set([...checks, ...read].map(({ key }) => key))].map((key) => this.#keys.get(key) as LockedKey);
+  }
+
+  /** T14: one check or bound that does not hold fails all changes. */
+  #changes(before: ReadonlyMap<string, Current>): Changes | KvError {
+    const { time, valueBytesMax } = this.#epoch;
+    const now = { time: time(), valueBytesMax };
+    return changesOf(this.operation, before, now);
+  }
+
+  // Commit.
+
+  /** @returns the outcome, if it did not commit */
+  *#commit(after: Changes): Coroutine<Commit | WriteOutcome> {
+    const refusal = this.#missingQuorum() ?? (yield* wait(this.#journals.announce()));
+    if (refusal) return this.#failure(refusal);
+    if (!(yield* this.#journals.capacity(this.#slots, this.operation.deadline))) return this.#failure(journalFull());
+    const involved = bySlot([...this.#keys.values()]); // T3: also the keys that are only checked
+    const changed = new Map([...involved].filter(([, keys]) => keys.some((key) => after.has(key))));
+    if (involved.size - changed.size <= CHECKED_SLOTS_MAX) return yield* this.#storeRecord(involved, after);
+    const intent = yield* this.#prepare(changed, after);
+    if (intent instanceof KvError) return this.#failure(intent);
+    return yield* this.#storeRecord(changed, after, intent);
+  }
+
+  /**
+   * T12: stores an intent in the changed slots, and then confirms that no newer leader has any of
+   * the checked ones. So there was a moment at which all checks held, and from which no client
+   * could read a changed key.
+   * @returns the id of the intent
+   */
+  *#prepare(changed: KeysBySlot, after: Changes): Coroutine<Version | KvError> {
+    const id = this.#epoch.nextVersion();
+    const slots = [...changed.keys()];
+    const checked = new Map(
+      [...this.#keys.values()].flatMap((key) => (changed.has(key.slot) ? [] : [[key.slot, key]])),
+    );
+    // The intent names a slot whose journal never gets it, so a new leader drops it (T7).
+    const named = [...slots, ...[...checked.keys()].slice(0, 1)];
+    for (const [slot, keys] of changed) this.#journals.add(slot, this.#recordOf(id, named, keys, after));
+    const stored = yield* wait(all(slots.map((slot) => run(this.#store(slot)))));
+    const read = stored.find(Boolean) ?? (yield* readAll([...checked.values()]));
+    const error = read instanceof KvError ? read : undefined;
+    if (!error && !this.#epoch.ticks.ended) return id;
+    this.#journals.remove(slots, id);
+    return error?.outcome === "failed" ? error : notStored();
+  }
+
+  /**
+   * T1: the transaction has committed once the journals of all these slots have its record.
+   * @param intent The record that this one replaces (T12).
+   */
+  *#storeRecord(involved: KeysBySlot, after: Changes, intent?: Version): Coroutine<Commit | WriteOutcome> {
+    const version = this.#epoch.nextVersion(); // T2: under all locks
+    const { versions } = this.#epoch.doubts;
+    const group = versions.began();
+    const slots = [...involved.keys()];
+    const owned = new Map(slots.map((slot) => [slot, this.#ownVersion(version, slot)]));
+    for (const [slot, keys] of involved) this.#journals.add(slot, this.#recordOf(version, slots, keys, after));
+    this.#isSent = true;
+    if (intent) this.#journals.remove(slots, intent);
+    const stored = slots.map((slot) => run(this.#store(slot)));
+    const errors = yield* wait(firstOf([all(stored), this.#quorumLost]));
+    const error = errors.find((one) => one !== undefined);
+    if (!error) return { version, slots, owned, group };
+    yield* this.#abort(slots, version);
+    versions.settled(group);
+    return this.#failure(error.outcome === "unknown" ? notStored() : error);
+  }
+
+  /** T5: the keys of a slot that is moving need new versions. */
+  #ownVersion(version: Version, slot: number): OwnVersion | undefined {
+    const { held, stamp } = this.#epoch.slot(slot);
+    return held ? undefined : { version, stamp };
+  }
+
+  #recordOf(id: Version, slots: readonly number[], keys: readonly string[], after: Changes): JournalRecord {
+    const writes: JournalWrite[] = [];
+    const checked: string[] = [];
+    for (const key of keys) {
+      const content = after.get(key);
+      if (content) writes.push([key, content.value, content.expiresAt]);
+      else checked.push(key);
+    }
+    return { id, operation: this.operation.operation, slots, writes, checked };
+  }
+
+  /** @returns why the journal could not be stored */
+  *#store(slot: number): Coroutine<KvError | undefined> {
+    const { timers, ticks } = this.#epoch;
+    const { deadline } = this.operation;
+    for (;;) {
+      const outcome = yield* wait(this.#journals.store(slot, deadline));
+      if (outcome.type === "written") return undefined;
+      // An unknown outcome before the deadline: the slot began to move.
+      if (outcome.error.outcome !== "unknown" || timers.now >= deadline || ticks.ended) return outcome.error;
+    }
+  }
+
+  /** T8: aborts. Reporting "failed" needs proof, and one journal without the record is enough. */
+  *#abort(slots: readonly number[], version: Version): Coroutine<void> {
+    this.#journals.remove(slots, version);
+    const removed = new Future<void>();
+    for (const slot of slots) run(this.#storeWithout(slot, removed));
+    yield* wait(removed);
+  }
+
+  *#storeWithout(slot: number, removed: Future<void>): Coroutine<void> {
+    const { timers, ticks } = this.#epoch;
+    while (!removed.done && !ticks.ended) {
+      const outcome = yield* wait(this.#journals.store(slot, timers.now + DEADLINE_MS_DEFAULT));
+      if (outcome.type === "written") removed.resolve();
+      else yield* wait(sleep(timers, RETRY_MS));
+    }
+  }
+
+  // Apply.
+
+  *#apply(after: Changes, { version, slots, owned, group }: Commit): Coroutine<void> {
+    const { queues, doubts } = this.#epoch;
+    this.#publish(after, version);
+    const flush = (): void => this.#journals.flush();
+    for (const [key, { value, expiresAt }] of after) this.#keys.get(key)?.commit({ value, expiresAt, version }, flush);
+    // T4: keeps the lock of the keys that change, so that reads wait until they are written.
+    for (const key of this.#keys.values()) if (!after.has(key.key)) key.release();
+    const isContended = [...after.keys()].some((key) => queues.isContended(key));
+    if (!isContended && this.operation.bytes < DEFERRED_BYTES_MAX) yield* wait(this.#journals.nextFlush());
+    yield* wait(this.#writeKeys(after, version, owned));
+    this.#journals.remove(slots, version); // T6: only when all keys are written
+    this.#release();
+    doubts.versions.settled(group);
+  }
+
+  /** W6: publishes all changes to watchers together, ahead of any later write. */
+  #publish(after: Changes, version: Version): void {
+    for (const [key, { value, expiresAt }] of after) this.#epoch.onStored?.({ key, value, expiresAt, version });
+  }
+
+  /** Writes the changed keys, in one group for each slot. */
+  #writeKeys(after: Changes, origin: Version, owned: Commit["owned"]): Future<WriteOp[][]> {
+    const { operation } = this.operation;
+    const groups = new Map<number, [KeyWrite, ...KeyWrite[]]>();
+    for (const [key, { value, expiresAt }] of after) {
+      const locked = this.#keys.get(key) as LockedKey;
+      const write = { locked, content: { key, value, operation, origin }, expiresAt };
+      const group = groups.get(locked.slot);
+      if (group) group.push(write);
+      else groups.set(locked.slot, [write]);
+    }
+    return all([...groups].map(([slot, writes]) => run(LockedKey.apply(writes, owned.get(slot)))));
+  }
+
+  // Deadline and answer.
 
   tick(now: number): boolean {
     if (now >= this.operation.deadline && this.#isSent)
@@ -114,282 +368,16 @@ export class Transaction implements Ticking {
     for (const key of this.#keys.values()) key.release();
   }
 
-  *#execute(): Coroutine<void> {
-    const early = this.#isOff("T2-version") ? this.#epoch.nextVersion() : undefined;
-    const refusal = (yield* this.#lock()) ?? (yield* this.#validateAndCommit(early));
-    if (!refusal) return;
+  /** Ends without a commit. */
+  #end(outcome: WriteOutcome): void {
     this.#release();
-    this.#answer(refusal);
-  }
-
-  #isOff(rule: string): boolean {
-    return this.#epoch.disabledRules.has(rule);
-  }
-
-  /** T2: requests all locks in one step, so that transactions cannot deadlock. */
-  *#lock(): Coroutine<WriteOutcome | undefined> {
-    const keys = [...this.#keys.values()];
-    for (const key of keys) {
-      key.lock();
-      if (this.#isOff("T2-order")) yield* wait(key.acquired);
-    }
-    const acquired = yield* wait(all(keys.map((key) => key.acquired)));
-    const late = keys.find((_key, index) => acquired[index] === false);
-    return late && this.#failure(neverBegan(this.#epoch.slot(late.slot).held));
-  }
-
-  /** Validates and commits, under all locks. @returns undefined if it committed and has answered */
-  *#validateAndCommit(early: Version | undefined): Coroutine<WriteOutcome | undefined> {
-    let after = this.#changesFromCache();
-    if (!after) {
-      const before = yield* this.#readCurrent();
-      if (before instanceof KvError) return this.#failure(before);
-      if ("type" in before) return before;
-      const found = this.#changes(before);
-      if (found instanceof KvError) return failed(found);
-      if (found.size === 0) return { type: "written", version: this.#epoch.nextVersion() };
-      after = found;
-    }
-    const refusal = this.#missingQuorum() ?? (yield* wait(this.#journals.announce()));
-    if (refusal) return this.#failure(refusal);
-    if (!(yield* this.#journals.capacity(this.#slots, this.operation.deadline))) return this.#failure(journalFull());
-    const involved = bySlot([...this.#keys.values()].filter(({ key }) => after.has(key) || !this.#isOff("T3")));
-    if (involved.size === 1 && this.#isOff("T1-single")) return yield* this.#commitWithoutJournal(after);
-    const changed = new Map([...involved].filter(([, keys]) => keys.some((key) => after.has(key))));
-    // The simulator has few slots, and must take both paths.
-    if (involved.size - changed.size <= Math.min(CHECKED_SLOTS_MAX, SLOTS / 4))
-      return yield* this.#commit(early ?? this.#epoch.nextVersion(), involved, after);
-    const intent = yield* this.#prepare(changed, after);
-    if (intent instanceof KvError) return this.#failure(intent);
-    return yield* this.#commit(early ?? this.#epoch.nextVersion(), changed, after, intent);
-  }
-
-  /**
-   * T12: stores an intent in the changed slots, and then confirms that no newer leader has any of
-   * the checked ones. So there was a moment at which all checks held, and from which no client
-   * could read a changed key.
-   * @returns the id of the intent
-   */
-  *#prepare(changed: KeysBySlot, after: ReadonlyMap<string, Content>): Coroutine<Version | KvError> {
-    const id = this.#epoch.nextVersion();
-    const slots = [...changed.keys()];
-    const checked = new Map(
-      [...this.#keys.values()].flatMap((key) => (changed.has(key.slot) ? [] : [[key.slot, key]])),
-    );
-    // The intent names a slot whose journal never gets it, so a new leader drops it (T7).
-    const named = [...slots, ...[...checked.keys()].slice(0, 1)];
-    for (const [slot, keys] of changed) this.#journals.add(slot, this.#recordOf(id, named, keys, after));
-    const stored = yield* wait(all(this.#isOff("T12-intent") ? [] : slots.map((slot) => run(this.#store(slot)))));
-    const read = stored.find(Boolean) ?? (yield* readAll(this.#isOff("T12-confirm") ? [] : [...checked.values()]));
-    const error = read instanceof KvError ? read : undefined;
-    if (!error && !this.#epoch.ticks.ended) return id;
-    this.#journals.remove(slots, id);
-    return error?.outcome === "failed" ? error : notStored();
+    this.#answer(outcome);
   }
 
   /** For a retry the outcome is unknown: its first attempt may have committed. */
   #failure(error: KvError): WriteOutcome {
     if (!isRetry(this.operation)) return failed(error);
     return failed(new KvError("TIMEOUT", `the first attempt's outcome could not be determined: ${error.message}`));
-  }
-
-  #changes(before: ReadonlyMap<string, Current>): ReadonlyMap<string, Content> | KvError {
-    const { time, valueBytesMax } = this.#epoch;
-    const now = { time: time(), valueBytesMax };
-    const after = changesOf(this.operation, before, now);
-    if (!(after instanceof KvError && after.code === "OUT_OF_BOUNDS" && this.#isOff("T14"))) return after;
-    const others = this.operation.changes.filter(({ key }) => key !== after.details["key"]);
-    return changesOf({ checks: [], changes: others }, before, now);
-  }
-
-  /** The keys whose current values are needed. */
-  get #readKeys(): LockedKey[] {
-    const { checks, changes } = this.operation;
-    const read = isRetry(this.operation) ? changes : changes.filter(({ op }) => op === "increment");
-    return [...new Set([...checks, ...read].map(({ key }) => key))].map((key) => this.#keys.get(key) as LockedKey);
-  }
-
-  /**
-   * The fast path: validates against cached values (C7). Undefined if the replicas must be read.
-   * That includes a failed check or bound: no write would confirm that this leader still leads.
-   */
-  #changesFromCache(): ReadonlyMap<string, Content> | undefined {
-    if (isRetry(this.operation)) return undefined; // T10
-    const before = new Map<string, Current>();
-    for (const { key, known } of this.#readKeys) {
-      if (!known) return undefined;
-      before.set(key, known);
-    }
-    const after = this.#changes(before);
-    return after instanceof KvError || after.size === 0 ? undefined : after;
-  }
-
-  /** @returns the values of `#readKeys`, or the outcome of the first attempt */
-  *#readCurrent(): Coroutine<ReadonlyMap<string, Current> | WriteOutcome | KvError> {
-    const { earliest } = this.operation;
-    const keys = this.#readKeys;
-    if (keys.length === 0) return NOTHING;
-    const found = yield* readAll(keys);
-    if (found instanceof KvError) return found;
-    const earlier = earliest && this.#firstAttempt(found, earliest);
-    if (earlier) return earlier;
-    // E3, E4: an expired value is absent, once a quorum has its tombstone.
-    const time = this.#epoch.time();
-    const expired = keys.filter(({ key }) => isExpired(found.get(key) as ReadResult, time));
-    const deleted = yield* wait(all(this.#isOff("E3") ? [] : expired.map((key) => run(key.deleteExpired()))));
-    const failure = deleted.find((result) => result instanceof KvError);
-    if (failure) return failure;
-    for (const { key } of expired) found.set(key, { status: "ok", version: [0, 0], value: null, expiresAt: 0 });
-    return new Map([...found].map(([key, result]) => [key, { ...result, version: originOf(result) }]));
-  }
-
-  /** T10: makes a retry idempotent, by searching the keys that its first attempt would write. */
-  #firstAttempt(found: ReadonlyMap<string, ReadResult>, earliest: Version): WriteOutcome | undefined {
-    const { changes, operation } = this.operation;
-    if (this.#isOff("T10")) return undefined;
-    const written = changes.map(({ key }) => [key, found.get(key) as ReadResult] as const);
-    const own = written.find(([, result]) => operation !== "" && result.operation === operation);
-    if (own) return { type: "written", version: originOf(own[1]) };
-    if (written.some(([key, result]) => isOlder(this.#epoch, key, result, earliest))) return undefined;
-    const text = "all keys were written since, so it is unknown whether the first attempt committed";
-    return failed(new KvError("TIMEOUT", text));
-  }
-
-  /** @param intent The record that this one replaces (T12). */
-  *#commit(
-    version: Version,
-    involved: KeysBySlot,
-    after: ReadonlyMap<string, Content>,
-    intent?: Version,
-  ): Coroutine<WriteOutcome | undefined> {
-    const epoch = this.#epoch;
-    const { versions } = epoch.doubts;
-    const group = versions.began();
-    const slots = [...involved.keys()];
-    const owned = new Map(slots.map((slot) => [slot, this.#ownVersion(version, slot)]));
-    for (const [slot, keys] of involved) this.#journals.add(slot, this.#recordOf(version, slots, keys, after));
-    this.#isSent = true;
-    if (intent) this.#journals.remove(slots, intent);
-    const stored = slots.map((slot) => run(this.#store(slot)));
-    const errors = yield* wait(firstOf([all(this.#isOff("T1") ? stored.slice(0, 1) : stored), this.#quorumLost]));
-    const error = errors.find((one) => one !== undefined);
-    if (error) {
-      yield* this.#abort(slots, version);
-      versions.settled(group);
-      return this.#failure(error.outcome === "unknown" ? notStored() : error);
-    }
-    if (epoch.ticks.ended) return undefined;
-    this.#answer({ type: "written", version });
-    if (!this.#isOff("W6")) this.#publish(after, version);
-    const flush = (): void => this.#journals.flush();
-    for (const [key, { value, expiresAt }] of after) this.#keys.get(key)?.commit({ value, expiresAt, version }, flush);
-    // T4: keeps the lock of the keys that change, so that reads wait until they are written.
-    for (const key of this.#keys.values()) if (!after.has(key.key) || this.#isOff("T4")) key.release();
-    const isContended = [...after.keys()].some((key) => epoch.queues.isContended(key));
-    if (!isContended && this.operation.bytes < DEFERRED_BYTES_MAX) yield* wait(this.#journals.nextFlush());
-    yield* wait(this.#apply(after, version, owned));
-    this.#journals.remove(slots, version);
-    this.#release();
-    if (this.#isOff("W6")) this.#publish(after, version);
-    versions.settled(group);
-    return undefined;
-  }
-
-  /** The planted bug "T1-single": answers when a quorum has every key. */
-  *#commitWithoutJournal(after: ReadonlyMap<string, Content>): Coroutine<undefined> {
-    const version = this.#epoch.nextVersion();
-    const owned = new Map(this.#slots.map((slot) => [slot, this.#ownVersion(version, slot)]));
-    this.#isSent = true;
-    yield* wait(this.#apply(after, version, owned));
-    this.#answer({ type: "written", version });
-    this.#release();
-    return undefined;
-  }
-
-  /** W6: publishes all changes to watchers together, ahead of any later write. */
-  #publish(after: ReadonlyMap<string, Content>, version: Version): void {
-    for (const [key, { value, expiresAt }] of after) this.#epoch.onStored?.({ key, value, expiresAt, version });
-  }
-
-  #ownVersion(version: Version, slot: number): OwnVersion | undefined {
-    const { held, stamp } = this.#epoch.slot(slot);
-    return held && !this.#isOff("T5-fresh") ? undefined : { version, stamp };
-  }
-
-  #recordOf(
-    id: Version,
-    slots: readonly number[],
-    keys: readonly string[],
-    after: ReadonlyMap<string, Content>,
-  ): JournalRecord {
-    const writes: JournalWrite[] = [];
-    const checked: string[] = [];
-    for (const key of keys) {
-      const content = after.get(key);
-      if (content) writes.push([key, content.value, content.expiresAt]);
-      else checked.push(key);
-    }
-    return { id, operation: this.operation.operation, slots, writes, checked };
-  }
-
-  /** @returns why the journal could not be stored */
-  *#store(slot: number): Coroutine<KvError | undefined> {
-    const { timers, ticks } = this.#epoch;
-    const { deadline } = this.operation;
-    for (;;) {
-      const outcome = yield* wait(this.#journals.store(slot, deadline));
-      if (outcome.type === "written") return undefined;
-      // An unknown outcome before the deadline: the slot began to move.
-      if (outcome.error.outcome !== "unknown" || timers.now >= deadline || ticks.ended) return outcome.error;
-    }
-  }
-
-  /** T8: aborts. Reporting "failed" needs proof, and one journal without the record is enough. */
-  *#abort(slots: readonly number[], version: Version): Coroutine<void> {
-    this.#journals.remove(slots, version);
-    if (this.#isOff("T8")) return;
-    const removed = new Future<void>();
-    for (const slot of slots) run(this.#storeWithout(slot, removed));
-    yield* wait(removed);
-  }
-
-  *#storeWithout(slot: number, removed: Future<void>): Coroutine<void> {
-    const { timers, ticks } = this.#epoch;
-    while (!removed.done && !ticks.ended) {
-      const outcome = yield* wait(this.#journals.store(slot, timers.now + DEADLINE_MS_DEFAULT));
-      if (outcome.type === "written") removed.resolve();
-      else yield* wait(sleep(timers, RETRY_MS));
-    }
-  }
-
-  /** Writes the changed keys, in one group for each slot. */
-  #apply(
-    after: ReadonlyMap<string, Content>,
-    origin: Version,
-    owned: ReadonlyMap<number, OwnVersion | undefined>,
-  ): Future<void[]> {
-    const { operation } = this.operation;
-    const groups = new Map<number, [KeyWrite, ...KeyWrite[]]>();
-    for (const [key, { value, expiresAt }] of after) {
-      const locked = this.#keys.get(key) as LockedKey;
-      const write = { locked, content: { key, value, operation, origin }, expiresAt };
-      const group = groups.get(locked.slot);
-      if (group) group.push(write);
-      else groups.set(locked.slot, [write]);
-    }
-    return all([...groups].map(([slot, writes]) => run(this.#applyInSlot(slot, writes, origin, owned.get(slot)))));
-  }
-
-  *#applyInSlot(
-    slot: number,
-    writes: readonly [KeyWrite, ...KeyWrite[]],
-    id: Version,
-    own: OwnVersion | undefined,
-  ): Coroutine<void> {
-    yield* LockedKey.apply(writes, own);
-    if (!this.#isOff("T6")) return;
-    this.#journals.remove([slot], id);
-    yield* wait(this.#journals.store(slot, this.operation.deadline));
   }
 }
 

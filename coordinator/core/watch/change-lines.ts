@@ -38,7 +38,7 @@ export class ChangeLines {
     const lines: ChangesLine[] = [];
     let bytes = Infinity;
     for (const { key, value, origin, expiresAt } of states) {
-      if (!this.#admit(key, origin) && !this.#epoch.disabledRules.has("W3")) continue;
+      if (!this.#admit(key, origin)) continue; // W3
       const weight = key.length + valueWeight(value);
       if (bytes + weight > BATCH_LINE_BYTES) {
         lines.push({ changes: [] });

@@ -258,15 +258,14 @@ export class Watches {
       throw new KvError("BAD_REQUEST", text);
     }
     if (cursor.version[0] > epoch.number) return { state: "ahead", since: undefined, isRewound: true };
-    if (isOnLostTimeline(state, cursor) && !epoch.disabledRules.has("W7"))
-      return { state: "new", since: undefined, isRewound: true };
+    if (isOnLostTimeline(state, cursor)) return { state: "new", since: undefined, isRewound: true }; // W7
     return { state: "new", since: cursor.version, isRewound: false };
   }
 
   // The states of a watcher.
 
   #needsCatchUp(watcher: Watcher): void {
-    if (watcher.state === "live" && !this.leader.epoch.disabledRules.has("W9")) watcher.outlet.report(watcher);
+    if (watcher.state === "live") watcher.outlet.report(watcher); // W9
     watcher.state = "waiting";
     this.#catchUps.add(watcher);
   }
@@ -390,7 +389,7 @@ export class Watches {
 
   /** Drops the changes for watchers without capacity. Another catch-up makes up for them. */
   #publish(prefix: string, states: Iterable<KeyState>): number {
-    const { timers, disabledRules } = this.leader.epoch;
+    const { timers } = this.leader.epoch;
     const lines = this.#lines.of(states);
     if (lines.length === 0) return 0;
     const receivers: Watcher[] = [];
@@ -404,7 +403,7 @@ export class Watches {
       } else if (state === "live") {
         watcher.since = highest(watcher.since ?? ZERO, this.#sentUpTo);
         this.#needsCatchUp(watcher);
-      } else watcher.missed = !disabledRules.has("W10");
+      } else watcher.missed = true; // W10
     }
     sendTo(receivers, lines);
     return receivers.length * lines.reduce((sum, { changes }) => sum + changes.length, 0);

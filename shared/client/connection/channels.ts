@@ -264,15 +264,15 @@ export class RelayedChannels implements Channels {
   #sendPublishes(link: RelayLink, publishes: readonly Publish[]): void {
     for (const batch of inBatches(publishes, ({ bytes }) => bytes)) {
       link.send({ op: "publish", messages: batch.map(({ message }) => message) }, (result) => {
-        if (result instanceof KvError) return this.publishFailed(batch, result);
+        if (result instanceof KvError) return this.#publishFailed(batch, result);
         const { receivers } = result as unknown as AnswerTo<"publish">;
         for (const [index, call] of batch.entries()) this.#settled(call).resolve(receivers[index] ?? 0);
       });
     }
   }
 
-  /** Not private, so that the simulator can plant a bug here (P5). */
-  publishFailed(batch: readonly Publish[], error: KvError): void {
+  /** P5: only a message that was certainly not relayed is sent again. */
+  #publishFailed(batch: readonly Publish[], error: KvError): void {
     if (error.outcome === "failed" && error.retryable) this.#returned.push(...batch);
     else for (const call of batch) this.#settled(call).reject(error);
   }
@@ -374,7 +374,7 @@ export class RelayedChannels implements Channels {
       messages: (messages) => this.#deliver(messages),
       ended: (error) => {
         this.#attemptFailed(error);
-        this.loseSubscribers();
+        this.#loseSubscribers();
         // A leader that is cut off still answers, so the client would not search for the next one.
         if (this.#finder.session) this.#finder.checkLeader(this.#finder.session, { keep: true });
       },
@@ -396,11 +396,8 @@ export class RelayedChannels implements Channels {
     }
   }
 
-  /**
-   * A member without a confirmed subscription has missed nothing, and waits for the next link. Not
-   * private, so that the simulator can plant a bug here (P3).
-   */
-  loseSubscribers(): void {
+  /** P3. A member without a confirmed subscription has missed nothing, and waits for a link. */
+  #loseSubscribers(): void {
     for (const member of this.#members.values()) {
       if (member.topics.size === 0) continue;
       this.#forget(member);

@@ -77,7 +77,6 @@ export class HeadCache {
 /** A conflict on a key that the caller has checked. Wrapped, so that it is not retried. */
 class CallersConflict extends Error {}
 
-/** Only `run` is for callers. The simulator replaces the other public methods to plant bugs. */
 export class StreamCommit {
   readonly #store: StreamStore;
   readonly #cache: HeadCache;
@@ -136,7 +135,7 @@ export class StreamCommit {
     if (additions.length === 0) return new Map();
     const { request, firstIds, lastIds } = this.#build(additions, heads);
     for (const addition of additions) addition.isInDoubt = true;
-    const version = await this.send(request, heads).catch((error: unknown) => {
+    const version = await this.#send(request, heads).catch((error: unknown) => {
       if (!isUnknown(error)) for (const addition of additions) addition.isInDoubt = false;
       throw this.#blamed(error, heads);
     });
@@ -150,7 +149,7 @@ export class StreamCommit {
   }
 
   async #prepare(run: number): Promise<Heads> {
-    if (run > CONFLICTS_MAX) await this.takeTurn();
+    if (run > CONFLICTS_MAX) await this.#takeTurn();
     return await this.#readHeads();
   }
 
@@ -167,7 +166,7 @@ export class StreamCommit {
   }
 
   /** S2. @throws KvError CONDITION_FAILED if another writer has the turn */
-  async takeTurn(): Promise<void> {
+  async #takeTurn(): Promise<void> {
     const key = turnKey(this.#contended);
     if (this.#turns.delete(key)) await this.#store.client.delete(key, this.#options); // it may have expired
     await this.#store.client.put(key, this.#id, { ...this.#options, ifAbsent: true, ttlMs: TURN_MS });
@@ -225,7 +224,7 @@ export class StreamCommit {
   }
 
   /** @returns the commit's version. Undefined if it was lost, and may be tried again */
-  async send(request: AtomicRequest, heads: Heads): Promise<string | undefined> {
+  async #send(request: AtomicRequest, heads: Heads): Promise<string | undefined> {
     try {
       return (await this.#store.commit(request, { timeoutMs: this.#options.timeoutMs })).version;
     } catch (error) {
@@ -236,7 +235,7 @@ export class StreamCommit {
         deadlineAtMs: monotonicMs() + this.#options.timeoutMs,
         shouldRetry: isUnknown,
       };
-      const lookUp = (): Promise<string | undefined> => this.lookUp(stream, heads.get(stream) as Head);
+      const lookUp = (): Promise<string | undefined> => this.#lookUp(stream, heads.get(stream) as Head);
       return (await retryTransient(lookUp, retry).catch(() => Promise.reject(error))) ?? this.#interrupted(error);
     }
   }
@@ -247,8 +246,8 @@ export class StreamCommit {
    * @returns its version. Undefined if it has not committed, and never will
    * @throws if the outcome stays unknown
    */
-  async lookUp(stream: string, head: Head): Promise<string | undefined> {
-    if (await this.fence(stream, head)) return undefined;
+  async #lookUp(stream: string, head: Head): Promise<string | undefined> {
+    if (await this.#fence(stream, head)) return undefined;
     if ((await this.#readHead(stream)).id <= head.id) return undefined; // another writer's fence
     const [first] = await readChunks(this.#store, stream, { after: head.id, pageKeys: 1 }, this.#options.timeoutMs);
     const chunk = first && decodeChunk(first);
@@ -258,7 +257,7 @@ export class StreamCommit {
   }
 
   /** Gives the head a new version. @returns false if it had one already */
-  async fence(stream: string, { id, version }: Head): Promise<boolean> {
+  async #fence(stream: string, { id, version }: Head): Promise<boolean> {
     const condition = version === null ? { ifAbsent: true } : { ifVersion: version };
     return (await attempt(this.#store.client.put(headKey(stream), String(id), { ...this.#options, ...condition }))).ok;
   }

@@ -1,8 +1,8 @@
 // Keys with a TTL when wall clocks jump (E2). Whole clusters run on a virtual clock.
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../shared/limits.ts";
 import type { Process } from "../../simulation/world/process.ts";
 import { World } from "../../simulation/world/world.ts";
+import { simulateSlots } from "../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

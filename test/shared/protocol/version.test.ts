@@ -1,8 +1,8 @@
 // Which versions of the protocol each port speaks.
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../shared/limits.ts";
 import { World } from "../../simulation/world/world.ts";
 import { NodeBench } from "../../support/node-bench.ts";
+import { simulateSlots } from "../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -18,10 +18,10 @@ function putOnA(cluster: ScriptedCluster): string {
  * @returns a function that writes "new", and returns the values that the client reads afterwards
  */
 function startIsolatedReader(cluster: ScriptedCluster, key: string): () => unknown[] {
-  const { world, disabledRules } = cluster;
+  const { world } = cluster;
   const values = new Set<unknown>();
   const begin: BeginReading = () => (found) => void values.add(found.value);
-  new QuorumReader(world, 1, { keys: [key], begin, disabledRules }).start();
+  new QuorumReader(world, 1, { keys: [key], begin }).start();
   world.runFor(100);
   world.network.block("quorum reader 1", FIRST);
   cluster.drop(step("drop"));

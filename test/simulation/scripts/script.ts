@@ -3,14 +3,13 @@
 //
 // The seed decides only latencies and the placement of slots. A script must work with every seed.
 import { assert } from "../../../shared/assert.ts";
-import { simulateParts, simulateSlots } from "../../../shared/limits.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
 import type { StoredRecord } from "../../../shared/model/record.ts";
 import { COORDINATORS } from "../scenarios/leader-faults.ts";
-import { plantBugs } from "../scenarios/replaced-methods.ts";
 import type { Message, Passing } from "../world/network.ts";
 import type { SimulatedNode } from "../world/simulated-node.ts";
 import { World } from "../world/world.ts";
+import { simulateParts, simulateSlots } from "../mutants/switches.ts";
 
 export const [A, B, C] = ["127.0.0.1:5001", "127.0.0.1:5002", "127.0.0.1:5003"] as const;
 export const [FIRST, SECOND] = COORDINATORS;
@@ -45,13 +44,7 @@ export type Scripts = Readonly<Record<string, Script>>;
 
 /** @returns the observation */
 export async function runScript(script: Script, seed: number, without: readonly string[]): Promise<unknown> {
-  const disabledRules = new Set(without);
-  const restore = plantBugs(disabledRules);
-  try {
-    return await script.run(new ScriptedCluster(seed, disabledRules, script));
-  } finally {
-    restore();
-  }
+  return await script.run(new ScriptedCluster(seed, new Set(without), script));
 }
 
 type Filter = (passing: Passing) => boolean;
@@ -64,7 +57,6 @@ interface Interference {
 /** Three storage nodes, a leader at `FIRST`, and a standby at `SECOND` once a script needs it. */
 export class ScriptedCluster {
   readonly world: World;
-  readonly disabledRules: ReadonlySet<string>;
   readonly #interferences = new Set<Interference>();
 
   constructor(seed: number, disabledRules: ReadonlySet<string>, setup: Setup) {
@@ -72,7 +64,6 @@ export class ScriptedCluster {
     simulateSlots(slots);
     simulateParts(partKeys);
     const maintenance = collectAfterMs === undefined ? {} : { collectAfterMs };
-    this.disabledRules = disabledRules;
     this.world = new World(seed, { disabledRules, readCache, maintenance });
     this.world.disks.canBeCopied = true;
     this.world.network.intercept = (passing) =>

@@ -13,6 +13,7 @@ import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
 import { between, pick, type Random } from "../world/random.ts";
 import { RpcConnection, type World } from "../world/world.ts";
+import { isOff } from "../mutants/switches.ts";
 
 const EVERY_MS = 30;
 /** How long the placement is cached: one of these times. */
@@ -37,7 +38,6 @@ export class QuorumReader {
   readonly #number: number;
   readonly #keys: readonly string[];
   readonly #begin: BeginReading;
-  readonly #disabledRules: ReadonlySet<string>;
   readonly #process: Process;
   readonly #random: Random;
   readonly #rpcs = new Map<string, RpcConnection>();
@@ -46,20 +46,11 @@ export class QuorumReader {
   #askAgainAt = 0;
   #isOn = true;
 
-  constructor(
-    world: World,
-    number: number,
-    {
-      keys,
-      begin,
-      disabledRules,
-    }: { keys: readonly string[]; begin: BeginReading; disabledRules: ReadonlySet<string> },
-  ) {
+  constructor(world: World, number: number, { keys, begin }: { keys: readonly string[]; begin: BeginReading }) {
     this.#world = world;
     this.#number = number;
     this.#keys = keys;
     this.#begin = begin;
-    this.#disabledRules = disabledRules;
     this.#process = new Process(`quorum reader ${number}`, world.timers);
     this.#process.start();
     this.#random = world.stream(this.#process.name);
@@ -124,7 +115,7 @@ export class QuorumReader {
     const needed = majority(members.length);
     while (members.length > needed) members.splice(between(random, 0, members.length - 1), 1);
     const end = this.#begin(key, this.#number);
-    const [epoch, number] = this.#disabledRules.has("Q2-stamp") ? STAMP_MAX : holders.stamp;
+    const [epoch, number] = isOff("Q2-stamp") ? STAMP_MAX : holders.stamp;
     const found: (ReadResult | undefined)[] = [];
     for (const { address, incarnation } of members) {
       const rpc = this.#to(address);
@@ -140,7 +131,7 @@ export class QuorumReader {
   #compare(found: readonly (ReadResult | undefined)[], end: (reading: Reading) => void): void {
     const [first] = found;
     const doesAgree = (one: ReadResult | undefined): boolean =>
-      one !== undefined && first !== undefined && (equal(one.version, first.version) || this.#disabledRules.has("Q1"));
+      one !== undefined && first !== undefined && (equal(one.version, first.version) || isOff("Q1"));
     if (!first || !found.every(doesAgree)) return; // a real client asks the leader
     const value = first.value === null ? null : labelOf(textOf(first.value) ?? "");
     end({ value, version: format(originOf(first)) });

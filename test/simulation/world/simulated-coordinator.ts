@@ -27,8 +27,6 @@ export interface CoordinatorHost {
   readonly timers: Timers;
   readonly network: Network;
   readonly stream: Streams;
-  /** Protocol rules that are switched off. */
-  readonly disabledRules: ReadonlySet<string>;
   readonly maintenance: Partial<Maintenance>;
   readonly readCache: boolean;
   /** Undefined: voters elect the leader. */
@@ -71,7 +69,7 @@ export class SimulatedCoordinator {
   }
 
   start(): void {
-    const { stream, disabledRules, maintenance, readCache, etcd } = this.#host;
+    const { stream, maintenance, readCache, etcd } = this.#host;
     const random = stream(`coordinator ${this.process.name}`);
     this.process.start();
     this.#clients.clear();
@@ -94,7 +92,6 @@ export class SimulatedCoordinator {
         newToken: () => seededToken(stream(`tokens ${this.process.name}`)),
         random,
         wallClock: () => this.process.wallTime,
-        disabledRules,
         maintenance,
         ...(!readCache && { readCacheBytes: 0 }),
         ...(etcd && { etcd: { location: "etcd://simulated/k", prefix: "k" } }),

@@ -10,6 +10,7 @@ import { CLOSE_MS, guarded } from "./app-tokens.ts";
 import type { Connection, Message, Network } from "./network.ts";
 import type { Process } from "./process.ts";
 import { uuid, type Random } from "./random.ts";
+import { isOff } from "../mutants/switches.ts";
 
 /** How long a node waits for another one that it copies from. The real server does the same. */
 const CALL_TIMEOUT_MS = 3_000;
@@ -86,7 +87,6 @@ export class SimulatedNode {
   #stalledUntil = 0;
   readonly #network: Network;
   readonly #random: Random;
-  readonly #disabledRules: ReadonlySet<string>;
   readonly #connections = new Map<number, Connection>();
   #engine: MemoryEngine | undefined;
   #core: StorageNode | undefined;
@@ -94,14 +94,7 @@ export class SimulatedNode {
   /** Records that a failed write has left in memory only. A power cut removes them (N10). */
   #notOnDisk: readonly [from: number, to: number] | undefined;
 
-  constructor(
-    process: Process,
-    network: Network,
-    random: Random,
-    disks: DiskFaults,
-    disabledRules: ReadonlySet<string>,
-  ) {
-    this.#disabledRules = disabledRules;
+  constructor(process: Process, network: Network, random: Random, disks: DiskFaults) {
     this.process = process;
     this.#network = network;
     this.#random = random;
@@ -119,7 +112,7 @@ export class SimulatedNode {
   start(): void {
     this.process.start();
     // The engine writes the end of its log again when it opens.
-    if (!this.#disabledRules.has("N10")) this.#notOnDisk = undefined;
+    if (!isOff("N10")) this.#notOnDisk = undefined;
     this.#connections.clear();
     this.#syncing = false;
     this.#engine = new MemoryEngine(this.disk, {
@@ -128,7 +121,7 @@ export class SimulatedNode {
         throw error;
       },
     });
-    this.#core = new StorageNode(this.#engine, () => this.process.wallTime, this.#disabledRules);
+    this.#core = new StorageNode(this.#engine, () => this.process.wallTime);
     this.#core.zone = this.zone;
   }
 

@@ -14,6 +14,7 @@ import { type Random, type Streams, streamsOf } from "./random.ts";
 import { SimulatedCoordinator, type CoordinatorHost } from "./simulated-coordinator.ts";
 import { SimulatedEtcd } from "./simulated-etcd.ts";
 import { SimulatedNode, type DiskFaults } from "./simulated-node.ts";
+import { switchOff } from "../mutants/switches.ts";
 
 export type { Message } from "./network.ts";
 
@@ -22,7 +23,7 @@ const FIRST_COORDINATOR = "127.0.0.1:7401";
 const JOIN_MS = 300;
 
 export interface WorldOptions {
-  /** Protocol rules that are switched off, such as "C5". */
+  /** Protocol rules that are switched off, such as "C5". They stay off until the next world. */
   readonly disabledRules?: ReadonlySet<string>;
   /** When leaders repair, collect tombstones and replace nodes. */
   readonly maintenance?: Partial<Maintenance>;
@@ -61,6 +62,7 @@ export class World {
     this.stream = streamsOf(seed);
     this.random = this.stream("test");
     this.#options = options;
+    switchOff(options.disabledRules ?? []);
     this.network = new Network(this.timers, this.stream);
     this.#observer = new Process("observer", this.timers);
     this.#observer.start();
@@ -75,13 +77,7 @@ export class World {
 
   addNode(address: string, zone?: string): void {
     const process = new Process(address, this.timers);
-    const node = new SimulatedNode(
-      process,
-      this.network,
-      this.stream(`disk ${address}`),
-      this.disks,
-      this.#options.disabledRules ?? new Set(),
-    );
+    const node = new SimulatedNode(process, this.network, this.stream(`disk ${address}`), this.disks);
     node.onStartEmpty = () => this.#startEmpty(address);
     node.zone = zone;
     this.nodes.set(address, node);
@@ -172,7 +168,6 @@ export class World {
       timers: this.timers,
       network: this.network,
       stream: this.stream,
-      disabledRules: this.#options.disabledRules ?? new Set(),
       maintenance: this.#options.maintenance ?? {},
       readCache: this.#options.readCache ?? true,
       etcd: this.etcd,

@@ -6,7 +6,7 @@ import { MemoryDisk, MemoryEngine } from "../../support/engine/memory-engine.ts"
 
 function open(disk: MemoryDisk): { readonly engine: MemoryEngine; readonly control: Control } {
   const engine = new MemoryEngine(disk, { durable: () => undefined, failed: () => undefined });
-  return { engine, control: new Control(engine, new Set()) };
+  return { engine, control: new Control(engine) };
 }
 
 test("N11: the position counts durable records, but none about other logs, and never goes back", () => {

@@ -1,8 +1,8 @@
 // The first node: what happens if its answers are lost.
 
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

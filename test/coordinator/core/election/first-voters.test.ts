@@ -1,9 +1,9 @@
 // V5: whatever happens while a voter joins, a leader can be elected afterwards.
 
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import type { Passing } from "../../../simulation/world/network.ts";
 import { World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(8);
 

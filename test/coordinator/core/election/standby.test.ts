@@ -1,11 +1,11 @@
 // V4, C10: when a standby takes over, and when it does not. Runs on the simulated network.
 
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { addMembers } from "../../../simulation/world/members.ts";
 import type { Message } from "../../../simulation/world/network.ts";
 import type { Process } from "../../../simulation/world/process.ts";
 import { World, type WorldOptions } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 const FIRST = "127.0.0.1:7401";
 const SECOND = "127.0.0.1:7402";

@@ -4,9 +4,9 @@ import { expect, test } from "vitest";
 import { LocalVoter, type LocalVoterFile } from "../../../../coordinator/core/election/local-voter.ts";
 import type { Answer } from "../../../../coordinator/core/replicas/link.ts";
 import type { ClusterId, OwnerId } from "../../../../shared/model/record.ts";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import type { Future } from "../../../../coordinator/core/coroutine.ts";
 import { World, type Message } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -1,8 +1,8 @@
 // A new node takes the place of a dead one, although the leader has changed since: the new leader
 // never reached the dead node. Whole clusters run on a virtual clock.
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -2,8 +2,9 @@
 // Whole clusters run on a virtual clock.
 
 import { expect, test } from "vitest";
-import { simulateSlots, SLOTS } from "../../../../shared/limits.ts";
+import { SLOTS } from "../../../../shared/limits.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

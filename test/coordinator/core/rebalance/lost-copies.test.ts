@@ -3,8 +3,8 @@
 
 import { beforeEach, expect, test } from "vitest";
 import type { ClusterState } from "../../../../shared/model/cluster-state.ts";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

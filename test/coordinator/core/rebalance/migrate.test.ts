@@ -1,10 +1,10 @@
 // One slot moves from its members to others (M1–M6). Each test disturbs the move at one step, and
 // checks what clients, disks and the network see. Whole clusters run on a virtual clock.
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { compare, type Stamp, ZERO } from "../../../../shared/model/record.ts";
 import type { Passing } from "../../../simulation/world/network.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(1);
 

@@ -1,7 +1,8 @@
 // The queue of topology operations has a limit, also if many clients ask concurrently.
 import { expect, test } from "vitest";
-import { simulateSlots, TOPOLOGY_OPERATIONS_MAX } from "../../../../shared/limits.ts";
+import { TOPOLOGY_OPERATIONS_MAX } from "../../../../shared/limits.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

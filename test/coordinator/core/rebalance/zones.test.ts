@@ -1,7 +1,7 @@
 // M8: when zones take effect, which nodes are refused, and what operators read.
 import { beforeEach, expect, test } from "vitest";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 /** Longer than a leader needs to detect new zones, and to move all slots. */
 const SETTLED_MS = 10_000;

@@ -2,10 +2,11 @@
 // clusters run on a virtual clock.
 
 import { expect, test } from "vitest";
-import { simulateSlots, SLOTS } from "../../../../shared/limits.ts";
+import { SLOTS } from "../../../../shared/limits.ts";
 import { compare, type StoredRecord } from "../../../../shared/model/record.ts";
 import { slotOf } from "../../../../shared/model/hash.ts";
 import { World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -2,8 +2,8 @@
 // virtual clock.
 import { expect, test } from "vitest";
 import { allSlots } from "../../../../shared/model/hash.ts";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -35,7 +35,7 @@ class Bench {
       send: (node: NodeId, op: DataOp, listener: OpListener) =>
         this.sent.push({ node, op, answer: (result) => listener.settled(node, result) }),
     };
-    const epoch = { timers: this.timers, replicas, disabledRules: new Set() } as unknown as Epoch;
+    const epoch = { timers: this.timers, replicas } as unknown as Epoch;
     run(copyVersions(epoch, copies)).whenDone((inOrder) => (this.inOrder = inOrder));
   }
 

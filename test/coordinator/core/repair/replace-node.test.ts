@@ -3,10 +3,11 @@
 
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../../shared/model/record.ts";
-import { simulateSlots, SLOTS } from "../../../../shared/limits.ts";
+import { SLOTS } from "../../../../shared/limits.ts";
 import { movesForChange, allMoves } from "../../../../coordinator/core/rebalance/change.ts";
 import { targetPlacement } from "../../../../coordinator/core/ring/plan.ts";
 import { World, type WorldOptions } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -2,9 +2,9 @@
 // virtual clock, with a grace period of seconds.
 
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { allSlots } from "../../../../shared/model/hash.ts";
 import { World, type WorldOptions } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

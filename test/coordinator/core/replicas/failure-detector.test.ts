@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { addMembers } from "../../../simulation/world/members.ts";
 import { World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

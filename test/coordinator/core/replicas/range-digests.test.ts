@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { differingRanges } from "../../../../coordinator/core/replicas/range-digests.ts";
 import { type Digest, EMPTY_DIGEST, toggle } from "../../../../shared/model/hash.ts";
-import { simulateParts, simulateSlots } from "../../../../shared/limits.ts";
 import { type Message, World } from "../../../simulation/world/world.ts";
+import { simulateParts, simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(1);
 simulateParts(50);
@@ -24,7 +24,7 @@ function parts(
 
 test("only parts that begin and end with the same keys everywhere are compared by their digests", () => {
   const whole = parts(["c", 1], ["m", 2], ["t", 4], [undefined, 8]);
-  const rangesOf = (...nodes: readonly ReturnType<typeof parts>[]): unknown => differingRanges(nodes, new Set());
+  const rangesOf = (...nodes: readonly ReturnType<typeof parts>[]): unknown => differingRanges(nodes);
   const rest = (digest: number): Digest => toggle(EMPTY_DIGEST, [digest, 0]);
   expect(rangesOf(whole, whole, whole)).toEqual({ ranges: [], agreed: rest(15) });
   const changed = parts(["c", 1], ["m", 3], ["t", 4], [undefined, 9]);

@@ -1,7 +1,7 @@
 // The numbers of keys that `stats` and `plan` show. Storage nodes always know them.
 import { expect, test } from "vitest";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -1,10 +1,11 @@
 // Requests that the leader refuses at once, because too much is in flight or their deadline is
 // over.
 import { expect, test } from "vitest";
-import { IN_FLIGHT_BYTES_MAX, simulateSlots } from "../../../../shared/limits.ts";
+import { IN_FLIGHT_BYTES_MAX } from "../../../../shared/limits.ts";
 import { addMembers } from "../../../simulation/world/members.ts";
 import type { Message } from "../../../simulation/world/network.ts";
 import { World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 function cluster(seed: number): World {
   simulateSlots(64);

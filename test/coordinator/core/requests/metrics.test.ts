@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { Metrics } from "../../../../coordinator/core/requests/metrics.ts";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import type { OperationWindow } from "../../../../shared/protocol/client-messages.ts";
 import { World, type Message } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

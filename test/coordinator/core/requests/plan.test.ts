@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
-import { simulateSlots, SLOTS } from "../../../../shared/limits.ts";
+import { SLOTS } from "../../../../shared/limits.ts";
 import { World, type Message } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -2,9 +2,10 @@
 // network.
 
 import { expect, test } from "vitest";
-import { HEARTBEAT_MS, simulateSlots } from "../../../../shared/limits.ts";
+import { HEARTBEAT_MS } from "../../../../shared/limits.ts";
 import type { SimulatedNode } from "../../../simulation/world/simulated-node.ts";
 import { World, type Message, type WorldOptions } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

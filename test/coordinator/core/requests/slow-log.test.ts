@@ -1,7 +1,8 @@
 import { beforeAll, expect, test } from "vitest";
 import type { SlowOperation } from "../../../../shared/protocol/client-messages.ts";
-import { simulateSlots, SLOW_LOG_MAX } from "../../../../shared/limits.ts";
+import { SLOW_LOG_MAX } from "../../../../shared/limits.ts";
 import { World } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -1,8 +1,9 @@
 // The answers to `status` and `ops` while nodes are dead and after operations have ended. Whole
 // clusters run on a virtual clock.
 import { expect, test } from "vitest";
-import { simulateSlots, SLOTS } from "../../../../shared/limits.ts";
+import { SLOTS } from "../../../../shared/limits.ts";
 import { World, type Message } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -4,9 +4,10 @@ import fc from "fast-check";
 import { beforeAll, describe, expect, test } from "vitest";
 import { place, type SlotTable } from "../../../../coordinator/core/ring/placement.ts";
 import type { RingNode } from "../../../../coordinator/core/ring/ring.ts";
-import { simulateSlots, SLOTS } from "../../../../shared/limits.ts";
+import { SLOTS } from "../../../../shared/limits.ts";
 import { LONG } from "../../../support/long.ts";
 import { brokenSlots, heldBy, membersNamed, moved } from "./placement-facts.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 const SEED = 7;
 const RUNS = { numRuns: LONG ? 2_000 : 150 };

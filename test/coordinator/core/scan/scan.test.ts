@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { parseCursor } from "../../../../coordinator/core/scan/scan.ts";
-import { simulateSlots } from "../../../../shared/limits.ts";
 import { Process } from "../../../simulation/world/process.ts";
 import { World, type Message } from "../../../simulation/world/world.ts";
+import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 simulateSlots(64);
 

@@ -40,7 +40,6 @@ export function oneSlot(
     changes: { latest: 1 },
     hasJournal: false,
     doubts,
-    disabledRules: new Set(),
   });
   const epoch = new Epoch({
     leading: { epoch: number, active: () => true } as Leadership,
@@ -51,7 +50,6 @@ export function oneSlot(
     hints: new Hints(() => timers.now),
     doubts,
     dedup: new DedupTable(7),
-    disabledRules: new Set(),
     valueBytesMax: 1_000,
     readCacheBytes: 0,
     time: () => timers.now,

@@ -7,9 +7,9 @@ import type { NodeId } from "../../../../shared/model/record.ts";
 const [A, B, C] = ["A", "B", "C"] as NodeId[] as [NodeId, NodeId, NodeId];
 
 /** Members A and B, committed by an earlier leader. */
-function slotOf(...disabledRules: string[]): Slot {
+function slotOf(): Slot {
   const options = { epoch: 3, changes: { latest: 1 }, hasJournal: false, doubts: new InDoubtTotals() };
-  return new Slot(7, [A, B], [2, 5], { ...options, disabledRules: new Set(disabledRules) });
+  return new Slot(7, [A, B], [2, 5], options);
 }
 
 test("M2: operations wait from the hold until the slot is reopened after its commit", () => {

@@ -8,6 +8,7 @@ import type { ReadResult } from "../../../../shared/protocol/node-messages.ts";
 import { compare, type Version } from "../../../../shared/model/record.ts";
 import { at, DEADLINE_MS, KeyBench, type Update } from "./key-bench.ts";
 import { SLOT } from "./one-slot.ts";
+import { switchOff } from "../../../simulation/mutants/switches.ts";
 
 const TIME = 1_000_000;
 
@@ -16,7 +17,8 @@ class Replicas extends KeyBench {
 
   /** @param answering The replicas that answer. The others are silent */
   constructor(held: readonly ReadResult[], answering = "AB", withoutRules: readonly string[] = []) {
-    super(held, { time: () => TIME, readCacheBytes: 1_000_000, disabledRules: new Set(withoutRules) });
+    super(held, { time: () => TIME, readCacheBytes: 1_000_000 });
+    switchOff(withoutRules);
     this.#answering = answering;
   }
 

@@ -1,0 +1,58 @@
+import fs from "node:fs";
+import vm from "node:vm";
+import { describe, expect, test } from "vitest";
+import { PART_KEYS, SLOTS } from "../../../shared/limits.ts";
+import { simulateParts, simulateSlots, switchOff } from "./switches.ts";
+import { type Mutant, MUTANTS } from "./table.ts";
+import { transform } from "./transform.ts";
+
+const ROOT = new URL("../../../", import.meta.url);
+
+function read(file: string): string {
+  return fs.readFileSync(new URL(file, ROOT), "utf8");
+}
+
+describe("the table", () => {
+  test.each(Object.keys(MUTANTS))("fits %s, and its compiled form, which has no switch", (file) => {
+    const compiled = read(`dist/${file.replace(/\.ts$/, ".js")}`);
+    expect(compiled).not.toMatch(/holdfastDisabledRules|export let/);
+    for (const code of [read(file), compiled]) expect(transform(file, code)).not.toBe(code);
+  });
+
+  test("lets tests set constants, and restore them", () => {
+    simulateSlots(8);
+    simulateParts(3);
+    expect([SLOTS, PART_KEYS]).toEqual([8, 3]);
+    simulateSlots();
+    simulateParts();
+    expect([SLOTS, PART_KEYS]).toEqual([4096, 1024]);
+  });
+});
+
+describe("the transform", () => {
+  const CODE = "(() => {\n  let sum = 1;\n  sum += 2 *\n    3;\n  return sum + 1;\n})()";
+  const ROWS: readonly Mutant[] = [
+    ["outer", "2 * 3", "10"],
+    ["inner", "2 * <<3>>", "1 + 3"],
+    ["before", "return sum", "sum = 0;"],
+  ];
+
+  test.each([
+    [[], 8],
+    [["outer"], 12],
+    [["inner"], 10],
+    [["before"], 1],
+  ])("plants only the bugs of %j, and keeps the lines", (rules, result) => {
+    const code = transform("a.ts", CODE, ROWS) ?? "";
+    switchOff(rules);
+    expect(vm.runInThisContext(code)).toBe(result);
+    expect(code.split("\n")).toHaveLength(CODE.split("\n").length);
+  });
+
+  test.each([
+    ["total", /a\.ts has `total` 0 times, and the row "C5" of .*table\.ts .* quote the code/],
+    ["sum", /a\.ts has `sum` 3 times, .* add context/],
+  ])("refuses the text %s, and says what to do", (text, message) => {
+    expect(() => transform("a.ts", CODE, [["C5", text, "0"]])).toThrow(message);
+  });
+});

@@ -1,0 +1,284 @@
+// Where the program keeps each rule of docs/protocol.md, and what it does without the rule.
+// transform.ts builds a switch from each row, and planted-bugs.ts says how the bug is found.
+//
+// A row is a rule, a text and a replacement. While the rule is off:
+//
+//   - A replacement that ends with a semicolon runs before the text, which must begin a statement
+//     in a block.
+//   - Any other one is evaluated instead of the text, which must be a whole expression.
+//
+// The text must occur exactly once in its file, so keep it short. If that takes context, mark the
+// text itself: `before <<text>> after`. A space matches any white space. Text and replacement have
+// no types, because they also apply to the compiled JavaScript.
+
+export type Mutant = readonly [rule: string, text: string, replacement: string];
+
+/** In place of a rule: the replacement takes the place of the text in every test. */
+export const ALWAYS = "always";
+
+/** By file. */
+export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
+  // The constants that tests set (switches.ts).
+  "shared/limits.ts": [
+    [ALWAYS, "export const SLOTS =", settable("SLOTS", "setSlots")],
+    [ALWAYS, "export const PART_KEYS =", settable("PART_KEYS", "setPartKeys")],
+  ],
+  "shared/model/journal.ts": [
+    [ALWAYS, "latest?.seed === seed", "latest?.seed === seed && latest.names.length === SLOTS"],
+  ],
+
+  // Storage nodes.
+  "storage-node/core/app-tokens.ts": [
+    ["A4-node", "this.callers.tableChanged(this.table)", "undefined"],
+    ["A5", "this.#now - this.#confirmedAt <= APP_TABLE_AGE_MS_MAX", "true"],
+  ],
+  "storage-node/core/node.ts": [
+    ["N2", "fenceUntil = <<this.#control.raiseFence(line.epoch)>>", "0"],
+    ["N2", "<<this.#control.checkFence(line.epoch)>>; // N2", "undefined"],
+    ["N3", "fenceUntil > this.#control.durable", "false"],
+    ["N3", "stampsUntil > this.#control.durable", "false"],
+    ["E5", "const now = <<this.#clusterTime()>>", "this.#time.report(this.#now).wallTime"],
+    ["Q3", "openJournals.mayChange(slot, key)", "false"],
+  ],
+  "storage-node/core/registers.ts": [
+    ["N4", "order > 0", "order !== 0"],
+    ["N4-durable", "<<wait.raiseTo(pending.position)>>; // N4", "undefined"],
+    ["N12", "right === slot", "true"],
+  ],
+  "storage-node/core/slots.ts": [
+    ["N3", "<<wait.raiseTo(this.#control.appended)>>; // N3", "undefined"],
+    ["N6", "control.compareStamp(slot, stamp) >= 0", "true"],
+    ["N6-raise", "<<forEachStamp(op, note)>>; // N6", 'op.op === "seal" && forEachStamp(op, note)'],
+    ["N7", 'wipe = <<step !== "install">>', "false"],
+  ],
+
+  // The cluster's time.
+  "shared/model/cluster-time.ts": [
+    [
+      "E2",
+      "clocks.flatMap(({ time, step }) => (time !== undefined && equal(step, newest) ? time : []))",
+      "[Math.max(...wallClocks)]",
+    ],
+    ["E2-late", "order > 0", "true"],
+    ["E2-step", "this.#apartMs < STEP_AFTER_MS", "false"],
+    ["E2-step", "agree >= needed", "true"],
+  ],
+
+  // Leadership and requests.
+  "coordinator/core/coordinator.ts": [["A4", "this.#requests.tableChanged(this.#appTable)", "undefined"]],
+  "coordinator/core/election/heartbeats.ts": [
+    ["A5-lease", "return <<this.#host.timers.now - this.#confirmedAt>>;", "0"],
+    ["C10-follow", "this.#host.timers.now - this.#answeredAt < LOST_AFTER_MS", "true"],
+  ],
+  "coordinator/core/requests/applications.ts": [
+    [ALWAYS, '<<}>> from "../coroutine', ", run as runDetached }"], // for A1
+    [
+      "A1",
+      "const isAccepted =",
+      `const { epoch, standbys } = leader;
+       function* propose(next) { runDetached(epoch.propose(next)); return true; }
+       leader = { standbys, epoch: { peers: epoch.peers, timers: epoch.timers, propose } };`,
+    ],
+    ["A1-wait", "yield* leadsAlone(leader)", "true"],
+  ],
+  "coordinator/core/requests/stale-connections.ts": [["C14", 'sibling.state = "stale"', "undefined"]],
+  "coordinator/core/requests/transit-time.ts": [["C15", "const difference =", "return 0;"]],
+
+  // Reads and writes of single keys.
+  "coordinator/core/sequencer/epoch.ts": [
+    ["C3-order", "operation.client !== client", "true"],
+    ["N6-first", "FIRST_STAMP[1]", "0"],
+    ["W2", "this.doubts.versions.upTo(this.#versions)", "this.#versions"],
+  ],
+  "coordinator/core/sequencer/first-attempt.ts": [
+    ["C8", "isOlder(epoch, retry.key, found, earliest)", "true"],
+    ["C8-after", "const text =", "if (origin[0] === earliest[0]) return undefined;"],
+    [
+      "U2",
+      "const origin = originOf(found)",
+      "if (found.expiresAt !== 0 && found.expiresAt <= epoch.time()) return undefined;",
+    ],
+  ],
+  "coordinator/core/sequencer/key-state.ts": [
+    ["C3-batch", "this.#epoch.nextVersion()", "this.version ?? this.#epoch.nextVersion()"],
+    ["C7-origin", "return <<originOf(this.#found)>>", "this.#found.version"],
+    ["E3", "<<this.isChanged = true>>; // E3", "undefined"],
+    ["E4", "isExpired(this, this.#time)", "this.#changed && isExpired(this, this.#time)"],
+    ["E4-batch", "isExpired(this, this.#time)", "!this.#changed && isExpired(this, this.#time)"],
+  ],
+  "coordinator/core/sequencer/replica-io.ts": [
+    ["C5", "!doubtful", "true"],
+    ["C7-refusal", "slot.members.length : <<slot.quorum>>", 'type === "write" ? 1 : slot.quorum'],
+  ],
+  "coordinator/core/sequencer/replicate.ts": [
+    ["C6-issued", "this.#isCached = readCache.writeIssued(this.issued)", "undefined"],
+  ],
+  "coordinator/core/sequencer/sequencer.ts": [["C8-before", "dedup.before.delete(key)", "undefined"]],
+  "coordinator/core/sequencer/slot.ts": [
+    ["M2", 'return <<this.#state !== "open">>', "false"],
+    ["Q2", 'mayRead = <<this.#state === "open">>', "true"],
+  ],
+  "coordinator/core/sequencer/turn.ts": [
+    ["C6", 'next.level === "all" ? members.length : quorum', "1"],
+    [
+      "U1",
+      'if (next.type === "write") readCache.found',
+      `const again = (yield* io.read(this.#slot.members.length)).result ?? agreed;
+       if (next.type === "write") readCache.found(next.key, again, this.#slot);
+       return again;`,
+    ],
+    [
+      "U3",
+      "const issued =",
+      "for (const each of this.#requests) if (each.applied?.writes === false) this.#answer(each);",
+    ],
+  ],
+
+  // Transactions.
+  "coordinator/core/transactions/transaction.ts": [
+    // With few slots, both ways to commit must still be taken.
+    [ALWAYS, "<= CHECKED_SLOTS_MAX", "<= Math.min(CHECKED_SLOTS_MAX, this.#epoch.slots.length / 4)"],
+    ["T1", "all(<<stored>>)", "stored.slice(0, 1)"],
+    [
+      "T1-single",
+      "const changed =",
+      `if (involved.size === 1) {
+         const version = this.#epoch.nextVersion();
+         const owned = new Map(this.#slots.map((slot) => [slot, this.#ownVersion(version, slot)]));
+         this.#isSent = true;
+         yield* wait(this.#writeKeys(after, version, owned));
+         return { type: "written", version };
+       };`,
+    ],
+    ["T2-order", "key.lock()", "key.lock(), yield* wait(key.acquired)"],
+    ["T2-version", "const after = (yield* this.#lock())", "this.earlyVersion = this.#epoch.nextVersion();"],
+    ["T2-version", "const version = <<this.#epoch.nextVersion()>>", "this.earlyVersion"],
+    ["T3", "bySlot(<<[...this.#keys.values()]>>)", "[...this.#keys.values()].filter(({ key }) => after.has(key))"],
+    ["T4", "!after.has(key.key)", "true"],
+    ["T5-fresh", "<<held>> ? undefined", "false"],
+    [
+      "T6",
+      "LockedKey.apply(writes, owned.get(slot))",
+      `function* () {
+         yield* LockedKey.apply(writes, owned.get(slot));
+         this.#journals.remove([slot], origin);
+         yield* wait(this.#journals.store(slot, this.operation.deadline));
+       }.call(this)`,
+    ],
+    ["T8", "const removed =", "return;"],
+    ["T10", "this.#firstAttempt(found, earliest)", "undefined"],
+    ["T12-confirm", "[...checked.values()]", "[]"],
+    ["T12-intent", "wait(all(<<slots>>.map", "[]"],
+    [
+      "T14",
+      "return changesOf(",
+      `const refusal = changesOf(this.operation, before, now);
+       const others = this.operation.changes.filter(({ key }) => key !== refusal.details?.key);
+       if (refusal.code === "OUT_OF_BOUNDS") return changesOf({ checks: [], changes: others }, before, now);`,
+    ],
+    ["E3", "all(<<expired>>.map", "[]"],
+    ["W6", "this.#publish(after, version)", "undefined"],
+    ["W6", "doubts.versions.settled(group)", "this.#publish(after, version);"],
+  ],
+  "coordinator/core/transactions/locked-key.ts": [
+    ["T5-fresh", "own.stamp === this.#slot.stamp", "true"],
+    ["T11", "yield* wait(locked.#predecessor.#written)", "undefined"],
+  ],
+  "coordinator/core/transactions/recovery.ts": [
+    ["T5-origin", "compare(originOf(agreed), id) >= 0", "false"],
+    ["T7-lock", "locked.isCommitted = true", "continue;"],
+    ["T7-lock", "const written =", "for (const { locked } of keys) locked.lock();"],
+    [
+      "T7-settle",
+      "if (<<isSettled>>)",
+      "answers.some((one) => answers.filter(({ version }) => equal(version, one.version)).length >= slot.quorum)",
+    ],
+    ["T13", "for (const { slot, isAwaited }", "return urgent;"],
+    ["T13-undecided", "const isInTheWay =", "return urgent;"],
+  ],
+
+  // Scans and counts.
+  "coordinator/core/scan/count.ts": [
+    ["C16", "confirmed = <<others>>.map", "[]"],
+    ["C16-journal", "this.#hasWaited ||=", "this.#hasWaited = true;"],
+  ],
+  "coordinator/core/scan/list-window.ts": [
+    ["C12", "mayDiffer ? undefined : epoch.settledUpTo()", "[epoch.number, 2 ** 40]"],
+  ],
+
+  // Replicas and repair.
+  "coordinator/core/replicas/log-positions.ts": [
+    ["N11", "log[1] < known.position", "false"],
+    ["N11", "this.#logs.get(log)?.position ?? 0", "0"],
+  ],
+  "coordinator/core/replicas/range-digests.ts": [["C13", "digests.length === nodes.length", "true"]],
+  "coordinator/core/repair/expiry.ts": [
+    ["E6", "isQuiet && newestOf(key).holders.length >= slot.quorum", "true"],
+    ["E6-in-flight", "inFlight === 0 && inDoubt.isEmpty", "true"],
+  ],
+  "coordinator/core/repair/repair.ts": [
+    ["C9", "holders.length < compared.slot.quorum", "false"],
+    ["E1", "found.expiresAt", "0"],
+  ],
+  "coordinator/core/repair/settle.ts": [["W1", "while (active())", "return;"]],
+  "coordinator/core/repair/tombstones.ts": [
+    ["N9-all", "present.length === this.#epoch.slots[slot]?.members.length", "true"],
+    ["N9-all", "const isSettled =", "return new Set(migration.changes.map(({ slot }) => slot));"],
+    ["T9", "journals.isEmpty(slot)", "true"],
+    ["W4", "const isAnnounced =", "return true;"],
+  ],
+
+  // Moving slots.
+  "coordinator/core/rebalance/ready.ts": [
+    ["M7", "for (const move of moves)", "return { ready: moves, silent, lost: lostSlots(lost) };"],
+  ],
+  "coordinator/core/rebalance/reconcile.ts": [
+    ["M3", "const sealedOf =", "return;"],
+    ["M3-extra", "yield* removeExtra(", "return;"],
+  ],
+  "coordinator/core/rebalance/spread-zones.ts": [["M8", "change = <<newZones(epoch)>>", "undefined"]],
+
+  // Watches.
+  "coordinator/core/watch/change-lines.ts": [["W3", "this.#admit(key, origin)", "this.#admit(key, origin) || true"]],
+  "coordinator/core/watch/watches.ts": [
+    ["W7", "isOnLostTimeline(state, cursor)", "false"],
+    ["W9", "<<watcher.outlet.report(watcher)>>; // W9", "undefined"],
+    ["W10", "watcher.missed = <<true>>", "false"],
+  ],
+
+  // Publish and subscribe.
+  "coordinator/core/pubsub/lease.ts": [
+    ["P1", "unconfirmedMs <= LEASE_MS", "true"],
+    ["P1-sleep", "unconfirmedMs <= timers.now - this.#time.sleptAt", "true"],
+    ["P2", "epoch.number === 1", "true"],
+  ],
+  "coordinator/core/pubsub/relay.ts": [
+    ["P3-slow", 'this.#end(port, "the port reads its messages too slowly")', "undefined"],
+    ["P4-leader", "now - (this.#lapsedAt ?? now) > LOST_AFTER_MS", "false"],
+    ["P6", "if (<<earlier>>)", "false"],
+  ],
+  "shared/client/connection/channels.ts": [
+    ["P3", "this.#loseSubscribers()", "undefined"],
+    ["P5", 'error.outcome === "failed" && error.retryable', "true"],
+  ],
+  "shared/client/connection/relay-link.ts": [["P4-port", "this.#session.abandon(reason)", "undefined"]],
+
+  // The client library.
+  "shared/client/requests/per-key-ordering.ts": [["C3-retry", "this.queue?.hasOvertaken(this)", "false"]],
+  "shared/client/lock.ts": [
+    ["U4", "<<askedAt>> + this.ttlMs", "monotonicMs()"],
+    ["U4-late", "now < this.heldUntil", "true"],
+  ],
+  "shared/client/streams/commit.ts": [
+    ["S1", "this.#store.commit(<<request>>,", "{ ...request, checks: [] }"],
+    ["S2", "this.#takeTurn()", "undefined"],
+    ["S3", "if (await this.#fence(", "return undefined;"],
+    ["S3-fence", "this.#fence(stream, head)", "false"],
+  ],
+};
+
+/** Declares a constant as a variable, with a setter that restores the real value by default. */
+function settable(name: string, setter: string): string {
+  const real = `REAL_${name}`;
+  return `export function ${setter}(value = ${real}) { ${name} = value; } let ${real}; export let ${name} = ${real} =`;
+}
