@@ -31,6 +31,8 @@ import {
   wholeNumber,
 } from "../../shared/process/command-line.ts";
 import { type EtcdLocation, parseEtcdLocation } from "../server/etcd/location.ts";
+import { commandNamed } from "../shell/command.ts";
+import { COMMANDS } from "../shell/commands/catalogue.ts";
 import { messageOf } from "../shell/failure.ts";
 import { parseDuration } from "../shell/parse.ts";
 
@@ -69,8 +71,6 @@ interface PlainFlags {
   readonly nodes?: number;
   /** For `follow`: the retention of the backup, in ms. Default: unlimited. */
   readonly keep?: number;
-  /** For `follow`: addresses of the target cluster. */
-  readonly to?: readonly string[];
   readonly detach?: boolean;
   /** For `up`: give copied data a new cluster id. */
   readonly asCopy?: boolean;
@@ -90,6 +90,8 @@ interface PlainFlags {
 
 export interface Flags extends PlainFlags {
   readonly security: Security;
+  /** For `follow` and `switchover`: addresses of the other cluster. */
+  readonly to: readonly string[] | undefined;
   /** For `follow --to`: how to connect to the other cluster. */
   readonly toCredentials: Credentials;
   /** The security options, for processes that this one starts. */
@@ -119,12 +121,12 @@ export function parseInvocation(argv: readonly string[]): { readonly flags: Flag
   const end = argv.includes("--") ? argv.indexOf("--") : argv.length;
   const start = isProgramCommand(argv[0]) ? `./runtime ${argv[0]}` : "./runtime";
   const program = buildProgram(start);
-  // `scan --to` is a shell option that takes any text, even `follow`.
-  if (argv.find((word) => word === "follow" || word === "scan") !== "scan")
-    program.option("--to <host:port,…>", "replicate to this cluster, which must start empty", addressesOf);
   program.parse(argv.slice(0, end), { from: "user" });
   helpIfAsked(program);
-  const given = program.opts<ParsedOptions>();
+  const { to, ...given } = program.opts<ParsedOptions>();
+  // A shell command with a `--to` of its own gets it back.
+  const isForShell = commandNamed(program.args[0], COMMANDS)?.options?.some(({ name }) => name === "to") === true;
+  const returned = to !== undefined && isForShell ? ["--to", to] : [];
   const checked = <Result>(read: () => Result): Result => {
     try {
       return read();
@@ -134,6 +136,7 @@ export function parseInvocation(argv: readonly string[]): { readonly flags: Flag
   };
   const flags = {
     ...given,
+    to: to === undefined || isForShell ? undefined : checked(() => addressesOf(to)),
     security: checked(() => loadSecurity(given, process.env)),
     toCredentials: checked(() => loadSecurity(toFlags(given), {}).credentials),
     securityArguments: securityArguments(given),
@@ -146,7 +149,7 @@ export function parseInvocation(argv: readonly string[]): { readonly flags: Flag
     readCacheBytes: given.readCache * MEBIBYTE,
     redis: given.redis === true ? DEFAULT_REDIS_PORT : given.redis,
   };
-  return { flags, words: [...program.args, ...argv.slice(end)] };
+  return { flags, words: [...program.args, ...returned, ...argv.slice(end)] };
 }
 
 function toFlags({ toTokenFile, toTlsCa, toTlsCert, toTlsKey }: ParsedOptions): SecurityFlags {
@@ -179,6 +182,7 @@ interface ParsedOptions extends PlainFlags, SecurityFlags {
   readonly replaceAfter: number;
   readonly readCache: number;
   readonly redis?: number | true;
+  readonly to?: string;
   readonly toTokenFile?: string;
   readonly toTlsCa?: string;
   readonly toTlsCert?: string;
@@ -367,6 +371,7 @@ function buildProgram(start: string): Command {
       "retention, such as 30d: older changes are merged into a full backup (default: keep all)",
       keepMsOf,
     )
+    .option("--to <host:port,…>", "replicate to this cluster, which must start empty")
     .option("--to-token-file <file>", "the other cluster's token")
     .option("--to-tls-ca <file>", "the other cluster's CA (PEM)")
     .option("--to-tls-cert <file>", "certificate for the other cluster (PEM)")
