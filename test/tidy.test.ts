@@ -160,6 +160,18 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
     complaints: 1,
     good: [file(".npmrc", "save-exact=true")],
   },
+  noSwitchesForTests: {
+    bad: [
+      file("coordinator/core/a.ts", 'if (epoch.disabledRules.has("C5")) return;\nif (this.#isOff("T1")) return;'),
+      file("shared/b.ts", "export let SLOTS = 4096;\nexport function simulateSlots() {}"),
+      file("storage-node/c.ts", '// Public, so that a test can plant a bug.\nif (process.env["VITEST"]) return;'),
+    ],
+    complaints: 6,
+    good: [
+      file("shared/a.ts", "// The simulator runs it too.\nexport const SLOTS = 4096; // C5\nconst isOffline = true;"),
+      file("test/b.ts", 'export let slots = 8;\nisOff("Q1");'),
+    ],
+  },
   noLongFiles: {
     bad: [file("shared/a.ts", "line\n".repeat(601))],
     complaints: 1,

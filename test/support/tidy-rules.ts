@@ -167,6 +167,17 @@ export const noRegistryHosts: Rule = (files) => {
   return matchingLines(files, new RegExp(hosts.join("|")), "names a package registry");
 };
 
+/**
+ * The programs have no planted bugs, no constants that tests set, and do not ask whether a test
+ * runs them. test/simulation/mutants/table.ts adds what tests need.
+ */
+export const noSwitchesForTests: Rule = (files) =>
+  matchingLines(
+    files.filter((file) => isScript(file) && OURS.includes(topOf(file.path))),
+    /[dD]isabledRules|\bisOff\(|\bexport let\b|\bsimulate[A-Z]\w*|\bVITEST\w*|\b[pP]lant(?:ed| a)? bugs?\b/,
+    "is a switch for tests. Add a row to test/simulation/mutants/table.ts instead",
+  );
+
 function matchingLines(files: readonly SourceFile[], pattern: RegExp, complaint: string): string[] {
   return files.flatMap((file) =>
     file.text.split("\n").flatMap((line, index) => {
@@ -222,6 +233,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   nothingLeftForLater,
   noMachinePaths,
   noRegistryHosts,
+  noSwitchesForTests,
   noLongFiles,
   everyFileHasAHeader,
   errorCodesAreUsed,

@@ -11,7 +11,7 @@ export class TransitTime {
   #smallestDifference = Number.POSITIVE_INFINITY;
   #measuredAt = 0;
 
-  /** Returns the waiting time in ms. */
+  /** Returns the waiting time in ms, which counts against the deadline (C15). */
   measure(sentAt: number, now: number): number {
     const difference = now - sentAt;
     this.#smallestDifference = Math.min(this.#differenceAt(now), difference);

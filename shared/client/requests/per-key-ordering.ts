@@ -1,4 +1,4 @@
-// Preserves program order among one client's operations on the same key.
+// Preserves program order among one client's operations on the same key (C3).
 //
 // The coordinator executes the requests of a connection in order, so they can be pipelined. Only a
 // retry or a second connection can reorder them. So:

@@ -3,7 +3,7 @@ import vm from "node:vm";
 import { describe, expect, test } from "vitest";
 import { PART_KEYS, SLOTS } from "../../../shared/limits.ts";
 import { simulateParts, simulateSlots, switchOff } from "./switches.ts";
-import { type Mutant, MUTANTS } from "./table.ts";
+import { ALWAYS, type Mutant, MUTANTS } from "./table.ts";
 import { transform } from "./transform.ts";
 
 const ROOT = new URL("../../../", import.meta.url);
@@ -17,6 +17,16 @@ describe("the table", () => {
     const compiled = read(`dist/${file.replace(/\.ts$/, ".js")}`);
     expect(compiled).not.toMatch(/holdfastDisabledRules|export let/);
     for (const code of [read(file), compiled]) expect(transform(file, code)).not.toBe(code);
+  });
+
+  test("changes only files that cite the rule", () => {
+    const uncited = Object.entries(MUTANTS).flatMap(([file, mutants]) =>
+      mutants
+        .map(([rule]) => rule.replace(/-.*/, ""))
+        .filter((rule) => rule !== ALWAYS && !new RegExp(String.raw`\b${rule}\b`).test(read(file)))
+        .map((rule) => `${file}: ${rule}`),
+    );
+    expect(uncited).toEqual([]);
   });
 
   test("lets tests set constants, and restore them", () => {
