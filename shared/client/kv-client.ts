@@ -76,6 +76,7 @@ export class KvClient implements AsyncDisposable {
   readonly #options: ConnectOptions;
   readonly #runner: OperationRunner;
   readonly #level: Level | undefined;
+  readonly #timeoutMs: number;
   /** Prepended to every key, and hidden from the caller. */
   readonly #prefix: string;
   /** The client that `prefix` was called on. The root client owns the connections. */
@@ -92,11 +93,12 @@ export class KvClient implements AsyncDisposable {
     this.#options = options;
     this.#runner = parent ? parent.#runner : new OperationRunner(finder, options.timeoutMs);
     this.#level = options.consistency;
+    this.#timeoutMs = options.timeoutMs ?? DEADLINE_MS_DEFAULT;
     this.#parent = parent;
     this.#prefix = parent ? wholeKey(parent.#prefix, prefix) : hiddenPrefix(finder.grant);
     this.#ids = new OperationIds(finder.grant);
     this.#streams = parent ? parent.#streams : new Streams(this.#streamStore(), this.#prefix);
-    CLIENT_INTERNALS.set(this, { finder, timeoutMs: options.timeoutMs ?? DEADLINE_MS_DEFAULT, prefix: this.#prefix });
+    CLIENT_INTERNALS.set(this, { finder, timeoutMs: this.#timeoutMs, prefix: this.#prefix });
   }
 
   /**
@@ -389,7 +391,7 @@ export class KvClient implements AsyncDisposable {
     this.#checkIsOpen();
     if (this.#prefix !== "") wholeKey(this.#prefix, options.prefix ?? "");
     const watch = new Watch(this.#finder, options, this.#prefix, () => this.#disown(watch));
-    for (const owner of this.#owners()) owner.#watches.add(watch);
+    this.#own(watch);
     return watch;
   }
 
@@ -417,11 +419,11 @@ export class KvClient implements AsyncDisposable {
       const map: LiveMap<Value> = new LiveMap(options, {
         finder: this.#finder,
         clientPrefix: this.#prefix,
-        timeoutMs: this.#options.timeoutMs ?? DEADLINE_MS_DEFAULT,
+        timeoutMs: this.#timeoutMs,
         begun: (error) => (error ? reject(error) : resolve(map)),
         closed: () => this.#disown(map),
       });
-      for (const owner of this.#owners()) owner.#watches.add(map);
+      this.#own(map);
     });
   }
 
@@ -452,7 +454,7 @@ export class KvClient implements AsyncDisposable {
       prefix: this.#prefix.slice(root.#prefix.length),
       checkIsOpen: () => this.#checkIsOpen(),
       own: (reader) => {
-        for (const owner of this.#owners()) owner.#watches.add(reader);
+        this.#own(reader);
         return () => this.#disown(reader);
       },
     };
@@ -461,7 +463,7 @@ export class KvClient implements AsyncDisposable {
   #streamStore(): StreamStore {
     return {
       client: this,
-      timeoutMs: this.#options.timeoutMs ?? DEADLINE_MS_DEFAULT,
+      timeoutMs: this.#timeoutMs,
       valueBytesMax: () => this.#finder.valueBytesMax,
       commit: (request, options) => this.#commit(request, options),
       feed: (prefix, listener) => new ChangeFeed(this.#finder, { prefix, clientPrefix: this.#prefix }, listener),
@@ -473,6 +475,10 @@ export class KvClient implements AsyncDisposable {
     for (const owner of this.#owners())
       if (!owner.#parent && owner.#closing)
         throw new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent");
+  }
+
+  #own(watch: { close(): void }): void {
+    for (const owner of this.#owners()) owner.#watches.add(watch);
   }
 
   #disown(watch: { close(): void }): void {
