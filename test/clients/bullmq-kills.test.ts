@@ -3,7 +3,7 @@
 // are killed. In the end, every accepted job is finished, no flow is half added, no job has run
 // twice without a stall, and every `close()` has returned.
 //
-// `npm test` injects each fault once. `npm run test:long` repeats them for 20 minutes, with a new
+// `test:all` injects each fault once. `npm run test:long` repeats them for 20 minutes, with a new
 // seed. Set BULLMQ_FAULT_SECONDS and HOLDFAST_SEED to override these. The seed repeats the plans of
 // the processes and the order of the faults, not their timing.
 import { setTimeout as sleep } from "node:timers/promises";

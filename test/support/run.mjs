@@ -7,8 +7,8 @@
 //                          this after `npm ci`, and before it packs or installs a git repository.
 //                          The hooks are `postprepare` and `prepack`: npm warns of a `prepare`
 //                          script in a package that it installs from a file
-//   check [--long] [...]   build, lint, format, types and vitest. With a filter: vitest only
-//   fast [...]             vitest, with the test files that start no processes
+//   test <suite> [...]     builds, and runs one of `SUITES`. With a filter: no static checks, and
+//                          every test file that matches, in any suite
 //   versions [...]         runs some tests on other versions of Node.js. Default: 26 and 24
 //   simulation | chaos | bench | bullmq-suite [...]
 //                          also compiles the tests, and runs test/<name>/main.ts
@@ -23,6 +23,9 @@ import { prepare, requireNode, runMain, tryPrepare } from "../../shared/bootstra
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const RUNNERS = ["simulation", "chaos", "bench", "bullmq-suite"];
+
+/** For `npm test`, `test:all` and `test:long`. The projects are in vitest.config.ts. */
+const SUITES = { quick: ["--project=quick-*"], rest: ["--project=!quick-*"], long: [] };
 
 /** The default of `versions`. */
 const VERSIONS = ["26", "24"];
@@ -42,10 +45,8 @@ if (command === "build") {
   await prepare(PROGRAM);
 } else if (command === "package") {
   process.exitCode = await buildPackage();
-} else if (command === "check") {
-  process.exitCode = await check(args);
-} else if (command === "fast") {
-  process.exitCode = await fast(args);
+} else if (command === "test" && Object.hasOwn(SUITES, args[0])) {
+  process.exitCode = await test(args[0], args.slice(1));
 } else if (command === "versions") {
   process.exitCode = await versions(args.length > 0 ? args : VERSIONS);
 } else if (RUNNERS.includes(command)) {
@@ -54,7 +55,7 @@ if (command === "build") {
   if (command === "simulation") (await import("../../dist/test/simulation/mutants/loader.js")).registerLoader();
   await runMain(entry, args);
 } else {
-  process.stderr.write(`usage: run.mjs build | package | check | fast | versions | ${RUNNERS.join(" | ")}\n`);
+  process.stderr.write(`usage: run.mjs build | package | test <suite> | versions | ${RUNNERS.join(" | ")}\n`);
   process.exitCode = 2;
 }
 
@@ -71,18 +72,23 @@ async function buildPackage() {
   return (await buildClientPackage(ROOT, (options) => runTool("typescript", "tsc", options))) ? 0 : 1;
 }
 
-/** @param {string[]} given @returns {Promise<number>} the exit status */
-async function check(given) {
+/**
+ * @param {keyof typeof SUITES} suite
+ * @param {string[]} given Filters and options of vitest
+ * @returns {Promise<number>} the exit status
+ */
+async function test(suite, given) {
   const built = await tryPrepare({ ...PROGRAM, dev: true });
   if (!isInstalled(ROOT, { dev: true })) return 1; // all checks need packages
-  const long = given.includes("--long");
-  const rest = given.filter((arg) => arg !== "--long");
-  const filtered = rest.some((arg) => !arg.startsWith("-"));
+  const filtered = given.some((arg) => !arg.startsWith("-"));
   const failed = built ? [] : ["build"];
-  if (!filtered) failed.push(...(await staticChecks()));
-  const env = long ? { ...process.env, HOLDFAST_LONG: "1" } : process.env;
+  if (!filtered && suite !== "rest") failed.push(...(await staticChecks()));
+  const env = { ...process.env };
+  if (suite === "long") env.HOLDFAST_LONG = "1";
+  if (suite === "quick" && !filtered) env.HOLDFAST_NO_SKIPS = "1";
+  const projects = filtered ? [] : SUITES[suite];
   // Runs last, so that its summary is at the end of the output.
-  if (!(await runTool("vitest", "vitest", ["run", ...rest], env))) failed.push("vitest");
+  if (!(await runTool("vitest", "vitest", ["run", ...projects, ...given], env))) failed.push("vitest");
   if (failed.length > 0) process.stderr.write(`failed: ${failed.join(", ")}\n`);
   return failed.length === 0 ? 0 : 1;
 }
@@ -96,12 +102,6 @@ async function staticChecks() {
   if (!(await runTool("typescript", "tsc", ["-p", "coordinator/http/console/jsconfig.json"])))
     failed.push("console types");
   return failed;
-}
-
-/** @param {string[]} given Filters and options of vitest @returns {Promise<number>} the exit status */
-async function fast(given) {
-  await prepare({ ...PROGRAM, dev: true });
-  return (await runTool("vitest", "vitest", ["run", ...given], { ...process.env, HOLDFAST_FAST: "1" })) ? 0 : 1;
 }
 
 /** @param {string[]} majors Such as "26" @returns {Promise<number>} the exit status */

@@ -1,5 +1,5 @@
-// Runs before each test file of `npm run test:fast`, and fails a test that starts a process. Imports
-// show most of them (process-files.ts), but not those that the product or a package starts.
+// Runs before each file of `npm test` outside test/smoke/, and fails a test that starts a process.
+// Imports show most of them (suites.ts), but not those that the product or a package starts.
 import childProcess, { ChildProcess } from "node:child_process";
 import { syncBuiltinESMExports } from "node:module";
 import { afterAll } from "vitest";
@@ -14,7 +14,7 @@ const refused: string[] = [];
 
 function refuse(command: string): never {
   refused.push(command);
-  throw new Error(`test:fast starts no processes, but this test starts ${command}`);
+  throw new Error(`only the smoke tests of npm test may start processes, but this test starts ${command}`);
 }
 
 prototype.spawn = function (this: ChildProcess, options) {
@@ -27,5 +27,5 @@ syncBuiltinESMExports();
 afterAll(() => {
   prototype.spawn = spawn;
   if (refused.length > 0)
-    throw new Error(`this file starts ${refused.join(", ")}. To leave it out of test:fast, import node:child_process`);
+    throw new Error(`this file starts ${refused.join(", ")}. To move it to test:all, import node:child_process`);
 });

@@ -51,7 +51,8 @@ const SECONDS_OTHERWISE = 3;
 
 export class LongestFirst extends BaseSequencer {
   override sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const waits = ({ moduleId }: TestSpecification): boolean => /\/test\/(?:cluster|console|docs)\//.test(moduleId);
+    const waits = ({ moduleId }: TestSpecification): boolean =>
+      /\/test\/(?:cluster|console|docs|smoke)\//.test(moduleId);
     const kinds = [files.filter(waits), files.filter((file) => !waits(file))];
     const placed = kinds.flatMap((kind) => this.#places(kind));
     return Promise.resolve(placed.toSorted((a, b) => a.at - b.at).map(({ file }) => file));

@@ -1,5 +1,5 @@
-// A vitest reporter that names the skipped tests. Under HOLDFAST_NO_SKIPS=1, which `.ci/run` sets,
-// each of them fails the run.
+// A vitest reporter that names the skipped tests. Under HOLDFAST_NO_SKIPS=1, which `npm test` and
+// `.ci/run` set, each of them fails the run.
 //
 // It prints to standard error, so that standard output ends with vitest's summary.
 import type { Reporter, TestCase, TestModule } from "vitest/node";

@@ -1,0 +1,43 @@
+// The rule that divides the test files between `npm test` and `npm run test:all`.
+import { execFileSync } from "node:child_process";
+import { readdirSync } from "node:fs";
+import path from "node:path";
+import { fileURLToPath } from "node:url";
+import { expect, test } from "vitest";
+import { SLOW, suitesOf } from "./suites.ts";
+
+const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+
+test("vitest finds each test file in exactly one of the two suites", () => {
+  const filesOf = (projects: string): string[] => {
+    const args = ["node_modules/vitest/vitest.mjs", "list", "--filesOnly", "--json", `--project=${projects}`];
+    const listed = JSON.parse(execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8" }));
+    return (listed as { file: string }[]).map(({ file }) => path.relative(ROOT, file));
+  };
+  const [quick, rest] = [filesOf("quick-*"), filesOf("!quick-*")];
+  const files = readdirSync(path.join(ROOT, "test"), { recursive: true, encoding: "utf8" })
+    .filter((name) => /\.test\.\w+$/.test(name) && !name.includes("node_modules"))
+    .map((name) => `test/${name}`);
+  expect([...quick, ...rest].toSorted()).toEqual(files.toSorted());
+  expect(quick).toEqual(expect.arrayContaining(["test/tidy.test.ts", "test/smoke/ports.test.ts"]));
+  expect(rest).toEqual(expect.arrayContaining(SLOW));
+});
+
+test("a file that can start a process or skip a test is left to test:all, unless it is a smoke test", () => {
+  const texts = {
+    "test/starter.ts": 'import { spawn } from "node:child_process";',
+    "test/between.ts": 'import "./starter.ts";',
+    "test/plain.test.ts": '// test.skipIf(x)\nreader.skip(1, "skip()");',
+    "test/starts.test.ts": 'import "./between.ts";',
+    "test/browser.test.ts": 'await import("playwright-core");',
+    "test/skip-if.test.ts": "describe.skipIf(!hasRedis)(name, body);",
+    "test/run-if.test.ts": "test.runIf(isLinux)(name, body);",
+    "test/skips.test.ts": "test(name, ({ skip }) => skip(!isLinux));",
+    "test/smoke/port.test.ts": 'import "../starter.ts";',
+  };
+  expect(suitesOf(Object.entries(texts).map(([file, text]) => ({ path: file, text })))).toEqual({
+    inProcess: ["test/plain.test.ts"],
+    smoke: ["test/smoke/port.test.ts"],
+    rest: ["starts", "browser", "skip-if", "run-if", "skips"].map((name) => `test/${name}.test.ts`),
+  });
+});

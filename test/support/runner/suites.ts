@@ -1,0 +1,55 @@
+// Decides whether a test file belongs to `npm test` or to `npm run test:all`.
+//
+// `npm test` needs nothing but Node.js, skips nothing, and is quick. So it leaves out each file
+// that can start a process or skip a test, by itself or through the files of test/ that it imports.
+// It also leaves out the files in `SLOW`. Its only tests with processes are those in test/smoke/.
+import { readdirSync, readFileSync } from "node:fs";
+import path from "node:path";
+import { codeOnly, importsOf, type SourceFile } from "../source-text.ts";
+
+const STARTERS = ["node:child_process", "playwright-core"];
+const SKIPS = /\.(?:skipIf|runIf)\(|\b(?:test|describe)\.skip\b|(?<![.#\w])skip\(/;
+/** Together, these files would double the time of `npm test`. */
+export const SLOW = [
+  "test/simulation/simulation.test.ts",
+  "test/simulation/mutation.test.ts",
+  "test/simulation/steps.test.ts",
+  "test/simulation/watch.test.ts",
+  "test/simulation/checkers/linearizability-random.test.ts",
+  "test/storage-node/engine/power-cut.test.ts",
+  "test/storage-node/engine/directory/full-disk.test.ts",
+];
+
+/** Each test file is in one of these lists. `npm test` runs the first two. */
+export interface Suites {
+  readonly inProcess: string[];
+  readonly smoke: string[];
+  readonly rest: string[];
+}
+
+/** All TypeScript files in test/. @param root The folder of the repository */
+export function readTests(root: string): SourceFile[] {
+  return readdirSync(path.join(root, "test"), { recursive: true, encoding: "utf8" })
+    .filter((name) => name.endsWith(".ts"))
+    .map((name) => ({ path: `test/${name}`, text: readFileSync(path.join(root, "test", name), "utf8") }));
+}
+
+export function suitesOf(files: readonly SourceFile[]): Suites {
+  const leftOut = new Set([...SLOW, ...startingOrSkipping(files)]);
+  const suites: Suites = { inProcess: [], smoke: [], rest: [] };
+  for (const { path: file } of files) {
+    if (!file.endsWith(".test.ts")) continue;
+    if (file.startsWith("test/smoke/")) suites.smoke.push(file);
+    else suites[leftOut.has(file) ? "rest" : "inProcess"].push(file);
+  }
+  return suites;
+}
+
+function startingOrSkipping(files: readonly SourceFile[]): Set<string> {
+  const imports = files.map((file) => ({ file: file.path, targets: importsOf(file).map(({ target }) => target) }));
+  const skipping = files.filter(({ text }) => SKIPS.test(text) && SKIPS.test(codeOnly(text)));
+  const found = new Set([...STARTERS, ...skipping.map((file) => file.path)]);
+  // Iterating over a set also visits the members that are added meanwhile.
+  for (const member of found) for (const { file, targets } of imports) if (targets.includes(member)) found.add(file);
+  return found;
+}
