@@ -18,6 +18,7 @@ import { CoordinatorServer } from "../server/server.ts";
 import { causeOf, logCheck, recordPosition } from "./damage.ts";
 import { diskIsFull, NODE_ID, servedByCluster, StoreDirectory } from "./directory.ts";
 import { type OpenPorts, openPorts, type PortSettings } from "./ports.ts";
+import { insideApplication } from "./surroundings.ts";
 
 const MIB = 1024 * 1024;
 /**
@@ -145,7 +146,7 @@ export class Store {
   async #lead(cluster: ClusterId | undefined, elected: () => void): Promise<void> {
     const leader = new CoordinatorServer({
       ...parseAddress(EMBEDDED_LEADER),
-      inside: this.#network,
+      surroundings: insideApplication(this.#network),
       clusterFile: this.#directory.clusterFile,
       foundCluster: cluster && { format: 1, cluster, addresses: [EMBEDDED_NODE] },
       directory: this.#directory.path,

@@ -28,6 +28,7 @@ import type { AppStats } from "../../shared/protocol/usage-messages.ts";
 import type { LatencySeries } from "../core/requests/metrics.ts";
 import { NOTHING_REPAIRED } from "../core/repair/anti-entropy.ts";
 import type { Gauges } from "../core/requests/status.ts";
+import type { ClientCounts } from "../server/server.ts";
 import type { Backend } from "./backend.ts";
 import type { EventLog } from "./events.ts";
 import type { Route } from "./routes.ts";
@@ -312,15 +313,6 @@ function endedFamily(operations: readonly OperationStatus[]): Family {
     "Topology operations that ended recently in this leadership, by phase",
     ...ENDED.map((phase) => ({ labels: { phase }, value: operations.filter((one) => one.phase === phase).length })),
   );
-}
-
-/** Connections of clients to this process. */
-export interface ClientCounts {
-  readonly connected: number;
-  /** Paused by backpressure, because they send too much or do not read their replies. */
-  readonly paused: number;
-  /** Closed because they used too much memory. */
-  readonly dropped: number;
 }
 
 export interface ProcessMetrics {

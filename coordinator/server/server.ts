@@ -32,8 +32,8 @@ import { Coordinator, type CoordinatorEffect, type CoordinatorEvent } from "../c
 import type { EtcdRequest } from "../core/election/etcd-calls.ts";
 import { EtcdGateway } from "./etcd/gateway.ts";
 import type { EtcdLocation } from "./etcd/location.ts";
-import { CoordinatorFiles } from "./state-files.ts";
-import type { ClientCounts } from "../http/prometheus.ts";
+import type { CoordinatorFiles } from "./state-files.ts";
+import { OWN_PROCESS, type Surroundings } from "./surroundings.ts";
 import type { NoticeSubject, RoleChange } from "../core/leader.ts";
 import type { LatencySeries } from "../core/requests/metrics.ts";
 import { LineEncoder } from "../core/replicas/encode-line.ts";
@@ -48,13 +48,6 @@ const OUTPUT_BYTES_MAX = 256 * 1024 * 1024;
 const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
 /** Operations that the core handles at a time, if many arrive together. */
 const SLICE_OPS = 128;
-
-/** No other process can reach the node of an embedded store, so none can join it. */
-const NEED_A_CLUSTER: ReadonlySet<unknown> = new Set(["addnode", "join", "removenode", "setreplica", "stepdown"]);
-const IS_EMBEDDED = new KvError(
-  "BAD_REQUEST",
-  "an embedded store has one node and one coordinator. To grow it into a cluster, see docs/grow.md",
-);
 
 /** Forwards a large value to the nodes without decoding it. */
 const keepValue: KeepValue = ({ bytes, isText, pieces: piecesOf }) => {
@@ -89,11 +82,8 @@ export interface ServerOptions {
   readonly security?: Security;
   /** The etcd that elects the leader and stores the cluster state. Default: storage nodes vote. */
   readonly etcd?: EtcdLocation | undefined;
-  /**
-   * Makes it the leader of an embedded store. It then listens and dials only there, and has no vote
-   * and no files: `foundCluster` says which cluster it leads.
-   */
-  readonly inside?: InsideNetwork;
+  /** Default: a process of its own. */
+  readonly surroundings?: Surroundings;
   readonly role: (news: RoleChange) => void;
   readonly notice: (about: NoticeSubject, text: string) => void;
   /** Logs what a client's token does not allow, and requests that our parser failed on. */
@@ -104,12 +94,22 @@ export interface ServerOptions {
   readonly failed: (error: Error) => void;
 }
 
+/** Connections of clients to this process. */
+export interface ClientCounts {
+  readonly connected: number;
+  /** Paused by backpressure, because they send too much or do not read their replies. */
+  readonly paused: number;
+  /** Closed because they used too much memory. */
+  readonly dropped: number;
+}
+
 export class CoordinatorServer {
   /** `host:port` of the REST API, as soon as it is served. */
   httpAddress: string | undefined;
   /** Shared by the clients of the TCP port and of the REST API. */
   readonly backpressure: Backpressure;
   readonly #options: ServerOptions;
+  readonly #surroundings: Surroundings;
   readonly #etcd: EtcdGateway | undefined;
   #core: Coordinator | undefined;
   #listener: Listener | undefined;
@@ -132,6 +132,7 @@ export class CoordinatorServer {
 
   constructor(options: ServerOptions) {
     this.#options = options;
+    this.#surroundings = options.surroundings ?? OWN_PROCESS;
     this.#etcd = options.etcd && new EtcdGateway(options.etcd, options.security?.credentials.tls);
     this.backpressure = new Backpressure({
       bytesMax: REQUEST_BYTES_MAX,
@@ -181,11 +182,10 @@ export class CoordinatorServer {
   async start(): Promise<void> {
     const { host, port, clusterFile, foundCluster, join, valueBytesMax, etcd, replaceAfterMs, readCacheBytes } =
       this.#options;
-    const { inside, notice } = this.#options;
-    const files = inside ? undefined : await CoordinatorFiles.open(clusterFile, (text) => notice("coordinator", text));
+    const files = await this.#surroundings.openFiles(clusterFile, (text) => this.#options.notice("coordinator", text));
     this.#files = files;
     try {
-      this.#listener = await this.#listen({ host, port }, this.#security, inside);
+      this.#listener = await this.#listen({ host, port }, this.#security, this.#surroundings.network);
     } catch (error) {
       await files?.close();
       throw error;
@@ -204,7 +204,7 @@ export class CoordinatorServer {
         voterId: `coordinator:${randomUUID()}`,
         directory: this.#options.directory,
         valueBytesMax,
-        isAlone: inside !== undefined,
+        isAlone: this.#surroundings.isAlone,
         ...(etcd && { etcd }),
         http: () => this.httpAddress,
         certificate: () => this.#security.tlsFiles?.report,
@@ -295,8 +295,11 @@ export class CoordinatorServer {
   }
 
   #fromClient(event: CoordinatorEvent): void {
-    if (this.#options.inside && event.type === "line" && NEED_A_CLUSTER.has(event.line["op"]) && this.role !== "new")
-      return this.#clients.send(event.client, { id: event.line["id"] ?? null, ...errorAnswer(IS_EMBEDDED) });
+    if (event.type === "line") {
+      const refusal = this.#surroundings.refusalOf(event.line["op"]);
+      if (refusal && this.role !== "new")
+        return this.#clients.send(event.client, { id: event.line["id"] ?? null, ...errorAnswer(refusal) });
+    }
     this.#enqueue(event);
   }
 
@@ -309,8 +312,7 @@ export class CoordinatorServer {
       try {
         this.#turn();
       } catch (error) {
-        if (!this.#options.inside) throw error;
-        this.#options.inside.crashed(error);
+        this.#surroundings.crashed(error);
       }
     });
   }
@@ -357,7 +359,7 @@ export class CoordinatorServer {
       this.#timer = undefined;
       this.#enqueue({ type: "tick" });
     }, delayMs);
-    if (this.#options.inside) this.#timer.unref();
+    this.#surroundings.timerStarted(this.#timer);
   }
 
   #execute(effect: CoordinatorEffect): void {
@@ -459,7 +461,7 @@ export class CoordinatorServer {
     };
     return new Dialer(
       address,
-      { connection, credentials: this.#security.credentials, inside: this.#options.inside },
+      { connection, credentials: this.#security.credentials, inside: this.#surroundings.network },
       {
         connected: () => this.#enqueue({ type: "linkUp", address, channel }),
         lines: (lines: Answer[]) => {

@@ -1,0 +1,24 @@
+// The surroundings of an embedded store's leader. It is a guest: it opens no socket, and neither
+// ends the application's process nor keeps it alive.
+
+import { KvError } from "../../shared/errors.ts";
+import type { InsideNetwork } from "../../shared/net/inside.ts";
+import type { Surroundings } from "../server/surroundings.ts";
+
+/** No other process can reach the node of an embedded store, so none can join it. */
+const NEED_A_CLUSTER: ReadonlySet<unknown> = new Set(["addnode", "join", "removenode", "setreplica", "stepdown"]);
+const IS_EMBEDDED = new KvError(
+  "BAD_REQUEST",
+  "an embedded store has one node and one coordinator. To grow it into a cluster, see docs/grow.md",
+);
+
+export function insideApplication(network: InsideNetwork): Surroundings {
+  return {
+    network,
+    isAlone: true,
+    openFiles: () => undefined,
+    refusalOf: (op) => (NEED_A_CLUSTER.has(op) ? IS_EMBEDDED : undefined),
+    crashed: network.crashed,
+    timerStarted: (timer) => void timer.unref(),
+  };
+}
