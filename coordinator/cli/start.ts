@@ -13,13 +13,13 @@ import { openSession } from "../../shared/client/connection/session.ts";
 import { KvError } from "../../shared/errors.ts";
 import { openHealthPort } from "../../shared/net/health-port.ts";
 import { checkBind } from "../../shared/net/security.ts";
-import { ownVersion } from "../../shared/process/command-line.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import type { ClusterFile } from "../../shared/model/cluster-state.ts";
 import { checkWritable } from "../server/state-files.ts";
 import { EventLog } from "../http/events.ts";
-import type { HttpOptions, HttpServer } from "../http/http-server.ts";
+import type { HttpServer } from "../http/http-server.ts";
+import type { RestOptions } from "../http/start-rest.ts";
 import type { RoleChange } from "../core/leader.ts";
 import { CoordinatorServer } from "../server/server.ts";
 import type { Notices } from "../shell/io/options.ts";
@@ -83,7 +83,7 @@ export async function startCoordinator(options: StartOptions): Promise<StartedCo
   log.info({ address: server.localAddress, advertise: server.address, clusterFile: flags.clusterFile }, "listening");
   // Loading the REST API takes a while, so let the election come first.
   await waitForRole(server, DECISION_BEFORE_HTTP_MS);
-  const http = await startRest(options, server, events);
+  const http = await serveRest(options, server, events);
   const stopping = new AbortController();
   const stop = async (): Promise<void> => {
     stopping.abort();
@@ -100,7 +100,7 @@ function ignoreNoLeader(error: unknown): void {
 
 /** Loads the REST API in advance, because it is the largest part of the program. */
 export function preloadHttp({ http }: Pick<Flags, "http">): void {
-  if (http !== false) import("../http/http-server.ts").catch(() => {}); // the later import reports the error
+  if (http !== false) import("../http/start-rest.ts").catch(() => {}); // the later import reports the error
 }
 
 export function restLine({ http }: StartedCoordinator): string[] {
@@ -113,39 +113,33 @@ export function listeningLine({ server, http }: StartedCoordinator): string {
 }
 
 /** Only this function imports the REST API, so that other commands start faster. */
-async function startRest(
+async function serveRest(
   { flags, log, ports, startCommand, startNode, forwards = false }: StartOptions,
   server: CoordinatorServer,
   events: EventLog,
 ): Promise<HttpServer | undefined> {
   if (flags.http === false) return undefined;
-  const { startHttp } = await import("../http/http-server.ts");
+  const { startRest } = await import("../http/start-rest.ts");
   const first = flags.http ?? ports?.http ?? DEFAULT_HTTP_PORT;
-  const options: Omit<HttpOptions, "port"> = {
+  const options: Omit<RestOptions, "port"> = {
     host: flags.host,
     advertise: flags.advertise,
     security: flags.security,
     valueBytesMax: flags.valueBytesMax,
-    version: ownVersion(),
-    open: (answered, caller) => server.openLocalClient(answered, caller),
-    grantOf: (identity) => server.grantOf(identity),
-    processMetrics: {
-      series: () => server.series(),
-      clients: () => server.clients(),
-      gauges: () => server.gauges(),
+    aboutProcess: {
       events,
       startCommand: (id, address) => startCommand?.(id) ?? nodeCommand(address),
       startNode,
       certificateFamily: () => ownExpiryFamily(`coordinator ${server.address}`, flags.security.tlsFiles?.report),
-      credentials: flags.security.credentials,
     },
-    backpressure: server.backpressure,
     forwards,
     report: (text, error) => log.error(error, text),
     rejected: (text) => log.warn(text),
   };
   try {
-    const http = await listenOnFreePort(first, flags.http !== undefined, (port) => startHttp({ ...options, port }));
+    const http = await listenOnFreePort(first, flags.http !== undefined, (port) =>
+      startRest(server, { ...options, port }),
+    );
     if (flags.health !== undefined) await openHealthPort({ host: flags.host, port: flags.health }, http.answer);
     server.httpAddress = http.address;
     log.info({ address: http.address }, "REST");

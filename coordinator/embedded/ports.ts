@@ -52,7 +52,7 @@ export async function openPorts(
   };
   try {
     if (port !== undefined) listener = await server.listenAlso({ host, port }, security);
-    if (http !== undefined) rest = await startRest(server, events, { host, port: http, security });
+    if (http !== undefined) rest = await serveRest(server, events, { host, port: http, security });
   } catch (error) {
     await close();
     throw new KvError("BAD_REQUEST", (error as Error).message);
@@ -61,28 +61,16 @@ export async function openPorts(
   return { settings, address: listener && advertisedAddress(listener, undefined), close };
 }
 
-async function startRest(
+async function serveRest(
   server: CoordinatorServer,
   events: EventLog,
   where: { readonly host: string; readonly port: number; readonly security: Security },
 ): Promise<HttpServer> {
-  const { startHttp } = await import("../http/http-server.ts");
-  const { ownVersion } = await import("../../shared/process/command-line.ts");
-  return await startHttp({
+  const { startRest } = await import("../http/start-rest.ts");
+  return await startRest(server, {
     ...where,
     valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
-    version: ownVersion(),
-    open: (answered, caller) => server.openLocalClient(answered, caller),
-    grantOf: (identity) => server.grantOf(identity),
-    processMetrics: {
-      series: () => server.series(),
-      clients: () => server.clients(),
-      gauges: () => server.gauges(),
-      events,
-      startCommand: () => "./runtime up",
-      credentials: where.security.credentials,
-    },
-    backpressure: server.backpressure,
+    aboutProcess: { events, startCommand: () => "./runtime up" },
     report: (text, error) => events.notice("coordinator", `${text}: ${String(error)}`),
   });
 }
