@@ -3,7 +3,7 @@
 //
 //   data: {"key":"config:a","value":"1","version":"3.17"}     a change; value null: deleted
 //   event: reset                                               discard all keys; a listing follows
-//   id: 3.17-5f0c2a91                                          everything up to here was sent
+//   event: position, with id: 3.17-5f0c2a91                    everything up to here was sent
 
 import type { ServerResponse } from "node:http";
 import type { FastifyReply } from "fastify";
@@ -17,6 +17,8 @@ import { WATCH_QUERY } from "./schemas.ts";
 export const EVENT_TYPE = "text/event-stream";
 /** Backpressure: above this much unsent output, the leader waits for the client. */
 const OUTPUT_BYTES = 1024 * 1024;
+/** The event id that resumes with a full listing, whatever `since` the URL has. */
+const ALL_KEYS = "all";
 
 export function watchRoute(shared: Backend): Route {
   return {
@@ -32,15 +34,23 @@ export function watchRoute(shared: Backend): Route {
     handle: async (request, reply) => {
       const { query, headers, method } = request;
       const backend = shared.for(request);
-      const { prefix, since } = query as { readonly prefix?: string; readonly since?: string };
-      const about = { ...(prefix !== undefined && { prefix }), ...(since !== undefined && since !== "" && { since }) };
+      const { prefix, since = "" } = query as { readonly prefix?: string; readonly since?: string };
       if (method === "HEAD") return reply.type(EVENT_TYPE).send();
+      // A reset clears the last id. But without an id, a browser would reconnect with its `since`.
+      const resetId = since === "" ? "" : ALL_KEYS;
+      const serveFrom = (id: string): Promise<FastifyReply> =>
+        serve(
+          backend,
+          { ...(prefix !== undefined && { prefix }), ...(id !== "" && id !== ALL_KEYS && { since: id }) },
+          reply,
+          resetId,
+        );
       // A browser that reconnects sends the same URL, and the id of the last event.
       const last = headers["last-event-id"];
-      if (typeof last !== "string" || last === "") return await serve(backend, about, reply);
-      return await serve(backend, { ...about, since: last }, reply).catch((error: unknown) => {
+      if (typeof last !== "string" || last === "") return await serveFrom(since);
+      return await serveFrom(last).catch((error: unknown) => {
         // The event is from a cluster that was replaced. Browsers would give up after an error.
-        if (error instanceof KvError && error.code === "BAD_REQUEST") return serve(backend, about, reply);
+        if (error instanceof KvError && error.code === "BAD_REQUEST") return serveFrom(since);
         throw error;
       });
     },
@@ -55,6 +65,7 @@ function serve(
   backend: Backend,
   about: { readonly prefix?: string; readonly since?: string },
   reply: FastifyReply,
+  resetId: string,
 ): Promise<FastifyReply> {
   return new Promise((resolve, reject) => {
     let output: ServerResponse | undefined;
@@ -63,7 +74,7 @@ function serve(
       if (line instanceof KvError) return output ? void output.end() : reject(line);
       output ??= begin(reply, following);
       resolve(reply);
-      send(output, line, following);
+      send(output, line, following, resetId);
     });
   });
 }
@@ -86,6 +97,14 @@ export function tryAgainEvents({ message }: KvError): string {
   return `: ${message.replaceAll(/\s/g, " ")}\nretry: ${RETRY_MS}\n\n`;
 }
 
+/**
+ * Sets the id that a client resumes from. Firefox and the package `eventsource` ignore the id of an
+ * event without data. The name keeps it from `onmessage`.
+ */
+export function positionEvent(id: string | number): string {
+  return `id: ${id}\nevent: position\ndata: {}\n\n`;
+}
+
 /** Begins an answer of server-sent events. */
 export function beginEvents(reply: FastifyReply): ServerResponse {
   reply.hijack();
@@ -103,12 +122,12 @@ function begin(reply: FastifyReply, following: Following): ServerResponse {
   return output;
 }
 
-function send(output: ServerResponse, line: RawAnswer, following: Following): void {
+function send(output: ServerResponse, line: RawAnswer, following: Following, resetId: string): void {
   const { changes = [], reset, cursor, timeline } = line as unknown as WatchAnswer;
   const events = [
-    ...(reset === true ? ["event: reset\ndata: {}\n\n"] : []),
+    ...(reset === true ? [`id: ${resetId}\nevent: reset\ndata: {}\n\n`] : []),
     ...changes.map((change) => `data: ${JSON.stringify(change)}\n\n`),
-    ...(cursor === undefined ? [] : [`id: ${withTimeline(cursor, timeline)}\n\n`]),
+    ...(cursor === undefined ? [] : [positionEvent(withTimeline(cursor, timeline))]),
   ];
   // A comment serves as a keep-alive.
   output.write(events.length > 0 ? events.join("") : ":\n\n");

@@ -25,13 +25,13 @@ async function eventsUntil(last: string, target: string, headers: Record<string,
 test("the stream begins with the existing keys, and a client that reconnects resumes from its last event", async () => {
   await cluster.api.put("/keys/app:1", { value: "one" });
   await cluster.api.put("/keys/other", { value: "x" });
-  const first = await eventsUntil("id: ", "/watch?prefix=app:");
+  const first = await eventsUntil("event: position", "/watch?prefix=app:");
   expect(first).toContain('event: reset\ndata: {}\n\ndata: {"key":"app:1","value":"one","version":');
   expect(first).not.toContain("other");
-  const id = /id: (\S+)/.exec(first)?.[1] ?? "";
+  const id = /id: (\S+)\nevent: position/.exec(first)?.[1] ?? "";
   await cluster.api.put("/keys/app:2", { value: "two\nlines" });
   await cluster.api.ask("DELETE", "/keys/app:1");
-  const again = await eventsUntil("id: ", "/watch?prefix=app:&since=now", { "last-event-id": id });
+  const again = await eventsUntil("event: position", "/watch?prefix=app:&since=now", { "last-event-id": id });
   expect(again).not.toContain("reset");
   expect(again).toContain('{"key":"app:2","value":"two\\nlines"');
   expect(again).toContain('{"key":"app:1","value":null');
@@ -40,8 +40,18 @@ test("the stream begins with the existing keys, and a client that reconnects res
 // After an error, EventSource never connects again.
 test("a browser whose last event is from another cluster gets the present keys", async () => {
   await cluster.api.put("/keys/new:1", { value: "one" });
-  const text = await eventsUntil("id: ", "/watch?prefix=new:", { "last-event-id": "3.17-5f0c2a91" });
+  const text = await eventsUntil("event: position", "/watch?prefix=new:", { "last-event-id": "3.17-5f0c2a91" });
   expect(text).toContain('event: reset\ndata: {}\n\ndata: {"key":"new:1","value":"one"');
+});
+
+test.each([
+  ["/watch", ""],
+  ["/watch?since=now", "all"],
+])("a reset of %s replaces the client's last id", async (target, id) => {
+  const api = await serveFake(always({ status: "ok", reset: true }));
+  const { body } = await fetch(api.server.url + target, { headers: { "last-event-id": "3.17-5f0c2a91" } });
+  await api.server.close();
+  expect(await new Response(body).text()).toBe(`retry: 500\n\nid: ${id}\nevent: reset\ndata: {}\n\n`);
 });
 
 test("without a leader, a browser gets events that end, and connects again", async () => {

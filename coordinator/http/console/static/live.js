@@ -15,8 +15,9 @@ export async function watchKeys(changed, signal, prefix = "") {
   let since = "now";
   while (!signal.aborted) {
     try {
-      for await (const { id, data } of events({ since, prefix }, signal)) {
-        if (id !== undefined) since = id;
+      for await (const { event, id, data } of events({ since, prefix }, signal)) {
+        if (event === "reset") since = "now"; // the page needs no listing
+        else if (id !== undefined) since = id;
         else if (data?.key !== undefined)
           changed({ key: data.key, version: data.version, hasValue: data.value !== null });
       }
@@ -47,5 +48,6 @@ function eventOf(text) {
   const fields = Object.fromEntries(
     text.split("\n").map((line) => [line.slice(0, line.indexOf(":")), line.slice(line.indexOf(":") + 2)]),
   );
-  return { id: fields.id, data: fields.event === undefined && fields.data ? JSON.parse(fields.data) : undefined };
+  const { event, id, data } = fields;
+  return { event, id, data: event === undefined && data ? JSON.parse(data) : undefined };
 }
