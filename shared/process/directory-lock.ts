@@ -1,23 +1,30 @@
 // An exclusive lock on a directory, so that only one process uses it.
 //
 // The lock is a listening Unix socket in the directory, so it ends with the process. Unlike a pid
-// file, it is safe from pid reuse, and it works between containers that share the directory. The
-// socket answers with its pid, for error messages.
+// file, it is safe from pid reuse, and it works between containers that share the directory.
 //
-// A killed process leaves its socket file behind, and two new processes might race to replace it.
-// On Linux, a second socket in the abstract namespace prevents this: only one process can bind it.
+// A killed process leaves the file behind, and replacing it is not atomic. So processes take turns:
+// each listens on a claim of its own first, and continues only if no other claim is alive. Of two
+// that overlap, the later one sees the earlier one. A claim lasts only until the lock is taken.
+//
+// A dead or missing socket does not always prove that the directory is free, so the winner also
+// needs the kernel's lock (kernel-lock.ts). macOS refuses connections to a suspended process once
+// its backlog is full, a user may delete the file, and earlier releases make no claims. Windows has
+// no such sockets, and uses only the kernel's lock.
 
-import { constants } from "node:fs";
-import { open, rm, stat } from "node:fs/promises";
-import type { FileHandle } from "node:fs/promises";
-import { connect, createServer } from "node:net";
-import type { Server } from "node:net";
-import { dirname, join } from "node:path";
+import { randomBytes, randomInt } from "node:crypto";
+import { readdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { kernelHolder, LOCK_FILE, lockInKernel } from "./kernel-lock.ts";
+import { sleep } from "./timers.ts";
+import { announceAt, closeAll, type Held, inodeOf, listenerAt } from "./unix-sockets.ts";
 
-export const LOCK_FILE = "lock.sock";
-const CONNECT_TIMEOUT_MS = 1000;
-/** Longest path of a socket. Some systems allow a little more. */
-const SOCKET_PATH_BYTES_MAX = 100;
+export { LOCK_FILE };
+
+const CLAIM = /^lock-[\da-f]{12}\.sock$/;
+/** With a random backoff that grows by this step, the attempts take about two seconds. */
+const BACKOFF_STEP_MS = 5;
+const ATTEMPTS_MAX = 40;
 
 export class DirectoryInUseError extends Error {
   /** The holder's pid. Empty if it did not answer. */
@@ -31,115 +38,80 @@ export class DirectoryInUseError extends Error {
 }
 
 export interface DirectoryLock {
+  /** Idempotent. The directory is free as soon as this is called. */
   release(): Promise<void>;
 }
 
-/** The pid of the process that has locked a directory. Undefined if there is none. */
+/** Whether a name in a directory belongs to its lock, and so is no data. */
+export function isLockFile(name: string): boolean {
+  return name === LOCK_FILE || CLAIM.test(name);
+}
+
+/** The pid of the process that has locked a directory, or empty. Undefined if there is none. */
 export async function lockHolder(directory: string): Promise<string | undefined> {
-  try {
-    await (await lockDirectory(directory)).release();
-    return undefined;
-  } catch (error) {
-    if (error instanceof DirectoryInUseError) return error.pid;
-    throw error;
-  }
+  const pid = process.platform === "win32" ? undefined : await listenerAt(join(directory, LOCK_FILE));
+  return pid ?? (await kernelHolder(directory));
 }
 
 /** @throws DirectoryInUseError if another process has locked it */
 export async function lockDirectory(directory: string): Promise<DirectoryLock> {
-  const { path, handle } = await socketAddress(directory);
-  const servers: Server[] = [];
-  const release = async (): Promise<void> => {
-    for (const server of servers.toReversed()) await new Promise((resolve) => server.close(resolve));
-    await handle?.close();
-  };
+  const held = [process.platform === "win32" ? await takeKernelLock(directory) : await takeInTurn(directory)];
+  return { release: async () => held.pop()?.close() };
+}
+
+async function takeInTurn(directory: string): Promise<Held> {
+  for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt++) {
+    await checkNoListener(directory); // so that a process that waits changes no files
+    const name = `lock-${randomBytes(6).toString("hex")}.sock`;
+    const claim = await announceAt(join(directory, name));
+    try {
+      if (claim && (await isOnlyClaim(directory, name))) return await take(directory);
+    } finally {
+      claim?.close();
+    }
+    await sleep(randomInt(attempt * BACKOFF_STEP_MS));
+  }
+  throw new DirectoryInUseError(directory, ""); // by a process that is suspended in its turn
+}
+
+/**
+ * If it is the only live claim, this also deletes the dead ones. A claim looks dead between `bind`
+ * and `listen`, so it may be deleted by mistake. That happens only in another process's turn: its
+ * owner either finds that turn's claim, or finds afterwards that its own is gone.
+ */
+async function isOnlyClaim(directory: string, own: string): Promise<boolean> {
+  const names = readdirSync(directory).filter((name) => CLAIM.test(name) && name !== own);
+  const others = names.map((name) => join(directory, name));
+  for (const file of others) if ((await listenerAt(file, false)) !== undefined) return false;
+  if (inodeOf(join(directory, own)) === undefined) return false;
+  for (const file of others) rmSync(file, { force: true });
+  return true;
+}
+
+/** Only for the process whose turn it is. */
+async function take(directory: string): Promise<Held> {
+  const file = join(directory, LOCK_FILE);
+  const wasThere = inodeOf(file) !== undefined;
+  await checkNoListener(directory);
+  const inKernel = await takeKernelLock(directory);
   try {
-    if (process.platform === "linux") servers.push(await lockSocket(directory, await abstractPath(directory)));
-    servers.push(await lockSocket(directory, path));
-    return { release };
+    if (wasThere) rmSync(file, { force: true });
+    const socket = await announceAt(file);
+    if (!socket) throw new DirectoryInUseError(directory, "");
+    return { close: () => closeAll(socket, inKernel) };
   } catch (error) {
-    await release();
+    inKernel.close();
     throw error;
   }
 }
 
-async function abstractPath(directory: string): Promise<string> {
-  const { dev, ino } = await stat(directory);
-  return `\0holdfast-${dev}-${ino}`;
+async function checkNoListener(directory: string): Promise<void> {
+  const pid = await listenerAt(join(directory, LOCK_FILE));
+  if (pid !== undefined) throw new DirectoryInUseError(directory, pid);
 }
 
-async function lockSocket(directory: string, path: string): Promise<Server> {
-  let server = await listenOn(path);
-  if (!server) {
-    const pid = await listenerAt(path);
-    if (pid !== undefined) throw new DirectoryInUseError(directory, pid);
-    if (!path.startsWith("\0")) await rm(path, { force: true }); // left behind by a killed process
-    server = await listenOn(path);
-  }
-  if (!server) throw new DirectoryInUseError(directory, "");
-  server.on("connection", (socket) => {
-    socket.on("error", () => {}).write(String(process.pid));
-    socket.destroySoon();
-  });
-  return server.unref();
-}
-
-/** If the path is too long for a socket, uses the open directory in /proc instead (Linux only). */
-async function socketAddress(directory: string): Promise<{ path: string; handle?: FileHandle }> {
-  const path = join(directory, LOCK_FILE);
-  if (Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX) return { path };
-  if (process.platform !== "linux") {
-    throw new Error(
-      `the path of the data directory is too long: ${directory}. Use at most ${SOCKET_PATH_BYTES_MAX - LOCK_FILE.length - 1} bytes`,
-    );
-  }
-  const handle = await open(directory, constants.O_RDONLY | constants.O_DIRECTORY);
-  return { path: `/proc/self/fd/${handle.fd}/${LOCK_FILE}`, handle };
-}
-
-/** What WSL 2 and WSL 1 answer in a Windows folder. */
-const NO_SOCKETS = ["ENOTSUP", "EINVAL"];
-
-/**
- * Undefined if the socket exists, whether its process is alive or not.
- * @throws Error if the file system has no sockets, or cannot be written
- */
-export function listenOn(path: string): Promise<Server | undefined> {
-  return new Promise((resolve, reject) => {
-    const server = createServer();
-    // Later errors mean that one connection could not be accepted, which does not matter.
-    server.on("error", (error: NodeJS.ErrnoException) => {
-      if (error.code === "EADDRINUSE") resolve(undefined);
-      else reject(NO_SOCKETS.includes(error.code ?? "") ? new Error(noSocketsText(path)) : error);
-    });
-    // Without `exclusive`, the workers of `node:cluster` would share one socket, and so the lock.
-    server.listen({ path, exclusive: true }, () => resolve(server));
-  });
-}
-
-function noSocketsText(path: string): string {
-  return (
-    `${dirname(path)} is in a folder that cannot hold a database, such as a Windows folder under WSL or a network ` +
-    "drive: it has no Unix sockets. Use a folder on a Linux disk, such as one in your home directory"
-  );
-}
-
-/**
- * The pid of the process that listens on a socket. Empty if it does not say, for example because it
- * is suspended. Undefined if there is none.
- */
-function listenerAt(path: string): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const socket = connect(path);
-    const settle = (pid: string | undefined): void => {
-      socket.destroy();
-      resolve(pid);
-    };
-    socket.setTimeout(CONNECT_TIMEOUT_MS, () => settle(""));
-    socket.once("data", (pid) => settle(String(pid)));
-    socket.once("end", () => settle(""));
-    socket.once("error", ({ code = "" }: NodeJS.ErrnoException) =>
-      settle(["ECONNREFUSED", "ENOENT"].includes(code) ? undefined : ""),
-    );
-  });
+async function takeKernelLock(directory: string): Promise<Held> {
+  const held = await lockInKernel(directory);
+  if (held) return held;
+  throw new DirectoryInUseError(directory, (await kernelHolder(directory)) ?? "");
 }

@@ -239,7 +239,7 @@ test("in a folder that cannot hold sockets, as under WSL, `up` says where to go"
   for (const words of [["up"], ["up", "--detach"]]) {
     const { err, status } = runtime(words, "", folder, env);
     expect(err).toMatch(
-      /^runtime: data\/up is in a folder that cannot hold a database, such as a Windows folder under WSL/,
+      /^runtime: data\/up\/control\.lock is in a folder that cannot hold a database, such as a Windows folder under WSL/,
     );
     expect(status).toBe(1);
   }

@@ -2,7 +2,8 @@
 //
 // The supervisor listens on a Unix socket next to its data. Clients get a JSON line with the
 // addresses, and another on each change. They can send `stop`, `restart` (dead nodes) or `add` (a
-// new node). Unlike a pid file, a listening socket cannot outlive its process.
+// new node). Unlike a pid file, a listening socket cannot outlive its process. Only the holder of
+// the directory lock on `control.lock` may replace the socket.
 //
 // The user may delete the data directory while the cluster runs, so the supervisor also has a spare
 // socket in the temporary directory. Each connection makes it check its files, and it exits if they
@@ -17,10 +18,14 @@ import { createInterface } from "node:readline";
 import { KvError } from "../../../shared/errors.ts";
 import { ownVersion } from "../../../shared/process/command-line.ts";
 import { checkWritable } from "../../server/state-files.ts";
-import { listenOn } from "../../../shared/process/directory-lock.ts";
+import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
+import { inodeOf, listenOn } from "../../../shared/process/unix-sockets.ts";
+import { isNoSpace } from "../../../storage-node/engine/wal/files.ts";
 import { nodesWithData } from "./copied-directory.ts";
 
 const SOCKET = "control.sock";
+/** A directory of its own, because the lock of its parent means that an application runs there. */
+const LOCK = "control.lock";
 const CHECK_MS = 1_000;
 /** A process that is silent for this long is suspended or hung. */
 const SILENT_MS_MAX = 3_000;
@@ -57,6 +62,12 @@ interface ControlRequests {
   readonly deleted: () => void;
 }
 
+interface Listeners {
+  readonly lock: DirectoryLock | undefined;
+  readonly server: Server;
+  readonly spare: Server | undefined;
+}
+
 const STARTING: RunningCluster = { address: "", nodes: [] };
 
 /** The server side, in the supervisor. */
@@ -64,10 +75,11 @@ export class ControlSocket {
   readonly #directory: string;
   readonly #requests: ControlRequests;
   readonly #clients = new Set<Socket>();
+  readonly #lock: DirectoryLock | undefined;
   readonly #spare: Server | undefined;
   readonly #server: Server;
   /** Of the socket file. */
-  readonly #inode: number | undefined;
+  readonly #inode: bigint | undefined;
   #running = STARTING;
   #deleted = false;
 
@@ -75,20 +87,21 @@ export class ControlSocket {
   static async open(directory: string, requests: ControlRequests): Promise<ControlSocket | undefined> {
     const file = path.join(directory, SOCKET);
     checkWritable(file, "start the cluster in another directory");
-    let server = await listenOn(file);
-    if (!server) {
-      if (await dial(file)) return undefined;
-      rmSync(file, { force: true }); // left behind by a process that was killed, or copied
-      server = await listenOn(file);
+    let lock: DirectoryLock | undefined;
+    let server: Server | undefined;
+    try {
+      lock = await lockSupervisor(directory);
+      server = await replaceSocket(file);
+    } catch (error) {
+      if (!(error instanceof DirectoryInUseError)) throw error;
+    } finally {
+      if (!server) await lock?.release();
     }
-    return server && new ControlSocket(directory, { server, spare: await listenOnSpare(directory) }, requests);
+    return server && new ControlSocket(directory, { lock, server, spare: await listenOnSpare(directory) }, requests);
   }
 
-  private constructor(
-    directory: string,
-    { server, spare }: { readonly server: Server; readonly spare: Server | undefined },
-    requests: ControlRequests,
-  ) {
+  private constructor(directory: string, { lock, server, spare }: Listeners, requests: ControlRequests) {
+    this.#lock = lock;
     this.#directory = directory;
     this.#requests = requests;
     this.#server = server;
@@ -154,8 +167,35 @@ export class ControlSocket {
     this.#spare?.close();
     // Closing a socket also deletes its file, which may belong to another process by now.
     if (inodeOf(this.#file) === this.#inode) this.#server.close();
+    this.#lock?.release().catch(() => {}); // it also ends with the process
     for (const client of this.#clients) client.destroy();
   }
+}
+
+/**
+ * Undefined if the disk is too full for a new directory. The cluster must start even then, so that
+ * keys can be deleted. The locks of its nodes protect the data.
+ * @throws DirectoryInUseError
+ */
+async function lockSupervisor(directory: string): Promise<DirectoryLock | undefined> {
+  try {
+    mkdirSync(path.join(directory, LOCK), { recursive: true });
+  } catch (error) {
+    if (isNoSpace(error)) return undefined;
+    throw error;
+  }
+  return await lockDirectory(path.join(directory, LOCK));
+}
+
+/** Undefined if a process listens there without the lock, as one of an earlier release does. */
+async function replaceSocket(file: string): Promise<Server | undefined> {
+  const server = await listenOn(file);
+  if (server) return server;
+  const other = await dial(file);
+  other?.destroy();
+  if (other) return undefined;
+  rmSync(file, { force: true }); // left behind by a process that was killed, or copied
+  return await listenOn(file);
 }
 
 /** Returns undefined if there is no cluster, it is not ready, or another user has started it. */
@@ -321,10 +361,6 @@ function spareSockets(directory?: string): { readonly file: string; readonly pid
 /** Any user can create files in the temporary directory. */
 function isOurs(directory: string): boolean {
   return statSync(directory, { throwIfNoEntry: false })?.uid === userInfo().uid;
-}
-
-function inodeOf(file: string): number | undefined {
-  return statSync(file, { throwIfNoEntry: false })?.ino;
 }
 
 /** Also right after the directory was moved. Undefined if there is none. */

@@ -12,7 +12,12 @@ import { chmod, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
+import {
+  DirectoryInUseError,
+  type DirectoryLock,
+  isLockFile,
+  lockDirectory,
+} from "../../../shared/process/directory-lock.ts";
 import { type Incarnation, type NodeId, ZERO } from "../../../shared/model/record.ts";
 import { RecordCursor } from "../codec.ts";
 import { blankControlState, slotState, applyRecord } from "../control-state.ts";
@@ -296,21 +301,30 @@ const ASIDE = "before-restored";
 
 /** @throws DirectoryInUseError if a running process uses the directory */
 export async function setRestoredDataAside(directory: string): Promise<Restored> {
-  const names = existsSync(directory) ? readdirSync(directory).filter((name) => !name.startsWith(ASIDE)) : [];
-  if (names.length === 0) return { id: undefined, aside: undefined };
-  const id = await storedId(directory);
-  const aside = freeName(directory);
-  mkdirSync(aside);
-  // The format file goes first. If the move is interrupted, the next start refuses the rest, and
-  // the operator repeats it.
-  for (const name of [FORMAT_FILE, ...names.filter((other) => other !== FORMAT_FILE)]) {
-    const from = join(directory, name);
-    if (existsSync(from)) renameSync(from, join(aside, name));
+  if (!existsSync(directory)) return { id: undefined, aside: undefined };
+  const id = dataNames(directory).length === 0 ? undefined : await storedId(directory);
+  const lock = await lockDirectory(directory);
+  try {
+    const names = dataNames(directory);
+    if (names.length === 0) return { id, aside: undefined };
+    const aside = freeName(directory);
+    mkdirSync(aside);
+    // The format file goes first. If the move is interrupted, the next start refuses the rest, and
+    // the operator repeats it.
+    for (const name of [FORMAT_FILE, ...names.filter((other) => other !== FORMAT_FILE)]) {
+      const from = join(directory, name);
+      if (existsSync(from)) renameSync(from, join(aside, name));
+    }
+    return { id, aside };
+  } finally {
+    await lock.release();
   }
-  return { id, aside };
 }
 
-/** Opening the directory also checks that no other process uses it. */
+function dataNames(directory: string): string[] {
+  return readdirSync(directory).filter((name) => !name.startsWith(ASIDE) && !isLockFile(name));
+}
+
 async function storedId(directory: string): Promise<NodeId | undefined> {
   try {
     const { control, table, lock } = await openParts({ directory, events: { durable: () => {}, failed: () => {} } });

@@ -13,7 +13,8 @@ const APP_TOKEN = newAppToken().token;
 
 test("it changes nothing in its process, which ends by itself after the last operation", async () => {
   const output = await runApplication(
-    `import { createRequire } from "node:module";
+    `import { realpathSync } from "node:fs";
+     import { createRequire } from "node:module";
      import net from "node:net";
      import v8 from "node:v8";
      const state = () => ({
@@ -26,7 +27,8 @@ test("it changes nothing in its process, which ends by itself after the last ope
      const sockets = [];
      const { listen } = net.Server.prototype;
      net.Server.prototype.listen = function (where, ...rest) {
-       sockets.push(where.path.replace(/^\\0holdfast-.*/, "abstract").replace(/.*\\/data\\//, ""));
+       const file = where.path.replace(/^\\/proc\\/self\\/fd\\/\\d+/, (link) => realpathSync(link));
+       sockets.push(file.replace(/^\\0holdfast-.*/, "abstract").replace(/.*\\/data\\//, "").replace(/-\\w+/, "-claim"));
        return listen.call(this, where, ...rest);
      };
      net.Socket.prototype.connect = () => sockets.push("a connection");
@@ -46,7 +48,7 @@ test("it changes nothing in its process, which ends by itself after the last ope
   expect(JSON.parse(output)).toEqual({
     value: "1",
     isSame: true,
-    named: ["up/lock.sock", "up/A/lock.sock"],
+    named: ["up/lock-claim.sock", "up/lock.sock", "up/A/lock-claim.sock", "up/A/lock.sock"],
     heavy: [],
   });
 });

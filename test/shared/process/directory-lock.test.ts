@@ -1,107 +1,253 @@
-// Only one process can use a data directory, and its lock ends with the process.
-import { spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
-import { execFile } from "node:child_process";
+// Only one process can use a data directory, and its lock ends with the process. The processes are
+// real, and imitate other systems (lock-contender.mjs). In "containers" and "macOS without flock"
+// the kernel's lock excludes no process, so it cannot hide a fault of the claims.
+import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, writeFile } from "node:fs/promises";
-import { createServer } from "node:net";
-import { join } from "node:path";
-import { promisify } from "node:util";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { DirectoryInUseError, LOCK_FILE, lockDirectory } from "../../../shared/process/directory-lock.ts";
-import { removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
+import fs from "node:fs";
+import { connect, createServer } from "node:net";
+import path from "node:path";
+import { createInterface } from "node:readline";
+import type { Readable } from "node:stream";
+import { pathToFileURL } from "node:url";
+import { Worker } from "node:worker_threads";
+import { afterEach, describe, expect, test } from "vitest";
+import { LOCK_FILE, lockDirectory, lockHolder } from "../../../shared/process/directory-lock.ts";
+import { LONG, longTest } from "../../support/long.ts";
+import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
+import { buildRelease, hasReleases, RELEASES } from "../../support/processes/release.ts";
 
-const root = join(import.meta.dirname, "../../..");
-let scratch: string;
-let script: string;
-const children: ChildProcess[] = [];
+const ROOT = path.join(import.meta.dirname, "../../..");
+const UNIX = ["Linux", "containers", "macOS", "macOS without flock"] as const;
+const LONG_NAME = "long-directory-name/".repeat(12);
+const ROUNDS = LONG ? 500 : 20;
+const REFUSED = expect.stringMatching(/^refused/) as string;
 
-beforeAll(async () => {
-  scratch = await temporaryDirectory();
-  const tsc = join(root, "node_modules/typescript/bin/tsc");
-  const source = join(root, "shared/process/directory-lock.ts");
-  const options = ["--ignoreConfig", "--skipLibCheck", "--types", "node", "--module", "nodenext", "--target", "es2023"];
-  await promisify(execFile)(
-    process.execPath,
-    [tsc, ...options, "--rewriteRelativeImportExtensions", "--outDir", scratch, source],
-    { cwd: root },
-  );
-  await writeFile(join(scratch, "package.json"), '{"type":"module"}');
-  script = join(scratch, "hold.js");
-  await writeFile(
-    script,
-    'import { lockDirectory } from "./directory-lock.js";\n' +
-      "try { await lockDirectory(process.argv[2]); console.log('locked'); setInterval(() => undefined, 1000); }\n" +
-      "catch (error) { console.log(error.message); process.exitCode = 1; }\n",
-  );
-});
+type System = (typeof UNIX)[number] | "Windows";
 
-afterAll(async () => {
-  for (const child of children) child.kill("SIGKILL");
-  await removeDirectory(scratch);
-});
-
-/** Starts a process that locks a directory, and returns its first line of output. */
-async function holder(directory: string): Promise<{ child: ChildProcess; says: string }> {
-  const child = spawn(process.execPath, [script, directory], { stdio: ["ignore", "pipe", "inherit"] });
-  children.push(child);
-  const [chunk] = (await once(child.stdout, "data")) as [Buffer];
-  return { child, says: chunk.toString().trim() };
+interface Fault {
+  readonly signal: "SIGKILL" | "SIGSTOP";
+  readonly step: number;
 }
 
-async function directoryOf(name: string): Promise<string> {
-  const directory = join(scratch, name);
-  await mkdir(directory, { recursive: true });
-  return directory;
+const contenders: Contender[] = [];
+
+useOwnFolders();
+afterEach(() => Promise.all(contenders.splice(0).map((contender) => contender.kill())));
+
+function moduleOf(build: string): string {
+  return pathToFileURL(path.join(build, "dist/shared/process/directory-lock.js")).href;
 }
 
-describe.each([
-  ["a short path", "short"],
-  ["a path longer than a socket address", `${"long-directory-name/".repeat(8)}end`],
-])("%s", (_, name) => {
-  test("a second process gets an error until the first one is killed", async () => {
-    const directory = await directoryOf(name);
-    const first = await holder(directory);
-    expect(first.says).toBe("locked");
-    const second = await holder(directory);
-    expect(second.says).toContain(`another process uses the data directory ${directory}`);
-    await expect(lockDirectory(directory)).rejects.toThrow(DirectoryInUseError);
-    const exited = once(first.child, "exit");
-    first.child.kill("SIGKILL");
-    await exited;
-    const lock = await lockDirectory(directory);
-    expect((await holder(directory)).says).toContain("another process uses");
-    await lock.release();
-    expect((await holder(directory)).says).toBe("locked");
+class Contender {
+  readonly child: ChildProcess;
+  readonly #lines: AsyncIterator<string, undefined>;
+  readonly #ended: Promise<unknown>;
+
+  constructor(system: System, build = ROOT) {
+    const args = [path.join(import.meta.dirname, "lock-contender.mjs"), moduleOf(build), system];
+    const env = { ...process.env, TMPDIR: directoryOf("tmp") };
+    this.child = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "inherit", "ipc"] });
+    this.#lines = createInterface({ input: this.child.stdout as Readable })[Symbol.asyncIterator]();
+    this.#ended = once(this.child, "exit");
+    contenders.push(this);
+  }
+
+  ask(request: "lock" | "release" | "holder", directory?: string, fault?: Fault): Promise<string> {
+    this.child.send({ request, directory, fault });
+    return this.next();
+  }
+
+  async next(): Promise<string> {
+    return (await this.#lines.next()).value ?? "ended";
+  }
+
+  async kill(): Promise<void> {
+    this.child.kill("SIGKILL");
+    await this.#ended;
+  }
+
+  async stopped(): Promise<void> {
+    await expect.poll(() => fs.readFileSync(`/proc/${this.child.pid}/stat`, "utf8")).toMatch(/\) T /);
+  }
+}
+
+function directoryOf(name: string): string {
+  fs.mkdirSync(path.join(folder, name), { recursive: true });
+  return path.join(folder, name);
+}
+
+/** What a killed holder leaves behind. */
+async function leaveDeadSocket(directory: string): Promise<void> {
+  const file = path.join(folder, "dead");
+  const server = createServer().listen(file);
+  await once(server, "listening");
+  fs.renameSync(file, path.join(directory, LOCK_FILE));
+  await once(server.close(), "close");
+}
+
+/** Connections stay in the backlog of a suspended process, also after they were closed. */
+async function fillBacklog(directory: string): Promise<void> {
+  for (;;) {
+    const socket = connect(path.join(directory, LOCK_FILE));
+    const error: unknown = await once(socket, "connect").catch((thrown: unknown) => thrown);
+    socket.destroy();
+    if (error instanceof Error) return expect(error).toMatchObject({ code: "EAGAIN" });
+  }
+}
+
+/** @param prepare Runs before each round. */
+async function race(all: readonly Contender[], directory: string, prepare: (round: number) => unknown): Promise<void> {
+  for (let round = 0; round < ROUNDS; round++) {
+    await prepare(round);
+    const answers = await Promise.all(all.map((contender) => contender.ask("lock", directory)));
+    expect(answers.toSorted(), `round ${round}`).toEqual(["locked", ...all.slice(1).map(() => REFUSED)]);
+    expect(fs.readdirSync(directory)).toEqual([LOCK_FILE]);
+    await all[answers.indexOf("locked")]?.ask("release");
+  }
+}
+
+describe.each([...UNIX, "Windows"] as const)("%s", (system) => {
+  const isUnix = system !== "Windows";
+
+  test.each(["short", LONG_NAME])("the lock lasts until it is released or its process is killed: %#", async (name) => {
+    const directory = directoryOf(name);
+    const [first, second] = [new Contender(system), new Contender(system)];
+    const pid = isUnix ? String(first.child.pid) : "";
+    expect(await first.ask("lock", directory)).toBe("locked");
+    expect(await second.ask("lock", directory)).toBe(`refused ${pid}`.trim());
+    expect(await first.ask("lock", directory)).toEqual(REFUSED);
+    expect(await second.ask("holder", directory)).toBe(`holder ${pid}`);
+    await first.kill();
+    expect(await second.ask("holder", directory)).toBe("holder undefined");
+    expect(await second.ask("lock", directory)).toBe("locked");
+    expect(await second.ask("release")).toBe("released");
+    expect(fs.readdirSync(directory)).toEqual(isUnix ? [] : [LOCK_FILE]);
+    expect(fs.readdirSync(directoryOf("tmp"))).toEqual([]);
+    expect(await second.ask("lock", directory)).toBe("locked");
   });
 
-  test("a suspended process keeps its lock", async () => {
-    const directory = await directoryOf(`${name}-stopped`);
-    const { child } = await holder(directory);
-    child.kill("SIGSTOP");
-    await expect(lockDirectory(directory)).rejects.toThrow(DirectoryInUseError);
-  });
-
-  test("a process cannot lock a directory twice, but again after it has released it", async () => {
-    const directory = await directoryOf(`${name}-again`);
-    const lock = await lockDirectory(directory);
-    await expect(lockDirectory(directory)).rejects.toThrow(/stop it first, or give this node a directory of its own/);
-    await lock.release();
-    await (await lockDirectory(directory)).release();
+  test("exactly one of several processes wins", async () => {
+    const directory = directoryOf("data");
+    const all = Array.from({ length: 4 }, () => new Contender(system));
+    await race(all, directory, (round) => isUnix && round % 4 > 0 && leaveDeadSocket(directory));
   });
 });
 
-test("a process in another container is found by the socket in the directory", async () => {
-  const directory = await directoryOf("container");
-  const other = createServer((socket) => socket.destroy());
-  other.listen(join(directory, LOCK_FILE));
-  await once(other, "listening");
-  await expect(lockDirectory(directory)).rejects.toThrow(DirectoryInUseError);
-  await new Promise((resolve) => other.close(resolve));
+test.each(["Linux", "containers", "macOS"] as const)(
+  "%s: a suspended process keeps its lock, also with a full backlog",
+  async (system) => {
+    const directory = directoryOf("data");
+    const [first, second] = [new Contender(system), new Contender(system)];
+    await first.ask("lock", directory);
+    first.child.kill("SIGSTOP");
+    await first.stopped();
+    await fillBacklog(directory);
+    expect(await second.ask("lock", directory)).toBe("refused");
+    expect(await second.ask("holder", directory)).toBe("holder ");
+    first.child.kill("SIGCONT");
+    await expect.poll(() => second.ask("lock", directory)).toBe(`refused ${first.child.pid}`);
+  },
+);
+
+test.each(["Linux", "macOS"] as const)("%s: deleting the socket does not free the directory", async (system) => {
+  const directory = directoryOf("data");
+  await new Contender(system).ask("lock", directory);
+  fs.rmSync(path.join(directory, LOCK_FILE));
+  expect(await new Contender(system).ask("lock", directory)).toEqual(REFUSED);
+  expect(fs.readdirSync(directory)).toEqual([]);
+});
+
+test("a process that is killed at any step of a takeover blocks nothing, and its claim is deleted", async () => {
+  const directory = directoryOf("data");
+  const next = new Contender("containers");
+  for (let step = 1, answer = ""; answer !== "locked"; step++) {
+    await leaveDeadSocket(directory);
+    const killed = new Contender("containers");
+    answer = await killed.ask("lock", directory, { signal: "SIGKILL", step });
+    expect(answer).toMatch(step === 1 ? /^interrupted$/ : /^(interrupted|locked)$/);
+    await killed.kill();
+    expect(await next.ask("lock", directory)).toBe("locked");
+    await next.ask("release");
+    expect(fs.readdirSync(directory)).toEqual([]);
+  }
+});
+
+/** Lets one process try to take over while another is suspended before a step. */
+async function overtake(step: number): Promise<"after the last step" | undefined> {
+  const directory = directoryOf(`step-${step}`);
+  await leaveDeadSocket(directory);
+  const [slow, fast] = [new Contender("containers"), new Contender("containers")];
+  if ((await slow.ask("lock", directory, { signal: "SIGSTOP", step })) === "locked") return "after the last step";
+  await slow.stopped();
+  const answer = await fast.ask("lock", directory);
+  slow.child.kill("SIGCONT");
+  expect([answer, await slow.next()].toSorted(), `step ${step}`).toEqual(["locked", REFUSED]);
+  return undefined;
+}
+
+longTest("exactly one process wins if the other is suspended at any step of its takeover", async () => {
+  for (let step = 1; (await overtake(step)) === undefined;) step++;
+});
+
+test("a process whose claim was deleted between bind and listen makes a new one", async () => {
+  const directory = directoryOf("data");
+  const [slow, other] = [new Contender("containers"), new Contender("containers")];
+  await slow.ask("lock", directory, { signal: "SIGSTOP", step: 2 });
+  await slow.stopped();
+  expect(fs.readdirSync(directory)).toHaveLength(1);
+  await other.ask("lock", directory);
+  await other.ask("release");
+  const created = new Set<unknown>();
+  const watcher = fs.watch(directory, (_, name) => created.add(name));
+  slow.child.kill("SIGCONT");
+  expect(await slow.next()).toBe("locked");
+  await expect.poll(() => created.has(LOCK_FILE)).toBe(true);
+  watcher.close();
+  expect([...created]).toEqual([expect.stringMatching(/^lock-/), LOCK_FILE]);
+});
+
+test("releasing a directory that was replaced leaves the new one locked", async () => {
+  const directory = directoryOf("data");
+  const lock = await lockDirectory(directory);
+  fs.rmSync(directory, { recursive: true });
+  await new Contender("containers").ask("lock", directoryOf("data"));
+  await lock.release();
+  await lock.release();
+  await expect(lockDirectory(directory)).rejects.toThrow(/stop it first, or give this node a directory of its own/);
+});
+
+test("a worker thread locks a long path, and leaves no file when it ends", async () => {
+  const directory = directoryOf(LONG_NAME);
+  const code = `const { parentPort, workerData } = require("node:worker_threads");
+    parentPort.on("message", () => {});
+    import(workerData.module).then((it) => it.lockDirectory(workerData.directory)).then(() => parentPort.postMessage(1));`;
+  const worker = new Worker(code, { eval: true, workerData: { module: moduleOf(ROOT), directory } });
+  await once(worker, "message");
+  expect(await lockHolder(directory)).toBe(String(process.pid));
+  await worker.terminate();
+  expect(fs.readdirSync(directory)).toEqual([]);
   await (await lockDirectory(directory)).release();
 });
 
-test("a process can lock several directories", async () => {
-  const locks = await Promise.all(["one", "two"].map(async (name) => lockDirectory(await directoryOf(name))));
-  for (const lock of locks) await lock.release();
+describe.skipIf(!hasReleases())(`beside release ${RELEASES.fifth}`, () => {
+  test.each(UNIX)("%s: each excludes the other, and takes over after a kill", async (system) => {
+    const directory = directoryOf("data");
+    const builds = [buildRelease(RELEASES.fifth), ROOT];
+    let holder = new Contender(system);
+    await holder.ask("lock", directory);
+    for (const build of builds) {
+      const next = new Contender(system, build);
+      expect(await next.ask("lock", directory)).toBe(`refused ${holder.child.pid}`);
+      await holder.kill();
+      expect(await next.ask("lock", directory)).toBe("locked");
+      holder = next;
+    }
+  });
+
+  test("Linux: exactly one process wins a takeover", async () => {
+    const directory = directoryOf("data");
+    const old = buildRelease(RELEASES.fifth);
+    const all = [old, ROOT, ROOT].map((build) => new Contender("Linux", build));
+    await race(all, directory, () => leaveDeadSocket(directory));
+  });
 });

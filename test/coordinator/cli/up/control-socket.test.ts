@@ -1,6 +1,7 @@
 // How `up` and `down` find a running cluster, even if its files are deleted meanwhile.
+import { once } from "node:events";
 import fs from "node:fs";
-import { connect } from "node:net";
+import { connect, createServer } from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
@@ -12,6 +13,12 @@ import {
 } from "../../../../coordinator/cli/up/control-socket.ts";
 
 const RUNNING = { address: "127.0.0.1:7401", nodes: [] };
+const IGNORED = {
+  stop: () => {},
+  restart: () => Promise.resolve([]),
+  add: () => Promise.resolve("D"),
+  deleted: () => {},
+};
 
 let directory = "";
 let control: ControlSocket | undefined;
@@ -64,13 +71,28 @@ test("a socket that the system does not let us use is left alone, because a clus
   const file = path.join(other, "control.sock");
   fs.mkdirSync(other);
   fs.symlinkSync(file, file); // like a socket of another user, but also for root: the error is ELOOP
-  const requests = {
-    stop: () => {},
-    restart: () => Promise.resolve([]),
-    add: () => Promise.resolve("D"),
-    deleted: () => {},
-  };
-  await expect(ControlSocket.open(other, requests)).rejects.toThrow("cannot find out whether a cluster runs in");
+  await expect(ControlSocket.open(other, IGNORED)).rejects.toThrow("cannot find out whether a cluster runs in");
   await expect(findRunningCluster(other)).rejects.toThrow("ELOOP");
   expect(fs.lstatSync(file).isSymbolicLink()).toBe(true);
+});
+
+test("exactly one of several supervisors replaces the socket of a killed one", async () => {
+  const file = path.join(directory, "control.sock");
+  fs.linkSync(file, `${file}.dead`);
+  control?.close();
+  fs.renameSync(`${file}.dead`, file);
+  const all = await Promise.all([1, 2, 3].map(() => ControlSocket.open(directory, IGNORED)));
+  const winners = all.filter((one) => one !== undefined);
+  for (const one of winners) one.close();
+  expect(winners).toHaveLength(1);
+});
+
+test("a supervisor of an earlier release, which has no lock, keeps its socket", async () => {
+  control?.close();
+  const earlier = createServer().listen(path.join(directory, "control.sock"));
+  await once(earlier, "listening");
+  expect(await ControlSocket.open(directory, IGNORED)).toBeUndefined();
+  await once(earlier.close(), "close");
+  control = await ControlSocket.open(directory, IGNORED);
+  expect(control).toBeDefined();
 });

@@ -1,0 +1,67 @@
+// The lock on a directory that each kernel offers to Node.js. It ends with its process or thread.
+//
+//   Windows      a file that is opened without sharing
+//   macOS, BSD   `flock` on the directory, which `open` takes with O_EXLOCK
+//   Linux        a socket in the abstract namespace. Other network namespaces do not see it
+//
+// Only on Windows is this the whole lock. Use directory-lock.ts.
+
+import { closeSync, constants, openSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { sleep } from "./timers.ts";
+import { announceOn, type Held, listenerOn } from "./unix-sockets.ts";
+
+/** A plain file on Windows. It has one name everywhere, so that a copy can leave it out. */
+export const LOCK_FILE = "lock.sock";
+
+/** Node.js passes both flags on, but has no constants for them. */
+const UV_FS_O_EXLOCK = 0x1000_0000;
+const O_EXLOCK = 0x20;
+const BSD = ["darwin", "freebsd", "netbsd", "openbsd"];
+/** What network drives answer to `flock` on a directory. */
+const NO_FLOCK = ["ENOTSUP", "EINVAL", "EISDIR"];
+/** `kernelHolder` and virus scanners open the file for a moment. */
+const OPEN_ATTEMPTS_MAX = 5;
+const OPEN_RETRY_MS = 20;
+const NOTHING: Held = { close: () => {} };
+
+/** Undefined if it is taken. */
+export async function lockInKernel(directory: string): Promise<Held | undefined> {
+  if (process.platform === "linux") return await announceOn(abstractPath(directory));
+  for (let attempt = 1; ; attempt++) {
+    const held = openExclusively(directory);
+    if (held || attempt >= OPEN_ATTEMPTS_MAX) return held;
+    await sleep(OPEN_RETRY_MS);
+  }
+}
+
+/** The holder's pid, or empty if that is unknown. Undefined if the lock is free. */
+export async function kernelHolder(directory: string): Promise<string | undefined> {
+  if (process.platform === "linux") return await listenerOn(abstractPath(directory));
+  const held = await lockInKernel(directory);
+  held?.close();
+  return held ? undefined : "";
+}
+
+/** Earlier releases use this name too. */
+function abstractPath(directory: string): string {
+  const { dev, ino } = statSync(directory);
+  return `\0holdfast-${dev}-${ino}`;
+}
+
+function openExclusively(directory: string): Held | undefined {
+  const { O_CREAT, O_NONBLOCK, O_RDONLY, O_RDWR } = constants;
+  const isWindows = process.platform === "win32";
+  if (!isWindows && !BSD.includes(process.platform)) return NOTHING;
+  try {
+    const descriptor = isWindows
+      ? openSync(join(directory, LOCK_FILE), O_RDWR | O_CREAT | UV_FS_O_EXLOCK)
+      : openSync(directory, O_RDONLY | O_NONBLOCK | O_EXLOCK);
+    return { close: () => closeSync(descriptor) };
+  } catch (error) {
+    const { code = "" } = error as NodeJS.ErrnoException;
+    if (code === (isWindows ? "EBUSY" : "EAGAIN")) return undefined;
+    if (!isWindows && NO_FLOCK.includes(code)) return NOTHING;
+    throw error;
+  }
+}

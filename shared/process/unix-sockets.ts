@@ -1,0 +1,141 @@
+// Unix sockets as signs of life: a process listens on one and answers with its pid, and the system
+// closes it when the process ends. Their directory may have a path of any length.
+
+import { randomBytes } from "node:crypto";
+import { closeSync, existsSync, lstatSync, openSync, rmSync, symlinkSync } from "node:fs";
+import { connect, createServer, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { basename, dirname, join, resolve as absolute } from "node:path";
+
+const ANSWER_TIMEOUT_MS = 1000;
+/** Longest path of a socket. Some systems allow a little more. */
+const SOCKET_PATH_BYTES_MAX = 100;
+/** What WSL 2 and WSL 1 answer in a Windows folder. */
+const NO_SOCKETS = ["ENOTSUP", "EINVAL"];
+/** ENOTSOCK: a plain file, on macOS. After any other error, a process may listen there. */
+const NO_LISTENER = ["ECONNREFUSED", "ENOENT", "ENOTSOCK"];
+
+/** Something that this process holds until it closes it, once, or ends. */
+export interface Held {
+  close(): void;
+}
+
+/**
+ * Undefined if the socket exists, whether its process is alive or not.
+ * @param shown The socket's path in errors.
+ * @throws Error if the file system has no sockets, or cannot be written
+ */
+export function listenOn(path: string, shown = path): Promise<Server | undefined> {
+  return new Promise((resolve, reject) => {
+    const server = createServer();
+    // Later errors mean that one connection could not be accepted, which does not matter.
+    server.on("error", (error: NodeJS.ErrnoException) => {
+      if (error.code === "EADDRINUSE") resolve(undefined);
+      else if (NO_SOCKETS.includes(error.code ?? "")) reject(new Error(noSocketsText(shown)));
+      else reject(Object.assign(error, { message: error.message.replace(path, () => shown) }));
+    });
+    // Without `exclusive`, the workers of `node:cluster` would share one socket.
+    server.listen({ path, exclusive: true }, () => resolve(server));
+  });
+}
+
+function noSocketsText(path: string): string {
+  return (
+    `${dirname(path)} is in a folder that cannot hold a database, such as a Windows folder under WSL or a network ` +
+    "drive: it has no Unix sockets. Use a folder on a Linux disk, such as one in your home directory"
+  );
+}
+
+/** Like `listenOn`, but answers with the pid, and does not keep the process alive. */
+export async function announceOn(path: string, shown = path): Promise<Held | undefined> {
+  const server = await listenOn(path, shown);
+  return server?.unref().on("connection", (socket) => {
+    socket.on("error", () => {}).write(String(process.pid));
+    socket.destroySoon();
+  });
+}
+
+/** Like `announceOn`, for a file of any path. Closing the socket deletes the file. */
+export async function announceAt(file: string): Promise<Held | undefined> {
+  const address = addressOf(file);
+  let socket: Held | undefined;
+  try {
+    socket = await announceOn(address.path, file);
+  } finally {
+    if (!socket || address.isLink) address.close(); // a killed process would leave the link behind
+  }
+  if (!socket) return undefined;
+  // Node.js deletes the file by its address, also when a thread or the process ends by itself.
+  if (!address.isLink) return { close: () => closeAll(socket, address) };
+  const inode = inodeOf(file);
+  const remove = (): void => (inodeOf(file) === inode ? rmSync(file, { force: true }) : undefined);
+  return { close: () => closeAll({ close: remove }, socket) };
+}
+
+/** Closes them in this order, also if one throws. */
+export function closeAll(...[first, ...rest]: readonly Held[]): void {
+  try {
+    first?.close();
+  } finally {
+    if (rest.length > 0) closeAll(...rest);
+  }
+}
+
+/**
+ * The pid of the process that listens on a socket. Empty if it does not say, for example because it
+ * is suspended. Undefined if there is none, and on macOS also if its backlog is full.
+ * @param waits If false, the pid is always empty, and a suspended process causes no delay.
+ */
+export function listenerOn(path: string, waits = true): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const socket = connect(path);
+    const settle = (pid: string | undefined): void => {
+      socket.destroy();
+      resolve(pid);
+    };
+    socket.setTimeout(ANSWER_TIMEOUT_MS, () => settle(""));
+    socket.once("data", (pid) => settle(String(pid)));
+    socket.once(waits ? "end" : "connect", () => settle(""));
+    socket.once("error", ({ code = "" }: NodeJS.ErrnoException) => settle(NO_LISTENER.includes(code) ? undefined : ""));
+  });
+}
+
+/** Like `listenerOn`, for a file of any path. */
+export async function listenerAt(file: string, waits = true): Promise<string | undefined> {
+  if (inodeOf(file) === undefined) return undefined;
+  const address = addressOf(file);
+  return await listenerOn(address.path, waits).finally(() => address.close());
+}
+
+/** Undefined if there is no such file. */
+export function inodeOf(file: string): bigint | undefined {
+  return lstatSync(file, { bigint: true, throwIfNoEntry: false })?.ino;
+}
+
+interface Address extends Held {
+  readonly path: string;
+  readonly isLink?: boolean;
+}
+
+/**
+ * A path to a file that is short enough for a socket. It does not use `chdir`, which would disturb
+ * the application, and which worker threads lack.
+ */
+function addressOf(file: string): Address {
+  const directory = dirname(file);
+  const name = basename(file);
+  if (process.platform === "linux" && existsSync("/proc/self/fd")) {
+    // Also for short paths: if the directory is replaced, closing must not delete a file there.
+    const descriptor = openSync(directory, "r");
+    return { path: `/proc/self/fd/${descriptor}/${name}`, close: () => closeSync(descriptor) };
+  }
+  if (fits(file)) return { path: file, close: () => {} };
+  const linkName = `holdfast-${randomBytes(8).toString("hex")}`;
+  const link = join(fits(join(tmpdir(), linkName, name)) ? tmpdir() : "/tmp", linkName);
+  symlinkSync(absolute(directory), link);
+  return { path: join(link, name), isLink: true, close: () => rmSync(link, { force: true }) };
+}
+
+function fits(path: string): boolean {
+  return Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX;
+}
