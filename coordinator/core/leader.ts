@@ -144,6 +144,7 @@ export class Leader {
   readonly #maintenance: Maintenance;
   readonly #host: LeaderHost;
   #active = true;
+  #recovery: Future<void> | undefined;
   readonly #ended = new Future<void>();
   /** The standby that was asked to take over. */
   #successor: string | undefined;
@@ -250,13 +251,18 @@ export class Leader {
     return [...this.state.voters.map(({ address }) => address), ...this.standbys.addresses];
   }
 
+  /** Whether all transactions of earlier leaders are decided (T7). */
+  get hasRecovered(): boolean {
+    return this.#recovery?.done === true;
+  }
+
   /** Connects to the nodes, starts all background work, and continues unfinished operations. */
   start(): void {
     const { epoch, topology } = this;
     run(this.heartbeats.run());
     run(this.relayLease.run());
     run(this.#host.agreement.announceLeader(epoch.leading));
-    run(new TransactionRecovery(epoch, this.journals, epoch.slots).run());
+    this.#recovery = run(new TransactionRecovery(epoch, this.journals, epoch.slots).run());
     run(detectFailures(epoch, (text) => this.#host.notice("node", text)));
     run(this.antiEntropy.run());
     run(sweepExpired(epoch, this.sequencer));

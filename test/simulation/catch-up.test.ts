@@ -1,6 +1,6 @@
-// How long a watcher's catch-up takes when nodes are cut off for a moment (W3).
+// A watcher's catch-up after a failover, and when nodes are cut off for a moment (W3).
 import { expect, test } from "vitest";
-import { A, B, C, FIRST, KEY, ScriptedCluster, step } from "./scripts/script.ts";
+import { A, B, C, FIRST, KEY, ScriptedCluster, step, writes } from "./scripts/script.ts";
 import { Watchers } from "./workloads/watchers.ts";
 
 /** Enough that a request for each slot stands out. */
@@ -41,4 +41,22 @@ test("slots that had no quorum for a moment are listed together", () => {
 test.each([A, B, C])("a catch-up avoids %s after one list that it has not answered", (node) => {
   const { ms } = catchUpAfter((cluster) => cluster.drop((passing) => passing.to === node && step("list")(passing)));
   expect(ms).toBeLessThan(3_000);
+});
+
+test("of two transactions in a journal, a new leader publishes only the newer one", () => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  const { world } = cluster;
+  const watchers = new Watchers(world, [""]);
+  watchers.start();
+  cluster.drop(writes({ from: FIRST, key: KEY }));
+  for (const value of ["1", "2"]) {
+    cluster.must({ op: "atomic", changes: [{ op: "put", key: KEY, value }] });
+    world.runUntil(() => watchers.wrongAbout(KEY, value) === undefined);
+    world.runFor(20); // or the next journal would share a batch with the dropped write
+  }
+  cluster.delay(1_000, writes({ key: KEY })); // until the watcher is back
+  cluster.failOver();
+  world.runFor(5_000);
+  expect(watchers.violation ?? watchers.wrongAbout(KEY, "2")).toBeUndefined();
+  expect(cluster.get()).toBe("2");
 });

@@ -151,10 +151,12 @@ export class Epoch {
 
   /**
    * Publishes a write that a quorum has to the watchers. A transaction is published when it commits
-   * (W6), so older writes of its keys are suppressed until it has written them.
+   * (W6), so older writes of its keys are suppressed until it has written them. Before a slot is
+   * recovered, any of its keys may belong to such a transaction (W3).
    */
-  publish(write: StoredWrite): void {
-    if (this.onStored && !this.queues.hasCommitted(write.key)) this.onStored(write);
+  publish(write: StoredWrite & { readonly slot: number }): void {
+    if (!this.onStored || !this.slot(write.slot).isRecovered) return;
+    if (!this.queues.hasCommitted(write.key)) this.onStored(write);
   }
 
   /**

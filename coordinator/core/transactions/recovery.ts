@@ -284,7 +284,7 @@ interface WrittenKey {
 /** Publishes a transaction's writes to watchers together, and releases its locks. */
 function finish(epoch: Epoch, keys: readonly WrittenKey[]): void {
   for (const { locked } of keys) locked.isCommitted = false;
-  for (const { stored } of keys) if (stored) epoch.publish(stored);
+  for (const { locked, stored } of keys) if (stored) epoch.publish({ ...stored, slot: locked.slot });
   for (const { locked } of keys) locked.release();
 }
 

@@ -247,8 +247,8 @@ export class Watches {
     if (since === undefined) return { state: "new", since, isRewound: false };
     if (since === "now") {
       const settled = epoch.settledUpTo();
-      const missesNothing =
-        equal(settled, epoch.latest) && !this.#pending.has(prefix) && canResume(this.leader, settled);
+      const hasPublishedAll = this.leader.hasRecovered && equal(settled, epoch.latest) && !this.#pending.has(prefix);
+      const missesNothing = hasPublishedAll && canResume(this.leader, settled);
       return { state: missesNothing ? "live" : "new", since: settled, isRewound: false };
     }
     const cursor = parseCursor(withTimeline(since, timeline));

@@ -89,6 +89,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["C3-order", "operation.client !== client", "true"],
     ["N6-first", "FIRST_STAMP[1]", "0"],
     ["W2", "this.doubts.versions.upTo(this.#versions)", "this.#versions"],
+    ["W3-recovery", "this.slot(write.slot).isRecovered", "true"],
   ],
   "coordinator/core/sequencer/first-attempt.ts": [
     ["C8", "isOlder(epoch, retry.key, found, earliest)", "true"],
@@ -241,6 +242,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   // Watches.
   "coordinator/core/watch/change-lines.ts": [["W3", "this.#admit(key, origin)", "this.#admit(key, origin) || true"]],
   "coordinator/core/watch/watches.ts": [
+    ["W3-now", "this.leader.hasRecovered", "true"],
     ["W7", "isOnLostTimeline(state, cursor)", "false"],
     ["W9", "<<watcher.outlet.report(watcher)>>; // W9", "undefined"],
     ["W10", "watcher.missed = <<true>>", "false"],

@@ -88,6 +88,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("Q3", "transacting", "a node answers although a transaction may have changed the key", 0.22),
   bug("W2", "narrow", "a watcher's cursor passes writes that are in flight or in doubt"),
   bug("W3", "any", "a catch-up read ends after a newer change was published", 0.005),
+  bug("W3-recovery", "transacting", "a slot that moves before it is recovered publishes an old value"),
+  bug("W3-now", "transacting", "a watch that begins during a recovery misses what a move writes again"),
   bug("W6", "transacting", "a transaction is published only when its keys are written", 0.22),
   bug("W9", "any", "the cursor of a connection passes changes that were dropped for a slow watch"),
   bug("W10", "any", "a catch-up that continues after a pause forgets the changes that were dropped"),

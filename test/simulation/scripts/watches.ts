@@ -1,6 +1,7 @@
 // Scripted scenarios for watches (W).
+import { JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
 import { Watchers } from "../workloads/watchers.ts";
-import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, writes } from "./script.ts";
+import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
 
 function watch({ world }: ScriptedCluster): Watchers {
   const watchers = new Watchers(world, [""]);
@@ -10,6 +11,27 @@ function watch({ world }: ScriptedCluster): Watchers {
 
 function judge(watchers: Watchers, value: string): string {
   return (watchers.violation ?? watchers.wrongAbout(KEY, value)) === undefined ? "up to date" : "stale";
+}
+
+/**
+ * The leader dies, and the next one moves all slots before it has read their journals. If the
+ * replicas of a key differ, the move writes its value again (M3).
+ * @param beforeMove Runs under the new leader.
+ * @param atSeal Ends what keeps the replicas apart.
+ */
+function moveBeforeRecovery(cluster: ScriptedCluster, beforeMove: () => void, atSeal: () => void): void {
+  const release = cluster.hold(({ message }) =>
+    JSON.stringify(message["ops"] ?? []).includes(`"prefix":"${JOURNAL_PREFIX}"`),
+  );
+  cluster.failOver();
+  beforeMove();
+  const moved = cluster.send({ op: "setreplica", rf: 2 });
+  cluster.runUntilSent(step("seal"));
+  atSeal();
+  moved();
+  cluster.world.runFor(100);
+  release();
+  cluster.world.runFor(5_000);
 }
 
 export const WATCH_SCRIPTS: Scripts = {
@@ -47,6 +69,40 @@ export const WATCH_SCRIPTS: Scripts = {
     },
     withRule: "up to date",
     withoutRule: "stale",
+  },
+
+  // The watcher has a transaction that is only in the journal, and C lacks the value before it.
+  "W3-recovery": {
+    run(cluster) {
+      const watchers = watch(cluster);
+      const end = cluster.drop(writes({ to: [C], key: KEY }));
+      cluster.put("old");
+      cluster.drop(writes({ from: FIRST, key: KEY }));
+      cluster.must({ op: "atomic", changes: [{ op: "put", key: KEY, value: "new" }] });
+      cluster.world.runUntil(() => watchers.wrongAbout(KEY, "new") === undefined);
+      moveBeforeRecovery(cluster, () => cluster.world.runFor(1_000), end);
+      return judge(watchers, "new");
+    },
+    withRule: "up to date",
+    withoutRule: "stale",
+  },
+
+  // A put has reached only A. It takes effect with the move, after a watch has begun at "now".
+  "W3-now": {
+    run(cluster) {
+      cluster.must({ op: "atomic", changes: [{ op: "put", key: "pear", value: "1" }] });
+      const end = cluster.drop(writes({ to: [B, C], key: KEY }));
+      cluster.ask({ op: "put", key: KEY, value: "new", timeoutMs: 100 });
+      let isPublished = false;
+      cluster.delay(0, ({ from, message }) => {
+        isPublished ||= from === SECOND && JSON.stringify(message["changes"] ?? []).includes(KEY);
+        return false;
+      });
+      moveBeforeRecovery(cluster, () => cluster.send({ op: "watch", since: "now" }), end);
+      return { value: cluster.get(), isPublished };
+    },
+    withRule: { value: "new", isPublished: true },
+    withoutRule: { value: "new", isPublished: false },
   },
 
   // The transaction is committed, and its key is not written yet.
