@@ -208,9 +208,11 @@ export class Leader {
       leading,
       resumed: () => this.sequencer.resume(),
       notice: (text) => host.notice("clock", text),
-      clientsRead: (id, values) => {
+      answered: (id, { clientReads, admission }) => {
         const peer = peers.get(id as NodeId);
-        if (peer) peer.clientReads = values;
+        if (!peer) return;
+        if (typeof clientReads === "number") peer.clientReads = clientReads;
+        this.epoch.fullDisks.reported(peer.id, admission);
       },
     });
     this.relayLease = new RelayLease(this.epoch, this.heartbeats, this.time);

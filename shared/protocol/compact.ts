@@ -92,7 +92,7 @@ function isRead({ op }: DataOp): boolean {
 }
 
 function isPlainWrite(op: DataOp, epoch: number): boolean {
-  return op.op === "write" && op.origin === undefined && op.version[0] === epoch;
+  return op.op === "write" && op.origin === undefined && op.useReserve === undefined && op.version[0] === epoch;
 }
 
 // Parses compact lines. Every field is checked, as in other messages.

@@ -150,7 +150,15 @@ export interface WriteOp {
   readonly operation?: string;
   /** In ms of the cluster's time. 0: never. */
   readonly expiresAt: number;
+  /** Store it even if the disk is full (C17). */
+  readonly useReserve?: boolean;
 }
+
+/**
+ * What a node still accepts when its disk fills up. Control records are always accepted: a part of
+ * the disk is reserved for them.
+ */
+export type Admission = "puts" | "deletes" | "nothing";
 
 /** The fields of all operations on slots. */
 export const SLOT_OPS = {

@@ -231,6 +231,7 @@ function checkWrite(fields: Fields): WriteOp {
   field.pair(fields["version"], "version");
   if (fields["origin"] !== undefined) field.pair(fields["origin"], "origin");
   if (fields["operation"] !== undefined) operationId(fields, "operation");
+  field.flag(fields, "useReserve");
   if (fields["expiresAt"] === undefined) return { ...fields, expiresAt: 0 } as unknown as WriteOp;
   field.integer(fields, "expiresAt", 0, TIME_MS_MAX);
   return fields as unknown as WriteOp;

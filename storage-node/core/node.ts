@@ -478,7 +478,8 @@ export class StorageNode {
   #heartbeat(peer: PeerNumber, line: NodeRequestOf<"heartbeat">): void {
     const { body, durableAt } = this.#voter.heartbeat(line, peer, this.#now);
     this.#tokens.heartbeat(line.current, this.#now);
-    this.#answerWhenDurable(peer, line.id, { body: { ...body, clientReads: this.#valuesRead }, durableAt });
+    const report = { clientReads: this.#valuesRead, admission: this.#engine.admission };
+    this.#answerWhenDurable(peer, line.id, { body: { ...body, ...report }, durableAt });
   }
 
   /**

@@ -103,8 +103,9 @@ export class Registers {
     if (count >= NODE_PENDING_WRITES_MAX || bytes + weight > NODE_PENDING_BYTES_MAX)
       return refuse("OVERLOADED", "too many writes wait for the disk. Send fewer at a time");
     const { admission } = this.#engine;
-    if (admission !== "puts" && (admission === "nothing" || value !== null))
-      return refuse("DISK_FULL", DISK_FULL_MESSAGES[admission]);
+    const isFull = admission !== "puts" && (admission === "nothing" || value !== null);
+    if (isFull && !(op.useReserve === true && this.#engine.fitsInReserve(weight)))
+      return refuse("DISK_FULL", DISK_FULL_MESSAGES[admission], { admission });
     if (!this.#engine.accepts(weight))
       return refuse("OVERLOADED", "the disk cannot keep up with the writes. Send fewer at a time");
     const { origin = version, operation = "", expiresAt } = op;

@@ -12,6 +12,7 @@
 // A full disk is waited out. Any other failure ends the engine: it reports `failed` once (N10). So
 // does the loss of its files.
 
+import type { Admission } from "../../shared/protocol/node-messages.ts";
 import type { StoredRecord, Version } from "../../shared/model/record.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { BackgroundCount } from "./background-count.ts";
@@ -31,7 +32,6 @@ import {
   type ListedEntry,
   type WalRecord,
   type RegisterKey,
-  type Admission,
   type ScannedPage,
   type ScanRange,
   type Visit,
@@ -106,7 +106,8 @@ export class DiskEngine implements Engine {
       bytesNeeded: () =>
         TABLE_OVERHEAD * (registers.activeBytes + (registers.immutable?.bytes ?? 0)) - this.#segments.releasableBytes,
       whileFull: () => {
-        if (registers.activeBytes > 0 && !this.#checkpointing) this.#roll();
+        // Without a next segment, a roll would block the log, and so every fence and vote.
+        if (registers.activeBytes > 0 && !this.#checkpointing && !this.#space.stopsLog) this.#roll();
       },
     });
     const space = this.#space;
@@ -245,6 +246,10 @@ export class DiskEngine implements Engine {
     const largest = Math.max(limits.batchBytesMax, Math.min(bytes, limits.freeBytesMin / 4));
     const bytesMax = limits.memtableBytesMax * this.#space.checkpointScale * share + largest;
     return registers.activeBytes + this.#wal.unsyncedBytes + bytes <= bytesMax;
+  }
+
+  fitsInReserve(bytes: number): boolean {
+    return !this.#space.stopsLog || (!this.#wantsSegment && this.#wal.fitsInHalfSegment(bytes));
   }
 
   append(records: readonly WalRecord[]): number {

@@ -11,6 +11,7 @@
 // everything that it reported as durable, and perhaps some records that were appended after that.
 
 import { assert } from "../../shared/assert.ts";
+import type { Admission } from "../../shared/protocol/node-messages.ts";
 import { LatencyHistogram } from "../../shared/metrics/latency-histogram.ts";
 import { WRITE_STUCK_MS } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/model/hash.ts";
@@ -118,6 +119,11 @@ export interface Engine {
    */
   accepts(bytes: number): boolean;
   /**
+   * Whether the log can take `bytes` more although the disk is full, and still has space for
+   * control records then.
+   */
+  fitsInReserve(bytes: number): boolean;
+  /**
    * Queues records and returns the position to wait for. Does not throw: failures are reported
    * through `EngineEvents.failed`.
    */
@@ -132,12 +138,6 @@ export interface EngineEvents {
   /** N10: the engine can no longer guarantee durability. The process must stop. */
   failed(error: Error): void;
 }
-
-/**
- * What the node still accepts when its disk fills up. Control records are always accepted: a part
- * of the disk is reserved for them.
- */
-export type Admission = "puts" | "deletes" | "nothing";
 
 /** One durable change. Records take effect in the order in which they were appended. */
 export type WalRecord = WriteRecord | ControlRecord;

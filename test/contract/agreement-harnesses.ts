@@ -98,7 +98,7 @@ export function simulatedVoters(seed: number): AgreementHarness {
       const nothing = (): void => {};
       const time = new LeaderTime(leading.epoch, world.timers.now, () => process.wallTime);
       const host = { timers: world.timers, voters, stateLog, time, leading, resumed: nothing, notice: nothing };
-      run(new Heartbeats(host).run());
+      run(new Heartbeats({ ...host, answered: nothing }).run());
     };
     return { owner, address, agreement: new VoterAgreement(world.timers, voters), startHeartbeats };
   };

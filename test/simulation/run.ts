@@ -213,6 +213,8 @@ class Run {
     this.#zones?.end();
     this.#faults.end();
     this.#world.etcd?.storm(false);
+    await this.#readOnFullDisks();
+    this.#faults.freeSpace();
     await this.#calm();
     const missed = await this.#pubsub?.finish();
     if (missed !== undefined) return missed;
@@ -340,6 +342,21 @@ class Run {
     return this.#world.leader?.core?.state?.operations.length === 0;
   }
 
+  /** C17: full disks alone keep no key from being read, and hold no watcher back. */
+  async #readOnFullDisks(): Promise<void> {
+    if (!this.#scenario.faults.includes("fill disks") || !this.#faults.hasFullDisks) return;
+    const world = this.#world;
+    await this.#runUntil(() => this.#clientsDone, CALM_MS_MAX);
+    const until = world.timers.now + READ_MS_MAX;
+    for (const key of this.#allKeys) {
+      while (this.#valueOf(key) === undefined) {
+        if (world.timers.now > until) throw new Error(`C17: ${key} cannot be read while disks are full`);
+        world.runFor(100);
+      }
+    }
+    this.#watchersKnowAll();
+  }
+
   /** All processes run and are connected again, so clients and topology changes must finish. */
   async #calm(): Promise<void> {
     const world = this.#world;
@@ -383,7 +400,7 @@ class Run {
     const until = this.#world.timers.now + WATCH_MS_MAX;
     const wrong = (): string | undefined => {
       for (const key of this.#allKeys) {
-        const held = heldForGood(this.#world, key);
+        const held = isEqual(this.#world, key) ? heldForGood(this.#world, key) : undefined;
         const value = held === undefined ? this.#valueOf(key) : held;
         const text = value === undefined ? undefined : this.#watchers.wrongAbout(key, value);
         if (text !== undefined) return text;

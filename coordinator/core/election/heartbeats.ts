@@ -41,8 +41,8 @@ export interface HeartbeatsHost {
   /** Called when a majority answers again. */
   readonly resumed: () => void;
   readonly notice: (text: string) => void;
-  /** How many values clients have read directly from a node, since it started. */
-  readonly clientsRead?: (id: string, values: number) => void;
+  /** Gets each answer, in which a node also reports on itself. */
+  readonly answered: (id: string, answer: Answer) => void;
 }
 
 export class Heartbeats {
@@ -125,7 +125,7 @@ export class Heartbeats {
     if (answer["status"] !== "ok") return;
     // Another node answers at this address. Its vote must not count for this one.
     if (answer["node"] !== undefined && answer["node"] !== target.id) return;
-    if (typeof answer["clientReads"] === "number") this.#host.clientsRead?.(target.id, answer["clientReads"]);
+    this.#host.answered(target.id, answer);
     this.#acknowledged.set(target.id, Math.max(sentAt, this.#acknowledged.get(target.id) ?? 0));
     // A late answer says nothing about the node's clock now.
     if (timers.now - sentAt <= LEASE_MS && sentAt >= this.#host.time.sleptAt)

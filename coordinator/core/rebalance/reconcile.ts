@@ -116,7 +116,8 @@ function* rewrite(migration: Migration, change: SlotChange, compared: ComparedKe
   for (const id of change.kept) epoch.hints.recordMissed(id, change.slot, version);
   const kept = change.kept.filter((id) => epoch.peers.get(id)?.up === true);
   const copy = { ...issued, op: "copy" } as const;
-  const requests = [...change.added.map((node) => ({ node, op: copy })), ...kept.map((node) => ({ node, op: issued }))];
+  const write = epoch.fullDisks.withReserve(issued); // or no node could be added to a full cluster
+  const requests = [...change.added.map((node) => ({ node, op: copy })), ...kept.map((node) => ({ node, op: write }))];
   const results = yield* askAll(epoch, requests, STEP_TIMEOUT_MS);
   const oks = results.map(({ status }) => status === "ok");
   const complete = oks.slice(0, change.added.length).every(Boolean);

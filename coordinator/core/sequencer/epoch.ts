@@ -9,6 +9,7 @@ import type { WriteOp } from "../../../shared/protocol/node-messages.ts";
 import type { Hints } from "../repair/hints.ts";
 import type { Leadership, StateLog } from "../election/agreement.ts";
 import { FIRST_STAMP, type Peers } from "../replicas/peers.ts";
+import { FullDisks } from "../replicas/full-disks.ts";
 import { Replicas } from "../replicas/replicas.ts";
 import type { DedupTable } from "./dedup.ts";
 import type { Slot } from "./slot.ts";
@@ -54,6 +55,7 @@ export class Epoch {
   readonly inLongPrecopy = new Set<number>();
   readonly peers: Peers;
   readonly replicas: Replicas;
+  readonly fullDisks: FullDisks;
   readonly hints: Hints;
   readonly doubts: InDoubtTotals;
   readonly dedup: DedupTable;
@@ -89,6 +91,7 @@ export class Epoch {
     this.slots = options.slots;
     this.peers = peers;
     this.replicas = new Replicas(peers, timers);
+    this.fullDisks = new FullDisks(this.replicas, this.slots);
     this.hints = options.hints;
     this.doubts = options.doubts;
     this.dedup = options.dedup;

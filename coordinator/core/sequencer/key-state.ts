@@ -5,7 +5,7 @@ import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { originOf, type Version, type WireValue } from "../../../shared/model/record.ts";
 import { applyUpdate, expiryOf, isExpired } from "./apply-update.ts";
 import type { Epoch } from "./epoch.ts";
-import { failed, type Outcome, type ReadOperation, type WriteOperation } from "./operation.ts";
+import { failed, type Outcome, type ReadOperation, tooLittleSpace, type WriteOperation } from "./operation.ts";
 import type { WriteContent } from "./replicate.ts";
 
 /** A request's outcome, which is sent, once enough replicas have the result of its turn. */
@@ -66,17 +66,18 @@ export class KeyState {
       return { outcome, writes: false };
     }
     const { update, key, operation: id } = operation;
-    if (update === undefined) return this.#write(operation, expiryOf(operation, this.#time));
+    if (update === undefined) return this.#write(operation.slot, operation, expiryOf(operation, this.#time));
     const version = this.#current;
     const current = { value: this.#value, expiresAt, version };
     const change = applyUpdate(current, update, { time: this.#time, valueBytesMax });
     if (change.type === "refuse") return { outcome: failed(change.error), writes: false };
     if (change.type === "keep") return { outcome: { type: "written", version, answer: change.answer }, writes: false };
     const { value, expiresAt: until } = change.content;
-    return this.#write({ key, value, operation: id }, until, change.answer);
+    return this.#write(operation.slot, { key, value, operation: id }, until, change.answer);
   }
 
-  #write(content: WriteContent, expiresAt: number, answer?: object): Applied {
+  #write(slot: number, content: WriteContent, expiresAt: number, answer?: object): Applied {
+    if (this.#epoch.fullDisks.refuses(slot, content)) return { outcome: failed(tooLittleSpace()), writes: false };
     this.#changed = content;
     this.expiresAt = expiresAt;
     this.isChanged = true;

@@ -208,6 +208,11 @@ export function tooFewReplicas(
   return new KvError("NO_QUORUM", `only ${answering} of ${needed} required replicas answer${effect}`);
 }
 
+/** The leader knows that too few replicas have space (C17). */
+export function tooLittleSpace(): KvError {
+  return new KvError("DISK_FULL", "the disk is full at too many replicas, so nothing was stored");
+}
+
 /** The key's value is unknown before that write is settled (C5). */
 export function notSettled(): KvError {
   return new KvError("NO_QUORUM", "an earlier write of this key has no known outcome yet");

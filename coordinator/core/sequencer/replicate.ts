@@ -167,7 +167,7 @@ export class Replication implements OpListener {
    */
   start(): void {
     const { readCache, replicas } = this.#epoch;
-    const write = this.#writeAtCurrentStamp();
+    const write = this.#writeToSend();
     this.#slot.writeSent(write.expiresAt !== 0);
     this.#group = this.#epoch.doubts.versions.began();
     this.#isCached = readCache.writeIssued(this.issued); // C6
@@ -210,7 +210,8 @@ export class Replication implements OpListener {
     if (this.#stopped || this.#slot.held || !this.#replicas) return;
     for (const replica of this.#replicas) {
       const { state, code, refusedAt } = replica;
-      const mayAcceptNow = TRANSIENT_REFUSALS.has(code) && now - refusedAt >= RESEND_REFUSED_MS;
+      const isTransient = TRANSIENT_REFUSALS.has(code) || (code === "DISK_FULL" && !this.hasQuorum); // C17
+      const mayAcceptNow = isTransient && now - refusedAt >= RESEND_REFUSED_MS;
       const due = state === "unsent" || state === "lost" || (state === "refused" && mayAcceptNow);
       if (due && this.#epoch.replicas.reaches(replica.node)) this.#sendAgain(replica);
     }
@@ -252,10 +253,11 @@ export class Replication implements OpListener {
   }
 
   /** @returns false if this replica had acknowledged already */
-  #refused(index: number, { code }: Refusal): boolean {
+  #refused(index: number, { code, admission }: Refusal): boolean {
     const replica = this.#perReplica()[index] as Replica;
     if (replica.state === "ok") return false;
     replica.code = code;
+    if (code === "DISK_FULL") this.#epoch.fullDisks.reported(replica.node, admission);
     replica.refusedAt = this.#epoch.timers.now;
     this.#epoch.hints.recordMissed(replica.node, this.issued.slot, this.issued.version);
     if (code === "LOST") {
@@ -276,13 +278,13 @@ export class Replication implements OpListener {
 
   #sendAgain(replica: Replica): void {
     replica.state = "sent";
-    this.#epoch.replicas.send(replica.node, this.#writeAtCurrentStamp(), this);
+    this.#epoch.replicas.send(replica.node, this.#writeToSend(), this);
   }
 
-  #writeAtCurrentStamp(): WriteOp {
+  #writeToSend(): WriteOp {
     const { stamp } = this.#slot;
     if (this.#write.stamp !== stamp) this.#write = { ...this.issued, stamp };
-    return this.#write;
+    return this.hasQuorum ? this.#write : this.#epoch.fullDisks.withReserve(this.#write);
   }
 }
 

@@ -206,12 +206,18 @@ class Turn implements ReplicationListener, Timing {
     const { readCache } = this.#epoch;
     const next = this.#next;
     const mustRead = !next || isRetry(next) || next.level === "all";
-    const found = isPlain(next) ? NOT_READ : mustRead ? undefined : readCache.get(next.key, this.#slot);
+    const found = this.#needsNoRead(next) ? NOT_READ : mustRead ? undefined : readCache.get(next.key, this.#slot);
     const state = found && this.#apply(found);
     // Without a write, nothing would confirm that this leader still leads.
     if (!state?.isChanged) return false;
     this.#send(state);
     return true;
+  }
+
+  /** Whether the operation replaces the value, whatever it is. */
+  #needsNoRead(operation: Operation | undefined): boolean {
+    if (operation?.type !== "write" || operation.update !== undefined || isRetry(operation)) return false;
+    return !this.#epoch.fullDisks.refuses(operation.slot, operation);
   }
 
   #readQuickly(): void {
@@ -258,7 +264,7 @@ class Turn implements ReplicationListener, Timing {
     if (next === undefined) this.#end();
     else if (!this.#mayBegin())
       return tooFewReplicas(next, this.#epoch.replicas.reachable(this.#slot.members), this.#needed(next));
-    else if (isPlain(next)) this.#finish(NOT_READ);
+    else if (this.#needsNoRead(next)) this.#finish(NOT_READ);
     else {
       const found = yield* this.#onlyReads ? this.#read(io, next) : this.#agree(io, next);
       if (found instanceof KvError) return found;
@@ -470,11 +476,6 @@ const NOT_READ = { value: null, expiresAt: 0, version: ZERO };
 
 function isOpen({ answered }: KeyRequest): boolean {
   return !answered;
-}
-
-/** Whether its result does not depend on what the key holds. */
-function isPlain(operation: Operation | undefined): boolean {
-  return operation?.type === "write" && operation.update === undefined && !isRetry(operation);
 }
 
 function unsettledBefore(): KvError {

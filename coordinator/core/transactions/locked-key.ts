@@ -3,7 +3,7 @@
 // Locks are handed over early (T11): when a transaction commits, the next one in the key's queue
 // gets the lock at once. It reads the committed value from memory, and orders its own write after
 // that of its predecessor.
-import { type Coroutine, Future, gather, wait } from "../coroutine.ts";
+import { type Coroutine, Future, gather, sleep, wait } from "../coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { compare, originOf, type Stamp, type Version, ZERO } from "../../../shared/model/record.ts";
@@ -167,6 +167,7 @@ export class LockedKey implements KeyTask, Ticking {
         stored.push(issued);
         (attempt[index] as KeyWrite).locked.#wasWritten(issued);
       }
+      if (missing.length > 0) yield* wait(sleep(timers, RETRY_MS));
     }
     return stored;
   }
@@ -206,3 +207,5 @@ export interface OwnVersion {
 
 /** Timeout of one attempt to write the keys of a slot. */
 const APPLY_MS = 2_000;
+/** Pause before the next one. Replicas may refuse at once, and for a long time. */
+const RETRY_MS = 50;

@@ -30,6 +30,7 @@ import {
   failed,
   neverBegan,
   type Ticking,
+  tooLittleSpace,
   type WriteOutcome,
 } from "../sequencer/operation.ts";
 import type { WriteGroup } from "../sequencer/settled-versions.ts";
@@ -197,7 +198,7 @@ export class Transaction implements Ticking {
 
   /** @returns the outcome, if it did not commit */
   *#commit(after: Changes): Coroutine<Commit | WriteOutcome> {
-    const refusal = this.#missingQuorum() ?? (yield* wait(this.#journals.announce()));
+    const refusal = this.#missingQuorum() ?? this.#missingSpace(after) ?? (yield* wait(this.#journals.announce()));
     if (refusal) return this.#failure(refusal);
     if (!(yield* this.#journals.capacity(this.#slots, this.operation.deadline))) return this.#failure(journalFull());
     const involved = bySlot([...this.#keys.values()]); // T3: also the keys that are only checked
@@ -206,6 +207,15 @@ export class Transaction implements Ticking {
     const intent = yield* this.#prepare(changed, after);
     if (intent instanceof KvError) return this.#failure(intent);
     return yield* this.#storeRecord(changed, after, intent);
+  }
+
+  /** C17: once it is committed, its values may use the nodes' reserve. */
+  #missingSpace(after: Changes): KvError | undefined {
+    for (const [key, { value }] of after) {
+      const { slot } = this.#keys.get(key) as LockedKey;
+      if (this.#epoch.fullDisks.refuses(slot, { key, value })) return tooLittleSpace();
+    }
+    return undefined;
   }
 
   /**

@@ -2,14 +2,15 @@
 //
 // - Space is tight: checkpoints and log segments get smaller, so that they fit in what is left.
 // - The disk is full except for a reserve: puts are refused. Deletes continue and use the reserve.
-// - Most of the reserve is gone: deletes are refused, too. The rest is for fences, votes and
-//   checkpoints.
+// - Most of the reserve is gone: deletes are refused, too. The rest is for fences, votes,
+//   checkpoints, and the writes that the leader has to finish (C17).
 //
 // The node recovers by itself when there is space again. The table's file never shrinks, but LMDB
 // reuses its free pages, so they count as free space.
 
 import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
-import type { EngineLimits, Admission } from "../engine.ts";
+import type { Admission } from "../../../shared/protocol/node-messages.ts";
+import type { EngineLimits } from "../engine.ts";
 import { type FileLayer, isIoError, isNoSpace } from "../wal/files.ts";
 
 /** Which write found the disk full. */
@@ -111,6 +112,11 @@ export class DiskSpace {
 
   get admission(): Admission {
     return this.#admission;
+  }
+
+  /** Whether the log has found the disk full, so that its current segment is its last one. */
+  get stopsLog(): boolean {
+    return this.#reasons.has("log");
   }
 
   /** Size of checkpoints compared with normal ones. Below 1 while space is tight. */

@@ -88,6 +88,11 @@ export class Wal {
     return this.#appended;
   }
 
+  /** Whether half of the current segment stays free after `bytes` more. */
+  fitsInHalfSegment(bytes: number): boolean {
+    return this.#offset + this.unsyncedBytes + bytes <= (this.#segment?.bytes ?? 0) / 2;
+  }
+
   append(records: readonly WalRecord[]): number {
     for (const record of records) {
       const { writer, records: gathered } = this.#openBatch;

@@ -208,6 +208,10 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
 
   // Replicas and repair.
+  "coordinator/core/replicas/full-disks.ts": [
+    ["C17", "this.#lacksQuorum(write.slot, write)", "false"],
+    ["C17-refuse", "this.#lacksQuorum(slot, write)", "false"],
+  ],
   "coordinator/core/replicas/log-positions.ts": [
     ["N11", "log[1] < known.position", "false"],
     ["N11", "this.#logs.get(log)?.position ?? 0", "0"],

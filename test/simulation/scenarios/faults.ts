@@ -31,6 +31,7 @@ export class Faults {
   #random: Random;
   #count = 0;
   #on = false;
+  #staysFull = false;
   /** Whether a node has lost its disk and not joined again yet. */
   emptied = false;
   #leaderlessSince: number | undefined;
@@ -59,7 +60,7 @@ export class Faults {
     this.#watch();
   }
 
-  /** Undoes all faults. */
+  /** Undoes all faults, except that the disks of nodes stay full until `freeSpace`. */
   end(): void {
     const world = this.#world;
     this.#on = false;
@@ -67,7 +68,6 @@ export class Faults {
     world.disks.syncMsMax = 2;
     world.network.heal();
     for (const [address, node] of world.nodes) {
-      node.disk.admission = "puts";
       if (world.lost.has(address)) continue;
       if (!node.process.up) world.startNode(address);
       else node.process.resume();
@@ -78,6 +78,14 @@ export class Faults {
       if (process.up) process.resume();
       else if (this.#scenario.standbys > 0) world.startCoordinator(address);
     }
+  }
+
+  get hasFullDisks(): boolean {
+    return [...this.#world.nodes.values()].some(({ disk }) => disk.admission !== "puts");
+  }
+
+  freeSpace(): void {
+    for (const { disk } of this.#world.nodes.values()) disk.admission = "puts";
   }
 
   #later(): void {
@@ -129,6 +137,8 @@ export class Faults {
           node.disk.admission = "puts";
           for (const coordinator of world.coordinators.values()) coordinator.diskFull = false;
         });
+      case "fill disks":
+        return this.#fillDisks();
       case "wipe disk":
         return this.#wipe(address);
       case "old copy":
@@ -180,6 +190,25 @@ export class Faults {
   #undo(delayMs: number, undo: () => void): void {
     this.#world.timers.after(delayMs, () => {
       if (this.#on) undo();
+    });
+  }
+
+  /** Most disks fill up within a moment, as equal disks do. Some stay full to the end. */
+  #fillDisks(): void {
+    if (this.#staysFull) return;
+    const world = this.#world;
+    const random = this.#random;
+    const admission = chance(random, 0.7) ? "deletes" : "nothing";
+    for (const [address, node] of world.nodes) {
+      if (chance(random, 0.2)) continue;
+      this.#undo(between(random, 0, 50), () => {
+        world.trace(`disk of ${address} takes only ${admission}`);
+        node.disk.admission = admission;
+      });
+    }
+    this.#staysFull = chance(random, 0.3);
+    this.#undo(between(random, 100, 1_000), () => {
+      if (!this.#staysFull) this.freeSpace();
     });
   }
 

@@ -108,6 +108,7 @@ export type ShapedFault =
   | "sleep"
   | "restart machine"
   | "old copy"
+  | "fill disks"
   | "power cut"
   | "failed write";
 export type Fault = (typeof FAULTS)[number] | ShapedFault;

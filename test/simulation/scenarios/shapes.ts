@@ -348,6 +348,19 @@ function queueing(random: Random): Scenario {
   return { ...scenario, nodes: pick(random, [3, 6]), transactors: transactors && { ...transactors, prefix: "queue~" } };
 }
 
+/** Most disks fill up while transactions are open and writes are in flight (C17). */
+function full(random: Random): Scenario {
+  const scenario = chance(random, 0.5) ? transacting(random) : queueing(random);
+  const other = pick<Fault>(random, ["fill disks", "crash coordinator", "crash node", "lose writes"]);
+  return {
+    ...scenario,
+    clients: { ...scenario.clients, clients: 3, operations: 30, pauseMsMax: 50 },
+    changes: between(random, 0, 1),
+    faults: ["fill disks", other],
+    faultEveryMs: pick(random, [200, 500]),
+  };
+}
+
 /**
  * Links have little bandwidth, and many clients send large values while others send small ones. One
  * round of large values takes a link about a second. In half of the runs nothing else is wrong, and
@@ -484,6 +497,7 @@ export const SHAPES = {
   restored,
   transacting,
   queueing,
+  full,
   decimated,
   grouped,
   divided,

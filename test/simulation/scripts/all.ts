@@ -3,6 +3,7 @@ import { APPLICATION_SCRIPTS } from "./applications.ts";
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
+import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
@@ -17,6 +18,7 @@ export const SCRIPTS: Scripts = {
   ...CLIENT_LIBRARY_SCRIPTS,
   ...COUNT_SCRIPTS,
   ...EXPIRY_SCRIPTS,
+  ...FULL_DISK_SCRIPTS,
   ...MOVE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
   ...WATCH_SCRIPTS,

@@ -47,6 +47,22 @@ test("on a full disk, puts are refused while reads and fences continue, and the 
   expect(harness.reported.failures).toEqual([]);
 });
 
+test("on a full disk, half of the last segment is for the writes that the leader has to finish", async () => {
+  const files = new SimulatedFiles(1);
+  const harness = await harnessOf(files);
+  const { engine } = harness;
+  let n = 0;
+  const append = () => harness.settled(engine.append([write("pear", value(++n, "x".repeat(100)))]));
+  await append();
+  files.free = 0;
+  while (engine.admission === "puts") await append();
+  expect(engine.fitsInReserve(200)).toBe(true);
+  while (engine.fitsInReserve(200)) await append();
+  await harness.settled(engine.append([{ type: "fence", group: 0, epoch: 3 }]));
+  files.free = 2 ** 30;
+  await until(() => engine.fitsInReserve(200));
+});
+
 test("a node that waits for space can be stopped, and says that it has lost nothing", async () => {
   const files = new SimulatedFiles(1);
   const harness = await harnessOf(files);

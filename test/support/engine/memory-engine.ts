@@ -5,6 +5,7 @@
 // crash in the middle of a write, it calls `syncPartly`, because a crash may keep any prefix of
 // what was appended.
 
+import type { Admission } from "../../../shared/protocol/node-messages.ts";
 import { assert } from "../../../shared/assert.ts";
 import {
   compare,
@@ -29,7 +30,6 @@ import type {
   EngineEvents,
   KeyRange,
   ListedEntry,
-  Admission,
   ScannedPage,
   ScanRange,
   Visit,
@@ -145,6 +145,7 @@ class MemorySlot {
 /** What a node has on disk. */
 export class MemoryDisk {
   admission: Admission = "puts";
+  hasReserve = true;
   /** What the next engine reports as `tailCut`. */
   tailCut = false;
   /** Do not change it. Engines hand out copies. */
@@ -277,6 +278,10 @@ export class MemoryEngine implements Engine {
 
   accepts(_bytes: number): boolean {
     return true;
+  }
+
+  fitsInReserve(_bytes: number): boolean {
+    return this.#disk.hasReserve;
   }
 
   append(records: readonly WalRecord[]): number {
