@@ -64,7 +64,7 @@ export interface CheckpointOptions {
 }
 
 /** Changes for the next transaction. All keys and values are in one buffer. */
-class Transaction {
+class ChangeBatch {
   readonly writer = new RecordWriter(256 * 1024);
   readonly summaries = new Map<number, MutableSummary>();
   /** Where the changes are in the buffer. A removal has no value. */
@@ -115,7 +115,7 @@ class Transaction {
 
 export class Checkpoint {
   readonly #options: CheckpointOptions;
-  #transaction = new Transaction();
+  #transaction = new ChangeBatch();
   #committing: Promise<void> = Promise.resolve();
   #sliceStart = 0;
   /** Progress, in registers plus slots: one slot may have most of the registers. */
@@ -148,7 +148,7 @@ export class Checkpoint {
    * @throws the error of the table, or CheckpointStopped after `stop`
    */
   async run(memtable: Memtable, meta: CheckpointMeta): Promise<void> {
-    this.#transaction = new Transaction();
+    this.#transaction = new ChangeBatch();
     const { now } = this.#options;
     this.#periodMs = now() - this.#startedAt;
     this.#startedAt = now();
@@ -256,7 +256,7 @@ export class Checkpoint {
    */
   async #flush(meta?: TableMeta): Promise<void> {
     const chunk = this.#transaction;
-    this.#transaction = new Transaction();
+    this.#transaction = new ChangeBatch();
     const commit = { changes: chunk.changes(), summaries: [...chunk.summaries] };
     await this.#committing;
     this.#committing = this.#commit(meta ? { ...commit, meta } : commit);
