@@ -15,7 +15,7 @@ export interface Many<Item, Result> {
   readonly unitsOf: (item: Item) => number;
 }
 
-export class ManyOperations {
+export class BulkRunner {
   #running = 0;
   #valueUnits = 0;
   /** Calls that are waiting for capacity. */

@@ -21,7 +21,7 @@ import { KeyOrder, type Place } from "./per-key-ordering.ts";
 import { LargeReads } from "../reads/large-read.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
 import { checkFitsLine } from "../connection/line-fit.ts";
-import { ManyOperations } from "./bulk.ts";
+import { BulkRunner } from "./bulk.ts";
 import { NodeSessions } from "../connection/node-sessions.ts";
 import { errorWithoutPrefix, withoutPrefix, withPrefix } from "../prefix.ts";
 import type { OperationOptions } from "../options.ts";
@@ -58,7 +58,7 @@ type AnyToResult = (answer: object | null, message: ClientMessage) => unknown;
 export type TimeLimits = Pick<OperationOptions, "timeoutMs" | "signal">;
 
 export class OperationRunner {
-  readonly many = new ManyOperations();
+  readonly many = new BulkRunner();
   readonly #finder: LeaderFinder;
   readonly #nodes: NodeSessions;
   readonly #largeReads: LargeReads;
