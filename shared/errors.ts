@@ -42,7 +42,7 @@ export const ERRORS = {
   UNSUPPORTED_PROTOCOL: definite(
     false,
     400,
-    "the two sides have no protocol version in common; the message says which one to upgrade",
+    "one side runs a version that is too old; the message says what to upgrade",
   ),
   // Authentication and authorization.
   UNAUTHORIZED: definite(false, 401, "the token is missing or wrong"),

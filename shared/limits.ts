@@ -167,8 +167,6 @@ export const WATCHES_MAX = 100_000;
 export const WATCH_PREFIX_BYTES_MAX = 32 * 1024 * 1024;
 /** The same for those with a connection each, as over REST. A slow one can buffer a megabyte. */
 export const SINGLE_WATCHES_MAX = 2_000;
-/** All watches of a leader without `sharesWatches`. */
-export const OLDER_LEADER_WATCHES_MAX = 1_000;
 /** Keys and values that a client keeps for each `live`. */
 export const LIVE_BYTES_MAX = 64 * 1024 * 1024;
 /** Issues of a schema that an INVALID_VALUE error keeps, and the length of each of their texts. */

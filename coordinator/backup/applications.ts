@@ -10,7 +10,7 @@ import type { Session } from "../../shared/client/connection/session.ts";
 import { KvError } from "../../shared/errors.ts";
 import { type Application, parseApplications } from "../../shared/model/applications.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
-import { checkFitsLine, isSameTable, undefinedIfOlder } from "../../shared/protocol/application-transfer.ts";
+import { checkFitsLine, isSameTable } from "../../shared/protocol/application-transfer.ts";
 
 const LEADER_MS = 1_000;
 /** A large table may have to cross a slow link. */
@@ -32,13 +32,12 @@ export class ClusterApplications {
     return new ClusterApplications(internals.finder);
   }
 
-  /** Undefined if the leader is too old to have applications. @throws KvError */
-  read(): Promise<readonly Application[] | undefined> {
+  /** @throws KvError */
+  read(): Promise<readonly Application[]> {
     return this.#atLeader(async (session) => {
       const known = this.#known?.session === session ? this.#known : undefined;
       const request = { op: "exportapps", ...(known && { ballot: known.ballot }) } as const;
-      const answer = await session.call(request, undefined, CALL).catch(undefinedIfOlder);
-      if (answer === undefined) return undefined;
+      const answer = await session.call(request, undefined, CALL);
       const table = known && answer.applications === undefined ? known.table : parseApplications(answer.applications);
       this.#known = { session, ballot: answer.ballot, table };
       return table;
@@ -47,10 +46,7 @@ export class ClusterApplications {
 
   /** Writes only if the cluster has another table. @throws KvError */
   async replace(applications: readonly Application[]): Promise<void> {
-    const present = await this.read();
-    if (isSameTable(present ?? [], applications)) return;
-    if (present === undefined)
-      throw new KvError("UNSUPPORTED_PROTOCOL", "the other cluster is older and knows no applications: upgrade it");
+    if (isSameTable(await this.read(), applications)) return;
     checkFitsLine(applications, this.#finder.valueBytesMax);
     await this.#atLeader((session) => session.call({ op: "importapps", applications, replace: true }, undefined, CALL));
   }

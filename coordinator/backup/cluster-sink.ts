@@ -75,7 +75,7 @@ export class ClusterSink implements Sink {
     if (text !== undefined) return parseCheckpoint(text).cursor;
     for await (const _key of this.#kv.scan())
       throw new KvError("BAD_REQUEST", "the other cluster has data of its own: --to needs an empty one");
-    if (((await this.#applications.read()) ?? []).length > 0)
+    if ((await this.#applications.read()).length > 0)
       throw new KvError("BAD_REQUEST", "the other cluster has applications of its own: --to needs an empty one");
     await this.#kv.put(FOLLOW_KEY, "");
     return undefined;

@@ -49,10 +49,10 @@ export async function switchOver(
 ): Promise<Switched> {
   using source = new SourceWrites(finder);
   const [original, copy] = [new ClusterApplications(finder), ClusterApplications.of(target)];
-  let applications: readonly Application[] | undefined;
+  let applications: readonly Application[] = [];
   const copyApplications = async (): Promise<undefined> => {
     applications = await original.read();
-    if (applications) await copy.replace(applications);
+    await copy.replace(applications);
   };
   for (;;) {
     const obstacle = await obstacleTo(source, target)
@@ -67,7 +67,7 @@ export async function switchOver(
   const followerEnded = await endFollower(target);
   await source.untilCurrent(ANSWER_MS);
   const latest = await original.read().catch(() => applications); // the source may be gone by now
-  if (latest) await copy.replace(latest);
+  await copy.replace(latest);
   if (compare(source.needed, proven) === 0) return { version: format(proven), followerEnded };
   const text = `${source.lastKey} was written in the first cluster while the follower ended, and may be missing in the second one; stop the application that wrote it, and copy its keys with export and import`;
   throw new KvError("CONDITION_FAILED", text);

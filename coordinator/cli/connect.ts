@@ -282,6 +282,8 @@ function unreachable(reasons: readonly KvError[], usualAdvice: string, token?: s
   // Every address refused for a specific reason, such as a missing token.
   if (reasons.every(({ code }) => code !== "NODE_UNREACHABLE")) return first;
   // Advice about addresses would only distract.
+  const tooOld = reasons.find(({ code }) => code === "UNSUPPORTED_PROTOCOL");
+  if (tooOld) return tooOld;
   const refusal = reasons.find(({ code }) => code === "UNAUTHORIZED");
   if (refusal && resemblesAppToken(token)) return refusal;
   const text = reasonsText(reasons);

@@ -13,6 +13,7 @@ import { KvError } from "../../shared/errors.ts";
 import { fnv1a } from "../../shared/model/hash.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
 import type { CoordinatorRole } from "../../shared/protocol/client-messages.ts";
+import { REVISION } from "../../shared/protocol/version.ts";
 import { type ClusterId, format } from "../../shared/model/record.ts";
 import { Timers } from "../../shared/timers.ts";
 import type { Agreement, WonEpoch } from "./election/agreement.ts";
@@ -327,6 +328,7 @@ export class Coordinator {
   #hello(): Readonly<Record<string, unknown>> {
     const leading = this.#leader?.active === true ? this.#leader : undefined;
     return {
+      revision: REVISION,
       role: this.#role,
       cluster: this.#cluster ?? null,
       epoch: this.#leader?.epoch.number ?? this.#otherLeader?.epoch ?? 0,

@@ -13,7 +13,7 @@ import type { AtomicChange, AtomicRequest } from "../../shared/protocol/atomic.t
 import { hiddenPrefix } from "../../shared/model/applications.ts";
 import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";
 import type { Level, UpdateName } from "../../shared/protocol/operations.ts";
-import { checkIsSorted, type SortedScan } from "../../shared/protocol/sorted-scan.ts";
+import type { SortedScan } from "../../shared/protocol/sorted-scan.ts";
 import { parsePair, type WireValue } from "../../shared/model/record.ts";
 import { fitsOlderLines } from "../../shared/model/value.ts";
 import { preferred } from "./answers.ts";
@@ -199,7 +199,6 @@ function listRoute(backend: Backend): PlainRoute {
     handle: async (request) => {
       const query = request.query as SortedScan;
       const answer = await backend.for(request).call<"scan">({ op: "scan", ...query });
-      checkIsSorted(query, answer);
       return fieldsOf(answer);
     },
   };

@@ -65,7 +65,7 @@ export class ChangeFeed {
     this.#setPaused(false);
   }
 
-  /** Asks for the next cursor now. A leader of an older version sends it within a second. */
+  /** Asks for the next cursor now. */
   requestCursor(): void {
     this.#subscription.link?.requestCursor(this.#subscription);
   }

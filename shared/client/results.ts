@@ -105,8 +105,6 @@ export function toNumberCounter(
   const isRefused = !rest.applied && wanted >= (bounds.min ?? wanted) && wanted <= (bounds.max ?? wanted);
   if (!isRefused && Number.isSafeInteger(Number(value))) return { value: Number(value), ...rest };
   const text = `"${key}" is ${value}, and numbers are exact only up to 2^53: use increment("${key}", ${by}n)`;
-  // Only a coordinator of an earlier release applies it, because it does not support `min`.
-  if (rest.applied) throw new KvError("LOST", `${text}; it was changed`);
   throw new KvError("NOT_A_NUMBER", `${text}; nothing was changed`);
 }
 
@@ -138,12 +136,9 @@ export function toEntry(answer: GetAnswer | null, { key, consistency }: GetMessa
   return (value as WireValue | null) === null ? null : new Entry({ key, value, version, stale, expiresAt, ttlMs });
 }
 
-export function toPage({ keys, entries, cursor, sorted }: ScanAnswer): {
-  readonly page: ScanPage;
-  readonly sorted: true | undefined;
-} {
+export function toPage({ keys, entries, cursor }: ScanAnswer): ScanPage {
   const found = entries && { entries: entries.map((entry) => new Entry(entry)) };
-  return { page: { keys, ...found, ...(cursor && { cursor }) }, sorted };
+  return { keys, ...found, ...(cursor && { cursor }) };
 }
 
 export function toCount({ distinctKeys }: StatsAnswer): { readonly estimate: number } {

@@ -14,13 +14,8 @@ import { retryConflicts, CONCURRENT } from "./requests/retry-conflicts.ts";
 import type { StreamOf } from "./streams/stream.ts";
 
 const RUNS_MAX = 20;
-/** The read set cannot be validated: too many keys, a read-only token, an older coordinator. */
-const NOT_CHECKABLE: ReadonlySet<ErrorCode> = new Set([
-  "BAD_REQUEST",
-  "TOO_LARGE",
-  "FORBIDDEN",
-  "UNSUPPORTED_PROTOCOL",
-]);
+/** The read set cannot be validated: too many keys, or a read-only token. */
+const NOT_CHECKABLE: ReadonlySet<ErrorCode> = new Set(["BAD_REQUEST", "TOO_LARGE", "FORBIDDEN"]);
 
 interface Store {
   get(key: string, options: OperationOptions): Promise<Entry | null>;

@@ -19,9 +19,3 @@ export function checkFitsLine(applications: readonly Application[], valueBytesMa
 export function isSameTable(a: readonly Application[], b: readonly Application[]): boolean {
   return a === b || JSON.stringify(a) === JSON.stringify(b);
 }
-
-/** For `exportapps`. An older leader forbids a reader every operation that it does not know. */
-export function undefinedIfOlder(error: unknown): undefined {
-  if (error instanceof KvError && (error.code === "BAD_REQUEST" || error.code === "FORBIDDEN")) return undefined;
-  throw error;
-}

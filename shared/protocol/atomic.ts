@@ -39,10 +39,6 @@ export const ATOMIC_FIELDS = {
   increment: ["by", "min", "max"],
 } as const;
 
-export function hasBounds(change: AtomicChange): boolean {
-  return change.op === "increment" && (change.min !== undefined || change.max !== undefined);
-}
-
 /**
  * The size of a transaction's keys and values. Clients check it before sending, because the leader
  * closes the connection on a line that is far too long.

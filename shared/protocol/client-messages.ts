@@ -92,6 +92,8 @@ export type CoordinatorRole = "leader" | "standby" | "new" | "waiting";
 
 export interface ClientHelloAnswer extends Ok {
   readonly protocol: number;
+  /** Read it with `revisionOf` (version.ts). */
+  readonly revision?: number;
   readonly role: CoordinatorRole;
   readonly cluster: ClusterId | null;
   /** Of the leader that this coordinator knows. 0 if it knows none. */
@@ -106,24 +108,6 @@ export interface ClientHelloAnswer extends Ok {
   /** `./runtime up` has started this coordinator for the project in this directory. */
   readonly directory?: string;
   readonly valueBytesMax: number;
-  /** The coordinator accepts compact requests. */
-  readonly compact?: boolean;
-  /** It accepts large text as base64 (see shared/net/large-values.ts). */
-  readonly encodedText?: boolean;
-  /** It accepts short text in that form, too, and stores text however long its JSON is. */
-  readonly anyText?: boolean;
-  /** It supports transactions. */
-  readonly atomic?: boolean;
-  /** It enforces `min` and `max` of the increments in a transaction. */
-  readonly atomicBounds?: boolean;
-  /** It supports pub/sub. */
-  readonly relays?: boolean;
-  /** It supports `reserve`. */
-  readonly reserves?: boolean;
-  /** It accepts increments as compact rows. */
-  readonly incrementRows?: boolean;
-  /** It supports `watches`: many watches on one connection. */
-  readonly sharesWatches?: boolean;
   /** What the client's token opens, if it is an application's. */
   readonly grant?: Grant;
   /** From a leader, with `grant`: as in `status`, which an application may not ask for. */
@@ -217,9 +201,9 @@ export interface ScanAnswer extends Ok {
   readonly keys: readonly string[];
   /** With `values`: the same keys, each with its value. */
   readonly entries?: readonly ScannedEntry[];
-  /** The keys are sorted, and within the requested range. Older leaders ignore order and range. */
+  /** The keys are sorted, and within the requested range. */
   readonly sorted?: true;
-  /** With `count`: the number of keys in this page. Older leaders list them instead. */
+  /** With `count`: the number of keys in this page. */
   readonly count?: number;
   /** Where the next page begins. Absent at the end. */
   readonly cursor?: string;
@@ -270,7 +254,7 @@ export interface NodeStatus {
   /** Slowest writes to its disk, over the last ten seconds. */
   readonly diskDelayMs: number | null;
   readonly diskFull: boolean;
-  /** Absent if the node does not answer, or runs an older version. */
+  /** Absent if the node does not answer. */
   readonly diskFreeBytes?: number;
   /** Slots in which it missed a write. */
   readonly missed: number;
@@ -329,7 +313,7 @@ export interface StatusAnswer extends Ok {
   readonly stateAt?: { readonly place: string; readonly answers: boolean; readonly problem?: string };
   /**
    * Whether each partition is stored together, in order. False for a cluster that an older version
-   * created. Undefined from an older leader, which does not sort either.
+   * created.
    */
   readonly sortsKeys?: boolean;
   readonly rf: number;

@@ -338,7 +338,7 @@ export interface ListResult {
   readonly next?: Cursor;
   /** Only with `expiredBy`: none of the values in these slots ever expires. */
   readonly lasting?: true;
-  /** Only with `countAt`. Older nodes list the range instead. */
+  /** Only with `countAt`. */
   readonly counted?: readonly CountedRow[];
 }
 
@@ -352,7 +352,7 @@ export interface DigestResult {
   readonly status: "ok";
   /** In the order of the request. `lane0` and `lane1` are the digest. */
   readonly slots: readonly (readonly [lane0: number, lane1: number, keys: number, tombstones: number, bytes: number])[];
-  /** Each with its last key, except the one that ends the slot. Older nodes omit the field. */
+  /** Each with its last key, except the one that ends the slot. */
   readonly parts?: readonly (readonly [lane0: number, lane1: number, end?: string])[];
   /** If there are more parts: the next page begins after this key. */
   readonly next?: Cursor;

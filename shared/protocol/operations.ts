@@ -61,6 +61,14 @@ interface FieldTypes {
   readonly report: unknown;
 }
 
+/** Marks what the previous release lacks. Clients do not send it there (version.ts). */
+export interface Since {
+  /** The first revision that has it. */
+  readonly revision: number;
+  /** For a raised limit, or a new field of a list's items: whether this value needs it. */
+  readonly when?: (value: unknown) => boolean;
+}
+
 export interface FieldSpec {
   readonly type: keyof FieldTypes;
   readonly optional?: true;
@@ -71,6 +79,7 @@ export interface FieldSpec {
   readonly charsMax?: number;
   /** For people: the REST schemas show it. */
   readonly about?: string;
+  readonly since?: Since;
 }
 
 /**
@@ -93,6 +102,7 @@ export interface OperationSpec {
    * must say nothing about other keys.
    */
   readonly app?: readonly string[];
+  readonly since?: Since;
 }
 
 const CONSISTENCY = {
@@ -431,7 +441,7 @@ export const OPERATIONS = {
       owner: { type: "owner" },
       address: ADDRESS,
       ballot: { type: "ballot" },
-      /** The newest format of the cluster state that the standby reads. Undefined: 2. */
+      /** The newest format of the cluster state that the standby reads, for a leader of 0.4.0. */
       stateFormat: { type: "integer", optional: true, min: 2, max: 1_000 },
       /** A CertificateReport, if the standby uses TLS. */
       certificate: { type: "report", optional: true },

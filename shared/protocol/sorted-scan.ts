@@ -20,12 +20,6 @@ export function needsOrder({ reverse, from, to, count }: Asked): boolean {
   return count === true || reverse === true || from !== undefined || to !== undefined;
 }
 
-/** @throws KvError UNSUPPORTED_PROTOCOL if an older leader has ignored what was asked for */
-export function checkIsSorted(asked: Asked, answer: { readonly sorted?: true | undefined }): void {
-  if (needsOrder(asked) && answer.sorted !== true)
-    throw new KvError("UNSUPPORTED_PROTOCOL", "the leader runs an older version, which does not sort keys: upgrade it");
-}
-
 /** @param prefix The full prefix, as the cluster sees it. @throws KvError BAD_REQUEST */
 export function checkSortedScan(asked: Asked, prefix: string): void {
   if (!needsOrder(asked)) return;

@@ -1,13 +1,68 @@
-// Protocol version negotiation. Each side's `hello` has the range of versions that it speaks, and
-// they use the highest common one.
+// The rule for versions. Servers work with the clients of every release. A process works with the
+// servers of its own and the previous release, and refuses older ones after their `hello`.
 //
-// - 1: no expiry
+// A server's `hello` has its revision, a number that each release raises. What the previous release
+// lacks has a `since` in operations.ts, and is refused before it is sent. No other code asks how old
+// a server is.
+//
+// The protocol version is the encoding, and each side's `hello` has the range that it speaks:
+//
+// - 1: no expiry. A client of this version gets no compact lines, and ignores expiries in answers
 // - 2: values can expire, and compact lines (compact.ts) have a field for it
-//
-// A coordinator or node of version 1 would lose expiries, so it is refused. A client of version 1
-// may connect. It gets no compact lines, and ignores the expiry in other answers.
 
 import { KvError } from "../errors.ts";
+import { isOperation, OPERATIONS, type OperationSpec, type Since } from "./operations.ts";
+
+type Message = Readonly<Record<string, unknown>>;
+
+export const REVISION = 2;
+const REVISION_OLDEST = REVISION - 1;
+
+/** Clients up to 0.4.0 use a feature only if the `hello` of a coordinator has its flag. */
+export const FEATURE_FLAGS = {
+  compact: true,
+  encodedText: true,
+  anyText: true,
+  atomic: true,
+  relays: true,
+  reserves: true,
+  incrementRows: true,
+  atomicBounds: true,
+  sharesWatches: true,
+} as const;
+
+/** 0.4.0 is revision 1. It sends no number, but is the first to send these flags. */
+export function revisionOf({ revision, role, knowsApps, sharesWatches }: Message): number {
+  if (typeof revision === "number") return revision;
+  return (role === "node" ? knowsApps : sharesWatches) === true ? 1 : 0;
+}
+
+/**
+ * The refusal of a server that is older than the previous release. It is `final`, unless the server
+ * names another one as the leader.
+ * @param hello Its answer. One of protocol version 1 answers with an error.
+ */
+export function refusalIfTooOld(address: string, hello: Message): KvError | undefined {
+  const { status, code, role, cluster, leader } = hello;
+  if (status === "ok" ? revisionOf(hello) >= REVISION_OLDEST : code !== "UNSUPPORTED_PROTOCOL") return undefined;
+  const text = `${address} runs a version that is too old for this one: stop all servers, and start them with the new version. They keep their data`;
+  const next = role !== "leader" && typeof leader === "string" ? { leader } : { final: true };
+  return new KvError("UNSUPPORTED_PROTOCOL", text, { address, cluster, ...next });
+}
+
+/** The refusal of a request that needs a later revision than the coordinator has. */
+export function refusalIfTooNew(address: string, revision: number, request: Message): KvError | undefined {
+  const op = String(request["op"]);
+  if (!isOperation(op)) return undefined;
+  const { since, fields }: OperationSpec = OPERATIONS[op];
+  const isLacking = (needs: Since | undefined, value: unknown): boolean =>
+    needs !== undefined && needs.revision > revision && value !== undefined && (needs.when?.(value) ?? true);
+  const field = Object.keys(fields).find((name) => isLacking(fields[name]?.since, request[name]));
+  if (field === undefined && !isLacking(since, request)) return undefined;
+  const what = field === undefined ? op : `this use of ${field} in ${op}`;
+  const text = `${address} runs an older version, which does not support ${what}: upgrade it; nothing was sent`;
+  return new KvError("UNSUPPORTED_PROTOCOL", text, { address });
+}
 
 type Versions = readonly [from: number, to: number];
 

@@ -4,7 +4,7 @@
 import { KvError } from "../../shared/errors.ts";
 import type { Grant } from "../../shared/model/applications.ts";
 import type { HelloRequest, NodeRequestOf } from "../../shared/protocol/node-messages.ts";
-import { CLIENT_VERSIONS, negotiate, PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
+import { CLIENT_VERSIONS, negotiate, PROTOCOL_VERSIONS, REVISION } from "../../shared/protocol/version.ts";
 import type { Control } from "./control.ts";
 import type { PendingAnswer, Voter } from "./voter.ts";
 
@@ -28,6 +28,8 @@ export function hello(
     incarnation: identity.incarnation,
     fence,
     ...facts,
+    revision: REVISION,
+    // Leaders of 0.4.0 and older look for these two.
     encodedText: true,
     knowsApps: true,
     log: control.log,

@@ -14,7 +14,7 @@ import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
 import { LONG } from "../support/long.ts";
 import { type ClusterOptions, ClusterProcess } from "../support/processes/cluster-process.ts";
-import { buildRelease, hasReleases, RELEASES } from "../support/processes/release.ts";
+import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../support/processes/release.ts";
 import { seededRandom } from "../support/random.ts";
 import { Fleet, type Member, PATIENCE_MS, type Plan } from "./bullmq-fleet.ts";
 
@@ -151,10 +151,15 @@ test(
   },
 );
 
-test.skipIf(!hasReleases())("processes of the last release and new ones share a queue on its cluster", async () => {
-  const release = buildRelease(RELEASES.fourth);
+const MIXED = [
+  { commit: RELEASES.fourth, servers: "new" },
+  { commit: PREVIOUS_RELEASE, servers: "its" },
+  ...(LONG ? [{ commit: RELEASES.fifth, servers: "new" }] : []),
+];
+test.skipIf(!hasReleases()).each(MIXED)("$commit and today share a queue on $servers servers", async (mixed) => {
+  const release = buildRelease(mixed.commit);
   const build = pathToFileURL(`${release}/dist/`).href;
-  const { fleet } = await startAll({ build: release });
+  const { fleet } = await startAll({ build: mixed.servers === "its" ? release : undefined });
   await fleet.ended(fleet.start({ role: "producer", adds: KINDS, build }));
   // Each kind of worker dies with jobs, which the other kind or its own may recover.
   await fleet.ended(

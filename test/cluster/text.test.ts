@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ATOMIC_BYTES_MAX, lineBytesMax } from "../../shared/limits.ts";
 import { fitsOlderLines } from "../../shared/model/value.ts";
 import { LONG } from "../support/long.ts";
-import { buildRelease, hasReleases, RELEASES } from "../support/processes/release.ts";
+import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../support/processes/release.ts";
 import { Doors, type Pairs, READERS, type Value, wire, type Writer, WRITERS } from "../support/value-paths.ts";
 
 const KIB = 1024;
@@ -111,12 +111,8 @@ describe.each(LONG ? [16_000, MIB, 4 * MIB] : [MIB])("with --max-value %i", (val
   });
 });
 
-const OLD_RELEASES = LONG ? Object.entries(RELEASES).slice(1) : [];
-describe.runIf(hasReleases()).each(OLD_RELEASES)("with the %s release", (name, commit) => {
-  const knowsTransactions = name !== "second";
-  const writers = Object.entries(WRITERS).filter(
-    ([path, { takes }]) => !path.startsWith("REST") && (takes === "one" || knowsTransactions),
-  );
+describe.runIf(hasReleases()).each(LONG ? [PREVIOUS_RELEASE] : [])("with the servers of %s", (commit) => {
+  const writers = Object.entries(WRITERS).filter(([path]) => !path.startsWith("REST"));
   let doors: Doors;
   beforeAll(async () => {
     doors = await Doors.start({ nodes: 1, build: buildRelease(commit) });

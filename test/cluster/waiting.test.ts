@@ -8,6 +8,7 @@ import { createServer, type AddressInfo } from "node:net";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { describe, expect, test } from "vitest";
+import { REVISION } from "../../shared/protocol/version.ts";
 import { DirectoryInUseError, lockDirectory } from "../../shared/process/directory-lock.ts";
 import { freePort, until } from "../support/processes/cluster-process.ts";
 import { LONG } from "../support/long.ts";
@@ -145,7 +146,15 @@ describe("single commands", () => {
     const mute = createServer((socket) => {
       createInterface({ input: socket }).on("line", (line) => {
         const { id, op } = JSON.parse(line) as { id: number; op: string };
-        const hello = { id, status: "ok", protocol: 1, role: "leader", cluster: "x", epoch: 1, valueBytesMax: 1_000 };
+        const hello = {
+          id,
+          status: "ok",
+          revision: REVISION,
+          role: "leader",
+          cluster: "x",
+          epoch: 1,
+          valueBytesMax: 1_000,
+        };
         if (op === "hello") socket.write(`${JSON.stringify(hello)}\n`);
       });
       socket.on("error", () => {}); // the command closes the connection when it gives up

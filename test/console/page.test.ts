@@ -312,6 +312,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     const counted = new Set<string>();
     answers["scan"] = ({ prefix, limit, count }) => {
       if (count === true && prefix === "bull:0~failed/") return { keys: [], count: 4_321 };
+      if (count === true) return { keys: [], count: 1_234 };
       const [queue = "", list] = String(prefix).split("~");
       if (queue.startsWith("bull:")) counted.add(queue);
       const isLong = queue === "bullmq" || (queue === "bull:0" && (list === "failed/" || list === "delayed/"));
@@ -322,8 +323,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.setViewportSize({ width: 390, height: 844 });
     const firstRow = (): Promise<string[]> => page.locator("#queues tr:first-child td").allTextContents();
     await page.getByRole("link", { name: "Queues" }).click();
-    // The delayed jobs are listed instead of counted, as by an older leader.
-    await expect.poll(firstRow).toEqual(["0", "–", "0", "1,000+", "4,321", "0"]);
+    await expect.poll(firstRow).toEqual(["0", "–", "0", "1,234", "4,321", "0"]);
     await page.getByText("Only the first 20 queues").waitFor();
 
     answers["scan"] = () => ({ status: "error", code: "NO_QUORUM", message: "too few replicas" });

@@ -1,9 +1,6 @@
-// The watches of the real client library, on the virtual clock: its connections, failovers, and
-// leaders of an older version.
+// The watches of the real client library, on the virtual clock: its connections and failovers.
 import { expect, test } from "vitest";
 import type { KvClient, LiveMap } from "../../shared/client/client.ts";
-import { OLDER_LEADER_WATCHES_MAX } from "../../shared/limits.ts";
-import { longTest } from "../support/long.ts";
 import { withClient } from "./scripts/client-library.ts";
 import { FIRST, KEY, ScriptedCluster, SECOND } from "./scripts/script.ts";
 import { sleep } from "./workloads/application.ts";
@@ -16,16 +13,6 @@ function start(): ScriptedCluster {
 
 function connections({ world }: ScriptedCluster, address: string): number {
   return world.network.connectionsOf("client").filter(({ server }) => server.process.name === address).length;
-}
-
-/**
- * Takes the feature out of this coordinator's hello. It still serves `watch`, as an older one does.
- */
-function actOlder(cluster: ScriptedCluster, address: string): void {
-  cluster.drop(({ from, message }) => {
-    if (from === address) Reflect.deleteProperty(message, "sharesWatches");
-    return false;
-  });
 }
 
 function rooms(kv: KvClient, count: number): Promise<LiveMap[]> {
@@ -117,27 +104,14 @@ test("a client that only watches finds the next leader if the first one is cut o
   });
 });
 
-test.each([
-  ["an older leader to a new one", FIRST, [6, 2]],
-  ["a new leader to an older one", SECOND, [2, 6]],
-])("watches survive a failover from %s, which needs a connection for each", async (_, older, expected) => {
+test("watches survive a failover, and share one connection again", async () => {
   const cluster = start();
-  actOlder(cluster, older);
   await withClient(cluster, async (kv) => {
     const copies = await rooms(kv, 5);
     await expectCurrent(kv, copies, "before");
     const before = connections(cluster, FIRST);
     cluster.world.crashCoordinator(FIRST);
     await expectCurrent(kv, copies, "after");
-    expect([before, connections(cluster, SECOND)]).toEqual(expected);
-  });
-});
-
-longTest("at the limit of an older leader, the error says to upgrade it", async () => {
-  const cluster = start();
-  actOlder(cluster, FIRST);
-  await withClient(cluster, async (kv) => {
-    await rooms(kv, OLDER_LEADER_WATCHES_MAX);
-    await expect(kv.live()).rejects.toThrow("runs an older version, which serves 1000 watches in all: upgrade it");
+    expect([before, connections(cluster, SECOND)]).toEqual([2, 2]);
   });
 });

@@ -10,7 +10,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { allSlots, PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
 import type { LogPosition } from "../../../shared/model/log-positions.ts";
 import type { TopologyChange } from "../../../shared/protocol/client-messages.ts";
-import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import { type Ballot, type ClusterId, isZone, type OwnerId } from "../../../shared/model/record.ts";
 import type { Links } from "../replicas/links.ts";
 import { FIRST_STAMP } from "../replicas/peers.ts";
@@ -91,8 +91,7 @@ function firstState(
 export interface NodeIdentity {
   readonly cluster: string | null;
   readonly incarnation: ClusterState["members"][number]["incarnation"];
-  /** Older versions do not say it. */
-  readonly log?: LogPosition;
+  readonly log: LogPosition;
   readonly zone?: string | undefined;
 }
 
@@ -104,7 +103,8 @@ export function* handshake(links: Links, address: string): Coroutine<NodeIdentit
   while (!(link.isUp("control") && link.isUp("data")) && timers.now < until)
     yield* wait(sleep(timers, CONNECT_POLL_MS));
   const answer = yield* wait(link.call({ op: "hello", versions: PROTOCOL_VERSIONS }, ADOPT_TIMEOUT_MS));
-  if (answer["code"] === "UNSUPPORTED_PROTOCOL") return new KvError("UNSUPPORTED_PROTOCOL", String(answer["message"]));
+  const refusal = refusalIfTooOld(address, answer);
+  if (refusal) return new KvError(refusal.code, refusal.message); // its details are for clients of that node
   if (answer["status"] !== "ok") {
     const port = address.slice(address.lastIndexOf(":") + 1);
     return new KvError(
@@ -120,11 +120,6 @@ export function* handshake(links: Links, address: string): Coroutine<NodeIdentit
 /** @param answer The node's refusal of `init` or `adopt`. */
 export function notAdded(address: string, { code, message }: Readonly<Record<string, unknown>>): KvError {
   if (code === "NODE_TAKEN") return new KvError("NODE_TAKEN", String(message));
-  if (code === "BAD_REQUEST" && String(message).startsWith("seed"))
-    return new KvError(
-      "UNSUPPORTED_PROTOCOL",
-      `the node at ${address} runs an older version, which cannot store keys with a sort key: upgrade it`,
-    );
   return new KvError("NODE_UNREACHABLE", `the node at ${address} could not be added: ${String(message)}`);
 }
 

@@ -15,6 +15,7 @@ import { HEARTBEAT_MS } from "../../../shared/limits.ts";
 import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import { type Ballot, type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
+import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Links } from "../replicas/links.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
@@ -147,13 +148,18 @@ export class Standby {
     if (result.type === "noCluster") this.#host.noClusterYet();
   }
 
-  /** Follows a leader while it is alive. Returns the reason for the next campaign. */
+  /**
+   * Follows a leader while it is alive. Returns the reason for the next campaign.
+   * @throws KvError if the leader is too old. That ends the process, which could otherwise take over
+   * a cluster whose nodes it refuses.
+   */
   *#follow(found: OtherLeader): Coroutine<CampaignReason> {
     const { timers, links, random } = this.#host;
     const link = links.to(found.address);
     const leaderTimeoutMs = this.#electionTimeoutMs();
     let lastSeenAt = timers.now;
     let downSince: number | undefined;
+    let isGreeted = false;
     this.sawEpoch(found.epoch);
     this.#host.following(found);
     while (!this.#host.stopped() && timers.now - lastSeenAt < leaderTimeoutMs) {
@@ -168,15 +174,16 @@ export class Standby {
       const ballot = this.#newest?.ballot ?? ZERO;
       const certificate = this.#host.certificate?.();
       const dueAt = timers.now + leaderTimeoutMs;
-      const answer = yield* wait(
-        link.call(
-          { op: "follow", owner, address, ballot, stateFormat: STATE_FORMAT, ...(certificate && { certificate }) },
-          leaderTimeoutMs,
-        ),
-      );
+      const request = isGreeted
+        ? { op: "follow", owner, address, ballot, stateFormat: STATE_FORMAT, ...(certificate && { certificate }) }
+        : { op: "hello", versions: PROTOCOL_VERSIONS };
+      const answer = yield* wait(link.call(request, leaderTimeoutMs));
+      const refusal = isGreeted ? undefined : refusalIfTooOld(found.address, answer);
+      if (refusal) throw refusal;
       if (answer["status"] === "ok") {
         lastSeenAt = timers.now;
-        if (this.#applyFollowAnswer(answer as unknown as FollowAnswer)) return "handed over";
+        if (isGreeted && this.#applyFollowAnswer(answer as unknown as FollowAnswer)) return "handed over";
+        isGreeted = true;
       } else if (answer["code"] === NO_MAJORITY.code) return "suspect";
       else if (answer["code"] !== "LOST" && answer["code"] !== "NODE_UNREACHABLE") return "vacant"; // no longer the leader
       else if (timers.now - dueAt > LATE_MS) lastSeenAt = timers.now;

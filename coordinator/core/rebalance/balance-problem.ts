@@ -15,7 +15,7 @@ const BYTES_MIN = 64 * 1024 * 1024;
 /** After this time, `status` does without the name. */
 const NAME_TIMEOUT_MS = 300;
 
-/** @param answers What the nodes answer to `stats`. Older ones do not report their largest slot. */
+/** @param answers What the nodes answer to `stats`. */
 export function* balanceProblem(
   { peers, slots }: Pick<Epoch, "peers" | "slots">,
   answers: NodeAnswers,

@@ -12,7 +12,7 @@
 // Steps 2 to 5 usually take milliseconds. Until the commit everything can be undone, and then the
 // old members keep the slot. `handOver` and `undo` release the held slots.
 
-import { assertState, type ClusterState, encodeState, FORMAT_PURGED } from "../../../shared/model/cluster-state.ts";
+import { assertState, type ClusterState, encodeState } from "../../../shared/model/cluster-state.ts";
 import { all, type Coroutine, type Future, run, wait } from "../coroutine.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Peer } from "../replicas/peers.ts";
@@ -132,7 +132,7 @@ function* handOver(
 function* commit({ epoch, changes, stamp, rewrites, applyPlacements }: Migration): Coroutine<boolean> {
   // If copies are given up, keys may be gone without a delete. Watchers have to resynchronize (W4).
   const losesCopies = changes.some(({ slot, old }) => old.length < epoch.slot(slot).members.length);
-  const purged = losesCopies && epoch.everyCoordinatorReads(FORMAT_PURGED) ? epoch.nextVersion() : undefined;
+  const purged = losesCopies ? epoch.nextVersion() : undefined;
   const change = purged ? (state: ClusterState) => ({ ...applyPlacements(state), purged }) : applyPlacements;
   if (!(yield* epoch.propose(change))) return false;
   for (const { slot, next, added } of changes) {

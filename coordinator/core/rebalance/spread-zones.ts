@@ -4,7 +4,7 @@
 // every coordinator can read zones in the cluster state. So a rolling restart moves data once,
 // after its last node. A node that comes back without a zone keeps the one that it had.
 
-import { type ClusterState, type Member, FORMAT_ZONES } from "../../../shared/model/cluster-state.ts";
+import type { ClusterState, Member } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { ZonesChange } from "../../../shared/protocol/client-messages.ts";
@@ -21,7 +21,7 @@ export function* followZones(epoch: Epoch, topology: Topology): Coroutine<void> 
   let asked = "";
   while (epoch.active()) {
     yield* wait(sleep(epoch.timers, epoch.timers.untilBeat(CHECK_MS)));
-    if (!epoch.active() || !epoch.everyCoordinatorReads(FORMAT_ZONES)) continue;
+    if (!epoch.active()) continue;
     const change = newZones(epoch); // M8
     // An operator may have cancelled the same change.
     if (!change || asked === JSON.stringify(change)) continue;
@@ -57,15 +57,11 @@ export function whyZonesWait(epoch: Epoch): string | undefined {
   const { members } = epoch.state;
   if (hasZones(members)) return undefined;
   const missing = nodesWithoutZone(epoch);
-  if (missing.length === members.length) return undefined;
-  if (missing.length > 0) {
-    const [have, them] = missing.length === 1 ? ["has", "it"] : ["have", "them"];
-    const why = `zones have no effect yet, because ${missing.join(" and ")} ${have} none. Start ${them} with --zone`;
-    // Until the last node has its zone, a correction moves no data.
-    return [why, ...caseWarnings(members.map((member) => reportedZone(epoch, member)))].join(". ");
-  }
-  if (epoch.everyCoordinatorReads(FORMAT_ZONES)) return undefined;
-  return "zones have no effect yet, because a standby runs an older version. Upgrade it";
+  if (missing.length === 0 || missing.length === members.length) return undefined;
+  const [have, them] = missing.length === 1 ? ["has", "it"] : ["have", "them"];
+  const why = `zones have no effect yet, because ${missing.join(" and ")} ${have} none. Start ${them} with --zone`;
+  // Until the last node has its zone, a correction moves no data.
+  return [why, ...caseWarnings(members.map((member) => reportedZone(epoch, member)))].join(". ");
 }
 
 /** Refuses a node that would bring copies of unknown places into a cluster with zones. */

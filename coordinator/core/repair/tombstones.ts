@@ -11,7 +11,6 @@
 //
 // If a member misses step 3, it keeps a tombstone too many, which is harmless.
 
-import { FORMAT_PURGED } from "../../../shared/model/cluster-state.ts";
 import { all, type Coroutine, type Future, gather, run, wait } from "../coroutine.ts";
 import { PAGE_KEYS_MAX } from "../../../shared/limits.ts";
 import type { OpResult } from "../../../shared/protocol/node-messages.ts";
@@ -87,7 +86,6 @@ export class TombstoneGc {
     const epoch = this.#epoch;
     const isAnnounced = (): boolean => compare(epoch.state.purged ?? ZERO, upTo) >= 0;
     if (isAnnounced()) return true;
-    if (!epoch.everyCoordinatorReads(FORMAT_PURGED)) return false;
     // While etcd is down, this takes until it is back.
     if (this.#announcing?.done !== false)
       this.#announcing = run(

@@ -76,7 +76,6 @@ export class Link {
   readonly #host: LinkHost;
   readonly #up: Record<Channel, boolean> = { data: false, bulk: false, control: false };
   #target: Addressed | undefined;
-  #knowsEncoded = false;
   #reads = new Operations();
   #writes = new Operations();
   #bulkWrites = new Operations();
@@ -138,14 +137,10 @@ export class Link {
     return this.#target;
   }
 
-  /**
-   * Set after the handshake, when it is certain which node answers at this address.
-   * @param knowsEncoded Whether the node takes large text as base64.
-   */
-  setTarget(target: Addressed | undefined, knowsEncoded = false): void {
+  /** Set after the handshake, when it is certain which node answers at this address. */
+  setTarget(target: Addressed | undefined): void {
     this.#flushLines();
     this.#target = target;
-    this.#knowsEncoded = knowsEncoded;
   }
 
   // Sending.
@@ -245,7 +240,7 @@ export class Link {
     // asked for again on the bulk connection.
     const leavesOutLarge = operations.ops[0]?.op === "read" && channel === "data" && this.#up.bulk;
     const limit = leavesOutLarge ? { valueBytesMax: BULK_BYTES_MIN } : {};
-    const ops = this.#knowsEncoded ? operations.ops : operations.ops.map(withoutEncoded);
+    const { ops } = operations;
     const time = ops.some(expires) ? this.#host.heartbeatTime?.() : undefined;
     this.#host.send(this, channel, { id, op: "batch", ...target, ...limit, ...time, ops });
   }
@@ -401,11 +396,6 @@ function resultsIn({ found, results }: Answer, ops: readonly DataOp[]): readonly
   if (!Array.isArray(found)) return results as readonly OpResult[] | undefined;
   const count = Math.min(found.length / FOUND_FIELDS, ops.length);
   return ops.slice(0, count).map((op, index) => foundAt(found, index, (op as ReadOp).versionOnly === true));
-}
-
-/** For nodes of earlier releases. */
-function withoutEncoded(op: DataOp): DataOp {
-  return "encoded" in op ? { ...op } : op;
 }
 
 function expires(op: DataOp): boolean {

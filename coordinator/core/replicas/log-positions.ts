@@ -101,7 +101,6 @@ export function timesOldDataAccepted(log: unknown): number {
   return isPosition(log) ? Math.floor(log[1] / OLD_DATA_ACCEPTED) : 0;
 }
 
-/** Nodes of older versions do not report it. */
 function isPosition(log: unknown): log is LogPosition {
   return Array.isArray(log) && typeof log[0] === "string" && typeof log[1] === "number";
 }

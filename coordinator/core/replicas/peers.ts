@@ -9,7 +9,7 @@ import { type Coroutine, type Future, resolved, run, sleep, wait } from "../coro
 import { SLOTS } from "../../../shared/limits.ts";
 import type { NodeState } from "../../../shared/protocol/client-messages.ts";
 import type { DataOp, OpResult, RolesResult, SlotsResult } from "../../../shared/protocol/node-messages.ts";
-import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import { compare, equal, format, isZero, isZone, type NodeId, type Stamp } from "../../../shared/model/record.ts";
 import type { Leadership } from "../election/agreement.ts";
 import type { Slot } from "../sequencer/slot.ts";
@@ -243,7 +243,6 @@ export class Peers {
     const { cluster } = this.#host.state();
     const { logs } = this.#host;
     const { address: leader, epoch } = this.#host.leading;
-    let knowsEncoded = false;
     for (;;) {
       const asked = logs.changes;
       const position = logs.of(peer.member.incarnation);
@@ -254,8 +253,6 @@ export class Peers {
         const times = timesOldDataAccepted(answer["log"]);
         if (times > 0 && (yield* this.#host.acceptedOldData(peer.member, times))) return;
         if (answer["tailCut"] === true) this.#host.lostLogTail(peer.id);
-        knowsEncoded = answer["encodedText"] === true;
-        peer.knowsApps = answer["knowsApps"] === true;
         peer.zone = isZone(answer["zone"]) ? answer["zone"] : undefined;
         break;
       }
@@ -263,7 +260,7 @@ export class Peers {
       if (!isCurrent()) return;
     }
     const { incarnation } = peer.member;
-    link.setTarget({ cluster, node: peer.id, incarnation, epoch }, knowsEncoded);
+    link.setTarget({ cluster, node: peer.id, incarnation, epoch });
     yield* this.#correctRoles(peer, isCurrent);
   }
 
@@ -281,12 +278,13 @@ export class Peers {
   #isExpectedNode(peer: Peer, answer: Answer, asked: number): boolean {
     const before = peer.refusedBecause;
     const { member } = peer;
-    if (answer["status"] === "ok") {
+    peer.refusedBecause = refusalIfTooOld(member.address, answer)?.message;
+    if (answer["status"] === "ok" && peer.refusedBecause === undefined) {
       const position = this.#host.logs.check(answer["log"], asked);
       peer.refusedBecause =
         wrongNodeReason(member, this.#host.state().cluster, answer) ??
         (position === undefined ? undefined : this.replaceOldCopy({ member, address: member.address, position }).text);
-    } else peer.refusedBecause = answer["code"] === "UNSUPPORTED_PROTOCOL" ? String(answer["message"]) : undefined;
+    }
     if (peer.refusedBecause !== undefined && peer.refusedBecause !== before) this.#host.notice(peer.refusedBecause);
     return answer["status"] === "ok" && peer.refusedBecause === undefined;
   }

@@ -40,7 +40,7 @@ type Parts = Map<string | undefined, Digest>;
 /**
  * Asks for the digests of all parts. The first time, a node reads all keys for that.
  * @param throttle Undefined if a client is waiting for the result: then there are no pauses.
- * @returns undefined in the place of a node that does not answer, or is older and knows no parts
+ * @returns undefined in the place of a node that does not answer
  */
 export function* readParts(
   { peers, active }: Epoch,

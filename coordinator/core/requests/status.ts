@@ -76,7 +76,7 @@ export function* status(leader: Leader, followers: readonly FollowerStatus[]): C
   };
 }
 
-/** Processes without TLS, and those of older versions, report no certificate. */
+/** Processes without TLS report no certificate. */
 function certificateStatus(
   leader: Leader,
   answers: NodeAnswers,

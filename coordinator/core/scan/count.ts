@@ -74,7 +74,6 @@ class CountPage {
   *fill(): Coroutine<Body | KvError> {
     while (!this.#isAtEnd && !this.#isFull) {
       const reports = yield* this.#askQuorum();
-      if (reports instanceof KvError) return reports;
       if (!reports && this.#isFull) break;
       const error = reports ? yield* this.#add(reports) : yield* this.#scanPage(undefined);
       if (!this.#leader.active) return new KvError("NOT_LEADER", "this coordinator is no longer the leader; try again");
@@ -94,7 +93,7 @@ class CountPage {
   }
 
   /** The next parts. Undefined if no quorum can count them now. */
-  *#askQuorum(): Coroutine<Reports | KvError | undefined> {
+  *#askQuorum(): Coroutine<Reports | undefined> {
     const { epoch, journals } = this.#leader;
     const slot = this.#slot;
     if (!slot.isRecovered) return undefined;
@@ -113,10 +112,7 @@ class CountPage {
       return yield* this.#askQuorum();
     }
     if (refused.length > 0 || slot.members !== members) return undefined;
-    const reports = answers.map((answer) => (answer as ListResult).counted);
-    if (reports.every((rows) => rows !== undefined)) return reports;
-    const text = `node ${readers[reports.indexOf(undefined)]} runs an older version, which does not count keys`;
-    return new KvError("UNSUPPORTED_PROTOCOL", `${text}: upgrade it, or count what a scan returns`);
+    return answers.map((answer) => (answer as Required<ListResult>).counted);
   }
 
   /** Adds the parts of the first replica, as far as all have come. */

@@ -10,7 +10,6 @@ import type { Cursor } from "../../../shared/protocol/node-messages.ts";
 import type { MeasureResult, Size } from "../../../shared/protocol/usage-messages.ts";
 import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { askNodes, sizesIn, slotSizes } from "../rebalance/slot-sizes.ts";
-import type { Answer } from "../replicas/link.ts";
 import type { Peer } from "../replicas/peers.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
 import { pauseAfter } from "../sequencer/throttle.ts";
@@ -39,7 +38,6 @@ export class Measurement {
   #reported: ReadonlyMap<NodeId, ReadonlyMap<number, Size> | undefined> = new Map();
   /** Nodes that have failed. They are asked again only if no other has the slot. */
   readonly #avoided = new Set<NodeId>();
-  readonly #outdated = new Set<NodeId>();
   #waits = 0;
   #error: KvError | undefined;
 
@@ -91,11 +89,7 @@ export class Measurement {
     }
     yield* wait(all([...shares].map(([peer, share]) => run(this.#readAt(peer, job, share, after)))));
     if (stranded.length === 0 || this.#hasEnded()) return;
-    const outdated = stranded.flatMap((slot) => this.#epoch.slot(slot).members).find((id) => this.#outdated.has(id));
-    if (outdated !== undefined) {
-      const text = `node ${outdated} runs an older version, which does not measure usage: upgrade it`;
-      this.#error = new KvError("UNSUPPORTED_PROTOCOL", text);
-    } else if (this.#waits++ < WAITS_MAX) {
+    if (this.#waits++ < WAITS_MAX) {
       yield* wait(sleep(this.#epoch.timers, WAIT_MS));
       for (const id of this.#avoided) if (this.#epoch.peers.get(id)?.up === true) this.#avoided.delete(id);
       yield* this.#read(job, stranded, after);
@@ -107,7 +101,7 @@ export class Measurement {
     const usable = this.#epoch.slot(slot).members.flatMap((id) => {
       const peer = peers.get(id);
       const isUsable = peer?.up === true && peer.confirmed[slot] === 1;
-      return isUsable && !this.#avoided.has(id) && !this.#outdated.has(id) ? [peer] : [];
+      return isUsable && !this.#avoided.has(id) ? [peer] : [];
     });
     const sizes = usable.map(({ id }) => this.#reported.get(id)?.get(slot));
     const ranks = usable.map((peer, index) => {
@@ -128,7 +122,7 @@ export class Measurement {
       const request = { op: "measure", ...fields, slots, time: this.#epoch.time(), ...(after && { after }) };
       const answer = yield* wait(peer.call(request, PAGE_TIMEOUT_MS));
       if (answer["status"] !== "ok") {
-        (isOutdated(answer) ? this.#outdated : this.#avoided).add(peer.id);
+        this.#avoided.add(peer.id);
         return yield* this.#read(job, slots, after);
       }
       const page = answer as unknown as MeasureResult;
@@ -145,9 +139,4 @@ interface Job {
   readonly prefix: string;
   readonly limit: number;
   readonly skipped: readonly string[];
-}
-
-/** Whether a node has refused a request because its release does not know it. */
-export function isOutdated({ code, message }: Answer): boolean {
-  return code === "BAD_REQUEST" && String(message).includes("unknown operation");
 }

@@ -19,7 +19,6 @@ import type {
 import { all, type Coroutine, run, wait } from "../coroutine.ts";
 import type { Metrics } from "../requests/metrics.ts";
 import type { Epoch } from "../sequencer/epoch.ts";
-import { isOutdated } from "./measurement.ts";
 import { Sizes } from "./sizes.ts";
 
 const TRAFFIC_TIMEOUT_MS = 1_000;
@@ -121,9 +120,8 @@ export class UsageRequests {
     const notes: string[] = [];
     for (const [index, { id }] of asked.entries()) {
       const answer = answers[index] ?? {};
-      const problem = isOutdated(answer) ? "runs an older version" : "does not answer";
       if (answer["status"] === "ok") direct.set(id, answer as unknown as TrafficReport);
-      else notes.push(`node ${id} ${problem}, so reads that go straight to it are not counted`);
+      else notes.push(`node ${id} does not answer, so reads that go straight to it are not counted`);
     }
     const { reads, writes } = this.#metrics;
     return { reads: reads.report(timers.now, options), writes: writes.report(timers.now, options), direct, notes };

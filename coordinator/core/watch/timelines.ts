@@ -2,7 +2,7 @@
 //
 // When old data directories are put back, epochs are won a second time, and versions repeat. So
 // each election also records a random name for its epoch, the timeline, and cursors carry it.
-import { type ClusterState, FORMAT_PURGED, type Member } from "../../../shared/model/cluster-state.ts";
+import type { ClusterState, Member } from "../../../shared/model/cluster-state.ts";
 import type { Coroutine } from "../coroutine.ts";
 import type { Cursor } from "../../../shared/protocol/cursor.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
@@ -41,7 +41,7 @@ export function isOnLostTimeline(state: ClusterState, { version: [epoch], timeli
 export function* expireCursors(epoch: Epoch, { incarnation }: Member, times: number): Coroutine<boolean> {
   const isUnrecorded = (member: Member): boolean =>
     member.incarnation === incarnation && (member.oldDataAccepted ?? 0) < times;
-  if (!epoch.state.members.some(isUnrecorded) || !epoch.everyCoordinatorReads(FORMAT_PURGED)) return false;
+  if (!epoch.state.members.some(isUnrecorded)) return false;
   yield* epoch.propose((state) => ({
     ...state,
     purged: [epoch.number + 1, 0],

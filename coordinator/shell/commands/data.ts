@@ -10,7 +10,7 @@ import type {
   WhereAnswer,
 } from "../../../shared/protocol/client-messages.ts";
 import type { Level } from "../../../shared/protocol/operations.ts";
-import { checkIsSorted, type SortedScan } from "../../../shared/protocol/sorted-scan.ts";
+import type { SortedScan } from "../../../shared/protocol/sorted-scan.ts";
 import { isWireValue, valueBytes, type WireValue } from "../../../shared/model/record.ts";
 import { bytesOf, decodeText, fitsOlderLines, textOf, valueOf as valueOfBytes } from "../../../shared/model/value.ts";
 import {
@@ -277,7 +277,6 @@ export async function* pagesOf(
     } as const;
     const ask = (): Promise<ScanAnswer> => context.call<"scan">(request);
     const page = cursor === undefined ? await ask() : await context.retry(ask);
-    checkIsSorted(range, page);
     yield page;
     left -= page.keys.length;
     cursor = page.cursor;

@@ -4,9 +4,8 @@
 // replacement cluster that has no applications. The original cluster knows better than its backup.
 import { KvError } from "../../../shared/errors.ts";
 import type { Application } from "../../../shared/model/applications.ts";
-import { checkFitsLine, isSameTable, undefinedIfOlder } from "../../../shared/protocol/application-transfer.ts";
+import { checkFitsLine, isSameTable } from "../../../shared/protocol/application-transfer.ts";
 import type { SavedApplications, ShellContext } from "../command.ts";
-import { UsageError } from "../failure.ts";
 import { countOf } from "../text.ts";
 
 export interface ApplicationsPlan {
@@ -16,19 +15,14 @@ export interface ApplicationsPlan {
   readonly notes: readonly string[];
 }
 
-/** Writes nothing. @throws UsageError, KvError if the cluster cannot have these applications */
+/** Writes nothing. @throws KvError if the cluster cannot have these applications */
 export async function planApplications(
   context: ShellContext,
   saved: SavedApplications | undefined,
   isOtherCluster: boolean,
 ): Promise<ApplicationsPlan> {
   if (saved === undefined || saved.applications.length === 0) return { install: [], notes: [] };
-  const answer = await context.call<"exportapps">({ op: "exportapps" }).catch(undefinedIfOlder);
-  if (answer === undefined)
-    throw new UsageError("the backup has applications, and this cluster is too old for them; nothing was changed", {
-      hint: "upgrade it, or restore without applications: --keys-only",
-    });
-  const { applications: present = [] } = answer;
+  const { applications: present = [] } = await context.call<"exportapps">({ op: "exportapps" });
   if (isSameTable(present, saved.applications)) return { install: [], notes: [] };
   if (present.length === 0 && isOtherCluster) {
     checkFitsLine(saved.applications, await context.valueBytesMax());

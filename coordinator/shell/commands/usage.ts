@@ -1,6 +1,5 @@
 // The commands that show who fills the disk, and which keys are hot.
 
-import { KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_MAX, HOT_KEYS_MAX, USAGE_LIMIT_MAX } from "../../../shared/limits.ts";
 import type { HotKey, HotKeysAnswer, Size, UsageAnswer } from "../../../shared/protocol/usage-messages.ts";
 import { type Arguments, type CommandSpec, PREFIX, type ShellContext } from "../command.ts";
@@ -23,7 +22,7 @@ export const USAGE: CommandSpec = {
   run: async (context, args) => {
     const prefix = args.words["prefix"] ?? "";
     const request = { op: "usage", prefix, ...limitOf(args, USAGE_LIMIT_MAX), timeoutMs: DEADLINE_MS_MAX } as const;
-    const answer = await context.call<"usage">(request).catch(explainOldLeader);
+    const answer = await context.call<"usage">(request);
     return { lines: usageLines(answer, context), json: withoutId(answer) };
   },
 };
@@ -41,9 +40,7 @@ export const HOTKEYS: CommandSpec = {
   ],
   examples: ["hotkeys", "hotkeys --limit 50"],
   run: async (context, args) => {
-    const answer = await context
-      .call<"hotkeys">({ op: "hotkeys", ...limitOf(args, HOT_KEYS_MAX) })
-      .catch(explainOldLeader);
+    const answer = await context.call<"hotkeys">({ op: "hotkeys", ...limitOf(args, HOT_KEYS_MAX) });
     return { lines: hotKeyLines(answer, context), json: withoutId(answer) };
   },
 };
@@ -51,11 +48,6 @@ export const HOTKEYS: CommandSpec = {
 function limitOf(args: Arguments, max: number): { readonly limit?: number } {
   const limit = numberOption(args, "limit", { min: 1, max });
   return limit === undefined ? {} : { limit };
-}
-
-function explainOldLeader(error: unknown): never {
-  if (!(error instanceof KvError) || !error.message.startsWith("op: unknown operation")) throw error;
-  throw new KvError("UNSUPPORTED_PROTOCOL", "the leader runs an older version, which lacks this command: upgrade it");
 }
 
 /** A longer prefix is left out of the names, or their different ends would be cut off. */

@@ -9,7 +9,7 @@ import type { PlainAnswer } from "../../protocol/client-messages.ts";
 import { isOperation, isBatchable, OPERATIONS } from "../../protocol/operations.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { onAbort } from "../requests/abort.ts";
-import { errorOf, LineBuilder, type SessionMessage } from "./wire.ts";
+import { errorOf, LineBuilder, type ClientMessage, type SessionMessage } from "./wire.ts";
 
 /**
  * A request with its callbacks. It can be submitted once, and from then on `Calls` owns its mutable
@@ -17,8 +17,8 @@ import { errorOf, LineBuilder, type SessionMessage } from "./wire.ts";
  */
 export interface Call {
   readonly op: SessionMessage["op"];
-  /** The request, if it may need a feature that an older coordinator lacks. */
-  readonly message?: object;
+  /** The request, if it is for a coordinator. */
+  readonly message?: ClientMessage | SessionMessage;
   readonly signal: AbortSignal | undefined;
   /** On the monotonic clock, in ms. Infinity once a long operation has reported progress. */
   readonly deadlineAtMs: number;

@@ -346,14 +346,10 @@ export class RelayedChannels implements Channels {
       this.#finder.checkLeader(known);
       throw error;
     });
-    const { role, leader, cluster, relays } = session.hello;
+    const { role, leader, cluster } = session.hello;
     const isOurs = cluster === known.hello.cluster || known.hello.cluster === null;
-    if (role === "leader" && isOurs && relays === true) return session;
+    if (role === "leader" && isOurs) return session;
     session.abandon("it relays no messages");
-    if (role === "leader" && isOurs) {
-      const text = `the leader at ${known.address} is older and has no pub/sub: upgrade it; nothing was sent`;
-      throw new KvError("UNSUPPORTED_PROTOCOL", text);
-    }
     this.#finder.notLeader(known, leader);
     return undefined;
   }

@@ -4,17 +4,14 @@
 // long. So a request is sent as plain JSON if that fits, and otherwise its texts are sent as
 //
 //   {"base64":"…","text":true}
-//
-// Text is sent, and thus stored, as bytes only if an older coordinator accepts neither form.
 
 import { KvError } from "../../errors.ts";
 import { JSON_GROWTH_MAX, lineBytesMax } from "../../limits.ts";
 import type { ClientHelloAnswer } from "../../protocol/client-messages.ts";
 import { valueWeight, type WireValue } from "../../model/record.ts";
-import { fitsOlderLines } from "../../model/value.ts";
 
-/** The limits and encodings that a coordinator announces in its hello. */
-export type Receiver = Pick<ClientHelloAnswer, "valueBytesMax" | "encodedText" | "anyText" | "incrementRows">;
+/** The limit that a coordinator announces in its hello. */
+export type Receiver = Pick<ClientHelloAnswer, "valueBytesMax">;
 
 /** The fields of a request that can be long. */
 interface Request {
@@ -29,10 +26,6 @@ interface Request {
 const ADDED_BYTES = 192;
 /** For the other fields of a request, a check or a change. */
 const FIELDS_BYTES = 512;
-/** Without `anyText`, a coordinator accepts base64 as text only from this length on. */
-const ENCODED_TEXT_CHARS_MIN = 16 * 1024;
-/** A shorter text is never sent as bytes. */
-const BYTES_FALLBACK_CHARS_MIN = 8 * 1024;
 
 export function fitsLine(json: string, { valueBytesMax }: Receiver): boolean {
   const bytesMax = lineBytesMax(valueBytesMax) - ADDED_BYTES;
@@ -41,7 +34,7 @@ export function fitsLine(json: string, { valueBytesMax }: Receiver): boolean {
 
 /** The request in its wire form, to be passed to `JSON.stringify` only. */
 export function fitted<Message extends object>(request: Message, receiver: Receiver): Message {
-  return fitsAsItIs(request, receiver) ? request : shortened(request, receiver);
+  return fitsAsItIs(request, receiver) ? request : shortened(request);
 }
 
 /**
@@ -50,9 +43,9 @@ export function fitted<Message extends object>(request: Message, receiver: Recei
  * @throws KvError TOO_LARGE if the request fits in no form
  */
 export function checkFitsLine(request: object, valueBytesMax: number): void {
-  const receiver = { valueBytesMax, anyText: true };
+  const receiver = { valueBytesMax };
   if (fitsAsItIs(request, receiver)) return;
-  const json = JSON.stringify(shortened(request, receiver));
+  const json = JSON.stringify(shortened(request));
   if (fitsLine(json, receiver)) return;
   const size = `the request has ${Math.ceil(Buffer.byteLength(json) / 1024)} KiB when it is encoded`;
   const limit = `this cluster takes ${Math.floor(lineBytesMax(valueBytesMax) / 1024)} KiB`;
@@ -73,24 +66,20 @@ function jsonBytesAtMost({ key = "", value = "", ifValue = "", checks = [], chan
 }
 
 /** The request with each text in its shortest form. */
-function shortened<Message extends object>(request: Message, receiver: Receiver): Message {
+function shortened<Message extends object>(request: Message): Message {
   const { value, ifValue, changes }: Request = request;
   return {
     ...request,
-    ...(typeof value === "string" && { value: shortValue(value, receiver) }),
+    ...(typeof value === "string" && { value: shortValue(value) }),
     // A condition compares bytes.
     ...(typeof ifValue === "string" && { ifValue: shorterAsBytes(ifValue) ?? ifValue }),
-    ...(changes !== undefined && { changes: changes.map((change) => shortened(change, receiver)) }),
+    ...(changes !== undefined && { changes: changes.map((change) => shortened(change)) }),
   };
 }
 
-function shortValue(text: string, { anyText, encodedText }: Receiver): WireValue | { readonly text: true } {
+function shortValue(text: string): WireValue | { readonly text: true } {
   const bytes = shorterAsBytes(text);
-  if (bytes === undefined) return text;
-  const isTakenAsText =
-    anyText || (encodedText && bytes.base64.length >= ENCODED_TEXT_CHARS_MIN && fitsOlderLines(text));
-  if (isTakenAsText) return { ...bytes, text: true };
-  return text.length < BYTES_FALLBACK_CHARS_MIN ? text : bytes;
+  return bytes ? { ...bytes, text: true } : text;
 }
 
 /** Undefined unless base64 is shorter than the text as JSON. */

@@ -5,21 +5,19 @@
 
 import { KvError } from "../../errors.ts";
 import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout } from "../../process/timers.ts";
-import { lacksBounds } from "../../protocol/bounds.ts";
 import { changesKeys } from "../../protocol/operations.ts";
 import { DEADLINE_MS_DEFAULT, lineBytesMax, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
-import { isAppToken } from "../../model/applications.ts";
 import type { Credentials } from "../../net/auth.ts";
 import { NdjsonConnection } from "../../net/connection.ts";
 import { type Address, dial, parseAddress, type TlsMaterial } from "../../net/sockets.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import type { AnswerTo, ClientHelloAnswer, PlainAnswer } from "../../protocol/client-messages.ts";
 import { answersIn } from "../../protocol/compact.ts";
-import { PROTOCOL_VERSIONS } from "../../protocol/version.ts";
+import { PROTOCOL_VERSIONS, refusalIfTooNew, refusalIfTooOld, REVISION, revisionOf } from "../../protocol/version.ts";
 import { parsePair, ZERO } from "../../model/record.ts";
 import { onAbort } from "../requests/abort.ts";
 import { type Call, type CallOptions, Calls, type OnProgress, PromiseCall } from "./calls.ts";
-import { batchBytesMax, LINE_OPS_MAX, type SessionMessage } from "./wire.ts";
+import { batchBytesMax, LINE_OPS_MAX, requestOf, type SessionMessage } from "./wire.ts";
 
 export interface SessionOptions {
   /** The timeout for connecting and hello, and the default for calls, in ms. Default: 2000. */
@@ -75,8 +73,8 @@ const BUFFERED_BYTES_MAX = 8 * 1024 * 1024;
 /**
  * Connects to a coordinator or storage node.
  * @param address `host:port`
- * @throws KvError NODE_UNREACHABLE if there is no answer in time, UNSUPPORTED_PROTOCOL (the message
- * says which side to upgrade), BAD_REQUEST for a malformed address
+ * @throws KvError NODE_UNREACHABLE if there is no answer in time, UNSUPPORTED_PROTOCOL if the server
+ * is too old, BAD_REQUEST for a malformed address
  */
 export async function openSession(address: string, options: SessionOptions = {}): Promise<Session> {
   const timeoutMs = options.timeoutMs ?? DEADLINE_MS_DEFAULT;
@@ -110,6 +108,7 @@ export class Session {
   readonly #calls: Calls;
   readonly #timeoutMs: number;
   #hello: ClientHelloAnswer | null = null;
+  #revision = REVISION;
   #isNode = false;
   #incarnation: string | null = null;
   #epoch = 0;
@@ -218,14 +217,9 @@ export class Session {
 
   /** Like `call`, but with the callbacks of `Call` instead of a promise. */
   submit(call: Call): void {
-    // An older coordinator would reject the whole line, including unrelated requests.
-    if (call.op === "atomic" && !this.#isNode && this.hello.atomic !== true) {
-      const text = `the coordinator at ${this.address} is older and knows no transactions: upgrade it; nothing was sent`;
-      return call.failed(new KvError("UNSUPPORTED_PROTOCOL", text, { address: this.address }));
-    }
-    if ((call.op === "increment" || call.op === "atomic") && !this.#isNode && lacksBounds(call.message, this.hello)) {
-      const text = `the coordinator at ${this.address} is older and cannot enforce this min or max: upgrade it; nothing was sent`;
-      return call.failed(new KvError("UNSUPPORTED_PROTOCOL", text, { address: this.address }));
+    if (this.#revision < REVISION && call.message) {
+      const refusal = refusalIfTooNew(this.address, this.#revision, { ...requestOf(call.message) });
+      if (refusal) return call.failed(refusal);
     }
     // The leader would close the connection, which leaves the outcome unknown.
     if (call.op === "importapps" && Buffer.byteLength(call.json()) > lineBytesMax(this.hello.valueBytesMax) - 1_024) {
@@ -311,12 +305,12 @@ export class Session {
       },
       undefined,
       options,
-    );
-    // An older process that requires no token ignores it. The keys would get no prefix (A3).
-    if (isAppToken(token) && hello.grant === undefined) {
-      const text = `${this.address} runs an older version, which does not know the tokens of applications: upgrade it`;
-      throw new KvError("UNSUPPORTED_PROTOCOL", text, { address: this.address });
-    }
+    ).catch((error: KvError) => {
+      throw refusalIfTooOld(this.address, { code: error.code }) ?? error;
+    });
+    const refusal = refusalIfTooOld(this.address, { ...hello });
+    if (refusal) throw refusal;
+    this.#revision = revisionOf({ ...hello });
     const { role, incarnation } = hello as { role?: unknown; incarnation?: unknown };
     this.#isNode = role === "node";
     if (this.#isNode) this.#connection.expectPayloads();
@@ -327,7 +321,7 @@ export class Session {
       valueBytesMax: numberOr(hello.valueBytesMax, VALUE_BYTES_MAX_DEFAULT),
     };
     if (!this.#isNode) this.#noteVersion(hello["latest"] ?? `${numberOr(hello.epoch, 0)}.0`);
-    if (!this.#isNode && hello.compact === true) this.#calls.useCompactLines();
+    if (!this.#isNode) this.#calls.useCompactLines();
   }
 
   /** Flushes at the end of the turn. A full line is sent at once, so the peer can start on it. */

@@ -1,11 +1,9 @@
 // Keeps the watches of one client connected to the leader, through failovers and disconnects.
 //
 // All of them share one connection, one search for the leader and one timer for retries. Only a
-// follower, or a watch at a leader of an older version, gets a connection of its own
-// (watch-link.ts).
+// follower gets a connection of its own (watch-link.ts).
 import { randomUUID } from "node:crypto";
 import { KvError } from "../../errors.ts";
-import { OLDER_LEADER_WATCHES_MAX } from "../../limits.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearTimeout, setTimeout } from "../../process/timers.ts";
 import { backoffMs } from "../requests/retry.ts";
@@ -31,7 +29,6 @@ export class WatchHub {
   readonly #retrying = new Set<Subscription>();
   #retry: NodeJS.Timeout | undefined;
   #shared: SharedLink | undefined;
-  #ownLinks = 0;
   #isConnecting = false;
 
   constructor(finder: LeaderFinder) {
@@ -69,9 +66,7 @@ export class WatchHub {
   }
 
   async #link(leader: Session): Promise<void> {
-    const isOlder = leader.hello.sharesWatches !== true;
-    for (const subscription of this.#waiting)
-      if (isOlder || subscription.isFollower) this.#linkAlone(subscription, leader);
+    for (const subscription of this.#waiting) if (subscription.isFollower) this.#linkAlone(subscription, leader);
     if (this.#waiting.size === 0) return;
     try {
       this.#share(await this.#open(leader), leader);
@@ -85,15 +80,9 @@ export class WatchHub {
     return this.#finder.open(address, { timeoutMs: DIAL_TIMEOUT_MS, waitingMax: Infinity });
   }
 
-  /** @throws KvError LOST if the session is of no use */
   #share(session: Session, leader: Session): void {
     const finder = this.#finder;
     finder.closeWith(session);
-    if (session.hello.sharesWatches !== true) {
-      session.abandon("it cannot share watches");
-      finder.notLeader(leader, undefined);
-      throw new KvError("LOST", `the coordinator at ${leader.address} was replaced by an older version`);
-    }
     const link = new SharedLink(session, finder, (lost, error) => this.#fail(lost, error));
     this.#shared = link;
     void link.run(this.#owner).then((error) => this.#linkEnded(leader, error));
@@ -105,19 +94,10 @@ export class WatchHub {
   }
 
   #linkAlone(subscription: Subscription, leader: Session): void {
-    const explained = (error: KvError): KvError =>
-      error.code === "OVERLOADED" && leader.hello.sharesWatches !== true ? olderLimit(leader) : error;
-    // The leader would refuse it, and thousands of connections would keep it busy.
-    if (this.#ownLinks >= OLDER_LEADER_WATCHES_MAX) return this.#failWaiting([subscription], olderLimit(leader));
     this.#waiting.delete(subscription);
-    this.#ownLinks++;
-    const link = new OwnLink(subscription);
-    void link
-      .run(this.#open(leader), this.#finder, (lost, error) => this.#fail(lost, explained(error)))
-      .then((error) => {
-        this.#ownLinks--;
-        this.#linkEnded(leader, error);
-      });
+    void new OwnLink(subscription)
+      .run(this.#open(leader), this.#finder, (lost, error) => this.#fail(lost, error))
+      .then((error) => this.#linkEnded(leader, error));
   }
 
   #linkEnded(leader: Session, error: KvError): void {
@@ -146,9 +126,4 @@ export class WatchHub {
     for (const subscription of this.#retrying) this.add(subscription);
     this.#retrying.clear();
   }
-}
-
-function olderLimit({ address }: Session): KvError {
-  const text = `the leader at ${address} runs an older version, which serves ${OLDER_LEADER_WATCHES_MAX} watches in all`;
-  return new KvError("OVERLOADED", `${text}: upgrade it, or close some watches`, { address });
 }

@@ -1,8 +1,7 @@
 // One connection to the leader that carries watches. A link never reconnects: watch-hub.ts opens
 // the next one.
 //
-// A `SharedLink` carries all watches of a client. An `OwnLink` carries one: that of a follower, or
-// any watch at a leader of an older version.
+// A `SharedLink` carries all watches of a client. An `OwnLink` carries one: that of a follower.
 import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearInterval, queueMicrotask, setInterval } from "../../process/timers.ts";
@@ -27,10 +26,7 @@ const WINDOW = 512;
 
 export interface ReachedCursor {
   readonly cursor: string;
-  /**
-   * On the monotonic clock: every write acknowledged before this time has been delivered. With an
-   * older leader, which does not report it, this is the time of arrival.
-   */
+  /** On the monotonic clock: every write acknowledged before this time has been delivered. */
   readonly asOfMs: number;
   /** For a follower: reports to the leader that everything up to the cursor is durable. */
   readonly acknowledge: () => void;

@@ -84,7 +84,7 @@ export type CountMessage =
   | { readonly op: "stats" }
   | { readonly op: "usage"; readonly prefix: string; readonly limit: number; readonly timeoutMs: number };
 
-export function requestOf(message: ClientMessage): SessionMessage {
+export function requestOf(message: ClientMessage | SessionMessage): SessionMessage {
   if (!("more" in message)) return message as SessionMessage; // JSON omits undefined fields
   const { more, ...rest } = message;
   return merged(rest, more ?? {}) as SessionMessage;
@@ -101,16 +101,15 @@ const ENDS: Readonly<Record<Level | "", string>> = {
 /** From this length on, text is sent as base64, which the leader forwards without decoding. */
 const ENCODED_CHARS_MIN = 16 * 1024;
 
-/** A coordinator of the first release, with its default limit. */
-const OLDEST: Receiver = { valueBytesMax: VALUE_BYTES_MAX_DEFAULT };
+const DEFAULT_LIMIT: Receiver = { valueBytesMax: VALUE_BYTES_MAX_DEFAULT };
 
 /** The message as JSON without its opening brace, so that the caller can put more fields first. */
-export function operationJson(message: ClientMessage, receiver = OLDEST): string {
-  const json = usualJson(message, receiver.encodedText === true);
+export function operationJson(message: ClientMessage, receiver = DEFAULT_LIMIT): string {
+  const json = usualJson(message);
   return fitsLine(json, receiver) ? json : JSON.stringify(fitted(requestOf(message), receiver)).slice(1);
 }
 
-function usualJson(message: ClientMessage, encodesText: boolean): string {
+function usualJson(message: ClientMessage): string {
   if (!("key" in message)) return JSON.stringify(message).slice(1);
   const key = jsonEscaped(message.key);
   const end = ENDS[message.consistency ?? ""];
@@ -120,7 +119,7 @@ function usualJson(message: ClientMessage, encodesText: boolean): string {
   const begin = `"op":"${op}"${ttlMs === undefined ? "" : `,"ttlMs":${ttlMs}`}${more},"key":"${key}"`;
   if (value === undefined) return `${begin},"operation":"${operation}${end}`;
   if (typeof value === "string") {
-    const isEncoded = encodesText && value.length >= ENCODED_CHARS_MIN;
+    const isEncoded = value.length >= ENCODED_CHARS_MIN;
     const json = isEncoded ? `{"base64":"${base64Of(value)}","text":true}` : `"${jsonEscaped(value)}"`;
     return `${begin},"value":${json},"operation":"${operation}${end}`;
   }
@@ -137,11 +136,11 @@ function base64Of(text: string): string {
 /**
  * The message as a row of a compact line, without its id. Only for a plain put, get or increment.
  */
-export function operationRow(message: ClientMessage, receiver = OLDEST): string | undefined {
+export function operationRow(message: ClientMessage, receiver = DEFAULT_LIMIT): string | undefined {
   if (!("key" in message) || (message.consistency ?? "quorum") !== "quorum") return undefined;
   if (message.op === "get") return `"${jsonEscaped(message.key)}",false,"",0`;
   const { op, value, ttlMs = 0, operation, more } = message;
-  if (op === "increment" && receiver.incrementRows === true) return incrementRow(message);
+  if (op === "increment") return incrementRow(message);
   if (op !== "put" || more !== undefined || typeof value !== "string") return undefined;
   if (value.length >= ENCODED_CHARS_MIN) return undefined;
   const row = `"${jsonEscaped(message.key)}","${jsonEscaped(value)}","${operation}",${ttlMs}`;

@@ -24,7 +24,7 @@ interface FoundValue {
 
 type Answer = ReadResult & {
   readonly bytesBehind?: string | Uint8Array;
-  /** The cluster's time, if the value expires. Earlier releases omit it. */
+  /** The cluster's time, if the value expires. */
   readonly time?: number;
 };
 

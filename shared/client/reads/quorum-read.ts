@@ -183,7 +183,7 @@ interface LineEvents {
   refused(): void;
   /** The node is slow, and the reads fall back to the leader. */
   slow(): void;
-  /** The connection was lost, the deadline passed, or an older node does not support `reads`. */
+  /** The connection was lost, or the deadline passed. */
   failed(): void;
 }
 

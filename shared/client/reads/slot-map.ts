@@ -1,6 +1,5 @@
 // Caches the leader's map from slots to replicas, which routes direct reads (Q2).
 import { tableOf } from "../../model/cluster-state.ts";
-import { KvError } from "../../errors.ts";
 import { slotOf } from "../../model/hash.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import type { HoldersAnswer } from "../../protocol/client-messages.ts";
@@ -11,8 +10,6 @@ import type { Session } from "../connection/session.ts";
 const CHECK_MS = 3_000;
 /** A refusal or an unknown slot triggers a refresh at once, but at most this often. */
 const CHECK_MS_MIN = 200;
-/** After this time, an older leader may have been upgraded. */
-const OLD_LEADER_MS = 30_000;
 
 /** The replicas of a group of slots. */
 export interface Holders {
@@ -68,9 +65,8 @@ export class HolderTable {
       const answer = await leader.call({ op: "holders", ...(known?.leader === leader && { since: known.at }) });
       this.#learn(answer);
       this.#known = { at: answer.at, leader };
-    } catch (error) {
-      // An older leader does not support `holders`, and serves all reads itself.
-      if (error instanceof KvError && error.code === "BAD_REQUEST") this.#checkedAt = now + OLD_LEADER_MS;
+    } catch {
+      // Reads go through the leader until a later check succeeds.
     }
     this.#isChecking = false;
   }

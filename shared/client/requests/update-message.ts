@@ -1,7 +1,6 @@
 // Validates the arguments of a single-key write, and builds its message.
 
 import { KvError } from "../../errors.ts";
-import { SAFE_MIN } from "../../protocol/bounds.ts";
 import { isDecimal } from "../../protocol/fields.ts";
 import type { Level, UpdateName } from "../../protocol/operations.ts";
 import { wireBounds } from "../bounds.ts";
@@ -16,6 +15,9 @@ import {
   wireValue,
 } from "../options.ts";
 import type { IncrementFields, UpdateMessage } from "../connection/wire.ts";
+
+/** The `min` of a counter that must stay exact as a number. It is sent unasked. */
+const SAFE_MIN = String(Number.MIN_SAFE_INTEGER);
 
 /** The options of all single-key writes. `checkOptions` enforces which method accepts which. */
 type UpdateOptions = Omit<PutOptions & DeleteOptions & IncrementOptions, "ttlMs"> & Pick<ExpireOptions, "ttlMs">;

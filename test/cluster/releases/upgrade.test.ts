@@ -10,13 +10,14 @@ import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, tes
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect as connectToday } from "../../../shared/client/client.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
 import { closeEverything, expectKept, loadOn, PATIENT } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess, freePort, until } from "../../support/processes/cluster-process.ts";
 import type { Load } from "../../support/load/load.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { buildProgram, killProcess, startProgram } from "../../support/processes/node-process.ts";
-import { buildRelease, clientOf, hasReleases, RELEASES } from "../../support/processes/release.ts";
+import { buildRelease, clientOf, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
 
 const TODAY = fileURLToPath(new URL("../../../", import.meta.url));
 /** Acknowledged operations between two steps of an upgrade. */
@@ -115,7 +116,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
       const beside = runtime(TODAY, start);
       if (versionOf(old) !== versionOf(TODAY))
         expect(beside.err).toContain("type ./runtime down and then ./runtime up");
-      expect(beside.status).toBe(name === "first" ? 1 : 0); // they cannot talk to each other
+      expect(beside.status).toBe(commit === PREVIOUS_RELEASE ? 0 : 1);
       runtime(TODAY, ["down"]);
       expect(runtime(TODAY, start)).toMatchObject({ status: 0 });
       expect(runtime(TODAY, ["get", "apple"]).out).toBe("apple -> 124\n");
@@ -129,8 +130,19 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
       }
       expect(missing).toEqual([]);
       await useClient(old, name === "first" ? "connect" : "client");
+      await rollBack(old, start);
     },
   );
+
+  /** Moves the keys into an empty cluster of the release, as docs/upgrades.md says. */
+  async function rollBack(release: string, start: readonly string[]): Promise<void> {
+    expect(runtime(TODAY, ["export", "keys.ndjson"])).toMatchObject({ status: 0 });
+    runtime(TODAY, ["down"]);
+    fs.renameSync(path.join(folder, "data"), path.join(folder, "upgraded"));
+    expect(runtime(release, start)).toMatchObject({ status: 0 });
+    expect(runtime(release, ["import", "keys.ndjson"])).toMatchObject({ status: 0 });
+    expect(runtime(release, ["get", "key:2"]).out).toBe("key:2 -> value of key:2\n");
+  }
 
   async function expectUnsorted(): Promise<void> {
     expect(runtime(TODAY, ["scan", "apple~", "--reverse"]).err).toContain(
@@ -163,7 +175,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   }
 });
 
-test.skipIf(!canBuild)("clients of earlier releases find partitioned keys, and older nodes refuse them", async () => {
+test.skipIf(!canBuild)("clients of earlier releases find partitioned keys", async () => {
   const cluster = await ClusterProcess.start({ nodes: 1 });
   const releases = Object.values(RELEASES).map(buildRelease);
   const clients = await Promise.all([
@@ -186,17 +198,9 @@ test.skipIf(!canBuild)("clients of earlier releases find partitioned keys, and o
       }
   }
   await Promise.all(clients.map((client) => client.close()));
-
-  cluster.build = releases[2];
-  await cluster.startNode("D");
-  await expect(cluster.addNode("D")).rejects.toThrow(
-    "runs an older version, which cannot store keys with a sort key: upgrade it",
-  );
-  await cluster.kill("A", "SIGTERM");
-  await expect(cluster.startNode("A")).rejects.toThrow("has format 3");
 });
 
-test.skipIf(!canBuild)("the last release restores and imports a backup that this version has written", async () => {
+test.skipIf(!canBuild)("a1b35d9 restores and imports a backup that this version has written", async () => {
   const cluster = await ClusterProcess.start({ nodes: 1 });
   const kv = await connectToday(cluster.address, { timeoutMs: 10_000 });
   onTestFinished(() => kv.close());
@@ -226,90 +230,78 @@ test.skipIf(!canBuild)("the last release restores and imports a backup that this
   expect((await kv.get("full"))?.text()).toBe("1");
 });
 
-longTest("a cluster is upgraded step by step, and no operation of an old client fails", async ({ skip }) => {
-  skip(!canBuild);
-  const old = buildRelease(RELEASES.second);
-  const cluster = await ClusterProcess.start({ build: old, coordinators: 2 });
-  const { connect } = await clientOf(old);
-  const load = await loadOn(cluster, { ...PATIENT, connect });
-  const step = async (): Promise<void> => {
-    await load.progress(STRETCH);
-    await exchangeLargeValues(cluster.addresses.join(","), [connect, connectToday]);
-  };
+test.skipIf(!canBuild)("a rolling upgrade from the previous release fails no request of any client", async () => {
+  const cluster = await ClusterProcess.start({ build: buildRelease(PREVIOUS_RELEASE), coordinators: 2 });
+  const { step, end } = await useWithBothLibraries(cluster);
   await step();
   await useRedisPort(cluster);
-  await upgrade(cluster, step);
-  await expectNoneFailed(load);
-});
 
-test.skipIf(!canBuild)(
-  "old and new clients share transactions and watches while the last release is upgraded",
-  async () => {
-    const old = buildRelease(RELEASES.fourth);
-    const cluster = await ClusterProcess.start({ build: old, coordinators: 2 });
-    const libraries = [(await clientOf(old)).connect, connectToday];
-    const loads = await Promise.all(libraries.map((connect) => loadOn(cluster, { ...PATIENT, clients: 1, connect })));
-    const clients = await Promise.all(libraries.map((connect) => connect(cluster.addresses, { timeoutMs: 30_000 })));
-    onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
-    const copies = await Promise.all(clients.map((client) => client.live({ prefix: "count:" })));
-    let count = 0;
-    const step = async (): Promise<void> => {
-      await Promise.all(loads.map((load) => load.progress(STRETCH)));
-      await exchangeLargeValues(cluster.addresses.join(","), libraries);
-      for (const client of clients) await client.atomic().increment("count:a").increment("count:b").commit();
-      count += clients.length;
-      const seen = () => copies.flatMap((copy) => [copy.get("count:a")?.text(), copy.get("count:b")?.text()]);
-      await expect.poll(() => [...new Set(seen())]).toEqual([String(count)]);
-    };
-    const sell = () => clients[1]?.atomic().increment("stock", -1, { min: 0 }).commit();
-    await expect(sell()).rejects.toMatchObject({ code: "UNSUPPORTED_PROTOCOL", outcome: "failed" });
-    await step();
-    await upgrade(cluster, step);
-    await expect(sell()).rejects.toMatchObject({ code: "OUT_OF_BOUNDS" });
-    for (const load of loads) await expectNoneFailed(load);
-  },
-);
-
-test.skipIf(!canBuild)("the last release's leader and nodes refuse to count, and BullMQ still counts", async () => {
-  const cluster = await ClusterProcess.start({ build: buildRelease(RELEASES.fourth), nodes: 1 });
-  const kv = await connectToday(cluster.address, { timeoutMs: 30_000 });
-  onTestFinished(() => kv.close());
-  const queue = bullmqBackend(kv)("mail", {});
-  for (const id of ["a", "b"]) await queue.addJob({ name: "welcome", data: "{}", opts: {}, timestamp: 0 }, id);
-  const count = () => kv.prefix("bull:mail~wait/").count({ prefix: "" });
-  const expectRefusal = async (who: string): Promise<void> => {
-    const message: unknown = expect.stringContaining(`${who} runs an older version, which does not count keys`);
-    // Polls, because a scan counts the keys while the node is not ready.
-    await expect
-      .poll(() => count().catch((error: unknown) => error))
-      .toMatchObject({ code: "UNSUPPORTED_PROTOCOL", message });
-    expect(await queue.getCounts(["waiting", "failed"])).toEqual([2, 0]);
-  };
-  await expectRefusal("the leader");
-
-  cluster.build = undefined; // ours
-  const [name = ""] = cluster.coordinatorNames;
-  await cluster.killCoordinator(name, "SIGTERM");
-  await cluster.startCoordinator(name);
-  await expectRefusal("node A");
-
-  await cluster.kill("A", "SIGTERM");
-  await cluster.startNode("A");
-  await expect.poll(() => count().catch(String)).toEqual({ count: 2 });
-});
-
-/** Restarts each node and then each coordinator with our build. @param step Runs after each */
-async function upgrade(cluster: ClusterProcess, step: () => Promise<void>): Promise<void> {
   cluster.build = undefined; // ours
   for (const id of cluster.nodeIds) {
     await cluster.kill(id, "SIGTERM");
     await cluster.startNode(id);
-    await until(`node ${id} to have everything`, async () => {
-      const { nodes } = await cluster.call({ op: "status" });
-      return nodes.every(({ state, behindMs }) => state === "up" && behindMs === null) ? true : undefined;
-    });
+    await untilCaughtUp(cluster);
     await step();
   }
+  await restartCoordinators(cluster, step);
+  await end();
+});
+
+longTest("a rollback to the previous release, with empty data directories, fails no request", async ({ skip }) => {
+  skip(!canBuild);
+  const cluster = await ClusterProcess.start({ coordinators: 2 });
+  const { step, end } = await useWithBothLibraries(cluster);
+  await step();
+
+  cluster.build = buildRelease(PREVIOUS_RELEASE);
+  await restartCoordinators(cluster, step);
+  for (const id of cluster.nodeIds) {
+    await cluster.kill(id, "SIGTERM");
+    fs.rmSync(cluster.dataOf(id), { recursive: true });
+    await cluster.startNode(id);
+    await cluster.call({ op: "join", node: id as NodeId, address: cluster.addressOf(id) });
+    await untilCaughtUp(cluster);
+    await step();
+  }
+  await end();
+});
+
+/** Keeps the client libraries of the previous release and of today busy. */
+async function useWithBothLibraries(cluster: ClusterProcess): Promise<Record<"step" | "end", () => Promise<void>>> {
+  const libraries = [(await clientOf(buildRelease(PREVIOUS_RELEASE))).connect, connectToday];
+  const loads = await Promise.all(libraries.map((connect) => loadOn(cluster, { ...PATIENT, clients: 1, connect })));
+  const clients = await Promise.all(libraries.map((connect) => connect(cluster.addresses, { timeoutMs: 30_000 })));
+  onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
+  const copies = await Promise.all(clients.map((client) => client.live({ prefix: "count~" })));
+  let count = 0;
+  const step = async (): Promise<void> => {
+    await Promise.all(loads.map((load) => load.progress(STRETCH)));
+    await exchangeLargeValues(cluster.addresses.join(","), libraries);
+    for (const client of clients) {
+      await client.atomic().increment("count~a").increment("count~b").commit();
+      expect(await client.stream("steps").add("step")).toEqual({ id: ++count });
+      expect(await client.count({ prefix: "count~" })).toEqual({ count: 2 });
+      const sale = client.atomic().increment("stock", -1, { min: 0 }).commit();
+      await expect(sale).rejects.toMatchObject({ code: "OUT_OF_BOUNDS" });
+    }
+    const seen = () => copies.flatMap((copy) => [copy.get("count~a")?.text(), copy.get("count~b")?.text()]);
+    await expect.poll(() => [...new Set(seen())]).toEqual([String(count)]);
+  };
+  const end = async (): Promise<void> => {
+    for (const load of loads) await expectNoneFailed(load);
+  };
+  return { step, end };
+}
+
+async function untilCaughtUp(cluster: ClusterProcess): Promise<void> {
+  await until("all nodes to have everything", async () => {
+    const { nodes } = await cluster.call({ op: "status" });
+    return nodes.every(({ state, behindMs }) => state === "up" && behindMs === null) ? true : undefined;
+  });
+}
+
+/** The standby first. @param step Runs after each */
+async function restartCoordinators(cluster: ClusterProcess, step: () => Promise<void>): Promise<void> {
   for (const name of cluster.coordinatorNames.toReversed()) {
     await cluster.killCoordinator(name, "SIGTERM");
     await cluster.startCoordinator(name);
@@ -324,7 +316,6 @@ async function expectNoneFailed(load: Load): Promise<void> {
   await expectKept(load);
 }
 
-/** An older leader knows no transactions. */
 async function useRedisPort(cluster: ClusterProcess): Promise<void> {
   const port = await freePort();
   const flags = ["--port", String(port), "--no-http", "--connect", cluster.address];
@@ -332,9 +323,8 @@ async function useRedisPort(cluster: ClusterProcess): Promise<void> {
   await program.ready;
   const done = await ask(port, "MSET r 1 s 2", "MULTI", "SELECT 1", "INCR r", "SELECT 0", "INCR r", "EXEC", "MGET r s");
   expect([done[0], ...done.slice(6)]).toEqual(["+OK", ["+OK", 1, "+OK", 2], ["2", "2"]]);
-  const refused: unknown = expect.stringMatching(/^-TRYAGAIN .* is older and knows no transactions: upgrade it/);
-  const watched = await ask(port, "WATCH r", "MULTI", "INCR r", "EXEC", "MSETNX t 1 u 2", "GET r");
-  expect(watched.slice(3)).toEqual([refused, refused, "2"]);
+  const watched = await ask(port, "WATCH r", "MULTI", "INCR r", "EXEC", "MSETNX t 1 u 2", "PUBLISH news hi");
+  expect(watched.slice(3)).toEqual([[3], 1, 0]);
   await killProcess(program, "SIGTERM");
 }
 

@@ -21,7 +21,7 @@ import { soon } from "../../support/soon.ts";
 import { addApp, operatorOf } from "../redis/apps/shared-port.ts";
 import { FakeCluster } from "../shell/fake-cluster.ts";
 import { type Printed, runWords } from "../shell/run-shell.ts";
-import { backupNames, BEGIN, HOUR_MS, put } from "./backup-folders.ts";
+import { BEGIN, HOUR_MS, put } from "./backup-folders.ts";
 
 let folder = "";
 
@@ -169,21 +169,6 @@ describe("the file", () => {
     const printed = await runWords(["restore", folder, "--at", "now"], { connect: () => operatorOf(cluster) });
     expect([printed.status, printed.errors]).toEqual([2, expect.stringContaining("--max-value")]);
     expect(await (await cluster.connect({ timeoutMs: 60_000 })).get("shop/apple")).toBeNull();
-  });
-
-  test("a cluster that is too old for applications is refused before the first write", async () => {
-    await backUp(tableOf(1));
-    const cluster = new FakeCluster();
-    cluster.addNode("A", "127.0.0.1:5001");
-    cluster.override = ({ op }) => (op === "exportapps" ? Promise.reject(new KvError("BAD_REQUEST", "op")) : undefined);
-    const printed = await runWords(["restore", folder, "--at", "now"], { cluster });
-    expect([printed.status, printed.errors, cluster.values.size]).toEqual([
-      2,
-      expect.stringContaining("--keys-only"),
-      0,
-    ]);
-    for (const name of backupNames(folder).toReversed())
-      expect(await runWords(["import", path.join(folder, name)], { cluster })).toMatchObject({ status: 0 });
   });
 });
 

@@ -2,9 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
-import { KvError } from "../../../shared/errors.ts";
 import { readExposition } from "../../support/exposition-check.ts";
-import { FakeCluster } from "../shell/fake-cluster.ts";
 import { runWords } from "../shell/run-shell.ts";
 import { closeAll, RestCluster } from "./rest.ts";
 
@@ -121,11 +119,4 @@ test("an application learns nothing about the keys of another", async () => {
   } as const;
   expect((await runWords(["usage"], asBlog)).output).toMatch(/^keys .*\n +1 +16 B +100\.0% {2}post:\n/);
   expect((await runWords(["hotkeys"], asBlog)).output).toMatch(/\nwrites\/s .*\n.* 100\.0% {2}post:1\n$/);
-});
-
-test("the shell says so if the leader is too old for these commands", async () => {
-  const old = new FakeCluster();
-  const call = (): Promise<never> => Promise.reject(new KvError("BAD_REQUEST", 'op: unknown operation "usage"'));
-  const { errors } = await runWords(["usage"], { connect: async () => ({ ...old.session(undefined), call }) });
-  expect(errors).toMatch(/leader runs an older version/);
 });

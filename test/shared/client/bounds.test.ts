@@ -1,5 +1,5 @@
 // `min` and `max` of increments, alone and in transactions. The client library talks to a real
-// cluster in this process, or to a fake coordinator that announces what earlier releases did.
+// cluster in this process, or to a fake coordinator.
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
@@ -127,30 +127,15 @@ test("a program that passes other options in a transaction keeps working, with o
   expect(warn.mock.calls).toEqual([[expect.stringContaining("ignores ttlMs")]]);
 });
 
-async function withLeader(features: object, script: Script): Promise<{ server: FakeServer; client: KvClient }> {
+async function withLeader(script: Script): Promise<{ server: FakeServer; client: KvClient }> {
   const server = await FakeServer.start(script);
-  Object.assign(server.hello, features);
   const client = await connect(server.address, { timeoutMs: 30_000 });
   onTestFinished(() => client.close().then(() => server.stop()));
   return { server, client };
 }
 
-test("a bound is not sent to a leader that would ignore it, or refuse its whole line", async () => {
-  const { server, client } = await withLeader({ atomic: true }, ({ answer }) => answer({ version: "3.1", value: "1" }));
-  const results = await Promise.allSettled([
-    client.increment("a", -1, { min: 0 }),
-    client.increment("b", -1n, { min: 0 }),
-    client.atomic().increment("c", 1, { max: 5 }).commit(),
-    client.increment("d", 1, { max: 5 }),
-    client.atomic().increment("e", 1, { max: Infinity }).commit(),
-  ]);
-  const refused = { reason: { code: "UNSUPPORTED_PROTOCOL", outcome: "failed" } };
-  expect(results).toMatchObject([refused, refused, refused, { status: "fulfilled" }, { status: "fulfilled" }]);
-  expect(server.asked).toHaveLength(2);
-});
-
 test("a bound that refuses a retry settles the outcome of the first attempt", async () => {
-  const { client } = await withLeader({ atomic: true, atomicBounds: true }, ({ message, cut, refuse }) =>
+  const { client } = await withLeader(({ message, cut, refuse }) =>
     message["firstEpoch"] === undefined ? cut() : refuse("OUT_OF_BOUNDS"),
   );
   const order = client.atomic().increment("stock", -1, { min: 0 }).commit();

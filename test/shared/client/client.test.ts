@@ -64,16 +64,6 @@ test("put, get, delete and scan work with text and bytes", async () => {
   expect(server.of("scan")).toMatchObject([{ prefix: "user:", limit: 2 }, { cursor: "c1" }]);
 });
 
-test("an older leader that ignores the order of a scan is an error", async () => {
-  const server = await start(({ answer }) => answer({ keys: ["list~1", "list~2"] }));
-  const kv = await client(server.address);
-  expect((await kv.scanPage({ prefix: "list~" })).keys).toHaveLength(2);
-  for (const options of [{ reverse: true }, { from: "2" }, { to: "2" }])
-    await expect(kv.scanPage({ prefix: "list~", ...options })).rejects.toThrow(
-      "the leader runs an older version, which does not sort keys: upgrade it",
-    );
-});
-
 test("wrong arguments are refused before anything is sent", async () => {
   const server = await start();
   server.hello = { ...server.hello, valueBytesMax: 100 };
@@ -108,7 +98,8 @@ test("a value of another type is refused, and the error names putJson", async ()
 test("the calls of one turn are sent in one line", async () => {
   const server = await start();
   const kv = await client(server.address);
-  await Promise.all([kv.put("a", "1"), kv.get("a"), kv.put("b", "2"), kv.delete("a")]);
+  const all = { consistency: "all" } as const; // compact rows only share a line if their deadlines are equal
+  await Promise.all([kv.put("a", "1", all), kv.get("a", all), kv.put("b", "2", all), kv.delete("a")]);
   expect(server.lines.filter(({ op }) => op === "batch")).toHaveLength(1);
   expect(server.asked.map(({ message }) => `${message.op} ${String(message["key"])}`)).toEqual([
     "put a",

@@ -6,6 +6,7 @@
 import type { AddressInfo, Server, Socket } from "node:net";
 import { createServer } from "node:net";
 import { setTimeout as pause } from "node:timers/promises";
+import { REVISION } from "../../../shared/protocol/version.ts";
 
 export type Message = Record<string, unknown> & { readonly id: number; readonly op: string };
 /**
@@ -94,7 +95,7 @@ export class FakeServer {
   #line(line: Message, socket: Socket, connection: number): void {
     this.lines.push(line);
     const send = (message: object): void => void (socket.writable && socket.write(`${JSON.stringify(message)}\n`));
-    const greet = (): void => send({ id: line.id, status: "ok", ...this.hello });
+    const greet = (): void => send({ id: line.id, status: "ok", revision: REVISION, ...this.hello });
     if (line.op === "hello") return this.helloMs === 0 ? greet() : void setTimeout(greet, this.helloMs);
     for (const message of line.op === "batch" ? operationsIn(line) : [line]) {
       const asked: Asked = {
@@ -116,6 +117,7 @@ function operationsIn({ ops, rows = [] }: Message): Message[] {
   const fields = rows as unknown[];
   return Array.from({ length: fields.length / 5 }, (_, row): Message => {
     const [id, key, value, operation] = fields.slice(row * 5);
+    if (Array.isArray(value)) return { id: id as number, key, op: "increment", by: value[0], operation };
     return { id: id as number, key, ...(value === false ? { op: "get" } : { op: "put", value, operation }) };
   });
 }

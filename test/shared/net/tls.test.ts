@@ -10,6 +10,7 @@ import { Dialer } from "../../../shared/net/dialer.ts";
 import { listen, type Listener } from "../../../shared/net/listener.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
+import { REVISION } from "../../../shared/protocol/version.ts";
 import { callNode } from "../../../storage-node/server.ts";
 import { Authority } from "../../support/certificates.ts";
 import { OPTIONS, until } from "./loopback.ts";
@@ -53,7 +54,7 @@ async function portWith({ tls, token }: Credentials): Promise<Port> {
     (peer) => ({
       lines: (messages) => {
         passed.push(...messages.map(({ op }) => op));
-        for (const { id } of messages) peer.send({ id, status: "ok", role: "leader", epoch: 1, versions: [2, 2] });
+        for (const { id } of messages) peer.send({ id, status: "ok", role: "leader", epoch: 1, revision: REVISION });
       },
       badLine: ({ code }) => peer.send({ id: null, status: "error", code }),
       closed: () => {},

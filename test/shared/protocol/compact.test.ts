@@ -100,8 +100,7 @@ test("an increment is refused by the client, or parses the same as an object and
       expect(error).toMatchObject({ code: "BAD_REQUEST" });
       return;
     }
-    expect(operationRow(message, { valueBytesMax: 100 })).toBeUndefined(); // an older coordinator
-    const text = operationRow(message, { valueBytesMax: 100, incrementRows: true });
+    const text = operationRow(message, { valueBytesMax: 100 });
     const parsed = (line: string) => parseCoordinatorRequest(JSON.parse(line) as Record<string, unknown>, 100);
     const object = parsed(`{"id":7,"timeoutMs":9,${operationJson(message)}`);
     if (text === undefined) return;

@@ -22,6 +22,8 @@ export const RELEASES = {
   fourth: "a1b35d9",
   fifth: "3b11b5fd",
 } as const;
+/** New processes work with its servers, and refuse those of the others. */
+export const PREVIOUS_RELEASE = RELEASES.fifth;
 
 /** Whether the history has all releases. A shallow clone has not. */
 export function hasReleases(): boolean {

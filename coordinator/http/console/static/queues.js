@@ -130,13 +130,7 @@ async function scan(prefix, options) {
 async function readList(prefix) {
   const page = await scan(prefix);
   if (page.cursor === undefined) return page;
-  try {
-    return { ...page, length: (await call("GET", `/count?${new URLSearchParams({ prefix })}`)).count };
-  } catch (error) {
-    // During an upgrade, the leader or a node may not count yet.
-    if (error.code === "NO_SUCH_PATH" || error.code === "UNSUPPORTED_PROTOCOL") return page;
-    throw error;
-  }
+  return { ...page, length: (await call("GET", `/count?${new URLSearchParams({ prefix })}`)).count };
 }
 
 async function readQueue({ prefix, key }) {

@@ -34,17 +34,6 @@ test("a second coordinator becomes a standby, and status shows it", () => {
   expect(roleOf(world, FIRST)).toBe("leader");
 });
 
-test("an older standby only stops what it cannot read", () => {
-  const world = cluster(4);
-  const follow = { op: "follow", address: "127.0.0.1:7409", ballot: [1, 0] };
-  const change = { op: "atomic", changes: [{ op: "put", key: "k", value: "1" }] };
-  world.ask({ ...follow, owner: "99999999-9999-4999-8999-999999999992", stateFormat: 2 });
-  expect(world.ask(change)).toMatchObject({ code: "NO_LEADER", message: expect.stringContaining("older version") });
-  world.runFor(20_000);
-  world.ask({ ...follow, owner: "99999999-9999-4999-8999-999999999994", stateFormat: 4 });
-  expect(world.ask(change)).toMatchObject({ status: "ok" });
-});
-
 test("V4: when the leader dies, the standby leads within a second and has every acknowledged write", () => {
   const world = cluster(2);
   expect(world.ask({ op: "put", key: "k", value: "kept" })).toMatchObject({ status: "ok" });

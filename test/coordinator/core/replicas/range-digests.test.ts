@@ -84,7 +84,7 @@ test.each(["a known", "an unknown"])("after %s missed write, few keys are listed
   expect(listed()).toBeLessThan(LISTED_MAX);
 });
 
-test("a node of an earlier release knows no parts, so the whole slot is listed", () => {
+test("if a node reports no parts, the whole slot is listed", () => {
   const world = cluster(1);
   const listed = missWrite(world, keyOf(777));
   const { intercept } = world.network;

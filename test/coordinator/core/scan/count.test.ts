@@ -121,19 +121,6 @@ test("a count passes over a silent replica, and fails without a quorum", () => {
   }
 });
 
-test("a node that does not count is named", () => {
-  const cluster = clusterWith(5);
-  cluster.world.network.intercept = ({ message }) => {
-    // An older node ignores the field.
-    for (const { range } of (message["ops"] ?? []) as { range?: Record<string, unknown> }[]) delete range?.["countAt"];
-    return undefined;
-  };
-  expect(cluster.ask(COUNT)).toMatchObject({
-    code: "UNSUPPORTED_PROTOCOL",
-    message: expect.stringMatching(/^node [ABC] runs an older version, which does not count keys: upgrade it/),
-  });
-});
-
 test("the leader refuses a prefix without a partition key, and a foreign cursor", () => {
   const cluster = clusterWith(0);
   for (const fields of [{ prefix: "list" }, { prefix: undefined }, { cursor: "other~1" }, { from: "b", to: "a" }])

@@ -1,4 +1,4 @@
-// `usage`, `appstats` and `hotkeys` in a simulated cluster, also with failures and old nodes.
+// `usage`, `appstats` and `hotkeys` in a simulated cluster, also with failures.
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { USAGES_MAX, USAGES_WAITING_MAX } from "../../../../shared/limits.ts";
@@ -37,8 +37,8 @@ function onRequest(
   };
 }
 
-/** These nodes get the requests under a name that they do not know, as an earlier release would. */
-function makeOld(cluster: ScriptedCluster, ...nodes: readonly string[]): void {
+/** These nodes get the requests under a name that they do not know. */
+function makeRefuse(cluster: ScriptedCluster, ...nodes: readonly string[]): void {
   for (const op of ["measure", "traffic"])
     onRequest(cluster, op, (message, to) => nodes.includes(to) && Object.assign(message, { op: "newer" }));
 }
@@ -139,18 +139,13 @@ test("it is exact at every moment of a rebalance", () => {
   expect(measurements).toBeGreaterThan(3);
 });
 
-test("old nodes are passed over while a slot has a new one, and else named", () => {
+test("nodes that refuse are passed over, and named", () => {
   const cluster = clusterWith(numbered("k:", 100));
-  makeOld(cluster, A, B);
+  makeRefuse(cluster, A, B);
   expect(usage(cluster)).toMatchObject({ keys: 100, exact: true });
   expect(cluster.must({ op: "hotkeys" })["notes"]).toContain(
-    "node A runs an older version, so reads that go straight to it are not counted",
+    "node A does not answer, so reads that go straight to it are not counted",
   );
-  makeOld(cluster, C);
-  expect(cluster.ask({ op: "usage" })).toMatchObject({
-    code: "UNSUPPORTED_PROTOCOL",
-    message: expect.stringMatching(/^node [ABC] runs an older version, which does not measure usage: upgrade it$/),
-  });
 });
 
 test("a long prefix, too many requests and a missed deadline are refused", () => {

@@ -7,7 +7,6 @@ import { openSession } from "../../../../shared/client/connection/session.ts";
 import { CHANNEL_BYTES_MAX, PORT_UNREAD_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../../shared/limits.ts";
 import { RecordingSubscriber } from "../../../support/recording-subscriber.ts";
 import { soon } from "../../../support/soon.ts";
-import { FakeServer } from "../fake-server.ts";
 
 const ALL_BYTES = String.fromCharCode(...Array.from({ length: 256 }, (_, byte) => byte));
 
@@ -90,15 +89,4 @@ test("a port that does not read is cut off, and publishers do not wait for it", 
   expect(sentBytes).toBeLessThan(2 * PORT_UNREAD_BYTES_MAX);
   slow.resumeReading();
   expect(await ended).toMatchObject({ code: "NO_LEADER" });
-});
-
-test("a leader without pub/sub is named, with the advice to upgrade it", async () => {
-  const server = await FakeServer.start();
-  onTestFinished(() => server.stop());
-  await using kv = await connect(server.address, { timeoutMs: 60_000 });
-  await expect(openChannels(kv).publish("a", "b")).rejects.toMatchObject({
-    code: "UNSUPPORTED_PROTOCOL",
-    message: `the leader at ${server.address} is older and has no pub/sub: upgrade it; nothing was sent`,
-  });
-  expect(server.asked).toEqual([]);
 });

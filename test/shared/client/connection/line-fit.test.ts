@@ -20,7 +20,7 @@ test("a transaction is refused before it is sent, or fits in a line and arrives 
   const property = fc.property(fc.array(text, { minLength: 1, maxLength: 40, size: "max" }), (values) => {
     const valueBytesMax = 16 * KIB;
     const request = transactionOf(values);
-    const line = JSON.stringify(fitted(request, { valueBytesMax, anyText: true }));
+    const line = JSON.stringify(fitted(request, { valueBytesMax }));
     const check = () => checkFitsLine(request, valueBytesMax);
     const spareBytes = lineBytesMax(valueBytesMax) - Buffer.byteLength(line);
     if (spareBytes < 0) expect(check).toThrow("nothing was sent");
@@ -31,7 +31,7 @@ test("a transaction is refused before it is sent, or fits in a line and arrives 
 });
 
 test("a put fits in a line if the limit for values is small", () => {
-  const receiver = { valueBytesMax: 16_000, encodedText: true, anyText: true };
+  const receiver = { valueBytesMax: 16_000 };
   const message = { op: "put", key: "k", value: "\u0000".repeat(16_000), operation: "o" } as UpdateMessage;
   expect(operationRow(message, receiver)).toBeUndefined();
   const line = `{"id":1,${operationJson(message, receiver)}`;
@@ -42,10 +42,10 @@ test("a put fits in a line if the limit for values is small", () => {
 test.each([
   ["plain JSON if that fits", ['"'.repeat(200 * KIB)], "string"],
   ["large text as encoded text", ["\u0000".repeat(250 * KIB)], "base64,text"],
-  ["shorter text as bytes if nothing else fits", Array<string>(25).fill("\u0000".repeat(10 * KIB)), "base64"],
-  ["text as bytes if its nodes cannot return it", ["\u0000".repeat(1024 * KIB)], "base64"],
-])("an older coordinator gets %s", (_name, values, form) => {
-  const { changes } = fitted(transactionOf(values), { valueBytesMax: 1024 * KIB, encodedText: true });
+  ["shorter text, too, if nothing else fits", Array<string>(25).fill("\u0000".repeat(10 * KIB)), "base64,text"],
+  ["the largest text as encoded text", ["\u0000".repeat(1024 * KIB)], "base64,text"],
+])("a coordinator gets %s", (_name, values, form) => {
+  const { changes } = fitted(transactionOf(values), { valueBytesMax: 1024 * KIB });
   const forms = changes.map(({ value }) => (typeof value === "string" ? "string" : Object.keys(value).join()));
   expect(new Set(forms)).toEqual(new Set([form]));
 });

@@ -170,7 +170,8 @@ test("the text of an operation means the same as its message, with any character
     for (const message of messages) {
       const meant = JSON.parse(JSON.stringify(requestOf(message))) as Record<string, unknown>;
       expect(JSON.parse(`{${operationJson(message)}`), `seed ${seed}`).toEqual(meant);
-      const fields = operationRow(message);
+      // compact.test.ts has the rows of increments.
+      const fields = message.op === "increment" ? undefined : operationRow(message);
       const { rows } = asRequested({ id: 7, ...meant });
       if (fields !== undefined) expect(JSON.parse(`[7,${fields}]`), `seed ${seed}`).toEqual(rows);
     }
@@ -183,12 +184,10 @@ test("the longest value fits into a line with any characters, and can be read ag
     const text = character.repeat(Math.floor(bytesMax / Buffer.byteLength(character)));
     const key = "\u0000".repeat(1024);
     const message = { op: "put", key, value: wireValue(text, bytesMax), operation: "o" } as UpdateMessage;
-    for (const encodedText of [true, false]) {
-      const line = `{${operationJson(message, { valueBytesMax: bytesMax, encodedText })}`;
-      expect(Buffer.byteLength(line), JSON.stringify(character)).toBeLessThanOrEqual(lineBytesMax(bytesMax));
-      const { value } = JSON.parse(line) as { readonly value: WireValue };
-      expect(new Entry({ key, version: "3.1", value }).text() === text).toBe(true);
-    }
+    const line = `{${operationJson(message, { valueBytesMax: bytesMax })}`;
+    expect(Buffer.byteLength(line), JSON.stringify(character)).toBeLessThanOrEqual(lineBytesMax(bytesMax));
+    const { value } = JSON.parse(line) as { readonly value: WireValue };
+    expect(new Entry({ key, version: "3.1", value }).text() === text).toBe(true);
   }
 });
 

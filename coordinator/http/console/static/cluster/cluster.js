@@ -56,7 +56,7 @@ function showTraffic(traffic) {
 }
 
 function showNoTraffic(error) {
-  const why = `Not read: ${error.code === "NO_SUCH_PATH" ? "the leader runs an older version" : wordsOf(error)}`;
+  const why = `Not read: ${wordsOf(error)}`;
   showNoApplications(why);
   showNoHotKeys(why);
 }

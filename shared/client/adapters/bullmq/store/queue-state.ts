@@ -238,11 +238,11 @@ export class QueueState {
     return this.registry.cache.readMissing(places.map((place) => this.keyOf(`job/${idOf(place)}`)));
   }
 
-  /** Without a leader that knows `reserve`, claims fall back to the spread. */
+  /** Without an answer of the leader, claims fall back to the spread. */
   async #reserve(names: readonly string[], count: number): Promise<readonly number[] | undefined> {
     const { client } = this.registry.connection;
     const session = client && CLIENT_INTERNALS.get(client)?.finder.session;
-    if (session?.hello.reserves !== true) return undefined;
+    if (!session) return undefined;
     const request = { op: "reserve", prefix: this.clientPrefix + this.keyOf(""), names, count } as const;
     return (await session.call(request, undefined, { timeoutMs: RESERVATION_MS }).catch(() => undefined))?.granted;
   }
@@ -293,13 +293,11 @@ export class QueueState {
     }
   }
 
-  /** Scans instead if the cluster's leader or nodes are too old to count. */
   async count(prefix: string, { from, to }: Pick<ListOptions, "from" | "to"> = {}): Promise<number> {
     try {
       return (await (await this.registry.kv).count({ prefix: this.keyOf(prefix), from, to })).count;
     } catch (error) {
-      if (!(error instanceof KvError && error.code === "UNSUPPORTED_PROTOCOL")) rethrow(error);
-      return (await this.keys(prefix, { from, to })).length;
+      rethrow(error);
     }
   }
 

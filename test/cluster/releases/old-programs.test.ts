@@ -1,0 +1,72 @@
+// The Redis ports and followers of every release work with today's servers. upgrade.test.ts has
+// their client libraries and shells, and clients/bullmq-kills.test.ts their workers.
+import path from "node:path";
+import { expect, test } from "vitest";
+import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { addApp, operatorOf } from "../../coordinator/redis/apps/shared-port.ts";
+import { ask } from "../../coordinator/redis/talk.ts";
+import { freePort } from "../../support/processes/cluster-process.ts";
+import { killProcess, startProgram } from "../../support/processes/node-process.ts";
+import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
+import { buildRelease, clientOf, hasReleases, RELEASES } from "../../support/processes/release.ts";
+import { soon } from "../../support/soon.ts";
+
+const PATIENT = { timeoutMs: 30_000 };
+const WITH_REDIS = Object.values(RELEASES).slice(1);
+const WITH_FOLLOWER = Object.values(RELEASES).slice(3);
+const withHistory = test.skipIf(!hasReleases());
+
+useOwnFolders();
+
+const run = (commit: string, ...args: string[]) => startProgram("runtime", args, folder, [], buildRelease(commit));
+
+withHistory.each(WITH_REDIS)("the Redis port of %s reads and writes", async (commit) => {
+  await using cluster = await startCluster();
+  const kv = await cluster.connect(PATIENT);
+  await kv.put("apple", "red");
+  const port = await freePort();
+  await run(commit, "redis", "--port", String(port), "--no-http", "--connect", cluster.addresses.join()).ready;
+  const replies = await ask(port, "GET apple", "MSET a 1 b 2", "MULTI", "INCR a", "DEL b", "EXEC", "MGET a b");
+  expect([...replies.slice(0, 2), ...replies.slice(5)]).toEqual(["red", "+OK", [2, 1], ["2", null]]);
+  expect((await kv.get("a"))?.text()).toBe("2");
+});
+
+withHistory.each(WITH_FOLLOWER)("the follower of %s writes a backup that is restored", async (commit) => {
+  await using first = await startCluster();
+  await using second = await startCluster();
+  const [source, target] = [await first.connect(PATIENT), await second.connect(PATIENT)];
+  const backup = path.join(folder, "backup");
+  await source.put("before", "1");
+  const follower = run(commit, "follow", backup, "--connect", first.addresses.join());
+  await soon(() => expect(follower.said()).toContain("the copy is whole"));
+  await source.put("after", "2");
+  await soon(async () => {
+    await startProgram("runtime", ["restore", backup, "--at", "now", "--connect", second.addresses.join()], folder)
+      .ended;
+    expect([(await target.get("before"))?.text(), (await target.get("after"))?.text()]).toEqual(["1", "2"]);
+  });
+  await killProcess(follower, "SIGTERM");
+});
+
+withHistory("a switchover ends the follower of 3b11b5fd", async () => {
+  await using first = await startCluster();
+  await using second = await startCluster();
+  const [source, target] = [await first.connect(PATIENT), await second.connect(PATIENT)];
+  const clusters = ["--connect", first.addresses.join(), "--to", second.addresses.join()];
+  await source.put("apple", "red");
+  const follower = run(RELEASES.fifth, "follow", ...clusters);
+  await soon(async () => expect((await target.get("apple"))?.text()).toBe("red"));
+  const { stdout } = await startProgram("runtime", ["switchover", "--json", ...clusters], folder).ended;
+  expect(JSON.parse(stdout)).toMatchObject({ status: "ok", followerEnded: true });
+  expect(await follower.ended).toMatchObject({ code: 0 });
+  expect((await target.scanPage()).keys).toEqual(["apple"]);
+});
+
+withHistory("a client without applications is refused with their token, whose prefix it would not add", async () => {
+  await using cluster = await startCluster();
+  await using operator = await operatorOf(cluster);
+  const { connect } = await clientOf(buildRelease(RELEASES.fourth));
+  await expect(connect(cluster.addresses, { token: await addApp(operator, "shop") })).rejects.toThrow(
+    "this client is too old for an application's token",
+  );
+});

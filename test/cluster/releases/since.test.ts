@@ -1,0 +1,96 @@
+// The column `since` of the table of operations, against the previous release: the column marks all
+// that this release lacks, and a client does not send it to its leader.
+import path from "node:path";
+import { pathToFileURL } from "node:url";
+import { afterEach, describe, expect, onTestFinished, test } from "vitest";
+import { connect } from "../../../shared/client/client.ts";
+import * as limits from "../../../shared/limits.ts";
+import { type FieldSpec, OPERATIONS, type OperationSpec, type Since } from "../../../shared/protocol/operations.ts";
+import { REVISION } from "../../../shared/protocol/version.ts";
+import { closeEverything } from "../../support/processes/cluster-checks.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
+import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
+
+type Table = Readonly<Record<string, OperationSpec>>;
+
+/** Limits of fields whose rows have no `max`, because their types check them. */
+const LIMITS_OF_TYPES = [
+  ["ATOMIC_KEYS_MAX", "atomic", "changes"],
+  ["ATOMIC_BYTES_MAX", "atomic", "changes"],
+  ["KEY_BYTES_MAX", "put", "key"],
+] as const;
+
+afterEach(() => closeEverything());
+
+async function previous<Module>(file: string): Promise<Module> {
+  return (await import(pathToFileURL(path.join(buildRelease(PREVIOUS_RELEASE), "dist/shared", file)).href)) as Module;
+}
+
+/** The operations and fields that are new, or take more, and are not marked. */
+function unmarked(before: Table, today: Table): string[] {
+  const isMarked = ({ since }: OperationSpec | FieldSpec): boolean => since?.revision === REVISION;
+  return Object.entries(today).flatMap(([op, spec]) => {
+    const fields = before[op]?.fields;
+    if (fields === undefined) return isMarked(spec) ? [] : [op];
+    const changed = Object.entries(spec.fields).filter(([name, field]) => takesMore(fields[name], field));
+    return changed.filter(([, field]) => !isMarked(field)).map(([name]) => `${op}.${name}`);
+  });
+}
+
+function takesMore(before: FieldSpec | undefined, today: FieldSpec): boolean {
+  if (before?.type !== today.type) return true;
+  const isRaised = (limit: "max" | "charsMax"): boolean => (today[limit] ?? Infinity) > (before[limit] ?? Infinity);
+  return isRaised("max") || isRaised("charsMax") || (today.min ?? -Infinity) < (before.min ?? -Infinity);
+}
+
+/** Pretends for one test that the previous release lacks it. */
+function mark(spec: OperationSpec | FieldSpec, when?: Since["when"]): void {
+  Object.assign(spec, { since: { revision: REVISION, when } });
+  onTestFinished(() => void Reflect.deleteProperty(spec, "since"));
+}
+
+describe.skipIf(!hasReleases())("the previous release", () => {
+  test("has every operation, field and limit without a since", async () => {
+    const { OPERATIONS: before } = await previous<{ OPERATIONS: Table }>("protocol/operations.js");
+    const today: Table = OPERATIONS;
+    expect(unmarked(before, today)).toEqual([]);
+    const old = await previous<typeof limits>("limits.js");
+    const raised = LIMITS_OF_TYPES.filter(([name]) => (limits as typeof old)[name] > old[name]);
+    expect(raised.filter(([, op, field]) => today[op]?.fields[field]?.since?.revision !== REVISION)).toEqual([]);
+
+    const fields = { limit: { type: "integer", max: 1e9 }, glob: { type: "text" } } as const;
+    const later = { ...today, scan: { ...OPERATIONS.scan, fields }, rename: OPERATIONS.put };
+    expect(unmarked(before, later)).toEqual(["scan.limit", "scan.glob", "rename"]);
+  });
+
+  test("is sent nothing that has a since, until its leader is upgraded", async () => {
+    const cluster = await ClusterProcess.start({ build: buildRelease(PREVIOUS_RELEASE), nodes: 1 });
+    await using kv = await connect(cluster.address, { timeoutMs: 30_000 });
+    mark(OPERATIONS.append);
+    mark(OPERATIONS.increment.fields.max);
+    mark(OPERATIONS.atomic.fields.changes, (changes) => (changes as unknown[]).length > 1);
+    const send = () =>
+      Promise.allSettled([
+        kv.append("operation", "1"),
+        kv.increment("field", 1n, { max: 5 }),
+        kv.atomic().put("limit", "1").put("limit 2", "1").commit(),
+        kv.increment("plain", 1n),
+        kv.atomic().put("within", "1").commit(),
+      ]);
+    const refused = (what: string) => {
+      const message: unknown = expect.stringContaining(`does not support ${what}: upgrade it; nothing was sent`);
+      return { reason: { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message } };
+    };
+    const done = { status: "fulfilled" };
+
+    const refusals = ["append", "this use of max in increment", "this use of changes in atomic"].map(refused);
+    expect(await send()).toMatchObject([...refusals, done, done]);
+    expect((await kv.scanPage()).keys.toSorted()).toEqual(["plain", "within"]);
+
+    cluster.build = undefined; // ours
+    await cluster.killCoordinator("first", "SIGTERM");
+    await cluster.startCoordinator();
+    await kv.get("plain");
+    expect(await send()).toMatchObject([done, done, done, done, done]);
+  });
+});

@@ -1,0 +1,74 @@
+// Every new process refuses the servers of a release before the previous one, and says what to do.
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { connect } from "../../../shared/client/client.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { LONG } from "../../support/long.ts";
+import { ClusterProcess, freePort, until } from "../../support/processes/cluster-process.ts";
+import { killProcess, type NodeProcess, startProgram } from "../../support/processes/node-process.ts";
+import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
+import { soon } from "../../support/soon.ts";
+
+const ADVICE = "too old for this one: stop all servers, and start them with the new version";
+const REFUSAL = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expect.stringContaining(ADVICE) };
+/** A client that searched on would wait this long. */
+const timeoutMs = 60_000;
+const TOO_OLD = Object.values(RELEASES).filter((commit) => commit !== PREVIOUS_RELEASE);
+
+describe.skipIf(!hasReleases()).each(LONG ? TOO_OLD : [RELEASES.first, RELEASES.fourth])("servers of %s", (commit) => {
+  let cluster: ClusterProcess;
+  const started: NodeProcess[] = [];
+
+  function start(program: "runtime" | "node_server", args: readonly (string | number)[], build?: string): NodeProcess {
+    const process = startProgram(program, args.map(String), cluster.folder, [], build);
+    started.push(process);
+    return process;
+  }
+
+  beforeAll(async () => {
+    const build = buildRelease(commit);
+    const old = (...args: string[]) => start("runtime", [...args, "--connect", cluster.address], build).ended;
+    cluster = await ClusterProcess.start({ build, nodes: 0 });
+    await cluster.startNode("A");
+    expect(await old("addnode", "A", cluster.addressOf("A"))).toMatchObject({ code: 0 });
+    await until("a put", async () => (await old("put", "apple", "red")).code === 0 || undefined);
+  });
+  afterEach(() => Promise.all(started.splice(0).map((process) => killProcess(process, "SIGKILL"))));
+  afterAll(() => cluster.close());
+
+  test("the client library is refused at once, also through a node", async () => {
+    const startedAtMs = monotonicMs();
+    for (const address of [cluster.address, cluster.addressOf("A")])
+      await expect(connect(address, { timeoutMs })).rejects.toMatchObject(REFUSAL);
+    expect(monotonicMs() - startedAtMs).toBeLessThan(timeoutMs / 2);
+  });
+
+  test.each([
+    ["the shell", 3, async () => ["put", "apple", "green", "--connect"]],
+    ["a follower", 1, async () => ["follow", "backup", "--connect"]],
+    ["a Redis port", 1, async () => ["redis", "--port", await freePort(), "--no-http", "--connect"]],
+    ["a standby", 1, async () => ["serve", "--port", await freePort(), "--no-http", "--cluster-file", "new", "--join"]],
+  ])("%s ends with the advice", async (_, status, words) => {
+    const { code, stderr } = await start("runtime", [...(await words()), cluster.address]).ended;
+    expect({ code, stderr }).toEqual({ code: status, stderr: expect.stringContaining(ADVICE) });
+  });
+
+  test("a node does not join", async () => {
+    const node = start("node_server", [await freePort(), "--id", "B", "--data-dir", "B", "--join", cluster.address]);
+    await soon(() => expect(node.said()).toMatch(new RegExp(`the cluster refused this node: .*${ADVICE}`)));
+  });
+
+  test("a new leader neither uses nor adds such a node, and has the data once all servers are new", async () => {
+    await cluster.startNode("C");
+    await cluster.killCoordinator("first", "SIGTERM");
+    cluster.build = undefined; // ours
+    await cluster.startCoordinator();
+    await soon(() => expect(cluster.coordinator.said()).toContain(ADVICE));
+    await expect(cluster.call({ op: "get", key: "apple" })).rejects.toMatchObject({ code: "NO_QUORUM" });
+    await soon(async () => expect(JSON.stringify(await cluster.call({ op: "status" }))).toContain(ADVICE));
+
+    await cluster.kill("A", "SIGTERM");
+    await cluster.startNode("A");
+    await soon(async () => expect(await cluster.call({ op: "get", key: "apple" })).toMatchObject({ value: "red" }));
+    await expect(cluster.addNode("C")).rejects.toMatchObject(REFUSAL);
+  });
+});

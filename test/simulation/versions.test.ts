@@ -1,0 +1,57 @@
+// Servers that answer `hello` as earlier releases do. cluster/releases/ runs the real ones.
+import { expect, test } from "vitest";
+import { sleep } from "./workloads/application.ts";
+import { withClient } from "./scripts/client-library.ts";
+import { A, FIRST, KEY, ScriptedCluster, SECOND } from "./scripts/script.ts";
+
+const ADVICE = "stop all servers, and start them with the new version";
+/** What the `hello` of each lacks. */
+const PREVIOUS = ["revision"];
+const OLDER = ["revision", "sharesWatches", "knowsApps"];
+
+function play(cluster: ScriptedCluster, address: string, lacks: readonly string[]): void {
+  cluster.drop(({ from, message }) => {
+    if (from === address) for (const field of lacks) Reflect.deleteProperty(message, field);
+    return false;
+  });
+}
+
+test.each([FIRST, SECOND])("writes and watches survive a failover if %s is of the previous release", async (old) => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  for (const address of [old, A]) play(cluster, address, PREVIOUS);
+  cluster.startStandby();
+  await withClient(cluster, async (kv) => {
+    const copy = await kv.live();
+    cluster.world.crashCoordinator(FIRST);
+    await copy.waitFor(await kv.put(KEY, "new", { consistency: "all" }));
+    expect(copy.get(KEY)?.text()).toBe("new");
+  });
+});
+
+test("a running client sends nothing to an older leader that takes over, and does not wait for another", async () => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  cluster.startStandby();
+  play(cluster, SECOND, OLDER);
+  await withClient(cluster, async (kv) => {
+    cluster.world.crashCoordinator(FIRST);
+    await sleep(3_000);
+    const before = cluster.world.timers.now;
+    const refusal = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expect.stringContaining(ADVICE) };
+    await expect(kv.put(KEY, "new")).rejects.toMatchObject(refusal);
+    expect(cluster.world.timers.now - before).toBeLessThan(1_000);
+  });
+  expect(cluster.stored(A)).toMatchObject({ value: "old" });
+});
+
+test("an older node gets no write from a new leader, and the others still make a quorum", async () => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  cluster.startStandby();
+  play(cluster, A, OLDER);
+  await withClient(cluster, async (kv) => {
+    cluster.world.crashCoordinator(FIRST);
+    await kv.put(KEY, "new");
+    await sleep(5_000);
+  });
+  expect(cluster.stored(A)).toMatchObject({ value: "old" });
+  expect(JSON.stringify(cluster.must({ op: "status" }))).toContain(ADVICE);
+});
