@@ -133,6 +133,10 @@ export class KvError extends Error {
   }
 }
 
+export function badRequest(message: string): KvError {
+  return new KvError("BAD_REQUEST", message);
+}
+
 export function isErrorCode(text: unknown): text is ErrorCode {
   return typeof text === "string" && Object.hasOwn(ERRORS, text);
 }

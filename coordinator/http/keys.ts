@@ -8,7 +8,7 @@ import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { countPages } from "../../shared/protocol/count-pages.ts";
 import { checkKey, wireValue } from "../../shared/client/options.ts";
-import { errorAnswer, KvError } from "../../shared/errors.ts";
+import { badRequest, errorAnswer, KvError } from "../../shared/errors.ts";
 import type { AtomicChange, AtomicRequest } from "../../shared/protocol/atomic.ts";
 import { hiddenPrefix } from "../../shared/model/applications.ts";
 import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";
@@ -380,20 +380,21 @@ function etagOf(version: string): string {
 function putCondition(headers: IncomingHttpHeaders): { ifVersion?: string; ifAbsent?: true; ifPresent?: true } {
   const none = headers["if-none-match"];
   if (none === undefined) return headers["if-match"]?.trim() === "*" ? { ifPresent: true } : deleteCondition(headers);
-  if (headers["if-match"] !== undefined) throw bad("If-Match, If-None-Match: give one of them");
-  if (none.trim() !== "*") throw bad("If-None-Match: only * can be asked of a write: store if the key is absent");
+  if (headers["if-match"] !== undefined) throw badRequest("If-Match, If-None-Match: give one of them");
+  if (none.trim() !== "*")
+    throw badRequest("If-None-Match: only * can be asked of a write: store if the key is absent");
   return { ifAbsent: true };
 }
 
 /** The conditions of a DELETE. @throws KvError BAD_REQUEST */
 function deleteCondition(headers: IncomingHttpHeaders): { ifVersion?: string } {
   const match = headers["if-match"]?.trim();
-  if (headers["if-none-match"] !== undefined) throw bad("If-None-Match: has no meaning for a delete");
+  if (headers["if-none-match"] !== undefined) throw badRequest("If-None-Match: has no meaning for a delete");
   if (match === undefined || match === "*") return {}; // only a key with a value can be deleted
   // Proxies that compress answers mark their ETags as weak. The version is still the right one.
   const version = /^(?:W\/)?"([^"]*)"$/.exec(match)?.[1];
   if (version === undefined || parsePair(version) === undefined)
-    throw bad('If-Match: expected one version in quotes as ETag gave it, such as "3.1042"');
+    throw badRequest('If-Match: expected one version in quotes as ETag gave it, such as "3.1042"');
   return { ifVersion: version };
 }
 
@@ -403,7 +404,8 @@ function deleteCondition(headers: IncomingHttpHeaders): { ifVersion?: string } {
  */
 export function refuseCondition(headers: IncomingHttpHeaders): void {
   const name = ["If-Match", "If-None-Match"].find((one) => headers[one.toLowerCase()] !== undefined);
-  if (name !== undefined) throw bad(`${name}: only PUT and DELETE of a key have this condition; see also POST /atomic`);
+  if (name !== undefined)
+    throw badRequest(`${name}: only PUT and DELETE of a key have this condition; see also POST /atomic`);
 }
 
 /** Whether the client already has the current value. */
@@ -412,10 +414,6 @@ function isCurrent(headers: IncomingHttpHeaders, version: string): boolean {
   if (tags === undefined) return false;
   if (tags.trim() === "*") return true;
   return tags.split(",").some((tag) => tag.trim().replace(/^W\//, "") === etagOf(version));
-}
-
-function bad(message: string): KvError {
-  return new KvError("BAD_REQUEST", message);
 }
 
 // Compiles the schemas of the routes. In a query everything is text, so `limit=5` becomes a number.

@@ -5,7 +5,7 @@
 // a template that works once works with every input.
 
 import { types } from "node:util";
-import { KvError } from "../errors.ts";
+import { badRequest, KvError } from "../errors.ts";
 import { KEY_BYTES_MAX } from "../limits.ts";
 import {
   decodeDate,
@@ -63,7 +63,7 @@ key.parse = function parse<Types extends readonly PartType[]>(
   checkTemplate(literals, partTypes.length);
   const decoders = partTypes.map((type, index) => decoderOf(type, literals, index));
   return (text) => {
-    if (typeof text !== "string") throw bad(`key.parse reads a key, not ${describe(text)}: pass entry.key`);
+    if (typeof text !== "string") throw badRequest(`key.parse reads a key, not ${describe(text)}: pass entry.key`);
     if (text.length > KEY_BYTES_MAX) throw tooLarge(literals);
     const parts = partsOf(text, literals, decoders);
     if (parts !== undefined) return parts as { -readonly [Index in keyof Types]: PartOf<Types[Index]> };
@@ -92,12 +92,12 @@ function partsOf(text: string, literals: readonly string[], decoders: readonly D
 function checkTemplate(literals: TemplateStringsArray, partCount: number): void {
   // In key(`user:${name}`), the text is already joined, unescaped.
   if (!Array.isArray((literals as Partial<TemplateStringsArray> | undefined)?.raw) || literals.length !== partCount + 1)
-    throw bad("key is a template tag: write key`user:${name}`, without parentheses");
+    throw badRequest("key is a template tag: write key`user:${name}`, without parentheses");
   for (const [index, literal] of literals.entries()) {
-    if (typeof literal !== "string") throw bad(`${shown(literals)} has an invalid escape sequence`);
+    if (typeof literal !== "string") throw badRequest(`${shown(literals)} has an invalid escape sequence`);
     const isSeparated = literal === "" ? index === partCount : partAt(literal, 0) === "";
     if (index > 0 && !isSeparated)
-      throw bad(`${nameOf(literals, index - 1)} has no clear end: follow it with a separator, such as : or /`);
+      throw badRequest(`${nameOf(literals, index - 1)} has no clear end: follow it with a separator, such as : or /`);
   }
 }
 
@@ -105,7 +105,7 @@ function encode(part: unknown, literals: TemplateStringsArray, index: number): s
   if (typeof part === "string") {
     if (part.length > KEY_BYTES_MAX) throw tooLarge(literals);
     if (!/\p{Surrogate}/u.test(part)) return encodeText(part);
-    throw bad(`${nameOf(literals, index)} has an unpaired surrogate, so it is not valid text`);
+    throw badRequest(`${nameOf(literals, index)} has an unpaired surrogate, so it is not valid text`);
   }
   if (typeof part === "bigint") {
     if (part >= INTEGER_END || -part >= INTEGER_END) throw tooLarge(literals);
@@ -114,7 +114,9 @@ function encode(part: unknown, literals: TemplateStringsArray, index: number): s
   if (typeof part === "number" && Number.isFinite(part)) return encodeNumber(part);
   // Not `instanceof`: Jest and fake timers have other Date classes.
   if (types.isDate(part) && !Number.isNaN(part.getTime())) return encodeDate(part);
-  throw bad(`${nameOf(literals, index)} is ${describe(part)}: pass text, a finite number, a bigint or a valid Date`);
+  throw badRequest(
+    `${nameOf(literals, index)} is ${describe(part)}: pass text, a finite number, a bigint or a valid Date`,
+  );
 }
 
 function decoderOf(type: unknown, literals: TemplateStringsArray, index: number): Decoder {
@@ -122,7 +124,7 @@ function decoderOf(type: unknown, literals: TemplateStringsArray, index: number)
   if (type === Number) return decodeNumber;
   if (type === BigInt) return decodeInteger;
   if (type === Date) return decodeDate;
-  throw bad(`key.parse needs String, Number, BigInt or Date as ${nameOf(literals, index)}`);
+  throw badRequest(`key.parse needs String, Number, BigInt or Date as ${nameOf(literals, index)}`);
 }
 
 function describe(value: unknown): string {
@@ -142,8 +144,4 @@ function nameOf(literals: TemplateStringsArray, index: number): string {
 
 function tooLarge(literals: TemplateStringsArray): KvError {
   return new KvError("TOO_LARGE", `${shown(literals)} has more than ${KEY_BYTES_MAX} bytes, the limit for a key`);
-}
-
-function bad(message: string): KvError {
-  return new KvError("BAD_REQUEST", message);
 }

@@ -386,7 +386,7 @@ export function checkRead(options: ReadOptions): void {
   if (typeof wait !== "boolean") throw bad(`wait must be true or false, not ${kindOf(wait)}`);
 }
 
-type Names<Options> = Readonly<Record<keyof Options, true>>;
+export type Names<Options> = Readonly<Record<keyof Options, true>>;
 
 const OPERATION: Names<OperationOptions> = { consistency: true, timeoutMs: true, signal: true };
 
@@ -455,10 +455,16 @@ const NAMES = {
 function checkNames(call: keyof typeof NAMES, options: unknown): void {
   if (typeof options !== "object" || options === null)
     throw bad(`the options of ${call} must be an object, not ${kindOf(options)}`);
-  const names = NAMES[call];
+  const problem = unknownOption(call, options, NAMES[call]);
+  if (problem !== undefined) throw bad(problem);
+}
+
+/** The error message for the first option that is not a key of `names`, if there is one. */
+export function unknownOption(call: string, options: object, names: object): string | undefined {
   for (const name in options) {
-    if (!Object.hasOwn(names, name)) throw bad(`${call} has no option ${name}, only ${Object.keys(names).join(", ")}`);
+    if (!Object.hasOwn(names, name)) return `${call} has no option ${name}, only ${Object.keys(names).join(", ")}`;
   }
+  return undefined;
 }
 
 function checkTimeout(timeoutMs: number | undefined): void {

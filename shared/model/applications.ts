@@ -4,7 +4,7 @@
 // The table has only a hash of each token. It is immutable: every change returns a new list.
 // shared/protocol/boundary.ts checks requests against it.
 
-import { KvError } from "../errors.ts";
+import { badRequest, KvError } from "../errors.ts";
 import {
   APP_NAME_CHARS_MAX,
   APP_PREFIX_BYTES_MAX,
@@ -148,7 +148,9 @@ export function withApplication(
     throw new KvError("APP_EXISTS", `${text}; choose another ${added.hidden ? "name" : "prefix"}`);
   }
   if (applications.length >= APPS_MAX)
-    throw bad(`the cluster has ${APPS_MAX} applications, which is the limit; remove one with: app remove <name>`);
+    throw badRequest(
+      `the cluster has ${APPS_MAX} applications, which is the limit; remove one with: app remove <name>`,
+    );
   return [...applications, added];
 }
 
@@ -165,9 +167,11 @@ export function withToken(applications: readonly Application[], app: string, tok
     throw new KvError("TOKEN_EXISTS", `${app} already has a token ${token.name}; ${advice}`);
   }
   if (owner.tokens.length >= APP_TOKENS_MAX)
-    throw bad(`${app} has ${APP_TOKENS_MAX} tokens, which is the limit; revoke one with: token revoke ${app} <name>`);
+    throw badRequest(
+      `${app} has ${APP_TOKENS_MAX} tokens, which is the limit; revoke one with: token revoke ${app} <name>`,
+    );
   if (applications.reduce((sum, { tokens }) => sum + tokens.length, 0) >= APPS_TOKENS_MAX)
-    throw bad(`the cluster has ${APPS_TOKENS_MAX} tokens, which is the limit; revoke one that \`tokens\` lists`);
+    throw badRequest(`the cluster has ${APPS_TOKENS_MAX} tokens, which is the limit; revoke one that \`tokens\` lists`);
   return applications.map((other) => (other === owner ? { ...owner, tokens: [...owner.tokens, token] } : other));
 }
 
@@ -203,7 +207,7 @@ const HASH = /^[\w-]{22}$/;
 export function checkName(name: unknown, what: "an application" | "a token"): asserts name is string {
   if (typeof name === "string" && NAME.test(name)) return;
   const form = `1 to ${APP_NAME_CHARS_MAX} letters, digits, '.', '_' or '-'`;
-  throw bad(`the name of ${what} needs ${form}, beginning with a letter or digit`);
+  throw badRequest(`the name of ${what} needs ${form}, beginning with a letter or digit`);
 }
 
 /**
@@ -212,18 +216,20 @@ export function checkName(name: unknown, what: "an application" | "a token"): as
  */
 export function checkPrefix(prefix: unknown): asserts prefix is string {
   if (typeof prefix !== "string" || prefix === "" || utf8Bytes(prefix) > APP_PREFIX_BYTES_MAX)
-    throw bad(`the prefix of an application needs 1 to ${APP_PREFIX_BYTES_MAX} bytes, such as shop:`);
+    throw badRequest(`the prefix of an application needs 1 to ${APP_PREFIX_BYTES_MAX} bytes, such as shop:`);
   if (prefix.includes("~"))
-    throw bad("the prefix of an application cannot have a ~, which would put all its keys into one partition");
-  if (!isPrintable(prefix)) throw bad("the prefix of an application cannot have control characters");
+    throw badRequest("the prefix of an application cannot have a ~, which would put all its keys into one partition");
+  if (!isPrintable(prefix)) throw badRequest("the prefix of an application cannot have control characters");
   if (overlap(prefix, RESERVED_PREFIX))
-    throw bad(`the prefix "${prefix}" overlaps "${RESERVED_PREFIX}", which has Holdfast's own keys; choose another`);
+    throw badRequest(
+      `the prefix "${prefix}" overlaps "${RESERVED_PREFIX}", which has Holdfast's own keys; choose another`,
+    );
 }
 
 /** Returns the name that a client gives itself. @throws KvError BAD_REQUEST */
 export function checkClientName(name: unknown): string {
   if (typeof name === "string" && name !== "" && name.length <= CLIENT_NAME_CHARS_MAX && isPrintable(name)) return name;
-  throw bad(`name: expected 1 to ${CLIENT_NAME_CHARS_MAX} characters, without control characters`);
+  throw badRequest(`name: expected 1 to ${CLIENT_NAME_CHARS_MAX} characters, without control characters`);
 }
 
 /** Whether a text can go to a terminal or a log as it is. */
@@ -238,13 +244,13 @@ export function isPrintable(text: string): boolean {
 export function parseApplications(table: unknown): readonly Application[] {
   const applications = rowsOf(table, "applications", APPS_MAX).map(parseApplication);
   const hashes = applications.flatMap(({ tokens }) => tokens.map(({ hash }) => hash));
-  if (hashes.length > APPS_TOKENS_MAX) throw bad(`applications: expected at most ${APPS_TOKENS_MAX} tokens`);
+  if (hashes.length > APPS_TOKENS_MAX) throw badRequest(`applications: expected at most ${APPS_TOKENS_MAX} tokens`);
   if (hasRepetition(hashes) || hasRepetition(applications.map(({ name }) => name)))
-    throw bad("applications: a name or a token is listed twice");
+    throw badRequest("applications: a name or a token is listed twice");
   // Sorted, a prefix directly precedes one that begins with it.
   const prefixes = applications.map(({ prefix }) => prefix).sort();
   const outer = prefixes.find((prefix, index) => prefixes[index + 1]?.startsWith(prefix));
-  if (outer !== undefined) throw bad(`applications: the prefix "${outer}" overlaps another`);
+  if (outer !== undefined) throw badRequest(`applications: the prefix "${outer}" overlaps another`);
   return applications;
 }
 
@@ -252,16 +258,17 @@ function parseApplication({ name, prefix, hidden, tokens: rows }: Row): Applicat
   checkName(name, "an application");
   checkPrefix(prefix);
   if (typeof hidden !== "boolean" || (hidden && prefix !== `${name}/`))
-    throw bad(`application ${name}: hidden must be false, or true with the prefix ${name}/`);
+    throw badRequest(`application ${name}: hidden must be false, or true with the prefix ${name}/`);
   const tokens = rowsOf(rows, `tokens of ${name}`, APP_TOKENS_MAX).map(parseToken);
-  if (hasRepetition(tokens.map((token) => token.name))) throw bad(`application ${name}: a token is listed twice`);
+  if (hasRepetition(tokens.map((token) => token.name)))
+    throw badRequest(`application ${name}: a token is listed twice`);
   return { name, prefix, hidden, tokens };
 }
 
 function parseToken({ name, hash, readOnly }: Row): AppToken {
   checkName(name, "a token");
   if (typeof hash !== "string" || !HASH.test(hash) || typeof readOnly !== "boolean")
-    throw bad(`token ${name}: expected a hash of 22 characters, and readOnly`);
+    throw badRequest(`token ${name}: expected a hash of 22 characters, and readOnly`);
   return { name, hash, readOnly };
 }
 
@@ -270,7 +277,7 @@ type Row = Readonly<Record<string, unknown>>;
 function rowsOf(list: unknown, what: string, lengthMax: number): readonly Row[] {
   const isRow = (item: unknown): item is Row => typeof item === "object" && item !== null;
   if (Array.isArray(list) && list.length <= lengthMax && list.every(isRow)) return list;
-  throw bad(`${what}: expected a list of at most ${lengthMax} objects`);
+  throw badRequest(`${what}: expected a list of at most ${lengthMax} objects`);
 }
 
 function hasRepetition(texts: readonly string[]): boolean {
@@ -279,8 +286,4 @@ function hasRepetition(texts: readonly string[]): boolean {
 
 function overlap(a: string, b: string): boolean {
   return a.startsWith(b) || b.startsWith(a);
-}
-
-function bad(text: string): KvError {
-  return new KvError("BAD_REQUEST", text);
 }

@@ -1,6 +1,6 @@
 // Helpers that the adapters share: argument checks, TTL rounding, one retry, and delete by prefix.
 
-import { KvError } from "../../errors.ts";
+import { badRequest, KvError } from "../../errors.ts";
 import { TTL_MS_MAX } from "../../limits.ts";
 import type { KvClient } from "../client.ts";
 
@@ -12,12 +12,12 @@ export interface AdapterOptions {
 /** @throws KvError BAD_REQUEST if `kv` is no client, or an option is not one of `names` */
 export function checkAdapter(kv: KvClient, options: AdapterOptions, names: readonly string[] = ["prefix"]): void {
   if (typeof (kv as Partial<KvClient> | undefined)?.increment !== "function")
-    throw bad("the first argument must be a client: pass the result of `await connect(…)`");
+    throw badRequest("the first argument must be a client: pass the result of `await connect(…)`");
   const unknown = Object.keys(options).find((name) => !names.includes(name));
-  if (unknown !== undefined) throw bad(`there is no option ${unknown}, only ${names.join(", ")}`);
+  if (unknown !== undefined) throw badRequest(`there is no option ${unknown}, only ${names.join(", ")}`);
   const { prefix } = options;
   if (prefix !== undefined && (typeof prefix !== "string" || prefix === ""))
-    throw bad("prefix must have at least one character, or clearing would delete all keys of the cluster");
+    throw badRequest("prefix must have at least one character, or clearing would delete all keys of the cluster");
 }
 
 /**
@@ -62,8 +62,4 @@ export async function deleteAll(
     await Promise.all(page.keys.filter(isOwn).map((key) => kv.delete(key, { found: false })));
     ({ cursor } = page);
   } while (cursor !== undefined);
-}
-
-function bad(message: string): KvError {
-  return new KvError("BAD_REQUEST", message);
 }

@@ -3,9 +3,9 @@
 // The store may come from another copy of this package, even of another version: after a reload in
 // a development server, for example. So `Attach` and `Attachment` can only be extended.
 
-import { KvError } from "../../errors.ts";
+import { badRequest } from "../../errors.ts";
 import type { TlsMaterial, Transport } from "../../net/sockets.ts";
-import { checkOptions, credentialsOf } from "../options.ts";
+import { checkOptions, credentialsOf, type Names, unknownOption } from "../options.ts";
 
 /** How tools reach an embedded store. Default: they do not. */
 export interface PortOptions {
@@ -42,33 +42,29 @@ export interface Attachment {
   release(): Promise<void>;
 }
 
-const NAMES = ["timeoutMs", "port", "http", "host", "token", "tls"] satisfies (keyof OpenOptions)[];
+const NAMES: Names<OpenOptions> = { timeoutMs: true, port: true, http: true, host: true, token: true, tls: true };
 const PORT_MAX = 65_535;
 
 /** @throws KvError BAD_REQUEST */
 export function checkOpen(directory: unknown, options: OpenOptions): void {
   if (typeof directory !== "string" || directory === "" || directory.includes("\0"))
-    throw bad('open needs the path of a directory, as in open("./data")');
-  if (typeof options !== "object" || options === null) throw bad("the options of open must be an object");
-  const unknown = Object.keys(options).find((name) => !(NAMES as string[]).includes(name));
-  if (unknown !== undefined) throw bad(`open has no option ${unknown}, only ${NAMES.join(", ")}`);
+    throw badRequest('open needs the path of a directory, as in open("./data")');
+  if (typeof options !== "object" || options === null) throw badRequest("the options of open must be an object");
+  const problem = unknownOption("open", { ...options }, NAMES); // inherited names may be unknown
+  if (problem !== undefined) throw badRequest(problem);
   const { timeoutMs, port, http, host, token, tls } = options;
   checkOptions("connect", { timeoutMs });
   checkPort("port", port);
   checkPort("http", http);
-  if (port !== undefined && port === http) throw bad(`port and http must differ, but both are ${port}`);
+  if (port !== undefined && port === http) throw badRequest(`port and http must differ, but both are ${port}`);
   if (host !== undefined && (typeof host !== "string" || host === ""))
-    throw bad("host must be an address of this machine, such as 127.0.0.1");
-  if (tls === null) throw bad("tls needs ca, cert and key, each as PEM text");
+    throw badRequest("host must be an address of this machine, such as 127.0.0.1");
+  if (tls === null) throw badRequest("tls needs ca, cert and key, each as PEM text");
   credentialsOf({ token, tls });
 }
 
 function checkPort(name: string, port: unknown): void {
   if (port === undefined || (Number.isInteger(port) && Number(port) >= 1 && Number(port) <= PORT_MAX)) return;
   const given = typeof port === "number" ? port : `a value of type ${port === null ? "null" : typeof port}`;
-  throw bad(`${name} must be a whole number from 1 to ${PORT_MAX}, not ${given}`);
-}
-
-function bad(message: string): KvError {
-  return new KvError("BAD_REQUEST", message);
+  throw badRequest(`${name} must be a whole number from 1 to ${PORT_MAX}, not ${given}`);
 }
