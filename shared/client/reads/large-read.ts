@@ -6,7 +6,7 @@ import { KvError } from "../../errors.ts";
 import type { ReadResult } from "../../protocol/node-messages.ts";
 import { format, isZero, originOf, RawValue, type WireValue } from "../../model/record.ts";
 import type { CallOptions } from "../connection/calls.ts";
-import type { HolderTable } from "./slot-map.ts";
+import type { SlotMap } from "./slot-map.ts";
 import type { Member, NodeSessions } from "../connection/node-sessions.ts";
 import { lifetimeAt } from "./quorum-read.ts";
 import { type Deadline, remainingMs } from "../requests/retry.ts";
@@ -29,11 +29,11 @@ type Answer = ReadResult & {
 };
 
 export class LargeReads {
-  readonly #table: HolderTable;
+  readonly #table: SlotMap;
   readonly #nodes: NodeSessions;
   #turn = 0;
 
-  constructor(table: HolderTable, nodes: NodeSessions) {
+  constructor(table: SlotMap, nodes: NodeSessions) {
     this.#table = table;
     this.#nodes = nodes;
   }

@@ -17,7 +17,7 @@ import { FOUND_FIELDS } from "../../protocol/compact.ts";
 import type { OpResult, ReadResult } from "../../protocol/node-messages.ts";
 import { format, jsonEscaped, originOf, type WireValue } from "../../model/record.ts";
 import type { Call } from "../connection/calls.ts";
-import type { HolderTable, Holders } from "./slot-map.ts";
+import type { SlotMap, Holders } from "./slot-map.ts";
 import type { Member, NodeSessions } from "../connection/node-sessions.ts";
 import type { Session } from "../connection/session.ts";
 
@@ -37,7 +37,7 @@ export interface QuorumReader {
 }
 
 export class QuorumReads {
-  readonly #table: HolderTable;
+  readonly #table: SlotMap;
   readonly #nodes: NodeSessions;
   /** The latest line to each node, by the node's id. */
   readonly #lines = new Map<string, ReadLine>();
@@ -46,7 +46,7 @@ export class QuorumReads {
   /** The nodes for the quorum reads of this turn. */
   readonly #chosen = new Map<Holders, readonly ConnectedNode[]>();
 
-  constructor(table: HolderTable, nodes: NodeSessions) {
+  constructor(table: SlotMap, nodes: NodeSessions) {
     this.#table = table;
     this.#nodes = nodes;
   }

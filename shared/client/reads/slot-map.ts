@@ -18,7 +18,7 @@ export interface Holders {
   readonly members: readonly Member[];
 }
 
-export class HolderTable {
+export class SlotMap {
   readonly #leader: () => Session | null;
   readonly #nodes: NodeSessions;
   /** Undefined: ask the leader. */

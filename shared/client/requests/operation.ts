@@ -16,7 +16,7 @@ import type { UsageAnswer } from "../../protocol/usage-messages.ts";
 import { valueWeight } from "../../model/record.ts";
 import { onAbort } from "./abort.ts";
 import { type Call, deferred } from "../connection/calls.ts";
-import { HolderTable } from "../reads/slot-map.ts";
+import { SlotMap } from "../reads/slot-map.ts";
 import { KeyOrder, type Place } from "./per-key-ordering.ts";
 import { LargeReads } from "../reads/large-read.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
@@ -75,7 +75,7 @@ export class OperationRunner {
   constructor(finder: LeaderFinder, timeoutMs = DEADLINE_MS_DEFAULT) {
     this.#finder = finder;
     this.#nodes = new NodeSessions(finder.open);
-    const table = new HolderTable(() => finder.session, this.#nodes);
+    const table = new SlotMap(() => finder.session, this.#nodes);
     this.#quorumReads = new QuorumReads(table, this.#nodes);
     this.#largeReads = new LargeReads(table, this.#nodes);
     this.#retryContext = { finder, budget: new RetryBudget() };
