@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { Reservations as LeaderReservations } from "../../../../coordinator/core/transactions/reservations.ts";
 import { HeadCache } from "../../../../shared/client/adapters/bullmq/store/head-cache.ts";
-import { Reservations } from "../../../../shared/client/adapters/bullmq/store/reservations.ts";
+import { JobReservations } from "../../../../shared/client/adapters/bullmq/store/reservations.ts";
 import { RESERVATION_MS } from "../../../../shared/limits.ts";
 import { followFakeTime } from "../../../support/fake-time.ts";
 
@@ -21,7 +21,7 @@ async function busyProcesses(count: number, jobs: number, isLeaderUp = true) {
   const start = async (client: number) => {
     const waiting = new HeadCache(async () => Array.from({ length: jobs }, (_, number) => placeOf(number)));
     await waiting.load();
-    const reservations = new Reservations(waiting, {
+    const reservations = new JobReservations(waiting, {
       reserve: async (names, wanted) => {
         const request = { id: 1, op: "reserve", prefix: "q~", names, count: wanted } as const;
         return isLeaderUp ? leader.reserve(client, request, nowMs).granted : undefined;

@@ -29,7 +29,7 @@ import {
 } from "./schema.ts";
 import { type Commit, type Conflict, type Mutation, QueueWriter } from "./queue-writer.ts";
 import { Presence } from "./presence.ts";
-import { Reservations } from "./reservations.ts";
+import { JobReservations } from "./reservations.ts";
 import { Subscription } from "./subscription.ts";
 import { QUORUM, ReadCache, type Tx } from "./transaction.ts";
 
@@ -114,7 +114,7 @@ export class QueueState {
   activePlace: string;
   #activePlaces = 0;
   readonly #writer: QueueWriter;
-  readonly #reservations: Reservations;
+  readonly #reservations: JobReservations;
   /** Candidates per claim. It grows under contention, so that processes pick different jobs. */
   #spread = 1;
   readonly #background = new Set<Promise<void>>();
@@ -134,7 +134,7 @@ export class QueueState {
     this.activePlace = `active/${registry.process}`;
     this.waiting = new HeadCache((limit) => this.keys("wait/", { limit }));
     this.delayed = new HeadCache((limit) => this.keys("delayed/", { limit }));
-    this.#reservations = new Reservations(this.waiting, {
+    this.#reservations = new JobReservations(this.waiting, {
       reserve: (places, count) => this.#reserve(places, count),
       prefetch: (places) => this.#readJobs(places),
     });

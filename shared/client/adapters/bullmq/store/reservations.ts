@@ -40,7 +40,7 @@ interface Reservation {
   readonly untilMs: number;
 }
 
-export class Reservations {
+export class JobReservations {
   readonly #waiting: HeadCache;
   readonly #host: ReservationHost;
   /** By place, oldest first. */
