@@ -4,7 +4,6 @@
 // A watch on the queue's `event/` keys applies the commits of other processes to the caches.
 
 import { randomUUID } from "node:crypto";
-import { KvError } from "../../../../errors.ts";
 import { RESERVATION_MS } from "../../../../limits.ts";
 import type { KvClient } from "../../../client.ts";
 import type { Change } from "../../../watch.ts";
