@@ -29,7 +29,7 @@ import type { Metrics } from "./requests/metrics.ts";
 import type { Answer, Channel } from "./replicas/link.ts";
 import { type LinkEffect, Links } from "./replicas/links.ts";
 import type { ApplicationRequestsHost } from "./requests/applications.ts";
-import { type ClientDetails, notLeading, Requests } from "./requests/router.ts";
+import { type ClientDetails, notLeading, Router } from "./requests/router.ts";
 import { DedupTable } from "./sequencer/dedup.ts";
 import type { ClientNumber } from "./sequencer/operation.ts";
 import { gauges, type Gauges } from "./requests/status.ts";
@@ -104,7 +104,7 @@ export class Coordinator {
   readonly #voters: Voters;
   readonly #etcd: EtcdCalls;
   readonly #agreement: Agreement;
-  readonly #requests: Requests;
+  readonly #router: Router;
   #effects: CoordinatorEffect[] = [];
   #leader: Leader | undefined;
   #cluster: ClusterId | undefined;
@@ -150,7 +150,7 @@ export class Coordinator {
     };
     this.#links.onDown = (link) => this.#leader?.epoch.peers.disconnected(link);
     this.#links.onFenced = (epoch) => this.#leader?.sawHigherEpoch(epoch);
-    this.#requests = new Requests({
+    this.#router = new Router({
       address: options.address,
       valueBytesMax: options.valueBytesMax,
       timers: this.#timers,
@@ -201,7 +201,7 @@ export class Coordinator {
   }
 
   get metrics(): Metrics {
-    return this.#requests.metrics;
+    return this.#router.metrics;
   }
 
   /** Undefined while this coordinator does not lead. */
@@ -214,7 +214,7 @@ export class Coordinator {
    * more.
    */
   get requestBytes(): number {
-    return Math.max(this.#requests.writeBytes, this.#links.unansweredBytes);
+    return Math.max(this.#router.writeBytes, this.#links.unansweredBytes);
   }
 
   /** When the next `tick` event is needed. */
@@ -247,7 +247,7 @@ export class Coordinator {
   }
 
   #takeEffects(): CoordinatorEffect[] {
-    this.#requests.flush();
+    this.#router.flush();
     const effects = this.#effects;
     this.#effects = [];
     return effects;
@@ -268,16 +268,16 @@ export class Coordinator {
       case "tick":
         return;
       case "identified":
-        this.#requests.identified(event.client, event);
+        this.#router.identified(event.client, event);
         return;
       case "line":
-        this.#requests.handle(event.client, event.line);
+        this.#router.handle(event.client, event.line);
         return;
       case "clientGone":
-        this.#requests.disconnected(event.client);
+        this.#router.disconnected(event.client);
         return;
       case "clientBehind":
-        this.#requests.setBacklogged(event.client, event.behind);
+        this.#router.setBacklogged(event.client, event.behind);
         return;
       case "linkUp":
         this.#links.up(event.address, event.channel);
@@ -390,7 +390,7 @@ export class Coordinator {
         voters: this.#voters,
         agreement: this.#agreement,
         dedup: this.#dedup,
-        clientHasCapacity: (client) => this.#requests.canReceive(client),
+        clientHasCapacity: (client) => this.#router.canReceive(client),
         lostLeadership: (epoch, successor) => this.#lostLeadership(epoch, successor),
         startNewEpoch: () => this.#startNewEpoch(),
         accepted: (state) => this.#accepted(state),
@@ -456,7 +456,7 @@ export class Coordinator {
   #followApplications({ applications = NO_APPLICATIONS }: ClusterState): void {
     if (applications === this.#appTable?.applications) return;
     this.#appTable = new AppTable(applications);
-    this.#requests.tableChanged(this.#appTable); // A4
+    this.#router.tableChanged(this.#appTable); // A4
   }
 
   /** Creates the cluster (C0). */

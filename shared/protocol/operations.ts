@@ -86,10 +86,19 @@ export interface FieldSpec {
  * Decides how an operation is executed. `read`: reads from replicas. `update`: writes one key,
  * perhaps conditionally. `atomic`: a multi-key transaction. `topology`: changes the cluster.
  * `application`: changes applications or their tokens.
- * `view`: reports something. `relay`: pub/sub, for Redis ports. `peer`: between the cluster's own
- * processes.
+ * `view`: reports something. `watch`: the change stream. `relay`: pub/sub, for Redis ports. `peer`:
+ * between the cluster's own processes.
  */
-export type OperationKind = "read" | "update" | "atomic" | "topology" | "application" | "view" | "relay" | "peer";
+export type OperationKind =
+  | "read"
+  | "update"
+  | "atomic"
+  | "topology"
+  | "application"
+  | "view"
+  | "watch"
+  | "relay"
+  | "peer";
 
 export interface OperationSpec {
   readonly kind: OperationKind;
@@ -182,6 +191,7 @@ const CONDITIONS = {
 const PREVIOUS = { type: "flag", optional: true, about: "also return the previous value" } as const;
 
 const VIEW = { kind: "view", access: "read", fields: {} } as const;
+const WATCHING = { ...VIEW, kind: "watch" } as const;
 
 const APPLICATION = { kind: "application", access: "admin" } as const;
 const NAME = { type: "text", about: "1–32 letters, digits, '.', '_' or '-'" } as const;
@@ -291,7 +301,7 @@ export const OPERATIONS = {
   },
   /** A watch that has its connection to itself. Streams answers until the client closes that. */
   watch: {
-    ...VIEW,
+    ...WATCHING,
     fields: {
       ...WATCHED,
       follower: { type: "text", optional: true, charsMax: 256, about: "the name of a follower, as `status` shows it" },
@@ -305,14 +315,14 @@ export const OPERATIONS = {
    * all watches that are added (W9). It ends the earlier `watches` of the connection, and of the
    * `owner`.
    */
-  watches: { ...VIEW, fields: { owner: { type: "text", optional: true, charsMax: 64 } }, app: ["owner"] },
+  watches: { ...WATCHING, fields: { owner: { type: "text", optional: true, charsMax: 64 } }, app: ["owner"] },
   /** Replaces a watch with the same number. */
-  addwatch: { ...VIEW, fields: { watch: WATCH, ...WATCHED }, app: ["watch", "prefix", "since", "timeline"] },
-  endwatch: { ...VIEW, fields: { watch: WATCH }, app: ["watch"] },
+  addwatch: { ...WATCHING, fields: { watch: WATCH, ...WATCHED }, app: ["watch", "prefix", "since", "timeline"] },
+  endwatch: { ...WATCHING, fields: { watch: WATCH }, app: ["watch"] },
   /** Backpressure for one watch (W10). Without `paused`, the watch resumes. */
-  pausewatch: { ...VIEW, fields: { watch: WATCH, paused: FLAG }, app: ["watch", "paused"] },
+  pausewatch: { ...WATCHING, fields: { watch: WATCH, paused: FLAG }, app: ["watch", "paused"] },
   /** Asks for a cursor now. It comes as an answer to `watches`. */
-  getcursor: { ...VIEW, app: [] },
+  getcursor: { ...WATCHING, app: [] },
   /** Advice for clients that compete for the keys `prefix + name`: which ones to try. */
   reserve: {
     kind: "view",
@@ -474,6 +484,15 @@ type FieldValues<Fields> = {
 export type RequestOf<Name extends OperationName> = {
   [Op in Name]: { readonly id: number; readonly op: Op } & FieldValues<FieldsOf<Op>>;
 }[Name];
+
+export type RequestOfKind<Kind extends OperationKind> = RequestOf<NamesOf<Kind>>;
+
+export function isOfKind<Kind extends OperationKind>(
+  request: { readonly op: string },
+  kind: Kind,
+): request is RequestOfKind<Kind> {
+  return isOperation(request.op) && OPERATIONS[request.op].kind === kind;
+}
 
 export function isOperation(op: string): op is OperationName {
   return Object.hasOwn(OPERATIONS, op);

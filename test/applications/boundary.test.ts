@@ -219,7 +219,7 @@ describe("at a coordinator", () => {
   });
 
   test("no count changes when others write", async () => {
-    const views = OPEN.filter((op) => SPECS[op].kind === "view" && op !== "watch");
+    const views = OPEN.filter((op) => ["view", "watch"].includes(SPECS[op].kind) && op !== "watch");
     const requests = [...views.map((op) => requestOf(op, ["prefix"], "blog/")), requestOf("scan", ["count"])];
     const counts = async (): Promise<string[]> => {
       const answers = await Promise.all(requests.map((request) => blog.ask(request)));

@@ -21,7 +21,7 @@ import type { WireMessage } from "../../../shared/protocol/channels.ts";
 import type { RelayName, RequestOf } from "../../../shared/protocol/operations.ts";
 import { LOST_AFTER_MS } from "../election/heartbeats.ts";
 import type { Leader } from "../leader.ts";
-import type { Replies } from "../requests/data.ts";
+import type { Replies } from "../replies.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 import { emptyTotals, Subscriptions } from "./subscriptions.ts";
 

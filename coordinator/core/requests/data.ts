@@ -23,6 +23,7 @@ import type { Timers } from "../../../shared/timers.ts";
 import { atomicOperation, reservedKey } from "../transactions/request.ts";
 import type { CompactAnswers } from "./compact-answers.ts";
 import type { Leader } from "../leader.ts";
+import type { Replies } from "../replies.ts";
 import type { Metrics } from "./metrics.ts";
 import {
   type AtomicOperation,
@@ -40,11 +41,18 @@ import type { StaleConnectionCheck } from "./stale-connections.ts";
 /** Clients date their lines in whole milliseconds. */
 const DATE_RESOLUTION_MS = 1;
 
-export interface Replies {
-  /** Sends a complete answer, with its `id` and `status`. */
-  readonly send: (client: ClientNumber, message: object) => void;
-  readonly answer: (client: ClientNumber, id: number, body: object) => void;
-  readonly refuse: (client: ClientNumber, id: number, error: KvError) => void;
+/** What holds for all requests of one line. */
+export interface LineContext {
+  readonly client: ClientNumber;
+  /** What the client's token opens. Undefined for an operator. */
+  readonly grant: Grant | undefined;
+  /** How long the line was in transit, in ms. 0 if it is not dated. */
+  readonly ageMs: number;
+  /**
+   * The part of that which counts against deadlines and latencies: none for a short line, as the
+   * estimate is less exact than its latency.
+   */
+  readonly transitMs: number;
 }
 
 export interface DataRequestsHost extends Replies {
@@ -59,15 +67,6 @@ export interface DataRequestsHost extends Replies {
 export class DataRequests {
   readonly #host: DataRequestsHost;
   readonly metrics: Metrics;
-  /** How long the current requests were in transit, in ms. 0 if their line is not dated. */
-  ageMs = 0;
-  /**
-   * The part of that which counts against their deadlines and latencies: none for a short line, as
-   * the estimate is less exact than its latency.
-   */
-  transitMs = 0;
-  /** What the token of the current requests opens. Undefined for an operator. */
-  grant: Grant | undefined;
   /** Size of the values that are being written. */
   writeBytes = 0;
 
@@ -76,26 +75,27 @@ export class DataRequests {
     this.metrics = host.metrics;
   }
 
-  handle(client: ClientNumber, request: BatchableRequest): void {
+  handle(line: LineContext, request: BatchableRequest): void {
+    const { client, grant } = line;
     try {
-      if (this.grant !== undefined) {
-        checkRequest(this.grant, request);
-        scopeOperationId(this.grant, request);
+      if (grant !== undefined) {
+        checkRequest(grant, request);
+        scopeOperationId(grant, request);
       }
       const leader = this.#host.leader();
       this.metrics.arrived(request, this.#host.timers.now);
-      if (request.op === "atomic") return this.#atomic(leader, client, request);
+      if (request.op === "atomic") return this.#atomic(leader, line, request);
       if (isJournal(request.key)) throw reservedKey(request.key);
-      if (request.op === "get") this.#get(leader, client, request);
-      else this.#write(leader, client, request);
+      if (request.op === "get") this.#get(leader, line, request);
+      else this.#write(leader, line, request);
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       this.#host.refuse(client, request.id, error);
     }
   }
 
-  #get(leader: Leader, client: ClientNumber, { id, key, consistency, timeoutMs }: GetRequest): void {
-    const now = this.#host.timers.now - this.transitMs;
+  #get(leader: Leader, { client, transitMs }: LineContext, { id, key, consistency, timeoutMs }: GetRequest): void {
+    const now = this.#host.timers.now - transitMs;
     const operation: ReadOperation = {
       type: "read",
       client,
@@ -121,11 +121,11 @@ export class DataRequests {
     this.#host.send(client, stale ? { ...answer, stale } : answer);
   };
 
-  #atomic(leader: Leader, client: ClientNumber, request: RequestOf<"atomic">): void {
-    const startedAt = this.#host.timers.now - this.transitMs;
+  #atomic(leader: Leader, { client, ageMs, transitMs }: LineContext, request: RequestOf<"atomic">): void {
+    const startedAt = this.#host.timers.now - transitMs;
     const operation = atomicOperation(client, request, { seed: leader.state.seed, startedAt });
     this.#host.staleConnections.check(client);
-    this.#admit(operation.bytes, request.timeoutMs);
+    this.#admit(operation.bytes, ageMs, request.timeoutMs);
     leader.sequencer.atomic(operation, this.#atomicDone);
   }
 
@@ -138,8 +138,8 @@ export class DataRequests {
     else this.#host.answer(client, id, { version: format(outcome.version) });
   };
 
-  #write(leader: Leader, client: ClientNumber, request: RequestOf<UpdateName>): void {
-    const now = this.#host.timers.now - this.transitMs;
+  #write(leader: Leader, { client, ageMs, transitMs }: LineContext, request: RequestOf<UpdateName>): void {
+    const now = this.#host.timers.now - transitMs;
     const level = request.consistency ?? "quorum";
     const isPlain = isPlainWrite(request);
     if (!isPlain) checkUpdate(request, level);
@@ -166,13 +166,13 @@ export class DataRequests {
       deadline: Math.ceil(now + (request.timeoutMs ?? DEADLINE_MS_DEFAULT)), // V8 stores integers without an object
     };
     encoded?.addTo(operation);
-    this.#admit(operation.bytes, request.timeoutMs);
+    this.#admit(operation.bytes, ageMs, request.timeoutMs);
     leader.sequencer.write(operation, this.#writeDone);
   }
 
   /** @throws KvError OVERLOADED if the write is late (C15), or if too many bytes are in flight */
-  #admit(bytes: number, timeoutMs = DEADLINE_MS_DEFAULT): void {
-    if (this.ageMs >= timeoutMs + DATE_RESOLUTION_MS)
+  #admit(bytes: number, ageMs: number, timeoutMs = DEADLINE_MS_DEFAULT): void {
+    if (ageMs >= timeoutMs + DATE_RESOLUTION_MS)
       throw new KvError("OVERLOADED", "the request arrived after its deadline; nothing was done", { late: true });
     if (this.writeBytes > 0 && this.writeBytes + bytes > IN_FLIGHT_BYTES_MAX) {
       const limit = `${IN_FLIGHT_BYTES_MAX / 1024 / 1024} MiB of values`;

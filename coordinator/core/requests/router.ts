@@ -1,24 +1,20 @@
-// Parses every request that clients send, and routes it to its handler:
+// Parses every request that clients send, and routes it by its kind in operations.ts:
 //
-//   get, put, delete, increment, …    data.ts
-//   addnode, removenode, setreplica   topology.ts
-//   addapp, addtoken, revoketoken, …  applications.ts
-//   status, nodes, ring, …            status.ts
-//   usage, appstats, hotkeys          ../usage/requests.ts
-//   watch, watches, addwatch, …       ../watch/watches.ts
-//   publish, subscribe, …             ../pubsub/relay.ts
-//   prepare, accept, …                the coordinator's own vote, see election/local-voter.ts
+//   read, update, atomic   data.ts
+//   topology               topology.ts
+//   application            applications.ts
+//   view                   scans.ts, status.ts, ../usage/requests.ts
+//   watch                  ../watch/watches.ts
+//   relay                  ../pubsub/relay.ts
+//   votes                  ../election/local-voter.ts, because a coordinator can be a voter
 //
 // A coordinator that does not lead answers most requests with the leader's address. The requests of
 // applications are checked first, from TCP and REST alike (shared/protocol/boundary.ts).
 
-import { unreachable } from "../../../shared/assert.ts";
 import { type AppTable, isPrintable } from "../../../shared/model/applications.ts";
-import { memberOf } from "../../../shared/model/cluster-state.ts";
 import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
-import { type Coroutine, Future, run, wait } from "../coroutine.ts";
+import { type Coroutine, type Future, run } from "../coroutine.ts";
 import { errorAnswer, faultText, KvError, parserRefusal } from "../../../shared/errors.ts";
-import { SCANS_MAX, SCANS_WAITING_MAX } from "../../../shared/limits.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
 import { checkRequest, idScope } from "../../../shared/protocol/boundary.ts";
 import { Callers, type CallersHost, type Presented } from "../../../shared/protocol/callers.ts";
@@ -27,25 +23,23 @@ import type {
   ClientStatus,
   CoordinatorRequest,
   MetricsAnswer,
-  RepairProgress,
   BatchableRequest,
 } from "../../../shared/protocol/client-messages.ts";
 import type { VoterRequest } from "../../../shared/protocol/node-messages.ts";
-import { isBatchable, isOperation, OPERATIONS, type RequestOf } from "../../../shared/protocol/operations.ts";
+import { isBatchable, isOfKind, type RequestOf, type RequestOfKind } from "../../../shared/protocol/operations.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { CLIENT_VERSIONS, negotiate } from "../../../shared/protocol/version.ts";
 import { ApplicationRequests, type ApplicationRequestsHost } from "./applications.ts";
 import { CompactAnswers } from "./compact-answers.ts";
-import { DataRequests, type DataRequestsHost, type Replies } from "./data.ts";
+import { DataRequests, type DataRequestsHost, type LineContext } from "./data.ts";
 import type { Leader, RoleChange } from "../leader.ts";
 import { Metrics } from "./metrics.ts";
 import { Relay } from "../pubsub/relay.ts";
-import { noSuchNode } from "../rebalance/change.ts";
 import type { Answer } from "../replicas/link.ts";
-import { count } from "../scan/count.ts";
 import { Reservations } from "../transactions/reservations.ts";
-import { scan } from "../scan/scan.ts";
+import type { Replies } from "../replies.ts";
+import { ScanQueue } from "./scans.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 import { StaleConnectionCheck } from "./stale-connections.ts";
 import { TransitTime } from "./transit-time.ts";
@@ -58,7 +52,7 @@ import { Watches } from "../watch/watches.ts";
 /** What the core knows about each connection, for `clients`. */
 export type ClientDetails = ReadonlyMap<ClientNumber, Pick<ClientStatus, "watches" | "app" | "token" | "name">>;
 
-export interface RequestsHost extends TopologyRequestsHost, ApplicationRequestsHost {
+export interface RouterHost extends TopologyRequestsHost, ApplicationRequestsHost {
   readonly callers: CallersHost;
   readonly timers: Timers;
   readonly send: (client: ClientNumber, message: object) => void;
@@ -84,10 +78,13 @@ const FEATURES = {
   sharesWatches: true,
 };
 
-export class Requests {
+/** The views that have one answer, which the core makes. */
+type ReportRequest = Exclude<RequestOfKind<"view">, RequestOf<"ping" | "clients" | "scan">>;
+
+export class Router {
   /** Everything that this process has answered since it started. */
   readonly metrics = new Metrics((client) => this.#callers.fieldsOf(client));
-  readonly #host: RequestsHost;
+  readonly #host: RouterHost;
   readonly #callers: Callers;
   readonly #applications: ApplicationRequests;
   readonly #data: DataRequests;
@@ -101,13 +98,12 @@ export class Requests {
   readonly #transitTimes = new Map<ClientNumber, TransitTime>();
   /** Clients that do not read their answers fast enough. */
   readonly #backlogged = new Set<ClientNumber>();
+  readonly #scans = new ScanQueue();
   readonly #reservations = new Reservations();
   #watches: Watches | undefined;
   #relay: Relay | undefined;
-  #runningScans = 0;
-  readonly #waitingScans: Future<void>[] = [];
 
-  constructor(host: RequestsHost) {
+  constructor(host: RouterHost) {
     this.#host = host;
     this.#callers = new Callers("coordinator", host.callers);
     this.#applications = new ApplicationRequests(host, this.#callers);
@@ -139,10 +135,9 @@ export class Requests {
       const grant = this.#callers.admit(client, line);
       const isUncounted = line["uncounted"] === true && (!grant || this.#callers.isLocal(client));
       const data = isUncounted ? this.#uncounted : this.#data;
-      data.grant = grant;
-      data.ageMs = this.#transitMs(client, line["at"] ?? line["sentAt"]);
-      data.transitMs = line["at"] === undefined ? data.ageMs : 0;
-      this.#handle(client, this.#parsed(line), data);
+      const ageMs = this.#transitMs(client, line["at"] ?? line["sentAt"]);
+      const transitMs = line["at"] === undefined ? ageMs : 0;
+      this.#route({ client, grant, ageMs, transitMs }, this.#parsed(line), data);
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       this.#refuse(client, typeof line["id"] === "number" ? line["id"] : null, error);
@@ -214,103 +209,73 @@ export class Requests {
   }
 
   /** @throws KvError if the request is refused */
-  #handle(client: ClientNumber, request: CoordinatorRequest | VoterRequest, data: DataRequests): void {
-    if (isSharedRequest(request)) return data.handle(client, request);
-    if (data.grant) checkRequest(data.grant, request);
-    if (changesCluster(request)) this.#audit(client, request);
+  #route(line: LineContext, request: CoordinatorRequest | VoterRequest, data: DataRequests): void {
+    if (isSharedRequest(request)) return data.handle(line, request);
+    const { client, grant } = line;
+    if (grant) checkRequest(grant, request);
+    if (request.op === "batch") return request.ops.forEach((item) => data.handle(line, item));
+    if (isOfKind(request, "view")) return this.#view(line, request, data.metrics);
+    if (isOfKind(request, "watch")) return this.#watchesOf(this.#leader()).handle(client, request);
+    if (isOfKind(request, "relay")) return this.#relayOf(this.#leader()).handle(client, request, grant?.app);
+    if (isOfKind(request, "application"))
+      return this.#answerWith(client, request.id, this.#applications.change(this.#leader(), client, request));
+    if (isOfKind(request, "topology") || request.op === "join") {
+      this.#audit(client, request);
+      return this.#topology.handle(client, request);
+    }
     const { id } = request;
+    if (request.op === "hello") return this.#hello(client, request);
+    if (request.op === "plan") return this.#answerWith(client, id, plan(this.#leader(), request.change));
+    const reply = (answer: object): void => this.#host.send(client, { id, ...answer });
+    if (request.op === "follow") this.#leader().standbys.follow(request, reply);
+    else this.#vote(client, request).whenDone(reply);
+  }
+
+  #view(line: LineContext, request: RequestOfKind<"view">, metrics: Metrics): void {
+    const { client } = line;
+    const { id } = request;
+    if (request.op === "ping") {
+      this.#watches?.pinged(client, request);
+      this.#relay?.heard(client);
+      return this.#answer(client, id, {});
+    }
+    const leader = this.#leader();
+    if (request.op === "clients") this.#host.listClients(client, id, this.#clientDetails(leader));
+    else if (request.op === "scan") this.#answerWith(client, id, this.#scans.page(leader, line, request, metrics));
+    else this.#answerWith(client, id, this.#report(leader, line, request));
+  }
+
+  *#report(leader: Leader, { client, grant }: LineContext, request: ReportRequest): Coroutine<object> {
+    const { now } = this.#host.timers;
     switch (request.op) {
-      case "hello":
-        return this.#hello(client, request);
-      case "ping":
-        this.#watches?.pinged(client, request);
-        this.#relay?.heard(client);
-        return this.#answer(client, id, {});
-      case "batch":
-        for (const item of request.ops) data.handle(client, item);
-        return;
-      case "addnode":
-      case "removenode":
-      case "setreplica":
-        return this.#topology.change(client, request);
-      case "join":
-        return this.#topology.join(client, request);
-      case "cancel": {
-        const refusal = this.#leader().topology.cancel(request.operation);
-        if (refusal) throw refusal;
-        return this.#answer(client, id, {});
-      }
-      case "clients":
-        // Clients connect to the leader, so only its list is useful.
-        return this.#host.listClients(client, id, this.#clientDetails(this.#leader()));
-      case "apps":
-        return this.#answer(client, id, this.#applications.list(this.#leader()));
-      case "exportapps":
-        return this.#answer(client, id, this.#applications.export(this.#leader(), request.ballot));
-      case "addapp":
-      case "removeapp":
-      case "addtoken":
-      case "revoketoken":
-      case "importapps":
-        return this.#answerWith(client, id, this.#applications.change(this.#leader(), client, request));
-      case "ops":
-        return this.#answer(client, id, operations(this.#leader()));
-      case "ring":
-        return this.#answer(client, id, ring(this.#leader(), request.ballot));
-      case "holders":
-        return this.#answer(client, id, holders(this.#leader(), request.since));
       case "status":
-        return this.#answerWith(client, id, status(this.#leader(), this.#watchesOf(this.#leader()).followers()));
+        return yield* status(leader, this.#watchesOf(leader).followers());
       case "stats":
-        return this.#answerWith(client, id, stats(this.#leader()));
-      case "watch":
-      case "watches":
-      case "addwatch":
-      case "endwatch":
-      case "pausewatch":
-      case "getcursor":
-        return this.#watchesOf(this.#leader()).handle(client, request);
-      case "listen":
-      case "publish":
-      case "subscribe":
-      case "unsubscribe":
-      case "channels":
-      case "subscribers":
-        return this.#relayOf(this.#leader()).handle(client, request, this.#callers.grantOf(client)?.app);
-      case "reserve":
-        this.#leader(); // all clients must ask the same coordinator
-        return this.#answer(client, id, this.#reservations.reserve(client, request, this.#host.timers.now));
-      case "where":
-        return this.#answerWith(client, id, where(this.#leader(), request.key));
+        return yield* stats(leader);
       case "nodes":
-        return this.#answerWith(client, id, this.#nodes(this.#leader()));
+        return { nodes: yield* nodeStatuses(leader) };
+      case "where":
+        return yield* where(leader, request.key);
+      case "ring":
+        return ring(leader, request.ballot);
+      case "holders":
+        return holders(leader, request.since);
+      case "ops":
+        return operations(leader);
       case "metrics":
-        return this.#answer(client, id, this.#metricsOf(this.#leader()));
+        return this.#metricsOf(leader);
       case "slowlog":
-        this.#leader(); // only the leader runs operations
-        return this.#answer(client, id, { operations: this.metrics.slowOperations(this.#host.timers.now) });
+        return { operations: this.metrics.slowOperations(now) };
       case "usage":
       case "appstats":
       case "hotkeys":
-        return this.#answerWith(client, id, this.#usage.answer(this.#leader().epoch, request, data.grant));
-      case "plan":
-        return this.#answerWith(client, id, plan(this.#leader(), request.change));
-      case "repair":
-        return this.#repair(client, request);
-      case "scan":
-        return this.#scan(client, request, data);
-      case "follow":
-        return this.#leader().standbys.follow(request, (answer) => this.#host.send(client, { id, ...answer }));
-      case "stepdown":
-        return this.#answerWith(client, id, stepDown(this.#leader()));
-      case "inspect":
-      case "prevote":
-      case "heartbeat":
-      case "prepare":
-      case "accept":
-        return this.#vote(client, request);
-      default:
-        unreachable(request);
+        return yield* this.#usage.answer(leader.epoch, request, grant);
+      case "apps":
+        return this.#applications.list(leader);
+      case "exportapps":
+        return this.#applications.export(leader, request.ballot);
+      case "reserve":
+        return this.#reservations.reserve(client, request, now);
     }
   }
 
@@ -390,10 +355,6 @@ export class Requests {
     });
   }
 
-  *#nodes(leader: Leader): Coroutine<object> {
-    return { nodes: yield* nodeStatuses(leader) };
-  }
-
   #metricsOf({ epoch, sequencer }: Leader): Omit<MetricsAnswer, "id"> {
     const { inFlight, queued, shed } = sequencer;
     const { number, slots, doubts, readRepairs } = epoch;
@@ -403,59 +364,8 @@ export class Requests {
     return { status: "ok", epoch: number, operations, ...withOldNames(counts) };
   }
 
-  #repair(client: ClientNumber, { id, node }: RequestOf<"repair">): void {
-    const leader = this.#leader();
-    if (node !== undefined && !memberOf(leader.state, node)) throw noSuchNode(leader.state, node);
-    const report = (progress: RepairProgress): void =>
-      this.#answer(client, id, withOldNames({ ...progress, done: false }));
-    run(leader.antiEntropy.repair(node, report)).whenDone((result) => {
-      if (result instanceof KvError) return this.#refuse(client, id, result);
-      const nodesLeft = leader.epoch.peers.all().flatMap((peer) => (peer.up ? [] : [peer.id]));
-      this.#answer(client, id, withOldNames({ ...result, done: true, ...(nodesLeft.length > 0 && { nodesLeft }) }));
-    });
-  }
-
-  #scan(client: ClientNumber, request: RequestOf<"scan">, data: DataRequests): void {
-    if (this.#waitingScans.length >= SCANS_WAITING_MAX)
-      throw new KvError(
-        "OVERLOADED",
-        `${SCANS_WAITING_MAX} scans are waiting, which is the limit: try again in a moment`,
-      );
-    const page = (request.count === true ? count : scan)(this.#leader(), client, request);
-    this.#answerWith(client, request.id, this.#measuredScan(client, page, request, data));
-  }
-
-  *#measuredScan(
-    client: ClientNumber,
-    page: Coroutine<object>,
-    { prefix = "" }: RequestOf<"scan">,
-    { transitMs, metrics }: DataRequests,
-  ): Coroutine<object> {
-    const startedAt = this.#host.timers.now - transitMs;
-    if (this.#runningScans >= SCANS_MAX) {
-      const turn = new Future<void>();
-      this.#waitingScans.push(turn);
-      yield* wait(turn);
-    }
-    this.#runningScans++;
-    const body = yield* page;
-    this.#runningScans--;
-    this.#waitingScans.shift()?.resolve();
-    const error = body instanceof KvError ? body : undefined;
-    const now = this.#host.timers.now;
-    metrics.ended({ op: "scan", key: prefix, level: "quorum", error, startedAt, now, timing: undefined, client });
-    return body;
-  }
-
-  /**
-   * This coordinator may be a voter, too. It answers like a storage node: when its vote is on disk.
-   */
-  #vote(client: ClientNumber, request: VoterRequest): void {
-    const { id } = request;
-    this.#voteOf(client, request).whenDone((answer) => this.#host.send(client, { id, ...answer }));
-  }
-
-  #voteOf(client: ClientNumber, request: VoterRequest): Future<Answer> {
+  /** Answers like a storage node: when its vote is on disk. */
+  #vote(client: ClientNumber, request: VoterRequest): Future<Answer> {
     const { local } = this.#host.voters;
     switch (request.op) {
       case "inspect":
@@ -474,16 +384,6 @@ export class Requests {
 
 function isSharedRequest(request: CoordinatorRequest | VoterRequest): request is BatchableRequest {
   return isBatchable(request.op);
-}
-
-/** Changes of applications are logged with their outcome, in applications.ts. */
-function changesCluster({ op }: CoordinatorRequest | VoterRequest): boolean {
-  return op === "join" || (isOperation(op) && OPERATIONS[op].kind === "topology");
-}
-
-function* stepDown(leader: Leader): Coroutine<object> {
-  const newLeader = yield* leader.stepDown();
-  return newLeader instanceof KvError ? newLeader : { leader: newLeader };
 }
 
 /**

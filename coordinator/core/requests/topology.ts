@@ -1,14 +1,18 @@
-// Handles requests that change which nodes are in the cluster. Each starts a change
-// (rebalance/topology.ts) and is answered with its progress: one line after another, until one is
-// `done`. If the client disconnects, the change continues.
+// Handles the requests that manage the cluster's nodes. Most start a change
+// (rebalance/topology.ts) or a repair, and are answered with its progress: one line after another,
+// until one is `done`. If the client disconnects, the work continues.
 
 import { type Coroutine, Future, run, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import type { OperationChange, TopologyChange } from "../../../shared/protocol/client-messages.ts";
-import type { RequestOf } from "../../../shared/protocol/operations.ts";
-import type { Replies } from "./data.ts";
+import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
+import { memberOf } from "../../../shared/model/cluster-state.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import type { OperationChange, RepairProgress, TopologyChange } from "../../../shared/protocol/client-messages.ts";
+import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
+import type { Replies } from "../replies.ts";
 import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
+import { noSuchNode } from "../rebalance/change.ts";
 import { OperationProgress } from "../rebalance/progress.ts";
 import type { ProgressListener } from "../rebalance/topology.ts";
 import { rejoin } from "./rejoin.ts";
@@ -48,14 +52,43 @@ export class TopologyRequests {
     this.#listeners.delete(client);
   }
 
-  change(client: ClientNumber, { id, ...change }: RequestOf<TopologyChange["op"]>): void {
-    this.#refuseIfFailed({ client, id }, this.#request({ client, id }, change));
+  handle(client: ClientNumber, request: RequestOfKind<"topology"> | RequestOf<"join">): void {
+    const requester = { client, id: request.id };
+    this.#refuseIfFailed(requester, this.#execute(requester, request));
   }
 
-  /** A node asks to join by itself (`node_server --join`). */
-  join(client: ClientNumber, { id, node, address, weight }: RequestOf<"join">): void {
-    const change: AddNode = { op: "addnode", node, address, ...(weight !== undefined && { weight }) };
-    this.#refuseIfFailed({ client, id }, this.#join({ client, id }, change));
+  *#execute(
+    requester: Requester,
+    request: RequestOfKind<"topology"> | RequestOf<"join">,
+  ): Coroutine<KvError | undefined> {
+    if (request.op === "join") {
+      // A node asks to join by itself (`node_server --join`).
+      const { node, address, weight } = request;
+      return yield* this.#join(requester, { op: "addnode", node, address, ...(weight !== undefined && { weight }) });
+    }
+    if (request.op === "addnode" || request.op === "removenode" || request.op === "setreplica") {
+      const { id: _id, ...change } = request;
+      return yield* this.#request(requester, change);
+    }
+    const leader = this.#host.leader();
+    if (!leader?.active) return this.#host.notLeading();
+    let result: object | KvError;
+    if (request.op === "cancel") result = leader.topology.cancel(request.operation) ?? {};
+    else if (request.op === "repair") result = yield* this.#repair(requester, leader, request.node);
+    else result = yield* stepDown(leader);
+    if (result instanceof KvError) return result;
+    this.#replies.answer(requester.client, requester.id, result);
+    return undefined;
+  }
+
+  *#repair({ client, id }: Requester, leader: Leader, node: NodeId | undefined): Coroutine<object | KvError> {
+    if (node !== undefined && !memberOf(leader.state, node)) return noSuchNode(leader.state, node);
+    const report = (progress: RepairProgress): void =>
+      this.#replies.answer(client, id, withOldNames({ ...progress, done: false }));
+    const result = yield* leader.antiEntropy.repair(node, report);
+    if (result instanceof KvError) return result;
+    const nodesLeft = leader.epoch.peers.all().flatMap((peer) => (peer.up ? [] : [peer.id]));
+    return withOldNames({ ...result, done: true, ...(nodesLeft.length > 0 && { nodesLeft }) });
   }
 
   #refuseIfFailed({ client, id }: Requester, coroutine: Coroutine<KvError | undefined>): void {
@@ -136,6 +169,11 @@ export class TopologyRequests {
     progress.ended("done", now);
     this.#replies.answer(client, id, { ...progress.status({ id: "0", change }, now), done: true });
   }
+}
+
+function* stepDown(leader: Leader): Coroutine<object | KvError> {
+  const newLeader = yield* leader.stepDown();
+  return newLeader instanceof KvError ? newLeader : { leader: newLeader };
 }
 
 function isSameNode(change: OperationChange, { node, address }: AddNode): boolean {

@@ -8,7 +8,7 @@ import type { KvError } from "../../../shared/errors.ts";
 import type { Version } from "../../../shared/model/record.ts";
 import type { WatchAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { Position } from "../replicas/listing.ts";
-import type { Replies } from "../requests/data.ts";
+import type { Replies } from "../replies.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 
 export interface WatchClients extends Pick<Replies, "answer" | "refuse"> {

@@ -16,7 +16,7 @@ import { isJournal } from "../../../shared/model/journal.ts";
 import { LEASE_MS } from "../../../shared/limits.ts";
 import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
 import { cursorCluster, formatCursor, parseCursor, withTimeline } from "../../../shared/protocol/cursor.ts";
-import type { RequestOf } from "../../../shared/protocol/operations.ts";
+import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
 import { compare, equal, highest, originOf, utf8Bytes, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Leader } from "../leader.ts";
 import type { StoredWrite } from "../sequencer/epoch.ts";
@@ -43,7 +43,6 @@ const CURSOR_MS = 1_000;
 /** A leader that no majority has confirmed for this long may have been replaced. */
 const UNCONFIRMED_MS_MAX = 2_000;
 
-export type WatchRequest = RequestOf<"watch" | "watches" | "addwatch" | "endwatch" | "pausewatch" | "getcursor">;
 type Start = Pick<Watcher, "state" | "since" | "isRewound">;
 
 export class Watches {
@@ -103,7 +102,7 @@ export class Watches {
   }
 
   /** @throws KvError BAD_REQUEST, OVERLOADED, NO_LEADER, NOT_LEADER */
-  handle(client: ClientNumber, request: WatchRequest): void {
+  handle(client: ClientNumber, request: RequestOfKind<"watch">): void {
     if (request.op === "watch") return this.#openSingle(client, request);
     if (request.op === "watches") return this.#openShared(client, request);
     const outlet = this.#shared.get(client);
