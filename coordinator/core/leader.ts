@@ -32,7 +32,7 @@ import {
 import { Heartbeats, LOST_AFTER_MS } from "./election/heartbeats.ts";
 import { StandbyList } from "./election/standby.ts";
 import type { Voters } from "./election/voters.ts";
-import { RelayLease } from "./pubsub/lease.ts";
+import { RelayLease } from "./election/lease.ts";
 import type { NewNode } from "./rebalance/change.ts";
 import { checkZone, followZones } from "./rebalance/spread-zones.ts";
 import { Topology } from "./rebalance/topology.ts";
@@ -46,7 +46,7 @@ import type { Links } from "./replicas/links.ts";
 import { hasZones } from "./ring/zone-report.ts";
 import { Peers } from "./replicas/peers.ts";
 import { Slot } from "./sequencer/slot.ts";
-import { Epoch } from "./sequencer/epoch.ts";
+import { Epoch } from "./epoch.ts";
 import { InDoubtTotals } from "./sequencer/in-doubt.ts";
 import type { DedupTable } from "./sequencer/dedup.ts";
 import type { ClientNumber } from "./sequencer/operation.ts";

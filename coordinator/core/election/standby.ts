@@ -18,7 +18,7 @@ import { type Ballot, type ClusterId, compare, type OwnerId, ZERO } from "../../
 import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Links } from "../replicas/links.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { AcceptedState, Agreement, CampaignResult, WonEpoch } from "./agreement.ts";
 
 const RETRY_MS = 150;

@@ -2,7 +2,7 @@
 //
 // A port has one connection for this, and begins it with `listen`. The answers to that request
 // carry its messages. The requests of all ports are executed in one order, and only under the lease
-// (lease.ts). If the leader cannot deliver a message, it ends the `listen`, and refuses everything
+// (election/lease.ts). If it cannot deliver a message, it ends the `listen`, and refuses everything
 // else from that connection. So a port that still listens has missed nothing (P3).
 //
 // Each application has a namespace of its own for channels and for the names of ports. Operators

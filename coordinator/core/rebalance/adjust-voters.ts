@@ -3,7 +3,7 @@
 
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { nextVoters, type VoterConditions } from "../election/voter-set.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 
 /**
  * A removed node must not keep its vote. This is how often to check whether the others can agree on

@@ -6,7 +6,7 @@ import { type Coroutine, wait } from "../coroutine.ts";
 import { partitionKeyOf } from "../../../shared/model/hash.ts";
 import { PAGE_KEYS_UNDER_LOAD } from "../../../shared/limits.ts";
 import type { ListResult, SlotSizeRow } from "../../../shared/protocol/node-messages.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { NodeAnswers } from "./slot-sizes.ts";
 
 /** A slot is too large if it has this share of a node's data, and at least so many bytes. */

@@ -10,7 +10,7 @@ import { type Digest, digestEqual } from "../../../shared/model/hash.ts";
 import type { DigestResult, OpResult } from "../../../shared/protocol/node-messages.ts";
 import type { NodeId, Stamp } from "../../../shared/model/record.ts";
 import type { Throttle } from "../sequencer/throttle.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { hasParts, type Holder, readParts } from "../replicas/range-digests.ts";
 import { Abort, checkActive, describeRefusal, type Migration } from "./steps.ts";
 

@@ -16,7 +16,7 @@ import { assertState, type ClusterState, encodeState } from "../../../shared/mod
 import { all, type Coroutine, type Future, run, wait } from "../coroutine.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Peer } from "../replicas/peers.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { checkKeptMembers, type CopyObserver, precopy, refreshChangedDigests } from "./precopy.ts";
 import { PendingDigests } from "./digests.ts";
 import { reconcile } from "./reconcile.ts";

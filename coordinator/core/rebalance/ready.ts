@@ -3,7 +3,7 @@
 // slot (M7).
 
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { type Move, sealsNeeded } from "./steps.ts";
 
 type Nodes = Pick<Epoch, "peers" | "timers">;

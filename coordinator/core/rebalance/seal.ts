@@ -14,7 +14,7 @@ import { type Coroutine, gather, run, sleep, wait } from "../coroutine.ts";
 import { HOLD_MS_MAX, SETTLE_MS_MAX } from "../../../shared/limits.ts";
 import type { OpResult } from "../../../shared/protocol/node-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { ReplicaIo } from "../sequencer/replica-io.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import type { PendingDigests } from "./digests.ts";

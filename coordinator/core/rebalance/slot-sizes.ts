@@ -5,7 +5,7 @@ import { all, type Coroutine, wait } from "../coroutine.ts";
 import type { SlotSizeRow } from "../../../shared/protocol/node-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { Answer } from "../replicas/link.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 
 /** A node under full load may need some hundred ms to answer. */
 const STATS_TIMEOUT_MS = 1_000;

@@ -10,7 +10,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { ZonesChange } from "../../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { caseWarnings, hasZones } from "../ring/zone-report.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { Topology } from "./topology.ts";
 
 /** By the first check, a new leader knows its standbys. */

@@ -11,7 +11,7 @@ import type { DataOp, OpResult, SlotsOp, SlotsResult, WriteOp } from "../../../s
 import type { NodeId, Stamp } from "../../../shared/model/record.ts";
 import { failure } from "../replicas/link.ts";
 import { diffMembers } from "../ring/plan.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 
 export const STEP_TIMEOUT_MS = 1_000;
 

@@ -13,7 +13,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { OperationChange, OperationStatus, TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { VoterConditions } from "../election/voter-set.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { adjustVoters } from "./adjust-voters.ts";
 import {
   allMoves,

@@ -15,7 +15,7 @@ import { SLOTS } from "../../../shared/limits.ts";
 import type { RepairProgress } from "../../../shared/protocol/client-messages.ts";
 import { compare, type NodeId, ZERO } from "../../../shared/model/record.ts";
 import type { Journals } from "../transactions/journals.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import {
   clearHints,
   clearHintsAfterRepair,

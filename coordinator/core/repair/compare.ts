@@ -10,7 +10,7 @@ import { compare, equal, type NodeId, type Version } from "../../../shared/model
 import { digestsAgree, type SlotDigest, slotDigests } from "../rebalance/digests.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import type { Compared } from "../replicas/listing.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 
 const DIGEST_TIMEOUT_MS = 2_000;
 

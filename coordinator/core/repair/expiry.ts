@@ -11,7 +11,7 @@ import type { Slot } from "../sequencer/slot.ts";
 import { repairRead } from "../sequencer/repair-read.ts";
 import { ownRead, type ReadOperation } from "../sequencer/operation.ts";
 import { type ComparedKey, Listing, newestOf } from "../replicas/listing.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 
 /** An idle leader sweeps all slots once in this time. */
 const ROUND_MS = 2_000;

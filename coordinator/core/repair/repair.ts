@@ -19,7 +19,7 @@ import { buildWrite } from "../sequencer/replicate.ts";
 import { keyCountOf } from "../rebalance/digests.ts";
 import { type ComparedKey, differs, Listing, newestOf } from "../replicas/listing.ts";
 import { findDifferences, hasParts } from "../replicas/range-digests.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { type ComparedSlot, isCurrent } from "./compare.ts";
 
 const LIST_TIMEOUT_MS = 5_000;

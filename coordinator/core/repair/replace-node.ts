@@ -14,7 +14,7 @@ import type { ReplaceChange } from "../../../shared/protocol/client-messages.ts"
 import type { NodeId } from "../../../shared/model/record.ts";
 import { movesForChange, preview } from "../rebalance/change.ts";
 import type { Topology } from "../rebalance/topology.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 
 const CHECK_MS = 500;
 /**

@@ -5,7 +5,7 @@ import { all, type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import { ownRead } from "../sequencer/operation.ts";
 import { repairRead } from "../sequencer/repair-read.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 
 const PAUSE_MS = 500;
 const KEYS_AT_ONCE = 64;

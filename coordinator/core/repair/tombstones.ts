@@ -28,7 +28,7 @@ import {
   type SlotChange,
 } from "../rebalance/steps.ts";
 import { differs, Listing } from "../replicas/listing.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { comparableMembers, type ComparedSlot } from "./compare.ts";
 
 /** Slots that are held together. */

@@ -9,7 +9,7 @@
 import { type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { slownessText, STALLED } from "../../../shared/metrics/node-stalls.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { DOWN_MS, type Peer } from "./peers.ts";
 
 const CHECK_MS = 500;

@@ -14,7 +14,7 @@ import { type Digest, digestEqual, EMPTY_DIGEST, entryDigest, toggle } from "../
 import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD, PART_KEYS } from "../../../shared/limits.ts";
 import type { Cursor, DigestResult, OpResult, Refusal } from "../../../shared/protocol/node-messages.ts";
 import { compareKeys, type NodeId, type Stamp } from "../../../shared/model/record.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { Throttle } from "../sequencer/throttle.ts";
 import { type Compared, type ComparedKey, comparePositions, differs, Listing, newestOf } from "./listing.ts";
 

@@ -25,7 +25,7 @@ import type {
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { equal, format, type Incarnation, isZero, type NodeId, ZERO } from "../../../shared/model/record.ts";
 import type { Leader } from "../leader.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { finishChange, type NewNode, preview, underReplicationWarning } from "../rebalance/change.ts";
 import { checkZone, whyZonesWait } from "../rebalance/spread-zones.ts";
 import { askNodes, type NodeAnswers, type SlotSize, type SlotSizes, slotSizes } from "../rebalance/slot-sizes.ts";

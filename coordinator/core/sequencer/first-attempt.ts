@@ -5,7 +5,7 @@ import type { AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { compare, format, highest, originOf, parsePair, type Version } from "../../../shared/model/record.ts";
 import { answerAgain } from "./apply-update.ts";
-import type { Epoch } from "./epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { failed, type WriteOperation, type WriteOutcome } from "./operation.ts";
 
 type Retry = WriteOperation & { readonly earliest: Version };

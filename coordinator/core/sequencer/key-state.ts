@@ -4,7 +4,7 @@
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { originOf, type Version, type WireValue } from "../../../shared/model/record.ts";
 import { applyUpdate, expiryOf, isExpired } from "./apply-update.ts";
-import type { Epoch } from "./epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { failed, type Outcome, type ReadOperation, tooLittleSpace, type WriteOperation } from "./operation.ts";
 import type { WriteContent } from "./replicate.ts";
 

@@ -6,7 +6,7 @@
 import { type Coroutine, Future, wait } from "../coroutine.ts";
 import type { OpResult, ReadResult } from "../../../shared/protocol/node-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { Epoch } from "./epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { Slot } from "./slot.ts";
 
 interface LargeValue {

@@ -5,7 +5,7 @@ import type { OpResult, ReadOp, ReadResult, VersionResult } from "../../../share
 import { equal, type NodeId, type Stamp, type Version } from "../../../shared/model/record.ts";
 import type { OpListener } from "../replicas/link.ts";
 import type { Replicas } from "../replicas/replicas.ts";
-import type { Epoch } from "./epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { Slot } from "./slot.ts";
 
 export class QuickRead implements OpListener {

@@ -8,7 +8,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { OpResult, ReadResult, VersionResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { compare, equal, type NodeId, originOf } from "../../../shared/model/record.ts";
 import type { Slot } from "./slot.ts";
-import type { Epoch } from "./epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { readLarge } from "./large-value.ts";
 import {
   neverBegan,

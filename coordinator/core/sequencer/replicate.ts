@@ -8,7 +8,7 @@ import type { OpResult, Refusal, WriteOp } from "../../../shared/protocol/node-m
 import { type Encoded, equal, type NodeId, type Version, type WireValue } from "../../../shared/model/record.ts";
 import type { OpListener } from "../replicas/link.ts";
 import type { Slot } from "./slot.ts";
-import type { Epoch } from "./epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { WriteGroup } from "./settled-versions.ts";
 
 export interface WriteContent {

@@ -14,8 +14,8 @@ import { KvError } from "../../../shared/errors.ts";
 import { IN_FLIGHT_MAX, QUEUED_MAX } from "../../../shared/limits.ts";
 import { ZERO } from "../../../shared/model/record.ts";
 import type { Journals } from "../transactions/journals.ts";
-import { Transaction } from "../transactions/transaction.ts";
-import type { Epoch } from "./epoch.ts";
+import { LeaderTransaction } from "../transactions/transaction.ts";
+import type { Epoch } from "../epoch.ts";
 import { isRetry } from "./first-attempt.ts";
 import {
   type AtomicOperation,
@@ -208,11 +208,16 @@ export class Sequencer {
     // check has failed. With version zero it only searches its keys for the retry, and never
     // begins.
     const isLate = attempt === "retry" && !isRetry(operation);
-    new Transaction(this.epoch, this.#journals, isLate ? { ...operation, earliest: ZERO } : operation, (outcome) => {
-      reply(outcome, operation);
-      this.#operationEnded(client);
-      this.#remember(id, outcome, operation.slots.keys());
-    }).start();
+    new LeaderTransaction(
+      this.epoch,
+      this.#journals,
+      isLate ? { ...operation, earliest: ZERO } : operation,
+      (outcome) => {
+        reply(outcome, operation);
+        this.#operationEnded(client);
+        this.#remember(id, outcome, operation.slots.keys());
+      },
+    ).start();
   };
 
   readonly #startRead = (operation: ReadOperation, reply: Reply<ReadOperation, ReadOutcome>): void => {

@@ -3,7 +3,7 @@
 import { run } from "../coroutine.ts";
 import { originOf } from "../../../shared/model/record.ts";
 import { isExpired } from "./apply-update.ts";
-import type { Epoch } from "./epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import {
   type EndReason,
   failed,

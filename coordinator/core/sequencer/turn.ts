@@ -15,7 +15,7 @@ import { type Coroutine, run } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { type NodeId, originOf, type Version, ZERO } from "../../../shared/model/record.ts";
-import type { Epoch } from "./epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { firstAttempt, isRetry } from "./first-attempt.ts";
 import type { KeyTask } from "./key-queue.ts";
 import { type Applied, KeyState } from "./key-state.ts";

@@ -9,7 +9,7 @@ import { type JournalRecord, journalNames } from "../../../shared/model/journal.
 import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
 import { format, valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
 import type { Timer } from "../../../shared/timers.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { type ClientNumber, MAINTENANCE, ownWrite, type WriteOutcome } from "../sequencer/operation.ts";
 import { KeyRequest } from "../sequencer/turn.ts";
 

@@ -8,7 +8,7 @@ import type { KvError } from "../../../shared/errors.ts";
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { compare, originOf, type Stamp, type Version, ZERO } from "../../../shared/model/record.ts";
 import { type Current, isExpired } from "../sequencer/apply-update.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { KeyTask } from "../sequencer/key-queue.ts";
 import { type ClientNumber, notSettled, RECOVERY, type Ticking } from "../sequencer/operation.ts";
 import { askReplicas, type ReplicaIo } from "../sequencer/replica-io.ts";

@@ -17,7 +17,7 @@ import { JOURNAL_PREFIX, type JournalRecord, type JournalWrite } from "../../../
 import { DEADLINE_MS_DEFAULT, PAGE_KEYS_MAX, SLOTS } from "../../../shared/limits.ts";
 import type { ListedRow, ListResult, OpResult, ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { compare, equal, format, type NodeId, originOf, type Stamp, ZERO } from "../../../shared/model/record.ts";
-import type { Epoch, StoredWrite } from "../sequencer/epoch.ts";
+import type { Epoch, StoredWrite } from "../epoch.ts";
 import { RECOVERY } from "../sequencer/operation.ts";
 import { highestOf } from "../sequencer/replica-io.ts";
 import type { Slot } from "../sequencer/slot.ts";

@@ -22,7 +22,7 @@ import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { originOf, type Version } from "../../../shared/model/record.ts";
 import { type Content, type Current, isExpired } from "../sequencer/apply-update.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { isOlder, isRetry } from "../sequencer/first-attempt.ts";
 import {
   type AtomicOperation,
@@ -68,7 +68,7 @@ interface Commit {
   readonly group: WriteGroup;
 }
 
-export class Transaction implements Ticking {
+export class LeaderTransaction implements Ticking {
   readonly operation: AtomicOperation;
   readonly #epoch: Epoch;
   readonly #journals: Journals;

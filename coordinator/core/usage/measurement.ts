@@ -11,7 +11,7 @@ import type { MeasureResult, Size } from "../../../shared/protocol/usage-message
 import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
 import { askNodes, sizesIn, slotSizes } from "../rebalance/slot-sizes.ts";
 import type { Peer } from "../replicas/peers.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { pauseAfter } from "../sequencer/throttle.ts";
 import { Estimate } from "./estimate.ts";
 

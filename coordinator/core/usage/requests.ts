@@ -18,7 +18,7 @@ import type {
 } from "../../../shared/protocol/usage-messages.ts";
 import { all, type Coroutine, run, wait } from "../coroutine.ts";
 import type { Metrics } from "../requests/metrics.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import { Sizes } from "./sizes.ts";
 
 const TRAFFIC_TIMEOUT_MS = 1_000;

@@ -18,7 +18,7 @@ import * as field from "../../../shared/protocol/fields.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import type { AppSize, UsageAnswer } from "../../../shared/protocol/usage-messages.ts";
 import { type Coroutine, Future, gather, run, wait } from "../coroutine.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { Estimate, Measured } from "./estimate.ts";
 import { Measurement } from "./measurement.ts";
 

@@ -6,7 +6,7 @@ import { BATCH_LINE_BYTES } from "../../../shared/limits.ts";
 import { compare, format, valueWeight, type Version } from "../../../shared/model/record.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
 import { lifetimeOf } from "../sequencer/apply-update.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 import type { ReadOutcome } from "../sequencer/operation.ts";
 
 const GENERATION_MS = 5_000;

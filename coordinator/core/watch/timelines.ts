@@ -6,7 +6,7 @@ import type { ClusterState, Member } from "../../../shared/model/cluster-state.t
 import type { Coroutine } from "../coroutine.ts";
 import type { Cursor } from "../../../shared/protocol/cursor.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Epoch } from "../epoch.ts";
 
 /** The state has the timelines of so many elections. */
 const TIMELINES_MAX = 100;

@@ -19,7 +19,7 @@ import { cursorCluster, formatCursor, parseCursor, withTimeline } from "../../..
 import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
 import { compare, equal, highest, originOf, utf8Bytes, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Leader } from "../leader.ts";
-import type { StoredWrite } from "../sequencer/epoch.ts";
+import type { StoredWrite } from "../epoch.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 import { canResume, CatchUpQueue } from "./catch-up-queue.ts";
 import { ChangeLines, type KeyState } from "./change-lines.ts";

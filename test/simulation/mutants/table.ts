@@ -85,7 +85,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   "coordinator/core/requests/transit-time.ts": [["C15", "const difference =", "return 0;"]],
 
   // Reads and writes of single keys.
-  "coordinator/core/sequencer/epoch.ts": [
+  "coordinator/core/epoch.ts": [
     ["C3-order", "operation.client !== client", "true"],
     ["N6-first", "FIRST_STAMP[1]", "0"],
     ["W2", "this.doubts.versions.upTo(this.#versions)", "this.#versions"],
@@ -253,7 +253,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
 
   // Publish and subscribe.
-  "coordinator/core/pubsub/lease.ts": [
+  "coordinator/core/election/lease.ts": [
     ["P1", "unconfirmedMs <= LEASE_MS", "true"],
     ["P1-sleep", "unconfirmedMs <= timers.now - this.#time.sleptAt", "true"],
     ["P2", "epoch.number === 1", "true"],

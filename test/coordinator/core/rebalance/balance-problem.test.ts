@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { balanceProblem } from "../../../../coordinator/core/rebalance/balance-problem.ts";
 import type { NodeAnswers } from "../../../../coordinator/core/rebalance/slot-sizes.ts";
-import type { Epoch } from "../../../../coordinator/core/sequencer/epoch.ts";
+import type { Epoch } from "../../../../coordinator/core/epoch.ts";
 import { resolved, run } from "../../../../coordinator/core/coroutine.ts";
 
 const MIB = 1024 * 1024;

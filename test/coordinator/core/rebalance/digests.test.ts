@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { refreshDigests } from "../../../../coordinator/core/rebalance/digests.ts";
 import type { Holder } from "../../../../coordinator/core/replicas/range-digests.ts";
-import type { Epoch } from "../../../../coordinator/core/sequencer/epoch.ts";
+import type { Epoch } from "../../../../coordinator/core/epoch.ts";
 import type { NodeId } from "../../../../shared/model/record.ts";
 import type { DataOpOf, OpResult } from "../../../../shared/protocol/node-messages.ts";
 import { Future, run } from "../../../../coordinator/core/coroutine.ts";

@@ -5,7 +5,7 @@ import type { DataOp, OpResult } from "../../../../shared/protocol/node-messages
 import { run } from "../../../../coordinator/core/coroutine.ts";
 import { Timers } from "../../../../shared/timers.ts";
 import { failure, type OpListener } from "../../../../coordinator/core/replicas/link.ts";
-import type { Epoch } from "../../../../coordinator/core/sequencer/epoch.ts";
+import type { Epoch } from "../../../../coordinator/core/epoch.ts";
 import { copyVersions, type Copy } from "../../../../coordinator/core/repair/repair.ts";
 
 const [A, B, C] = ["A", "B", "C"] as NodeId[] as [NodeId, NodeId, NodeId];

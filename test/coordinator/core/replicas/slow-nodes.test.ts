@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { reportSlowNodes } from "../../../../coordinator/core/replicas/failure-detector.ts";
 import type { Peer } from "../../../../coordinator/core/replicas/peers.ts";
-import type { Epoch } from "../../../../coordinator/core/sequencer/epoch.ts";
+import type { Epoch } from "../../../../coordinator/core/epoch.ts";
 import type { Member } from "../../../../shared/model/cluster-state.ts";
 import type { NodeId } from "../../../../shared/model/record.ts";
 import { Future, run } from "../../../../coordinator/core/coroutine.ts";

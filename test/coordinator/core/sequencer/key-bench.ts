@@ -1,7 +1,7 @@
 // A whole sequencer with one key, on three replicas that hold it and answer when a test says so.
 import { Journals } from "../../../../coordinator/core/transactions/journals.ts";
 import type { OpListener } from "../../../../coordinator/core/replicas/link.ts";
-import type { EpochOptions } from "../../../../coordinator/core/sequencer/epoch.ts";
+import type { EpochOptions } from "../../../../coordinator/core/epoch.ts";
 import type { Outcome, ReadOperation, WriteOperation } from "../../../../coordinator/core/sequencer/operation.ts";
 import { Sequencer } from "../../../../coordinator/core/sequencer/sequencer.ts";
 import type { Slot } from "../../../../coordinator/core/sequencer/slot.ts";

@@ -3,7 +3,7 @@ import type { OpListener } from "../../../../coordinator/core/replicas/link.ts";
 import type { Peers } from "../../../../coordinator/core/replicas/peers.ts";
 import { Hints } from "../../../../coordinator/core/repair/hints.ts";
 import { Slot } from "../../../../coordinator/core/sequencer/slot.ts";
-import { Epoch, type EpochOptions } from "../../../../coordinator/core/sequencer/epoch.ts";
+import { Epoch, type EpochOptions } from "../../../../coordinator/core/epoch.ts";
 import { DedupTable } from "../../../../coordinator/core/sequencer/dedup.ts";
 import { InDoubtTotals } from "../../../../coordinator/core/sequencer/in-doubt.ts";
 import type { NodeId, Stamp } from "../../../../shared/model/record.ts";

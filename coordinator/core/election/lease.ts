@@ -8,8 +8,8 @@ import { LEASE_MS } from "../../../shared/limits.ts";
 import { votesNeeded } from "../../../shared/model/cluster-state.ts";
 import type { LeaderTime } from "../../../shared/model/cluster-time.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
-import type { Heartbeats } from "../election/heartbeats.ts";
-import type { Epoch } from "../sequencer/epoch.ts";
+import type { Heartbeats } from "./heartbeats.ts";
+import type { Epoch } from "../epoch.ts";
 
 /** Allows for monotonic clocks whose rates differ by 12 %. */
 const DRIFT_MS = 100;

@@ -1,24 +1,24 @@
 // The state that all parts of one leadership share: its number, clock, slots, nodes, cluster state,
 // counters for versions and stamps, and key queues. Each leadership gets a new `Epoch`.
-import type { KvError } from "../../../shared/errors.ts";
-import type { Timers } from "../../../shared/timers.ts";
-import type { ClusterState } from "../../../shared/model/cluster-state.ts";
-import type { Coroutine } from "../coroutine.ts";
-import type { Stamp, Version } from "../../../shared/model/record.ts";
-import type { WriteOp } from "../../../shared/protocol/node-messages.ts";
-import type { Hints } from "../repair/hints.ts";
-import type { Leadership, StateLog } from "../election/agreement.ts";
-import { FIRST_STAMP, type Peers } from "../replicas/peers.ts";
-import { FullDisks } from "../replicas/full-disks.ts";
-import { Replicas } from "../replicas/replicas.ts";
-import type { DedupTable } from "./dedup.ts";
-import type { Slot } from "./slot.ts";
-import type { InDoubtTotals } from "./in-doubt.ts";
-import { KeyQueues, type KeyTask } from "./key-queue.ts";
-import { type ClientNumber, MAINTENANCE, RECOVERY, tooFewReplicas } from "./operation.ts";
-import { ReadCache } from "./read-cache.ts";
-import { type ClientLoad, Throttle } from "./throttle.ts";
-import { Ticks } from "./ticks.ts";
+import type { KvError } from "../../shared/errors.ts";
+import type { Timers } from "../../shared/timers.ts";
+import type { ClusterState } from "../../shared/model/cluster-state.ts";
+import type { Coroutine } from "./coroutine.ts";
+import type { Stamp, Version } from "../../shared/model/record.ts";
+import type { WriteOp } from "../../shared/protocol/node-messages.ts";
+import type { Hints } from "./repair/hints.ts";
+import type { Leadership, StateLog } from "./election/agreement.ts";
+import { FIRST_STAMP, type Peers } from "./replicas/peers.ts";
+import { FullDisks } from "./replicas/full-disks.ts";
+import { Replicas } from "./replicas/replicas.ts";
+import type { DedupTable } from "./sequencer/dedup.ts";
+import type { Slot } from "./sequencer/slot.ts";
+import type { InDoubtTotals } from "./sequencer/in-doubt.ts";
+import { KeyQueues, type KeyTask } from "./sequencer/key-queue.ts";
+import { type ClientNumber, MAINTENANCE, RECOVERY, tooFewReplicas } from "./sequencer/operation.ts";
+import { ReadCache } from "./sequencer/read-cache.ts";
+import { type ClientLoad, Throttle } from "./sequencer/throttle.ts";
+import { Ticks } from "./sequencer/ticks.ts";
 
 /** What watchers need to know of a write. */
 export type StoredWrite = Pick<WriteOp, "key" | "value" | "expiresAt" | "version" | "origin">;
