@@ -2,8 +2,8 @@
 //
 // A port has one connection for this, and begins it with `listen`. The answers to that request
 // carry its messages. The requests of all ports are executed in one order, and only under the lease
-// (election/lease.ts). If it cannot deliver a message, it ends the `listen`, and refuses everything
-// else from that connection. So a port that still listens has missed nothing (P3).
+// (election/lease.ts). If a message cannot be delivered, the leader ends the `listen`, and refuses
+// the rest of that connection. So a port that still listens has missed nothing (P3).
 //
 // Each application has a namespace of its own for channels and for the names of ports. Operators
 // share another one. A port has a connection for each token that its clients use.

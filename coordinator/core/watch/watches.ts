@@ -246,6 +246,7 @@ export class Watches {
     if (since === undefined) return { state: "new", since, isRewound: false };
     if (since === "now") {
       const settled = epoch.settledUpTo();
+      // W3: what a recovery suppresses takes a catch-up.
       const hasPublishedAll = this.leader.hasRecovered && equal(settled, epoch.latest) && !this.#pending.has(prefix);
       const missesNothing = hasPublishedAll && canResume(this.leader, settled);
       return { state: missesNothing ? "live" : "new", since: settled, isRewound: false };

@@ -65,7 +65,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
 
   // Leadership and requests.
-  "coordinator/core/coordinator.ts": [["A4", "this.#requests.tableChanged(this.#appTable)", "undefined"]],
+  "coordinator/core/coordinator.ts": [["A4", "this.#router.tableChanged(this.#appTable)", "undefined"]],
   "coordinator/core/election/heartbeats.ts": [
     ["A5-lease", "return <<this.#host.timers.now - this.#confirmedAt>>;", "0"],
     ["C10-follow", "this.#host.timers.now - this.#answeredAt < LOST_AFTER_MS", "true"],
