@@ -102,7 +102,9 @@ export class LocalCluster {
     const nodes = await starting.catch((error: unknown) => {
       throw known?.copied ? damagedCopy(UP_DIRECTORY, error as Error) : error;
     });
-    const coordinator = await this.#startCoordinator(known ? nodes.map(({ address }) => address) : []);
+    const coordinator = await this.#startCoordinator(
+      (known ? nodes : await this.#inCluster(nodes)).map(({ address }) => address),
+    );
     const present = embedded ? await this.#serveEmbedded(nodes, progress) : await this.#addMissing(nodes);
     if (count !== undefined) checkRegrowth(count, nodes, present);
     const redis = await this.#startRedis();
@@ -241,6 +243,16 @@ export class LocalCluster {
   }
 
   // Nodes.
+
+  /** A first start may be killed after its first node has the cluster's id, but no file has. */
+  async #inCluster(nodes: readonly LocalNode[]): Promise<readonly LocalNode[]> {
+    const found: LocalNode[] = [];
+    for (const node of nodes) {
+      await using session = await this.#openSession(node.address);
+      if (session.hello.cluster !== null) found.push(node);
+    }
+    return found;
+  }
 
   /**
    * Joins nodes that are new, have lost their data or have a new address. Stops nodes that were

@@ -1,0 +1,209 @@
+// A first start that is killed leaves a directory that the next start opens.
+//
+// The regular run kills each kind of start at a few of its system calls that change a file, and the
+// long run at all of them, also in the last release. KILLS sets their number, and KILL_AT selects
+// them with a regular expression, such as "ftruncate .*data.mdb".
+import { spawnSync } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+import { describe, expect, test } from "vitest";
+import { open } from "../../coordinator/embedded/embedded.ts";
+import { connect } from "../../shared/client/client.ts";
+import { LONG } from "../support/long.ts";
+import { freePort, until } from "../support/processes/cluster-process.ts";
+import {
+  killingAt,
+  killingAtFirst,
+  type KillPoint,
+  killPoints,
+  listingCalls,
+  wasKilled,
+} from "../support/processes/kill-points.ts";
+import { killNodes, killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
+import { buildRelease, hasReleases, RELEASES } from "../support/processes/release.ts";
+import { seededRandom } from "../support/random.ts";
+import { expectThreeCopies, ROOT, runtime } from "./grow/project.ts";
+
+const SEED = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const KILL_AT = new RegExp(process.env["KILL_AT"] ?? "");
+const PATIENT = { timeoutMs: 60_000 };
+const LONG_TIMEOUT_MS = 4 * 3_600_000;
+const traceable = spawnSync("strace", ["-f", "-o", "/dev/null", "true"]).status === 0;
+
+useOwnFolders();
+
+interface Run {
+  /** A command in front of the program. */
+  readonly wrapper: readonly string[];
+  readonly build: string;
+}
+
+interface Scenario {
+  /** Kills in the regular run. */
+  readonly sample: number;
+  /** Resolves when the first start is complete, or its process has ended. */
+  first(run: Run): Promise<NodeProcess>;
+  /** Starts again, and checks that it works. */
+  next(): Promise<void>;
+}
+
+const UNTRACED: Run = { wrapper: [], build: ROOT };
+const [nodePort, coordinatorPort] = [await freePort(), await freePort()];
+const COORDINATOR = `127.0.0.1:${coordinatorPort}`;
+const UP = ["up", "--nodes", "3", "--no-http", "--port", String(coordinatorPort)];
+
+async function started(program: NodeProcess): Promise<NodeProcess> {
+  await Promise.allSettled([program.ready]);
+  return program;
+}
+
+function startNode({ wrapper, build }: Run): NodeProcess {
+  const args = [String(nodePort), "--id", "A", "--data-dir", "A", "--join", COORDINATOR];
+  return startProgram("node_server", args, folder, wrapper, build);
+}
+
+function startCoordinator({ wrapper, build }: Run, ...words: string[]): NodeProcess {
+  const args = ["serve", "--no-http", "--port", String(coordinatorPort), ...words];
+  return startProgram("runtime", args, folder, wrapper, build);
+}
+
+async function putAndGet(timeoutMs = PATIENT.timeoutMs): Promise<boolean> {
+  await using kv = await connect([COORDINATOR], { timeoutMs });
+  await kv.put("pear", "2");
+  return (await kv.get("pear"))?.text() === "2";
+}
+
+/** Waits until the program has ended, or has made a cluster with the other one. */
+async function joined(program: NodeProcess): Promise<NodeProcess> {
+  const works = (): Promise<boolean> => putAndGet(500).catch(() => false);
+  return await until("a cluster", async () => (program.child.signalCode || (await works()) ? program : undefined));
+}
+
+/** The node may know a cluster that no cluster file names yet, so the coordinator has to ask it. */
+async function restartBoth(): Promise<void> {
+  await killNodes();
+  await startNode(UNTRACED).ready;
+  await startCoordinator(UNTRACED, "--create", "--join", `127.0.0.1:${nodePort}`).ready;
+  await until("a write", () => putAndGet(2_000).catch(() => undefined));
+  expect(await putAndGet()).toBe(true);
+}
+
+function startUp({ wrapper, build }: Run, ...words: string[]): Promise<NodeProcess> {
+  return started(startProgram("runtime", [...UP, ...words], folder, wrapper, build));
+}
+
+/** @param apple What the store had before. */
+async function restartUp(words: readonly string[], apple?: string): Promise<void> {
+  try {
+    const { status, err } = runtime([...UP, ...words, "--detach"]);
+    expect(status, err).toBe(0);
+    await expectThreeCopies();
+    expect(await putAndGet()).toBe(true);
+    await using kv = await connect([COORDINATOR], PATIENT);
+    expect((await kv.get("apple"))?.text()).toBe(apple);
+  } finally {
+    runtime(["down"]);
+  }
+}
+
+async function putApple(): Promise<void> {
+  await using kv = await open(path.join(folder, "store"), PATIENT);
+  await kv.put("apple", "1");
+}
+
+const FIRST_UP: Scenario = { sample: 1, first: (run) => startUp(run), next: () => restartUp([]) };
+
+const SCENARIOS: Readonly<Record<string, Scenario>> = {
+  open: {
+    sample: 4,
+    first({ wrapper, build }) {
+      const module = JSON.stringify(path.join(build, "dist/coordinator/embedded/embedded.js"));
+      const code = `await (await (await import(${module})).open("store", ${JSON.stringify(PATIENT)})).close();`;
+      fs.writeFileSync(path.join(folder, "first.mjs"), code);
+      return started(startProgram("first.mjs", [], folder, wrapper, folder));
+    },
+    async next() {
+      await putApple();
+      await using kv = await open(path.join(folder, "store"), PATIENT);
+      expect((await kv.get("apple"))?.text()).toBe("1");
+    },
+  },
+  "a storage node": {
+    sample: 1,
+    async first(run) {
+      await startCoordinator({ ...run, wrapper: [] }).ready;
+      return await joined(startNode(run));
+    },
+    next: restartBoth,
+  },
+  "a coordinator": {
+    sample: 1,
+    async first(run) {
+      await startNode({ ...run, wrapper: [] }).ready;
+      return await joined(startCoordinator(run));
+    },
+    next: restartBoth,
+  },
+  "up --nodes 3": FIRST_UP,
+  "up --nodes 3 on a store": {
+    sample: 1,
+    async first(run) {
+      await putApple();
+      return await startUp(run, "store");
+    },
+    next: () => restartUp(["store"], "1"),
+  },
+};
+
+async function clearFolder(): Promise<void> {
+  await killNodes();
+  for (const name of fs.readdirSync(folder)) fs.rmSync(path.join(folder, name), { recursive: true });
+}
+
+/** Returns the trace, once the processes of the first start have ended. */
+async function traceOf(scenario: Scenario, build: string, wrapperFor: (trace: string) => string[]): Promise<string> {
+  await clearFolder();
+  const trace = path.join(folder, "trace");
+  await killProcess(await scenario.first({ wrapper: wrapperFor(trace), build }));
+  return fs.readFileSync(trace, "utf8");
+}
+
+function textOf({ call, file, nth }: KillPoint): string {
+  return `${call} ${file} #${nth}`;
+}
+
+async function killAndRestart(scenario: Scenario, build: string): Promise<void> {
+  const random = seededRandom(SEED);
+  const points = killPoints(await traceOf(scenario, build, listingCalls), fs.realpathSync(folder))
+    .filter((point) => KILL_AT.test(textOf(point)))
+    .map((point) => ({ point, order: random() }))
+    .toSorted((one, other) => one.order - other.order);
+  const wanted = Number(process.env["KILLS"] ?? (LONG ? Infinity : scenario.sample));
+  let kills = 0;
+  for (const { point } of points) {
+    if (kills >= wanted) break;
+    const trace = await traceOf(scenario, build, (file) => killingAt(point, fs.realpathSync(folder), file));
+    if (wasKilled(trace)) kills++;
+    await expect.soft(scenario.next(), `after a kill at ${textOf(point)}`).resolves.toBeUndefined();
+  }
+  expect(kills).toBeGreaterThanOrEqual(Math.max(1, Math.min(wanted, points.length / 2)));
+}
+
+test.runIf(traceable)("`up` resumes if only its first node knows the new cluster", async () => {
+  const beforeClusterFile = (trace: string): string[] => killingAtFirst(["link", "linkat"], trace);
+  expect(wasKilled(await traceOf(FIRST_UP, ROOT, beforeClusterFile))).toBe(true);
+  expect(fs.existsSync(path.join(folder, "data/up/cluster.json"))).toBe(false);
+  await FIRST_UP.next();
+});
+
+describe.runIf(traceable).each(Object.entries(SCENARIOS))("the first start of %s", (_, scenario) => {
+  const options = LONG ? { timeout: LONG_TIMEOUT_MS } : {};
+
+  test(`can be killed at any change of a file (seed ${SEED})`, options, () => killAndRestart(scenario, ROOT));
+
+  if (LONG)
+    test.runIf(hasReleases())(`in ${RELEASES.fifth} leaves what this version opens (seed ${SEED})`, options, () =>
+      killAndRestart(scenario, buildRelease(RELEASES.fifth)),
+    );
+});
