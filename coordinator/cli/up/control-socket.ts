@@ -20,7 +20,6 @@ import { ownVersion } from "../../../shared/process/command-line.ts";
 import { checkWritable } from "../../server/state-files.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
 import { inodeOf, listenOn } from "../../../shared/process/unix-sockets.ts";
-import { isNoSpace } from "../../../storage-node/engine/wal/files.ts";
 import { nodesWithData } from "./copied-directory.ts";
 
 const SOCKET = "control.sock";
@@ -181,7 +180,7 @@ async function lockSupervisor(directory: string): Promise<DirectoryLock | undefi
   try {
     mkdirSync(path.join(directory, LOCK), { recursive: true });
   } catch (error) {
-    if (isNoSpace(error)) return undefined;
+    if (["ENOSPC", "EDQUOT"].includes((error as NodeJS.ErrnoException).code ?? "")) return undefined;
     throw error;
   }
   return await lockDirectory(path.join(directory, LOCK));
