@@ -12,11 +12,21 @@ import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { sleep } from "../../process/timers.ts";
 import type { AtomicChange, AtomicCheck, AtomicRequest } from "../../protocol/atomic.ts";
+import type { Entry } from "../entry.ts";
 import type { Committed } from "../results.ts";
 import { attempt } from "../attempt.ts";
 import { conflictingKey, retryConflicts } from "../requests/retry-conflicts.ts";
 import { retryTransient } from "../requests/retry-transient.ts";
-import { decodeChunk, encodeChunks, headKey, headOf, type NewMessage, turnKey } from "./format.ts";
+import {
+  commitInSeries,
+  decodeChunk,
+  encodeChunks,
+  headKey,
+  headOf,
+  type NewMessage,
+  seriesOf,
+  turnKey,
+} from "./format.ts";
 import { lastStoredId, readChunks, type StreamStore } from "./store.ts";
 
 /** After this many conflicts, a commit takes the turn. */
@@ -29,6 +39,9 @@ const PAUSE_MS_PER_ADD = 4;
 const PAUSE_MS_MAX = 250;
 /** How long the other writers wait if the one with the turn dies. */
 const TURN_MS = 1_000;
+/** What is left of a turn after the clocks were set back, at most. */
+const TURN_MS_MAX = 60 * TURN_MS;
+const COMMIT_ID = /^[\w-]{16}$/;
 /** A head that this process has written longer ago is read again. */
 const HEAD_CACHE_MS = 1_000;
 const HEAD_CACHE_MAX = 10_000;
@@ -52,7 +65,8 @@ interface Head {
   readonly id: number;
   /** Null: there is no head yet. */
   readonly version: string | null;
-  readonly isCached?: true;
+  /** Only a head from the cache has it: that of the commit which wrote it. */
+  readonly series?: string;
 }
 
 /** By stream. */
@@ -144,7 +158,8 @@ export class StreamCommit {
       return undefined;
     }
     this.#turns.clear();
-    for (const [stream, id] of lastIds) this.#cache.set(stream, { id, version, isCached: true });
+    for (const [stream, id] of lastIds)
+      this.#cache.set(stream, { id, version, series: heads.get(stream)?.series ?? seriesOf(this.#id) });
     return new Map(additions.map((addition, index) => [addition, { id: firstIds[index] as number, version }]));
   }
 
@@ -165,12 +180,17 @@ export class StreamCommit {
     throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
   }
 
-  /** S2. @throws KvError CONDITION_FAILED if another writer has the turn */
+  /** S2. @throws KvError CONDITION_FAILED if another writer has the turn, BAD_REQUEST */
   async #takeTurn(): Promise<void> {
     const key = turnKey(this.#contended);
     if (this.#turns.delete(key)) await this.#store.client.delete(key, this.#options); // it may have expired
-    await this.#store.client.put(key, this.#id, { ...this.#options, ifAbsent: true, ttlMs: TURN_MS });
-    this.#turns.add(key);
+    const { client } = this.#store;
+    const { error } = await attempt(client.put(key, this.#id, { ...this.#options, ifAbsent: true, ttlMs: TURN_MS }));
+    if (!error) return void this.#turns.add(key);
+    const holder = await client.get(key, this.#options);
+    if (!holder || isTurn(holder)) throw error;
+    const text = `${JSON.stringify(key)} is not the turn of a stream: delete it, or give the stream another name`;
+    throw new KvError("BAD_REQUEST", `${text}; nothing was changed`, { key });
   }
 
   async #readHeads(): Promise<Heads> {
@@ -211,9 +231,9 @@ export class StreamCommit {
       for (const { stream } of messages) lastIds.set(stream, (lastIds.get(stream) as number) + 1);
     }
     const messages = additions.flatMap((addition) => addition.messages);
-    for (const [stream, { id, version }] of heads) {
+    for (const [stream, { id, version, series }] of heads) {
       const own = messages.filter((message) => message.stream === stream);
-      changes.push(...encodeChunks(this.#id, id, own, this.#store.valueBytesMax()));
+      changes.push(...encodeChunks(commitInSeries(this.#id, series), id, own, this.#store.valueBytesMax()));
       checks.push({ key: headKey(stream), version });
       // A commit with one turn ignores all others. Two that each had one would block each other.
       if (this.#turns.size === 0) checks.push({ key: turnKey(stream), version: null });
@@ -253,7 +273,7 @@ export class StreamCommit {
     const chunk = first && decodeChunk(first);
     if (chunk instanceof KvError) throw chunk;
     if (!first || !chunk || chunk.firstId > head.id + 1) throw new Error("the message has expired since");
-    return chunk.commit === this.#id ? first.version : undefined;
+    return chunk.commit === commitInSeries(this.#id, head.series) ? first.version : undefined;
   }
 
   /** Gives the head a new version. @returns false if it had one already */
@@ -270,9 +290,14 @@ export class StreamCommit {
     if (stream === undefined) return new CallersConflict("a check has failed", { cause: error });
     this.#contended = stream;
     this.#interruptedAtMs = undefined;
-    this.#wasStale = key === headKey(stream) && heads.get(stream)?.isCached === true;
+    this.#wasStale = key === headKey(stream) && heads.get(stream)?.series !== undefined;
     return error;
   }
+}
+
+/** Whether a writer has stored it. Waiting for any other key might never end. */
+function isTurn(entry: Entry): boolean {
+  return (entry.ttlMs ?? Infinity) <= TURN_MS_MAX && entry.isText && COMMIT_ID.test(entry.text());
 }
 
 function isUnknown(error: unknown): error is KvError {

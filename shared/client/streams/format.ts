@@ -19,6 +19,8 @@ const ID_DIGITS = 16;
 const CHUNK_BYTES = 16 * 1024;
 /** What a chunk has besides its messages. */
 const ENVELOPE_BYTES = 41;
+/** Half of the id of a commit. */
+const SERIES_CHARS = 8;
 
 export interface NewMessage {
   /** The stream's name at the root client. */
@@ -59,6 +61,19 @@ export function turnKey(stream: string): string {
 
 export function messagePrefix(stream: string): string {
   return `${stream}~msg:`;
+}
+
+/**
+ * Commits that directly follow each other in one client are a series, and their ids begin alike.
+ * That saves readers a check (S5).
+ */
+export function seriesOf(commit: string): string {
+  return commit.slice(0, SERIES_CHARS);
+}
+
+/** @param series Undefined: the commit begins one. */
+export function commitInSeries(commit: string, series: string | undefined): string {
+  return series === undefined ? commit : series + commit.slice(SERIES_CHARS);
 }
 
 /** @param key Of a chunk. */
@@ -124,7 +139,8 @@ export function decodeChunk(entry: Entry): Chunk | KvError {
   const id = lastIdOf(key);
   try {
     const { commit, values } = entry.json<Omit<Chunk, "firstId">>();
-    if (Array.isArray(values) && values.length > 0) return { commit, values, firstId: id - values.length + 1 };
+    if (Array.isArray(values) && values.length > 0)
+      return { commit: typeof commit === "string" ? commit : "", values, firstId: id - values.length + 1 };
   } catch {
     // Reported below.
   }

@@ -1,7 +1,8 @@
-// `stream.read`: the messages of a stream as an async iterator (S4).
+// `stream.read`: the messages of a stream as an async iterator (S4, S5).
 //
-// Its whole state is the id of the last message that it has delivered. It reads the next page when
-// the loop asks for more, so a slow loop buffers one page, and a failover only repeats a read.
+// Its whole state is the last message that it has delivered: its id, and the commit that stored it.
+// It reads the next page when the loop asks for more, so a slow loop buffers one page, and a
+// failover only repeats a read.
 import { KvError } from "../../errors.ts";
 import { queueMicrotask } from "../../process/timers.ts";
 import { closable } from "../closable.ts";
@@ -9,7 +10,8 @@ import type { ReadOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
 import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
 import { backoffMs } from "../requests/retry.ts";
-import { decodeChunk } from "./format.ts";
+import { seriesOf } from "./format.ts";
+import { decodePage, type Origin, originOf, type Stored } from "./page.ts";
 import type { StreamSource } from "./source.ts";
 
 /** A message of a stream. */
@@ -17,11 +19,6 @@ export interface Message<Value = unknown> {
   /** 1 for the first message of a stream, and one more for each further one. */
   readonly id: number;
   readonly value: Value;
-}
-
-interface Stored extends Message {
-  /** Of its chunk. */
-  readonly key: string;
 }
 
 export interface ReaderHost<Value> {
@@ -46,6 +43,10 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
   readonly #closing = new AbortController();
   readonly #messages = closable(this.#deliver(), () => this.close());
   #lastId = 0;
+  /** Of the message `#lastId`. Undefined if that had expired before the reader began. */
+  #lastOrigin: Origin | undefined;
+  /** A version of the head that is known to belong to that message. */
+  #checkedVersion: string | undefined;
   /** The highest id that is known to exist. */
   #head = 0;
   #page: readonly Stored[] = [];
@@ -93,6 +94,7 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     this.#head = await this.#readHead();
     const start = after ?? Math.max(0, this.#head - last);
     this.#lastId = start;
+    if (start === this.#head && this.#waits) this.#lastOrigin = await this.#readLastOrigin();
     if (start === this.#head) return;
     this.#page = await this.#readPage();
     const [first] = this.#page;
@@ -108,14 +110,16 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
         for (const stored of this.#page) {
           if (this.#isClosed) return;
           this.#checkIsNext(stored);
-          const value = this.#host.validate(stored.key, stored);
+          const value = this.#host.validate(stored.origin.key, stored);
           this.#lastId = stored.id;
+          this.#lastOrigin = stored.origin;
           yield { id: stored.id, value };
         }
         this.#page = [];
         if (this.#lastId >= this.#head && !this.#waits) return;
         if (this.#lastId >= this.#head) this.#head = await this.#nextHead();
         this.#page = await this.#readPage();
+        await this.#checkContinues(this.#page[0]?.origin);
         this.#checkIsNext(this.#page[0]);
       }
     } catch (error) {
@@ -134,27 +138,40 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     throw new KvError("CURSOR_EXPIRED", `${text}: reload your state, and read after ${next - 1}`, { id, next });
   }
 
+  /**
+   * S5
+   * @param next Of the message that has just been read after the last one
+   * @throws KvError CURSOR_EXPIRED if the last message has been replaced
+   */
+  async #checkContinues(next?: Origin): Promise<void> {
+    const last = this.#lastOrigin;
+    if (next && last && seriesOf(next.commit) === seriesOf(last.commit)) return;
+    const stored = next && next.firstId <= this.#lastId ? next : await this.#readLastOrigin();
+    if (stored && stored.commit !== last?.commit)
+      throw this.#replaced(`has another message ${this.#lastId} now`, this.#head);
+  }
+
+  async #readLastOrigin(): Promise<Origin | undefined> {
+    const id = this.#lastId;
+    const [entry] = id === 0 ? [] : await this.#ask(() => this.#host.source.readPage(id - 1, id));
+    return entry && originOf(entry);
+  }
+
   /** @throws KvError CURSOR_EXPIRED if the reader is beyond it */
   async #readHead(): Promise<number> {
     const head = await this.#ask(() => this.#host.source.readHead());
     if (head >= this.#lastId) return head;
-    const text = `the stream ${JSON.stringify(this.#host.name)} ends at ${head}, before message ${this.#lastId}`;
-    const advice = "It was deleted or restored: reload your state, and read it anew";
-    throw new KvError("CURSOR_EXPIRED", `${text}. ${advice}`, { id: this.#lastId + 1, next: head + 1 });
+    throw this.#replaced(`ends at ${head}, before message ${this.#lastId}`, head);
   }
 
-  /** The messages after the last one, without those that have expired. */
+  #replaced(finding: string, head: number): KvError {
+    const text = `the stream ${JSON.stringify(this.#host.name)} ${finding}`;
+    const advice = "It was deleted or restored: reload your state, and read it anew";
+    return new KvError("CURSOR_EXPIRED", `${text}. ${advice}`, { id: this.#lastId + 1, next: head + 1 });
+  }
+
   async #readPage(): Promise<readonly Stored[]> {
-    const page: Stored[] = [];
-    for (const entry of await this.#ask(() => this.#host.source.readPage(this.#lastId, this.#head))) {
-      const chunk = decodeChunk(entry);
-      if (chunk instanceof KvError && page.length === 0) throw chunk;
-      if (chunk instanceof KvError) break; // the messages before it are delivered first
-      const { firstId, values } = chunk;
-      for (const [index, value] of values.entries())
-        if (firstId + index > this.#lastId) page.push({ id: firstId + index, value, key: entry.key });
-    }
-    return page;
+    return decodePage(await this.#ask(() => this.#host.source.readPage(this.#lastId, this.#head)), this.#lastId);
   }
 
   /** Waits until there is a message after the last one. */
@@ -166,14 +183,23 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
       const changed = new Promise<void>((resolve) => (unsubscribe = source.onChange(resolve)));
       try {
         const watched = source.watchedHead() ?? this.#lastId;
+        const version = source.watchedVersion;
         // A lower head means that the watch lags, or that the stream has gone back.
         const head = watched < this.#lastId ? await this.#readHead() : watched;
         if (head > this.#lastId) return head;
+        if (watched === this.#lastId) await this.#checkHeadVersion(version);
         await this.#unlessClosed(changed);
       } finally {
         unsubscribe();
       }
     }
+  }
+
+  /** A stream that was replaced may have grown to the same length. */
+  async #checkHeadVersion(version: string | undefined): Promise<void> {
+    if (version === undefined || version === this.#lastOrigin?.version || version === this.#checkedVersion) return;
+    await this.#checkContinues();
+    this.#checkedVersion = version;
   }
 
   /** A reader that waits for messages also waits for the cluster. */

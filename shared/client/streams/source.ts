@@ -21,6 +21,7 @@ export class StreamSource {
   #feed: ChangeFeed | undefined;
   /** The value of the head, as the watch has reported it. Undefined: not yet. */
   #head: unknown;
+  #headVersion: string | undefined;
   #error: KvError | undefined;
 
   constructor(store: StreamStore, stream: string) {
@@ -31,6 +32,11 @@ export class StreamSource {
   /** Whether the watch has ended for good. New readers need a new source then. */
   get hasFailed(): boolean {
     return this.#error !== undefined;
+  }
+
+  /** Of the head that `watchedHead` returns. */
+  get watchedVersion(): string | undefined {
+    return this.#head === undefined ? undefined : this.#headVersion;
   }
 
   /** The id of the last message. */
@@ -84,7 +90,7 @@ export class StreamSource {
         if (isRewound) this.#fail(new KvError("CURSOR_EXPIRED", "the cluster was rolled back: read the stream anew"));
       },
       changed: (changes) => {
-        for (const change of changes) if (change.key === key) this.#report(change.value);
+        for (const change of changes) if (change.key === key) this.#report(change.value, change.version);
       },
       reached: () => void (this.#head === undefined && this.#report(null)),
       failed: (error, isTransient) => void (isTransient || this.#fail(error)),
@@ -93,7 +99,8 @@ export class StreamSource {
     return feed;
   }
 
-  #report(head: unknown): void {
+  #report(head: unknown, version?: string): void {
+    this.#headVersion = version;
     this.#head = head;
     for (const wake of this.#waiting) wake();
   }
