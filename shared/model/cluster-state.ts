@@ -90,6 +90,8 @@ export interface ClusterState {
   readonly timelines?: readonly (readonly [epoch: number, timeline: string])[];
   /** Undefined if there are none (A1). */
   readonly applications?: readonly Application[];
+  /** It has had the applications of another cluster, so no restore installs any again. */
+  readonly hasImported?: true;
 }
 
 export function effectiveCopies(rf: number, nodes: number): number {

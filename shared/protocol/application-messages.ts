@@ -38,6 +38,10 @@ export interface ApplicationAnswers {
   removeapp: Ok & Omit<AppStatus, "tokens">;
   revoketoken: Ok & Pick<AppStatus, "app"> & Pick<TokenStatus, "name" | "clients">;
   /** Without the table if the request had this ballot. */
-  exportapps: Ok & { readonly ballot: string; readonly applications?: readonly Application[] };
+  exportapps: Ok & {
+    readonly ballot: string;
+    readonly applications?: readonly Application[];
+    readonly hasImported?: true;
+  };
   importapps: Ok & { readonly apps: number };
 }

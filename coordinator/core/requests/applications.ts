@@ -41,6 +41,7 @@ export interface ApplicationRequestsHost {
 
 interface Change {
   readonly applications: Applications;
+  readonly isImport?: true;
   readonly answer: object;
   /** For the log, such as `revoke the token shop/1`. */
   readonly what: string;
@@ -64,7 +65,8 @@ export class ApplicationRequests {
   /** The table with its hashes, for backups. @param known The ballot of the caller's copy */
   export({ epoch: { stateLog } }: Leader, known: string | undefined): object {
     const ballot = format(stateLog.ballot);
-    return known === ballot ? { ballot } : { ballot, applications: stateLog.state.applications ?? [] };
+    const { applications = [], hasImported } = stateLog.state;
+    return known === ballot ? { ballot } : { ballot, applications, ...(hasImported && { hasImported }) };
   }
 
   *change(leader: Leader, client: ClientNumber, request: ChangeRequest): Coroutine<object | KvError> {
@@ -73,8 +75,8 @@ export class ApplicationRequests {
       return new KvError("NO_QUORUM", "too few voters answer; nothing was changed");
     let change = new KvError("NOT_LEADER", "another coordinator leads now; nothing was changed") as Change | KvError;
     const isAccepted = yield* leader.epoch.propose((state) => {
-      change = this.#tryChange(leader, state.applications ?? [], request);
-      return change instanceof KvError ? state : withApplications(state, change.applications);
+      change = this.#tryChange(leader, state, request);
+      return change instanceof KvError ? state : withApplications(state, change);
     });
     if (change instanceof KvError) return change;
     this.#host.audit(`${caller}: ${change.what}${isAccepted ? "" : ", with unknown outcome"}`);
@@ -83,9 +85,9 @@ export class ApplicationRequests {
     return change.answer;
   }
 
-  #tryChange(leader: Leader, before: Applications, request: ChangeRequest): Change | KvError {
+  #tryChange(leader: Leader, state: ClusterState, request: ChangeRequest): Change | KvError {
     try {
-      const change = this.#changeOf(before, request);
+      const change = this.#changeOf(state, request);
       // Taking access away never waits for an upgrade.
       const onlyRemoves = request.op === "removeapp" || request.op === "revoketoken";
       if (!onlyRemoves && change.applications.length > 0) checkVersions(leader);
@@ -97,8 +99,9 @@ export class ApplicationRequests {
   }
 
   /** @throws KvError */
-  #changeOf(before: Applications, request: ChangeRequest): Change {
-    if (request.op === "importapps") return imported(before, request);
+  #changeOf(state: ClusterState, request: ChangeRequest): Change {
+    if (request.op === "importapps") return imported(state, request);
+    const { applications: before = [] } = state;
     const { app } = request;
     if (request.op === "addtoken") return this.#addToken(before, request);
     if (request.op === "addapp") {
@@ -140,21 +143,29 @@ function* leadsAlone(leader: Leader): Coroutine<boolean> {
   return leader.relayLease.isHeld;
 }
 
-/** Only into a cluster without applications, so that a restore brings no revoked token back. */
-function imported(before: Applications, request: RequestOf<"importapps">): Change {
+/** Only once, and into a cluster without applications, so that no revoked token comes back. */
+function imported(state: ClusterState, request: RequestOf<"importapps">): Change {
+  const { applications: before = [], hasImported } = state;
   const applications = parseApplications(request.applications);
   const isSame = JSON.stringify(applications) === JSON.stringify(parseApplications(before));
   if (!isSame && before.length > 0 && request.replace !== true)
     throw new KvError("APP_EXISTS", "the cluster already has applications, and keeps them; list them with: apps");
+  if (!isSame && hasImported && request.replace !== true)
+    throw new KvError("APP_EXISTS", "the cluster has removed the applications that it had restored; use: app add");
   const apps = applications.length;
-  return { applications: isSame ? before : applications, answer: { apps }, what: `import ${apps} applications` };
+  return {
+    applications: isSame ? before : applications,
+    isImport: true,
+    answer: { apps },
+    what: `import ${apps} applications`,
+  };
 }
 
 /** Without applications, the state returns to a format that older coordinators read. */
-function withApplications(state: ClusterState, applications: Applications): ClusterState {
+function withApplications(state: ClusterState, { applications, isImport }: Change): ClusterState {
   const { applications: before = [], ...rest } = state;
   if (applications === before || applications.length + before.length === 0) return state;
-  return applications.length === 0 ? rest : { ...rest, applications };
+  return applications.length === 0 ? rest : { ...rest, applications, ...(isImport && { hasImported: true }) };
 }
 
 function statusOf({ name: app, prefix, hidden, tokens }: Application, counts: ReadonlyMap<string, number>): AppStatus {

@@ -1,7 +1,8 @@
 // The part of a restore that installs the backup's applications, with the hashes of their tokens.
 //
-// No revoked token may come back. So it is always the newest table, and it is only installed in a
-// replacement cluster that has no applications. The original cluster knows better than its backup.
+// No revoked token may come back. So it is always the newest table, and it is only installed once,
+// in a replacement cluster that has no applications. From then on, that cluster knows better than
+// the backup, as the original one does.
 import { KvError } from "../../../shared/errors.ts";
 import type { Application } from "../../../shared/model/applications.ts";
 import { checkFitsLine, isSameTable } from "../../../shared/protocol/application-transfer.ts";
@@ -22,9 +23,9 @@ export async function planApplications(
   isOtherCluster: boolean,
 ): Promise<ApplicationsPlan> {
   if (saved === undefined || saved.applications.length === 0) return { install: [], notes: [] };
-  const { applications: present = [] } = await context.call<"exportapps">({ op: "exportapps" });
+  const { applications: present = [], hasImported = false } = await context.call<"exportapps">({ op: "exportapps" });
   if (isSameTable(present, saved.applications)) return { install: [], notes: [] };
-  if (present.length === 0 && isOtherCluster) {
+  if (present.length === 0 && isOtherCluster && !hasImported) {
     checkFitsLine(saved.applications, await context.valueBytesMax());
     return { install: saved.applications, notes: [] };
   }

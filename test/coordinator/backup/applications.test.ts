@@ -238,8 +238,12 @@ describe("with clusters", () => {
     await using session = await operatorOf(second);
     await session.call({ op: "revoketoken", app: "shop", name: "2" });
     expect((await restoreInto(second, ["--at", "now"])).errors).toContain("not restored: this cluster has its own");
-    await operator.call({ op: "removeapp", app: "shop" });
-    expect((await restoreInto(first, ["--at", "now"])).errors).toContain("not restored: this cluster has removed them");
+    const applications = (await savedTable()) as readonly Application[];
+    for (const each of [operator, session]) await each.call({ op: "removeapp", app: "shop" });
+    for (const cluster of [first, second])
+      expect((await restoreInto(cluster, ["--at", "now"])).errors).toContain("this cluster has removed them");
+    // The shell of an older release asks for it.
+    await expect(session.call({ op: "importapps", applications })).rejects.toMatchObject({ code: "APP_EXISTS" });
     expect([await appleWith(first, token), await appleWith(second, token)]).toEqual(["UNAUTHORIZED", "UNAUTHORIZED"]);
   });
 
