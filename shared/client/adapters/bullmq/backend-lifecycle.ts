@@ -11,6 +11,7 @@ import { onAbort } from "../../requests/abort.ts";
 import { Listener } from "./events.ts";
 import { nextClaimAt } from "./operations/claim-and-finish.ts";
 import { resumeFlows } from "./operations/flow-steps.ts";
+import { scrub } from "./operations/scrub.ts";
 import { recoverStalled } from "./operations/stalled.ts";
 import type { BackendNeeds, BackendOptions } from "./options.ts";
 import { isOutage, rethrow, unreachable } from "./store/connection.ts";
@@ -152,6 +153,7 @@ export abstract class BackendLifecycle extends EventEmitter {
     try {
       recovered = await recoverStalled(this.queue, stalledInterval, maxStalledCount);
       await resumeFlows(this.queue, () => this.closing !== undefined);
+      if (!this.closing) await scrub(this.queue);
     } catch (error) {
       if (recovered.length === 0 && !this.closing) throw error; // otherwise, the next check does
     }
@@ -160,6 +162,16 @@ export abstract class BackendLifecycle extends EventEmitter {
 
   /** Blocks until a job may be claimable, or until the timeout. */
   async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
+    try {
+      return await this.#waitForJob(seconds);
+    } catch (error) {
+      // Such as a revoked token. The worker would try ten times a second.
+      if (!isOutage(error)) await this.pauseAfterFailure();
+      throw error;
+    }
+  }
+
+  async #waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
     const { signal } = this.#interruption;
     await this.waitUntilReady();
     const endAtMs = this.queue.clock.nowMs() + seconds * 1_000;

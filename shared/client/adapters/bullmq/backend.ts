@@ -140,7 +140,7 @@ export class BullmqBackend extends BackendQueries {
     const largeData = await storeLarge(queue, job.data);
     const stamped = typeof job.timestamp === "number" ? job : { ...job, timestamp: numberOf(job.timestamp) };
     const stored = largeData === undefined ? { job: stamped } : { job: { ...stamped, data: "" }, largeData };
-    return jobId ? { id: jobId, ...stored } : { id: await queue.newId(), isNumbered: true, ...stored };
+    return jobId ? { id: jobId, ...stored } : { id: await queue.ids.next(), isNumbered: true, ...stored };
   }
 
   // Processing jobs

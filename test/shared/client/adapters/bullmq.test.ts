@@ -26,7 +26,7 @@ afterAll(() => cluster.close());
 
 async function add(): Promise<string> {
   const job = { name: "welcome", data: "{}", opts: {}, timestamp: Date.now() };
-  const added = { id: await queue.newId(), isNumbered: true, job } as const;
+  const added = { id: await queue.ids.next(), isNumbered: true, job } as const;
   return await queue.run((tx) => addJob(tx, queue, added));
 }
 

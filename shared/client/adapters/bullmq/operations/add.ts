@@ -12,7 +12,8 @@ export type { FlowJob };
 
 /** @returns the job's id, or that of the existing job if it is deduplicated */
 export async function addJob(tx: Tx, queue: QueueState, added: NewJob): Promise<string> {
-  return await insertJob(tx, queue, inClusterTime(queue, added));
+  const id = added.isNumbered ? await queue.ids.validated(tx, added.id) : added.id;
+  return await insertJob(tx, queue, inClusterTime(queue, id === added.id ? added : { ...added, id }));
 }
 
 /** BullMQ stamps a job by the local clock, and its delay counts from that timestamp. */

@@ -5,7 +5,7 @@ import { isJobError } from "../errors.ts";
 import { attachToParent, hold, releaseIfReady } from "./flows.ts";
 import { type NewJob, storeJob } from "./jobs.ts";
 import type { JobRecord } from "../store/schema.ts";
-import { findJob, jobKey } from "../store/job-state.ts";
+import { expectToRun, findJob, jobKey } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
@@ -30,6 +30,7 @@ export async function insertJob(tx: Tx, queue: QueueState, added: NewJob): Promi
   if (existing) {
     await attachToParent(tx, queue, id, existing, job);
     if (added.hasChildren) await hold(tx, queue, id);
+    expectToRun(tx, queue, id, existing);
     tx.event(queue.key, "duplicated", { jobId: id });
     tx.afterCommit(() => queue.sweep(id, { largeData: added.largeData }));
     return id;

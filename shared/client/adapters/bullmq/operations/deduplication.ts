@@ -6,7 +6,7 @@
 import { deleteJob, type NewJob, storeJob } from "./jobs.ts";
 import { numberOf } from "../options.ts";
 import { type Deduplication, holderName, type JobRecord, stateOf, timePlace } from "../store/schema.ts";
-import { emitState, findJob, moveJob } from "../store/job-state.ts";
+import { emitState, expectToRun, findJob, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { TTL_MS_MAX } from "../../../../limits.ts";
 import type { Tx } from "../store/transaction.ts";
@@ -25,7 +25,7 @@ export async function deduplicate(tx: Tx, queue: QueueState, added: NewJob): Pro
   const key = holderKey(queue, options.id);
   const current = await holderOf(tx, queue, options.id);
   const record = current && (await findJob(tx, queue, current.jobId));
-  if (!current || (!record && current.until === undefined)) {
+  if (!current || (current.until === undefined && !isHolding(record, options.id))) {
     if (current) await dropNext(tx, queue, options.id);
     acquire(tx, key, added.id, options);
     return undefined;
@@ -43,6 +43,7 @@ export async function deduplicate(tx: Tx, queue: QueueState, added: NewJob): Pro
     else acquire(tx, key, added.id, options);
     return undefined;
   }
+  if (record) expectToRun(tx, queue, jobId, record);
   if (options.keepLastIfActive && state === "active") {
     await dropNext(tx, queue, options.id);
     tx.put(nextKey(queue, options.id), added);
@@ -62,6 +63,11 @@ export async function deduplicate(tx: Tx, queue: QueueState, added: NewJob): Pro
   return jobId;
 }
 
+/** A restore can bring a holder back after its job has finished, or its job id was used again. */
+function isHolding(record: JobRecord | undefined, name: string): boolean {
+  return record?.job.opts.deduplication?.id === name && !["completed", "failed"].includes(stateOf(record.place));
+}
+
 /** Releases a finished job's id unless it has a TTL, and adds the job in `next/ID`, if any. */
 export async function finishDeduplication(tx: Tx, queue: QueueState, id: string, { job }: JobRecord): Promise<void> {
   const name = job.deduplicationId;
@@ -71,11 +77,13 @@ export async function finishDeduplication(tx: Tx, queue: QueueState, id: string,
   const next = await tx.get<NewJob>(nextKey(queue, name));
   if (!next) return;
   // Its own id may have been taken while it waited.
-  if (!next.isNumbered && (await findJob(tx, queue, next.id))) return await dropNext(tx, queue, name);
+  const isTaken = (await findJob(tx, queue, next.id)) !== undefined;
+  if (isTaken && !next.isNumbered) return await dropNext(tx, queue, name);
+  const nextId = isTaken ? await queue.ids.validated(tx, await queue.ids.next()) : next.id;
   tx.delete(nextKey(queue, name));
-  acquire(tx, holderKey(queue, name), next.id, next.job.opts.deduplication as Deduplication);
+  acquire(tx, holderKey(queue, name), nextId, next.job.opts.deduplication as Deduplication);
   const isDelayed = numberOf(next.job.opts.delay) !== 0;
-  await storeJob(tx, queue, { ...next, job: { ...next.job, timestamp: tx.nowMs } }, isDelayed);
+  await storeJob(tx, queue, { ...next, id: nextId, job: { ...next.job, timestamp: tx.nowMs } }, isDelayed);
 }
 
 /** Releases the id of a job that is being removed. */

@@ -11,6 +11,7 @@
 import { KvError } from "../../../../errors.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
 import { isTransient } from "../../../requests/retry-transient.ts";
+import { undefinedIfForbidden } from "../store/connection.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { nextOrder } from "../store/schema.ts";
 import type { Tx } from "../store/transaction.ts";
@@ -180,7 +181,7 @@ export async function resumeFlows(
 ): Promise<void> {
   const home = homeOf(queue);
   const flows = new Map<string, number[]>();
-  for (const key of await home.keys("flow/").catch(noneIfForbidden)) {
+  for (const key of (await home.keys("flow/").catch(undefinedIfForbidden)) ?? []) {
     const at = key.lastIndexOf("/") + 1;
     const steps = flows.get(key.slice(0, at)) ?? [];
     flows.set(key.slice(0, at), steps);
@@ -193,12 +194,6 @@ export async function resumeFlows(
       failures.push(error); // it must not block the other flows
     });
   if (failures.length > 0) throw failures[0];
-}
-
-/** A token may be limited to the keys of one queue. */
-function noneIfForbidden(error: unknown): string[] {
-  if (error instanceof KvError && error.code === "FORBIDDEN") return [];
-  throw error;
 }
 
 /** @param steps The numbers of the stored steps, in order */

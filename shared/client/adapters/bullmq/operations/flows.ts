@@ -96,8 +96,11 @@ export async function attachToParent(
   const outcome: Outcome = isDone
     ? { state: "processed", ...(await forParent(queue, parents, result)) }
     : { state: "unprocessed" };
+  // A new parent has not counted a key that a deleted job with its id has left.
+  const isLeftOver = tx.reads.get(jobKey(parents, parent.id))?.version === null && !tx.writes.has(key);
+  const isCounted = child?.state === "unprocessed" && !isLeftOver;
   changeChild(tx, parents, key, child, [], outcome);
-  const pending = (found.pending ?? 0) + (isDone || child?.state === "unprocessed" ? 0 : 1);
+  const pending = (found.pending ?? 0) + (isDone || isCounted ? 0 : 1);
   tx.put(jobKey(parents, parent.id), { ...found, pending, hasChildren: true });
   if (JSON.stringify(before) !== JSON.stringify(parent))
     tx.put(jobKey(queue, id), { ...record, job: { ...record.job, parent, parentKey } });

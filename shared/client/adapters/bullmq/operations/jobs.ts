@@ -27,7 +27,7 @@ const NOT_STORED: ReadonlySet<string> = new Set(["id", "returnvalue", "failedRea
 export interface NewJob {
   readonly id: string;
   readonly job: JobJson;
-  /** The id is from `QueueState.newId`, so it needs no duplicate check. */
+  /** The id is from `JobIds`, whose lease replaces the duplicate check. */
   readonly isNumbered?: true | undefined;
   readonly hasChildren?: true | undefined;
   readonly largeData?: string | undefined;

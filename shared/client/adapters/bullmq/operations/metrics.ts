@@ -28,6 +28,7 @@ export async function countFinished(tx: Tx, queue: QueueState, state: FinishedSt
 }
 
 async function deleteBefore(queue: QueueState, state: FinishedState, minute: number): Promise<void> {
+  queue.registry.cache.invalidate(queue.keyOf(`metrics/${state}/since`)); // an operator may have deleted it
   const keys = await queue.keys(`metrics/${state}/`, { to: minuteText(minute) });
   await queue.deleteAll(keys);
 }

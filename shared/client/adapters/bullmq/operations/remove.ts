@@ -19,6 +19,7 @@ import {
   stateOf,
   timeText,
 } from "../store/schema.ts";
+import { undefinedIfForbidden } from "../store/connection.ts";
 import { findJob, findJobAt, jobKey } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { isScheduled } from "./schedulers.ts";
@@ -229,7 +230,7 @@ export async function clean(queue: QueueState, state: string, untilMs: number, l
   return removed;
 }
 
-/** Deletes the queue except for its events and `id`: other processes may still add jobs. */
+/** Deletes the queue except for its events and ids: other processes may still add jobs. */
 export async function obliterate(queue: QueueState, isForced: boolean): Promise<void> {
   if ((await queue.meta())["paused"] === undefined) throw new Error("Cannot obliterate non-paused queue");
   const active = await queue.keys("active/");
@@ -240,9 +241,9 @@ export async function obliterate(queue: QueueState, isForced: boolean): Promise<
     const record = await queue.get<JobRecord>(key);
     if (record?.job.parent) await removeFrom(queue, record.place, async () => false, id);
   });
-  const keys = (await queue.keys("")).filter((key) => key !== "id" && !key.startsWith("event/"));
+  const keys = (await queue.keys("")).filter((key) => !/^(?:id$|ids\/|event\/)/.test(key));
   await queue.deleteAll(keys);
-  await (await queue.registry.kv).delete(listingKey(queue.key), { found: false });
+  await (await queue.registry.kv).delete(listingKey(queue.key), { found: false }).catch(undefinedIfForbidden);
   queue.invalidate(keys);
 }
 

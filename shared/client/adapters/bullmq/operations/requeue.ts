@@ -94,9 +94,10 @@ async function moveAll(
   to: string | undefined,
   move: (tx: Tx, id: string, record: JobRecord) => Promise<void>,
 ): Promise<void> {
-  let places: string[];
+  let places: string[] = [];
   do {
-    places = await queue.keys(list, { to, limit: PAGE_JOBS });
+    // A stale index key may still be there, so the next page does not start over.
+    places = await queue.keys(list, { from: places.at(-1)?.slice(list.length), to, limit: PAGE_JOBS });
     await mapInChunks(places, (place) =>
       queue.run(async (tx) => {
         const record = await findJobAt(tx, queue, place);

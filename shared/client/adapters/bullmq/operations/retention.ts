@@ -8,7 +8,7 @@ import { monotonicMs } from "../../../../process/clock.ts";
 import { deleteJob } from "./jobs.ts";
 import { idOf, timeOf, timeText } from "../store/schema.ts";
 import type { KeepJobs } from "../options.ts";
-import { findJob } from "../store/job-state.ts";
+import { findJobAt } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { mapInChunks } from "./remove.ts";
 import type { Tx } from "../store/transaction.ts";
@@ -60,8 +60,8 @@ export class Trimmer {
     await mapInChunks(places, async (place) => {
       const id = idOf(place);
       await queue.run(async (tx) => {
-        const record = await findJob(tx, queue, id);
-        if (record?.place === place) await deleteJob(tx, queue, id, record);
+        const record = await findJobAt(tx, queue, place);
+        if (record) await deleteJob(tx, queue, id, record);
       });
     });
     await queue.swept();

@@ -142,15 +142,22 @@ export async function advanceScheduler(
     const offset = numberOf(scheduler.offset ?? options.repeat?.offset);
     const next = every ? nextTime(scheduler.next, every, tx.nowMs, offset, scheduler.startDate)[0] : nextMs;
     const nextId = jobIdOf(id, next);
-    if (await findJob(tx, queue, nextId)) {
+    const existing = await findJob(tx, queue, nextId);
+    // After an import has set the scheduler back, its newer job continues the series.
+    const isAdopted = existing !== undefined && next > scheduler.next && isUnstarted(existing);
+    if (existing && !isAdopted) {
       tx.event(queue.key, "duplicated", { jobId: nextId });
       return null;
     }
     const after = { ...scheduler, next, ic: scheduler.ic + 1 };
     tx.put(schedulerKey(queue, id), after);
-    await addNext(tx, queue, id, after, nextJob);
+    if (!isAdopted) await addNext(tx, queue, id, after, nextJob);
     return nextId;
   });
+}
+
+function isUnstarted({ job, place }: JobRecord): boolean {
+  return stateOf(place) === "delayed" && job.attemptsStarted === undefined;
 }
 
 /** The fields of a scheduler, as BullMQ reads them. */

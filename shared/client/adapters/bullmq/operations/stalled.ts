@@ -6,9 +6,9 @@
 // outage, a worker gets time to extend its locks, and so does a worker of release 0.3.0, whose
 // locks are by its own clock. The checks share their state, so each worker can be short-lived.
 
-import { emitState, findJob, moveJob } from "../store/job-state.ts";
+import { emitState, findJobAt, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
-import { type JobJson, type Locks, stateOf, waitPlace } from "../store/schema.ts";
+import { type JobJson, type Locks, waitPlace } from "../store/schema.ts";
 import type { Tx } from "../store/transaction.ts";
 import { mapInChunks } from "./remove.ts";
 import { type Scheduler, schedulerKey } from "./schedulers.ts";
@@ -28,22 +28,24 @@ export async function recoverStalled(queue: QueueState, intervalMs: number, stal
   // A timer may fire a moment early.
   if (previous && Math.abs(nowMs - previous.atMs) < intervalMs * 0.9) return [];
   const seen: Record<string, number> = {};
-  const suspects: string[] = [];
+  const suspects: { readonly id: string; readonly place: string }[] = [];
   await mapInChunks(await queue.keys("active/"), async (place) => {
     for (const [id, { until }] of Object.entries((await queue.get<Locks>(place)) ?? {})) {
-      if (until <= nowMs && until <= (previous?.seen[place] ?? -Infinity)) suspects.push(id);
+      if (until <= nowMs && until <= (previous?.seen[place] ?? -Infinity)) suspects.push({ id, place });
       else seen[place] = Math.max(seen[place] ?? 0, until);
     }
   });
-  const moved = await mapInChunks(suspects, (id) => queue.run((tx) => recover(tx, queue, id, stalledMax)));
+  const moved = await mapInChunks(suspects, ({ id, place }) =>
+    queue.run((tx) => recover(tx, queue, id, place, stalledMax)),
+  );
   if (Object.keys(seen).length > 0) await queue.put("stalled", JSON.stringify({ atMs: nowMs, seen } satisfies Check));
   else if (previous) await queue.deleteAll(["stalled"]);
-  return suspects.filter((_, index) => moved[index]);
+  return suspects.filter((_, index) => moved[index]).map(({ id }) => id);
 }
 
-async function recover(tx: Tx, queue: QueueState, id: string, stalledMax: number): Promise<boolean> {
-  const record = await findJob(tx, queue, id);
-  if (!record || stateOf(record.place) !== "active") return false;
+async function recover(tx: Tx, queue: QueueState, id: string, active: string, stalledMax: number): Promise<boolean> {
+  const record = await findJobAt(tx, queue, active, id);
+  if (!record) return false;
   const lock = (await tx.get<Locks>(queue.keyOf(record.place)))?.[id];
   if (lock && lock.until > tx.nowMs) return false;
   const stalledCounter = (record.job.stalledCounter ?? 0) + 1;

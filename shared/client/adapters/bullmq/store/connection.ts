@@ -60,6 +60,12 @@ export function rethrow(error: unknown): never {
   throw isTransient(error) ? new KvError(error.code, marked(error.message), error.details) : error;
 }
 
+/** For keys outside the queue's own, which the token of an adopted prefix may not open. */
+export function undefinedIfForbidden(error: unknown): undefined {
+  if (error instanceof KvError && error.code === "FORBIDDEN") return undefined;
+  throw error;
+}
+
 /** The error of a mutation during an outage. */
 export function unreachable(cause: Error): Error {
   return Object.assign(new Error(marked(cause.message), { cause }), { code: "ECONNREFUSED" });

@@ -33,6 +33,11 @@ export class HeadCache {
     else this.#reading.catch(() => {}); // the next load tries again
   }
 
+  /** Reads the keys again, if it has any loaded. A restore changes them without a commit. */
+  async reload(): Promise<void> {
+    if (this.#isComplete !== undefined) await (this.#reading ??= this.#load());
+  }
+
   invalidate(): void {
     this.#keys = [];
     this.#start = 0;

@@ -13,6 +13,7 @@ import { Fences } from "./fences.ts";
 import { CLIENT_INTERNALS } from "../../../connection/client-internals.ts";
 import { checkQueue } from "./limits.ts";
 import { HeadCache } from "./head-cache.ts";
+import { JobIds } from "./job-ids.ts";
 import {
   type Child,
   childrenPrefix,
@@ -32,8 +33,6 @@ import { JobReservations } from "./reservations.ts";
 import { Subscription } from "./subscription.ts";
 import { QUORUM, ReadCache, type Tx } from "./transaction.ts";
 
-/** Job ids that a process reserves with one increment. */
-const ID_BLOCK = 500;
 const PAGE_KEYS = 1_000;
 const DELETE = { ...QUORUM, found: false } as const;
 const SPREAD_MAX = 32;
@@ -106,9 +105,12 @@ export class QueueState {
   readonly delayed: HeadCache;
   readonly subscription: Subscription;
   readonly presence: Presence;
+  readonly ids = new JobIds(this);
   readonly sinks = new Set<EventSink>();
   /** False only if all locks of the queue are known to be in `activePlace`. */
   mayHaveOtherLocks = true;
+  /** An index key and a record have contradicted each other, since the last scrub began. */
+  hasFoundDamage = false;
   /** The key that gets the lock of the next job that this process claims. */
   activePlace: string;
   #activePlaces = 0;
@@ -119,9 +121,6 @@ export class QueueState {
   readonly #background = new Set<Promise<void>>();
   readonly #minutes = new Set<string>();
   #prefetching: Promise<void> | undefined;
-  #nextId = 1;
-  #lastId = 0;
-  #reservingIds: Promise<void> | undefined;
   readonly #listeners = new Set<() => void>();
 
   /** @throws KvError BAD_REQUEST */
@@ -363,20 +362,6 @@ export class QueueState {
     work().catch(() => {}); // the next minute tries again
   }
 
-  async newId(): Promise<string> {
-    while (this.#nextId > this.#lastId) {
-      this.#reservingIds ??= this.#reserveIds().finally(() => (this.#reservingIds = undefined));
-      await this.#reservingIds;
-    }
-    return String(this.#nextId++);
-  }
-
-  async #reserveIds(): Promise<void> {
-    // A repeated increment only skips a block.
-    const { value } = await this.registry.connection.retry((kv) => kv.increment(this.keyOf("id"), ID_BLOCK, QUORUM));
-    [this.#nextId, this.#lastId] = [value - ID_BLOCK + 1, value];
-  }
-
   /** Applies a commit, local or remote, to the caches, and wakes the listeners. */
   apply(id: string, { events, put = [], gone = [] }: EventRecord, chars: number): void {
     for (const key of put) {
@@ -439,6 +424,13 @@ export class QueueState {
   invalidate(keys: readonly string[]): void {
     for (const key of keys) this.registry.cache.invalidate(this.keyOf(key));
     this.refresh();
+  }
+
+  /** Like `refresh`, but claims keep their candidates meanwhile. Wakes the waiting workers. */
+  async reload(): Promise<void> {
+    this.registry.cache.invalidate(this.keyOf("meta"));
+    await Promise.all([this.waiting.reload(), this.delayed.reload()]);
+    for (const listener of this.#listeners) listener();
   }
 
   /** Invalidates the head caches and the cached metadata. */

@@ -27,7 +27,7 @@ import {
   nextOrder,
 } from "./schema.ts";
 import type { Clock } from "./clock.ts";
-import { type Connection, RETRY_MS, unreachable } from "./connection.ts";
+import { type Connection, RETRY_MS, undefinedIfForbidden, unreachable } from "./connection.ts";
 import type { Fences } from "./fences.ts";
 import { QUORUM, type ReadCache, Tx, type Versioned } from "./transaction.ts";
 
@@ -300,8 +300,8 @@ export class QueueWriter {
     if (queueKey.endsWith(":")) return; // it only holds the steps of flows
     const kv = await this.#connection.connectOnce();
     const key = listingKey(queueKey);
-    const { keys } = await kv.scanPage({ prefix: key, from: "", pageKeys: 1 });
-    if (keys[0] !== key) await kv.put(key, "", QUORUM);
+    const page = await kv.scanPage({ prefix: key, from: "", pageKeys: 1 }).catch(undefinedIfForbidden);
+    if (page && page.keys[0] !== key) await kv.put(key, "", QUORUM);
     if (this.#listed.size === LISTED_MAX) this.#listed.clear();
     this.#listed.add(queueKey);
   }

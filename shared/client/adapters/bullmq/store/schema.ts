@@ -14,8 +14,8 @@
 //
 // A job's place is the key that indexes it by state, and it has exactly one. A state change updates
 // `job/ID` and both places atomically. `child/…`, `log/…`, `large/…`, `scheduler/…`, `unique/…`,
-// `next/…`, `metrics/…`, `flow/…`, `clients/…`, `stalled` and `limit` are described where they are
-// used. `bullmq~bull:mail` lists the queue for the console.
+// `next/…`, `metrics/…`, `flow/…`, `clients/…`, `id`, `ids/…`, `stalled` and `limit` are described
+// where they are used. `bullmq~bull:mail` lists the queue for the console.
 
 import { nextMicros } from "./clock.ts";
 
