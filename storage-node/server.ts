@@ -227,6 +227,7 @@ export class NodeServer {
     return {
       identified: (identity) => {
         reads.isApplication = "hash" in identity;
+        if ("hash" in identity) connection.token = identity.hash;
         this.handle({ type: "identified", client: peer, peer: connection.peer, identity });
       },
       lines: (lines) => reads.take(lines),

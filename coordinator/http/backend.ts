@@ -7,6 +7,8 @@
 import { errorOf } from "../../shared/client/connection/wire.ts";
 import { KvError } from "../../shared/errors.ts";
 import { hiddenPrefix } from "../../shared/model/applications.ts";
+import { MemoryBudget, Reservation } from "../../shared/net/memory-budget.ts";
+import { parsedBytes } from "../../shared/net/parsed-bytes.ts";
 import { peerOf } from "../../shared/net/sockets.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
@@ -14,7 +16,7 @@ import type { AnswerTo, CoordinatorMessage } from "../../shared/protocol/client-
 import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";
 import type { DataName } from "../../shared/protocol/operations.ts";
 import type { LocalClient } from "../server/client-connections.ts";
-import { callerOf, type Sent } from "./callers.ts";
+import { callerOf, type Sent, tokenOf } from "./callers.ts";
 
 export type DataMessage = Extract<CoordinatorMessage, { op: DataName }>;
 
@@ -36,6 +38,7 @@ export interface Backend {
   /**
    * Runs operations of one client, in this order. There is an answer or an error for each. Either
    * all of them are NOT_LEADER, or none is.
+   * @throws KvError OVERLOADED if there is no memory for so many. Then none has run
    */
   batch(messages: readonly DataMessage[]): Promise<readonly (RawAnswer | KvError)[]>;
   /**
@@ -69,26 +72,48 @@ const GRACE_MS = 3_000;
 const ANSWER_MS = 15_000;
 
 const NOTHING_HIDDEN = new HiddenPrefix("");
+/** What a batch keeps for each operation: its message, its timer and its promise. */
+const OPERATION_BYTES = 1024;
 
-export function localBackend(open: OpenLocal, hidden = NOTHING_HIDDEN): Backend {
+interface LocalOptions {
+  readonly hidden?: HiddenPrefix;
+  /** For batches. Default: a budget of its own. */
+  readonly budget?: MemoryBudget;
+  readonly token?: string;
+}
+
+export function localBackend(open: OpenLocal, options: LocalOptions = {}): Backend {
+  const { hidden = NOTHING_HIDDEN, budget = new MemoryBudget(), token = "" } = options;
   const backend: Backend = {
     call: async (message) => (await new Caller(open, hidden).ask(message)) as never, // its type follows from the operation
-    batch: async (messages) => {
-      const caller = new Caller(open, hidden);
-      const results = await Promise.all(
-        messages.map((message) => caller.ask(message).catch((error: KvError) => error)),
-      );
-      return results.every(isNotLeader) ? results : results.map(withoutRedirect);
-    },
+    batch: (messages) =>
+      new Reservation(budget, token).during((reservation) => batch(new Caller(open, hidden), messages, reservation)),
     follow: (message, onLine) => follow(open, hidden.request(message), (line) => onLine(shown(hidden, message, line))),
     for: (request) => {
       const { identity, grant } = callerOf(request) ?? {};
       if (identity === undefined) return backend;
       const caller = { peer: peerOf(request.raw.socket), identity };
-      return localBackend((answered) => open(answered, caller), new HiddenPrefix(hiddenPrefix(grant)));
+      const own = { hidden: new HiddenPrefix(hiddenPrefix(grant)), budget, token: tokenOf(request) };
+      return localBackend((answered) => open(answered, caller), own);
     },
   };
   return backend;
+}
+
+/** A get whose value does not fit into the memory budget fails alone, as OVERLOADED. */
+async function batch(
+  caller: Caller,
+  messages: readonly DataMessage[],
+  reservation: Reservation,
+): Promise<readonly (RawAnswer | KvError)[]> {
+  reservation.add(messages.length * OPERATION_BYTES);
+  const answerTo = async (message: DataMessage): Promise<RawAnswer> => {
+    const answer = await caller.ask(message);
+    if (message.op === "get") reservation.add(parsedBytes(answer["value"]));
+    return answer;
+  };
+  const results = await Promise.all(messages.map((message) => answerTo(message).catch((error: KvError) => error)));
+  return results.every(isNotLeader) ? results : results.map(withoutRedirect);
 }
 
 function shown(hidden: HiddenPrefix, message: CoordinatorMessage, result: RawAnswer | KvError): RawAnswer | KvError {

@@ -32,6 +32,12 @@ export function appOf(request: Sent): Grant | undefined {
   return callerOf(request)?.grant;
 }
 
+/** Whose share of the memory budget a request uses. Empty for an operator. */
+export function tokenOf(request: Sent): string {
+  const identity = callerOf(request)?.identity;
+  return identity !== undefined && "hash" in identity ? identity.hash : "";
+}
+
 /** Whether the token may only read, be it an operator's or an application's. */
 export function isReadOnly(request: Sent): boolean {
   return callerOf(request)?.isReadOnly === true;

@@ -16,6 +16,7 @@ import type { AppIdentity, Grant } from "../../shared/model/applications.ts";
 import { withoutAppTokens } from "../../shared/model/token-text.ts";
 import { BROWSER_LIMITS, HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { type Backpressure, LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
+import { MemoryBudget } from "../../shared/net/memory-budget.ts";
 import { listenError } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { type Address, advertisedAddress, peerOf, tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
@@ -25,6 +26,7 @@ import { kvErrorOf, PROBLEM_TYPE, problemOf, rawProblem } from "./answers.ts";
 import { applicationRoutes } from "./applications.ts";
 import { type Backend, localBackend, type OpenLocal, withoutMetrics } from "./backend.ts";
 import { endWhenRevoked, rememberCaller } from "./callers.ts";
+import { HttpMemory } from "./client-memory.ts";
 import { consoleRoutes } from "./console/page.ts";
 import { askLeader, isFromPage, sendAnswer, wantsRelay } from "./console/relay.ts";
 import { Streams } from "./console/stream.ts";
@@ -136,8 +138,10 @@ function build(
   const relayOrRefuse = relayOr(refuse, options);
   const idOf = requestIds();
   const compile = validatorCompiler();
+  const budget = options.backpressure?.memory ?? new MemoryBudget();
+  const memory = new HttpMemory(budget);
   const app = fastify({
-    ...transport(options, timeouts),
+    ...transport(options, timeouts, memory),
     bodyLimit: lineBytesMax(valueBytesMax),
     keepAliveTimeout: timeouts.keepAliveMs,
     requestTimeout: timeouts.requestMs,
@@ -154,10 +158,10 @@ function build(
   const streams = new Streams(localBackend(options.open), options.processMetrics);
   app.addHook("preClose", async () => streams.close());
   const forLeader = leaderRoutes(options);
-  const keys = forLeader(keyRoutesOf(options));
+  const keys = forLeader(keyRoutesOf(options, budget));
   const clients = new StreamClients(options.open);
   app.addHook("onClose", () => clients.close());
-  const data = [...keys, ...forLeader(streamRoutes(clients, timeouts))];
+  const data = [...keys, ...forLeader(streamRoutes(clients, budget, timeouts))];
   const routes = [...data, ...otherRoutes(options, streams, data, forLeader)];
   const check = headerCheck(routes, authenticatorFor(options));
   takeJson(app);
@@ -170,12 +174,18 @@ function build(
   const others: RequestListener = (request, response) => app.routing(request, response);
   const plain = plainRequests({ routes: keys, valueBytesMax, idOf, check, compile, refuse, others });
   app.server.removeAllListeners("request").on("request", plain);
+  app.server.on("request", (request, response) => memory.began(request, response));
   return { app, routes };
 }
 
 /** The options of the underlying server. With a certificate, it uses mutual TLS. */
-function transport({ security }: HttpOptions, timeouts: HttpTimeouts): { readonly http: ServerOptions } {
+function transport(
+  { security }: HttpOptions,
+  timeouts: HttpTimeouts,
+  memory: HttpMemory,
+): { readonly http: ServerOptions } {
   const http = {
+    ServerResponse: memory.Response,
     headersTimeout: timeouts.headersMs,
     connectionsCheckingInterval: timeouts.checkMs,
     requireHostHeader: false, // checked later, so that the error has the usual form
@@ -223,9 +233,9 @@ function otherRoutes(options: HttpOptions, streams: Streams, data: readonly Rout
 }
 
 /** Console pages get separate handlers for these routes, which are excluded from the metrics. */
-function keyRoutesOf({ open, valueBytesMax, forwards = false }: HttpOptions): PlainRoute[] {
+function keyRoutesOf({ open, valueBytesMax, forwards = false }: HttpOptions, budget: MemoryBudget): PlainRoute[] {
   const backendOf = (local: OpenLocal): Backend =>
-    forwards ? withRetriedBatches(localBackend(local)) : localBackend(local);
+    forwards ? withRetriedBatches(localBackend(local, { budget })) : localBackend(local, { budget });
   const forPages = keyRoutes(backendOf(withoutMetrics(open)), valueBytesMax);
   return keyRoutes(backendOf(open), valueBytesMax).map((route, index) => ({
     ...route,

@@ -9,14 +9,27 @@
 //
 // Messages for a subscriber queue up with its replies. They cannot be paused without slowing down
 // other subscribers, so a subscriber that falls too far behind is disconnected.
+//
+// Its buffers and its running requests count against the port's memory budget.
 import type { Socket } from "node:net";
-import { type Backpressure, LARGE_REQUEST_BYTES, type PausableConnection } from "../../shared/net/backpressure.ts";
+import type { Backpressure, PausableConnection } from "../../shared/net/backpressure.ts";
+import { COUNTED_BYTES_MIN, type Holder, type Reservation } from "../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { keysIn } from "./commands/data-command.ts";
 import type { RedisMetrics } from "./metrics.ts";
 import type { Frame } from "./pubsub/frames.ts";
-import { withinBudget } from "./replies.ts";
-import { encode, ProtocolError, RedisError, type Reply, type RequestLimits, RequestReader } from "./resp.ts";
+import { failureOf, withinBudget } from "./replies.ts";
+import {
+  argsBytes,
+  detached,
+  encode,
+  ProtocolError,
+  RedisError,
+  type Reply,
+  type RequestLimits,
+  RequestReader,
+} from "./resp.ts";
+import { costOf, type RequestCost, type RunningRequests } from "./running-requests.ts";
 import { NO_REPLY, type RedisSession } from "./session.ts";
 
 export const REQUEST_LIMITS: RequestLimits = { requestBytesMax: 8 * 1024 * 1024, argsMax: 128 * 1024 };
@@ -44,6 +57,7 @@ const KEEP_ALIVE_MS = 30_000;
 
 export interface ConnectionHost {
   readonly backpressure: Backpressure;
+  readonly running: RunningRequests;
   readonly metrics: RedisMetrics;
   /** The connection is being closed, because it does not read its messages. */
   fellBehind(): void;
@@ -57,7 +71,7 @@ interface PendingReply {
   readonly frame?: Frame;
 }
 
-export class RedisConnection implements PausableConnection {
+export class RedisConnection implements PausableConnection, Holder {
   readonly peer: string;
   readonly #socket: Socket;
   readonly session: RedisSession;
@@ -70,12 +84,13 @@ export class RedisConnection implements PausableConnection {
    * delay messages, and the error of a SUBSCRIBE has to follow its confirmations.
    */
   #overtaken: PendingReply | undefined;
+  /** The size of the finished replies in `#replies`, without messages. */
+  #repliedBytes = 0;
   /** The size of the messages in `#replies`. */
   #pushedBytes = 0;
   /** The part of the socket's unsent output that is charged to other receivers of the same buffers. */
   #sharedBytes = 0;
   #running = 0;
-  runningBytes = 0;
   #window = WINDOW_INITIAL;
   /** Whether the request in flight excludes all others. */
   #isExclusive = false;
@@ -84,8 +99,6 @@ export class RedisConnection implements PausableConnection {
   /** The next request, if it has to wait for conflicting ones. */
   #waiting: readonly string[] | undefined;
   #isFlushScheduled = false;
-  /** Whether backpressure counts this client's unread replies. */
-  #isBehind = false;
   #isFull = false;
   #pauses = 0;
   #hasPeerEnded = false;
@@ -108,10 +121,30 @@ export class RedisConnection implements PausableConnection {
     socket.setNoDelay(true);
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
     socket.on("data", (chunk: Buffer) => this.#received(chunk));
-    socket.on("drain", () => this.#flush());
+    socket.on("drain", () => this.#flush(true));
     socket.on("end", () => this.#peerEnded());
     socket.on("error", () => {}); // "close" follows
     socket.on("close", () => this.#closed());
+  }
+
+  get token(): string {
+    return this.session.token;
+  }
+
+  get heldBytes(): number {
+    const socket = this.#socket;
+    if (socket.destroyed) return 0;
+    const waiting = this.#waiting === undefined ? 0 : argsBytes(this.#waiting);
+    const input = this.#reader.heldBytes + socket.readableLength + waiting + this.session.name.length;
+    return input + this.#repliedBytes + this.#pushedBytes + Math.max(0, socket.writableLength - this.#sharedBytes);
+  }
+
+  get isWaiting(): boolean {
+    return this.#socket.writableLength === 0 && (this.#running > 0 || this.#host.backpressure.isWaiting(this));
+  }
+
+  evict(): void {
+    this.destroy();
   }
 
   pause(): void {
@@ -119,10 +152,14 @@ export class RedisConnection implements PausableConnection {
   }
 
   resume(): void {
-    if (--this.#pauses === 0) this.#socket.resume();
+    if (--this.#pauses !== 0) return;
+    this.#socket.resume();
+    this.#host.backpressure.memory.update(this, true); // the pause was not its fault
   }
 
   destroy(): void {
+    this.#state = "ended";
+    this.#replies.length = 0;
     this.#socket.destroy();
   }
 
@@ -142,6 +179,7 @@ export class RedisConnection implements PausableConnection {
     if (this.#state !== "open") return;
     this.#reader.push(chunk);
     this.#proceed();
+    this.#host.backpressure.memory.update(this, true);
   }
 
   #peerEnded(): void {
@@ -158,17 +196,20 @@ export class RedisConnection implements PausableConnection {
       if (!this.#begin(request)) break;
       began = true;
     }
+    // It is not sending a large request now, so others may.
+    this.#host.backpressure.received(this, 0, false);
     // With no input buffered, keep reading in order to notice a disconnect.
     this.#setFull(this.#state === "open" && (this.#waiting !== undefined || this.#reader.bufferedBytes > 0));
   }
 
   get #hasCapacity(): boolean {
     if (this.#state !== "open" || this.#isExclusive || this.#replies.length >= this.#window) return false;
+    if (this.#running > 0 && this.#host.running.isFull) return false;
     return this.#socket.writableLength < UNREAD_BYTES_MAX;
   }
 
   get #unsentBytes(): number {
-    return this.#replies.reduce((sum, { text = "" }) => sum + text.length, this.#socket.writableLength);
+    return this.#repliedBytes + this.#pushedBytes + this.#socket.writableLength;
   }
 
   #read(): readonly string[] | undefined {
@@ -178,7 +219,9 @@ export class RedisConnection implements PausableConnection {
       } catch (error) {
         if (!(error instanceof RedisError)) throw error;
         const refusal = encode(this.session.refuse(error.message), this.session.version);
-        this.#replies.push({ text: this.session.skipsReply() ? "" : refusal });
+        const text = this.session.skipsReply() ? "" : refusal;
+        this.#replies.push({ text });
+        this.#repliedBytes += text.length;
         if (error instanceof ProtocolError) this.end();
         else this.#scheduleFlush();
       }
@@ -223,13 +266,17 @@ export class RedisConnection implements PausableConnection {
     // EXEC may contain HELLO, which changes how pushes are encoded.
     if (isExclusive && name !== "exec") this.#overtaken = pending;
     const turn = session.publisher.order.begin();
-    const reply = session.execute(request);
+    const cost = costOf(command, args);
+    const reservation = cost.bytes < COUNTED_BYTES_MIN ? undefined : session.port.reserve();
+    const reply = this.#execute(request, cost, reservation);
     const { version } = session;
     const isSilent = session.skipsReply();
     const ended = (result: Reply): void => {
+      reservation?.release();
       const sent = withinBudget(result, () => this.#unsentBytes, command?.writes === true || name === "exec");
       // EXEC may contain HELLO.
-      pending.text = isSilent || result === NO_REPLY ? "" : encode(sent, isExclusive ? session.version : version);
+      const isUnwanted = isSilent || result === NO_REPLY || this.#state === "ended";
+      this.#replied(pending, isUnwanted ? "" : encode(sent, isExclusive ? session.version : version));
       session.publisher.order.end(turn);
       if (command) this.#host.metrics.record(name, sent, monotonicMs() - beganAtMs);
       if (command && session.port.app) session.port.app.totals.commands++;
@@ -239,21 +286,37 @@ export class RedisConnection implements PausableConnection {
     if (reply instanceof Promise) {
       const lock = batchKey === undefined ? undefined : { batchKey, keys: new Set(keys) };
       if (lock) this.#keyLocks.add(lock);
-      void this.#trackRunning(reply.then(ended), request, isExclusive).then(() => lock && this.#keyLocks.delete(lock));
+      void this.#trackRunning(reply.then(ended), cost, isExclusive).then(() => lock && this.#keyLocks.delete(lock));
     } else ended(reply);
     return true;
   }
 
-  async #trackRunning(ended: Promise<void>, request: readonly string[], isExclusive: boolean): Promise<void> {
-    const bytes = request.reduce((sum, arg) => sum + arg.length, 0);
+  /** Refuses the request if the port has no memory for it. */
+  #execute(request: readonly string[], cost: RequestCost, reservation?: Reservation): Reply | Promise<Reply> {
+    try {
+      reservation?.add(cost.bytes);
+    } catch (error) {
+      return this.session.refuse(failureOf(error).error, request);
+    }
+    return this.session.execute(cost.kind === "blocking" ? request.map(detached) : request);
+  }
+
+  #replied(pending: PendingReply, text: string): void {
+    pending.text = text;
+    this.#repliedBytes += text.length;
+    // Many clients can get a large reply in one turn, so this cannot wait for the flush.
+    if (text.length >= LARGE_REPLY_BYTES) this.#host.backpressure.memory.update(this, false);
+  }
+
+  async #trackRunning(ended: Promise<void>, cost: RequestCost, isExclusive: boolean): Promise<void> {
     this.#running++;
-    this.runningBytes += bytes;
+    this.#host.running.began(cost);
     this.#isExclusive = isExclusive;
     await ended;
     this.#running--;
-    this.runningBytes -= bytes;
+    this.#host.running.ended(cost);
     this.#isExclusive = false;
-    if (bytes >= LARGE_REQUEST_BYTES) this.#host.backpressure.resumeWaiting();
+    if (cost.kind === "large") this.#host.backpressure.resumeWaiting();
   }
 
   #authenticated(): void {
@@ -286,7 +349,8 @@ export class RedisConnection implements PausableConnection {
     });
   }
 
-  #flush(): void {
+  /** @param hasDrained Whether the client has read all of its output. */
+  #flush(hasDrained = false): void {
     if (this.#state === "ended") return;
     const unfinished = this.#replies.findIndex(({ text }) => text === undefined);
     const count = unfinished < 0 ? this.#replies.length : unfinished;
@@ -294,16 +358,19 @@ export class RedisConnection implements PausableConnection {
     this.#write(replies);
     const hasLarge = replies.some(({ text = "" }) => text.length >= LARGE_REPLY_BYTES);
     this.#window = hasLarge ? WINDOW_AFTER_LARGE : Math.min(this.#window + count, WINDOW_MAX);
-    this.#reportUnread();
     if (this.#state === "ending" && this.#replies.length === 0) this.#close();
     else if (this.#isFull || this.#hasPeerEnded) this.#proceed();
+    this.#host.backpressure.memory.update(this, hasDrained);
   }
 
   #write(replies: readonly PendingReply[]): void {
     let output = "";
     for (const { text = "", frame } of replies) {
       output += text;
-      if (frame === undefined) continue;
+      if (frame === undefined) {
+        this.#repliedBytes -= text.length;
+        continue;
+      }
       this.#pushedBytes -= frame.data.length;
       if (typeof frame.data === "string") continue;
       if (output !== "") this.#socket.write(output, "latin1");
@@ -318,12 +385,6 @@ export class RedisConnection implements PausableConnection {
     const othersBytes = buffer.length - Math.ceil(buffer.length / receivers);
     this.#sharedBytes += othersBytes;
     this.#socket.write(buffer, () => (this.#sharedBytes -= othersBytes));
-  }
-
-  #reportUnread(): void {
-    const unread = this.#socket.writableNeedDrain ? Math.max(0, this.#socket.writableLength - this.#sharedBytes) : 0;
-    if (unread > 0 || this.#isBehind) this.#host.backpressure.unread(this, unread, false);
-    this.#isBehind = unread > 0;
   }
 
   /**
@@ -343,6 +404,7 @@ export class RedisConnection implements PausableConnection {
     clearTimeout(this.#timer);
     this.session.closed();
     this.#host.backpressure.closed(this);
+    this.#host.backpressure.memory.release(this);
     this.#host.closed();
   }
 }

@@ -8,6 +8,7 @@ import { openChannels } from "../../shared/client/connection/channels.ts";
 import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
 import { tokenLabel } from "../../shared/model/applications.ts";
 import { refusalLog, type TokenSet } from "../../shared/net/auth.ts";
+import { MemoryBudget, Reservation } from "../../shared/net/memory-budget.ts";
 import { AppClients, type AppClientsOptions, type ContextFactory } from "./app-clients.ts";
 import { CLIENT_COMMANDS } from "./commands/connection.ts";
 import { adoptedStore } from "./keyspace/adopted-store.ts";
@@ -44,23 +45,26 @@ export interface ContextOptions extends Partial<AppClientsOptions> {
   readonly devCommands?: boolean;
   /** Clients that select these databases use database 0. */
   readonly database0For?: readonly number[] | undefined;
+  /** Default: a budget of its own. */
+  readonly memory?: MemoryBudget;
   readonly stats?: () => PortStats;
   readonly clients?: () => readonly RedisSession[];
 }
 
 /** What all contexts of a port have in common. It holds no keys, channels, scripts or clients. */
-type Common = Pick<PortContext, "tokens" | "refused" | "commands" | "allowsDev" | "appClients">;
+type Common = Pick<PortContext, "tokens" | "refused" | "commands" | "allowsDev" | "appClients" | "memory">;
 
 const NO_STATS: PortStats = { port: 0, clients: 0, connections: 0, commands: 0 };
 
 /** Returns the context of operators, in which every session begins. */
 export function createContext(options: ContextOptions): PortContext {
   const { kv, tokens, devCommands = false, database0For = [], log = () => {} } = options;
-  const { stats = () => NO_STATS, clients = () => [] } = options;
+  const { stats = () => NO_STATS, clients = () => [], memory = new MemoryBudget() } = options;
   const commands = TABLES.flatMap((table) => Object.entries(table));
   const forApps = appContexts({ stats, database0For, log }, () => common);
   const common: Common = {
     tokens,
+    memory,
     refused: refusalLog(log),
     commands: new Map(commands.filter(([, { dev }]) => devCommands || dev !== true)),
     allowsDev: devCommands,
@@ -72,6 +76,7 @@ export function createContext(options: ContextOptions): PortContext {
     ...batchersWith(new ScriptCache(kv)),
     kv,
     app: undefined,
+    reserve: () => new Reservation(memory, ""),
     database0For,
     checkDatabase: databaseCheck({ kv, database0For, log }),
     cursors: new ScanCursors(),
@@ -105,6 +110,7 @@ function appContexts(
       ...batchersWith(new ScriptCache(kv, scriptTexts, id, adoptedPrefix)),
       kv,
       app: { user, isReadOnly: grant.readOnly, hiddenPrefix, adoptedPrefix, totals },
+      reserve: () => new Reservation(common().memory, user),
       // Only adopted keys can be from a version without databases.
       database0For: grant.hidden ? [] : database0For,
       checkDatabase: () => Promise.resolve(),

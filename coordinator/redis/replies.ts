@@ -4,6 +4,7 @@
 // clients such as ioredis would silently send the command again, and it might take effect twice.
 import { setImmediate } from "node:timers/promises";
 import { type ErrorCode, KvError } from "../../shared/errors.ts";
+import type { Reservation } from "../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import {
   binaryOf,
@@ -22,7 +23,7 @@ export const BATCH = 256;
 /** Most commands in a transaction do no I/O, so yield to other clients after this time. */
 const SLICE_MS = 10;
 
-/** Less than the unread output at which backpressure closes a connection. */
+/** Less than the smallest memory budget, so a client that is alone keeps its connection. */
 const UNSENT_BYTES_MAX = 80 * 1024 * 1024;
 /** Shorter replies are always sent: the window of requests in flight limits their sum. */
 const BUDGETED_BYTES_MIN = 64 * 1024;
@@ -59,24 +60,32 @@ function isFatal(reply: Reply): reply is Failure {
 /**
  * Processes the items in batches, and stops after a batch with a fatal error. So there can be fewer
  * replies than items: see `firstFatal` and `writeFailureOf`.
+ * @param options.reservation For replies that may be large. One that does not fit is a fatal error.
  */
 export async function inBatches<Item>(
   items: readonly Item[],
   each: (item: Item) => Reply | Promise<Reply>,
-  size = BATCH,
+  { size = BATCH, reservation }: { readonly size?: number; readonly reservation?: Reservation } = {},
 ): Promise<Reply[]> {
   const replies: Reply[] = [];
   let bytes = 0;
   let hasFailed = false;
   let beganAtMs = monotonicMs();
+  const keep = (reply: Reply): Reply => {
+    const added = replyBytes(reply);
+    bytes += added;
+    if (bytes > REPLY_BYTES_MAX) return REPLY_TOO_LARGE;
+    reservation?.add(added);
+    return reply;
+  };
+  const replyTo = async (item: Item): Promise<Reply> => {
+    const reply = await catchErrors(() => each(item));
+    return catchErrors(() => keep(reply));
+  };
   for (let at = 0; at < items.length && !hasFailed; at += size) {
-    const batch = items.slice(at, at + size).map(async (item) => await catchErrors(() => each(item)));
-    for (const reply of await Promise.all(batch)) {
-      bytes += replyBytes(reply);
-      const shown = bytes > REPLY_BYTES_MAX ? REPLY_TOO_LARGE : reply;
-      replies.push(shown);
-      hasFailed ||= isFatal(shown);
-    }
+    const batch = await Promise.all(items.slice(at, at + size).map(replyTo));
+    replies.push(...batch);
+    hasFailed = batch.some(isFatal);
     if (monotonicMs() - beganAtMs < SLICE_MS) continue;
     await setImmediate();
     beganAtMs = monotonicMs();
@@ -123,7 +132,7 @@ export function failedRead(error: unknown): never {
 }
 
 /** @throws any other error, which is a bug */
-function failureOf(error: unknown): Failure {
+export function failureOf(error: unknown): Failure {
   if (error instanceof RedisError) return { error: error.message };
   if (!(error instanceof KvError)) throw error;
   const text = binaryOf(error.message);

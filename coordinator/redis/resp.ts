@@ -53,9 +53,12 @@ export class RequestReader {
     return this.#isTooLarge ? input : this.#bytes - this.#left + input;
   }
 
+  /** Includes the input that was parsed, but is still in memory. */
+  get heldBytes(): number {
+    return this.bufferedBytes + this.#at;
+  }
+
   push(chunk: Buffer): void {
-    if (this.#at > 0) this.#input = this.#input.slice(this.#at);
-    this.#at = 0;
     this.#input += chunk.toString("latin1");
     if (++this.#pieces % PIECES_MAX === 0) this.#input.charCodeAt(0);
   }
@@ -65,6 +68,19 @@ export class RequestReader {
    * @throws ProtocolError, or RedisError for a request that is too large
    */
   next(): readonly string[] | undefined {
+    const request = this.#parse();
+    if (this.#at > 0 && (request === undefined || this.#at === this.#input.length)) this.#dropParsed();
+    return request;
+  }
+
+  /** Otherwise an idle client would keep its last request in memory, through any slice of it. */
+  #dropParsed(): void {
+    if (this.#args.length > 0 && this.#at > 2 * this.#bytes) this.#args = this.#args.map(detached);
+    this.#input = detached(this.#input.slice(this.#at));
+    this.#at = 0;
+  }
+
+  #parse(): readonly string[] | undefined {
     while (this.#missing === 0) {
       const line = this.#line();
       if (line === undefined) return undefined;
@@ -128,6 +144,24 @@ export class RequestReader {
     this.#at = end + 1;
     return line;
   }
+}
+
+/** V8 copies shorter slices. */
+const SLICE_CHARS_MIN = 13;
+
+/** Copies an argument. It is a slice of the client's input, and would keep all of it in memory. */
+export function detached(arg: string): string {
+  return arg.length < SLICE_CHARS_MIN ? arg : Buffer.from(arg, "latin1").toString("latin1");
+}
+
+/** The header of a string, and a reference to it. */
+const ARG_OVERHEAD_BYTES = 24;
+
+/** The memory of detached arguments. */
+export function argsBytes(args: readonly string[]): number {
+  let bytes = 0;
+  for (const arg of args) bytes += arg.length + ARG_OVERHEAD_BYTES;
+  return bytes;
 }
 
 const LINE_NAMES: Readonly<Record<string, string>> = { "*": "mbulk count string", $: "bulk count string" };

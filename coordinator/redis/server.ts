@@ -12,6 +12,7 @@ import { type ContextOptions, createContext } from "./context.ts";
 import { RedisConnection, REQUEST_LIMITS } from "./connection.ts";
 import { type ClientCounts, RedisMetrics } from "./metrics.ts";
 import { encode } from "./resp.ts";
+import { RunningRequests } from "./running-requests.ts";
 import { type PortContext, RedisSession } from "./session.ts";
 
 const CONNECTIONS_MAX = 10_000;
@@ -20,7 +21,7 @@ const HANDSHAKES_MAX = 1_024;
 /** The memory for large requests of all clients together. */
 const LARGE_REQUESTS_BYTES_MAX = 64 * 1024 * 1024;
 
-export interface RedisServerOptions extends Omit<ContextOptions, "tokens" | "tls" | "stats" | "clients"> {
+export interface RedisServerOptions extends Omit<ContextOptions, "tokens" | "tls" | "stats" | "clients" | "memory"> {
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
@@ -33,6 +34,7 @@ export class RedisServer {
   readonly #server: Server;
   readonly #context: PortContext;
   readonly #backpressure: Backpressure;
+  readonly #running = new RunningRequests();
   readonly #connections = new Set<RedisConnection>();
   readonly #log: (text: string) => void;
   #sessions = 0;
@@ -45,8 +47,15 @@ export class RedisServer {
     // Clients that have a token need no certificate.
     this.#server = serve(security.credentials.tls, (socket) => this.#accept(socket), security.tokens === undefined);
     this.#server.maxConnections = CONNECTIONS_MAX + HANDSHAKES_MAX;
+    this.#backpressure = new Backpressure({
+      bytesMax: LARGE_REQUESTS_BYTES_MAX,
+      requestBytesMax: REQUEST_LIMITS.requestBytesMax,
+      inUse: () => this.#running.largeBytes,
+      report: ({ peer }, what) => log(`client ${peer} ${what}`),
+    });
     this.#context = createContext({
       ...options,
+      memory: this.#backpressure.memory,
       tokens: security.tokens,
       tls: security.credentials.tls,
       stats: () => ({
@@ -56,12 +65,6 @@ export class RedisServer {
         commands: this.metrics.commands,
       }),
       clients: () => [...this.#connections].map(({ session }) => session),
-    });
-    this.#backpressure = new Backpressure({
-      bytesMax: LARGE_REQUESTS_BYTES_MAX,
-      requestBytesMax: REQUEST_LIMITS.requestBytesMax,
-      inUse: () => [...this.#connections].reduce((sum, { runningBytes }) => sum + runningBytes, 0),
-      report: ({ peer }, what) => log(`client ${peer} ${what}`),
     });
   }
 
@@ -101,6 +104,7 @@ export class RedisServer {
     const session = new RedisSession(this.#context, { id: ++this.#sessions, peer: peerOf(socket) });
     const connection = new RedisConnection(socket, session, {
       backpressure: this.#backpressure,
+      running: this.#running,
       metrics: this.metrics,
       fellBehind: () => {
         this.#slowSubscribers++;

@@ -11,6 +11,7 @@ import { checkKey } from "../../shared/client/options.ts";
 import { resemblesAppToken } from "../../shared/model/applications.ts";
 import { isMeantForApp } from "../../shared/net/auth.ts";
 import type { RefusalLog, TokenSet } from "../../shared/net/auth.ts";
+import type { MemoryBudget, Reservation } from "../../shared/net/memory-budget.ts";
 import { parseInteger, type Arg } from "./arguments.ts";
 import { databaseFor } from "./keyspace/database-numbers.ts";
 import { DATABASES, keyIn } from "./keyspace/databases.ts";
@@ -105,6 +106,9 @@ export interface PortContext {
   /** Undefined if the cluster has no tokens. Then any password is accepted. */
   readonly tokens: TokenSet | undefined;
   readonly refused: RefusalLog;
+  readonly memory: MemoryBudget;
+  /** Begins to count the memory of a running request, for this context's token. */
+  readonly reserve: () => Reservation;
   readonly commands: CommandTable;
   /** Whether it was started with `--dev-commands`. */
   readonly allowsDev: boolean;
@@ -158,7 +162,7 @@ export class RedisSession {
   push: (frame: Frame) => void = () => {};
   publisher: Publisher;
   subscriptions: Subscriptions;
-  multi = new MultiQueue<Request>();
+  multi: MultiQueue<Request>;
   /** Undefined until the client has authenticated. */
   #role: Role | undefined;
   readonly #operators: PortContext;
@@ -173,7 +177,13 @@ export class RedisSession {
     this.peer = client.peer;
     this.publisher = new Publisher(port.hub);
     this.subscriptions = new Subscriptions(port.hub, this);
+    this.multi = new MultiQueue(this, port.memory);
     this.#role = port.tokens === undefined ? "admin" : undefined;
+  }
+
+  /** Whose share of the memory budget it uses. */
+  get token(): string {
+    return this.port.app?.user ?? "";
   }
 
   get isAuthenticated(): boolean {
@@ -190,8 +200,8 @@ export class RedisSession {
 
   /** For conditional writes and counters, which do not work at level `one`. */
   get target(): Target {
-    const { kv, conflicts } = this.port;
-    return { kv, conflicts, consistency: this.level === "one" ? "quorum" : this.level };
+    const { kv, conflicts, reserve } = this.port;
+    return { kv, conflicts, reserve, consistency: this.level === "one" ? "quorum" : this.level };
   }
 
   /**
@@ -252,6 +262,7 @@ export class RedisSession {
   /** Called by the connection. Requests may still be running, so the context stays. */
   closed(): void {
     this.#isClosed = true;
+    this.multi.evict("the client has disconnected");
     this.subscriptions.leave();
     this.port.appClients?.leave(this.port, this);
   }
@@ -320,8 +331,13 @@ export class RedisSession {
   endMulti(command: string): MultiQueue<Request> {
     const { multi } = this;
     if (!multi.isOpen) throw new RedisError(`ERR ${command} without MULTI`);
-    this.multi = new MultiQueue();
+    this.resetMulti();
     return multi;
+  }
+
+  resetMulti(): void {
+    this.port.memory.release(this.multi);
+    this.multi = new MultiQueue(this, this.port.memory);
   }
 
   /** Whether to suppress the reply to the request that has just started. Counts it down. */
@@ -340,7 +356,7 @@ export class RedisSession {
     this.skippedReplies = 0;
     this.level = "quorum";
     this.#role = this.port.tokens === undefined ? "admin" : undefined;
-    this.multi = new MultiQueue();
+    this.resetMulti();
     this.selected = 0;
   }
 

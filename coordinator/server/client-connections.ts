@@ -26,6 +26,8 @@ export interface LocalClient {
 
 /** No large request is admitted while the nodes still have this much to write. */
 const WRITING_BYTES_MAX = 1024 * 1024;
+/** Requests that the core has not seen yet. They are parsed, so they take several times as much. */
+const UNHANDLED_BYTES_MAX = 16 * 1024 * 1024;
 
 interface Receiver {
   send(message: object): void;
@@ -49,6 +51,10 @@ export class Clients {
   /** The number of delayed requests per client. */
   readonly #delayedOf = new Map<ClientNumber, number>();
   #delayedBytes = 0;
+  /** What the connections have received in this turn. */
+  #turnBytes = 0;
+  /** Connections that are not read until the core has their requests. */
+  readonly #paused = new Map<ClientNumber, NdjsonConnection>();
   /** Whether this turn already has a large request. */
   #hasLarge = false;
   #lastNumber = 0;
@@ -73,10 +79,14 @@ export class Clients {
     connection.onBacklog = (behind) => this.#enqueue({ type: "clientBehind", client, behind });
     let bytesSeen = 0;
     return {
-      identified: (identity) => this.#enqueue({ type: "identified", client, peer: connection.peer, identity }),
+      identified: (identity) => {
+        if ("hash" in identity) connection.token = identity.hash;
+        this.#enqueue({ type: "identified", client, peer: connection.peer, identity });
+      },
       lines: (lines) => {
         let bytes = connection.receivedBytes - bytesSeen;
         bytesSeen = connection.receivedBytes;
+        this.#pauseIfFull(client, connection, bytes);
         // Only the first can be large.
         for (const line of lines) {
           this.#received(client, { type: "line", client, line }, bytes);
@@ -144,6 +154,12 @@ export class Clients {
       this.#hasLarge = isLarge(bytes);
       this.#enqueue(event);
     }
+    this.#turnBytes = 0;
+    for (const [client, connection] of this.#paused) {
+      if (this.#delayedOf.has(client)) continue;
+      this.#paused.delete(client);
+      connection.resume();
+    }
   }
 
   counts(): { readonly connected: number; readonly paused: number } {
@@ -161,6 +177,13 @@ export class Clients {
     });
     const traffic = ({ receivedBytes, sentBytes }: ClientStatus): number => receivedBytes + sentBytes;
     return clients.sort((a, b) => traffic(b) - traffic(a));
+  }
+
+  #pauseIfFull(client: ClientNumber, connection: NdjsonConnection, bytes: number): void {
+    this.#turnBytes += bytes;
+    if (this.#turnBytes + this.#delayedBytes <= UNHANDLED_BYTES_MAX || this.#paused.has(client)) return;
+    this.#paused.set(client, connection);
+    connection.pause();
   }
 
   /** The requests of one client keep their order. */

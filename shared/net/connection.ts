@@ -17,6 +17,8 @@ import type { Backpressure, PausableConnection } from "./backpressure.ts";
 import { releaseBuffer, hasPayload, borrowBuffer } from "../protocol/trailing-payload.ts";
 import type { KeepValue } from "./large-values.ts";
 import { type LineProblem, NdjsonReader, type OpenParser } from "./line-reader.ts";
+import type { Holder } from "./memory-budget.ts";
+import { nextAnswerBytes } from "./parsed-bytes.ts";
 import { peerOf, type Transport } from "./sockets.ts";
 
 export interface ConnectionOptions {
@@ -68,8 +70,11 @@ const KEEP_ALIVE_MS = 30_000;
  * take less memory than text, because several answers can share one value.
  */
 const CLIENT_OUTPUT_BYTES = 1024 * 1024;
-/** Estimated size of an answer that waits as an object. */
-const ANSWER_BYTES = 256;
+/**
+ * With backpressure: this much output is written before the turn ends. The kernel takes most of it,
+ * so a large change for thousands of watchers is not in our memory thousands of times.
+ */
+const CLIENT_WRITE_BYTES = 64 * 1024;
 
 /**
  * Longer lines are encoded one by one: a string of several would be too long for V8's fast memory.
@@ -84,9 +89,16 @@ function encoded(line: string): Uint8Array {
 
 const encoder = new TextEncoder();
 
-export class NdjsonConnection implements PausableConnection {
+interface DelayedAnswer {
+  readonly message: object;
+  readonly bytes: number;
+}
+
+export class NdjsonConnection implements PausableConnection, Holder {
   /** The other end, as `host:port`. */
   readonly peer: string;
+  /** For servers: the hash of an application's token, once the client has presented it. */
+  token = "";
   /** With backpressure: called when the client stops reading answers, and when it catches up. */
   onBacklog: (isBacklogged: boolean) => void = () => {};
   readonly #socket: Transport;
@@ -100,7 +112,8 @@ export class NdjsonConnection implements PausableConnection {
   /** Sends the output at the end of this turn. */
   #flushing: NodeJS.Immediate | undefined;
   /** Answers that wait until the client has read earlier ones. */
-  #delayed: object[] = [];
+  #delayed: DelayedAnswer[] = [];
+  #delayedBytes = 0;
   #pauses = 0;
   #backpressure: Backpressure | undefined;
   #state: "open" | "closing" | "closed" = "open";
@@ -141,6 +154,14 @@ export class NdjsonConnection implements PausableConnection {
     return this.#chunkBytes + this.#output.length + this.#socket.writableLength;
   }
 
+  get heldBytes(): number {
+    return this.#state === "open" ? this.#reader.unfinishedBytes + this.bufferedBytes + this.#delayedBytes : 0;
+  }
+
+  get isWaiting(): boolean {
+    return this.isPaused && this.#socket.writableLength === 0;
+  }
+
   get receivedBytes(): number {
     return this.#socket.bytesRead;
   }
@@ -173,10 +194,10 @@ export class NdjsonConnection implements PausableConnection {
   disableBackpressure(): void {
     if (this.#backpressure === undefined) return;
     this.#backpressure.closed(this);
+    this.#backpressure.memory.release(this);
     this.#backpressure = undefined;
-    const delayed = this.#delayed;
-    this.#delayed = [];
-    for (const message of delayed) this.send(message);
+    const delayed = this.#takeDelayed();
+    for (const { message } of delayed) this.send(message);
     if (delayed.length > 0) this.onBacklog(false);
     this.#pauses = 0;
     this.#socket.resume();
@@ -188,19 +209,23 @@ export class NdjsonConnection implements PausableConnection {
   }
 
   resume(): void {
-    if (--this.#pauses === 0) this.#socket.resume();
+    if (--this.#pauses !== 0) return;
+    this.#socket.resume();
+    this.#backpressure?.memory.update(this, true); // the pause was not its fault
   }
 
   /** Sends a message at the end of this turn. Does nothing after `close`. */
   send(message: object): void {
     if (this.#backpressure === undefined || !this.#isBacklogged) return this.#sendNow(message);
     if (this.#state !== "open") return;
-    this.#delayed.push(message);
+    const bytes = nextAnswerBytes(this.#delayed.at(-1)?.message, message);
+    this.#delayed.push({ message, bytes });
+    this.#delayedBytes += bytes;
     if (this.#delayed.length === 1) {
       this.pause();
       this.onBacklog(true);
     }
-    this.#backpressure.unread(this, this.#unreadBytes, false);
+    this.#backpressure.memory.update(this, false);
   }
 
   #sendNow(message: object): void {
@@ -213,21 +238,26 @@ export class NdjsonConnection implements PausableConnection {
     return this.#delayed.length > 0 || this.bufferedBytes > CLIENT_OUTPUT_BYTES;
   }
 
-  get #unreadBytes(): number {
-    return this.bufferedBytes + this.#delayed.length * ANSWER_BYTES;
+  #takeDelayed(): readonly DelayedAnswer[] {
+    const delayed = this.#delayed;
+    this.#delayed = [];
+    this.#delayedBytes = 0;
+    return delayed;
   }
 
   /** The client is reading again: sends the delayed answers. */
   #sendDelayed(): void {
+    this.#backpressure?.memory.update(this, true);
     if (this.#delayed.length === 0) return;
     let sent = 0;
-    while (sent < this.#delayed.length && this.bufferedBytes <= CLIENT_OUTPUT_BYTES)
-      this.#sendNow(this.#delayed[sent++] as object);
+    while (sent < this.#delayed.length && this.bufferedBytes <= CLIENT_OUTPUT_BYTES) {
+      const { message, bytes } = this.#delayed[sent++] as DelayedAnswer;
+      this.#delayedBytes -= bytes;
+      this.#sendNow(message);
+    }
     this.#delayed = this.#delayed.slice(sent);
     this.flush();
-    const hasCaughtUp = this.#delayed.length === 0;
-    this.#backpressure?.unread(this, hasCaughtUp ? 0 : this.#unreadBytes, true);
-    if (!hasCaughtUp) return;
+    if (this.#delayed.length > 0) return;
     this.resume();
     this.onBacklog(false);
   }
@@ -257,7 +287,9 @@ export class NdjsonConnection implements PausableConnection {
 
   #queued(): void {
     this.#unansweredLines--;
-    if (this.#chunkBytes + this.#output.length > this.#options.outputBytesMax) this.#flush(); // disconnects a slow peer
+    const bytes = this.#chunkBytes + this.#output.length;
+    const isDue = bytes > CLIENT_WRITE_BYTES && this.#backpressure !== undefined && !this.#peerEnded;
+    if (isDue || bytes > this.#options.outputBytesMax) this.#flush(); // also disconnects a slow peer
     this.#flushing ??= setImmediate(() => this.#flush());
   }
 
@@ -281,7 +313,12 @@ export class NdjsonConnection implements PausableConnection {
     this.#state = "closing";
     this.#reason ??= reason;
     this.#takeOutput();
+    this.#takeDelayed();
     this.#socket.destroy();
+  }
+
+  evict(reason: string): void {
+    this.destroy(reason);
   }
 
   /** Sends the output now instead of at the end of the turn. */
@@ -294,6 +331,7 @@ export class NdjsonConnection implements PausableConnection {
     this.#flushing = undefined;
     if (this.#state !== "open" || (this.#output === "" && this.#chunks.length === 0)) return;
     this.#write();
+    this.#backpressure?.memory.update(this, false);
     if (this.#socket.writableLength > this.#options.outputBytesMax) {
       this.destroy(`the peer is too slow: more than ${this.#options.outputBytesMax} bytes wait for it`);
     } else if (this.#peerEnded && this.#unansweredLines <= 0) {
@@ -332,6 +370,7 @@ export class NdjsonConnection implements PausableConnection {
       if (!this.open) return; // a handler has closed it: the other lines are dropped
     }
     this.#backpressure?.received(this, this.#reader.unfinishedBytes, runs.length === 0);
+    this.#backpressure?.memory.update(this, true);
   }
 
   #deliver(messages: Record<string, unknown>[]): void {
@@ -369,8 +408,9 @@ export class NdjsonConnection implements PausableConnection {
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#state = "closed";
     this.#takeOutput();
-    this.#delayed = [];
+    this.#takeDelayed();
     this.#backpressure?.closed(this);
+    this.#backpressure?.memory.release(this);
     this.#handlers?.closed(this.#reason ?? "the peer closed the connection");
   }
 }

@@ -19,20 +19,28 @@ export function hasPayload(message: object): message is TrailingPayload {
 // third of the time.
 
 /** Larger values bypass the pool. */
-const BUFFER_BYTES = 256 * 1024;
+const BUFFER_BYTES_MAX = 256 * 1024;
+const BUFFER_BYTES_MIN = 16 * 1024;
+/** For each size. */
 const UNUSED_MAX = 64;
-const unused: ArrayBufferLike[] = [];
+/** By size. These are powers of two, so a value that waits for a slow client wastes at most half. */
+const unused = new Map<number, ArrayBufferLike[]>();
 const lent = new WeakSet<ArrayBufferLike>();
 
 /** Takes an uninitialized buffer from the pool. */
 export function borrowBuffer(length: number): Uint8Array {
-  if (length > BUFFER_BYTES) return new Uint8Array(length);
-  const buffer = unused.pop() ?? new ArrayBuffer(BUFFER_BYTES);
+  if (length > BUFFER_BYTES_MAX) return new Uint8Array(length);
+  let size = BUFFER_BYTES_MIN;
+  while (size < length) size *= 2;
+  const buffer = unused.get(size)?.pop() ?? new ArrayBuffer(size);
   lent.add(buffer);
   return new Uint8Array(buffer, 0, length);
 }
 
 /** Returns a buffer to the pool. Does nothing if it did not come from `borrowBuffer`. */
 export function releaseBuffer({ buffer }: Uint8Array): void {
-  if (lent.delete(buffer) && unused.length < UNUSED_MAX) unused.push(buffer);
+  if (!lent.delete(buffer)) return;
+  const ofSize = unused.get(buffer.byteLength) ?? [];
+  if (ofSize.length < UNUSED_MAX) ofSize.push(buffer);
+  unused.set(buffer.byteLength, ofSize);
 }

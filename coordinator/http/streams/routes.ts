@@ -7,7 +7,10 @@ import type { FastifyReply, FastifyRequest } from "fastify";
 import { toJson } from "../../../shared/client/json.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { DEADLINE_MS_DEFAULT, HTTP_STREAM_READERS_MAX } from "../../../shared/limits.ts";
+import { type MemoryBudget, Reservation } from "../../../shared/net/memory-budget.ts";
+import { parsedBytes } from "../../../shared/net/parsed-bytes.ts";
 import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
+import { tokenOf } from "../callers.ts";
 import { refuseCondition } from "../keys.ts";
 import type { Route } from "../routes.ts";
 import { MESSAGE_BODY, STREAM_ADD_QUERY, STREAM_READ_QUERY } from "../schemas.ts";
@@ -15,11 +18,11 @@ import { EVENT_TYPE } from "../watch.ts";
 import type { Lease, StreamClients } from "./clients.ts";
 import { type EventOptions, sendEvents, type Start } from "./send-events.ts";
 
-export function streamRoutes(clients: StreamClients, options: EventOptions): Route[] {
-  return [addRoute(clients), readRoute(clients, options)];
+export function streamRoutes(clients: StreamClients, budget: MemoryBudget, options: EventOptions): Route[] {
+  return [addRoute(clients, budget), readRoute(clients, options)];
 }
 
-function addRoute(clients: StreamClients): Route {
+function addRoute(clients: StreamClients, budget: MemoryBudget): Route {
   return {
     method: "POST",
     path: "/streams/{name}",
@@ -35,8 +38,11 @@ function addRoute(clients: StreamClients): Route {
       const name = nameOf(request);
       refuseCondition(headers);
       toJson(name, body); // a standby would forward 1e999 as null
-      const lease = await clients.lease(request);
-      return await add(lease, name, body, query as AddQuery).finally(lease.release);
+      return await new Reservation(budget, tokenOf(request)).during(async (reservation) => {
+        reservation.add(parsedBytes(body));
+        const lease = await clients.lease(request);
+        return await add(lease, name, body, query as AddQuery).finally(lease.release);
+      });
     },
   };
 }

@@ -14,11 +14,14 @@
 import type { ServerResponse } from "node:http";
 import type { FastifyReply } from "fastify";
 import type { Message, StreamReader } from "../../../shared/client/client.ts";
+import { Stream } from "../../../shared/client/streams/stream.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { clearInterval, clearTimeout, nextTurn, setInterval, setTimeout } from "../../../shared/process/timers.ts";
 import { problemOf } from "../answers.ts";
+import { countWithOutput } from "../client-memory.ts";
 import { beginEvents, RETRY_MS } from "../watch.ts";
 import type { Lease } from "./clients.ts";
+import { type JsonMessage, withJsonPages } from "./json-pages.ts";
 
 /** A reader itself would wait for an unavailable cluster for ever. */
 const START_MS_MAX = 5_000;
@@ -46,7 +49,7 @@ export async function sendEvents(
   reply: FastifyReply,
   { commentMs }: EventOptions,
 ): Promise<FastifyReply> {
-  const reader = kv.stream(name).read({ after, last });
+  const reader = Stream.readThrough(kv.stream<JsonMessage>(name), { after, last }, withJsonPages);
   const ending = new AbortController();
   const end = (reason?: KvError): void => {
     ending.abort(reason ?? new KvError("CANCELLED", "the response has ended"));
@@ -60,12 +63,14 @@ export async function sendEvents(
     const startId = reader.lastId;
     if (isResumed && startId !== after) throw firstExpired(name, startId);
     const messages = reader[Symbol.asyncIterator]();
-    const first = messages.next();
-    await Promise.race([first, nextTurn()]); // a first message that is unreadable needs a status
+    const asked = [messages.next()]; // `pump` takes it out, so that it is not kept to the end
+    await Promise.race([...asked, nextTurn()]); // a first message that is unreadable needs a status
     const output = beginEvents(reply);
     write(output, `retry: ${RETRY_MS}\nid: ${startId}\n\n`);
     comments = setInterval(() => output.writableNeedDrain || write(output, ":\n\n"), commentMs);
-    await pump(first, messages, output, ending.signal).catch((error: unknown) => sendError(output, error));
+    await pump(() => asked.pop() ?? messages.next(), output, ending.signal).catch((error: unknown) =>
+      sendError(output, error),
+    );
     output.end();
     return reply;
   } finally {
@@ -94,14 +99,18 @@ function firstExpired(name: string, startId: number): KvError {
 
 /** Backpressure: the reader is not asked for a message until the socket has taken the last one. */
 async function pump(
-  first: Promise<IteratorResult<Message>>,
-  messages: AsyncIterator<Message>,
+  nextMessage: () => Promise<IteratorResult<Message<JsonMessage>>>,
   output: ServerResponse,
   ending: AbortSignal,
 ): Promise<void> {
-  for (let next = await first; next.done !== true; next = await messages.next()) {
+  let pageBytes = 0;
+  countWithOutput(output, () => pageBytes);
+  for (let next = await nextMessage(); next.done !== true; next = await nextMessage()) {
     const { id, value } = next.value;
-    write(output, `id: ${id}\ndata: ${JSON.stringify(value)}\n\n`);
+    const { json, page } = value;
+    pageBytes = page.bytes - json.length; // the output has the rest
+    if (typeof json === "string") write(output, `id: ${id}\ndata: ${json}\n\n`);
+    else for (const part of [`id: ${id}\ndata: `, json, "\n\n"]) write(output, part);
     if (output.writableNeedDrain && !ending.aborted) await drained(output, ending);
   }
 }
@@ -125,6 +134,6 @@ function sendError(output: ServerResponse, thrown: unknown): void {
 }
 
 /** A server that is closing ends its responses. */
-function write(output: ServerResponse, text: string): void {
-  if (!output.writableEnded) output.write(text);
+function write(output: ServerResponse, data: string | Buffer): void {
+  if (!output.writableEnded) output.write(data);
 }

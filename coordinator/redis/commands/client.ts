@@ -2,7 +2,7 @@
 // only its own.
 import { parseChoice, parseInteger, parseOptions, type Args } from "../arguments.ts";
 import { OK } from "../replies.ts";
-import { RedisError, type Reply } from "../resp.ts";
+import { checkReply, detached, RedisError, type Reply } from "../resp.ts";
 import type { RedisSession } from "../session.ts";
 import { withSubcommands } from "./subcommands.ts";
 
@@ -54,6 +54,7 @@ function typeOf({ subscriptions }: RedisSession): "normal" | "pubsub" {
 }
 
 function linesOf(clients: readonly RedisSession[]): Reply {
+  checkReply(clients.map(({ name }) => name));
   return { text: clients.map((each) => `${lineOf(each)}\n`).join("") };
 }
 
@@ -104,7 +105,7 @@ function filterClients(args: Args, session: RedisSession): readonly RedisSession
 export function setName(name: string, session: RedisSession): Reply {
   if (!/^[!-~]*$/.test(name))
     throw new RedisError("ERR Client names cannot contain spaces, newlines or special characters.");
-  session.name = name;
+  session.name = detached(name);
   return OK;
 }
 

@@ -41,7 +41,9 @@ function forClients(name: string, command: DataCommand): Command {
         );
       const run: Change = async (each) => await each.run(command, args, database);
       if (tx !== undefined || writes) return port.changes.submit(run, names, target, tx);
-      return run(new Transaction({ ...target, consistency: level }));
+      return port
+        .reserve()
+        .during((reservation) => run(new Transaction({ ...target, consistency: level }, reservation)));
     },
   };
 }

@@ -5,6 +5,7 @@ import type { Entry } from "../../../shared/client/client.ts";
 import { checkKey } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import type { Reservation } from "../../../shared/net/memory-budget.ts";
 import {
   parseInteger,
   parseExpire,
@@ -16,7 +17,7 @@ import {
 } from "../arguments.ts";
 import { WRONG_TYPE } from "../keyspace/working-set.ts";
 import { failedRead, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
-import { RedisError, type Reply } from "../resp.ts";
+import { RedisError, type Reply, replyBytes } from "../resp.ts";
 import type { RedisSession } from "../session.ts";
 import { negative, OVERFLOW, pairsOf, stringOrNull } from "./string.ts";
 import { valueOf } from "../keyspace/optimistic.ts";
@@ -73,9 +74,16 @@ function eachKeyOnce(keys: Args, each: (key: string) => Promise<Reply>): Promise
 }
 
 async function mget(args: Args, session: RedisSession): Promise<Reply> {
-  const values = await eachKeyOnce(args, (key) =>
-    read(key, session).then((entry) => stringOrNull(entry && valueOf(entry)), failedRead),
-  );
+  const valueIn = (entry: Entry | null, reservation: Reservation): Reply => {
+    const value = stringOrNull(entry && valueOf(entry));
+    reservation.add(replyBytes(value));
+    return value;
+  };
+  const values = await session.port
+    .reserve()
+    .during((reservation) =>
+      eachKeyOnce(args, (key) => read(key, session).then((entry) => valueIn(entry, reservation), failedRead)),
+    );
   return firstFatal(values) ?? values;
 }
 

@@ -4,14 +4,15 @@
 // EXEC falls back to running the commands non-atomically. With WATCH it fails instead, because the
 // watched keys could change in between.
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import type { Reservation } from "../../../shared/net/memory-budget.ts";
 import type { Args } from "../arguments.ts";
 import { ALL, keysIn } from "./data-command.ts";
 import { BATCH, failedRead, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
-import { NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
+import { detached, NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import { type Command, type RedisSession, type Request, run } from "../session.ts";
 import { needsFallback } from "./fast-paths.ts";
-import { MultiQueue } from "../multi-queue.ts";
-import { runOptimistically, type Transaction, type Versions } from "../keyspace/optimistic.ts";
+import type { Queued } from "../multi-queue.ts";
+import { runOptimistically, type Transaction } from "../keyspace/optimistic.ts";
 import { WorkingSet } from "../keyspace/working-set.ts";
 import type { Stage } from "../pubsub/publisher.ts";
 import { PUBLISH } from "./publish.ts";
@@ -20,7 +21,7 @@ import { PUBSUB_COMMANDS } from "./pubsub.ts";
 export const TRANSACTION_COMMANDS: Readonly<Record<string, Command>> = {
   multi: { arity: 1, immediate: true, run: (_args, { multi }) => multi.begin() },
   exec: { arity: 1, immediate: true, excludes: () => "all", run: exec },
-  discard: { arity: 1, immediate: true, run: (_args, session) => session.endMulti("DISCARD") && OK },
+  discard: { arity: 1, immediate: true, run: discard },
   watch: { arity: -2, keys: ALL, immediate: true, excludes: () => "all", run: watch },
   unwatch: { arity: 1, run: unwatch },
 };
@@ -28,32 +29,41 @@ export const TRANSACTION_COMMANDS: Readonly<Record<string, Command>> = {
 async function watch(args: Args, session: RedisSession): Promise<Reply> {
   const { multi, port } = session;
   if (multi.isOpen) throw new RedisError("ERR WATCH inside MULTI is not allowed");
-  return await multi.watch(async () => {
-    const versionOf = async (key: string) => [key, (await port.kv.get(key))?.version ?? null] as const;
-    return new Map(await Promise.all([...new Set(session.keysOf(args))].map(versionOf)).catch(failedRead));
-  });
+  const versionOf = async (key: string) => [key, (await port.kv.get(key))?.version ?? null] as const;
+  return await multi.watch(
+    () => [...new Set(session.keysOf(args.map(detached)))],
+    (keys) => Promise.all(keys.map(versionOf)).catch(failedRead),
+  );
 }
 
 function unwatch(_args: Args, session: RedisSession): Reply {
-  session.multi = new MultiQueue();
+  session.resetMulti();
+  return OK;
+}
+
+function discard(_args: Args, session: RedisSession): Reply {
+  session.endMulti("DISCARD");
   return OK;
 }
 
 async function exec(_args: Args, session: RedisSession): Promise<Reply> {
-  const { requests, watched } = session.endMulti("EXEC").end();
-  if (watched.size > 0 || mayFit(requests)) {
-    try {
-      return await session.publisher.afterCommit((stage) => runAtomically(requests, watched, session, stage));
-    } catch (error) {
-      if (!needsFallback(error) || watched.size > 0) throw error;
+  const queued = session.endMulti("EXEC").end();
+  return await session.port.reserve().during(async (reservation) => {
+    reservation.add(queued.bytes);
+    const { requests, watched } = queued;
+    if (watched.size > 0 || mayFit(requests)) {
+      try {
+        return await session.publisher.afterCommit((stage) => runAtomically(queued, session, stage));
+      } catch (error) {
+        if (!needsFallback(error) || watched.size > 0) throw error;
+      }
     }
-  }
-  return await session.publisher.afterCommit((stage) => runAsBatch(requests, session, stage));
+    return await session.publisher.afterCommit((stage) => runAsBatch(requests, session, stage, reservation));
+  });
 }
 
 async function runAtomically(
-  requests: readonly Request[],
-  watched: Versions,
+  { requests, watched }: Queued<Request>,
   session: RedisSession,
   stage: Stage,
 ): Promise<Reply> {
@@ -78,14 +88,19 @@ async function runAtomically(
 }
 
 /** Its PUBLISH commands are checked first, and take effect last. @throws RedisError, KvError */
-async function runAsBatch(requests: readonly Request[], session: RedisSession, stage: Stage): Promise<Reply> {
+async function runAsBatch(
+  requests: readonly Request[],
+  session: RedisSession,
+  stage: Stage,
+  reservation: Reservation,
+): Promise<Reply> {
   const isPublish = ({ command }: Request): boolean => command === PUBSUB_COMMANDS["publish"];
   const published = new WorkingSet(new Map(), 0);
   for (const { args } of requests.filter(isPublish)) PUBLISH.run(args, published);
   stage(published.outbox.messages);
   const isSequential = requests.some(({ command, args }) => Boolean(command.excludes?.(args)));
   const each = (request: Request): Reply | Promise<Reply> => (isPublish(request) ? 0 : run(request, session));
-  const replies = await inBatches(requests, each, isSequential ? 1 : BATCH);
+  const replies = await inBatches(requests, each, { size: isSequential ? 1 : BATCH, reservation });
   const failure = writeFailureOf(replies, requests.length);
   if (failure !== undefined) throw new RedisError(failure.error);
   return replies;
@@ -96,7 +111,10 @@ async function runAsBatch(requests: readonly Request[], session: RedisSession, s
  * @throws RedisError on any other error, so that no partial transaction commits
  */
 async function runAll(requests: readonly Request[], session: RedisSession, tx: Transaction): Promise<Reply> {
-  const replies = await inBatches(requests, (request) => run(request, session, tx), 1);
+  const replies = await inBatches(requests, (request) => run(request, session, tx), {
+    size: 1,
+    reservation: tx.reservation,
+  });
   const failure = firstFatal(replies);
   if (failure === undefined) return replies;
   throw new RedisError(`EXECABORT Transaction discarded because of: ${failure.error}`);

@@ -3,6 +3,7 @@ import type { ScanPage } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { literalPrefix } from "../../../shared/glob.ts";
 import { SCAN_LIMIT_MAX } from "../../../shared/limits.ts";
+import type { Reservation } from "../../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { parseChoice, type Args } from "../arguments.ts";
 import { scanOptions } from "./collections.ts";
@@ -10,15 +11,15 @@ import { CLIENT_DATA_COMMANDS } from "./dispatch.ts";
 import { countKeys, databaseOf, pageOf, pagesOf, prefixOf, slotIn } from "../keyspace/databases.ts";
 import { compileGlob } from "../glob.ts";
 import { failedRead, firstFatal, inBatches, OK } from "../replies.ts";
-import { binaryOf, RedisError, type Reply, textOf } from "../resp.ts";
+import { argsBytes, binaryOf, RedisError, type Reply, textOf } from "../resp.ts";
 import type { Command, PortContext, RedisSession } from "../session.ts";
 import type { Store } from "../store.ts";
 import type { Transaction } from "../keyspace/optimistic.ts";
 
 export const SCAN_COMMANDS: Readonly<Record<string, Command>> = {
-  scan: { arity: -2, excludes: () => "all", run: (args, session) => scan(args, session).catch(failedRead) },
+  scan: { arity: -2, excludes: () => "all", run: listing(scan) },
   dbsize: { arity: 1, excludes: () => "all", run: (args, session) => dbsize(args, session).catch(failedRead) },
-  keys: { arity: 2, excludes: () => "all", run: (args, session) => keys(args, session).catch(failedRead) },
+  keys: { arity: 2, excludes: () => "all", run: listing(keys) },
   flushdb: { arity: -1, writes: true, excludes: () => "all", run: flushdb },
   flushall: { arity: -1, writes: true, excludes: () => "all", run: flushall },
 };
@@ -30,8 +31,23 @@ const KEYS_MAX = 50_000;
 /** A reply of SCAN ends after this time, even if it has fewer keys than COUNT says. */
 const PAGE_MS = 500;
 
+/** A command that collects keys, which count against the port's memory until it ends. */
+function listing(
+  list: (args: Args, session: RedisSession, reservation: Reservation) => Promise<Reply>,
+): Command["run"] {
+  return (args, session) =>
+    session.port.reserve().during((reservation) => list(args, session, reservation).catch(failedRead));
+}
+
+/** @throws KvError OVERLOADED */
+function matching({ keys }: ScanPage, matches: (key: string) => boolean, reservation: Reservation): string[] {
+  const found = keys.map(binaryOf).filter(matches);
+  reservation.add(argsBytes(found));
+  return found;
+}
+
 /** `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]` */
-async function scan(args: Args, session: RedisSession): Promise<Reply> {
+async function scan(args: Args, session: RedisSession, reservation: Reservation): Promise<Reply> {
   const { port, database } = session;
   const { cursor, pattern, matches, count, type } = scanOptions(args, { type: 1 });
   const prefix = prefixIn(pattern);
@@ -44,7 +60,7 @@ async function scan(args: Args, session: RedisSession): Promise<Reply> {
   const read = (at?: string): Promise<ScanPage> =>
     pageOf(port.kv, database, { prefix, pageKeys: Math.min(Math.max(missing, 1), SCAN_LIMIT_MAX), cursor: at });
   for await (const page of pagesOf(read, text)) {
-    found.push(...page.keys.map(binaryOf).filter(matches));
+    found.push(...matching(page, matches, reservation));
     missing -= page.keys.length;
     next = page.cursor;
     // An inexact cursor restarts its slot, so the scan only makes progress by finishing the slot.
@@ -68,7 +84,7 @@ function prefixIn(pattern: string): string | undefined {
 }
 
 /** Refuses to read more keys than `KEYS_MAX`, because it would keep the cluster busy for long. */
-async function keys([pattern = ""]: Args, { port, database }: RedisSession): Promise<Reply> {
+async function keys([pattern = ""]: Args, { port, database }: RedisSession, reservation: Reservation): Promise<Reply> {
   const matches = compileGlob(pattern);
   const prefix = prefixIn(pattern);
   if (prefix === undefined) return [];
@@ -76,7 +92,7 @@ async function keys([pattern = ""]: Args, { port, database }: RedisSession): Pro
   let count = 0;
   const options = { prefix, pageKeys: SCAN_LIMIT_MAX };
   for await (const page of pagesOf((cursor) => pageOf(port.kv, database, { ...options, cursor }))) {
-    found.push(...page.keys.map(binaryOf).filter(matches));
+    found.push(...matching(page, matches, reservation));
     count += page.keys.length;
     if (count > KEYS_MAX) throw new RedisError(`NOPERM KEYS reads at most ${KEYS_MAX} keys here: use SCAN`);
   }

@@ -8,6 +8,7 @@ import type { Entry, Level } from "../../../shared/client/client.ts";
 import { conflictingKey, retryConflicts, SERIALIZED } from "../../../shared/client/requests/retry-conflicts.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import type { Reservation } from "../../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { Args } from "../arguments.ts";
 import type { ConflictQueues } from "./conflict-queues.ts";
@@ -15,7 +16,7 @@ import { keyIn } from "./databases.ts";
 import { type DataCommand, keysIn } from "../commands/data-command.ts";
 import { WorkingSet, KeyNotLoaded } from "./working-set.ts";
 import { failedRead } from "../replies.ts";
-import { RedisError, type Reply } from "../resp.ts";
+import { RedisError, type Reply, replyBytes } from "../resp.ts";
 import type { Store } from "../store.ts";
 import { type Expiry, type Item, encodeValue, type Value, decodeValue } from "./values.ts";
 
@@ -27,6 +28,7 @@ export interface Target {
   readonly kv: Store;
   readonly consistency: Level;
   readonly conflicts: ConflictQueues;
+  readonly reserve: () => Reservation;
 }
 
 const CHANGED = "a key has changed; nothing was done";
@@ -36,14 +38,17 @@ const LOADED_BYTES_MAX = 128 * 1024 * 1024;
 
 export class Transaction {
   readonly workingSet = new WorkingSet(new Map(), 0);
+  /** Counts the values that it has loaded, and the replies of its commands. */
+  readonly reservation: Reservation;
   readonly #target: Target;
   readonly #versions = new Map<string, string | null>();
   #loadedBytes = 0;
   /** The first failed read. It prevents the commit. */
   #failure: unknown;
 
-  constructor(target: Target) {
+  constructor(target: Target, reservation: Reservation) {
     this.#target = target;
+    this.reservation = reservation;
   }
 
   /** Reads keys, by their names in the cluster. @throws KvError, RedisError */
@@ -58,18 +63,21 @@ export class Transaction {
   async #loadGroup(keys: readonly string[]): Promise<void> {
     const { kv, consistency } = this.#target;
     try {
-      const entries = await Promise.all(keys.map((key) => kv.get(key, { consistency })));
-      for (const [index, key] of keys.entries()) {
-        const entry = entries[index] ?? null;
-        this.#versions.set(key, entry?.version ?? null);
-        if (entry !== null) this.#loadedBytes += storedValue(entry).length;
-        // Keep the result of a blind write.
-        if (!this.workingSet.items.has(key)) this.workingSet.items.set(key, itemOf(entry));
-      }
+      await Promise.all(keys.map((key) => kv.get(key, { consistency }).then((entry) => this.#loaded(key, entry))));
     } catch (error) {
       this.#failure ??= error;
       failedRead(error);
     }
+  }
+
+  /** @throws KvError OVERLOADED */
+  #loaded(key: string, entry: Entry | null): void {
+    const item = itemOf(entry);
+    if (item !== null) this.reservation.add(replyBytes(item.value));
+    this.#versions.set(key, entry?.version ?? null);
+    if (entry !== null) this.#loadedBytes += storedValue(entry).length;
+    // Keep the result of a blind write.
+    if (!this.workingSet.items.has(key)) this.workingSet.items.set(key, item);
   }
 
   /** Runs a command on the working set, loading its keys on demand. @throws RedisError, KvError */
@@ -179,8 +187,8 @@ export async function runOptimistically<Result>(
   action: (tx: Transaction) => Promise<Result>,
   watched: Versions = new Map(),
 ): Promise<Result | null> {
-  const run = async (): Promise<Result | null> => {
-    const tx = new Transaction(target);
+  const attempt = async (reservation: Reservation): Promise<Result | null> => {
+    const tx = new Transaction(target, reservation);
     const result = await action(tx).finally(() => tx.check());
     try {
       await tx.commit(watched);
@@ -191,6 +199,7 @@ export async function runOptimistically<Result>(
       throw error;
     }
   };
+  const run = (): Promise<Result | null> => target.reserve().during(attempt);
   const deadlineAtMs = monotonicMs() + QUEUED_MS_MAX;
   const place = target.conflicts.place();
   const onConflict = async (key: string): Promise<void> => {

@@ -11,7 +11,7 @@ import { countedKeys } from "../commands/data-command.ts";
 import { validKeys } from "./script-commands.ts";
 import { LuaThread } from "./thread.ts";
 import type { ScriptAnswer, ScriptRequest } from "./worker.ts";
-import { OK } from "../replies.ts";
+import { firstFatal, inBatches, OK } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { Stage } from "../pubsub/publisher.ts";
@@ -40,8 +40,10 @@ async function load([text = ""]: Args, session: RedisSession): Promise<Reply> {
 }
 
 async function exists(args: Args, { port }: RedisSession): Promise<Reply> {
-  const sources = await Promise.all(args.map((sha) => port.scriptCache.textOf(sha.toLowerCase())));
-  return sources.map((text) => (text === undefined ? 0 : 1));
+  const isKnown = async (sha: string): Promise<Reply> =>
+    (await port.scriptCache.textOf(sha.toLowerCase())) === undefined ? 0 : 1;
+  const replies = await inBatches(args, isKnown);
+  return firstFatal(replies) ?? replies;
 }
 
 const NOT_BUSY = { error: "NOTBUSY No scripts in execution right now." };

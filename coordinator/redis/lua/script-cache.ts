@@ -3,12 +3,14 @@
 import { createHash } from "node:crypto";
 import { SCRIPT_PREFIX } from "../keyspace/databases.ts";
 import { failedRead } from "../replies.ts";
-import { binaryOf } from "../resp.ts";
+import { binaryOf, detached } from "../resp.ts";
 import type { Store } from "../store.ts";
 import { encodeValue } from "../keyspace/values.ts";
 
 /** The oldest scripts are evicted first. Loaded ones can be read from the cluster again. */
 const CACHE_CHARS_MAX = 16 * 1024 * 1024;
+/** What a script takes beside its text: its name, and its entry in the map. */
+const ENTRY_CHARS = 128;
 
 /** The memory of script caches. Applications share one, so that its limit bounds the port's. */
 export class ScriptTexts {
@@ -21,12 +23,12 @@ export class ScriptTexts {
 
   add(name: string, text: string): void {
     if (this.#texts.has(name)) return;
-    this.#texts.set(name, text);
-    this.#chars += text.length;
+    this.#texts.set(name, detached(text));
+    this.#chars += text.length + ENTRY_CHARS;
     for (const [oldest, { length }] of this.#texts) {
       if (this.#chars <= CACHE_CHARS_MAX) break;
       this.#texts.delete(oldest);
-      this.#chars -= length;
+      this.#chars -= length + ENTRY_CHARS;
     }
   }
 }

@@ -6,7 +6,7 @@
 import type { Subscriber, SubscriptionKind } from "../../../shared/client/connection/channels.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { checkName } from "../../../shared/protocol/channels.ts";
-import type { ProtocolVersion } from "../resp.ts";
+import { detached, type ProtocolVersion } from "../resp.ts";
 import { type Frame, frameOf } from "./frames.ts";
 import type { Hub } from "./hub.ts";
 
@@ -114,9 +114,4 @@ export class Subscriptions implements Subscriber {
     if (this.size === 0) this.#hub.counts.subscribers--;
     this.#hub.counts.add(kind, name, -1);
   }
-}
-
-/** An argument is a slice of the client's input, and would keep all of it in memory. */
-function detached(arg: string): string {
-  return Buffer.from(arg, "latin1").toString("latin1");
 }

@@ -7,7 +7,7 @@ import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPa
 import type { Committed, ScanPage } from "../results.ts";
 import { lastIdOf, messagePrefix, sortKey } from "./format.ts";
 
-interface Client {
+export interface StreamClient {
   get(key: string, options: OperationOptions): Promise<Entry | null>;
   put(key: string, value: string, options: PutOptions): Promise<unknown>;
   delete(key: string, options: DeleteOptions): Promise<unknown>;
@@ -15,7 +15,7 @@ interface Client {
 }
 
 export interface StreamStore {
-  readonly client: Client;
+  readonly client: StreamClient;
   /** The client's default. */
   readonly timeoutMs: number;
   valueBytesMax(): number;

@@ -23,7 +23,7 @@ import { errorWithoutPrefix, wholeKey } from "../prefix.ts";
 import { type StandardSchema, validated } from "../schema.ts";
 import type { NewMessage } from "./format.ts";
 import { type Message, StreamReader } from "./reader.ts";
-import type { Streams } from "./streams.ts";
+import type { Streams, View } from "./streams.ts";
 
 const NO_CHANGES = { checks: [], changes: [] };
 
@@ -91,10 +91,19 @@ export class Stream<Input = unknown, Output = Input> {
    * Without `after` or `last`, it begins with the next message that is added.
    */
   read(options: ReadOptions = NO_OPTIONS): StreamReader<Output> {
+    return this.#read(options);
+  }
+
+  /** For the REST API, which keeps messages in another form. */
+  static readThrough<Value>(stream: Stream<Value>, options: ReadOptions, view: View): StreamReader<Value> {
+    return stream.#read(options, view);
+  }
+
+  #read(options: ReadOptions, view?: View): StreamReader<Output> {
     checkRead(options);
     const host = this.#host;
     host.checkIsOpen();
-    const { source, release } = host.streams.share(host.prefix + this.name);
+    const { source, release } = host.streams.share(host.prefix + this.name, view);
     const closed = (): void => {
       disown();
       release();

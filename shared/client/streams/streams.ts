@@ -1,7 +1,10 @@
 // The streams of one root client: it owns the writers, and the source of each stream that is read.
 import { StreamSource } from "./source.ts";
-import type { StreamStore } from "./store.ts";
+import type { StreamClient, StreamStore } from "./store.ts";
 import { StreamWriters } from "./writers.ts";
+
+/** Changes what readers get from the cluster. */
+export type View = (client: StreamClient) => StreamClient;
 
 interface Shared {
   readonly source: StreamSource;
@@ -19,11 +22,14 @@ export class Streams {
     this.writers = new StreamWriters(store, prefix);
   }
 
-  /** A source ends when its last reader has released it. */
-  share(stream: string): { readonly source: StreamSource; readonly release: () => void } {
+  /**
+   * A source ends when its last reader has released it.
+   * @param view All readers of a client must have the same one.
+   */
+  share(stream: string, view?: View): { readonly source: StreamSource; readonly release: () => void } {
     const known = this.#sources.get(stream);
-    const shared =
-      known?.source.hasFailed === false ? known : { source: new StreamSource(this.#store, stream), readers: 0 };
+    const store = view ? { ...this.#store, client: view(this.#store.client) } : this.#store;
+    const shared = known?.source.hasFailed === false ? known : { source: new StreamSource(store, stream), readers: 0 };
     this.#sources.set(stream, shared);
     shared.readers++;
     const release = (): void => {

@@ -32,7 +32,7 @@ class FakeConnection implements PausableConnection {
 function fixture(): { readonly rules: Backpressure; readonly reports: string[]; use: number } {
   const reports: string[] = [];
   const shared = { reports, use: 0, rules: undefined as unknown as Backpressure };
-  const report = ({ peer }: PausableConnection, what: string): void => void reports.push(`${peer} ${what}`);
+  const report = ({ peer }: { readonly peer: string }, what: string): void => void reports.push(`${peer} ${what}`);
   shared.rules = new Backpressure({ bytesMax: 2 * MB, requestBytesMax: MB, inUse: () => shared.use, report });
   return shared;
 }
@@ -84,27 +84,6 @@ test("even if one request exceeds the limit, one at a time is read", () => {
   const all = connections(2);
   for (const connection of all) tight.received(connection, 100 * KB, false);
   expect(states(all)).toBe("open paused");
-});
-
-test("if incomplete requests need too much memory, those that have been idle longest are closed", () => {
-  const { rules } = fixture();
-  const all = connections(2_000);
-  for (const connection of all) rules.received(connection, 60 * KB, false);
-  const closed = all.filter(({ state }) => state === "closed");
-  expect(closed).toEqual(all.slice(0, closed.length));
-  expect((all.length - closed.length) * 60 * KB).toBeLessThanOrEqual(96 * MB);
-  expect(closed.length).toBeGreaterThan(0);
-  expect(rules.dropped).toBe(closed.length);
-});
-
-test("if unread answers need too much memory, the client that has not read for the longest time is closed", () => {
-  const { rules } = fixture();
-  const [first, second, third] = connections(3) as [FakeConnection, FakeConnection, FakeConnection];
-  rules.unread(first, 40 * MB, false);
-  rules.unread(second, 40 * MB, false);
-  rules.unread(first, 30 * MB, true); // it has read some
-  rules.unread(third, 40 * MB, false);
-  expect(states([first, second, third])).toBe("open closed open");
 });
 
 test("while a client does not read its answers, the server does not read its requests", async () => {

@@ -1,0 +1,49 @@
+// The application `blog`, which keeps one connection to each port while `shop` loads them. Its
+// requests are large enough to count against the memory budgets.
+import { expect } from "vitest";
+import { connect } from "../../../shared/client/client.ts";
+import { request } from "../../coordinator/redis/talk.ts";
+import { until } from "../../support/processes/cluster-process.ts";
+import { ask, open, type Site } from "./site.ts";
+
+const VALUE = `${"b".repeat(20_000)}the end`;
+/** What a slow machine causes: deadlines pass, and the leader loses its lease for a moment. */
+const TRANSIENT = /UNKNOWN|CLUSTERDOWN|TRYAGAIN|"code":"(?:NO_LEADER|NO_QUORUM|TIMEOUT|OVERLOADED)"/;
+
+export interface Bystander extends AsyncDisposable {
+  /** Writes and reads at each port. @throws if it is refused for memory, or disconnected */
+  useAllPorts(): Promise<void>;
+}
+
+export async function bystanderAt({ addresses, tokens }: Site): Promise<Bystander> {
+  const kv = await connect(addresses.tcp, { token: tokens.blog, timeoutMs: 60_000 });
+  const [redis, http] = [open(addresses.redis), open(addresses.http)];
+  expect(await ask(redis, request("AUTH", tokens.blog))).toBe("+OK\r\n");
+  const transaction = [["MULTI"], ["SET", "post", VALUE], ["GET", "post"], ["EXEC"], ["PING"]];
+  const commands = transaction.map((words) => request(...words)).join("");
+  const body = JSON.stringify({ operations: [{ op: "get", key: "post" }] }).padEnd(20_000);
+  const fields = `Authorization: Bearer ${tokens.blog}\r\nContent-Type: application/json\r\nContent-Length: ${body.length}`;
+  const batch = `POST /batch?timeoutMs=60000 HTTP/1.1\r\nHost: localhost\r\n${fields}\r\n\r\n${body}`;
+  return {
+    useAllPorts: async () => {
+      await served(() => ask(redis, commands, "+PONG"));
+      await served(() => ask(http, batch, "}\n"));
+      expect((await kv.get("post"))?.text()).toBe(VALUE);
+    },
+    [Symbol.asyncDispose]: async () => {
+      redis.destroy();
+      http.destroy();
+      await kv.close();
+    },
+  };
+}
+
+async function served(attempt: () => Promise<string>): Promise<void> {
+  await until("the bystander's reply", async () => {
+    const reply = await attempt();
+    expect(reply).not.toContain("memory");
+    if (TRANSIENT.test(reply)) return undefined;
+    expect(reply).toContain("the end");
+    return true;
+  });
+}
