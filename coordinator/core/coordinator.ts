@@ -335,7 +335,6 @@ export class Coordinator {
       latest: leading && format(leading.epoch.latest),
       owner: this.#options.owner,
       valueBytesMax: this.#options.valueBytesMax,
-      anyText: true,
       leader: leading ? this.#options.address : this.#otherLeader?.address,
       others: leading?.otherAddresses,
       http: this.#options.http(),

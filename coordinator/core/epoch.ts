@@ -39,8 +39,6 @@ export interface EpochOptions {
   readonly time: () => number;
   /** Backpressure: whether the client has capacity for another large value. */
   readonly clientHasCapacity: (client: ClientNumber) => boolean;
-  /** Whether all standbys can read this format of the cluster state. */
-  readonly everyCoordinatorReads: (format: number) => boolean;
 }
 
 export class Epoch {
@@ -62,7 +60,6 @@ export class Epoch {
   readonly valueBytesMax: number;
   readonly time: () => number;
   readonly clientHasCapacity: (client: ClientNumber) => boolean;
-  readonly everyCoordinatorReads: (format: number) => boolean;
   /** Whether this leadership still lasts. */
   readonly active: () => boolean;
   readonly load: ClientLoad = { inFlight: 0, idleSince: Number.NEGATIVE_INFINITY };
@@ -99,7 +96,6 @@ export class Epoch {
     this.valueBytesMax = options.valueBytesMax;
     this.time = options.time;
     this.clientHasCapacity = options.clientHasCapacity;
-    this.everyCoordinatorReads = options.everyCoordinatorReads;
     this.throttle = new Throttle(timers, this.load);
     this.ticks = new Ticks(timers);
     this.readCache = new ReadCache(options.readCacheBytes);

@@ -11,7 +11,7 @@
 // C10).
 
 import type { CertificateReport } from "../../shared/model/certificates.ts";
-import { type ClusterState, FORMAT_PURGED } from "../../shared/model/cluster-state.ts";
+import type { ClusterState } from "../../shared/model/cluster-state.ts";
 import { LeaderTime } from "../../shared/model/cluster-time.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "./coroutine.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -197,7 +197,6 @@ export class Leader {
       hints,
       doubts,
       time: () => this.time.at(timers.now) + (host.advancedMs?.() ?? 0),
-      everyCoordinatorReads: (format) => this.standbys.outdated(format) === undefined,
     });
     this.standbys = new StandbyList(this.epoch, http, () => this.heartbeats.hasMajority);
     this.heartbeats = new Heartbeats({
@@ -361,9 +360,6 @@ export class Leader {
   /** From the first transaction on, every new leader recovers open ones (T7). */
   *#announceJournals(): Coroutine<KvError | undefined> {
     if (this.state.journals === true) return undefined;
-    const outdated = this.standbys.outdated(FORMAT_PURGED);
-    if (outdated !== undefined)
-      return new KvError("NO_LEADER", `the standby at ${outdated} runs an older version; upgrade it first`);
     const isAccepted = yield* this.epoch.propose((state) => (state.journals ? state : { ...state, journals: true }));
     return isAccepted ? undefined : new KvError("NO_LEADER", "too few voters answer; nothing was changed");
   }

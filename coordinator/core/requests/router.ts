@@ -29,7 +29,7 @@ import type { VoterRequest } from "../../../shared/protocol/node-messages.ts";
 import { isBatchable, isOfKind, type RequestOf, type RequestOfKind } from "../../../shared/protocol/operations.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
 import type { Timers } from "../../../shared/timers.ts";
-import { CLIENT_VERSIONS, negotiate } from "../../../shared/protocol/version.ts";
+import { CLIENT_VERSIONS, FEATURE_FLAGS, negotiate } from "../../../shared/protocol/version.ts";
 import { ApplicationRequests, type ApplicationRequestsHost } from "./applications.ts";
 import { CompactAnswers } from "./compact-answers.ts";
 import { DataRequests, type DataRequestsHost, type LineContext } from "./data.ts";
@@ -65,18 +65,6 @@ export interface RouterHost extends TopologyRequestsHost, ApplicationRequestsHos
   /** Logs a bug of ours: a request made its parser throw an unexpected error. */
   readonly fault: (text: string) => void;
 }
-
-/** What `hello` announces. Clients use a feature only if the coordinator has it. */
-const FEATURES = {
-  compact: true,
-  encodedText: true,
-  atomic: true,
-  relays: true,
-  reserves: true,
-  incrementRows: true,
-  atomicBounds: true,
-  sharesWatches: true,
-};
 
 /** The views that have one answer, which the core makes. */
 type ReportRequest = Exclude<RequestOfKind<"view">, RequestOf<"ping" | "clients" | "scan">>;
@@ -287,7 +275,7 @@ export class Router {
     this.#answer(client, id, {
       protocol,
       ...this.#host.hello(),
-      ...(knowsExpiry && FEATURES),
+      ...(knowsExpiry && FEATURE_FLAGS),
       ...(grant && { grant, sortsKeys: seed === undefined ? undefined : seed >= PARTITIONED_SEED_MIN }),
     });
     if (name !== undefined) this.#callers.named(client, name);

@@ -9,7 +9,6 @@
 // watchers.
 //
 // A round touches only the watchers whose keys have changed, and the outlets that are due a cursor.
-import { FORMAT_PURGED } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
@@ -239,10 +238,7 @@ export class Watches {
 
   /** @throws KvError BAD_REQUEST, NO_LEADER */
   #startOf({ prefix = "", since, timeline }: RequestOf<"watch" | "addwatch">): Start {
-    const { epoch, state, standbys } = this.leader;
-    const outdated = standbys.outdated(FORMAT_PURGED);
-    if (outdated !== undefined)
-      throw new KvError("NO_LEADER", `the standby at ${outdated} runs an older version; upgrade it, and then watch`);
+    const { epoch, state } = this.leader;
     if (since === undefined) return { state: "new", since, isRewound: false };
     if (since === "now") {
       const settled = epoch.settledUpTo();

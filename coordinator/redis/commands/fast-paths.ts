@@ -129,9 +129,9 @@ async function mset(args: Args, session: RedisSession): Promise<Reply> {
   return writeFailureOf(replies, pairs.length) ?? OK;
 }
 
-/** Whether the write is too large for a transaction, or the leader is too old to have them. */
+/** Whether the write is too large for a transaction. */
 export function needsFallback(error: unknown): boolean {
-  return error instanceof KvError && (error.code === "TOO_LARGE" || error.code === "UNSUPPORTED_PROTOCOL");
+  return error instanceof KvError && error.code === "TOO_LARGE";
 }
 
 async function del(args: Args, session: RedisSession): Promise<Reply> {

@@ -66,8 +66,9 @@ describe.skipIf(!hasReleases()).each(LONG ? TOO_OLD : [RELEASES.first, RELEASES.
     await expect(cluster.call({ op: "get", key: "apple" })).rejects.toMatchObject({ code: "NO_QUORUM" });
     await soon(async () => expect(JSON.stringify(await cluster.call({ op: "status" }))).toContain(ADVICE));
 
+    await cluster.killCoordinator("first", "SIGTERM");
     await cluster.kill("A", "SIGTERM");
-    await cluster.startNode("A");
+    await Promise.all([cluster.startCoordinator(), cluster.startNode("A")]);
     await soon(async () => expect(await cluster.call({ op: "get", key: "apple" })).toMatchObject({ value: "red" }));
     await expect(cluster.addNode("C")).rejects.toMatchObject(REFUSAL);
   });

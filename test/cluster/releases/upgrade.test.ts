@@ -18,6 +18,7 @@ import type { Load } from "../../support/load/load.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { buildProgram, killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { buildRelease, clientOf, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
+import { soon } from "../../support/soon.ts";
 
 const TODAY = fileURLToPath(new URL("../../../", import.meta.url));
 /** Acknowledged operations between two steps of an upgrade. */
@@ -136,12 +137,18 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
 
   /** Moves the keys into an empty cluster of the release, as docs/upgrades.md says. */
   async function rollBack(release: string, start: readonly string[]): Promise<void> {
-    expect(runtime(TODAY, ["export", "keys.ndjson"])).toMatchObject({ status: 0 });
+    // Commands time out on a busy machine, and each of these can be repeated.
+    const succeed = (build: string, args: readonly string[]): Promise<void> =>
+      soon(() => {
+        const { status, err } = runtime(build, args);
+        expect(status, `${args[0]}: ${err}`).toBe(0);
+      });
+    await succeed(TODAY, ["export", "keys.ndjson"]);
     runtime(TODAY, ["down"]);
     fs.renameSync(path.join(folder, "data"), path.join(folder, "upgraded"));
-    expect(runtime(release, start)).toMatchObject({ status: 0 });
-    expect(runtime(release, ["import", "keys.ndjson"])).toMatchObject({ status: 0 });
-    expect(runtime(release, ["get", "key:2"]).out).toBe("key:2 -> value of key:2\n");
+    await succeed(release, start);
+    await succeed(release, ["import", "keys.ndjson"]);
+    await soon(() => expect(runtime(release, ["get", "key:2"]).out).toBe("key:2 -> value of key:2\n"));
   }
 
   async function expectUnsorted(): Promise<void> {

@@ -54,7 +54,6 @@ export function oneSlot(
     readCacheBytes: 0,
     time: () => timers.now,
     clientHasCapacity: () => true,
-    everyCoordinatorReads: () => true,
     ...others,
   });
   return { slot, epoch };
