@@ -4,6 +4,7 @@
 // seeds come from the client's default-cluster.ts. If the cluster files of a directory lead to two
 // running clusters, the user has to choose.
 
+import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import path from "node:path";
 import type { KvClient } from "../../shared/client/client.ts";
@@ -15,17 +16,15 @@ import {
 } from "../../shared/client/connection/default-cluster.ts";
 import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { openSession, type Session } from "../../shared/client/connection/session.ts";
-import type { Watch } from "../../shared/client/watch.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { EMBEDDED_NODE } from "../../shared/net/inside.ts";
 import { lastLines, readableLine } from "../../shared/process/log.ts";
-import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { isAppToken, resemblesAppToken } from "../../shared/model/applications.ts";
 import { isNodeId } from "../../shared/model/record.ts";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import type { LogTail, TokenKind } from "../shell/command.ts";
-import type { OpenedWatch, ShellOptions } from "../shell/io/options.ts";
+import type { ShellOptions } from "../shell/io/options.ts";
 import { hasColors } from "../shell/io/output.ts";
 import { commandText } from "./up/child-process.ts";
 import { directoryOf, peekRunningCluster } from "./up/control-socket.ts";
@@ -62,19 +61,25 @@ interface Candidate {
   readonly isStore?: boolean;
 }
 
+/** The sessions of one shell share an id, so that each fences the late writes of the others (C14). */
+interface Identity {
+  readonly credentials: Credentials;
+  readonly clientId?: string;
+}
+
 /** @param addresses Default: from `--connect` or the cluster files. */
 export function shellOptions(flags: Flags, addresses?: readonly string[]): ShellOptions {
   const { stdin, stdout, stderr } = process;
   const { credentials } = flags.security;
+  const identity = { credentials, clientId: randomUUID() };
   const named = addresses ?? flags.connect;
   const connectHome = async (): Promise<Session> =>
     named === undefined
-      ? await sessionForCommands(await candidates(flags), credentials, NOT_RUNNING)
-      : await sessionForCommands([{ addresses: named }], credentials, WRONG_ADDRESS);
+      ? await sessionForCommands(await candidates(flags), identity, NOT_RUNNING)
+      : await sessionForCommands([{ addresses: named }], identity, WRONG_ADDRESS);
   return {
-    connect: (address) => (address === undefined ? connectHome() : sessionWith(address, credentials)),
+    connect: (address) => (address === undefined ? connectHome() : sessionWith(address, identity)),
     tokenKind: tokenKindOf(credentials),
-    watch: (address, prefix) => openWatch(address, prefix, credentials),
     client: (address) => openClient(address, credentials),
     input: stdin,
     output: stdout,
@@ -107,25 +112,6 @@ function tokenKindOf({ token }: Credentials): TokenKind {
 async function openClient(address: string, { token, tls }: Credentials): Promise<KvClient> {
   const { connect } = await import("../../shared/client/client.ts"); // other commands start faster without it
   return await connect(address, { ...(token !== undefined && { token }), ...(tls && { tls }) });
-}
-
-async function openWatch(address: string, prefix: string, credentials: Credentials): Promise<OpenedWatch> {
-  const kv = await openClient(address, credentials);
-  const watch = kv.watch({ prefix });
-  return {
-    changes: changesOf(watch),
-    close: () => {
-      watch.close();
-      void kv.close();
-    },
-  };
-}
-
-async function* changesOf(watch: Watch): AsyncGenerator<WatchedChange> {
-  for await (const { key, entry, version } of watch) {
-    const { value = null, expiresAt } = (entry?.toJSON() ?? {}) as { value?: WatchedChange["value"]; expiresAt?: Date };
-    yield { key, value, version, ...(expiresAt && { expiresAt: expiresAt.getTime() }) };
-  }
 }
 
 /** The log file of a coordinator or node. @param directory Of the cluster file. */
@@ -202,17 +188,13 @@ export async function refuseCopy({
   if (candidate?.idle === undefined || candidate.idle.size === 0) return;
   // The file of a copied store does not name the port that the original has got since.
   const addresses = candidate.isStore ? [DEFAULT_ADDRESS, ...candidate.addresses] : candidate.addresses;
-  const { session } = await search({ ...candidate, addresses }, credentials);
+  const { session } = await search({ ...candidate, addresses }, { credentials });
   if (session !== undefined) await (await checked(session, candidate)).close();
 }
 
 /** Connects to the cluster that answers. Fails if there are two. */
-async function sessionForCommands(
-  wanted: readonly Candidate[],
-  credentials: Credentials,
-  advice: string,
-): Promise<Session> {
-  const searches = await Promise.all(wanted.map((candidate) => search(candidate, credentials)));
+async function sessionForCommands(wanted: readonly Candidate[], identity: Identity, advice: string): Promise<Session> {
+  const searches = await Promise.all(wanted.map((candidate) => search(candidate, identity)));
   const found = searches.flatMap(({ session }, index) => {
     const candidate = wanted[index];
     return session && candidate ? [{ session, candidate }] : [];
@@ -223,7 +205,7 @@ async function sessionForCommands(
     throw unreachable(
       searches.flatMap(({ reasons }) => reasons),
       store?.file ? await unreachableStoreText(path.dirname(store.file), store.addresses.length > 0) : advice,
-      credentials.token,
+      identity.credentials.token,
     );
   }
   if (other === undefined) return await checked(only.session, only.candidate);
@@ -235,8 +217,8 @@ async function sessionForCommands(
 }
 
 /** Connects to exactly this coordinator or node, without following leader hints. */
-async function sessionWith(address: string, credentials: Credentials): Promise<Session> {
-  return await sessionAt(address, undefined, credentials).catch((error: unknown) => {
+async function sessionWith(address: string, identity: Identity): Promise<Session> {
+  return await sessionAt(address, undefined, identity).catch((error: unknown) => {
     throw error instanceof KvError ? unreachable([error], "`status` shows what is running") : error;
   });
 }
@@ -265,8 +247,8 @@ interface Search {
   readonly reasons: readonly KvError[];
 }
 
-async function search({ addresses, cluster }: Candidate, credentials: Credentials): Promise<Search> {
-  const open = (address: string): Promise<Session> => sessionAt(address, cluster, credentials);
+async function search({ addresses, cluster }: Candidate, identity: Identity): Promise<Search> {
+  const open = (address: string): Promise<Session> => sessionAt(address, cluster, identity);
   const found = await LeaderFinder.searchOnce(addresses, open);
   if (found.session !== undefined) return { session: found.session, reasons: [] };
   if (found.reachable === undefined) return { session: undefined, reasons: found.failures };
@@ -300,8 +282,8 @@ function reasonsText(reasons: readonly KvError[]): string {
   return [...(where === "" ? [] : [`connection refused at ${where}`]), ...new Set(others)].join("; ");
 }
 
-async function sessionAt(address: string, cluster: string | undefined, credentials: Credentials): Promise<Session> {
-  const session = await openSession(address, { timeoutMs: SESSION_TIMEOUT_MS, credentials });
+async function sessionAt(address: string, cluster: string | undefined, identity: Identity): Promise<Session> {
+  const session = await openSession(address, { timeoutMs: SESSION_TIMEOUT_MS, ...identity });
   if (cluster === undefined || session.hello.cluster === cluster) return session;
   await session.close();
   throw new KvError("NODE_UNREACHABLE", `${address} belongs to another cluster`);

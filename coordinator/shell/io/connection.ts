@@ -1,100 +1,109 @@
-// The shell's connection to the coordinator that runs its commands.
+// Sends the requests of the shell's commands, with the client library.
 //
-// It connects lazily through `connect`, which finds the leader, and reconnects after a loss. A
-// command follows NOT_LEADER redirects. A write is only resent if the first attempt had no effect.
-// With an application's token, commands see their keys without its prefix.
+// `connect` opens the session. It fails at once if nothing answers, and without a leader it yields
+// a process that can say why there is none. If the leader goes away, the library's retry loop takes
+// over: it finds the next leader, and resends a write with its operation id (C8). With an
+// application's token, commands see their keys without its prefix.
 
+import type { OnProgress } from "../../../shared/client/connection/calls.ts";
+import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
 import { checkFitsLine, fitted } from "../../../shared/client/connection/line-fit.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
+import { OperationIds } from "../../../shared/client/requests/operation-ids.ts";
+import { RetryLoop } from "../../../shared/client/requests/retry-loop.ts";
+import { mayChange, RetryBudget } from "../../../shared/client/requests/retry.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { hiddenPrefix } from "../../../shared/model/applications.ts";
+import { monotonicMs, wallClockMs } from "../../../shared/process/clock.ts";
 import type { AnswerTo, CoordinatorMessage } from "../../../shared/protocol/client-messages.ts";
 import { HiddenPrefix } from "../../../shared/protocol/hidden-prefix.ts";
 import { isOperation, OPERATIONS } from "../../../shared/protocol/operations.ts";
 import type { Connection } from "../command.ts";
 import { messageOf } from "../failure.ts";
+import type { ShellOptions } from "./options.ts";
 
-/** The part of a session that the shell uses. Tests implement it. */
-export type ShellSession = Pick<
-  Session,
-  "address" | "hello" | "isNode" | "open" | "closed" | "call" | "drain" | "close"
->;
-
-/** Connects to exactly this address. Without one, finds the leader. @throws KvError */
-export type Connect = (address?: string) => Promise<ShellSession>;
-
-interface CoordinatorConnectionOptions {
-  readonly connect: Connect;
-  /** Reports that the connection was lost, or is back. */
-  readonly notify: (line: string) => void;
-  /** Interval of background reconnects, in ms. Default: reconnect on the next command. */
-  readonly retryMs?: number;
+interface ConnectionOptions extends Pick<ShellOptions, "connect"> {
+  readonly onLost: (reason: string) => void;
+  /** Closes the connection. */
+  readonly closing: AbortSignal;
 }
 
-/**
- * A change of the cluster state first answers when it is stored, which may take long during a
- * failover.
- */
+interface CallOptions<Answer> {
+  readonly onProgress?: OnProgress<Answer>;
+  /** Ends the retries. Default: `closing` does. */
+  readonly signal?: AbortSignal;
+}
+
+/** A failover takes a second or two, and up to ten on a busy machine. */
+export const FAILOVER_MS = 10_000;
+/** A change of the cluster state first answers when it is stored, which a failover delays. */
 const BEGIN_MS = 15_000;
-/** Attempts for one command, counting redirects and reconnects. */
-const ATTEMPTS_MAX = 4;
 
 export class CoordinatorConnection {
-  readonly #options: CoordinatorConnectionOptions;
-  #session: ShellSession | undefined;
-  #opening: Promise<ShellSession> | undefined;
+  readonly #options: ConnectionOptions;
+  /** Keeps the session. */
+  readonly #finder: LeaderFinder;
+  readonly #budget = new RetryBudget();
+  #ids: OperationIds | undefined;
+  #opening: Promise<Session> | undefined;
+  /** The voters and standbys that the lost leader had named. */
+  #others: string[] = [];
   /** The coordinator that the user has switched to, if any. */
   #target: string | undefined;
   /** The node that the user reads from, if any. */
   #node: { readonly id: string; readonly address: string } | undefined;
-  #retry: NodeJS.Timeout | undefined;
-  #closing = false;
 
-  constructor(options: CoordinatorConnectionOptions) {
+  constructor(options: ConnectionOptions) {
     this.#options = options;
+    const onLost = ({ hello: { others = [] } }: Session, reason: string): void => {
+      this.#others = [...others];
+      options.onLost(reason);
+    };
+    this.#finder = new LeaderFinder([], {}, (address) => options.connect(address), { onLost });
+    options.closing.addEventListener("abort", () => void this.#finder.close());
   }
 
   get target(): Connection {
     if (this.#node !== undefined) return { kind: "node", name: this.#node.id, address: this.#node.address };
-    const address = this.#target ?? this.#session?.hello.leader ?? this.#session?.address ?? "not connected";
+    const { session } = this.#finder;
+    const address = this.#target ?? session?.hello.leader ?? session?.address ?? "not connected";
     return { kind: this.#target === undefined ? "leader" : "coordinator", name: address, address };
-  }
-
-  /** The cluster's limit for values. @throws KvError */
-  async valueBytesMax(): Promise<number> {
-    return (await this.open()).hello.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT;
   }
 
   /** Sends a request to the leader. @throws KvError */
   async call<Op extends CoordinatorMessage["op"]>(
     message: CoordinatorMessage & { readonly op: Op },
-    onProgress?: (answer: AnswerTo<Op>) => void,
+    options: CallOptions<AnswerTo<Op>> = {},
   ): Promise<AnswerTo<Op>> {
-    const { op }: CoordinatorMessage = message;
-    const kind = isOperation(op) ? OPERATIONS[op].kind : "view";
-    for (let attempt = 1; ; attempt++) {
-      const session = await this.open();
-      const hidden = new HiddenPrefix(hiddenPrefix(session.hello.grant));
-      const whole = hidden.request(message);
-      if (kind === "atomic") checkFitsLine(whole, session.hello.valueBytesMax);
-      const sent = fitted(whole, session.hello);
-      try {
-        const limits = kind === "topology" || kind === "application" ? { timeoutMs: BEGIN_MS } : limitsOf(message);
-        return hidden.answer(message, await session.call(sent, onProgress, limits));
-      } catch (error) {
-        const leader = leaderNamed(error);
-        const isRead = kind === "read" || kind === "view";
-        const mayRepeat = leader !== undefined || wasNotSent(error, session) || (isRead && isLoss(error));
-        if (!mayRepeat || attempt >= ATTEMPTS_MAX) throw hidden.error(error);
-        if (leader === undefined) this.#lost(session, "it went away");
-        else if (session === this.#session) await this.#connect(leader);
+    const session = await this.open();
+    const hidden = new HiddenPrefix(hiddenPrefix(session.hello.grant));
+    this.#ids ??= new OperationIds(session.hello.grant);
+    const request = hidden.request(mayChange(message) ? { ...message, operation: this.#ids.next() } : message);
+    if (request.op === "atomic") checkFitsLine(request, session.hello.valueBytesMax);
+    const send = (to: Session): Promise<AnswerTo<Op>> =>
+      to.call(fitted(request, to.hello), options.onProgress, limitsOf(request));
+    const { signal = this.#options.closing } = options;
+    const [after, startedAtMs] = [session.latest, wallClockMs()];
+    const recover = async (error: KvError): Promise<AnswerTo<Op>> => {
+      if (!changesCluster(request) && (await this.#isFailover(error, session))) {
+        const deadlineAtMs = monotonicMs() + (limitsOf(request).timeoutMs ?? FAILOVER_MS);
+        const operation = { message: request, place: null, startedAtMs, deadlineAtMs, signal };
+        const loop = new RetryLoop(operation, { finder: this.#finder, budget: this.#budget });
+        return (await loop.run({ session, after, error })) as AnswerTo<Op>;
       }
+      const { leader } = error.details;
+      if (error.code !== "NOT_LEADER" || typeof leader !== "string") throw error;
+      return await send(await this.#replace(session, leader));
+    };
+    try {
+      return hidden.answer(message, await send(session).catch(recover));
+    } catch (error) {
+      throw hidden.error(error);
     }
   }
 
-  async open(): Promise<ShellSession> {
-    return this.#session ?? (await this.#connect(this.#target));
+  async open(): Promise<Session> {
+    return this.#finder.session ?? (await this.#connect(this.#target));
   }
 
   /** Reads from the node that the user has switched to. */
@@ -127,25 +136,34 @@ export class CoordinatorConnection {
     }
     this.#node = undefined;
     this.#target = address;
-    this.#adopt(session);
+    this.#finder.use(session);
   }
 
-  close(): void {
-    this.#closing = true;
-    clearTimeout(this.#retry);
-    void this.#session?.close();
+  /** Whether another leader may answer soon. A cluster without a majority is not waited for. */
+  async #isFailover({ code }: KvError, session: Session): Promise<boolean> {
+    if (session.isNode) return false;
+    if (code === "TIMEOUT") return session.awaitsAnswer;
+    if (code !== "NO_LEADER" || !session.open)
+      return ["NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "LOST"].includes(code);
+    const { hello } = await this.#replace(session, session.address);
+    return hello.role === "standby" || (hello.role === "leader" && hello.epoch > session.epoch);
+  }
+
+  /** Connects to this address, unless a concurrent call has replaced the session. */
+  #replace(session: Session, address: string): Promise<Session> {
+    return session === this.#finder.session ? this.#connect(address) : this.open();
   }
 
   /** Concurrent calls share one connection attempt. */
-  #connect(address: string | undefined): Promise<ShellSession> {
+  #connect(address: string | undefined): Promise<Session> {
     this.#opening ??= this.#connectTo(address).finally(() => (this.#opening = undefined));
     return this.#opening;
   }
 
-  async #connectTo(address: string | undefined): Promise<ShellSession> {
+  async #connectTo(address: string | undefined): Promise<Session> {
     try {
-      const session = await this.#options.connect(address);
-      this.#adopt(session);
+      const session = (address === undefined && (await this.#successor())) || (await this.#options.connect(address));
+      this.#finder.use(session);
       return session;
     } catch (error) {
       if (error instanceof KvError && error.code !== "NODE_UNREACHABLE") throw error;
@@ -153,57 +171,24 @@ export class CoordinatorConnection {
     }
   }
 
-  #adopt(session: ShellSession): void {
-    const old = this.#session;
-    this.#session = session;
-    void old?.drain().then(() => old.close());
-    void session.closed.then((reason) => this.#lost(session, reason));
-  }
-
-  #lost(session: ShellSession, reason: string): void {
-    if (this.#session !== session) return;
-    this.#session = undefined;
-    if (this.#closing) return;
-    this.#options.notify(`Lost the connection to the coordinator (${reason}). Reconnecting...`);
-    this.#retryLater();
-  }
-
-  #retryLater(): void {
-    const { retryMs } = this.#options;
-    if (retryMs === undefined || this.#closing) return;
-    clearTimeout(this.#retry);
-    this.#retry = setTimeout(() => {
-      if (this.#closing) return;
-      this.open().then(
-        () => this.#options.notify("Connected again."),
-        (error: unknown) => (isRefusal(error) ? this.#options.notify(error.message) : this.#retryLater()),
-      );
-    }, retryMs);
+  /** Another coordinator of the cluster. The user may have named only the one that was lost. */
+  async #successor(): Promise<Session | undefined> {
+    const { connect } = this.#options;
+    const found = await LeaderFinder.searchOnce(this.#others.splice(0), connect);
+    const session = found.session ?? (found.reachable === undefined ? undefined : await connect(found.reachable));
+    if (session?.isNode === false && session.hello.cluster === this.#finder.cluster) return session;
+    await session?.close();
+    return undefined;
   }
 }
 
-function leaderNamed(error: unknown): string | undefined {
-  if (!(error instanceof KvError) || error.code !== "NOT_LEADER") return undefined;
-  const { leader } = error.details;
-  return typeof leader === "string" && leader !== "" ? leader : undefined;
-}
-
-/** Such as for a revoked token. Further attempts would only fill the cluster's log. */
-function isRefusal(error: unknown): error is KvError {
-  return error instanceof KvError && error.code === "UNAUTHORIZED";
-}
-
-/** Whether the connection had ended before the request was sent. */
-function wasNotSent(error: unknown, session: ShellSession): boolean {
-  return error instanceof KvError && error.code === "NO_LEADER" && !session.open;
-}
-
-/** Whether the connection was lost after the request was sent. */
-function isLoss(error: unknown): boolean {
-  return error instanceof KvError && (error.code === "LOST" || error.code === "SHUTTING_DOWN");
+/** Such a request has no operation id, so it is only resent if it was turned away. */
+function changesCluster({ op }: CoordinatorMessage): boolean {
+  return isOperation(op) && ["topology", "application"].includes(OPERATIONS[op].kind);
 }
 
 /** A measurement may outlast the session's timeout. The leader ends it at its own deadline. */
 function limitsOf(message: CoordinatorMessage): { readonly timeoutMs?: number } {
+  if (changesCluster(message)) return { timeoutMs: BEGIN_MS };
   return message.op === "usage" && message.timeoutMs !== undefined ? { timeoutMs: message.timeoutMs + BEGIN_MS } : {};
 }

@@ -3,19 +3,17 @@
 import type { EventEmitter } from "node:events";
 import type { Readable, Writable } from "node:stream";
 import type { KvClient } from "../../../shared/client/client.ts";
-import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
+import type { Session } from "../../../shared/client/connection/session.ts";
 import type { LogTail, TokenKind } from "../command.ts";
-import type { Connect } from "./connection.ts";
 
 export type Notices = EventEmitter<{ readonly notice: [line: string] }>;
 
 export interface ShellOptions {
-  readonly connect: Connect;
+  /** Connects to exactly this address. Without one, finds the leader. @throws KvError */
+  readonly connect: (address?: string) => Promise<Session>;
   /** What `connect` presents. Default: none. */
   readonly tokenKind?: TokenKind;
-  /** Subscribes to changes. Default: `watch` is not available. */
-  readonly watch?: OpenWatch;
-  /** Connects the client library, from this coordinator. Default: streams are not available. */
+  /** Opens a client of this process's cluster. Default: streams and `watch` are not available. */
   readonly client?: (address: string) => Promise<KvClient>;
   readonly input: Readable;
   readonly output: Writable;
@@ -41,12 +39,4 @@ export interface ShellOptions {
   readonly scriptEnded?: () => Promise<void>;
   /** Aborted when this process stops the coordinator. The shell then suppresses notices. */
   readonly stopping?: AbortSignal;
-}
-
-/** @param address Of a coordinator of the cluster. */
-type OpenWatch = (address: string, prefix: string) => Promise<OpenedWatch>;
-
-export interface OpenedWatch {
-  readonly changes: AsyncIterable<WatchedChange>;
-  readonly close: () => void;
 }

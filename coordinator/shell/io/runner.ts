@@ -5,7 +5,7 @@
 import { isRetryable, retryTransient } from "../../../shared/client/requests/retry-transient.ts";
 import { isErrorCode, KvError } from "../../../shared/errors.ts";
 import { formatAddress, parseAddress } from "../../../shared/net/sockets.ts";
-import type { StatusAnswer, WatchedChange } from "../../../shared/protocol/client-messages.ts";
+import type { CoordinatorMessage, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { Level } from "../../../shared/protocol/operations.ts";
 import { isWireValue, type WireValue } from "../../../shared/model/record.ts";
 import { COMMANDS } from "../commands/catalogue.ts";
@@ -14,23 +14,24 @@ import { nullIfAbsent } from "../commands/data.ts";
 import { nearest } from "../complete.ts";
 import { describeFailure, type ExitStatus, InterruptedError, messageOf, type Stage, UsageError } from "../failure.ts";
 import { parseCommand, type ParsedCommand, splitWords, withJsonQuoted, type Word } from "../parse.ts";
+import { clientAccess } from "./client-access.ts";
 import type { CoordinatorConnection } from "./connection.ts";
 import { shellFiles } from "./files.ts";
 import { followOperation, isYes } from "./track-progress.ts";
 import type { ShellOptions } from "./options.ts";
-import { streamAccess } from "./stream-access.ts";
 import type { ShellStreams } from "./streams.ts";
 import { jsonText } from "../text.ts";
 
 const COLUMNS_MIN = 40;
 /** A terminal shows the latest progress in one line. Elsewhere, each report is a line. */
 const PROGRESS_INTERVAL_MS = { terminal: 200, lines: 2_000 };
-/** A failover takes a second or two, and up to ten on a busy machine. */
-const FAILOVER_RETRIES = { pauseMs: 1_000, attemptsMax: 10, shouldRetry: isRetryable };
+/** Bulk work also waits for a node that restarts, and repeats a write whose outcome is unknown. */
+const BULK_RETRIES = { pauseMs: 1_000, attemptsMax: 10, shouldRetry: isRetryable };
 
 /** The state of one run of a command. */
 interface Turn {
-  over: boolean;
+  /** Aborts when the command has ended, or was interrupted. */
+  readonly over: AbortController;
   /** How many keys it has stored. */
   stored: number;
   stage?: Stage;
@@ -93,7 +94,7 @@ export class Runner {
       return this.#fail(error, undefined, json, { advice });
     }
     json = this.#options.json || parsed.json;
-    const turn: Turn = { over: false, stored: 0 };
+    const turn: Turn = { over: new AbortController(), stored: 0 };
     try {
       const { notes = [], ...result } = await this.#runWithInterrupt(parsed, json, turn);
       const isSingle = this.#streams.mode === "command";
@@ -122,7 +123,7 @@ export class Runner {
     };
     const reached = (stage: Stage): void => {
       turn.stage = stage;
-      if (stage.writes && !turn.over) reportOnSignal();
+      if (stage.writes && !turn.over.signal.aborted) reportOnSignal();
     };
     const interrupted = new Promise<never>((_resolve, reject) => {
       if (this.#streams.mode === "terminal")
@@ -133,7 +134,7 @@ export class Runner {
       const running = parsed.command.run(this.#context(json, turn, reached), parsed.args);
       return await Promise.race([running, interrupted]);
     } finally {
-      turn.over = true;
+      turn.over.abort();
       stopListening?.();
     }
   }
@@ -194,12 +195,13 @@ export class Runner {
   #context(json: boolean, turn: Turn, reached: ShellContext["reached"]): ShellContext {
     const [options, streams, connection] = [this.#options, this.#streams, this.#connection];
     const call = connection.call.bind(connection);
+    const { signal } = turn.over;
     const level = (): Level => this.#level;
-    const isCancelled = (): boolean => turn.over || this.#exiting;
+    const isCancelled = (): boolean => signal.aborted || this.#exiting;
     let reportedAtMs = performance.now();
     const progress = (text: string): void => {
       const intervalMs = PROGRESS_INTERVAL_MS[streams.isTerminal ? "terminal" : "lines"];
-      if (json || turn.over || performance.now() - reportedAtMs < intervalMs) return;
+      if (json || signal.aborted || performance.now() - reportedAtMs < intervalMs) return;
       reportedAtMs = performance.now();
       if (streams.isTerminal) streams.bar.note(text);
       else streams.notify(text);
@@ -219,17 +221,17 @@ export class Runner {
       },
       tokenKind: options.tokenKind ?? "none",
       grant: async () => (await connection.open()).hello.grant,
-      valueBytesMax: () => connection.valueBytesMax(),
+      valueBytesMax: async () => (await connection.open()).hello.valueBytesMax,
       retry: (work) =>
         retryTransient((attempt) => {
           if (attempt > 1 && isCancelled()) throw new InterruptedError();
           return work(attempt);
-        }, FAILOVER_RETRIES),
+        }, BULK_RETRIES),
       get isCancelled() {
         return isCancelled();
       },
       files: this.#files,
-      streams: streamAccess(options, connection, streams, isCancelled),
+      ...clientAccess(options, connection, streams, isCancelled, signal),
       // Loaded lazily, so that other commands start faster.
       openRedis: async (source) => await (await import("./redis/source.ts")).openRedis(source),
       progress,
@@ -238,21 +240,21 @@ export class Runner {
       },
       reached,
       warn: (text) => {
-        if (!turn.over) streams.printError(streams.style.yellow(streams.shown(text, "error")));
+        if (!signal.aborted) streams.printError(streams.style.yellow(streams.shown(text, "error")));
       },
       setLevel: (next) => {
         this.#level = next;
       },
-      call,
+      call: <Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }) =>
+        call<Op>(message, { signal }),
       follow: (change, started) => followOperation(change, started, { streams, call, json, progress }),
-      watch: (prefix, changed) => this.#watch(prefix, changed),
       readLine: async (prompt, commands) => (isCancelled() ? undefined : await streams.readLine(prompt, commands)),
       confirm: async (question) => isYes(await streams.ask(`${question} [y/N] `)),
       report: (error) => {
-        if (streams.isInteractive && !turn.over) this.#fail(error, undefined, json);
+        if (streams.isInteractive && !signal.aborted) this.#fail(error, undefined, json);
       },
       emit: (line, document) => {
-        if (!turn.over) streams.print(json ? jsonText(document) : line);
+        if (!signal.aborted) streams.print(json ? jsonText(document) : line);
       },
       readNode: async (key) => parseRead(await nullIfAbsent(connection.readNode(key))),
       switchTo: (target) => this.#switchTo(target),
@@ -260,29 +262,11 @@ export class Runner {
       logs: async (id, lines) => await options.logsOf?.(id, lines),
       restartCommand: (cluster) => options.restartCommand?.(cluster),
       print: (lines) => {
-        if (!json && !turn.over && lines.length > 0) streams.print(lines.join("\n"));
+        if (!json && !signal.aborted && lines.length > 0) streams.print(lines.join("\n"));
       },
       clear: () => streams.clear(),
       exit: () => this.stop(),
     };
-  }
-
-  async #watch(prefix: string, changed: (change: WatchedChange) => void): Promise<void> {
-    const connection = this.#connection;
-    const { watch } = this.#options;
-    if (!watch) throw new KvError("BAD_REQUEST", "this shell cannot watch");
-    await connection.open();
-    const { changes, close } = await watch(connection.target.address, prefix);
-    const stopListening = this.#streams.onInterrupt(close);
-    try {
-      for await (const change of changes) {
-        changed(change);
-        if (this.#exiting) return; // the output pipe is closed
-      }
-    } finally {
-      stopListening();
-      close();
-    }
   }
 
   async #switchTo(target: string | undefined): Promise<Connection> {

@@ -5,6 +5,8 @@
 // any other client sees.
 
 import { setTimeout as sleep } from "node:timers/promises";
+import { retryTransient } from "../../../shared/client/requests/retry-transient.ts";
+import { KvError } from "../../../shared/errors.ts";
 import { type Grant, tokenLabel } from "../../../shared/model/applications.ts";
 import { asTyped } from "../../../shared/process/command-line.ts";
 import { type ArgumentKind, BANNER } from "../command.ts";
@@ -99,19 +101,32 @@ interface OpenShell {
 }
 
 function openShell(options: ShellOptions, mode: Mode): OpenShell {
-  const connection = new CoordinatorConnection({
-    connect: options.connect,
-    notify: (line) => streams.notify(line),
-    ...(mode === "terminal" && { retryMs: RECONNECT_EVERY_MS }),
-  });
+  const closing = new AbortController();
+  const onLost = (reason: string): void => {
+    streams.notify(`Lost the connection to the coordinator (${reason}). Reconnecting...`);
+    if (mode === "terminal") void reconnect(connection, closing.signal).then((line) => streams.notify(line));
+  };
+  const connection = new CoordinatorConnection({ connect: options.connect, onLost, closing: closing.signal });
   const streams = new ShellStreams(options, mode, clusterWords(connection));
   const runner = new Runner(options, streams, connection);
   options.output.on("error", () => runner.stop()); // the pipe is closed (`| head`)
   const close = (): void => {
     streams.close();
-    connection.close();
+    closing.abort();
   };
   return { runner, streams, connection, close };
+}
+
+/** Resolves with a line for the user. A refused token ends it, to spare the cluster's log. */
+async function reconnect(connection: CoordinatorConnection, signal: AbortSignal): Promise<string> {
+  const attempts = { pauseMs: RECONNECT_EVERY_MS, signal, shouldRetry: (error: unknown) => !isRefusal(error) };
+  return await sleep(RECONNECT_EVERY_MS, undefined, { signal })
+    .then(() => retryTransient(() => connection.open(), attempts))
+    .then(() => "Connected again.", messageOf);
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof KvError && error.code === "UNAUTHORIZED";
 }
 
 /** The names of the streams that some of these keys belong to. */

@@ -45,7 +45,7 @@ export async function followOperation(
 
   const run = async (): Promise<FollowResult> => {
     try {
-      const last = await call(change, progressed);
+      const last = await call(change, { onProgress: progressed });
       await asking;
       progressed(last);
       if (hasLeft) streams.notify(`Operation ${last.operation} (${last.command}): ${last.phase}.`);

@@ -85,6 +85,8 @@ interface FinderOptions {
   readonly clientId?: string | undefined;
   /** Frees what the sessions lead to. `close` calls it after they have closed. */
   readonly release?: () => Promise<void>;
+  /** Called when the current session ends, but not if the finder has replaced or closed it. */
+  readonly onLost?: (session: Session, reason: string) => void;
 }
 
 export class LeaderFinder {
@@ -120,20 +122,22 @@ export class LeaderFinder {
   readonly #silenceDetector: SilenceDetector;
   readonly #lookups: NodeJS.Timeout;
   readonly #release: FinderOptions["release"];
+  readonly #onLost: FinderOptions["onLost"];
   #closed = false;
   /** Aborts the probes in flight on `close`. */
   readonly #closing = new AbortController();
 
-  /** @param seeds Addresses of coordinators or storage nodes, at least one. */
+  /** @param seeds Addresses of coordinators or storage nodes. Empty only with `use`. */
   constructor(
     seeds: readonly string[],
     credentials: Credentials = {},
     open: OpenSession = openSession,
-    { clientId = randomUUID(), release }: FinderOptions = {},
+    { clientId = randomUUID(), release, onLost }: FinderOptions = {},
   ) {
     this.open = (address, options) => open(address, { ...options, credentials, clientId });
     this.#seeds = seeds;
     this.#release = release;
+    this.#onLost = onLost;
     this.refused = new Promise((resolve) => (this.#resolveRefused = resolve));
     this.#silenceDetector = new SilenceDetector(
       () => this.session,
@@ -219,6 +223,12 @@ export class LeaderFinder {
     return [...this.#reasons].map(([address, why]) => `${address}: ${why}`).join("; ");
   }
 
+  /** Continues with a session that the caller has opened, even if that process does not lead. */
+  use(session: Session): void {
+    if (this.#session !== null) this.notLeader(this.#session, undefined);
+    this.#adopt(session);
+  }
+
   /** Call this after NOT_LEADER. @param hint The leader's address, if the answer had one. */
   notLeader(session: Session, hint: unknown): void {
     if (typeof hint === "string") this.#addAddress(hint);
@@ -247,7 +257,9 @@ export class LeaderFinder {
     void this.#probeAll({ newerThan: session.epoch }).then((found) => {
       if (found === null) return;
       this.#adopt(found);
-      if (this.#session === found) session.abandon(`${found.address} is the new leader`);
+      // A process that did not lead at its hello may be the new leader itself, and still answer.
+      if (this.#session === found && session.hello.role === "leader")
+        session.abandon(`${found.address} is the new leader`);
     });
   }
 
@@ -310,6 +322,7 @@ export class LeaderFinder {
     this.#hasTimedOut = false;
     this.#refusal = undefined;
     this.#grant = session.hello.grant;
+    void session.closed.then((reason) => this.#session === session && this.#onLost?.(session, reason));
     if (this.#grant) void session.closed.then(() => this.#search()); // neither rejects
     this.#cluster = session.hello.cluster ?? this.#cluster;
     this.#valueBytesMax = session.hello.valueBytesMax;

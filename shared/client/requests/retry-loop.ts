@@ -4,6 +4,7 @@
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_MAX } from "../../limits.ts";
 import { wallClockMs } from "../../process/clock.ts";
+import type { CoordinatorMessage } from "../../protocol/client-messages.ts";
 import { ANSWER_MARGIN_MS } from "../connection/calls.ts";
 import type { Place } from "./per-key-ordering.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
@@ -24,7 +25,8 @@ import type { Session } from "../connection/session.ts";
 import { type ClientMessage, requestOf } from "../connection/wire.ts";
 
 export interface RetriedOperation extends Deadline {
-  readonly message: ClientMessage;
+  /** The shell has plain requests. It must be safe to repeat, or have an operation id. */
+  readonly message: ClientMessage | CoordinatorMessage;
   /** On the wall clock. */
   readonly startedAtMs: number;
   /** Null if it has no key. */
@@ -52,7 +54,7 @@ export class RetryLoop {
   constructor(operation: RetriedOperation, context: RetryContext) {
     this.#operation = operation;
     this.#context = context;
-    this.#attempts = new AttemptHistory(requestOf(operation.message) as OperationMessage);
+    this.#attempts = new AttemptHistory(requestOf(operation.message as ClientMessage) as OperationMessage);
   }
 
   /**

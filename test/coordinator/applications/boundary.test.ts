@@ -7,7 +7,7 @@ import { exampleRequest } from "../../../coordinator/http/examples.ts";
 import type { Route } from "../../../coordinator/http/routes.ts";
 import type { ArgumentKind, CommandSpec } from "../../../coordinator/shell/command.ts";
 import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
-import type { OpenedWatch } from "../../../coordinator/shell/io/options.ts";
+import type { KvClient } from "../../../shared/client/client.ts";
 import { headKey, messageKey } from "../../../shared/client/streams/format.ts";
 import { LONG } from "../../support/long.ts";
 import { runLines } from "../shell/run-shell.ts";
@@ -76,10 +76,15 @@ function linesFor({ name, args, options = [] }: CommandSpec, probe: string, team
   ];
 }
 
-/** A watch that ends by itself, after the existing keys have had time to arrive. */
-function endingSoon(opened: OpenedWatch): OpenedWatch {
-  setTimeout(opened.close, 150);
-  return opened;
+/** Its watches end by themselves, after the existing keys have had time to arrive. */
+function endingSoon(kv: KvClient): KvClient {
+  const open = kv.watch.bind(kv);
+  kv.watch = (options) => {
+    const watch = open(options);
+    setTimeout(() => watch.close(), 150);
+    return watch;
+  };
+  return kv;
 }
 
 describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
@@ -143,13 +148,13 @@ describe.for([true, false])("with an admin token: %s", (hasAdminToken) => {
 
   test.for(apps)("no command shows or changes anything of others for the %s", async (app) => {
     const shell = team.shell(team.tokens[app]);
-    const watch = async (address: string, prefix: string): Promise<OpenedWatch> =>
-      endingSoon((await shell.watch?.(address, prefix)) as OpenedWatch);
+    const client = async (address: string): Promise<KvClient> =>
+      endingSoon((await shell.client?.(address)) as KvClient);
     for (const command of COMMANDS)
       for (const probe of command.forApps ? [OWN_KEY[app], ...probes] : ["apple"]) {
         const lines = linesFor(command, probe, team);
         // JSON has every field of the answers.
-        const { output, errors } = await runLines(lines, { ...shell, watch, json: true });
+        const { output, errors } = await runLines(lines, { ...shell, client, json: true });
         const file = fs.readFileSync(path.join(team.folder, `${command.name}.ndjson`), "utf8");
         expectNothingOfOthers(output + errors + file, lines.join("\n"));
         await forget(probe);

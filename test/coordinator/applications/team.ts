@@ -101,12 +101,12 @@ export class Team {
   }
 
   /** What `./runtime --token-file …` gives the shell, without the streams of this process. */
-  shell(token: string | undefined): Pick<ShellOptions, "connect" | "watch" | "client" | "tokenKind"> {
+  shell(token: string | undefined): Pick<ShellOptions, "connect" | "client" | "tokenKind"> {
     const file = path.join(this.folder, "token");
     fs.writeFileSync(file, token ?? "", { mode: 0o600 });
     const { flags } = parseInvocation(["--connect", this.address, ...(token ? ["--token-file", file] : [])]);
-    const { connect: open, watch, client, tokenKind } = shellOptions(flags);
-    return { connect: open, ...(watch && { watch }), ...(client && { client }), ...(tokenKind && { tokenKind }) };
+    const { connect: open, client, tokenKind } = shellOptions(flags);
+    return { connect: open, ...(client && { client }), ...(tokenKind && { tokenKind }) };
   }
 
   /** Runs one command. */

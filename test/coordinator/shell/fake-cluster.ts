@@ -3,6 +3,7 @@
 //
 // It has no replicas, quorums or other rules of the protocol.
 import { KvError } from "../../../shared/errors.ts";
+import type { Session } from "../../../shared/client/connection/session.ts";
 import type { SessionMessage } from "../../../shared/client/connection/wire.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import type { ClusterId, Incarnation, NodeId, WireValue } from "../../../shared/model/record.ts";
@@ -16,7 +17,6 @@ import type {
   StatusAnswer,
   TopologyChange,
 } from "../../../shared/protocol/client-messages.ts";
-import type { ShellSession } from "../../../coordinator/shell/io/connection.ts";
 
 type OnProgress = (answer: unknown) => void;
 
@@ -40,18 +40,20 @@ export class FakeCluster {
   #version = 0;
   #operation = 0;
 
-  /** For the shell's option `connect`. `lose` ends the session as a broken connection does. */
-  session(address = "127.0.0.1:7401"): ShellSession & { lose(reason: string): void } {
+  /** For the shell's option `connect`. `abandon` ends the session as a broken connection does. */
+  session(address = "127.0.0.1:7401"): Session {
     let resolveClosed: (reason: string) => void = () => undefined;
     const state = { open: true };
     const closed = new Promise<string>((resolve) => (resolveClosed = resolve));
     const node = this.nodes.find((candidate) => candidate.address === address);
-    const lose = (reason: string): void => {
+    const abandon = (reason: string): void => {
       state.open = false;
       resolveClosed(reason);
     };
-    return {
+    const session: Partial<Session> = {
       address,
+      epoch: 3,
+      latest: "3.0",
       hello: {
         id: 1,
         status: "ok",
@@ -71,14 +73,15 @@ export class FakeCluster {
         if (!state.open) throw new KvError("NO_LEADER", `the session with ${address} is over`);
         this.received.push(message);
         return await (this.override?.(message) ?? this.#answer(message, onProgress as OnProgress, node));
-      }) as ShellSession["call"],
+      }) as Session["call"],
       drain: () => Promise.resolve(),
       close: () => {
-        lose("closed by this side");
+        abandon("closed by this side");
         return Promise.resolve();
       },
-      lose,
+      abandon,
     };
+    return session as Session;
   }
 
   addNode(id: string, address: string, facts: Partial<NodeStatus> = {}): void {

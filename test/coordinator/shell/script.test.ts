@@ -276,19 +276,35 @@ describe("which process gets a command", () => {
     expect(output).toBe("key0 -> value0\n");
   });
 
-  test("a lost connection is opened again, and then a read is retried and a write is not", async () => {
+  test("C8: after a loss, a write is resent with its operation id, and a change of the cluster is not", async () => {
     const cluster = clusterWithKeys(1);
+    const lost = new Set<string>();
+    cluster.override = ({ op }) =>
+      lost.size < lost.add(op).size ? Promise.reject(new KvError("LOST", "went away")) : undefined;
+    const { output, status } = await runLines(["put a b", "get key0", "setreplica 2"], { cluster });
+    expect(cluster.received.map(({ op }) => op)).toEqual(["put", "put", "get", "get", "setreplica"]);
+    expect(cluster.received[0]).toHaveProperty("operation");
+    expect(cluster.received[1]).toEqual({ ...cluster.received[0], firstEpoch: 3, firstAfter: "3.0" });
+    expect(output).toContain("key0 -> value0\n");
+    expect(status).toBe(4);
+  });
+
+  test.each([
+    ["leader", 3, 1],
+    ["waiting", 3, 1],
+    ["standby", 0, 2],
+  ] as const)("after NO_LEADER from a %s, a put exits with %i", async (role, expected, attempts) => {
+    const cluster = clusterWithKeys(1);
+    const refusal = new KvError("NO_LEADER", "not now");
+    cluster.override = () => (cluster.received.length === 1 ? Promise.reject(refusal) : undefined);
+    const roles = ["leader", role] as const;
     let opened = 0;
     const connect = () => {
-      opened++;
-      return Promise.resolve(cluster.session());
+      const session = cluster.session();
+      Object.assign(session.hello, { role: roles[opened++] });
+      return Promise.resolve(session);
     };
-    let losses = 2;
-    cluster.override = () => (losses-- > 0 ? Promise.reject(new KvError("LOST", "went away")) : undefined);
-    const { output, status } = await runLines(["put a b", "get key0", "get key0"], { connect });
-    // The put is lost, and not retried. The first get is lost, too, and retried.
-    expect(cluster.received.map(({ op }) => op)).toEqual(["put", "get", "get", "get"]);
-    expect(output).toBe("key0 -> value0\nkey0 -> value0\n");
-    expect([status, opened]).toEqual([4, 2]);
+    const { status } = await runWords(["put", "a", "b"], { connect });
+    expect([status, cluster.received.length]).toEqual([expected, attempts]);
   });
 });

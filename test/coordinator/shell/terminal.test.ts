@@ -4,6 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Notices } from "../../../coordinator/shell/io/options.ts";
+import { KvError } from "../../../shared/errors.ts";
 import { CTRL_C, CTRL_D, openTerminal } from "./open-terminal.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { soon } from "../../support/soon.ts";
@@ -154,6 +155,7 @@ describe("an interactive shell", () => {
     await terminal.shows(/Made 1 change \(version 3\.7\)\n> $/);
     expect(cluster.received.at(-1)).toEqual({
       op: "atomic",
+      operation: expect.any(String) as string,
       checks: [{ key: "pear", version: null }],
       changes: [{ op: "put", key: "pear", value: "1" }],
     });
@@ -194,9 +196,26 @@ describe("an interactive shell", () => {
     await terminal.status;
   });
 
+  test("does not resend a write after Ctrl-C, so that it cannot overwrite a later one", async () => {
+    const cluster = threeNodes();
+    let lose: ((error: KvError) => void) | undefined;
+    cluster.override = () => (lose ? undefined : new Promise((_resolve, reject) => (lose = reject)));
+    const terminal = openTerminal(cluster);
+    terminal.type("put apple first\r");
+    await soon(() => expect(lose).toBeDefined());
+    terminal.type(CTRL_C);
+    await terminal.shows(/Outcome unknown/);
+    lose?.(new KvError("NOT_LEADER", "a standby")); // it would be resent without a pause
+    terminal.type("get apple\r");
+    await terminal.shows(/apple -> 123/);
+    terminal.type("exit\r");
+    await terminal.status;
+    expect(cluster.received.map(({ op }) => op)).toEqual(["put", "get"]);
+  });
+
   test("reports a lost connection and reconnects, and commands fail in the meantime", async () => {
     const cluster = threeNodes();
-    const sessions: { lose(reason: string): void }[] = [];
+    const sessions: { abandon(reason: string): void }[] = [];
     let reachable = true;
     const terminal = openTerminal(cluster, {
       connect: (address) => {
@@ -208,7 +227,7 @@ describe("an interactive shell", () => {
     });
     await terminal.shows(/> $/);
     reachable = false;
-    sessions[0]?.lose("reset");
+    sessions[0]?.abandon("reset");
     await terminal.shows(/Lost the connection to the coordinator \(reset\)/);
     terminal.type("get apple\r");
     await terminal.shows(/Error: connection refused/);

@@ -170,15 +170,15 @@ describe("export and import", () => {
     expect(status).toBe(2);
   });
 
-  test("an import continues after a failover, and knows what it has stored itself", async () => {
+  test("an import repeats a write whose outcome is unknown, and knows what it has stored itself", async () => {
     for (const ifAbsent of [[], ["--if-absent"]]) {
       fs.writeFileSync(file, '{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n');
       const cluster = clusterOf({});
       let puts = 0;
       cluster.override = (message) => {
         if (message.op !== "put" || ++puts !== 1) return undefined;
-        cluster.values.set("a", "1"); // it was stored, and the answer was lost
-        return Promise.reject(new KvError("LOST", "the connection was lost"));
+        cluster.values.set("a", "1"); // it was stored, but confirmed too late
+        return Promise.reject(new KvError("TIMEOUT", "no quorum answered in time"));
       };
       const { status, output } = await run(cluster, "import", file, ...ifAbsent);
       expect([status, output]).toEqual([0, expect.stringContaining("Imported 2 keys") as string]);
@@ -305,7 +305,9 @@ describe("import reads files as people save them", () => {
     const cluster = clusterOf({});
     expect(await run(cluster, "import", file)).toMatchObject({ status: 0 });
     const put = { op: "put", key: "a", value: "1", consistency: "quorum", ...lifetime };
-    expect(cluster.received.filter(({ op }) => op === "put")).toEqual([put]);
+    expect(cluster.received.filter(({ op }) => op === "put")).toEqual([
+      { ...put, operation: expect.any(String) as string },
+    ]);
   });
 
   const GOOD = '{"key":"a","value":"1"}\n';

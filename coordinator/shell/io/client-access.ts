@@ -1,0 +1,64 @@
+// Gives the shell's commands the streams and watches of the client library. Each has its own client.
+
+import type { Change, KvClient } from "../../../shared/client/client.ts";
+import { KvError } from "../../../shared/errors.ts";
+import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
+import type { ShellContext } from "../command.ts";
+import { InterruptedError } from "../failure.ts";
+import { type CoordinatorConnection, FAILOVER_MS } from "./connection.ts";
+import type { ShellOptions } from "./options.ts";
+import { flushed } from "./output.ts";
+import type { ShellStreams } from "./streams.ts";
+
+/**
+ * @param isCancelled True after Ctrl-C, or when the output pipe is closed.
+ * @param signal Ends the retries of a write.
+ */
+export function clientAccess(
+  { client, output }: ShellOptions,
+  connection: CoordinatorConnection,
+  terminal: Pick<ShellStreams, "onInterrupt">,
+  isCancelled: () => boolean,
+  signal: AbortSignal,
+): Pick<ShellContext, "streams" | "watch"> {
+  const withClient = async <Result>(work: (kv: KvClient) => Promise<Result>): Promise<Result> => {
+    if (!client) throw new KvError("BAD_REQUEST", "this shell has no streams or watches");
+    await using kv = await client((await connection.open()).address);
+    if (isCancelled()) throw new InterruptedError();
+    return await work(kv);
+  };
+  /** Ends with the source, or when the user stops it. */
+  const deliver = async <Item>(
+    source: AsyncIterable<Item> & { close(): void },
+    received: (item: Item) => void,
+  ): Promise<void> => {
+    const stopListening = terminal.onInterrupt(() => source.close());
+    try {
+      for await (const item of source) {
+        received(item);
+        if (output.writableNeedDrain) await flushed(output); // backpressure from a slow reader
+        if (isCancelled()) break;
+      }
+    } finally {
+      stopListening();
+    }
+  };
+  return {
+    streams: {
+      add: (name, value, options) =>
+        withClient(async (kv) => (await kv.stream(name, options).add(value, { timeoutMs: FAILOVER_MS, signal })).id),
+      read: (name, options, received) =>
+        withClient(async (kv) => {
+          const reader = kv.stream(name).read(options);
+          await deliver(reader, ({ id, value }) => received(id, value));
+          return reader.lastId;
+        }),
+    },
+    watch: (prefix, changed) => withClient((kv) => deliver(kv.watch({ prefix }), (one) => changed(wireChange(one)))),
+  };
+}
+
+function wireChange({ key, entry, version }: Change): WatchedChange {
+  const { value = null, expiresAt } = (entry?.toJSON() ?? {}) as { value?: WatchedChange["value"]; expiresAt?: Date };
+  return { key, value, version, ...(expiresAt && { expiresAt: expiresAt.getTime() }) };
+}
