@@ -91,6 +91,14 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
       file("coordinator/http/b.ts", 'import { x } from "../core/x.ts";'),
     ],
   },
+  backupIsBelowTheShell: {
+    bad: [
+      file("coordinator/backup/a.ts", 'import type { x } from "../shell/x.ts";'),
+      file("coordinator/backup/folder/b.ts", 'import { x } from "../../cli/x.ts";'),
+    ],
+    complaints: 2,
+    good: [file("coordinator/shell/a.ts", 'import { x } from "../backup/x.ts";')],
+  },
   citedFilesExist: {
     bad: [file("shared/net/a.ts", "// See gone.ts."), file("README.md", "It is in `client/a.ts`.")],
     complaints: 2,

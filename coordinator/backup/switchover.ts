@@ -17,7 +17,7 @@ import { monotonicMs } from "../../shared/process/clock.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { type Cursor, parseCursor } from "../../shared/protocol/cursor.ts";
 import { compare, format, highest, parsePair, type Version, ZERO } from "../../shared/model/record.ts";
-import { safeText, truncate } from "../shell/text.ts";
+import { safeText, truncate } from "../../shared/text.ts";
 import { ClusterApplications } from "./applications.ts";
 import { FOLLOW_KEY, parseCheckpoint, switchoverKey } from "./cluster-sink.ts";
 

@@ -12,13 +12,15 @@ import type {
   TopologyChange,
   WatchedChange,
 } from "../../shared/protocol/client-messages.ts";
-import type { Application } from "../../shared/model/applications.ts";
 import type { Level } from "../../shared/protocol/operations.ts";
 import type { Grant } from "../../shared/model/applications.ts";
 import type { WireValue } from "../../shared/model/record.ts";
+import type { Snapshot } from "../backup/snapshot.ts";
 import type { ExitStatus, Stage } from "./failure.ts";
 import type { RedisSource, RedisSourceOptions } from "./import/redis-source.ts";
 import type { Style } from "./text.ts";
+
+export type { SavedApplications } from "../backup/snapshot.ts";
 
 /** Decides how an argument is checked, and what Tab offers for it. */
 export type ArgumentKind =
@@ -161,39 +163,6 @@ export interface LogTail {
   readonly path: string;
   /** Last lines, oldest first. */
   readonly lines: readonly string[];
-}
-
-/** A consistent point in a backup. `follow` writes it after the changes that it covers. */
-export interface Mark {
-  readonly at: string;
-  readonly cursor: string;
-}
-
-export interface SavedEntry {
-  readonly key: string;
-  readonly value: WireValue;
-  /** In ms since 1970. */
-  readonly expiresAt?: number;
-}
-
-/** The content of a backup at a point in time. */
-export interface Snapshot {
-  /** The last mark before the requested time. `gapMs` is the distance between the two. */
-  readonly mark: Mark;
-  readonly gapMs: number;
-  /** Whether the backup ends with this mark, or a gap follows it. */
-  readonly isLast: boolean;
-  readonly has: (key: string) => boolean;
-  /** Each entry once. Reads the files again. @throws UsageError if they have changed */
-  readonly entries: () => AsyncGenerator<SavedEntry, void>;
-  /** The newest table of the backup, whatever the time is. @throws UsageError if it is damaged */
-  readonly applications: () => Promise<SavedApplications | undefined>;
-}
-
-export interface SavedApplications {
-  /** When the follower wrote the table. */
-  readonly at: string;
-  readonly applications: readonly Application[];
 }
 
 /** Its files stay readable until it is closed, also if retention deletes them. */

@@ -8,24 +8,15 @@
 import type { ErrorCode } from "../../shared/errors.ts";
 import { ERRORS, KvError } from "../../shared/errors.ts";
 import { withoutAppTokens } from "../../shared/model/token-text.ts";
+import { UsageError } from "../../shared/usage-error.ts";
 import { countOf, escaped } from "./text.ts";
+
+export { UsageError };
 
 /**
  * 0: done. 1: key not found, or condition not met. 2: usage. 3: unavailable. 4: outcome unknown.
  */
 export type ExitStatus = 0 | 1 | 2 | 3 | 4;
-
-/** A mistake in the command. Nothing was sent. */
-export class UsageError extends Error {
-  /** What to type instead. May be empty. */
-  readonly hint: string;
-
-  constructor(message: string, options: { readonly hint?: string } = {}) {
-    super(message);
-    this.name = "UsageError";
-    this.hint = options.hint ?? "";
-  }
-}
 
 /** The user has pressed Ctrl-C while a command was waiting. */
 export class InterruptedError extends Error {

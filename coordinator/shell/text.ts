@@ -1,40 +1,16 @@
-// Formats values, sizes, durations and tables for the shell.
-//
-// Stored text may contain control characters that move the cursor or change the window title, so it
-// is always escaped.
+// Formats values, sizes and tables for the shell.
 
 import CliTable from "cli-table3";
 import { valueBytes, type WireValue } from "../../shared/model/record.ts";
 import { textOf } from "../../shared/model/value.ts";
+import { safeText, truncate } from "../../shared/text.ts";
 
-// Control characters, line separators, and marks that change the writing direction.
-const UNSAFE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
-
-/** The text, or its JSON if it has characters that a terminal would interpret. */
-export function safeText(text: string): string {
-  return text.search(UNSAFE) < 0 ? text : jsonText(text);
-}
-
-/** The value as JSON that a terminal shows as it is. */
-export function jsonText(value: unknown): string {
-  return escaped(JSON.stringify(value));
-}
-
-/** The text with escapes for characters that a terminal would interpret. */
-export function escaped(text: string): string {
-  return text.replace(UNSAFE, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
-}
+export { durationText, escaped, jsonText, safeText, truncate } from "../../shared/text.ts";
 
 /** Masks the user and the password of a URL, also of a mistyped one. */
 export function withoutLogin(word: string): string {
   const [start, end] = [word.indexOf(":/"), word.lastIndexOf("@")];
   return start < 0 || end < start ? word : `${word.slice(0, start)}://***${word.slice(end)}`;
-}
-
-export function truncate(text: string, charsMax: number): string {
-  if (text.length <= charsMax) return text;
-  const end = /[\ud800-\udbff]/.test(text[charsMax - 2] ?? "") ? charsMax - 2 : charsMax - 1;
-  return `${text.slice(0, end)}…`;
 }
 
 /** Wraps long lines between words. Commands stay whole for pasting, and so do table rows. */
@@ -95,18 +71,6 @@ export function sizeText(bytes: number): string {
     unit++;
   }
   return `${unit === 0 ? value : value.toFixed(1)} ${units[unit]}`;
-}
-
-/** `0.4 ms`, `12 ms`, `3.2 s`, `4 min 10 s`, `2 h 5 min`, `3 d 4 h`. */
-export function durationText(ms: number): string {
-  if (ms < 10) return `${Number(ms.toFixed(1))} ms`;
-  if (ms < 1_000) return `${Math.round(ms)} ms`;
-  if (ms < 60_000) return `${(ms / 1_000).toFixed(1)} s`;
-  const seconds = Math.round(ms / 1_000);
-  if (seconds < 3_600) return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
-  const minutes = Math.round(seconds / 60);
-  if (minutes < 1_440) return `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
-  return `${Math.floor(minutes / 1_440)} d ${Math.floor((minutes % 1_440) / 60)} h`;
 }
 
 /** `33.3%`. */

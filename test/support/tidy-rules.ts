@@ -18,7 +18,7 @@ const LINES_MAX = 600;
 const PURE = [
   /^shared\/(?!(?:net|process|client|bootstrap)\/)/,
   /^storage-node\/(?:core\/|engine\/(?:engine|control-state|slot-summary)\.ts$)/,
-  /^coordinator\/(?:core\/|shell\/(?!io\/))/,
+  /^coordinator\/(?:core\/|shell\/(?!io\/)|backup\/snapshot\.ts$)/,
 ];
 
 /** The packages that pure files may import, because they are pure themselves. */
@@ -74,6 +74,16 @@ export const clientsStayOutside: Rule = (files) =>
       importsOf(file)
         .filter(({ target }) => /^coordinator\/(?:core|server)\//.test(target))
         .map(({ target }) => `${file.path}: imports ${target}, although it is a client of the cluster`),
+    );
+
+/** The shell restores backups, so the backup knows nothing of the shell or the command line. */
+export const backupIsBelowTheShell: Rule = (files) =>
+  files
+    .filter((file) => isOurs(file) && file.path.startsWith("coordinator/backup/"))
+    .flatMap((file) =>
+      importsOf(file)
+        .filter(({ target }) => /^coordinator\/(?:shell|cli)\//.test(target))
+        .map(({ target }) => `${file.path}: imports ${target}, whose folder imports the backup`),
     );
 
 const COMMENT_LINE = /^\s*(?:\/\/|\/?\*)/;
@@ -225,6 +235,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   pureFoldersArePure,
   importsPointOneWay,
   clientsStayOutside,
+  backupIsBelowTheShell,
   citedFilesExist,
   noCycles,
   noBarrels,

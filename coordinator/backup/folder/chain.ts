@@ -6,7 +6,7 @@
 // the folder's next file shows why: a full backup follows a gap in which no follower ran, and an
 // incremental file means that changes are lost. A missing last file is detected by the trailer of
 // its predecessor (format.ts). A truncated last file is not.
-import { UsageError } from "../../shell/failure.ts";
+import { UsageError } from "../../../shared/usage-error.ts";
 import { fileName, type BackupFile, TRAILER } from "./format.ts";
 import type { FolderReader } from "./reader.ts";
 import { DamageError, damaged, type VerifiedFile, verifyFile } from "./verify-file.ts";

@@ -6,7 +6,7 @@ import { createHash, type Hash, randomUUID } from "node:crypto";
 import { constants } from "node:fs";
 import { type FileHandle, open, readdir, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
-import type { Mark } from "../../shell/command.ts";
+import type { Mark } from "../snapshot.ts";
 import { type Change, changeLine, fileName, type BackupFile, markLine } from "./format.ts";
 import { isMissing } from "./reader.ts";
 import type { VerifiedFile } from "./verify-file.ts";

@@ -16,7 +16,7 @@
 // the delete of a key that never existed. Only the order of its fields tells it from a real delete.
 import type { Hash } from "node:crypto";
 import { isWireValue, type WireValue } from "../../../shared/model/record.ts";
-import type { Mark } from "../../shell/command.ts";
+import type { Mark } from "../snapshot.ts";
 
 export interface BackupFile {
   readonly name: string;

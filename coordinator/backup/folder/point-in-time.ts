@@ -4,8 +4,8 @@
 // One pass records the number of that change for each key, and a second yields the entries. So
 // memory holds hashes of the keys, and neither keys nor values.
 import { KeyTable } from "../../../shared/model/key-hash-table.ts";
-import type { Snapshot, SavedEntry } from "../../shell/command.ts";
-import { UsageError } from "../../shell/failure.ts";
+import type { Snapshot, SavedEntry } from "../snapshot.ts";
+import { UsageError } from "../../../shared/usage-error.ts";
 import { readApplications } from "./applications-file.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
 import type { Change, BackupFile } from "./format.ts";

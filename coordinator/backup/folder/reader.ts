@@ -4,7 +4,7 @@
 // files open: a deleted file stays readable until it is closed.
 import { type FileHandle, open, readdir, stat } from "node:fs/promises";
 import path from "node:path";
-import { UsageError } from "../../shell/failure.ts";
+import { UsageError } from "../../../shared/usage-error.ts";
 import { fileNamed, type BackupFile } from "./format.ts";
 
 /** Well below the usual limit of 1,024 descriptors. Retention deletes the first files of a chain. */

@@ -4,7 +4,7 @@
 // restore. The process may die at any step: until the old files are gone, both can be restored.
 import { rm } from "node:fs/promises";
 import path from "node:path";
-import { batchesOf } from "../../shell/batches.ts";
+import { batchesOf } from "../snapshot.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
 import type { ChainGuard } from "./chain-guard.ts";
 import { FileWriter, syncDirectory } from "./file-writer.ts";

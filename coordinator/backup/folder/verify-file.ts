@@ -7,8 +7,8 @@
 import { createHash, type Hash } from "node:crypto";
 import { StringDecoder } from "node:string_decoder";
 import { IMPORT_LINE_BYTES_MAX } from "../../../shared/limits.ts";
-import type { Mark } from "../../shell/command.ts";
-import { UsageError } from "../../shell/failure.ts";
+import type { Mark } from "../snapshot.ts";
+import { UsageError } from "../../../shared/usage-error.ts";
 import {
   type Change,
   checksumOf,

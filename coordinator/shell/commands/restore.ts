@@ -6,8 +6,8 @@
 // (restore-applications.ts).
 import { KvError } from "../../../shared/errors.ts";
 import { cursorCluster, parseCursor } from "../../../shared/protocol/cursor.ts";
-import { batchesOf } from "../batches.ts";
-import type { CommandSpec, Snapshot, Reply, ShellContext } from "../command.ts";
+import { batchesOf, type Snapshot } from "../../backup/snapshot.ts";
+import type { CommandSpec, Reply, ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";
 import { storeEntry } from "../import/store-entry.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
