@@ -1,4 +1,4 @@
-// Gives the shell's commands the streams and watches of the client library. Each has its own client.
+// Gives the shell's commands the library's streams and watches. Each command has its own client.
 
 import type { Change, KvClient } from "../../../shared/client/client.ts";
 import { KvError } from "../../../shared/errors.ts";
