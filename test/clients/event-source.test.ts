@@ -140,6 +140,7 @@ for (const [name, isInstalled, start] of CLIENTS)
       (proxy.messages.get(target) ?? []).map((data) => JSON.parse(data) as unknown);
 
     test.each([
+      [STREAM, () => kv.stream("feed").add("meanwhile"), "meanwhile"],
       [NEW_KEYS, () => kv.put("flag:a", "meanwhile"), { key: "flag:a", value: "meanwhile" }],
     ])("of %s if it reconnects before the first message", async (target, write, message) => {
       await proxy.pass(port, target, { until: /^id: /m });

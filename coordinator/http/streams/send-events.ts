@@ -1,6 +1,8 @@
 // Sends the messages of a stream as server-sent events.
 //
 //   id: 41                    at once: a browser that reconnects before a message misses nothing
+//   event: position
+//   data: {}
 //
 //   id: 42
 //   data: {"item":"tea"}      a message
@@ -19,7 +21,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { clearInterval, clearTimeout, nextTurn, setInterval, setTimeout } from "../../../shared/process/timers.ts";
 import { problemOf } from "../answers.ts";
 import { countWithOutput } from "../client-memory.ts";
-import { beginEvents, RETRY_MS } from "../watch.ts";
+import { beginEvents, positionEvent, RETRY_MS } from "../watch.ts";
 import type { Lease } from "./clients.ts";
 import { type JsonMessage, withJsonPages } from "./json-pages.ts";
 
@@ -66,7 +68,7 @@ export async function sendEvents(
     const asked = [messages.next()]; // `pump` takes it out, so that it is not kept to the end
     await Promise.race([...asked, nextTurn()]); // a first message that is unreadable needs a status
     const output = beginEvents(reply);
-    write(output, `retry: ${RETRY_MS}\nid: ${startId}\n\n`);
+    write(output, `retry: ${RETRY_MS}\n${positionEvent(startId)}`);
     comments = setInterval(() => output.writableNeedDrain || write(output, ":\n\n"), commentMs);
     await pump(() => asked.pop() ?? messages.next(), output, ending.signal).catch((error: unknown) =>
       sendError(output, error),

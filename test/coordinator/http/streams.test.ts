@@ -137,7 +137,11 @@ test("the position is sent at once, Last-Event-ID overrides the query, and idle 
   ];
   const all = await Promise.all(starts.map(([query, lastEventId]) => Events.open(`start${query}`, { lastEventId })));
   for (const [index, events] of all.entries())
-    await soon(() => expect(events.text).toMatch(new RegExp(`^retry: 500\nid: ${starts[index]?.[2]}\n\n`)));
+    await soon(() =>
+      expect(events.text).toMatch(
+        new RegExp(`^retry: 500\nid: ${starts[index]?.[2]}\nevent: position\ndata: \\{\\}\n\n`),
+      ),
+    );
   await soon(() => expect(all[0]?.text).toMatch(/\n\n:\n\n$/));
   await filled("start", 1);
   const ids = await Promise.all(all.map((events) => events.idsUntil(6)));
