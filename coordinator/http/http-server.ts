@@ -28,7 +28,7 @@ import { type Backend, localBackend, type OpenLocal, withoutMetrics } from "./ba
 import { endWhenRevoked, rememberCaller } from "./callers.ts";
 import { HttpMemory } from "./client-memory.ts";
 import { consoleRoutes } from "./console/page.ts";
-import { askLeader, isFromPage, sendAnswer, wantsRelay } from "./console/relay.ts";
+import { isFromPage, leaderOf } from "./console/relay.ts";
 import { Streams } from "./console/stream.ts";
 import { docsRoutes } from "./docs.ts";
 import { Forwarder, withRetriedBatches } from "./forward.ts";
@@ -135,7 +135,6 @@ function build(
 ): { readonly app: FastifyInstance; readonly routes: Route[] } {
   const { valueBytesMax } = options;
   const refuse = refusal(options);
-  const relayOrRefuse = relayOr(refuse, options);
   const idOf = requestIds();
   const compile = validatorCompiler();
   const budget = options.backpressure?.memory ?? new MemoryBudget();
@@ -149,7 +148,7 @@ function build(
     rewriteUrl: keyAsOnePart,
     return503OnClosing: false, // requests that arrive on an open connection are still answered
     genReqId: idOf,
-    frameworkErrors: (error, request, reply) => relayOrRefuse(error, request, reply),
+    frameworkErrors: (error, request: FastifyRequest, reply: FastifyReply) => refuse(error, request, reply),
     clientErrorHandler: badConnection,
   });
   app.server.maxConnections = CONNECTIONS_MAX;
@@ -167,7 +166,7 @@ function build(
   takeJson(app);
   app.setValidatorCompiler(compile);
   app.setReplySerializer((body) => `${JSON.stringify(body)}\n`); // after curl, the prompt needs a new line
-  app.setErrorHandler(relayOrRefuse);
+  app.setErrorHandler(refuse);
   app.addHook("onRequest", admit(check, options));
   if (options.backpressure) app.addHook("onRequest", waitForTurn(options.backpressure));
   registerRoutes(app, routes, { valueBytesMax });
@@ -209,8 +208,7 @@ function authenticatorFor({ host, advertise, security, rejected: log, grantOf }:
 type ForLeader = <Kind extends Route | PlainRoute>(routes: Kind[]) => Kind[];
 
 function leaderRoutes({ forwards = false, open, security = NO_SECURITY }: HttpOptions): ForLeader {
-  if (!forwards) return (routes) => routes;
-  const forwarder = new Forwarder(localBackend(open), security.credentials);
+  const forwarder = new Forwarder(localBackend(open), security.credentials, forwards);
   return (routes) => routes.map((route) => forwarder.route(route));
 }
 
@@ -316,29 +314,12 @@ function closeUnlessComplete(request: IncomingMessage): void {
   setTimeout(() => void (request.complete || request.destroy()), REFUSED_BODY_MS_MAX).unref();
 }
 
-/** Pages cannot follow a cross-origin redirect, so their requests are relayed to the leader. */
-function relayOr(refuse: PlainOptions["refuse"], { security = NO_SECURITY, forwards = false }: HttpOptions) {
-  return (thrown: unknown, request: FastifyRequest, reply: FastifyReply): void => {
-    const leaderHttp = leaderHttpOf(thrown);
-    if (forwards || leaderHttp === undefined || !wantsRelay(request)) return refuse(thrown, request, reply);
-    askLeader(leaderHttp, request, security.credentials)
-      .then((answer) => void sendAnswer(answer, reply))
-      .catch((failure: unknown) => refuse(failure, request, reply));
-  };
-}
-
-/** Where the leader serves REST, if an error says so. */
-function leaderHttpOf(thrown: unknown): string | undefined {
-  const leaderHttp = thrown instanceof KvError && thrown.code === "NOT_LEADER" && thrown.details["leaderHttp"];
-  return typeof leaderHttp === "string" ? leaderHttp : undefined;
-}
-
 function refusal(options: HttpOptions): PlainOptions["refuse"] {
   return (thrown, request, reply) => {
     const error = kvErrorOf(thrown, options.valueBytesMax);
     if (error.code === "INTERNAL")
       options.report(withoutAppTokens(`request ${request.id}: ${request.method} ${request.url}`), thrown);
-    const leaderHttp = options.forwards === true ? undefined : leaderHttpOf(error);
+    const leaderHttp = options.forwards === true ? undefined : leaderOf(error)?.http;
     const safe = request.method === "GET" || request.method === "HEAD";
     const { status, headers, body } = problemOf(error, { safe, requestId: request.id });
     void reply.headers(commonHeaders(request.id));

@@ -1,7 +1,8 @@
-// Relays a web page's requests to the leader, because the same-origin policy ties the page to the
-// coordinator that served it. A request from another coordinator is never relayed again, which
-// prevents loops. Other clients get a 307 redirect (http-server.ts), except in a cluster of
-// `./runtime up` (forward.ts).
+// Relays a request or an event stream to the leader. forward.ts decides which requests are relayed.
+//
+// A write cannot take effect after the relay has given it up (C15): it carries a deadline on the
+// leader's own clock, and the leader refuses it afterwards. And everything that is relayed ends when
+// its leader is replaced, because a stalled process neither answers nor closes its connections.
 
 import { request as httpRequest, type ClientRequest, type IncomingMessage } from "node:http";
 import { request as httpsRequest } from "node:https";
@@ -12,13 +13,17 @@ import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
 import type { Credentials } from "../../../shared/net/auth.ts";
 import { lookupHost } from "../../../shared/net/lookup.ts";
 import { parseAddress, tlsClientOptions } from "../../../shared/net/sockets.ts";
-import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
+import { monotonicMs, wallClockMs } from "../../../shared/process/clock.ts";
+import { clearInterval, clearTimeout, setInterval, setTimeout } from "../../../shared/process/timers.ts";
+import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import type { Backend } from "../backend.ts";
+import { CLOCK_HEADER, LIVE_PATH } from "../health.ts";
 import { beginEvents, EVENT_TYPE } from "../watch.ts";
 
 /** Set by the console. Another origin cannot send it without a CORS preflight. */
-export const RELAY_HEADER = "x-holdfast-relay";
-/** From forward.ts: the request must not begin after this time, in ms since 1970. */
-export const ARRIVE_BY_HEADER = "x-holdfast-arrive-by";
+const RELAY_HEADER = "x-holdfast-relay";
+/** The request must not begin after this time on the leader's clock, in ms since 1970. */
+const ARRIVE_BY_HEADER = "x-holdfast-arrive-by";
 const ASKED = "page";
 const PASSED_ON = "coordinator";
 /** Relayed for an application, whose requests count in the metrics. */
@@ -27,6 +32,16 @@ const PASSED_ON_FOR_APPLICATION = "application";
 const CALL_MS = DEADLINE_MS_MAX + 5_000;
 /** The console's stream begins at once. */
 const STREAM_MS = 20_000;
+/** How long the leader may take to tell its time. */
+const CLOCK_MS = 5_000;
+/** How often a relayed request checks that its leader is still the leader. */
+const CHECK_MS = 1_000;
+/** The time that a write has to reach the leader, unless its `timeoutMs` is shorter. */
+const TRANSIT_MS = 1_500;
+/** A large body gets more: 1 ms for this many bytes. */
+const TRANSIT_BYTES_PER_MS = 100;
+/** How long the leader's own answer may take beyond `timeoutMs`. */
+const ANSWER_MS = 500;
 const HEADERS_PASSED_ON = ["accept", "authorization", "content-type", "if-match", "if-none-match", "last-event-id"];
 const HEADERS_PASSED_BACK = [
   "cache-control",
@@ -63,7 +78,26 @@ export function isFromPage({ headers }: Pick<FastifyRequest, "headers">): boolea
   return headers[RELAY_HEADER] === ASKED || headers[RELAY_HEADER] === PASSED_ON;
 }
 
-type Relayed = Pick<FastifyRequest, "id" | "method" | "url" | "headers" | "body">;
+/** Whether it is a relayed write that has missed its deadline. */
+export function isLate({ headers }: Pick<FastifyRequest, "headers">): boolean {
+  const arriveBy = headers[ARRIVE_BY_HEADER];
+  return arriveBy !== undefined && Number(arriveBy) < wallClockMs();
+}
+
+type Relayed = Pick<FastifyRequest, "id" | "method" | "url" | "query" | "headers" | "body" | "socket">;
+
+export interface LeaderAddresses {
+  /** As `hello` names it. */
+  readonly address: unknown;
+  readonly http: string;
+}
+
+/** The leader that a refusal names, if it serves REST. */
+export function leaderOf(thrown: unknown): LeaderAddresses | undefined {
+  if (!(thrown instanceof KvError) || thrown.code !== "NOT_LEADER") return undefined;
+  const { leader, leaderHttp } = thrown.details;
+  return typeof leaderHttp === "string" ? { address: leader, http: leaderHttp } : undefined;
+}
 
 export interface LeaderAnswer {
   readonly message: IncomingMessage;
@@ -71,34 +105,131 @@ export interface LeaderAnswer {
   readonly body: Buffer | undefined;
 }
 
-/**
- * Relays a request, with the caller's token.
- * @throws KvError NO_LEADER if nothing was sent, LOST if the request may have arrived
- */
-export async function askLeader(
-  leaderHttp: string,
-  request: Relayed,
-  { tls }: Credentials,
-  { signal, arriveBy }: { readonly signal?: AbortSignal; readonly arriveBy?: number } = {},
-): Promise<LeaderAnswer> {
-  const body = payloadOf(request);
-  const headers = {
+/** One use of the relay. */
+interface Trip {
+  readonly signal: AbortSignal;
+  readonly giveUp: (why: string) => void;
+  /** Stops checking the leader. */
+  readonly end: () => void;
+}
+
+export class Relay {
+  readonly #backend: Backend;
+  readonly #credentials: Credentials;
+  readonly #sharesClock: boolean;
+
+  /** @param sharesClock Whether all coordinators run on this machine. That saves a round trip. */
+  constructor(backend: Backend, credentials: Credentials, sharesClock = false) {
+    this.#backend = backend;
+    this.#credentials = credentials;
+    this.#sharesClock = sharesClock;
+  }
+
+  /**
+   * Relays a request once, with the caller's token.
+   * @throws KvError NO_LEADER if it has had no effect, LOST if a write may have been applied
+   */
+  async ask(leader: LeaderAddresses, request: Relayed): Promise<LeaderAnswer> {
+    const { timeoutMs } = request.query as { readonly timeoutMs?: number };
+    const isRead = request.method === "GET" || request.method === "HEAD";
+    const body = payloadOf(request);
+    const allowedMs = TRANSIT_MS + (body?.length ?? 0) / TRANSIT_BYTES_PER_MS;
+    const arriveByMs = monotonicMs() + Math.min(allowedMs, timeoutMs ?? DEADLINE_MS_MAX);
+    const { signal, giveUp, end } = this.#begin(leader, arriveByMs);
+    const overdue = (): void => giveUp("timeoutMs has passed");
+    const timer = timeoutMs === undefined ? undefined : setTimeout(overdue, timeoutMs + ANSWER_MS);
+    try {
+      const deadline = isRead ? {} : await this.#deadlineHeader(leader, arriveByMs, signal);
+      // A client that has given up may have written the key again since.
+      if (!request.socket.writable) throw unreachableLeader(leader.http, "the client has disconnected");
+      // Fastify answers a HEAD with the length of the body that it is given, and drops that body.
+      const method = isRead ? "GET" : request.method;
+      const headers = { ...headersFor(request, body), ...deadline };
+      const passed = { tls: this.#credentials.tls, method, path: request.url, headers, body, limitMs: CALL_MS, signal };
+      const answer = await answerOf(await ask(leader.http, passed), passed, leader.http);
+      if (answer.body === undefined) answer.message.once("close", end);
+      else end();
+      return answer;
+    } catch (error) {
+      end();
+      throw error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /**
+   * Opens an event stream of the leader, with this coordinator's own token.
+   * @throws KvError NO_LEADER
+   */
+  async stream(leader: LeaderAddresses, path: string): Promise<IncomingMessage> {
+    const { token, tls } = this.#credentials;
+    const headers = { accept: EVENT_TYPE, ...(token !== undefined && { authorization: `Bearer ${token}` }) };
+    const { signal, end } = this.#begin(leader, 0);
+    try {
+      const answer = await ask(leader.http, { tls, method: "GET", path, headers, limitMs: STREAM_MS, signal });
+      if (answer.statusCode === 200) return answer.once("close", end);
+      answer.destroy();
+      throw unreachableLeader(leader.http, `it answered ${answer.statusCode}`);
+    } catch (error) {
+      end();
+      throw error;
+    }
+  }
+
+  /**
+   * Gives up when the leader has been replaced. It gets one check to deliver its last replies.
+   * @param notBeforeMs Until then a write could still arrive, and that process could lead again.
+   */
+  #begin(leader: LeaderAddresses, notBeforeMs: number): Trip {
+    const ending = new AbortController();
+    const giveUp = (why: string): void => ending.abort(new Error(why));
+    let wasReplaced = false;
+    const check = async (): Promise<void> => {
+      const hello = await this.#backend.call<"hello">({ op: "hello", versions: PROTOCOL_VERSIONS });
+      const isReplaced = hello.leader !== undefined && hello.leader !== leader.address;
+      if (isReplaced && wasReplaced && monotonicMs() > notBeforeMs) giveUp("another coordinator has taken over");
+      wasReplaced = isReplaced;
+    };
+    const timer = setInterval(() => void check().catch((error: unknown) => ending.abort(error)), CHECK_MS).unref();
+    return { signal: ending.signal, giveUp, end: () => clearInterval(timer) };
+  }
+
+  /**
+   * Translates a deadline to the leader's clock, which may differ from ours by any amount. The time
+   * that the leader tells is stale when it gets here, so the result errs on the early side.
+   * @returns nothing for a leader of an older version, which does not tell its time
+   */
+  async #deadlineHeader({ http }: LeaderAddresses, atMs: number, signal: AbortSignal): Promise<Record<string, string>> {
+    const leaderNowMs = this.#sharesClock ? wallClockMs() : await this.#clockOf(http, signal);
+    if (Number.isNaN(leaderNowMs)) return {};
+    return { [ARRIVE_BY_HEADER]: String(Math.floor(leaderNowMs + atMs - monotonicMs())) };
+  }
+
+  async #clockOf(address: string, signal: AbortSignal): Promise<number> {
+    const { tls } = this.#credentials;
+    const answer = await ask(address, { tls, method: "GET", path: LIVE_PATH, headers: {}, limitMs: CLOCK_MS, signal });
+    return Number(answer.resume().headers[CLOCK_HEADER]);
+  }
+}
+
+function headersFor(request: Relayed, body: Buffer | undefined): Record<string, string> {
+  return {
     ...picked(request.headers, HEADERS_PASSED_ON),
     // A route may have filled in a JSON body that the client has left out.
     ...(body !== undefined && body !== request.body && { "content-type": "application/json" }),
     ...(body !== undefined && { "content-length": String(body.length) }),
     "x-request-id": request.id,
-    ...(arriveBy !== undefined && { [ARRIVE_BY_HEADER]: String(Math.floor(arriveBy)) }),
     [RELAY_HEADER]: isFromPage(request) ? PASSED_ON : PASSED_ON_FOR_APPLICATION,
   };
-  // Fastify answers a HEAD with the length of the body that it is given, and drops that body.
-  const method = request.method === "HEAD" ? "GET" : request.method;
-  const message = await ask(leaderHttp, { tls, method, path: request.url, headers, body, limitMs: CALL_MS, signal });
+}
+
+async function answerOf(message: IncomingMessage, { method }: Passed, address: string): Promise<LeaderAnswer> {
   if (message.headers["content-type"] === EVENT_TYPE) return { message, body: undefined };
   try {
     return { message, body: await buffer(message) };
   } catch (error) {
-    throw lostAnswer(leaderHttp, (error as Error).message);
+    throw lostAnswer(address, method, (error as Error).message);
   }
 }
 
@@ -126,27 +257,6 @@ function passOn(events: IncomingMessage, reply: FastifyReply): FastifyReply {
   output.on("error", () => events.destroy()); // a server that is closing has ended the output
   if (output.destroyed) events.destroy();
   return reply;
-}
-
-/**
- * Opens the leader's console stream.
- * @throws KvError if that fails
- */
-export async function relayStream(
-  leaderHttp: string,
-  path: string,
-  { token, tls }: Credentials,
-): Promise<IncomingMessage> {
-  const answer = await ask(leaderHttp, {
-    tls,
-    method: "GET",
-    path,
-    limitMs: STREAM_MS,
-    headers: { accept: "text/event-stream", ...(token !== undefined && { authorization: `Bearer ${token}` }) },
-  });
-  if (answer.statusCode === 200) return answer;
-  answer.destroy();
-  throw unreachableLeader(leaderHttp, `it answered ${answer.statusCode}`);
 }
 
 interface Passed {
@@ -185,7 +295,7 @@ function ask(address: string, { tls, method, path, headers, body, limitMs, signa
     request.on("error", (error: NodeJS.ErrnoException) => {
       clearTimeout(timer);
       const why = signal?.aborted === true ? (signal.reason as Error).message : error.message;
-      reject(error.syscall === "connect" ? unreachableLeader(address, why) : lostAnswer(address, why));
+      reject(error.syscall === "connect" ? unreachableLeader(address, why) : lostAnswer(address, method, why));
     });
     request.end(body);
   });
@@ -198,8 +308,10 @@ function unreachableLeader(address: string, why: string): KvError {
   );
 }
 
-function lostAnswer(address: string, why: string): KvError {
-  return new KvError("LOST", `the request was forwarded to the leader at ${address}, which did not answer: ${why}`);
+/** A read has no effect, so it can be repeated. */
+function lostAnswer(address: string, method: string, why: string): KvError {
+  const text = `the request was forwarded to the leader at ${address}, which did not answer: ${why}`;
+  return new KvError(method === "GET" ? "NO_LEADER" : "LOST", text);
 }
 
 function picked(headers: IncomingMessage["headers"], names: readonly string[]): Record<string, string> {

@@ -10,7 +10,7 @@ import type { Backend } from "../backend.ts";
 import type { ProcessMetrics } from "../prometheus.ts";
 import { beginEvents } from "../watch.ts";
 import { Feed, frameText } from "./feed.ts";
-import { relayStream, wasRelayed } from "./relay.ts";
+import { type LeaderAddresses, leaderOf, Relay, wasRelayed } from "./relay.ts";
 
 export const STREAM_PATH = "/console/events";
 const STREAMS_MAX = 64;
@@ -22,13 +22,13 @@ const OUTPUT_BYTES_MAX = 8 * 1024 * 1024;
 export class Streams {
   readonly #backend: Backend;
   readonly #feed: Feed;
-  readonly #processMetrics: ProcessMetrics;
+  readonly #relay: Relay;
   #open = 0;
   #closed = false;
 
   constructor(backend: Backend, processMetrics: ProcessMetrics) {
     this.#backend = backend;
-    this.#processMetrics = processMetrics;
+    this.#relay = new Relay(backend, processMetrics.credentials);
     this.#feed = new Feed(backend, processMetrics);
   }
 
@@ -87,11 +87,11 @@ export class Streams {
 
   /** While another coordinator leads, or none. Never rejects. */
   async #elsewhere(output: ServerResponse, error: unknown): Promise<void> {
-    const leaderHttp = error instanceof KvError ? error.details["leaderHttp"] : undefined;
-    if (typeof leaderHttp !== "string") return this.#standing(output, error);
+    const leader = leaderOf(error);
+    if (leader === undefined) return this.#standing(output, error);
     let shown = false;
     try {
-      for await (const chunk of await this.#upstream(leaderHttp, output)) {
+      for await (const chunk of await this.#upstream(leader, output)) {
         shown = true;
         send(output, chunk as Buffer);
       }
@@ -105,9 +105,9 @@ export class Streams {
     if (!shown) this.#standing(output, error);
   }
 
-  /** The stream of the leader. Ends when the page is closed. @throws KvError */
-  async #upstream(leaderHttp: string, output: ServerResponse): Promise<IncomingMessage> {
-    const upstream = await relayStream(leaderHttp, STREAM_PATH, this.#processMetrics.credentials);
+  /** The stream of the leader. Ends when the page is closed, or the leader replaced. @throws KvError */
+  async #upstream(leader: LeaderAddresses, output: ServerResponse): Promise<IncomingMessage> {
+    const upstream = await this.#relay.stream(leader, STREAM_PATH);
     const gone = (): void => void upstream.destroy();
     output.once("close", gone);
     upstream.once("close", () => output.off("close", gone));
