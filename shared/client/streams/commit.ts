@@ -73,7 +73,7 @@ interface Head {
 type Heads = ReadonlyMap<string, Head>;
 
 /** The heads that a client has just written, which saves a busy writer one read per commit. */
-export class HeadCache {
+export class StreamHeadCache {
   readonly #heads = new Map<string, { readonly head: Head; readonly atMs: number }>();
 
   set(stream: string, head: Head): void {
@@ -93,7 +93,7 @@ class CallersConflict extends Error {}
 
 export class StreamCommit {
   readonly #store: StreamStore;
-  readonly #cache: HeadCache;
+  readonly #cache: StreamHeadCache;
   readonly #streams: readonly string[];
   readonly #additions: readonly Addition[];
   readonly #options: { readonly consistency: "quorum"; readonly timeoutMs: number };
@@ -109,7 +109,7 @@ export class StreamCommit {
   /** @param streams Every addition has a message for each of them. */
   constructor(
     store: StreamStore,
-    cache: HeadCache,
+    cache: StreamHeadCache,
     streams: readonly string[],
     additions: readonly Addition[],
     timeoutMs: number,

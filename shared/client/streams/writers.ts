@@ -11,7 +11,7 @@ import type { CommitOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
 import { Batcher, rejected } from "../requests/batcher.ts";
 import { isTransient } from "../requests/retry-transient.ts";
-import { type Added, type Addition, HeadCache, StreamCommit } from "./commit.ts";
+import { type Added, type Addition, StreamHeadCache, StreamCommit } from "./commit.ts";
 import { headKey, type NewMessage, turnKey } from "./format.ts";
 import type { StreamStore } from "./store.ts";
 
@@ -35,7 +35,7 @@ export class StreamWriters {
   readonly #store: StreamStore;
   /** Of the root client. It counts towards the size of each key. */
   readonly #prefixBytes: number;
-  readonly #heads = new HeadCache();
+  readonly #heads = new StreamHeadCache();
   /** Only those with waiting adds. */
   readonly #queues = new Map<string, Batcher<Queued, Added>>();
   readonly #waiting = { adds: 0, bytes: 0 };
