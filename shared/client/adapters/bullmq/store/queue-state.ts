@@ -31,7 +31,7 @@ import { type Commit, type Conflict, type Mutation, QueueWriter } from "./queue-
 import { Presence } from "./presence.ts";
 import { JobReservations } from "./reservations.ts";
 import { Subscription } from "./subscription.ts";
-import { QUORUM, ReadCache, type Tx } from "./transaction.ts";
+import { QUORUM, VersionedCache, type Tx } from "./transaction.ts";
 
 const PAGE_KEYS = 1_000;
 const DELETE = { ...QUORUM, found: false } as const;
@@ -60,7 +60,7 @@ export class QueueRegistry {
   /** Identifies this process in keys. */
   readonly process = randomUUID().slice(0, 8);
   readonly connection: Connection;
-  readonly cache: ReadCache;
+  readonly cache: VersionedCache;
   readonly clock: Clock;
   readonly fences: Fences;
   /** Weak, because a process may use any number of queues over time, such as one per user. */
@@ -73,7 +73,7 @@ export class QueueRegistry {
 
   constructor(source: ClientSource) {
     this.connection = new Connection(source);
-    this.cache = new ReadCache(this.connection);
+    this.cache = new VersionedCache(this.connection);
     this.clock = new Clock(this.connection);
     this.fences = new Fences(this.connection, this.process);
   }

@@ -29,7 +29,7 @@ import {
 import type { Clock } from "./clock.ts";
 import { type Connection, RETRY_MS, undefinedIfForbidden, unreachable } from "./connection.ts";
 import type { Fences } from "./fences.ts";
-import { QUORUM, type ReadCache, Tx, type Versioned } from "./transaction.ts";
+import { QUORUM, type VersionedCache, Tx, type Versioned } from "./transaction.ts";
 
 /** Other processes cache these keys, so the event record lists changes to them. */
 const ANNOUNCED = /^(?:wait|delayed)\/|^meta$/;
@@ -98,7 +98,7 @@ export interface Conflict {
 
 /** What the writers of one client share. */
 interface Shared {
-  readonly cache: ReadCache;
+  readonly cache: VersionedCache;
   readonly clock: Clock;
   readonly connection: Connection;
   readonly fences: Fences;
@@ -106,7 +106,7 @@ interface Shared {
 }
 
 export class QueueWriter {
-  readonly #cache: ReadCache;
+  readonly #cache: VersionedCache;
   readonly #clock: Clock;
   readonly #connection: Connection;
   readonly #queueKey: string;

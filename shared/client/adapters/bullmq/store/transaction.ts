@@ -26,7 +26,7 @@ export interface Write {
 const ABSENT: Versioned = { version: null, value: undefined };
 
 /** An approximate LRU cache with two generations. Entries may be stale. */
-export class ReadCache {
+export class VersionedCache {
   readonly #connection: Connection;
   /** When `#young` is full, it replaces `#old`. */
   #young = new Map<string, Versioned>();
@@ -93,10 +93,10 @@ export class Tx {
   readonly #undoLog: (() => void)[] = [];
   /** Keys first read since the savepoint. */
   readonly #newReads: string[] = [];
-  readonly #cache: ReadCache;
+  readonly #cache: VersionedCache;
   readonly #skipsCache: boolean;
 
-  constructor(cache: ReadCache, skipsCache: boolean, batchSize: number, isContended: boolean, nowMs: number) {
+  constructor(cache: VersionedCache, skipsCache: boolean, batchSize: number, isContended: boolean, nowMs: number) {
     this.nowMs = nowMs;
     this.isContended = isContended;
     this.#cache = cache;
