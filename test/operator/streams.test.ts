@@ -105,7 +105,7 @@ test("a reader checks its last message only where the series of commits changes"
 test.each([
   ["that never expires", "0123456789abcdef", undefined],
   ["with another value", "of another program", 50_000],
-])("add refuses a stream whose turn is a key %s, and leaves that key alone", async (_what, value, ttlMs) => {
+])("add refuses a stream whose lock is a key %s, and leaves that key alone", async (_what, value, ttlMs) => {
   const key = `${chat.name}~turn`;
   await kv.put(key, value, { ttlMs });
   await expect(chat.add("hi")).rejects.toMatchObject({ code: "BAD_REQUEST", outcome: "failed", details: { key } });

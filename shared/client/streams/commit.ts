@@ -3,7 +3,7 @@
 // It is an optimistic transaction on the head: the messages get the ids after it, and the commit
 // checks its version. Two things go beyond `kv.transaction`:
 //
-// - Contention never fails it. After two conflicts it takes the stream's turn, a key that every
+// - Contention never fails it. After two conflicts it takes the stream's lock, a key that every
 //   other commit checks for absence. Otherwise a writer near the leader could starve a distant one.
 // - An unknown outcome is resolved. A write to the head fences the lost commit off, and the first
 //   message then shows whether it had committed.
@@ -25,11 +25,11 @@ import {
   headOf,
   type NewMessage,
   seriesOf,
-  turnKey,
+  lockKey,
 } from "./format.ts";
 import { lastStoredId, readChunks, type StreamStore } from "./store.ts";
 
-/** After this many conflicts, a commit takes the turn. */
+/** After this many conflicts, a commit takes the lock. */
 const CONFLICTS_MAX = 2;
 /**
  * The longest pause after a conflict grows with the batch. A lone message is retried soon, and busy
@@ -37,10 +37,10 @@ const CONFLICTS_MAX = 2;
  */
 const PAUSE_MS_PER_ADD = 4;
 const PAUSE_MS_MAX = 250;
-/** How long the other writers wait if the one with the turn dies. */
-const TURN_MS = 1_000;
-/** What is left of a turn after the clocks were set back, at most. */
-const TURN_MS_MAX = 60 * TURN_MS;
+/** How long the other writers wait if the one with the lock dies. */
+const LOCK_MS = 1_000;
+/** What is left of a lock after the clocks were set back, at most. */
+const LOCK_MS_MAX = 60 * LOCK_MS;
 const COMMIT_ID = /^[\w-]{16}$/;
 /** A head that this process has written longer ago is read again. */
 const HEAD_CACHE_MS = 1_000;
@@ -98,8 +98,8 @@ export class StreamCommit {
   readonly #additions: readonly Addition[];
   readonly #options: { readonly consistency: "quorum"; readonly timeoutMs: number };
   readonly #id = randomBytes(12).toString("base64url");
-  /** The keys of the turns that it has taken. */
-  readonly #turns = new Set<string>();
+  /** The keys of the locks that it has taken. */
+  readonly #locks = new Set<string>();
   #contended: string;
   /** The last run has conflicted because its cached head was stale, which is no contention. */
   #wasStale = false;
@@ -135,8 +135,8 @@ export class StreamCommit {
     } catch (error) {
       throw error instanceof CallersConflict ? error.cause : error;
     } finally {
-      // Its TTL releases a turn, too.
-      for (const turn of this.#turns) this.#store.client.delete(turn, this.#options).catch(() => {});
+      // Its TTL releases a lock, too.
+      for (const lock of this.#locks) this.#store.client.delete(lock, this.#options).catch(() => {});
     }
   }
 
@@ -157,14 +157,14 @@ export class StreamCommit {
       for (const addition of additions) addition.isInDoubt = false;
       return undefined;
     }
-    this.#turns.clear();
+    this.#locks.clear();
     for (const [stream, id] of lastIds)
       this.#cache.set(stream, { id, version, series: heads.get(stream)?.series ?? seriesOf(this.#id) });
     return new Map(additions.map((addition, index) => [addition, { id: firstIds[index] as number, version }]));
   }
 
   async #prepare(run: number): Promise<Heads> {
-    if (run > CONFLICTS_MAX) await this.#takeTurn();
+    if (run > CONFLICTS_MAX) await this.#takeLock();
     return await this.#readHeads();
   }
 
@@ -180,16 +180,16 @@ export class StreamCommit {
     throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
   }
 
-  /** S2. @throws KvError CONDITION_FAILED if another writer has the turn, BAD_REQUEST */
-  async #takeTurn(): Promise<void> {
-    const key = turnKey(this.#contended);
-    if (this.#turns.delete(key)) await this.#store.client.delete(key, this.#options); // it may have expired
+  /** S2. @throws KvError CONDITION_FAILED if another writer has the lock, BAD_REQUEST */
+  async #takeLock(): Promise<void> {
+    const key = lockKey(this.#contended);
+    if (this.#locks.delete(key)) await this.#store.client.delete(key, this.#options); // it may have expired
     const { client } = this.#store;
-    const { error } = await attempt(client.put(key, this.#id, { ...this.#options, ifAbsent: true, ttlMs: TURN_MS }));
-    if (!error) return void this.#turns.add(key);
+    const { error } = await attempt(client.put(key, this.#id, { ...this.#options, ifAbsent: true, ttlMs: LOCK_MS }));
+    if (!error) return void this.#locks.add(key);
     const holder = await client.get(key, this.#options);
-    if (!holder || isTurn(holder)) throw error;
-    const text = `${JSON.stringify(key)} is not the turn of a stream: delete it, or give the stream another name`;
+    if (!holder || isLock(holder)) throw error;
+    const text = `${JSON.stringify(key)} is not the lock of a stream: delete it, or give the stream another name`;
     throw new KvError("BAD_REQUEST", `${text}; nothing was changed`, { key });
   }
 
@@ -235,11 +235,11 @@ export class StreamCommit {
       const own = messages.filter((message) => message.stream === stream);
       changes.push(...encodeChunks(commitInSeries(this.#id, series), id, own, this.#store.valueBytesMax()));
       checks.push({ key: headKey(stream), version });
-      // A commit with one turn ignores all others. Two that each had one would block each other.
-      if (this.#turns.size === 0) checks.push({ key: turnKey(stream), version: null });
+      // A commit with one lock ignores all others. Two that each had one would block each other.
+      if (this.#locks.size === 0) checks.push({ key: lockKey(stream), version: null });
       changes.push({ op: "put", key: headKey(stream), value: String(lastIds.get(stream)) });
     }
-    for (const key of this.#turns) changes.push({ op: "delete", key });
+    for (const key of this.#locks) changes.push({ op: "delete", key });
     return { request: { checks, changes }, firstIds, lastIds };
   }
 
@@ -286,7 +286,7 @@ export class StreamCommit {
   #blamed(error: unknown, heads: Heads): unknown {
     const key = conflictingKey(error);
     if (key === undefined) return error;
-    const stream = this.#streams.find((name) => key === headKey(name) || key === turnKey(name));
+    const stream = this.#streams.find((name) => key === headKey(name) || key === lockKey(name));
     if (stream === undefined) return new CallersConflict("a check has failed", { cause: error });
     this.#contended = stream;
     this.#interruptedAtMs = undefined;
@@ -296,8 +296,8 @@ export class StreamCommit {
 }
 
 /** Whether a writer has stored it. Waiting for any other key might never end. */
-function isTurn(entry: Entry): boolean {
-  return (entry.ttlMs ?? Infinity) <= TURN_MS_MAX && entry.isText && COMMIT_ID.test(entry.text());
+function isLock(entry: Entry): boolean {
+  return (entry.ttlMs ?? Infinity) <= LOCK_MS_MAX && entry.isText && COMMIT_ID.test(entry.text());
 }
 
 function isUnknown(error: unknown): error is KvError {

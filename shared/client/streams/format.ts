@@ -2,7 +2,7 @@
 //
 //   chat~head                   the id of the last message, such as 42. It never expires
 //   chat~msg:0000000000000042   a chunk: {"commit":"<random>","values":[…]}, with a TTL
-//   chat~turn                   exists briefly while one writer has priority (commit.ts)
+//   chat~turn                   the lock, while one writer has priority (commit.ts)
 //
 // A key costs the cluster far more than its bytes, so the messages of one commit share chunks. A
 // chunk is named after its last id. So a scan from any id begins with the chunk that has it.
@@ -55,7 +55,7 @@ export function headKey(stream: string): string {
   return `${stream}~head`;
 }
 
-export function turnKey(stream: string): string {
+export function lockKey(stream: string): string {
   return `${stream}~turn`;
 }
 

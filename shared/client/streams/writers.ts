@@ -12,10 +12,10 @@ import { onAbort } from "../requests/abort.ts";
 import { Batcher, rejected } from "../requests/batcher.ts";
 import { isTransient } from "../requests/retry-transient.ts";
 import { type Added, type Addition, StreamHeadCache, StreamCommit } from "./commit.ts";
-import { headKey, type NewMessage, turnKey } from "./format.ts";
+import { headKey, type NewMessage, lockKey } from "./format.ts";
 import type { StreamStore } from "./store.ts";
 
-/** The head and the turn of a stream. A commit names each up to twice. */
+/** The head and the lock of a stream. A commit names each up to twice. */
 const STREAM_KEYS = 2;
 /** What a key and a value of a stream have at most besides its name and the message. */
 const FORMAT_BYTES = 64;
@@ -171,7 +171,7 @@ function fitsInto(room: Size): (queued: Queued) => boolean {
 
 /** @throws KvError BAD_REQUEST */
 function checkSparesStreams(named: readonly { readonly key: string }[], streams: readonly string[]): void {
-  const own = named.find(({ key }) => streams.some((stream) => key === headKey(stream) || key === turnKey(stream)));
+  const own = named.find(({ key }) => streams.some((stream) => key === headKey(stream) || key === lockKey(stream)));
   if (own) throw new KvError("BAD_REQUEST", `"${own.key}" belongs to a stream of this commit; nothing was sent`);
 }
 
