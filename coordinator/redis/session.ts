@@ -27,7 +27,7 @@ import type { ScanCursors } from "./scan-cursors.ts";
 import type { ScriptCache } from "./lua/script-cache.ts";
 import type { Store } from "./store.ts";
 import { MultiQueue } from "./multi-queue.ts";
-import type { Target, Transaction } from "./keyspace/optimistic.ts";
+import type { Target, RedisTransaction } from "./keyspace/optimistic.ts";
 import { type Polls, block } from "./commands/blocking.ts";
 import type { Frame } from "./pubsub/frames.ts";
 import type { Hub } from "./pubsub/hub.ts";
@@ -51,7 +51,7 @@ export interface Command extends Omit<DataCommand, "run"> {
   /** Only available with `--dev-commands`. */
   readonly dev?: boolean;
   /** @param tx The enclosing transaction, within EXEC. @throws KvError, RedisError */
-  readonly run: (args: readonly string[], session: RedisSession, tx?: Transaction) => Reply | Promise<Reply>;
+  readonly run: (args: readonly string[], session: RedisSession, tx?: RedisTransaction) => Reply | Promise<Reply>;
 }
 
 export type CommandTable = ReadonlyMap<string, Command>;
@@ -62,7 +62,7 @@ export interface Request {
 }
 
 /** Runs a command within a transaction. */
-export type Change = (tx: Transaction) => Promise<Reply>;
+export type Change = (tx: RedisTransaction) => Promise<Reply>;
 
 /** A script in a batch, which can have those of many clients. */
 export interface ScriptJob {
@@ -399,6 +399,6 @@ function refusalForSubscriber(name: string, subcommand: string | undefined): str
 }
 
 /** Runs a command. Only rejects if we have a bug. */
-export function run({ command, args }: Request, session: RedisSession, tx?: Transaction): Reply | Promise<Reply> {
+export function run({ command, args }: Request, session: RedisSession, tx?: RedisTransaction): Reply | Promise<Reply> {
   return catchErrors(() => command.run(args, session, tx));
 }

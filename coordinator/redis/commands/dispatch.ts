@@ -9,14 +9,14 @@ import { catchErrors, BATCH } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
 import type { Change, Command } from "../session.ts";
 import { FAST_PATHS } from "./fast-paths.ts";
-import { Transaction } from "../keyspace/optimistic.ts";
+import { RedisTransaction } from "../keyspace/optimistic.ts";
 
 export const CLIENT_DATA_COMMANDS: Readonly<Record<string, Command>> = Object.fromEntries(
   Object.entries(DATA_COMMANDS).map(([name, command]) => [name, forClients(name, command)]),
 );
 
 /** A failed read aborts the whole transaction. All other errors become replies. */
-export async function applyAll(changes: readonly Change[], tx: Transaction): Promise<readonly Reply[]> {
+export async function applyAll(changes: readonly Change[], tx: RedisTransaction): Promise<readonly Reply[]> {
   const replies: Reply[] = [];
   for (const change of changes) replies.push(await catchErrors(() => change(tx)));
   return replies;
@@ -43,7 +43,7 @@ function forClients(name: string, command: DataCommand): Command {
       if (tx !== undefined || writes) return port.changes.submit(run, names, target, tx);
       return port
         .reserve()
-        .during((reservation) => run(new Transaction({ ...target, consistency: level }, reservation)));
+        .during((reservation) => run(new RedisTransaction({ ...target, consistency: level }, reservation)));
     },
   };
 }

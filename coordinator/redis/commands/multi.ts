@@ -12,7 +12,7 @@ import { detached, NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import { type Command, type RedisSession, type Request, run } from "../session.ts";
 import { needsFallback } from "./fast-paths.ts";
 import type { Queued } from "../multi-queue.ts";
-import { runOptimistically, type Transaction } from "../keyspace/optimistic.ts";
+import { runOptimistically, type RedisTransaction } from "../keyspace/optimistic.ts";
 import { WorkingSet } from "../keyspace/working-set.ts";
 import type { Stage } from "../pubsub/publisher.ts";
 import { PUBLISH } from "./publish.ts";
@@ -68,7 +68,7 @@ async function runAtomically(
   stage: Stage,
 ): Promise<Reply> {
   const { selected, target } = session;
-  const attempt = async (tx: Transaction): Promise<Reply> => {
+  const attempt = async (tx: RedisTransaction): Promise<Reply> => {
     session.selected = selected;
     const replies = await runAll(requests, session, tx);
     stage(tx.workingSet.outbox.messages);
@@ -110,7 +110,7 @@ async function runAsBatch(
  * Errors such as "not an integer" are replies, as in Redis.
  * @throws RedisError on any other error, so that no partial transaction commits
  */
-async function runAll(requests: readonly Request[], session: RedisSession, tx: Transaction): Promise<Reply> {
+async function runAll(requests: readonly Request[], session: RedisSession, tx: RedisTransaction): Promise<Reply> {
   const replies = await inBatches(requests, (request) => run(request, session, tx), {
     size: 1,
     reservation: tx.reservation,

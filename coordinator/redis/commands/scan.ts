@@ -14,7 +14,7 @@ import { failedRead, firstFatal, inBatches, OK } from "../replies.ts";
 import { argsBytes, binaryOf, RedisError, type Reply, textOf } from "../resp.ts";
 import type { Command, PortContext, RedisSession } from "../session.ts";
 import type { Store } from "../store.ts";
-import type { Transaction } from "../keyspace/optimistic.ts";
+import type { RedisTransaction } from "../keyspace/optimistic.ts";
 
 export const SCAN_COMMANDS: Readonly<Record<string, Command>> = {
   scan: { arity: -2, excludes: () => "all", run: listing(scan) },
@@ -103,14 +103,14 @@ async function dbsize(_args: Args, { port, database }: RedisSession): Promise<Re
   return (await countKeys(port.kv, { prefix: prefixOf(database) })).get(database) ?? 0;
 }
 
-async function flushdb(args: Args, session: RedisSession, tx?: Transaction): Promise<Reply> {
+async function flushdb(args: Args, session: RedisSession, tx?: RedisTransaction): Promise<Reply> {
   const { port, database } = session;
   const reason = "FLUSHDB works in databases 1 to 15. In database 0 it deletes the data of all applications";
   checkFlush(args, port, database === 0 ? reason : undefined);
   return await flush(port.kv, tx, database);
 }
 
-async function flushall(args: Args, { port }: RedisSession, tx?: Transaction): Promise<Reply> {
+async function flushall(args: Args, { port }: RedisSession, tx?: RedisTransaction): Promise<Reply> {
   checkFlush(args, port, "FLUSHALL deletes the data of all applications");
   return await flush(port.kv, tx);
 }
@@ -128,7 +128,7 @@ function checkFlush(args: Args, { allowsDev, app }: PortContext, danger?: string
 }
 
 /** Deletes the keys of a database, or of all. */
-async function flush(kv: Store, tx?: Transaction, database?: number): Promise<Reply> {
+async function flush(kv: Store, tx?: RedisTransaction, database?: number): Promise<Reply> {
   const options = { prefix: prefixOf(database ?? 0), pageKeys: SCAN_LIMIT_MAX };
   const pages = pagesOf((cursor) => kv.scanPage({ ...options, cursor }));
   const first = await pages.next().catch(failedRead);

@@ -36,7 +36,7 @@ const CHANGED = "a key has changed; nothing was done";
 const LOAD_GROUP_KEYS = 128;
 const LOADED_BYTES_MAX = 128 * 1024 * 1024;
 
-export class Transaction {
+export class RedisTransaction {
   readonly workingSet = new WorkingSet(new Map(), 0);
   /** Counts the values that it has loaded, and the replies of its commands. */
   readonly reservation: Reservation;
@@ -184,11 +184,11 @@ const CONTENDED = "TRYAGAIN too much contention on this key; nothing was done";
  */
 export async function runOptimistically<Result>(
   target: Target,
-  action: (tx: Transaction) => Promise<Result>,
+  action: (tx: RedisTransaction) => Promise<Result>,
   watched: Versions = new Map(),
 ): Promise<Result | null> {
   const attempt = async (reservation: Reservation): Promise<Result | null> => {
-    const tx = new Transaction(target, reservation);
+    const tx = new RedisTransaction(target, reservation);
     const result = await action(tx).finally(() => tx.check());
     try {
       await tx.commit(watched);

@@ -2,10 +2,10 @@
 // clients of one rate limiter would keep conflicting with each other.
 import { Batcher } from "../../../shared/client/requests/batcher.ts";
 import type { Reply } from "../resp.ts";
-import { runOptimistically, type Target, type Transaction } from "./optimistic.ts";
+import { runOptimistically, type Target, type RedisTransaction } from "./optimistic.ts";
 
 /** Applies the jobs in order, and returns a reply for each. @throws KvError */
-type ApplyAll<Job> = (jobs: readonly Job[], tx: Transaction) => Promise<readonly Reply[]>;
+type ApplyAll<Job> = (jobs: readonly Job[], tx: RedisTransaction) => Promise<readonly Reply[]>;
 
 export class WriteBatcher<Job> {
   readonly #applyAll: ApplyAll<Job>;
@@ -20,7 +20,7 @@ export class WriteBatcher<Job> {
    * Applies a job within `tx` if given (EXEC), or else in the next batch for these keys.
    * @param keys Keys of the cluster. @throws KvError, RedisError
    */
-  async submit(job: Job, keys: readonly string[], target: Target, tx?: Transaction): Promise<Reply> {
+  async submit(job: Job, keys: readonly string[], target: Target, tx?: RedisTransaction): Promise<Reply> {
     if (tx !== undefined) return (await this.#applyAll([job], tx))[0] ?? null;
     const name = [target.consistency, ...keys].join("\n");
     let batcher = this.#batchers.get(name);

@@ -17,7 +17,7 @@ import type { ScriptCache } from "./script-cache.ts";
 import type { Stage } from "../pubsub/publisher.ts";
 import type { Command, RedisSession, ScriptJob } from "../session.ts";
 import { withSubcommands } from "../commands/subcommands.ts";
-import type { Transaction } from "../keyspace/optimistic.ts";
+import type { RedisTransaction } from "../keyspace/optimistic.ts";
 
 export const SCRIPT_COMMANDS: Readonly<Record<string, Command>> = {
   script: { arity: -2, excludes: () => "all", run: (args, session) => script(args, session) },
@@ -90,7 +90,7 @@ const WAITING_THREAD = new LuaThread();
 /** Runs a batch of scripts in order. @throws KvError, RedisError */
 export async function runScripts(
   jobs: readonly ScriptJob[],
-  tx: Transaction,
+  tx: RedisTransaction,
   cache: ScriptCache,
 ): Promise<readonly Reply[]> {
   const scripts = await Promise.all(jobs.map(async ({ call }) => ({ ...call, text: await cache.textOf(call.sha) })));
@@ -104,7 +104,11 @@ export async function runScripts(
 }
 
 /** Runs the scripts until they have all keys that they read. */
-async function runLoading(scripts: ScriptRequest["scripts"], owner: string, tx: Transaction): Promise<ScriptAnswer> {
+async function runLoading(
+  scripts: ScriptRequest["scripts"],
+  owner: string,
+  tx: RedisTransaction,
+): Promise<ScriptAnswer> {
   const { items } = tx.workingSet;
   for (let run = 0; run < GUESSING_RUNS; run++) {
     const answer = await GUESSING_THREAD.run({ scripts, items, owner });
