@@ -127,14 +127,13 @@ const TEXTS = new WeakMap<ClusterState, string>();
 
 /**
  * The first releases read only format 2. `purged` and `journals` need format 4; partition keys and
- * zones need format 5, and applications 6. A running cluster writes a format once every coordinator
- * can read it.
+ * zones need format 5, and applications 6.
  */
 const FORMAT_FIRST = 2;
 /** Needed for tombstone purges, transactions and watches. */
-export const FORMAT_PURGED = 4;
-export const FORMAT_ZONES = 5;
-export const FORMAT_APPLICATIONS = 6;
+const FORMAT_PURGED = 4;
+const FORMAT_ZONES = 5;
+const FORMAT_APPLICATIONS = 6;
 /** The newest that this program reads. */
 export const STATE_FORMAT = FORMAT_APPLICATIONS;
 

@@ -236,21 +236,11 @@ export class StandbyList {
     return [...this.#standbys.values()].findLast((standby) => standby.address === address)?.certificate;
   }
 
-  /**
-   * Address of a standby that cannot read this format of the cluster state, because it runs an
-   * older program.
-   */
-  outdated(format: number): string | undefined {
-    const { now } = this.#epoch.timers;
-    const isPresent = ({ lastSeenAt }: StandbyEntry): boolean => now - lastSeenAt < STANDBY_TIMEOUT_MS;
-    return [...this.#standbys.values()].find((standby) => isPresent(standby) && standby.stateFormat < format)?.address;
-  }
-
   /** Handles a standby's request. `reply` is called once. */
   follow(request: RequestOf<"follow">, reply: (answer: object) => void): void {
-    const { owner, address, ballot, stateFormat = 2, certificate } = request;
+    const { owner, address, ballot, certificate } = request;
     const { timers } = this.#epoch;
-    const standby = this.#find(owner, address, stateFormat);
+    const standby = this.#find(owner, address);
     if (!standby) return reply(this.#followAnswer(ballot, false));
     standby.certificate = parseReport(certificate);
     standby.answer?.(false);
@@ -285,13 +275,13 @@ export class StandbyList {
     answer(true);
   }
 
-  #find(owner: OwnerId, address: string, stateFormat: number): StandbyEntry | undefined {
+  #find(owner: OwnerId, address: string): StandbyEntry | undefined {
     const { now } = this.#epoch.timers;
     for (const [id, { lastSeenAt }] of this.#standbys)
       if (now - lastSeenAt > STANDBY_TIMEOUT_MS) this.#standbys.delete(id);
     const known = this.#standbys.get(owner);
     if (!known && this.#standbys.size >= STANDBYS_MAX) return undefined;
-    const standby: StandbyEntry = known ?? { owner, address, stateFormat, lastSeenAt: now, answer: undefined };
+    const standby: StandbyEntry = known ?? { owner, address, lastSeenAt: now, answer: undefined };
     standby.address = address;
     standby.lastSeenAt = now;
     this.#standbys.set(owner, standby);
@@ -320,7 +310,6 @@ const NO_MAJORITY = new KvError("NO_QUORUM", "this leader does not reach a major
 interface StandbyEntry {
   readonly owner: OwnerId;
   address: string;
-  readonly stateFormat: number;
   lastSeenAt: number;
   certificate?: CertificateReport | undefined;
   /** Answers its waiting request. */

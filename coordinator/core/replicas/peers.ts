@@ -58,8 +58,6 @@ export class Peer {
   refusedCopy: { readonly text: string; readonly at: number } | undefined;
   /** The zone that it has reported to this leader. */
   zone: string | undefined;
-  /** Whether it checks the tokens of applications. Undefined until it has answered this leader. */
-  knowsApps: boolean | undefined;
   /** Values that clients have read there without this leader, since the node started. */
   clientReads = 0;
   /** When another node last reached it. */

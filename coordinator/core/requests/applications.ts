@@ -16,7 +16,7 @@ import {
   withoutToken,
   withToken,
 } from "../../../shared/model/applications.ts";
-import { type ClusterState, FORMAT_APPLICATIONS } from "../../../shared/model/cluster-state.ts";
+import type { ClusterState } from "../../../shared/model/cluster-state.ts";
 import { format } from "../../../shared/model/record.ts";
 import type { AppStatus } from "../../../shared/protocol/application-messages.ts";
 import type { Callers } from "../../../shared/protocol/callers.ts";
@@ -87,11 +87,7 @@ export class ApplicationRequests {
 
   #tryChange(leader: Leader, state: ClusterState, request: ChangeRequest): Change | KvError {
     try {
-      const change = this.#changeOf(state, request);
-      // Taking access away never waits for an upgrade.
-      const onlyRemoves = request.op === "removeapp" || request.op === "revoketoken";
-      if (!onlyRemoves && change.applications.length > 0) checkVersions(leader);
-      return change;
+      return this.#changeOf(state, request);
     } catch (error) {
       if (error instanceof KvError) return error;
       throw error;
@@ -161,7 +157,6 @@ function imported(state: ClusterState, request: RequestOf<"importapps">): Change
   };
 }
 
-/** Without applications, the state returns to a format that older coordinators read. */
 function withApplications(state: ClusterState, { applications, isImport }: Change): ClusterState {
   const { applications: before = [], ...rest } = state;
   if (applications === before || applications.length + before.length === 0) return state;
@@ -175,17 +170,6 @@ function statusOf({ name: app, prefix, hidden, tokens }: Application, counts: Re
     clients: counts.get(tokenLabel({ app, token: name })) ?? 0,
   }));
   return { app, prefix, hidden, clients: rows.reduce((sum, { clients }) => sum + clients, 0), tokens: rows };
-}
-
-/**
- * @throws KvError UNSUPPORTED_PROTOCOL if a standby could not take over, or a node not check tokens
- */
-function checkVersions({ standbys, epoch }: Leader): void {
-  const standby = standbys.outdated(FORMAT_APPLICATIONS);
-  const node = epoch.peers.all().find(({ knowsApps }) => knowsApps === false);
-  const old = standby === undefined ? node && `node ${node.id}` : `the standby at ${standby}`;
-  if (old === undefined) return;
-  throw new KvError("UNSUPPORTED_PROTOCOL", `${old} runs an older version, without applications; upgrade it first`);
 }
 
 /** What to do after an unknown outcome. A token whose answer was lost can only be replaced. */
