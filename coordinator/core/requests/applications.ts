@@ -75,7 +75,7 @@ export class ApplicationRequests {
       return new KvError("NO_QUORUM", "too few voters answer; nothing was changed");
     let change = new KvError("NOT_LEADER", "another coordinator leads now; nothing was changed") as Change | KvError;
     const isAccepted = yield* leader.epoch.propose((state) => {
-      change = this.#tryChange(leader, state, request);
+      change = this.#tryChange(state, request);
       return change instanceof KvError ? state : withApplications(state, change);
     });
     if (change instanceof KvError) return change;
@@ -85,7 +85,7 @@ export class ApplicationRequests {
     return change.answer;
   }
 
-  #tryChange(leader: Leader, state: ClusterState, request: ChangeRequest): Change | KvError {
+  #tryChange(state: ClusterState, request: ChangeRequest): Change | KvError {
     try {
       return this.#changeOf(state, request);
     } catch (error) {
