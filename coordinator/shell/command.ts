@@ -20,8 +20,6 @@ import type { ExitStatus, Stage } from "./failure.ts";
 import type { RedisSource, RedisSourceOptions } from "./import/redis-source.ts";
 import type { Style } from "./text.ts";
 
-export type { SavedApplications } from "../backup/snapshot.ts";
-
 /** Decides how an argument is checked, and what Tab offers for it. */
 export type ArgumentKind =
   | "key"

@@ -6,7 +6,8 @@
 import { KvError } from "../../../shared/errors.ts";
 import type { Application } from "../../../shared/model/applications.ts";
 import { checkFitsLine, isSameTable } from "../../../shared/protocol/application-transfer.ts";
-import type { SavedApplications, ShellContext } from "../command.ts";
+import type { SavedApplications } from "../../backup/snapshot.ts";
+import type { ShellContext } from "../command.ts";
 import { countOf } from "../text.ts";
 
 export interface ApplicationsPlan {
