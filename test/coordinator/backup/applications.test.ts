@@ -14,7 +14,7 @@ import { UsageError } from "../../../coordinator/shell/failure.ts";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
-import { KvError } from "../../../shared/errors.ts";
+import type { KvError } from "../../../shared/errors.ts";
 import type { Application } from "../../../shared/model/applications.ts";
 import { LONG } from "../../support/long.ts";
 import { soon } from "../../support/soon.ts";
