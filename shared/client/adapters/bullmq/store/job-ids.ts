@@ -8,8 +8,8 @@
 // that one key in its cache. To validate that each job is absent, it would have to ask the nodes.
 
 import { attempt } from "../../../attempt.ts";
-import type { QueueState } from "./queue-state.ts";
-import { QUORUM, type Tx } from "./transaction.ts";
+import type { Connection } from "./connection.ts";
+import { QUORUM, type VersionedCache, type Tx } from "./transaction.ts";
 
 const BLOCK_IDS = 500;
 /** Afterwards, the process takes another block. */
@@ -17,13 +17,23 @@ const LEASE_MS = 24 * 3_600_000;
 /** Other ids sort between the numbers of a block. With so many, the block is not worth a scan. */
 const SCANNED_KEYS_MAX = 1_000;
 
+/** The part of `QueueState` that it needs. */
+interface Queue {
+  readonly registry: { readonly connection: Connection; readonly cache: VersionedCache; readonly process: string };
+  keyOf(key: string): string;
+  keys(
+    prefix: string,
+    range: { readonly from: string; readonly to: string; readonly limit: number },
+  ): Promise<string[]>;
+}
+
 export class JobIds {
-  readonly #queue: QueueState;
+  readonly #queue: Queue;
   #next = 1;
   #last = 0;
   #reserving: Promise<void> | undefined;
 
-  constructor(queue: QueueState) {
+  constructor(queue: Queue) {
     this.#queue = queue;
   }
 
