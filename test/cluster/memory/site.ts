@@ -4,6 +4,7 @@ import fs from "node:fs";
 import { connect as dial, type Socket } from "node:net";
 import { expect, vi } from "vitest";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
+import { tokenHello } from "../../../shared/net/auth.ts";
 import { parseAddress } from "../../../shared/net/sockets.ts";
 import { request } from "../../coordinator/redis/talk.ts";
 import { ClusterProcess, freePort } from "../../support/processes/cluster-process.ts";
@@ -43,7 +44,7 @@ export async function startSite(): Promise<Site> {
     http: `127.0.0.1:${http}`,
     redis: `127.0.0.1:${redisPort}`,
   };
-  const hello = `${JSON.stringify({ id: 0, op: "hello", token: tokens.shop, knowsApps: true })}\n`;
+  const hello = `${JSON.stringify({ ...tokenHello(tokens.shop), knowsApps: true })}\n`;
   const greet = async (socket: Socket, port: Port): Promise<void> => {
     if (port === "http") await send(socket, "");
     else if (port === "redis") expect(await ask(socket, request("AUTH", tokens.shop))).toBe("+OK\r\n");
