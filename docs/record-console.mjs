@@ -87,9 +87,9 @@ async function put(app, number) {
 
 /** @param {App} app */
 async function call(app) {
-  for (let turn = 0; isRunning; turn++) {
+  for (let round = 0; isRunning; round++) {
     const number = Math.floor(app.keys ** Math.random()); // a few keys get much of the traffic
-    await (turn % app.writeEvery === 0 ? put(app, number) : app.kv.get(`${app.folder}${number}`));
+    await (round % app.writeEvery === 0 ? put(app, number) : app.kv.get(`${app.folder}${number}`));
     await sleep(PAUSE_MS);
   }
 }

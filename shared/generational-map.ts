@@ -4,17 +4,19 @@
 // so short-lived entries survive and are promoted to the old generation. Each collection then takes
 // several times as long. This class periodically starts a new Map and drops the old one.
 
-const TURN_OVER = 256;
+const GENERATION_SIZE = 256;
 
 export class GenerationalMap<Key, Value> {
   #young = new Map<Key, Value>();
   #old = new Map<Key, Value>();
   #inserted = 0;
-  readonly #turnOver: number;
+  readonly #generationSize: number;
 
-  /** @param turnOver Insertions per Map. Should be fewer than between two garbage collections. */
-  constructor(turnOver: number = TURN_OVER) {
-    this.#turnOver = turnOver;
+  /**
+   * @param generationSize Insertions per Map. Should be fewer than between two garbage collections.
+   */
+  constructor(generationSize: number = GENERATION_SIZE) {
+    this.#generationSize = generationSize;
   }
 
   get size(): number {
@@ -36,7 +38,7 @@ export class GenerationalMap<Key, Value> {
     }
     this.#young.set(key, value);
     // Moving all entries costs as much as inserting them, so it must not happen more often.
-    if (++this.#inserted >= this.#turnOver && this.#inserted >= this.size) this.#turn();
+    if (++this.#inserted >= this.#generationSize && this.#inserted >= this.size) this.#rotate();
   }
 
   delete(key: Key): boolean {
@@ -54,7 +56,7 @@ export class GenerationalMap<Key, Value> {
     yield* this.#young.entries();
   }
 
-  #turn(): void {
+  #rotate(): void {
     const left = this.#old;
     this.#old = this.#young;
     this.#young = new Map(left);

@@ -168,7 +168,7 @@ export class NodeServer {
     return this.#node.status();
   }
 
-  /** Flushes the answers that were waiting for the disk, without waiting for the next turn. */
+  /** Flushes the answers that were waiting for the disk, before the next event loop iteration. */
   #durable(position: number): void {
     this.handle({ type: "durable", position });
     for (const connection of this.#connections.values()) connection.flush();

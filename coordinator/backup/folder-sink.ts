@@ -68,7 +68,7 @@ export class FolderSink implements Sink {
 
   /** @throws KvError BAD_REQUEST if the folder cannot be locked */
   open(): Promise<string | undefined> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       await this.#stopWriting();
       // The last reference may be cut off, with all that follows the last mark.
       this.#applications = new ApplicationsWriter(this.#folder);
@@ -87,11 +87,11 @@ export class FolderSink implements Sink {
 
   /** The name that is stored in the folder. If there is none, the suggestion is stored. */
   followerName(suggestion: string): Promise<string> {
-    return this.#inTurn(() => this.#storedName(this.#name ?? suggestion));
+    return this.#enqueue(() => this.#storedName(this.#name ?? suggestion));
   }
 
   begin(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       if (!this.#lock) throw this.#notOpen();
       await this.#writer?.close();
       this.#applications = new ApplicationsWriter(this.#folder);
@@ -100,7 +100,7 @@ export class FolderSink implements Sink {
   }
 
   write(changes: readonly WatchedChange[]): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       if (!this.#lock || !this.#writer) throw this.#notOpen();
       await this.#lock.check();
       await this.#writer.write(changes);
@@ -109,7 +109,7 @@ export class FolderSink implements Sink {
 
   mark(cursor: string, ageMs = 0, applications?: readonly Application[]): Promise<boolean> {
     const stateAt = Math.floor(Date.now() - ageMs);
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       const [lock, writer] = [this.#lock, this.#writer];
       if (!lock || !writer) throw this.#notOpen();
       await lock.renew();
@@ -149,7 +149,7 @@ export class FolderSink implements Sink {
     await Promise.race([this.#queue, sleep(CLOSE_MS_MAX, undefined, { ref: false })]);
   }
 
-  #inTurn<Result>(step: () => Promise<Result>): Promise<Result> {
+  #enqueue<Result>(step: () => Promise<Result>): Promise<Result> {
     const result = this.#queue.then(async () => {
       this.#closing.signal.throwIfAborted();
       try {

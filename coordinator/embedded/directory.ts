@@ -66,7 +66,7 @@ export class StoreDirectory {
    */
   static async claim(directory: string, waitMs: number): Promise<StoreDirectory> {
     checkContents(directory);
-    createDurably(directory); // it may have been deleted while this waited for its turn
+    createDurably(directory); // it may have been deleted while this waited in the queue
     createDurably(storeDirectory(directory));
     return new StoreDirectory(directory, await lockWithin(directory, waitMs));
   }

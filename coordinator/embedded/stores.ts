@@ -2,7 +2,7 @@
 // and closes with its last.
 //
 // A development server loads this module again after each change, and must find the open store. So
-// the table is a global. Openings and closings of one directory take turns in a queue.
+// the table is a global. Openings and closings of one directory are serialized by a queue.
 
 import type { Attachment, OpenOptions } from "../../shared/client/embedded/options.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -53,7 +53,7 @@ class SharedStore {
   async attach(options: OpenOptions): Promise<Attachment> {
     this.#clients++;
     try {
-      const { cluster } = await this.#inTurn(() => this.#open(options));
+      const { cluster } = await this.#enqueue(() => this.#open(options));
       let released: Promise<void> | undefined;
       return {
         directory: this.#directory,
@@ -66,7 +66,7 @@ class SharedStore {
     }
   }
 
-  #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
+  #enqueue<Result>(work: () => Promise<Result>): Promise<Result> {
     const result = this.#queue.then(work);
     this.#queue = result.catch(() => {}); // its caller gets the error
     return result;
@@ -95,7 +95,7 @@ class SharedStore {
 
   async #release(): Promise<void> {
     if (--this.#clients > 0) return;
-    await this.#inTurn(async () => {
+    await this.#enqueue(async () => {
       await this.#store?.close();
       this.#store = undefined;
       this.#ports = undefined;

@@ -168,7 +168,7 @@ function build(
   app.setReplySerializer((body) => `${JSON.stringify(body)}\n`); // after curl, the prompt needs a new line
   app.setErrorHandler(refuse);
   app.addHook("onRequest", admit(check, options));
-  if (options.backpressure) app.addHook("onRequest", waitForTurn(options.backpressure));
+  if (options.backpressure) app.addHook("onRequest", waitForAdmission(options.backpressure));
   registerRoutes(app, routes, { valueBytesMax });
   const others: RequestListener = (request, response) => app.routing(request, response);
   const plain = plainRequests({ routes: keys, valueBytesMax, idOf, check, compile, refuse, others });
@@ -271,7 +271,7 @@ function admit(check: PlainOptions["check"], { grantOf }: HttpOptions): Hook {
 }
 
 /** Backpressure: large bodies, and those of unknown length, queue before they are read. */
-function waitForTurn(backpressure: Backpressure): Hook {
+function waitForAdmission(backpressure: Backpressure): Hook {
   return async ({ raw, headers }, reply) => {
     const isLarge = Number(headers["content-length"] ?? 0) >= LARGE_REQUEST_BYTES;
     if (!isLarge && headers["transfer-encoding"] === undefined) return;

@@ -265,7 +265,7 @@ export class RedisConnection implements PausableConnection, Holder {
     this.#replies.push(pending);
     // EXEC may contain HELLO, which changes how pushes are encoded.
     if (isExclusive && name !== "exec") this.#overtaken = pending;
-    const turn = session.publisher.order.begin();
+    const ticket = session.publisher.order.begin();
     const cost = costOf(command, args);
     const reservation = cost.bytes < COUNTED_BYTES_MIN ? undefined : session.port.reserve();
     const reply = this.#execute(request, cost, reservation);
@@ -277,7 +277,7 @@ export class RedisConnection implements PausableConnection, Holder {
       // EXEC may contain HELLO.
       const isUnwanted = isSilent || result === NO_REPLY || this.#state === "ended";
       this.#replied(pending, isUnwanted ? "" : encode(sent, isExclusive ? session.version : version));
-      session.publisher.order.end(turn);
+      session.publisher.order.end(ticket);
       if (command) this.#host.metrics.record(name, sent, monotonicMs() - beganAtMs);
       if (command && session.port.app) session.port.app.totals.commands++;
       if (this.#reader.limits === UNAUTHENTICATED_LIMITS && session.isAuthenticated) this.#authenticated();
@@ -304,7 +304,7 @@ export class RedisConnection implements PausableConnection, Holder {
   #replied(pending: PendingReply, text: string): void {
     pending.text = text;
     this.#repliedBytes += text.length;
-    // Many clients can get a large reply in one turn, so this cannot wait for the flush.
+    // Many clients can get a large reply in one event loop iteration: the flush is too late.
     if (text.length >= LARGE_REPLY_BYTES) this.#host.backpressure.memory.update(this, false);
   }
 
@@ -339,7 +339,7 @@ export class RedisConnection implements PausableConnection, Holder {
     this.#scheduleFlush();
   }
 
-  /** Coalesces the replies of one event loop turn into one write. */
+  /** Coalesces the replies of one event loop iteration into one write. */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;

@@ -51,11 +51,11 @@ export class Clients {
   /** The number of delayed requests per client. */
   readonly #delayedOf = new Map<ClientNumber, number>();
   #delayedBytes = 0;
-  /** What the connections have received in this turn. */
-  #turnBytes = 0;
+  /** What the connections have received in this iteration of the event loop. */
+  #iterationBytes = 0;
   /** Connections that are not read until the core has their requests. */
   readonly #paused = new Map<ClientNumber, NdjsonConnection>();
-  /** Whether this turn already has a large request. */
+  /** Whether this iteration already has a large request. */
   #hasLarge = false;
   #lastNumber = 0;
 
@@ -142,8 +142,8 @@ export class Clients {
     this.#receivers.get(client)?.flush?.();
   }
 
-  /** Admits delayed requests to the next turn, up to the first large one. */
-  turnEnded(): void {
+  /** Admits delayed requests to the next iteration, up to the first large one. */
+  iterationEnded(): void {
     this.#hasLarge = false;
     while (this.#delayed.length > 0 && this.#mayBegin(this.#delayed[0] as Delayed)) {
       const { client, event, bytes } = this.#delayed.shift() as Delayed;
@@ -154,7 +154,7 @@ export class Clients {
       this.#hasLarge = isLarge(bytes);
       this.#enqueue(event);
     }
-    this.#turnBytes = 0;
+    this.#iterationBytes = 0;
     for (const [client, connection] of this.#paused) {
       if (this.#delayedOf.has(client)) continue;
       this.#paused.delete(client);
@@ -180,8 +180,8 @@ export class Clients {
   }
 
   #pauseIfFull(client: ClientNumber, connection: NdjsonConnection, bytes: number): void {
-    this.#turnBytes += bytes;
-    if (this.#turnBytes + this.#delayedBytes <= UNHANDLED_BYTES_MAX || this.#paused.has(client)) return;
+    this.#iterationBytes += bytes;
+    if (this.#iterationBytes + this.#delayedBytes <= UNHANDLED_BYTES_MAX || this.#paused.has(client)) return;
     this.#paused.set(client, connection);
     connection.pause();
   }

@@ -1,11 +1,11 @@
 // The coordinator's I/O shell: sockets, timers and files around the pure core.
 //
 // The core (core/coordinator.ts) takes events and returns effects. This file collects the events of
-// one event loop turn, passes them to the core, and executes the effects:
+// one event loop iteration, passes them to the core, and executes the effects:
 //
 //   { type: "line", … }  →  core.handle()  →  { type: "send", … }, { type: "answer", … }
 //
-// Requests for the same node in one turn are batched into one message.
+// Requests for the same node in one iteration are batched into one message.
 
 import { randomUUID } from "node:crypto";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
@@ -303,21 +303,21 @@ export class CoordinatorServer {
     this.#enqueue(event);
   }
 
-  /** Queues an event for the end of this event loop turn. */
+  /** Queues an event for the end of this event loop iteration. */
   #enqueue(event: CoordinatorEvent): void {
     this.#events.push(event);
     if (this.#scheduled) return;
     this.#scheduled = true;
     setImmediate(() => {
       try {
-        this.#turn();
+        this.#runIteration();
       } catch (error) {
         this.#surroundings.crashed(error);
       }
     });
   }
 
-  #turn(): void {
+  #runIteration(): void {
     this.#scheduled = false;
     const events = this.#events;
     const core = this.#core;
@@ -333,12 +333,12 @@ export class CoordinatorServer {
       this.#flush(effects);
       done = end;
     }
-    this.#clients.turnEnded();
+    this.#clients.iterationEnded();
     this.backpressure.resumeWaiting();
     this.#wake(core.wakeAt);
   }
 
-  /** Sends this slice's output now, instead of in the next event loop turn. */
+  /** Sends this slice's output now, instead of in the next event loop iteration. */
   #flush(effects: readonly CoordinatorEffect[]): void {
     for (const dialers of this.#dialers.values()) for (const channel of CHANNELS) dialers[channel].connection?.flush();
     let flushed: number | undefined;

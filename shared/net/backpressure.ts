@@ -78,7 +78,9 @@ export class Backpressure {
     if (this.#reading.delete(connection)) this.resumeWaiting();
   }
 
-  /** Resumes paused connections while there is capacity. Called after every turn. */
+  /**
+   * Resumes paused connections while there is capacity. Called after every event loop iteration.
+   */
   resumeWaiting(): void {
     for (const connection of this.#waiting) {
       if (!this.#hasCapacity()) return;

@@ -3,9 +3,9 @@
 // Input: the owner gets all valid lines of a socket chunk in one call. Invalid lines are reported,
 // and reading continues.
 //
-// Output is coalesced: everything sent in one turn of the event loop leaves in one write. A write
-// costs 11 µs, but a message that shares it with 256 others only 0.3 µs. `setImmediate` ends the
-// turn, because a microtask would run earlier and batch fewer messages.
+// Output is coalesced: everything sent in one iteration of the event loop leaves in one write. A
+// write costs 11 µs, but a message that shares it with 256 others only 0.3 µs. `setImmediate` ends
+// the iteration, because a microtask would run earlier and batch fewer messages.
 //
 // A server can apply backpressure to its clients (backpressure.ts). Connections between nodes and
 // coordinators are exempt: if both sides stopped reading, they would deadlock.
@@ -35,7 +35,7 @@ export interface ConnectionOptions {
   readonly requireObjectFirst: boolean;
   /**
    * Limit of unsent output. Beyond it, the peer counts as too slow and is disconnected. This
-   * includes the current turn's output, so check `bufferedBytes` before sending a lot.
+   * includes the current iteration's output, so check `bufferedBytes` before sending a lot.
    */
   readonly outputBytesMax: number;
   /**
@@ -71,8 +71,8 @@ const KEEP_ALIVE_MS = 30_000;
  */
 const CLIENT_OUTPUT_BYTES = 1024 * 1024;
 /**
- * With backpressure: this much output is written before the turn ends. The kernel takes most of it,
- * so a large change for thousands of watchers is not in our memory thousands of times.
+ * With backpressure: this much output is written before the iteration ends. The kernel takes most
+ * of it, so a large change for thousands of watchers is not in our memory thousands of times.
  */
 const CLIENT_WRITE_BYTES = 64 * 1024;
 
@@ -109,7 +109,7 @@ export class NdjsonConnection implements PausableConnection, Holder {
   #chunks: (string | Uint8Array)[] = [];
   #chunkBytes = 0;
   #output = "";
-  /** Sends the output at the end of this turn. */
+  /** Sends the output at the end of this iteration. */
   #flushing: NodeJS.Immediate | undefined;
   /** Answers that wait until the client has read earlier ones. */
   #delayed: DelayedAnswer[] = [];
@@ -136,8 +136,8 @@ export class NdjsonConnection implements PausableConnection, Holder {
   }
 
   /**
-   * Starts reading. Call it once, in the same turn as the constructor: until then, the socket has
-   * no error listener.
+   * Starts reading. Call it once, in the same iteration as the constructor: until then, the socket
+   * has no error listener.
    */
   start(handlers: ConnectionHandlers): void {
     assert(this.#handlers === null, "a connection is started once");
@@ -214,7 +214,7 @@ export class NdjsonConnection implements PausableConnection, Holder {
     this.#backpressure?.memory.update(this, true); // the pause was not its fault
   }
 
-  /** Sends a message at the end of this turn. Does nothing after `close`. */
+  /** Sends a message at the end of this iteration. Does nothing after `close`. */
   send(message: object): void {
     if (this.#backpressure === undefined || !this.#isBacklogged) return this.#sendNow(message);
     if (this.#state !== "open") return;
@@ -321,13 +321,13 @@ export class NdjsonConnection implements PausableConnection, Holder {
     this.destroy(reason);
   }
 
-  /** Sends the output now instead of at the end of the turn. */
+  /** Sends the output now instead of at the end of the iteration. */
   flush(): void {
     if (this.#chunks.length > 0 || this.#output !== "") this.#flush();
   }
 
   #flush(): void {
-    clearImmediate(this.#flushing); // or the event loop would turn once more for nothing
+    clearImmediate(this.#flushing); // or the event loop would run once more for nothing
     this.#flushing = undefined;
     if (this.#state !== "open" || (this.#output === "" && this.#chunks.length === 0)) return;
     this.#write();

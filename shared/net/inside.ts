@@ -3,7 +3,7 @@
 //
 // A pipe behaves like a TCP socket: it keeps the order, delivers in chunks, can be half-closed, and
 // holds data back while its reader is paused. It delivers in a microtask. That cannot starve the
-// event loop, because every request waits for the end of a turn before it is sent.
+// event loop, because every request waits for the end of an iteration before it is sent.
 //
 // Nothing leaves this network. An address at which no part listens refuses the connection.
 

@@ -5,8 +5,8 @@
 // evicted, which frees its memory at once. A `Reservation` belongs to a running request, which
 // cannot be stopped from outside, so it is refused when it grows.
 //
-// Beyond the budget, stalled holders go first. Then it is the turn of the tokens that use more than
-// an equal share, so one application cannot displace another.
+// Beyond the budget, stalled holders go first. Next are the tokens that use more than an equal
+// share, so one application cannot displace another.
 
 import { getHeapStatistics } from "node:v8";
 import { KvError } from "../errors.ts";

@@ -3,9 +3,10 @@
 // The lock is a listening Unix socket in the directory, so it ends with the process. Unlike a pid
 // file, it is safe from pid reuse, and it works between containers that share the directory.
 //
-// A killed process leaves the file behind, and replacing it is not atomic. So processes take turns:
-// each listens on a claim of its own first, and continues only if no other claim is alive. Of two
-// that overlap, the later one sees the earlier one. A claim lasts only until the lock is taken.
+// A killed process leaves the file behind, and replacing it is not atomic. So that step needs
+// mutual exclusion: each process listens on a claim of its own first, and continues only if no
+// other claim is alive. Of two that overlap, the later one sees the earlier one. A claim lasts only
+// until the lock is taken.
 //
 // A dead or missing socket does not always prove that the directory is free, so the winner also
 // needs the kernel's lock (kernel-lock.ts). macOS refuses connections to a suspended process once
@@ -55,11 +56,11 @@ export async function lockHolder(directory: string): Promise<string | undefined>
 
 /** @throws DirectoryInUseError if another process has locked it */
 export async function lockDirectory(directory: string): Promise<DirectoryLock> {
-  const held = [process.platform === "win32" ? await takeKernelLock(directory) : await takeInTurn(directory)];
+  const held = [process.platform === "win32" ? await takeKernelLock(directory) : await takeWithClaim(directory)];
   return { release: async () => held.pop()?.close() };
 }
 
-async function takeInTurn(directory: string): Promise<Held> {
+async function takeWithClaim(directory: string): Promise<Held> {
   for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt++) {
     await checkNoListener(directory); // so that a process that waits changes no files
     const name = `lock-${randomBytes(6).toString("hex")}.sock`;
@@ -71,13 +72,13 @@ async function takeInTurn(directory: string): Promise<Held> {
     }
     await sleep(randomInt(attempt * BACKOFF_STEP_MS));
   }
-  throw new DirectoryInUseError(directory, ""); // by a process that is suspended in its turn
+  throw new DirectoryInUseError(directory, ""); // by a process that is suspended while it holds a claim
 }
 
 /**
  * If it is the only live claim, this also deletes the dead ones. A claim looks dead between `bind`
- * and `listen`, so it may be deleted by mistake. That happens only in another process's turn: its
- * owner either finds that turn's claim, or finds afterwards that its own is gone.
+ * and `listen`, so it may be deleted by mistake. That happens only while another process holds a
+ * claim. The owner either finds that other claim, or finds afterwards that its own is gone.
  */
 async function isOnlyClaim(directory: string, own: string): Promise<boolean> {
   const names = readdirSync(directory).filter((name) => CLAIM.test(name) && name !== own);
@@ -88,7 +89,7 @@ async function isOnlyClaim(directory: string, own: string): Promise<boolean> {
   return true;
 }
 
-/** Only for the process whose turn it is. */
+/** Only for the process that holds the only live claim. */
 async function take(directory: string): Promise<Held> {
   const file = join(directory, LOCK_FILE);
   const wasThere = inodeOf(file) !== undefined;

@@ -53,6 +53,6 @@ export function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
 }
 
 /** Resolves after the event loop has polled for I/O. */
-export function nextTurn(): Promise<void> {
+export function nextIteration(): Promise<void> {
   return new Promise((resolve) => void setImmediate(resolve));
 }

@@ -61,7 +61,7 @@ export interface Engine {
   version(slot: number, key: string, handle?: number, below?: Version): Version | undefined;
   /**
    * Finds many registers at once, which is faster than one by one. Pass the results to `read` and
-   * `version` before the event loop turns. Undefined if the engine gains nothing from it.
+   * `version` in the same event loop iteration. Undefined if the engine gains nothing from it.
    */
   locate(registers: readonly RegisterKey[]): readonly number[] | undefined;
   /**
@@ -188,7 +188,7 @@ export interface RegisterKey {
   readonly key: string;
 }
 
-/** One row of a listing. Valid until the event loop turns: its memory may be reused. */
+/** One row of a listing. Valid for this event loop iteration: its memory may be reused. */
 export interface ListedEntry {
   readonly key: string;
   readonly version: Version;

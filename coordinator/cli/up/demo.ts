@@ -315,10 +315,10 @@ class DemoLoad {
 
   /** Writes a new key and reads it back, in a loop. No other caller uses these keys. */
   async #call(caller: number): Promise<void> {
-    let turn = 0;
+    let round = 0;
     while (this.#isRunning) {
-      turn++;
-      const [key, value] = [`demo:${caller}:${turn}`, `value ${turn} of caller ${caller}`];
+      round++;
+      const [key, value] = [`demo:${caller}:${round}`, `value ${round} of caller ${caller}`];
       await this.#count(async () => {
         await this.#client.put(key, value);
         this.#acknowledged.set(key, value);

@@ -122,7 +122,7 @@ export class StateLog {
   #ballot: Ballot;
   #state: ClusterState;
   /** Resolves when the last queued change has finished. */
-  #turn: Future<void>;
+  #lastChange: Future<void>;
 
   /** @param accepted Called with every accepted state. */
   constructor(agreement: Agreement, leading: Leadership, won: AcceptedState, accepted: (state: ClusterState) => void) {
@@ -131,8 +131,8 @@ export class StateLog {
     this.#accepted = accepted;
     this.#ballot = won.ballot;
     this.#state = won.state;
-    this.#turn = new Future();
-    this.#turn.resolve();
+    this.#lastChange = new Future();
+    this.#lastChange.resolve();
   }
 
   get state(): ClusterState {
@@ -144,14 +144,14 @@ export class StateLog {
   }
 
   /**
-   * Changes the state. `change` gets the newest accepted state when its turn comes, and may return
+   * Changes the state. `change` gets the newest accepted state when it is dequeued, and may return
    * it unchanged. Returns false if the leadership ended first. Then the change may still be
    * accepted by a later leader.
    */
   *propose(change: (state: ClusterState) => ClusterState): Coroutine<boolean> {
-    const before = this.#turn;
+    const before = this.#lastChange;
     const done = new Future<void>();
-    this.#turn = done;
+    this.#lastChange = done;
     yield* wait(before);
     try {
       if (!this.#leading.active()) return false;

@@ -25,8 +25,8 @@ import type { Replies } from "../replies.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 import { emptyTotals, Subscriptions } from "./subscriptions.ts";
 
-/** About 5 ms of matching. Then requests wait for a later turn, so that keys are served, too. */
-const STEPS_PER_TURN = 1_000_000;
+/** About 5 ms of matching. Then requests wait for a later iteration, so keys are served, too. */
+const STEPS_PER_ITERATION = 1_000_000;
 /** Estimated memory of a request or message, without its text. */
 const OVERHEAD_BYTES = 128;
 const CHECK_INTERVAL_MS = 1_000;
@@ -68,10 +68,10 @@ export class Relay {
   readonly #ports = new Map<ClientNumber, Port>();
   readonly #namespaces = new Map<string | undefined, Namespace>();
   readonly #totals = emptyTotals();
-  /** Requests that wait for the lease, or for the next turn. */
+  /** Requests that wait for the lease, or for the next iteration. */
   #queue: Queued[] = [];
   #queuedBytes = 0;
-  readonly #work: StepBudget = { stepsLeft: STEPS_PER_TURN };
+  readonly #work: StepBudget = { stepsLeft: STEPS_PER_ITERATION };
   #checkedAt = 0;
   /** When the lease was first seen to have run out. Undefined: it has been renewed. */
   #lapsedAt: number | undefined;
@@ -106,15 +106,15 @@ export class Relay {
     if (port) this.#end(port, "the connection was closed");
   }
 
-  /** Called at the end of every turn. Heartbeats cause five turns a second. */
-  turnEnded(): void {
+  /** Called at the end of every event loop iteration. Heartbeats cause five a second. */
+  iterationEnded(): void {
     const { active, epoch } = this.leader;
     if (!active) return this.#endAll("the leadership has ended");
     if (this.#isCutOff()) return this.#endAll("the leader reaches no majority");
     this.#endSilentPorts();
     this.#executeQueued();
-    if (this.#work.stepsLeft <= 0) epoch.timers.after(1, () => {}); // causes the next turn
-    this.#work.stepsLeft = STEPS_PER_TURN;
+    if (this.#work.stepsLeft <= 0) epoch.timers.after(1, () => {}); // causes the next iteration
+    this.#work.stepsLeft = STEPS_PER_ITERATION;
   }
 
   get #mayExecute(): boolean {

@@ -69,7 +69,7 @@ export class AntiEntropy {
   #idleAt = 0;
   #repairing = false;
   /**
-   * Which node's slots come first. The others would get no turn if many of these failed each time.
+   * Which node's slots come first. The others would starve if many of these failed each time.
    */
   #firstNode = 0;
 

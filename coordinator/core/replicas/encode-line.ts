@@ -18,9 +18,9 @@ const SHARED_VALUE_MIN = 16 * 1024;
 
 export class LineEncoder {
   readonly #toUtf8: (text: string) => Uint8Array;
-  /** The writes of this turn as text. */
+  /** The writes of this event loop iteration as text. */
   #writes = new Map<DataOp, string>();
-  /** The lists of writes of this turn as bytes. */
+  /** The lists of writes of this iteration as bytes. */
   #lists: { readonly ops: readonly DataOp[]; readonly rest: readonly Uint8Array[] }[] = [];
 
   constructor(toUtf8: (text: string) => Uint8Array) {
@@ -41,7 +41,7 @@ export class LineEncoder {
     return { head, rest: this.#restOf(ops) };
   }
 
-  /** Drops the cached encodings at the end of a turn. */
+  /** Drops the cached encodings at the end of an iteration. */
   clear(): void {
     // New objects: a cleared Map that has reached the old generation of the heap would keep the
     // next operations alive.

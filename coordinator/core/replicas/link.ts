@@ -1,9 +1,9 @@
 // Sends the coordinator's requests to one storage node, and matches the answers to their callers.
 //
-// Operations that are queued during one turn of the event loop are batched at its end: one line
-// with all reads, one with all writes. There are three connections, to avoid head-of-line blocking
-// behind large values: `data` for operations, `bulk` for those with large values, and `control` for
-// votes, handshakes and pings.
+// Operations that are queued during one iteration of the event loop are batched at its end: one
+// line with all reads, one with all writes. There are three connections, to avoid head-of-line
+// blocking behind large values: `data` for operations, `bulk` for those with large values, and
+// `control` for votes, handshakes and pings.
 //
 // Nothing is sent twice on an open connection, because TCP delivers it. If the node owes an answer
 // and is silent for a second, `Links` opens new connections.
@@ -146,7 +146,8 @@ export class Link {
   // Sending.
 
   /**
-   * Sends an operation at the end of this turn. Refuses it at once if the node cannot be reached.
+   * Sends an operation at the end of this iteration. Refuses it at once if the node cannot be
+   * reached.
    */
   enqueue(op: DataOp, listener: OpListener): void {
     const node = this.#target?.node;
@@ -191,7 +192,7 @@ export class Link {
     return future;
   }
 
-  /** The turn has ended: sends what was queued. */
+  /** The event loop iteration has ended: sends what was queued. */
   flush(): void {
     if (!this.#reads.empty || !this.#writes.empty || !this.#bulkWrites.empty) this.#flushLines();
   }

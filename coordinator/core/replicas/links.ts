@@ -123,7 +123,7 @@ export class Links {
     link.received(message);
   }
 
-  /** The turn has ended: sends what was queued. */
+  /** The event loop iteration has ended: sends what was queued. */
   flush(): void {
     for (const link of this.#links.values()) link.flush();
   }

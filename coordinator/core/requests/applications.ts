@@ -1,7 +1,7 @@
 // Handles the requests that list and change applications and their tokens.
 //
 // A change is a change of the cluster state, so it is answered once a majority of the voters has it
-// (A1). It is checked against the newest state when its turn comes. The leader creates each token,
+// (A1). It is checked against the newest state when it is dequeued. The leader creates each token,
 // and keeps only its hash.
 
 import { KvError } from "../../../shared/errors.ts";

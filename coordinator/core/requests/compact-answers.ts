@@ -1,5 +1,5 @@
 // Batches the answers to plain puts, deletes, gets and increments, and sends them as one line per
-// turn of the event loop. Only clients that asked for such lines in their hello get them. The
+// iteration of the event loop. Only clients that asked for such lines in their hello get them. The
 // format is in shared/protocol/compact.ts.
 import { valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
@@ -61,7 +61,7 @@ export class CompactAnswers {
     return true;
   }
 
-  /** Sends everything. Called at the end of a turn. */
+  /** Sends everything. Called at the end of an iteration. */
   flush(): void {
     for (const [client, line] of this.#lines) this.#sendLine(client, line);
   }

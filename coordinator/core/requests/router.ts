@@ -142,9 +142,9 @@ export class Router {
     this.#callers.tableChanged(table, (client, error) => this.#watches?.end(client, error));
   }
 
-  /** Sends the answers that were collected in this turn. */
+  /** Sends the answers that were collected in this event loop iteration. */
   flush(): void {
-    this.#relay?.turnEnded();
+    this.#relay?.iterationEnded();
     this.#compact.flush();
     this.#staleConnections.leaderChanged(this.#host.leader());
   }
@@ -316,7 +316,7 @@ export class Router {
 
   #relayOf(leader: Leader): Relay {
     if (this.#relay?.leader === leader) return this.#relay;
-    this.#relay?.turnEnded(); // ends the streams of the earlier leadership
+    this.#relay?.iterationEnded(); // ends the streams of the earlier leadership
     this.#relay = new Relay(leader, { ...this.#replies, canReceive: (client) => this.canReceive(client) });
     return this.#relay;
   }

@@ -46,7 +46,7 @@ export class StaleConnectionCheck {
   }
 
   /**
-   * Called at the end of every turn.
+   * Called at the end of every event loop iteration.
    * @param leader The current leadership of this process, if any.
    */
   leaderChanged(leader: object | undefined): void {

@@ -22,7 +22,7 @@ import { parseCursor, rangeOf, scanRange } from "./scan.ts";
 
 /** Parts that a node is asked for. It only returns that many if they are cached. */
 const PARTS_AT_ONCE = 256;
-/** A page that has made progress ends after this time, so that waiting scans get their turn. */
+/** A page that has made progress ends after this time, so that waiting scans do not starve. */
 const PAGE_MS = 100;
 
 type Body = Omit<ScanAnswer, "id">;

@@ -16,7 +16,10 @@ export class SettledVersions {
   /** Earlier groups that have or had open writes. */
   readonly #older: WriteGroup[] = [];
 
-  /** A write is sent, in the turn in which it got its version. Pass the group to `settled`. */
+  /**
+   * A write is sent, in the event loop iteration in which it got its version. Pass the group to
+   * `settled`.
+   */
   began(): WriteGroup {
     this.#current.open++;
     return this.#current;

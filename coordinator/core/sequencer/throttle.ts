@@ -27,7 +27,7 @@ export class Throttle {
   readonly #timers: Timers;
   readonly #clients: Readonly<ClientLoad>;
   /** Resolves when the current step has finished its pause. */
-  #turn: Future<void> | undefined;
+  #currentStep: Future<void> | undefined;
 
   constructor(timers: Timers, clients: Readonly<ClientLoad>) {
     this.#timers = timers;
@@ -39,20 +39,20 @@ export class Throttle {
     return inFlight > 0 || this.#timers.now - idleSince < IDLE_AFTER_MS;
   }
 
-  /** Waits for its turn, runs one step, and pauses. A step must not start another one. */
+  /** Waits for the current step, runs one step, and pauses. A step must not start another one. */
   *run<T>(work: () => Coroutine<T>): Coroutine<T> {
-    while (this.#turn && this.clientsActive) yield* wait(this.#turn);
+    while (this.#currentStep && this.clientsActive) yield* wait(this.#currentStep);
     if (!this.clientsActive) return yield* work();
-    const turn = new Future<void>();
-    this.#turn = turn;
+    const finished = new Future<void>();
+    this.#currentStep = finished;
     try {
       const startedAt = this.#timers.now;
       const done = yield* work();
       if (this.clientsActive) yield* wait(sleep(this.#timers, pauseAfter(this.#timers.now - startedAt)));
       return done;
     } finally {
-      this.#turn = undefined;
-      turn.resolve();
+      this.#currentStep = undefined;
+      finished.resolve();
     }
   }
 }

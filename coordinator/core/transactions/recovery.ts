@@ -67,7 +67,7 @@ interface OpenTransaction {
 export class TransactionRecovery {
   readonly #epoch: Epoch;
   readonly #journals: Journals;
-  /** The slots that are not taken over yet, in the order of their turns. */
+  /** The slots that are not taken over yet, in the order in which they are tried. */
   readonly #slots: Set<Slot>;
   /** Rewrites in flight. */
   #writing = 0;
@@ -206,7 +206,7 @@ export class TransactionRecovery {
       this.#answerArrived.resolve();
       if (type === "written") return this.#adopt(slot, newest);
       this.#readings.delete(slot.slot);
-      // Slots that keep failing must not take every turn from the others.
+      // Slots that keep failing must not starve the others.
       if (this.#slots.delete(slot)) this.#slots.add(slot);
     });
   }

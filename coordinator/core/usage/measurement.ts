@@ -62,7 +62,7 @@ export class Measurement {
     const answers = yield* askNodes(this.#epoch, true);
     const { sizeOf } = slotSizes(this.#epoch, answers);
     this.#reported = new Map([...answers].map(([id, answer]) => [id, sizesIn(answer)]));
-    // A slot of unknown size is not empty. Its replicas may be back when its turn comes.
+    // A slot of unknown size is not empty. Its replicas may be back when it is measured.
     const isKnown = (id: NodeId, slot: number): boolean =>
       this.#reported.get(id) !== undefined && this.#epoch.peers.get(id)?.confirmed[slot] === 1;
     this.#sizes = this.#epoch.slots.map(({ slot, members }) =>

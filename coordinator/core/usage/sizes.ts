@@ -63,15 +63,15 @@ export class Sizes {
       const text = `${USAGES_WAITING_MAX} measurements are waiting, which is the limit: try again in a moment`;
       throw new KvError("OVERLOADED", text);
     }
-    return this.#inTurn(this.#usage(request, this.epoch.timers.now));
+    return this.#withPermit(this.#usage(request, this.epoch.timers.now));
   }
 
-  *#inTurn<Result>(work: Coroutine<Result>): Coroutine<Result> {
+  *#withPermit<Result>(work: Coroutine<Result>): Coroutine<Result> {
     if (this.#running < USAGES_MAX) this.#running++;
     else {
-      const turn = new Future<void>();
-      this.#waiting.push(turn);
-      yield* wait(turn);
+      const permit = new Future<void>();
+      this.#waiting.push(permit);
+      yield* wait(permit);
     }
     const result = yield* work;
     const next = this.#waiting.shift();

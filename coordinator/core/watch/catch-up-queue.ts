@@ -1,8 +1,8 @@
 // Decides when the watchers that are behind get their catch-ups, and which of them share one.
 //
-// Connections take turns, so a client that opens 100,000 watches delays another by little. All
-// catch-ups together have a fixed number of listings and reads in flight. One that waits for a slot
-// holds none of them, and none ever waits for a client (W10).
+// Connections are served round-robin, so a client that opens 100,000 watches delays another by
+// little. All catch-ups together have a fixed number of listings and reads in flight. One that
+// waits for a slot holds none of them, and none ever waits for a client (W10).
 //
 // The waiting watchers of a prefix share a catch-up. So do many prefixes of one connection that are
 // spread over all slots, because each alone would have the nodes search every slot.
@@ -43,8 +43,8 @@ export class CatchUpQueue {
   readonly #waiting = new Map<Outlet, Waiting>();
   /** The same watchers, as far as they have not begun. */
   readonly #byPrefix = new PrefixIndex<Watcher>();
-  /** A backlogged outlet loses its turn until `drained` is called. */
-  readonly #turns = new SetQueue<Outlet>();
+  /** A backlogged outlet is skipped until `drained` is called. */
+  readonly #ready = new SetQueue<Outlet>();
   #isWorking = false;
   #backingOff = 0;
 
@@ -82,13 +82,13 @@ export class CatchUpQueue {
     this.#byPrefix.delete(prefix, watcher);
     if (waiting.watchers.size > 0) return;
     this.#waiting.delete(outlet);
-    this.#turns.delete(outlet);
+    this.#ready.delete(outlet);
   }
 
   /** The outlet may have capacity again. */
   drained(outlet: Outlet): void {
     if (!this.#waiting.has(outlet)) return;
-    this.#turns.add(outlet);
+    this.#ready.add(outlet);
     if (!this.#isWorking) run(this.#work());
   }
 
@@ -97,11 +97,11 @@ export class CatchUpQueue {
     const { timers } = leader.epoch;
     this.#isWorking = true;
     yield* wait(sleep(timers, 0)); // watchers that arrive together can share a catch-up
-    for (let count = 1; this.#turns.size > 0 && leader.active; count++) {
+    for (let count = 1; this.#ready.size > 0 && leader.active; count++) {
       // Queues behind the catch-ups that are running, which keeps their number small.
       yield* permits.acquire(1);
       permits.release(1);
-      const outlet = this.#turns.shift();
+      const outlet = this.#ready.shift();
       if (outlet?.canReceive === true) this.#serve(outlet);
       if (count % PERMITS === 0) yield* wait(sleep(timers, 1)); // those that fail at once never wait
     }
@@ -117,7 +117,7 @@ export class CatchUpQueue {
       ? rest.watchers.filter((other) => other.rest === rest && canReceive(other))
       : this.#sharingWith(first, waiting);
     for (const watcher of watchers) this.delete(watcher);
-    if (this.#waiting.has(outlet)) this.#turns.add(outlet);
+    if (this.#waiting.has(outlet)) this.#ready.add(outlet);
     if (!rest) this.#begin(watchers);
     run(this.#catchUp(watchers, rest?.ranges ?? [slotsOf(first.prefix, this.#host.leader.state.seed)]));
   }

@@ -57,7 +57,7 @@ export class LocalConnection implements SessionConnection {
     queueMicrotask(() => handlers?.closed(reason));
   }
 
-  /** The core is in the middle of its turn, so the session gets the answers after it. */
+  /** The core is still handling events, so the session gets the answers afterwards. */
   #answered(answer: RawAnswer): void {
     this.receivedBytes++;
     if (this.#answers.push(answer) === 1) queueMicrotask(() => this.#deliver());

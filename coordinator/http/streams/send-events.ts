@@ -18,7 +18,7 @@ import type { FastifyReply } from "fastify";
 import type { Message, StreamReader } from "../../../shared/client/client.ts";
 import { Stream } from "../../../shared/client/streams/stream.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { clearInterval, clearTimeout, nextTurn, setInterval, setTimeout } from "../../../shared/process/timers.ts";
+import { clearInterval, clearTimeout, nextIteration, setInterval, setTimeout } from "../../../shared/process/timers.ts";
 import { problemOf } from "../answers.ts";
 import { countWithOutput } from "../client-memory.ts";
 import { beginEvents, positionEvent, RETRY_MS } from "../watch.ts";
@@ -66,7 +66,7 @@ export async function sendEvents(
     if (isResumed && startId !== after) throw firstExpired(name, startId);
     const messages = reader[Symbol.asyncIterator]();
     const asked = [messages.next()]; // `pump` takes it out, so that it is not kept to the end
-    await Promise.race([...asked, nextTurn()]); // a first message that is unreadable needs a status
+    await Promise.race([...asked, nextIteration()]); // a first message that is unreadable needs a status
     const output = beginEvents(reply);
     write(output, `retry: ${RETRY_MS}\n${positionEvent(startId)}`);
     comments = setInterval(() => output.writableNeedDrain || write(output, ":\n\n"), commentMs);

@@ -1,11 +1,11 @@
 // Keeps the messages of one connection in order, and behind its earlier requests.
 //
 // Pipelined requests run concurrently. But a subscriber that reacts to a message must find what
-// the publisher wrote before it. So each request takes a turn, and its messages leave once all
+// the publisher wrote before it. So each request takes a ticket, and its messages leave once all
 // earlier requests have ended or sent theirs. Only messages wait: a pipeline that alternates
 // between SET and PUBLISH still runs its writes concurrently.
 
-export interface Turn {
+export interface Ticket {
   /** Whether the request has ended, or has sent its messages. */
   isOver: boolean;
   /** Sends its messages. Set when they are ready. */
@@ -13,37 +13,39 @@ export interface Turn {
 }
 
 export class PublishOrder {
-  /** The turn of the request that began last. */
-  latest: Turn = { isOver: true, send: undefined };
+  /** The ticket of the request that began last. */
+  latest: Ticket = { isOver: true, send: undefined };
   /** In the order of the requests, from the first one that is not over. */
-  readonly #turns: Turn[] = [];
+  readonly #tickets: Ticket[] = [];
 
-  begin(): Turn {
+  begin(): Ticket {
     this.latest = { isOver: false, send: undefined };
-    this.#turns.push(this.latest);
+    this.#tickets.push(this.latest);
     return this.latest;
   }
 
-  end(turn: Turn): void {
-    turn.isOver = true;
+  end(ticket: Ticket): void {
+    ticket.isOver = true;
     this.#advance();
   }
 
-  /** Calls `send` as soon as all earlier turns are over. Later turns do not wait for its result. */
-  inTurn<Result>(turn: Turn, send: () => Promise<Result>): Promise<Result> {
-    if (turn.isOver) return send();
+  /**
+   * Calls `send` as soon as all earlier tickets are over. Later ones do not wait for its result.
+   */
+  inOrder<Result>(ticket: Ticket, send: () => Promise<Result>): Promise<Result> {
+    if (ticket.isOver) return send();
     return new Promise((resolve) => {
-      turn.send = () => resolve(send());
+      ticket.send = () => resolve(send());
       this.#advance();
     });
   }
 
   #advance(): void {
-    for (let turn = this.#turns[0]; turn !== undefined; turn = this.#turns[0]) {
-      if (!turn.isOver && turn.send === undefined) return;
-      this.#turns.shift();
-      turn.isOver = true;
-      turn.send?.();
+    for (let ticket = this.#tickets[0]; ticket !== undefined; ticket = this.#tickets[0]) {
+      if (!ticket.isOver && ticket.send === undefined) return;
+      this.#tickets.shift();
+      ticket.isOver = true;
+      ticket.send?.();
     }
   }
 }

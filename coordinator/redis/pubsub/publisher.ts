@@ -30,7 +30,7 @@ export class Publisher {
   async publish({ channel, payload }: Message): Promise<number> {
     const { channels } = this.#hub;
     try {
-      return await this.order.inTurn(this.order.latest, () => channels.publish(channel, payload));
+      return await this.order.inOrder(this.order.latest, () => channels.publish(channel, payload));
     } catch (error) {
       if (!(error instanceof KvError && error.outcome === "unknown")) throw error;
       this.#hub.warn("a message may be lost, and PUBLISH has answered 0", error.message);
@@ -45,7 +45,7 @@ export class Publisher {
    * @throws what `commit` throws. Then nothing is sent
    */
   async afterCommit<Result>(commit: (stage: Stage) => Promise<Result>, enclosing?: Outbox): Promise<Result> {
-    const turn = this.order.latest;
+    const ticket = this.order.latest;
     let staged: readonly Message[] = [];
     const result = await commit((messages) => {
       for (const { channel, payload } of messages) this.#hub.channels.checkMessage(channel, payload);
@@ -53,7 +53,7 @@ export class Publisher {
     });
     if (enclosing !== undefined) for (const message of staged) enclosing.add(message);
     else if (staged.length > 0)
-      await this.order.inTurn(turn, () => Promise.all(staged.map((message) => this.#sendCommitted(message))));
+      await this.order.inOrder(ticket, () => Promise.all(staged.map((message) => this.#sendCommitted(message))));
     return result;
   }
 

@@ -44,10 +44,10 @@ export class EtcdGateway {
   async call(request: EtcdRequest): Promise<EtcdAnswer> {
     const endsAt = monotonicMs() + CALL_MS_MAX;
     let message = "";
-    for (let turn = 0; turn < this.#endpoints.length; turn++) {
-      const member = (this.#first + turn) % this.#endpoints.length;
+    for (let attempt = 0; attempt < this.#endpoints.length; attempt++) {
+      const member = (this.#first + attempt) % this.#endpoints.length;
       const endpoint = this.#endpoints[member] ?? "";
-      const isLast = turn === this.#endpoints.length - 1;
+      const isLast = attempt === this.#endpoints.length - 1;
       const leftMs = Math.min(isLast ? CALL_MS_MAX : MEMBER_MS_MAX, endsAt - monotonicMs());
       if (leftMs <= 0 || this.#closed) break;
       try {

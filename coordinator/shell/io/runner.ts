@@ -29,7 +29,7 @@ const PROGRESS_INTERVAL_MS = { terminal: 200, lines: 2_000 };
 const BULK_RETRIES = { pauseMs: 1_000, attemptsMax: 10, shouldRetry: isRetryable };
 
 /** The state of one run of a command. */
-interface Turn {
+interface Invocation {
   /** Aborts when the command has ended, or was interrupted. */
   readonly over: AbortController;
   /** How many keys it has stored. */
@@ -94,9 +94,9 @@ export class Runner {
       return this.#fail(error, undefined, json, { advice });
     }
     json = this.#options.json || parsed.json;
-    const turn: Turn = { over: new AbortController(), stored: 0 };
+    const invocation: Invocation = { over: new AbortController(), stored: 0 };
     try {
-      const { notes = [], ...result } = await this.#runWithInterrupt(parsed, json, turn);
+      const { notes = [], ...result } = await this.#runWithInterrupt(parsed, json, invocation);
       const isSingle = this.#streams.mode === "command";
       const reply = { ...result, notes: isSingle ? [...notes, ...sessionNote(parsed.command)] : notes };
       this.#print(
@@ -109,21 +109,21 @@ export class Runner {
     } catch (error) {
       // The reader has closed the pipe (`| head -1`), so the missing output does not matter.
       if (this.#exiting && parsed.command.writes !== true) return 0;
-      return this.#fail(error, parsed, json, { advice: await this.#adviceFor(error, parsed), ...doneIn(turn) });
+      return this.#fail(error, parsed, json, { advice: await this.#adviceFor(error, parsed), ...doneIn(invocation) });
     }
   }
 
   /** On Ctrl-C, stops waiting for the answer. This undoes nothing. */
-  async #runWithInterrupt(parsed: ParsedCommand, json: boolean, turn: Turn): Promise<Reply> {
+  async #runWithInterrupt(parsed: ParsedCommand, json: boolean, invocation: Invocation): Promise<Reply> {
     let stopListening: (() => void) | undefined;
     // Outside the interactive shell, Ctrl-C ends the process. A bulk write first says how far it
     // is.
     const reportOnSignal = (): void => {
-      stopListening ??= beforeSignal(() => this.#fail(new InterruptedError(), parsed, json, doneIn(turn)));
+      stopListening ??= beforeSignal(() => this.#fail(new InterruptedError(), parsed, json, doneIn(invocation)));
     };
     const reached = (stage: Stage): void => {
-      turn.stage = stage;
-      if (stage.writes && !turn.over.signal.aborted) reportOnSignal();
+      invocation.stage = stage;
+      if (stage.writes && !invocation.over.signal.aborted) reportOnSignal();
     };
     const interrupted = new Promise<never>((_resolve, reject) => {
       if (this.#streams.mode === "terminal")
@@ -131,10 +131,10 @@ export class Runner {
       else if (parsed.command.repeatable === true) reportOnSignal();
     });
     try {
-      const running = parsed.command.run(this.#context(json, turn, reached), parsed.args);
+      const running = parsed.command.run(this.#context(json, invocation, reached), parsed.args);
       return await Promise.race([running, interrupted]);
     } finally {
-      turn.over.abort();
+      invocation.over.abort();
       stopListening?.();
     }
   }
@@ -192,10 +192,10 @@ export class Runner {
     );
   }
 
-  #context(json: boolean, turn: Turn, reached: ShellContext["reached"]): ShellContext {
+  #context(json: boolean, invocation: Invocation, reached: ShellContext["reached"]): ShellContext {
     const [options, streams, connection] = [this.#options, this.#streams, this.#connection];
     const call = connection.call.bind(connection);
-    const { signal } = turn.over;
+    const { signal } = invocation.over;
     const level = (): Level => this.#level;
     const isCancelled = (): boolean => signal.aborted || this.#exiting;
     let reportedAtMs = performance.now();
@@ -236,7 +236,7 @@ export class Runner {
       openRedis: async (source) => await (await import("./redis/source.ts")).openRedis(source),
       progress,
       countStored: () => {
-        turn.stored++;
+        invocation.stored++;
       },
       reached,
       warn: (text) => {
@@ -291,7 +291,7 @@ function forOperators({ name }: CommandSpec): KvError {
   return new KvError("FORBIDDEN", `${name} is for operators, and this is an application's token; see \`help\``);
 }
 
-function doneIn({ stored, stage }: Turn): Pick<Turn, "stored"> & Partial<Stage> {
+function doneIn({ stored, stage }: Invocation): Pick<Invocation, "stored"> & Partial<Stage> {
   return { stored, ...stage };
 }
 

@@ -103,7 +103,7 @@ export class RelayedChannels implements Channels {
   readonly #members = new Map<Subscriber, Member>();
   readonly #topics = new Topics<Set<Member>>();
   #lastMemberId = 0;
-  /** Calls that wait for the end of the turn, or for a link. */
+  /** Calls that wait for the end of the event loop iteration, or for a link. */
   #queue: (Publish | Question)[] = [];
   /** Calls that the ending link has given back. They are older than those in the queue. */
   #returned: (Publish | Question)[] = [];

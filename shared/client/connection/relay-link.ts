@@ -72,7 +72,7 @@ export class RelayLink {
     this.#submit(message, undefined, settled);
   }
 
-  /** Sends now, instead of at the end of the turn. */
+  /** Sends now, instead of at the end of the event loop iteration. */
   flush(): void {
     this.#session.flush();
   }

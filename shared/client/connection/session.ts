@@ -1,10 +1,17 @@
 // A connection to one coordinator or storage node: the handshake, then pipelined requests.
 //
-// Requests from one turn of the event loop are sent as a batch. A session never retries, and does
-// not track the leader: see ../requests/operation.ts and leader-finder.ts.
+// Requests from one iteration of the event loop are sent as a batch. A session never retries, and
+// does not track the leader: see ../requests/operation.ts and leader-finder.ts.
 
 import { KvError } from "../../errors.ts";
-import { clearInterval, clearTimeout, nextTurn, setImmediate, setInterval, setTimeout } from "../../process/timers.ts";
+import {
+  clearInterval,
+  clearTimeout,
+  nextIteration,
+  setImmediate,
+  setInterval,
+  setTimeout,
+} from "../../process/timers.ts";
 import { changesKeys } from "../../protocol/operations.ts";
 import { DEADLINE_MS_DEFAULT, lineBytesMax, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
 import type { Credentials } from "../../net/auth.ts";
@@ -241,7 +248,7 @@ export class Session {
     const timeoutMs = Math.max(SILENT_MS_MAX, this.#calls.largeUntilMs - monotonicMs());
     await this.call({ op: "ping" }, undefined, { timeoutMs }).catch(() => {}); // any answer will do
     // If this process was paused, the reply may be waiting in the socket buffer.
-    await nextTurn();
+    await nextIteration();
     this.#isPinging = false;
     const isSilent = this.#chunksReceived === chunksReceived && this.receivedBytes === receivedBytes;
     if (!this.open || this.#connection.isPaused || !isSilent) return;
@@ -324,7 +331,9 @@ export class Session {
     if (!this.#isNode) this.#calls.useCompactLines();
   }
 
-  /** Flushes at the end of the turn. A full line is sent at once, so the peer can start on it. */
+  /**
+   * Flushes at the end of the iteration. A full line is sent at once, so the peer can start on it.
+   */
   #scheduleFlush(): void {
     if (!this.#calls.canSend) return;
     if (this.#calls.waiting >= LINE_OPS_MAX) this.flush();
@@ -397,7 +406,7 @@ export const CONNECTION = {
 } as const;
 
 /**
- * Makes one attempt to connect. The caller must `start` the connection in the same turn.
+ * Makes one attempt to connect. The caller must `start` the connection in the same iteration.
  * @throws KvError
  */
 type Connect = (

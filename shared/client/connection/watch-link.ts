@@ -144,7 +144,7 @@ export class SharedLink implements WatchLink {
     if (this.#numbers.size === 0) this.#timer.unref();
   }
 
-  /** A watch that ends in the turn in which it began costs no message. */
+  /** A watch that ends in the event loop iteration in which it began costs no message. */
   #sendSoon(): void {
     if (this.#isSendScheduled) return;
     this.#isSendScheduled = true;

@@ -31,7 +31,7 @@ type Answer = ReadResult & {
 export class LargeReads {
   readonly #table: SlotMap;
   readonly #nodes: NodeSessions;
-  #turn = 0;
+  #rotation = 0;
 
   constructor(table: SlotMap, nodes: NodeSessions) {
     this.#table = table;
@@ -48,7 +48,7 @@ export class LargeReads {
     const holders = this.#table.of(this.#table.slotOf(key));
     if (holders === undefined) return undefined;
     const { members } = holders;
-    const first = this.#turn++ % members.length;
+    const first = this.#rotation++ % members.length;
     for (const member of [...members.slice(first), ...members.slice(0, first)]) {
       const leftMs = remainingMs(deadline);
       if (leftMs < 1 || deadline.signal?.aborted) return undefined;

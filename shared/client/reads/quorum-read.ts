@@ -7,8 +7,8 @@
 //   - the value is due to expire
 //   - the slot is moving, or the client does not know its replicas yet (slot-map.ts)
 //
-// All reads of one event loop turn go to the same nodes, so each node gets one batch. A large value
-// is omitted, and fetched separately (large-read.ts).
+// All reads of one event loop iteration go to the same nodes, so each node gets one batch. A large
+// value is omitted, and fetched separately (large-read.ts).
 import { majority } from "../../model/cluster-state.ts";
 import type { KvError } from "../../errors.ts";
 import { clearTimeout, setImmediate, setTimeout } from "../../process/timers.ts";
@@ -41,9 +41,9 @@ export class QuorumReads {
   readonly #nodes: NodeSessions;
   /** The latest line to each node, by the node's id. */
   readonly #lines = new Map<string, ReadLine>();
-  #turn = 0;
-  #isTurnOpen = false;
-  /** The nodes for the quorum reads of this turn. */
+  #rotation = 0;
+  #isIterationOpen = false;
+  /** The nodes for the quorum reads of this iteration. */
   readonly #chosen = new Map<Holders, readonly ConnectedNode[]>();
 
   constructor(table: SlotMap, nodes: NodeSessions) {
@@ -56,7 +56,7 @@ export class QuorumReads {
     const slot = this.#table.slotOf(key);
     const holders = this.#table.of(slot);
     if (holders === undefined) return false;
-    if (!this.#isTurnOpen) this.#beginTurn();
+    if (!this.#isIterationOpen) this.#beginIteration();
     const chosen = level === "one" ? this.#choose(holders, 1) : this.#quorumOf(holders);
     if (chosen === undefined) return false;
     const read = new PendingRead(reader, chosen.length);
@@ -66,11 +66,11 @@ export class QuorumReads {
   }
 
   /** Rotates the node that sends the values. */
-  #beginTurn(): void {
-    this.#isTurnOpen = true;
-    this.#turn++;
+  #beginIteration(): void {
+    this.#isIterationOpen = true;
+    this.#rotation++;
     setImmediate(() => {
-      this.#isTurnOpen = false;
+      this.#isIterationOpen = false;
       this.#chosen.clear();
     });
   }
@@ -87,7 +87,7 @@ export class QuorumReads {
   #choose({ members }: Holders, needed: number): readonly ConnectedNode[] | undefined {
     const chosen: ConnectedNode[] = [];
     for (let place = 0; place < members.length && chosen.length < needed; place++) {
-      const member = members[(this.#turn + place) % members.length] as Member;
+      const member = members[(this.#rotation + place) % members.length] as Member;
       const session = this.#nodes.ready(member);
       if (session) chosen.push({ member, session });
     }

@@ -1,5 +1,5 @@
 // Retries one operation until it gets a reply, or the policy in retry.ts gives up. Before each
-// attempt, it waits for a leader and for the operation's turn on its key.
+// attempt, it waits for a leader and for earlier operations on the same key.
 
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_MAX } from "../../limits.ts";
@@ -89,7 +89,7 @@ export class RetryLoop {
    * Waits until other operations on the key have moved on.
    * @param last Error of the latest attempt.
    */
-  async #waitForTurn(last: KvError | null): Promise<void> {
+  async #waitForKey(last: KvError | null): Promise<void> {
     const { place } = this.#operation;
     if (place === null) return;
     const result = await waitFor(this.#operation, (done) => place.onChange(done));
@@ -111,7 +111,7 @@ export class RetryLoop {
       if (session === null) {
         const result = await finder.wait(this.#operation);
         this.#check(result, finder.noLeader("waited until the deadline"));
-      } else if (place?.maySend(session) === false) await this.#waitForTurn(last);
+      } else if (place?.maySend(session) === false) await this.#waitForKey(last);
       else return session;
     }
   }

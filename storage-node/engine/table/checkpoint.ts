@@ -13,7 +13,7 @@
 import { assert } from "../../../shared/assert.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import { nextTurn, sleep } from "../../../shared/process/timers.ts";
+import { nextIteration, sleep } from "../../../shared/process/timers.ts";
 import { type Body, RecordWriter } from "../codec.ts";
 import type { DiskSpace } from "../directory/disk-space.ts";
 import type { EngineLimits } from "../engine.ts";
@@ -211,7 +211,7 @@ export class Checkpoint {
   async #yield(): Promise<void> {
     const slice = this.#options.backlog() > HURRIED_BACKLOG ? HURRIED_SLICE_MS : SLICE_MS;
     if (monotonicMs() - this.#sliceStart < slice) return;
-    await nextTurn();
+    await nextIteration();
     this.#sliceStart = monotonicMs();
   }
 

@@ -423,7 +423,9 @@ export class Table {
     return key ? key.readUIntBE(2, 6) : Infinity;
   }
 
-  /** The first read of a turn begins a transaction, and sets a timer that ends it. */
+  /**
+   * The first read of an event loop iteration begins a transaction, and sets a timer that ends it.
+   */
   #beginRead(): void {
     if (isTimeoutFaked()) withRealTimers(() => this.#meta.doesExist(META_KEY));
   }

@@ -6,7 +6,7 @@
 // disk's contents are unknown after a failed fsync. A full disk is the exception: the log waits.
 
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import { nextTurn, setImmediate } from "../../../shared/process/timers.ts";
+import { nextIteration, setImmediate } from "../../../shared/process/timers.ts";
 import { RecordWriter, writeRecord } from "../codec.ts";
 import type { DiskSpace } from "../directory/disk-space.ts";
 import type { EngineCounters, EngineLimits, WalRecord } from "../engine.ts";
@@ -122,11 +122,12 @@ export class Wal {
   }
 
   /**
-   * Resolves when the batches that are being written are done, or after one turn of the event loop.
+   * Resolves when the batches that are being written are done, or after one iteration of the event
+   * loop.
    */
   async idle(): Promise<void> {
     await this.#running;
-    await nextTurn();
+    await nextIteration();
   }
 
   /** Stops at once, as a crash would. */
@@ -146,7 +147,7 @@ export class Wal {
     this.#openBatch = this.#newBatch();
   }
 
-  /** Writes at the end of this turn of the event loop, so that its appends share a batch. */
+  /** Writes at the end of this iteration of the event loop, so that its appends share a batch. */
   #schedule(): void {
     if (this.#scheduled || this.#running || this.#stopped) return;
     this.#scheduled = true;

@@ -15,7 +15,7 @@ const log = [];
 timers.clearTimeout(timers.setTimeout(() => log.push("cleared timeout"), 1));
 timers.clearImmediate(timers.setImmediate(() => log.push("cleared immediate")));
 timers.setInterval(() => {}, 1).unref(); // must not keep the process alive
-await timers.nextTurn();
+await timers.nextIteration();
 await new Promise((resolve) => {
   const interval = timers.setInterval(() => log.push("tick") === 3 && resolve(timers.clearInterval(interval)), 1);
 });

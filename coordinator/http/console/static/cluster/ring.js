@@ -10,7 +10,7 @@ import { color, onTheme } from "../theme.js";
 
 const SLOTS = 4096;
 const RINGS_MAX = 3;
-const TURN = 2 * Math.PI;
+const TAU = 2 * Math.PI;
 /** In this time, groups get two thirds closer to their new width. */
 const FOLLOW_MS = 350;
 /** How long a group shimmers after it received slots. */
@@ -189,7 +189,7 @@ function sector(context, { center }, { from, to, outer, inner }) {
   context.fill();
 }
 
-const angleOf = (width) => (width / groupsWidth) * TURN - TURN / 4;
+const angleOf = (width) => (width / groupsWidth) * TAU - TAU / 4;
 
 /** Joins neighbouring groups if this copy has the same owner in them. */
 function* runsOf(copy) {
@@ -257,7 +257,7 @@ function paintShares(context, layout) {
   const { outer, thick } = layout;
   const gap = ring.members.length > 1 ? 1.5 / outer : 0;
   for (const { id, part, from, to } of sharesOf()) {
-    const [begin, end] = [from * TURN - TURN / 4, to * TURN - TURN / 4];
+    const [begin, end] = [from * TAU - TAU / 4, to * TAU - TAU / 4];
     const isDim = chosen !== undefined && chosen !== id;
     if (end - begin > gap * 3) {
       context.globalAlpha = isDim ? 0.25 : 1;
@@ -278,7 +278,7 @@ function paintZones(context, layout) {
   context.fillStyle = color("muted");
   const outer = layout.outer + 6;
   for (const { from, to } of lines.values()) {
-    const [begin, end] = [from * TURN - TURN / 4 + 5 / outer, to * TURN - TURN / 4 - 5 / outer];
+    const [begin, end] = [from * TAU - TAU / 4 + 5 / outer, to * TAU - TAU / 4 - 5 / outer];
     if (end > begin) sector(context, layout, { from: begin, to: end, outer, inner: outer - 2 });
   }
 }
@@ -333,7 +333,7 @@ function paintEmpty(context, { center, outer, thick }) {
   context.lineWidth = thick;
   context.setLineDash([6, 6]);
   context.beginPath();
-  context.arc(center, center, outer - thick / 2, 0, TURN);
+  context.arc(center, center, outer - thick / 2, 0, TAU);
   context.stroke();
   context.restore();
 }
@@ -344,14 +344,14 @@ function nodeAt(event) {
   const [x, y] = [event.clientX - box.left - box.width / 2, event.clientY - box.top - box.height / 2];
   const layout = layoutOf(box.width);
   const radius = Math.hypot(x, y);
-  const turn = (Math.atan2(y, x) / TURN + 1.25) % 1;
+  const fraction = (Math.atan2(y, x) / TAU + 1.25) % 1;
   if (radius <= layout.outer + 24 && radius >= layout.outer - layout.thick)
-    return [...sharesOf()].find(({ to }) => to >= turn)?.id;
+    return [...sharesOf()].find(({ to }) => to >= fraction)?.id;
   const copy = [0, 1, 2].slice(0, layout.rings).find((rank) => {
     const { outer, inner } = radiiOf(layout, rank);
     return radius <= outer && radius >= inner;
   });
-  return copy === undefined ? undefined : [...runsOf(copy)].find(({ to }) => to >= turn * groupsWidth)?.id;
+  return copy === undefined ? undefined : [...runsOf(copy)].find(({ to }) => to >= fraction * groupsWidth)?.id;
 }
 
 /** @param onChoose Called with the node under the pointer, or undefined. */

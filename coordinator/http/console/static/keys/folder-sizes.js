@@ -14,7 +14,7 @@ const ENTRIES_MAX = 1_000;
  * @type {Map<string, Level>} By prefix. A level is empty until it is measured.
  */
 let levels = new Map();
-/** The levels that wait for their turn. */
+/** The levels that are queued. */
 let waiting = [];
 let isMeasuring = false;
 let isOnScreen = false;

@@ -186,9 +186,9 @@ export function setRateLimit(tx: Tx, queue: QueueState, count: number, durationM
 /** Checks global concurrency. Each claim writes `gate`, which serializes the claims. */
 async function isMaxed(tx: Tx, queue: QueueState, concurrency: number): Promise<boolean> {
   const gate = queue.keyOf("gate");
-  const turn = (await tx.get<number>(gate)) ?? 0;
+  const claims = (await tx.get<number>(gate)) ?? 0;
   if ((await countActive(tx, queue)) >= concurrency) return true;
-  tx.put(gate, turn + 1);
+  tx.put(gate, claims + 1);
   return false;
 }
 
