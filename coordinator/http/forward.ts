@@ -22,7 +22,7 @@ import {
   type LeaderAnswer,
   leaderOf,
   payloadOf,
-  Relay,
+  HttpRelay,
   sendAnswer,
   wantsRelay,
 } from "./console/relay.ts";
@@ -36,13 +36,13 @@ const RETRY_MS = 50;
 const HELD_BYTES_MAX = 256 * 1024 * 1024;
 
 export class Forwarder {
-  readonly #relay: Relay;
+  readonly #relay: HttpRelay;
   readonly #isUp: boolean;
   #heldBytes = 0;
 
   /** @param isUp Whether this is a coordinator of `./runtime up`. */
   constructor(backend: Backend, credentials: Credentials, isUp: boolean) {
-    this.#relay = new Relay(backend, credentials, isUp);
+    this.#relay = new HttpRelay(backend, credentials, isUp);
     this.#isUp = isUp;
   }
 

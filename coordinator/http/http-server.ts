@@ -29,7 +29,7 @@ import { endWhenRevoked, rememberCaller } from "./callers.ts";
 import { HttpMemory } from "./client-memory.ts";
 import { consoleRoutes } from "./console/page.ts";
 import { isFromPage, leaderOf } from "./console/relay.ts";
-import { Streams } from "./console/stream.ts";
+import { ConsoleStreams } from "./console/stream.ts";
 import { docsRoutes } from "./docs.ts";
 import { Forwarder, withRetriedBatches } from "./forward.ts";
 import { healthRoutes } from "./health.ts";
@@ -154,7 +154,7 @@ function build(
   app.server.maxConnections = CONNECTIONS_MAX;
   const tls = options.security?.credentials.tls;
   if (tls && app.server instanceof SecureServer) withCurrentTls(app.server, tls);
-  const streams = new Streams(localBackend(options.open), options.processMetrics);
+  const streams = new ConsoleStreams(localBackend(options.open), options.processMetrics);
   app.addHook("preClose", async () => streams.close());
   const forLeader = leaderRoutes(options);
   const keys = forLeader(keyRoutesOf(options, budget));
@@ -212,7 +212,12 @@ function leaderRoutes({ forwards = false, open, security = NO_SECURITY }: HttpOp
   return (routes) => routes.map((route) => forwarder.route(route));
 }
 
-function otherRoutes(options: HttpOptions, streams: Streams, data: readonly Route[], forLeader: ForLeader): Route[] {
+function otherRoutes(
+  options: HttpOptions,
+  streams: ConsoleStreams,
+  data: readonly Route[],
+  forLeader: ForLeader,
+): Route[] {
   const { version, open, processMetrics } = options;
   const backend = localBackend(open);
   const aboutCluster = forLeader([

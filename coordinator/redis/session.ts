@@ -32,7 +32,7 @@ import { type Polls, block } from "./commands/blocking.ts";
 import type { Frame } from "./pubsub/frames.ts";
 import type { Hub } from "./pubsub/hub.ts";
 import { Publisher, type Stage } from "./pubsub/publisher.ts";
-import { Subscriptions } from "./pubsub/subscriptions.ts";
+import { SessionSubscriptions } from "./pubsub/subscriptions.ts";
 
 /** Unlike a data command, it has no keys by default. */
 export interface Command extends Omit<DataCommand, "run"> {
@@ -161,7 +161,7 @@ export class RedisSession {
   /** Sends a frame that is not a reply. Set by the connection. */
   push: (frame: Frame) => void = () => {};
   publisher: Publisher;
-  subscriptions: Subscriptions;
+  subscriptions: SessionSubscriptions;
   multi: MultiQueue<Request>;
   /** Undefined until the client has authenticated. */
   #role: Role | undefined;
@@ -176,7 +176,7 @@ export class RedisSession {
     this.id = client.id;
     this.peer = client.peer;
     this.publisher = new Publisher(port.hub);
-    this.subscriptions = new Subscriptions(port.hub, this);
+    this.subscriptions = new SessionSubscriptions(port.hub, this);
     this.multi = new MultiQueue(this, port.memory);
     this.#role = port.tokens === undefined ? "admin" : undefined;
   }
@@ -255,7 +255,7 @@ export class RedisSession {
     this.port.appClients?.leave(this.port, this);
     this.port = context;
     this.publisher = new Publisher(context.hub, this.publisher.order);
-    this.subscriptions = new Subscriptions(context.hub, this);
+    this.subscriptions = new SessionSubscriptions(context.hub, this);
     if (this.selected >= this.#databases) this.selected = NO_DATABASE;
   }
 

@@ -30,7 +30,7 @@ export function measureSlots(engine: Engine, control: Control, request: Request)
 }
 
 export function measure(engine: Engine, request: Request): MeasureResult {
-  const page = new Page(engine, request);
+  const page = new MeasurePage(engine, request);
   for (const [index, slot] of request.slots.entries()) {
     if (page.isFull) return page.result(index);
     const after = page.addSlot(slot, request.after?.slot === slot ? request.after.key : undefined);
@@ -39,7 +39,7 @@ export function measure(engine: Engine, request: Request): MeasureResult {
   return page.result(request.slots.length);
 }
 
-class Page {
+class MeasurePage {
   readonly #engine: Engine;
   readonly #prefix: string;
   readonly #limit: number;

@@ -52,7 +52,7 @@ export function digest(engine: Engine, control: Control, op: DataOpOf<"digest">)
 export function list(engine: Engine, control: Control, op: DataOpOf<"list">): ListResult | Refusal {
   const refusal = ownsAll(control, op.slots);
   if (refusal) return refusal;
-  const page = new Page(op);
+  const page = new ListingPage(op);
   if (op.expiredBy !== undefined) {
     for (const slot of op.slots)
       for (const entry of engine.expired(slot, op.expiredBy, op.limit))
@@ -91,13 +91,13 @@ function countedRow({ count, digest: [lane0, lane1], last }: CountedPart): Count
  * A new leader serves no client before it has the journals of all slots (T7). Each is read by its
  * name, because a search for the prefix would first sort the keys of the whole memtable.
  */
-function listJournals(engine: Engine, slots: readonly number[], seed: number, page: Page): void {
+function listJournals(engine: Engine, slots: readonly number[], seed: number, page: ListingPage): void {
   const names = journalNames(seed);
   for (const slot of slots) if (engine.mayHold(slot) && !addKey(engine, slot, names[slot] as string, page)) return;
 }
 
 /** Adds a key if it exists. Returns false when the page is full. */
-function addKey(engine: Engine, slot: number, key: string, page: Page): boolean {
+function addKey(engine: Engine, slot: number, key: string, page: ListingPage): boolean {
   const record = engine.read(slot, key);
   if (!record) return true;
   const { version, value, expiresAt } = record;
@@ -109,7 +109,7 @@ function listSlot(
   engine: Engine,
   slot: number,
   range: { readonly after: string | undefined; readonly prefix: string },
-  page: Page,
+  page: ListingPage,
 ): boolean {
   // Most slots of a small cluster are empty. Skipping them here saves a disk read.
   if (!engine.mayHold(slot)) return true;
@@ -136,7 +136,12 @@ function listSlot(
  * Adds a key range of the first slot, in either direction. Tombstones do not count towards the
  * limit, or finding the first job of a queue would take one request per deleted job.
  */
-function listRange(engine: Engine, { slots, after, limit }: DataOpOf<"list">, asked: ListRange, page: Page): void {
+function listRange(
+  engine: Engine,
+  { slots, after, limit }: DataOpOf<"list">,
+  asked: ListRange,
+  page: ListingPage,
+): void {
   const [slot] = slots as [number];
   if (!engine.mayHold(slot)) return;
   const { reverse, leavesOut = ZERO } = asked;
@@ -154,7 +159,7 @@ function listRange(engine: Engine, { slots, after, limit }: DataOpOf<"list">, as
   }
 }
 
-class Page {
+class ListingPage {
   readonly #op: DataOpOf<"list">;
   readonly #entries: ListedRow[] = [];
   #bytes = 0;

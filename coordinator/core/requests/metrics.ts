@@ -42,7 +42,7 @@ export interface LatencySeries extends HistogramSnapshot {
 
 export class Metrics {
   /** One for each operation and level. Undefined until it is used. */
-  readonly #histories: (History | undefined)[] = [];
+  readonly #histories: (LatencyHistory | undefined)[] = [];
   readonly #slowLog = new SlowLog();
   /** The keys of requests, by application. */
   readonly reads = new Traffic();
@@ -84,7 +84,7 @@ export class Metrics {
     { startedAt, now }: { readonly startedAt: number; readonly now: number },
   ): void {
     const index = MEASURED.indexOf(operation) * METRIC_LEVELS.length + METRIC_LEVELS.indexOf(level);
-    const history = (this.#histories[index] ??= new History(operation, level, now));
+    const history = (this.#histories[index] ??= new LatencyHistory(operation, level, now));
     history.record(outcome, now - startedAt, now);
   }
 
@@ -116,7 +116,7 @@ export class Metrics {
     );
   }
 
-  #used(): History[] {
+  #used(): LatencyHistory[] {
     return this.#histories.filter((history) => history !== undefined);
   }
 }
@@ -129,7 +129,7 @@ interface Interval {
 }
 
 /** The latencies of one operation at one level. */
-class History {
+class LatencyHistory {
   readonly operation: MeasuredOperation;
   readonly level: Level | "-";
   readonly #since: number;

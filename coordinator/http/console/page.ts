@@ -10,7 +10,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { Backend } from "../backend.ts";
 import type { ProcessMetrics } from "../prometheus.ts";
 import type { Route } from "../routes.ts";
-import { STREAM_PATH, type Streams } from "./stream.ts";
+import { STREAM_PATH, type ConsoleStreams } from "./stream.ts";
 import { trafficRoutes } from "./traffic.ts";
 import { asTyped } from "../../../shared/process/command-line.ts";
 
@@ -43,7 +43,7 @@ const TYPES: Readonly<Record<string, string>> = {
 const CHARTS = ["uPlot.esm.js", "uPlot.min.css"] as const;
 
 /** Not part of the API, so the OpenAPI document does not list them. */
-export function consoleRoutes(backend: Backend, streams: Streams, { startNode }: ProcessMetrics): Route[] {
+export function consoleRoutes(backend: Backend, streams: ConsoleStreams, { startNode }: ProcessMetrics): Route[] {
   const own = path.join(import.meta.dirname, "static");
   const charts = path.dirname(createRequire(import.meta.url).resolve("uplot/dist/uPlot.esm.js"));
   return [

@@ -113,7 +113,7 @@ interface Trip {
   readonly end: () => void;
 }
 
-export class Relay {
+export class HttpRelay {
   readonly #backend: Backend;
   readonly #credentials: Credentials;
   readonly #sharesClock: boolean;

@@ -10,7 +10,7 @@ import type { Backend } from "../backend.ts";
 import type { ProcessMetrics } from "../prometheus.ts";
 import { beginEvents } from "../watch.ts";
 import { Feed, frameText } from "./feed.ts";
-import { type LeaderAddresses, leaderOf, Relay, wasRelayed } from "./relay.ts";
+import { type LeaderAddresses, leaderOf, HttpRelay, wasRelayed } from "./relay.ts";
 
 export const STREAM_PATH = "/console/events";
 const STREAMS_MAX = 64;
@@ -19,16 +19,16 @@ const RETRY_MS = 250;
 /** A page that is this far behind is disconnected, and reconnects. */
 const OUTPUT_BYTES_MAX = 8 * 1024 * 1024;
 
-export class Streams {
+export class ConsoleStreams {
   readonly #backend: Backend;
   readonly #feed: Feed;
-  readonly #relay: Relay;
+  readonly #relay: HttpRelay;
   #open = 0;
   #closed = false;
 
   constructor(backend: Backend, processMetrics: ProcessMetrics) {
     this.#backend = backend;
-    this.#relay = new Relay(backend, processMetrics.credentials);
+    this.#relay = new HttpRelay(backend, processMetrics.credentials);
     this.#feed = new Feed(backend, processMetrics);
   }
 

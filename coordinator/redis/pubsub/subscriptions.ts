@@ -21,7 +21,7 @@ const CONFIRMATIONS = {
   unsubscribe: { channel: "unsubscribe", pattern: "punsubscribe" },
 } as const;
 
-export class Subscriptions implements Subscriber {
+export class SessionSubscriptions implements Subscriber {
   readonly #hub: Hub;
   readonly #client: Client;
   readonly #names = { channel: new Set<string>(), pattern: new Set<string>() };

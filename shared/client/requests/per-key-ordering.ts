@@ -113,7 +113,7 @@ class KeyPlace implements Place {
   /** The connection on which the operation is in flight, or null. */
   connection: object | null = null;
   /** Null as long as the operation is the only one on its key. */
-  queue: KeyQueue | null = null;
+  queue: OrderingQueue | null = null;
   readonly #lastOfKey: GenerationalMap<string, KeyPlace>;
   readonly #key: string;
   #lastEnd: FailedEnd | undefined;
@@ -129,7 +129,7 @@ class KeyPlace implements Place {
     this.number = this.earlier === null ? 0 : this.earlier.number + 1;
     if (this.earlier === null) return;
     this.earlier.later = this;
-    this.queue = this.earlier.queue ??= new KeyQueue(this.earlier);
+    this.queue = this.earlier.queue ??= new OrderingQueue(this.earlier);
     if (writes) this.queue.writes++;
   }
 
@@ -210,7 +210,7 @@ class KeyPlace implements Place {
  * The state shared by the operations on one key. There can be thousands of them, so the common
  * checks take constant time.
  */
-class KeyQueue {
+class OrderingQueue {
   /** How many of the operations write. */
   writes: number;
   /** How many of them wait to be woken. */

@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { parseRedisUrl } from "../../../coordinator/shell/import/redis-url.ts";
-import { OVERSIZED, RedisConnection } from "../../../coordinator/shell/io/redis/connection.ts";
+import { OVERSIZED, SourceConnection } from "../../../coordinator/shell/io/redis/connection.ts";
 import { runShell } from "../../../coordinator/shell/io/shell.ts";
 import { runWords, TextSink } from "../../coordinator/shell/run-shell.ts";
 import { Authority } from "../../support/certificates.ts";
@@ -360,13 +360,13 @@ describe.skipIf(!HAS_REDIS)("an import from Redis", () => {
 
   test("gives up on a server that is silent", async () => {
     await using fake = await startFake(() => {});
-    const connection = new RedisConnection(parseRedisUrl(fake.url), {}, 20);
+    const connection = new SourceConnection(parseRedisUrl(fake.url), {}, 20);
     await expect(connection.call(["PING"], { bytesMax: 10 })).rejects.toThrow("no answer for 20 ms");
   });
 
   test("discards an oversized reply, and reads the next one", async () => {
     await send(redis, ["RPUSH", "list", ...Array.from({ length: 50 }, () => "x".repeat(10_000))]);
-    const connection = new RedisConnection(parseRedisUrl(redis.url), {});
+    const connection = new SourceConnection(parseRedisUrl(redis.url), {});
     const replies = await Promise.all([
       connection.call(["LRANGE", "list", "0", "-1"], { bytesMax: 100_000 }),
       connection.call(["LRANGE", "list", "0", "1"], { bytesMax: 10, stringBytesMax: 2 }),

@@ -46,7 +46,7 @@ const LINE_BYTES_MAX = 64 * 1024;
 /** The deepest reply is that of SCAN: an array in an array. */
 const DEPTH_MAX = 2;
 
-export class RedisConnection {
+export class SourceConnection {
   readonly #url: RedisUrl;
   readonly #socket: Socket;
   readonly #calls: Call[] = [];

@@ -10,10 +10,10 @@ import { messageOf, UsageError } from "../../failure.ts";
 import type { RedisSourceOptions } from "../../import/redis-source.ts";
 import type { RedisUrl } from "../../import/redis-url.ts";
 import { truncate } from "../../text.ts";
-import { ErrorReply, OVERSIZED, RedisConnection, type Reply } from "./connection.ts";
+import { ErrorReply, OVERSIZED, SourceConnection, type Reply } from "./connection.ts";
 
 export interface SourceServer {
-  readonly connection: RedisConnection;
+  readonly connection: SourceConnection;
   readonly databases: readonly number[];
   readonly warnings: readonly string[];
   /** Whether hashes may have fields with an expiry of their own. */
@@ -47,9 +47,9 @@ export async function openServer(options: RedisSourceOptions): Promise<SourceSer
   }
 }
 
-function connectTo({ url, ca, cert, key }: RedisSourceOptions): RedisConnection {
+function connectTo({ url, ca, cert, key }: RedisSourceOptions): SourceConnection {
   try {
-    return new RedisConnection(url, {
+    return new SourceConnection(url, {
       ...(ca && { ca: Buffer.from(ca) }),
       ...(cert && { cert: Buffer.from(cert) }),
       ...(key && { key: Buffer.from(key) }),
