@@ -72,7 +72,7 @@ async function takeWithClaim(directory: string): Promise<Held> {
     }
     await sleep(randomInt(attempt * BACKOFF_STEP_MS));
   }
-  throw new DirectoryInUseError(directory, ""); // by a process that is suspended while it holds a claim
+  throw new DirectoryInUseError(directory, ""); // by a suspended process that holds a claim
 }
 
 /**
