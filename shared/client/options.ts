@@ -16,10 +16,10 @@ import type { Entry } from "./entry.ts";
 import { checkSchema, type StandardSchema } from "./schema.ts";
 
 /**
- * A string or a Buffer. The type is as loose as parsed JSON, because programs pass Buffers, and
- * also read `tls` back as a `TlsMaterial`. No precise type allows both. `connect` checks the value.
+ * A string or a Buffer. Programs pass Buffers, and also read `tls` back as a `TlsMaterial`. No
+ * precise type allows both. `connect` checks the value.
  */
-type Pem = ReturnType<typeof JSON.parse>;
+type Pem = any; // oxlint-disable-line typescript/no-explicit-any
 
 export interface ConnectOptions {
   /**
