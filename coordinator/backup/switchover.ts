@@ -19,15 +19,13 @@ import { type Cursor, parseCursor } from "../../shared/protocol/cursor.ts";
 import { compare, format, highest, parsePair, type Version, ZERO } from "../../shared/model/record.ts";
 import { safeText, truncate } from "../../shared/text.ts";
 import { ClusterApplications } from "./applications.ts";
-import { FOLLOW_KEY, parseCheckpoint, switchoverKey } from "./cluster-sink.ts";
+import { FOLLOW_KEY, OLD_REQUEST_KEY, parseCheckpoint, switchoverKey } from "./cluster-sink.ts";
 
 const POLL_MS = 200;
 /** A running follower reads the request within two seconds. */
 const ANSWER_MS = 10_000;
 /** The source counts as in use for this long after a write. */
 const QUIET_MS = 2_000;
-/** Where a follower of 0.4.0 expects the request. Such a follower never copies this key. */
-const OLD_REQUEST_KEY = "holdfast:switchover";
 
 export interface Switched {
   /** The target has every write of the source up to this version. */

@@ -48,19 +48,35 @@ withHistory.each(WITH_FOLLOWER)("the follower of %s writes a backup that is rest
   await killProcess(follower, "SIGTERM");
 });
 
-withHistory("a switchover ends the follower of 3b11b5fd", async () => {
+withHistory("a switchover ends the follower of 3b11b5fd", () =>
+  switchOver(
+    (args) => run(RELEASES.fifth, ...args),
+    (args) => startProgram("runtime", args, folder),
+  ),
+);
+
+withHistory("the switchover of 3b11b5fd ends a follower", () =>
+  switchOver(
+    (args) => startProgram("runtime", args, folder),
+    (args) => run(RELEASES.fifth, ...args),
+  ),
+);
+
+type Start = (args: string[]) => ReturnType<typeof startProgram>;
+
+async function switchOver(startFollower: Start, startSwitchover: Start): Promise<void> {
   await using first = await startCluster();
   await using second = await startCluster();
   const [source, target] = [await first.connect(PATIENT), await second.connect(PATIENT)];
   const clusters = ["--connect", first.addresses.join(), "--to", second.addresses.join()];
   await source.put("apple", "red");
-  const follower = run(RELEASES.fifth, "follow", ...clusters);
+  const follower = startFollower(["follow", ...clusters]);
   await soon(async () => expect((await target.get("apple"))?.text()).toBe("red"));
-  const { stdout } = await startProgram("runtime", ["switchover", "--json", ...clusters], folder).ended;
+  const { stdout } = await startSwitchover(["switchover", "--json", ...clusters]).ended;
   expect(JSON.parse(stdout)).toMatchObject({ status: "ok", followerEnded: true });
   expect(await follower.ended).toMatchObject({ code: 0 });
   expect((await target.scanPage()).keys).toEqual(["apple"]);
-});
+}
 
 withHistory("a client without applications is refused with their token, whose prefix it would not add", async () => {
   await using cluster = await startCluster();
