@@ -41,6 +41,7 @@ function project(name: string, include: string[], options: ViteUserConfig["test"
       environment: "node",
       pool: "forks",
       isolate: false,
+      passWithNoTests: true, // some files have only long tests
       setupFiles: [SETUP],
       maxWorkers: long ? cores : Math.min(WORKERS_MAX, cores + 1),
       sequence: { groupOrder: 2 },
@@ -59,7 +60,7 @@ const other = rest.filter((file) => !TIMED.test(file));
 
 export default defineConfig({
   test: {
-    passWithNoTests: true, // some files have only long tests
+    passWithNoTests: true,
     reporters: [new SkipReporter(), "default"],
     sequence: { sequencer: LongestFirst },
     projects: [
