@@ -50,7 +50,7 @@ export function watchRoute(shared: Backend): Route {
       if (typeof last !== "string" || last === "") return await serveFrom(since);
       return await serveFrom(last).catch((error: unknown) => {
         // The event is from a cluster that was replaced. Browsers would give up after an error.
-        if (error instanceof KvError && error.code === "BAD_REQUEST") return serveFrom(since);
+        if (error instanceof KvError && error.code === "BAD_REQUEST") return serveFrom(ALL_KEYS);
         throw error;
       });
     },

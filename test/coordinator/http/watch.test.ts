@@ -38,11 +38,16 @@ test("the stream begins with the existing keys, and a client that reconnects res
 });
 
 // After an error, EventSource never connects again.
-test("a browser whose last event is from another cluster gets the present keys", async () => {
-  await cluster.api.put("/keys/new:1", { value: "one" });
-  const text = await eventsUntil("event: position", "/watch?prefix=new:", { "last-event-id": "3.17-5f0c2a91" });
-  expect(text).toContain('event: reset\ndata: {}\n\ndata: {"key":"new:1","value":"one"');
-});
+test.each(["", "&since=now"])(
+  "a browser whose last event is from another cluster gets the present keys %s",
+  async (since) => {
+    await cluster.api.put("/keys/new:1", { value: "one" });
+    const text = await eventsUntil("event: position", `/watch?prefix=new:${since}`, {
+      "last-event-id": "3.17-5f0c2a91",
+    });
+    expect(text).toContain('event: reset\ndata: {}\n\ndata: {"key":"new:1","value":"one"');
+  },
+);
 
 test.each([
   ["/watch", ""],
