@@ -1,7 +1,7 @@
 // A stream whose keys an operator has deleted or put back, beneath its readers and writers.
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
-import type { KvClient, Stream } from "../../shared/client/client.ts";
+import type { Entry, KvClient, Stream } from "../../shared/client/client.ts";
 import type { ReadOptions } from "../../shared/client/options.ts";
 import { StreamSource } from "../../shared/client/streams/source.ts";
 
@@ -87,6 +87,17 @@ test("old chunks that are restored in the way of a writer do not replace its mes
   await kv.putMany(await deleteKeys("msg:0000000000000002"));
   const next = await readerOf({ after: 0 });
   expect([await next(), await next()]).toEqual(["new", "new"]);
+});
+
+test("nor do old chunks that are restored afterwards, where their keys are absent", async () => {
+  await add("old", [3]);
+  const old = (await kv.get(`${chat.name}~msg:0000000000000003`)) as Entry;
+  await deleteKeys();
+  await add("new", [1, 1]);
+  await kv.put(old.key, old.text(), { ifAbsent: true, expiresAt: old.expiresAt });
+  await (await cluster.connect({ timeoutMs: 60_000 })).stream(chat.name).add("last");
+  const next = await readerOf({ after: 0 });
+  expect([await next(), await next(), await next(), await next()]).toEqual(["new", "new", "old", "last"]);
 });
 
 test("a reader checks its last message only where the series of commits changes", async () => {

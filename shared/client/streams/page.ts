@@ -10,6 +10,8 @@ export interface Origin {
   readonly version: string;
   readonly commit: string;
   readonly firstId: number;
+  /** 0 if it has none. */
+  readonly expiresAtMs: number;
 }
 
 export interface Stored {
@@ -39,13 +41,11 @@ export function decodePage(entries: readonly Entry[], after: number): readonly S
 /** @returns undefined if something other than `add` has written the key */
 export function originOf(entry: Entry, chunk = decodeChunk(entry)): Origin | undefined {
   if (chunk instanceof KvError) return undefined;
-  return { key: entry.key, version: entry.version, commit: chunk.commit, firstId: chunk.firstId };
+  const { key, version, expiresAt } = entry;
+  return { key, version, commit: chunk.commit, firstId: chunk.firstId, expiresAtMs: expiresAt?.getTime() ?? 0 };
 }
 
-/**
- * Chunks overlap if a restore has put old ones in the way of a busy writer. The later write wins,
- * as it would if each message had a key.
- */
+/** Chunks overlap if a restore has put old ones beside new ones. The later add wins. */
 function place(page: Stored[], message: Stored): void {
   const behind = (page.at(-1)?.id ?? 0) - message.id;
   if (behind < 0) return void page.push(message);
@@ -54,6 +54,8 @@ function place(page: Stored[], message: Stored): void {
   if (rival?.id === message.id && isLater(message.origin, rival.origin)) page[at] = message;
 }
 
+/** A restore gives a chunk a new version, but keeps its expiry. */
 function isLater(one: Origin, other: Origin): boolean {
+  if (one.expiresAtMs !== other.expiresAtMs) return one.expiresAtMs > other.expiresAtMs;
   return compare(parsePair(one.version) ?? ZERO, parsePair(other.version) ?? ZERO) > 0;
 }
