@@ -227,6 +227,19 @@ test("a new parent waits for its child, although a deleted flow with the same id
   expect([await runNext(), await runNext()]).toEqual(["child", "parent"]);
 });
 
+test("a job does not run before its large data is back", async () => {
+  const data = JSON.stringify("x".repeat(200_000));
+  await backend.addJob({ ...jobOf("large"), data }, undefined);
+  const deleted = await deleteKeys("large/");
+  expect((await backend.moveToActive(TOKEN))[0]).toBeNull();
+  await putBack(deleted);
+  const job = await soon(async () => {
+    await backend.moveStalledJobsToWait();
+    return await claim();
+  });
+  expect(job.data).toBe(data);
+});
+
 test("a scheduler that an import has set back continues with its newer job", async () => {
   const [first] = await backend.addJobScheduler("s", 1_000, "{}", {}, { name: "tick" }, {});
   const exported = await keysOf("scheduler/");
@@ -234,6 +247,17 @@ test("a scheduler that an import has set back continues with its newer job", asy
   const second = await backend.updateJobSchedulerNextMillis("s", dueAtMs, "{}", {}, first);
   await putBack(exported);
   await backend.updateJobSchedulerNextMillis("s", dueAtMs, "{}", {}, first);
+  const third = await backend.updateJobSchedulerNextMillis("s", dueAtMs + 1, "{}", {}, second ?? "");
+  expect(third).toBe(`repeat:s:${dueAtMs + 1}`);
+});
+
+test("so does a scheduler that an import has set back to a job that is gone", async () => {
+  const [first] = await backend.addJobScheduler("s", 1_000, "{}", {}, { name: "tick" }, {});
+  const exported = await keysOf("scheduler/");
+  const dueAtMs = 2 * Date.now();
+  const second = await backend.updateJobSchedulerNextMillis("s", dueAtMs, "{}", {}, first);
+  await deleteKeys(`job/${first}`);
+  await putBack(exported);
   const third = await backend.updateJobSchedulerNextMillis("s", dueAtMs + 1, "{}", {}, second ?? "");
   expect(third).toBe(`repeat:s:${dueAtMs + 1}`);
 });

@@ -22,7 +22,7 @@ import { checkDetails, checkJobId, checkRelatedKeys, failureFields, shortReason 
 import { readJob } from "./operations/list.ts";
 import { addLog, clearLogs } from "./operations/logs.ts";
 import { type JobJson, type JobOptions, largeKey, type Progress, timePlace, waitPlace } from "./store/schema.ts";
-import type { QueueRegistry, QueueState } from "./store/queue-state.ts";
+import { MISSING_LARGE, type QueueRegistry, type QueueState } from "./store/queue-state.ts";
 import {
   clean,
   drain,
@@ -166,6 +166,8 @@ export class BullmqBackend extends BackendQueries {
     const { clock } = this.queue;
     if (id === undefined || !record) return [null, 0, limitMs, nextAtMs && clock.toLocal(nextAtMs)];
     const job = await readJob(this.queue, id, record);
+    // A restore has not brought its data back yet. It stalls, and is tried again.
+    if (record.largeData !== undefined && job.data === MISSING_LARGE) return [null, 0, 0, 0];
     job.timestamp = clock.toLocal(job.timestamp);
     job.processedOn &&= clock.toLocal(job.processedOn);
     return [job, id, 0, 0];

@@ -137,14 +137,15 @@ export async function advanceScheduler(
   const nextJob = { options, copy: largeName(queue.registry.process) };
   return await queue.run(async (tx) => {
     const scheduler = await tx.get<Scheduler>(schedulerKey(queue, id));
-    if (!scheduler || producerId !== jobIdOf(id, scheduler.next)) return null;
+    const last = scheduler && (await dueTimeIfLatest(tx, queue, id, scheduler, producerId));
+    if (!scheduler || last === undefined) return null;
     const every = numberOf(scheduler.every ?? options.repeat?.every);
     const offset = numberOf(scheduler.offset ?? options.repeat?.offset);
-    const next = every ? nextTime(scheduler.next, every, tx.nowMs, offset, scheduler.startDate)[0] : nextMs;
+    const next = every ? nextTime(last, every, tx.nowMs, offset, scheduler.startDate)[0] : nextMs;
     const nextId = jobIdOf(id, next);
     const existing = await findJob(tx, queue, nextId);
     // After an import has set the scheduler back, its newer job continues the series.
-    const isAdopted = existing !== undefined && next > scheduler.next && isUnstarted(existing);
+    const isAdopted = existing !== undefined && next > last && isUnstarted(existing);
     if (existing && !isAdopted) {
       tx.event(queue.key, "duplicated", { jobId: nextId });
       return null;
@@ -154,6 +155,24 @@ export async function advanceScheduler(
     if (!isAdopted) await addNext(tx, queue, id, after, nextJob);
     return nextId;
   });
+}
+
+/**
+ * The due time of the job that continues a series. That is the one which its scheduler names. But
+ * an import can set the scheduler back to a job that has run, and then a later job takes its place.
+ */
+async function dueTimeIfLatest(
+  tx: Tx,
+  queue: QueueState,
+  id: string,
+  { next }: Scheduler,
+  jobId = "",
+): Promise<number | undefined> {
+  const dueAtMs = Number(jobId.slice(jobId.lastIndexOf(":") + 1));
+  if (jobId !== jobIdOf(id, dueAtMs) || dueAtMs < next) return undefined;
+  if (dueAtMs === next) return next;
+  const named = await findJob(tx, queue, jobIdOf(id, next));
+  return named && named.job.attemptsStarted === undefined ? undefined : dueAtMs;
 }
 
 function isUnstarted({ job, place }: JobRecord): boolean {

@@ -12,7 +12,7 @@ import { isTransient, retryTransient } from "../../../requests/retry-transient.t
 /** How long transient errors are retried. A failover usually takes less than a second. */
 export const RETRY_MS = 15_000;
 const PAUSE_MS = 50;
-const UNREACHABLE = "the cluster does not answer (ECONNREFUSED): ";
+const UNREACHABLE = "the cluster is unavailable (ECONNREFUSED): ";
 
 export type ClientSource = Promise<KvClient> | (() => Promise<KvClient>);
 

@@ -33,6 +33,8 @@ import { JobReservations } from "./reservations.ts";
 import { Subscription } from "./subscription.ts";
 import { QUORUM, VersionedCache, type Tx } from "./transaction.ts";
 
+/** What a large value reads as once its key is gone. No such value is that short. */
+export const MISSING_LARGE = "null";
 const PAGE_KEYS = 1_000;
 const DELETE = { ...QUORUM, found: false } as const;
 const SPREAD_MAX = 32;
@@ -251,7 +253,7 @@ export class QueueState {
 
   async getLarge(name: string): Promise<string> {
     const entry = await this.registry.connection.retry((kv) => kv.get(this.keyOf(largeKey(name)), QUORUM));
-    return entry?.text() ?? "null";
+    return entry?.text() ?? MISSING_LARGE;
   }
 
   async putLarge(name: string, text: string): Promise<void> {
