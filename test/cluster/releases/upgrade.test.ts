@@ -147,7 +147,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     runtime(TODAY, ["down"]);
     fs.renameSync(path.join(folder, "data"), path.join(folder, "upgraded"));
     await succeed(release, start);
-    await succeed(release, ["import", "keys.ndjson"]);
+    await succeed(release, ["import", "keys.ndjson", "--connect", `127.0.0.1:${ports[1]}`]);
     await soon(() => expect(runtime(release, ["get", "key:2"]).out).toBe("key:2 -> value of key:2\n"));
   }
 
