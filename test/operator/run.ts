@@ -101,7 +101,7 @@ class Run implements AsyncDisposable {
         await this.#site.setDiskFull(true);
         await operator.export();
         await this.#delete(action.prefix);
-        return await this.#site.setDiskFull(false);
+        return await this.#site.freeSpace();
       case "put":
         return await operator.run("put", this.#prefix + action.key, "of another program");
       case "revoke":

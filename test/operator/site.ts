@@ -16,6 +16,7 @@ import { DiskSpace } from "../../storage-node/engine/directory/disk-space.ts";
 import { ENGINE_LIMITS } from "../../storage-node/engine/engine.ts";
 import { realFiles } from "../../storage-node/engine/wal/files.ts";
 import { freePort } from "../support/processes/cluster-process.ts";
+import { soon } from "../support/soon.ts";
 import type { Program } from "./program.ts";
 
 const TIMEOUT_MS = 20_000;
@@ -77,6 +78,13 @@ export class Site implements AsyncDisposable {
     this.#freeBytes = isFull ? FULL_FREE_BYTES : VOLUME_BYTES;
     const disks = new Set(this.#spaceChecks.mock.contexts as DiskSpace[]);
     await Promise.all([...disks].map((disk) => disk.check()));
+  }
+
+  /** Resolves when the leader has noticed, too, which takes a heartbeat. */
+  async freeSpace(): Promise<void> {
+    await this.setDiskFull(false);
+    const kv = await this.connect();
+    await soon(() => kv.put("space", ""));
   }
 
   /** The operations that the leader and the nodes are asked for, during a moment. */
