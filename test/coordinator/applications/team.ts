@@ -204,7 +204,7 @@ async function firstEvents({ body }: Response): Promise<string> {
   let text = "";
   for await (const chunk of body ?? []) {
     text += Buffer.from(chunk).toString();
-    if (/^id: /m.test(text)) break;
+    if (text.includes("event: position")) break;
   }
   return text;
 }
