@@ -240,6 +240,16 @@ test("a job does not run before its large data is back", async () => {
   expect(job.data).toBe(data);
 });
 
+test("a job whose large data stays deleted is failed after one stall", async () => {
+  await backend.addJob({ ...jobOf("large"), data: JSON.stringify("x".repeat(200_000)) }, undefined);
+  await deleteKeys("large/");
+  const job = await soon(async () => {
+    await backend.moveStalledJobsToWait();
+    return await claim();
+  });
+  expect(job).toMatchObject({ stalledCounter: 1, deferredFailure: "the job's data was deleted" });
+});
+
 test("a scheduler that an import has set back continues with its newer job", async () => {
   const [first] = await backend.addJobScheduler("s", 1_000, "{}", {}, { name: "tick" }, {});
   const exported = await keysOf("scheduler/");

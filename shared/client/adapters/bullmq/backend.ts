@@ -166,8 +166,11 @@ export class BullmqBackend extends BackendQueries {
     const { clock } = this.queue;
     if (id === undefined || !record) return [null, 0, limitMs, nextAtMs && clock.toLocal(nextAtMs)];
     const job = await readJob(this.queue, id, record);
-    // A restore has not brought its data back yet. It stalls, and is tried again.
-    if (record.largeData !== undefined && job.data === MISSING_LARGE) return [null, 0, 0, 0];
+    if (record.largeData !== undefined && job.data === MISSING_LARGE) {
+      // A restore may still bring the data back, so the job stalls once before the worker fails it.
+      if (job.stalledCounter === 0) return [null, 0, 0, 0];
+      job.deferredFailure ??= "the job's data was deleted";
+    }
     job.timestamp = clock.toLocal(job.timestamp);
     job.processedOn &&= clock.toLocal(job.processedOn);
     return [job, id, 0, 0];
