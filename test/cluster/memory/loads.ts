@@ -2,7 +2,7 @@
 import type { Socket } from "node:net";
 import { expect } from "vitest";
 import { request } from "../../coordinator/redis/talk.ts";
-import { ask, type Port, type Site } from "./site.ts";
+import { ask, type Port, readUntil, send, type Site } from "./site.ts";
 
 export interface Load {
   readonly name: string;
@@ -52,6 +52,11 @@ function lines(messages: readonly object[]): string {
   return messages.map((message, index) => `${JSON.stringify({ id: index + 1, ...message })}\n`).join("");
 }
 
+function post({ head }: Site, path: string, json: object): string {
+  const body = JSON.stringify(json);
+  return head(`POST ${path}`, `Content-Type: application/json\r\nContent-Length: ${body.length}\r\n`) + body;
+}
+
 /** Opens responses of server-sent events, and stops reading once they have begun. */
 async function followers(site: Site, count: number, path: string): Promise<Socket[]> {
   const sockets = await site.crowd("http", count);
@@ -96,6 +101,14 @@ const REDIS: readonly Load[] = [
     run: (site) => redisReplies(site, 200, request("CLIENT", "SETNAME", "x".repeat(7 * MIB))),
   },
   {
+    name: "9,000 partial requests of 60 KB",
+    run: (site) => stall(site, "redis", 9_000, request("SET", "a", LARGE).slice(0, 60_000)),
+  },
+  {
+    name: "1,000 pipelines of 256 EXISTS with 4 keys",
+    run: (site) => redisReplies(site, 1_000, request("EXISTS", "a", "b", "c", "d").repeat(256)),
+  },
+  {
     name: "30 clients that do not read replies of 60 MB",
     run: (site) => largeKeys(site, 60).then((keys) => stall(site, "redis", 30, request("MGET", ...keys))),
   },
@@ -115,6 +128,23 @@ const REDIS: readonly Load[] = [
       await each(await site.crowd("redis", 40), (socket, index) => ask(socket, script(index), "+PONG"));
     },
   },
+  {
+    name: "1,000 clients that are blocked on 1,000 keys of their own",
+    run: async (site) => {
+      const pop = (client: number): string => request("BLPOP", ...times(1_000, (key) => `${client}:${key}`), "5");
+      const replies = await each(await site.crowd("redis", 1_000), (socket, index) => ask(socket, pop(index)));
+      expect(replies.join("")).toMatch(REFUSED);
+    },
+  },
+  {
+    name: "60 subscribers that do not read 30 MB of their own channel",
+    run: async (site) => {
+      const subscribers = await site.crowd("redis", 60);
+      await each(subscribers, (socket, index) => ask(socket, request("SUBSCRIBE", `news:${index}`), ":1"));
+      const [publisher] = (await site.crowd("redis", 1)) as [Socket];
+      for (let sent = 0; sent < 1_800; sent++) await ask(publisher, request("PUBLISH", `news:${sent % 60}`, LARGE));
+    },
+  },
 ];
 
 const LEADER: readonly Load[] = [
@@ -127,14 +157,74 @@ const LEADER: readonly Load[] = [
     },
   },
   {
+    name: "1,000 stalled readers of a stream of 500,000 tiny messages",
+    run: async (site) => {
+      const stream = site.kv.stream("tiny");
+      for (let part = 0; part < 50; part++) await Promise.all(times(10_000, () => stream.add([])));
+      await followers(site, 1_000, "/streams/tiny?after=0");
+    },
+  },
+  {
     name: "500 stalled readers of GET /watch, with changes of 1 MB",
     run: (site) => followers(site, 500, "/watch").then(() => largeKeys(site, 8, "日".repeat(330_000))),
+  },
+  {
+    name: "100 REST clients that do not read 24 replies of 1 MB",
+    run: async (site) => {
+      await largeKeys(site, 1);
+      await stall(site, "http", 100, site.head("GET /keys/large:0").repeat(24));
+    },
+  },
+  {
+    name: "600 REST clients that pipeline 1,000 requests behind an endless response",
+    run: (site) => stall(site, "http", 600, site.head("GET /watch") + site.head("GET /keys/a").repeat(1_000)),
+  },
+  {
+    name: "9,000 REST bodies that stop at 60 KB",
+    run: (site) =>
+      stall(site, "http", 9_000, site.head("PUT /keys/a", "Content-Length: 65000\r\n") + "v".repeat(60_000)),
+  },
+  {
+    name: "30 batches that each get 60 MB",
+    run: async (site) => {
+      const operations = (await largeKeys(site, 60)).map((key) => ({ op: "get", key }));
+      await stall(site, "http", 30, post(site, "/batch?timeoutMs=60000", { operations }));
+    },
+  },
+  {
+    name: "600 concurrent adds of 240 KB to one stream over REST",
+    run: (site) => stall(site, "http", 600, post(site, "/streams/readings?timeoutMs=60000", READINGS)),
   },
   {
     name: "30 TCP clients that do not read 50 answers of 1 MB",
     run: async (site) => {
       const gets = (await largeKeys(site, 50)).map((key) => ({ op: "get", key: `shop/${key}`, timeoutMs: 60_000 }));
       await stall(site, "tcp", 30, lines(gets));
+    },
+  },
+  {
+    name: "500 TCP clients that send 2 MB of small requests, and read nothing",
+    run: (site) => stall(site, "tcp", 500, lines(times(80_000, () => ({ op: "ping" })))),
+  },
+  {
+    name: "9,000 partial lines of 60 KB",
+    run: (site) => stall(site, "tcp", 9_000, '{"id":1,"op":"put","key":"shop/a","value":"'.padEnd(60_000, "v")),
+  },
+];
+
+const NODE: readonly Load[] = [
+  {
+    name: "800 clients of a node that do not read 8 answers of 1 MB",
+    run: async (site) => {
+      const reads = (await largeKeys(site, 8)).map((key) => ({ op: "read", key: `shop/${key}`, raw: true }));
+      await stall(site, "node", 800, lines(reads));
+    },
+  },
+  {
+    name: "200 clients of a node that do not read 500 answers of 17 KB",
+    run: async (site) => {
+      await site.kv.put("medium", "v".repeat(17_000));
+      await stall(site, "node", 200, lines(times(500, () => ({ op: "read", key: "shop/medium", raw: true }))));
     },
   },
 ];
@@ -150,6 +240,45 @@ const HEALTHY: readonly Load[] = [
       expect(reply).toContain(`*64\r\n${"+OK\r\n".repeat(64)}`);
     },
   },
+  {
+    name: "600 readers of GET /streams that keep up",
+    run: async (site) => {
+      const readers = await followers(site, 600, "/streams/readings");
+      const reading = each(readers, (socket) => readUntil(socket, "the last"));
+      for (let count = 0; count < 20; count++) await site.kv.stream("readings").add(READINGS);
+      await site.kv.stream("readings").add("the last");
+      expect((await reading).filter((tail) => !tail.includes("the last"))).toEqual([]);
+    },
+  },
+  {
+    name: "500 readers of GET /watch that keep up",
+    run: async (site) => {
+      const watchers = await followers(site, 500, "/watch");
+      for (const round of ["first", "second", "third"]) {
+        const reading = each(watchers, (socket) => readUntil(socket, `the ${round}`));
+        await site.kv.put("page", `${LARGE}the ${round}`);
+        expect((await reading).filter((tail) => !tail.includes(`the ${round}`))).toEqual([]);
+      }
+    },
+  },
+  {
+    name: "400 clients that each pipeline 40 MGETs of 20 keys",
+    run: async (site) => {
+      const mget = request("MGET", ...times(20, (key) => `key:${key}`));
+      const replies = await redisReplies(site, 400, mget.repeat(40));
+      expect(replies.filter((tail) => tail.includes("TRYAGAIN") || !tail.includes("+PONG")).length).toBe(0);
+    },
+  },
+  {
+    name: "one client that gets the same value of 1 MB 1,000 times from the leader",
+    run: async (site) => {
+      await largeKeys(site, 1);
+      const [socket] = (await site.crowd("tcp", 1)) as [Socket];
+      await send(socket, lines(times(1_000, () => ({ op: "get", key: "shop/large:0", timeoutMs: 60_000 }))));
+      await readUntil(socket, '"id":1000,');
+      expect(socket.destroyed).toBe(false);
+    },
+  },
 ];
 
-export const LOADS: readonly Load[] = [...REDIS, ...LEADER, ...HEALTHY];
+export const LOADS: readonly Load[] = [...REDIS, ...LEADER, ...NODE, ...HEALTHY];

@@ -81,7 +81,7 @@ export function open(address: string): Socket {
 }
 
 /** Resolves when the kernel has taken it, or the connection is closed. */
-function send(socket: Socket, data: string | Buffer): Promise<void> {
+export function send(socket: Socket, data: string | Buffer): Promise<void> {
   return new Promise((resolve) => void socket.write(data, () => resolve()));
 }
 
@@ -89,7 +89,7 @@ function send(socket: Socket, data: string | Buffer): Promise<void> {
  * Reads until the text has arrived or the connection is closed, and then stops reading.
  * @returns the last few KiB that were read
  */
-function readUntil(socket: Socket, end: string | RegExp): Promise<string> {
+export function readUntil(socket: Socket, end: string | RegExp): Promise<string> {
   return new Promise((resolve) => {
     let tail = "";
     const done = (): void => {
