@@ -281,6 +281,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["S3", "if (await this.#fence(", "return undefined;"],
     ["S3-fence", "this.#fence(stream, head)", "false"],
   ],
+  "shared/client/streams/reader.ts": [["S5", "stored && stored.commit !== last?.commit", "false"]],
 };
 
 /** Declares a constant as a variable, with a setter that restores the real value by default. */

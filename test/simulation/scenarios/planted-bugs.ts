@@ -108,6 +108,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("S2", "streaming", "a writer near the leader starves a distant one"),
   bug("S3", "streaming", "an add with an unknown outcome is repeated", 0.12),
   bug("S3-fence", "streaming", "an add is looked up while its commit is still on its way"),
+  bug("S5", "streaming", "a busy reader skips messages of a stream that was deleted and refilled"),
   bug("A1", "revoking", "a change of tokens is acknowledged before a majority of the voters has it"),
   bug("A1-wait", "revoking", "a new leader adds a token while the old one still calls it unknown"),
   bug("A4", "revoking", "a coordinator keeps the connections of a revoked token"),

@@ -1,6 +1,7 @@
 // Scripted scenarios for the rules that the client library keeps.
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { KvClient } from "../../../shared/client/client.ts";
+import { headKey, messageKey } from "../../../shared/client/streams/format.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
@@ -144,5 +145,28 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     },
     withRule: ["unknown", ["first", "second"]],
     withoutRule: ["failed", ["first", "second"]],
+  },
+
+  // While a reader is busy with message 2, the stream is deleted, and grows to 4 again.
+  S5: {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        const stream = kv.stream(STREAM);
+        for (const id of [1, 2]) await stream.add(`old ${id}`);
+        using reader = stream.read({ after: 0 });
+        const messages = reader[Symbol.asyncIterator]();
+        const next = (): Promise<unknown> =>
+          messages.next().then(
+            ({ value }) => value?.value,
+            (error: KvError) => error.code,
+          );
+        const before = [await next(), await next()];
+        for (const key of [headKey(STREAM), messageKey(STREAM, 1), messageKey(STREAM, 2)]) await kv.delete(key);
+        for (const id of [1, 2, 3, 4]) await stream.add(`new ${id}`);
+        return [...before, await next()];
+      });
+    },
+    withRule: ["old 1", "old 2", "CURSOR_EXPIRED"],
+    withoutRule: ["old 1", "old 2", "new 3"],
   },
 };
