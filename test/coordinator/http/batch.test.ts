@@ -3,18 +3,37 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { BATCH_OPS_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { always, closeAll, RestCluster, serveFake, type Api } from "./rest.ts";
 
+type Result = Record<string, unknown>;
+
+let cluster: RestCluster;
 let api: Api;
 
 beforeAll(async () => {
-  api = (await RestCluster.start(1)).api;
+  cluster = await RestCluster.start(1);
+  api = cluster.api;
 });
 afterAll(closeAll);
 
-const batch = async (...operations: object[]): Promise<Record<string, unknown>[]> => {
+async function batchOnce(operations: readonly object[]): Promise<Result[]> {
   const { status, json, text } = await api.ask("POST", "/batch?timeoutMs=30000", { body: { operations } });
   expect(status, text).toBe(200);
-  return json["results"] as Record<string, unknown>[];
-};
+  return json["results"] as Result[];
+}
+
+/**
+ * The leader shares this thread. If a large batch or its validation blocks that for two seconds, it
+ * refuses operations until its next heartbeat is confirmed (C10). Those are sent again.
+ */
+function batch(...operations: object[]): Promise<Result[]> {
+  const results = operations.map((): Result => ({ code: "NO_LEADER" }));
+  const refused = (): number[] => [...results.keys()].filter((index) => results[index]?.["code"] === "NO_LEADER");
+  return cluster.until(async () => {
+    const places = refused();
+    const answers = await batchOnce(places.map((place) => operations[place] as object));
+    for (const [index, place] of places.entries()) results[place] = answers[index] as Result;
+    return refused().length === 0 && results;
+  });
+}
 
 test("every operation gets a result, and both results and operations on one key keep their order", async () => {
   const results = await batch(
@@ -79,7 +98,7 @@ test("the largest batch is executed", async () => {
   }));
   expect((await batch(...puts)).filter(({ status }) => status === "ok")).toHaveLength(BATCH_OPS_MAX);
   const last = await batch({ op: "get", key: `many:${BATCH_OPS_MAX - 1}` });
-  expect(last[0]?.["value"]).toBe(String(BATCH_OPS_MAX - 1));
+  expect(last).toMatchObject([{ status: "ok", value: String(BATCH_OPS_MAX - 1) }]);
 });
 
 test.each([
