@@ -11,7 +11,7 @@ export const KEY_BYTES_MAX = 1024;
 export const VALUE_BYTES_MAX_DEFAULT = 1024 * 1024;
 export const VALUE_BYTES_MAX_CEILING = 4 * 1024 * 1024;
 
-/** The longest line for a value limit: base64 adds a third, and other fields need space too. */
+/** The longest line with one value: base64 adds a third, and other fields need space too. */
 export function lineBytesMax(valueBytesMax: number): number {
   return Math.ceil((valueBytesMax * 4) / 3) + 64 * 1024;
 }
@@ -35,13 +35,30 @@ export const ATOMIC_KEYS_MAX = 128;
 export const ATOMIC_CHECKED_KEYS_MAX = 1_000;
 /** Entries in a transaction's list of changes, and in its list of checks. Keys may repeat. */
 export const ATOMIC_CHANGES_MAX = 1_024;
+/** What a transaction holds beside two of the largest values. */
+const ATOMIC_BESIDE_BYTES = 256 * 1024;
 /** Total size of a transaction's keys and values, including the keys of its checks. */
-export const ATOMIC_BYTES_MAX = 256 * 1024;
+export const ATOMIC_BYTES_MAX = 2 * VALUE_BYTES_MAX_DEFAULT + ATOMIC_BESIDE_BYTES;
+/** The JSON around the keys and values of the most checks and changes. */
+const ATOMIC_FIELDS_BYTES = 2 * ATOMIC_CHANGES_MAX * 192;
+/** The longest line of a transaction. Its values may be base64, but its keys are always JSON. */
+const ATOMIC_LINE_BYTES_MAX =
+  lineBytesMax(2 * VALUE_BYTES_MAX_DEFAULT) + JSON_GROWTH_MAX * ATOMIC_BESIDE_BYTES + ATOMIC_FIELDS_BYTES;
+/** The longest body of `POST /atomic`, where text has no other form than JSON. */
+export const ATOMIC_BODY_BYTES_MAX = JSON_GROWTH_MAX * ATOMIC_BYTES_MAX + ATOMIC_FIELDS_BYTES;
+/** Writes that only share a transaction for throughput stop joining it at this size. */
+export const ATOMIC_BATCH_BYTES = 256 * 1024;
 /**
  * Transactions wait while the journal of one of their slots is larger. A journal is one value with
  * JSON inside JSON, so its line can be seven times as long.
  */
 export const JOURNAL_BYTES_MAX = 256 * 1024;
+
+/** The longest line that a coordinator takes. */
+export function requestBytesMax(valueBytesMax: number): number {
+  return Math.max(lineBytesMax(valueBytesMax), ATOMIC_LINE_BYTES_MAX);
+}
+
 /** A reservation lasts this long at least, and three times as long at most. */
 export const RESERVATION_MS = 500;
 /** Names in one `reserve`. */
@@ -243,7 +260,11 @@ assert(PAGE_BYTES < BATCH_LINE_BYTES, "a page fits in a line");
 assert(SETTLE_MS_MAX < HOLD_MS_MAX, "settling ends before the hold does");
 assert(BATCH_LINE_BYTES <= lineBytesMax(VALUE_BYTES_MAX_DEFAULT), "a batch line is a legal line");
 assert(
-  (JSON_GROWTH_MAX + 1) * (PAGE_BYTES + JOURNAL_BYTES_MAX + ATOMIC_BYTES_MAX) < lineBytesMax(VALUE_BYTES_MAX_CEILING),
-  "a page that ends with a full journal fits in a line, also in one of an earlier release",
+  (JSON_GROWTH_MAX + 1) * (PAGE_BYTES + JOURNAL_BYTES_MAX + ATOMIC_BYTES_MAX) < STORED_LINE_BYTES_MAX,
+  "a page that ends with a full journal fits in a line",
+);
+assert(
+  JSON_GROWTH_MAX * (JOURNAL_BYTES_MAX + ATOMIC_BYTES_MAX) < NODE_PENDING_BYTES_MAX / 4,
+  "a full journal leaves a node capacity for other writes",
 );
 assert(SCAN_LIMIT_MAX <= PAGE_KEYS_MAX, "one page of a node serves one page of a scan");

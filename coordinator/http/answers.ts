@@ -5,7 +5,7 @@
 
 import { CERTIFICATE_PARTS } from "../../shared/model/certificates.ts";
 import { type ErrorCode, ERRORS, KvError } from "../../shared/errors.ts";
-import { lineBytesMax } from "../../shared/limits.ts";
+import { ATOMIC_BYTES_MAX, lineBytesMax } from "../../shared/limits.ts";
 import { withoutAppTokens } from "../../shared/model/token-text.ts";
 import { CHALLENGE } from "../../shared/net/http-auth.ts";
 import { withOldNames } from "../../shared/metrics/deprecated-names.ts";
@@ -394,7 +394,8 @@ const BY_FASTIFY_CODE: Readonly<Record<string, readonly [ErrorCode, (valueBytesM
 };
 
 function tooLong(valueBytesMax: number): string {
-  return `a value has at most ${valueBytesMax} bytes (--max-value), a batch ${lineBytesMax(valueBytesMax)} in all`;
+  const lists = `a batch ${lineBytesMax(valueBytesMax)} in all, a transaction ${ATOMIC_BYTES_MAX} of keys and values`;
+  return `a value has at most ${valueBytesMax} bytes (--max-value), ${lists}`;
 }
 
 export interface ProblemAnswer {

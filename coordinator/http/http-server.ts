@@ -277,9 +277,11 @@ function admit(check: PlainOptions["check"], { grantOf }: HttpOptions): Hook {
 
 /** Backpressure: large bodies, and those of unknown length, queue before they are read. */
 function waitForAdmission(backpressure: Backpressure): Hook {
-  return async ({ raw, headers }, reply) => {
-    const isLarge = Number(headers["content-length"] ?? 0) >= LARGE_REQUEST_BYTES;
-    if (!isLarge && headers["transfer-encoding"] === undefined) return;
+  return async (request, reply) => {
+    const { raw, headers } = request;
+    const announced = headers["transfer-encoding"] === undefined ? Number(headers["content-length"] ?? 0) : Infinity;
+    if (announced < LARGE_REQUEST_BYTES) return;
+    const bytes = Math.min(announced, request.routeOptions.bodyLimit);
     await new Promise<void>((resolve) => {
       const upload = {
         peer: peerOf(raw.socket),
@@ -293,7 +295,7 @@ function waitForAdmission(backpressure: Backpressure): Hook {
       };
       raw.once("end", ended); // from here on, the coordinator counts it
       reply.raw.once("close", ended);
-      backpressure.received(upload, LARGE_REQUEST_BYTES, false);
+      backpressure.received(upload, bytes, false);
       if (!backpressure.isWaiting(upload)) resolve();
     });
   };

@@ -9,6 +9,7 @@ import { monotonicMs } from "../../shared/process/clock.ts";
 import { countPages } from "../../shared/protocol/count-pages.ts";
 import { checkKey, wireValue } from "../../shared/client/options.ts";
 import { badRequest, errorAnswer, KvError } from "../../shared/errors.ts";
+import { ATOMIC_BODY_BYTES_MAX } from "../../shared/limits.ts";
 import type { AtomicChange, AtomicRequest } from "../../shared/protocol/atomic.ts";
 import { hiddenPrefix } from "../../shared/model/applications.ts";
 import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";
@@ -350,7 +351,7 @@ function atomicRoute(backend: Backend, valueBytesMax: number): PlainRoute {
     forApps: true,
     summary: "Update several keys atomically, if all version checks pass",
     query: BATCH_QUERY,
-    body: { schema: ATOMIC_BODY },
+    body: { schema: ATOMIC_BODY, bytesMax: ATOMIC_BODY_BYTES_MAX },
     answers: { 200: { description: "committed; all written keys have this version", json: "Committed" } },
     refusals: [400, 409, 412, 413, 415, 429, 503, 504, 507],
     handle: async (request) => {

@@ -28,6 +28,8 @@ export interface BodyForm {
   readonly optional?: boolean;
   /** Any JSON value is stored as it is. So it must not be missing, nor lose digits when parsed. */
   readonly exact?: boolean;
+  /** Default: enough for the largest value. */
+  readonly bytesMax?: number;
 }
 
 export interface Route {
@@ -83,6 +85,7 @@ function registerOne(app: FastifyInstance, { method, path, query, body, forApps,
     schema: { querystring: closed(query ?? {}, Object.keys(query ?? {})), ...(bodySchema && { body: bodySchema }) },
     ...(body?.optional === true && { preValidation: emptyBody }),
     ...(body?.exact === true && { preValidation: requireBody }),
+    ...(body?.bytesMax !== undefined && { bodyLimit: body.bytesMax }),
     config: { forApps, exact: body?.exact },
     handler: handle,
   });

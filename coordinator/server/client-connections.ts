@@ -213,7 +213,8 @@ function isLarge(bytes: number): boolean {
   return bytes >= 2 * LARGE_REQUEST_BYTES;
 }
 
-function sizeOf({ value }: Line): number {
+function sizeOf({ value, changes }: Line): number {
+  if (Array.isArray(changes)) return (changes as readonly Line[]).reduce((sum, change) => sum + sizeOf(change), 0);
   if (typeof value === "string") return value.length;
   const { base64 } = (value ?? {}) as { readonly base64?: unknown };
   return typeof base64 === "string" ? base64.length : 0;

@@ -13,7 +13,7 @@ import type { AppIdentity, Grant } from "../../shared/model/applications.ts";
 import { newAppToken } from "../../shared/net/auth.ts";
 import { clearTimeout, setImmediate, setTimeout } from "../../shared/process/timers.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
-import { lineBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
+import { lineBytesMax, requestBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
 import { Backpressure } from "../../shared/net/backpressure.ts";
 import type { NdjsonConnection } from "../../shared/net/connection.ts";
 import type { KeepValue } from "../../shared/net/large-values.ts";
@@ -228,7 +228,7 @@ export class CoordinatorServer {
 
   #listen({ host, port }: Address, security: Security, inside: InsideNetwork | undefined): Promise<Listener> {
     const connection = {
-      lineBytesMax: lineBytesMax(this.#options.valueBytesMax),
+      lineBytesMax: requestBytesMax(this.#options.valueBytesMax),
       requireObjectFirst: true,
       outputBytesMax: OUTPUT_BYTES_MAX,
       backpressure: this.backpressure,

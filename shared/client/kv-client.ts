@@ -218,7 +218,7 @@ export class KvClient implements AsyncDisposable {
    *   .commit();
    * ```
    *
-   * A transaction can check 1,000 keys and change 128, with at most 256 KiB of keys and values.
+   * A transaction can check 1,000 keys and change 128, with at most 2.25 MiB of keys and values.
    */
   atomic(): Atomic {
     return new Atomic({

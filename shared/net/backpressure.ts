@@ -23,7 +23,7 @@ export interface PausableConnection {
 export interface BackpressureOptions {
   /** Memory for large requests, from their first byte until they are answered. */
   readonly bytesMax: number;
-  /** The largest possible request. */
+  /** What a large request counts as while it arrives, unless it is known to be larger. */
   readonly requestBytesMax: number;
   /** Returns the size of the complete requests that are not answered yet. */
   readonly inUse: () => number;
@@ -39,10 +39,10 @@ const CHECK_INTERVAL_MS = 1_000;
 export class Backpressure {
   readonly memory: MemoryBudget;
   readonly #options: BackpressureOptions;
-  /** Connections that are sending a large request, and since when. */
-  readonly #reading = new Map<PausableConnection, number>();
-  /** Paused connections, in FIFO order. */
-  readonly #waiting = new Set<PausableConnection>();
+  /** Connections that are sending a large request. */
+  readonly #reading = new Map<PausableConnection, { readonly sinceMs: number; bytes: number }>();
+  /** Paused connections in FIFO order, with the known size of their requests. */
+  readonly #waiting = new Map<PausableConnection, number>();
   #timedOut = 0;
   #timer: NodeJS.Timeout | undefined;
 
@@ -62,15 +62,19 @@ export class Backpressure {
 
   /**
    * Part of a request has arrived.
-   * @param bytes Size of the incomplete request so far.
+   * @param bytes Size of the incomplete request, as far as it is known.
    * @param isSame Whether the same request was already incomplete the last time.
    */
   received(connection: PausableConnection, bytes: number, isSame: boolean): void {
-    if (isSame && this.#reading.has(connection)) return;
+    const reading = this.#reading.get(connection);
+    if (isSame && reading) {
+      reading.bytes = bytes;
+      return;
+    }
     if (this.#reading.delete(connection)) this.resumeWaiting();
     if (bytes < LARGE_REQUEST_BYTES) return;
-    if (this.#waiting.size === 0 && this.#hasCapacity()) this.#admit(connection);
-    else this.#wait(connection);
+    if (this.#waiting.size === 0 && this.#hasCapacity()) this.#admit(connection, bytes);
+    else this.#wait(connection, bytes);
   }
 
   closed(connection: PausableConnection): void {
@@ -82,30 +86,31 @@ export class Backpressure {
    * Resumes paused connections while there is capacity. Called after every event loop iteration.
    */
   resumeWaiting(): void {
-    for (const connection of this.#waiting) {
+    for (const [connection, bytes] of this.#waiting) {
       if (!this.#hasCapacity()) return;
       this.#waiting.delete(connection);
-      this.#admit(connection);
+      this.#admit(connection, bytes);
       connection.resume();
     }
   }
 
   #hasCapacity(): boolean {
     const { bytesMax, requestBytesMax, inUse } = this.#options;
-    const used = inUse();
+    let used = inUse();
     if (this.#reading.size === 0 && used === 0) return true;
-    return used + (this.#reading.size + 1) * requestBytesMax <= bytesMax;
+    for (const { bytes } of this.#reading.values()) used += Math.max(bytes, requestBytesMax);
+    return used + requestBytesMax <= bytesMax;
   }
 
-  #admit(connection: PausableConnection): void {
-    this.#reading.set(connection, monotonicMs());
+  #admit(connection: PausableConnection, bytes: number): void {
+    this.#reading.set(connection, { sinceMs: monotonicMs(), bytes });
   }
 
-  #wait(connection: PausableConnection): void {
+  #wait(connection: PausableConnection, bytes: number): void {
     if (this.#waiting.has(connection)) return;
     // Logs once per period of backpressure, or a busy leader would log every millisecond.
     if (this.#timer === undefined) this.#options.report(connection, "must wait before it can send a large request");
-    this.#waiting.add(connection);
+    this.#waiting.set(connection, bytes);
     connection.pause();
     this.#timer ??= setInterval(() => this.#checkTimeouts(), CHECK_INTERVAL_MS).unref();
   }
@@ -117,8 +122,8 @@ export class Backpressure {
       return;
     }
     const now = monotonicMs();
-    for (const [connection, since] of this.#reading) {
-      if (now - since <= REQUEST_MS_MAX) break; // the others began even later
+    for (const [connection, { sinceMs }] of this.#reading) {
+      if (now - sinceMs <= REQUEST_MS_MAX) break; // the others began even later
       this.#close(connection, `its request took more than ${REQUEST_MS_MAX / 1000} s while others waited`);
     }
     this.resumeWaiting();

@@ -39,16 +39,27 @@ export const ATOMIC_FIELDS = {
   increment: ["by", "min", "max"],
 } as const;
 
-/**
- * The size of a transaction's keys and values. Clients check it before sending, because the leader
- * closes the connection on a line that is far too long.
- * @throws KvError TOO_LARGE
- */
-export function atomicBytes(checks: readonly AtomicCheck[], changes: readonly AtomicChange[]): number {
+/** The size of a transaction's keys and values. */
+export function sizeOf({ checks = [], changes = [] }: Partial<AtomicRequest>): number {
   let bytes = 0;
   for (const { key } of checks) bytes += utf8Bytes(key);
   for (const change of changes) bytes += utf8Bytes(change.key) + (change.op === "put" ? valueBytes(change.value) : 0);
+  return bytes;
+}
+
+/**
+ * The same, within the limit. Clients check it before sending, because the leader closes the
+ * connection on a line that is far too long.
+ * @throws KvError TOO_LARGE
+ */
+export function atomicBytes(checks: readonly AtomicCheck[], changes: readonly AtomicChange[]): number {
+  const bytes = sizeOf({ checks, changes });
   if (bytes <= ATOMIC_BYTES_MAX) return bytes;
   const limit = `a transaction has at most ${ATOMIC_BYTES_MAX / 1024} KiB of keys and values`;
   throw new KvError("TOO_LARGE", `${limit}, this one has ${Math.ceil(bytes / 1024)}; nothing was changed`);
+}
+
+/** Whether a transaction was refused for its size, by this release or by the previous one. */
+export function isTooLarge(error: unknown): boolean {
+  return error instanceof KvError && (error.code === "TOO_LARGE" || error.code === "UNSUPPORTED_PROTOCOL");
 }

@@ -25,7 +25,7 @@ import {
   WEIGHT_MAX,
 } from "../limits.ts";
 import type { Application } from "../model/applications.ts";
-import type { AtomicChange, AtomicCheck } from "./atomic.ts";
+import { type AtomicChange, type AtomicCheck, sizeOf } from "./atomic.ts";
 import type { WireMessage } from "./channels.ts";
 import type { Ballot, NodeId, OwnerId, WireValue } from "../model/record.ts";
 
@@ -66,7 +66,16 @@ export interface Since {
   /** The first revision that has it. */
   readonly revision: number;
   /** For a raised limit, or a new field of a list's items: whether this value needs it. */
-  readonly when?: (value: unknown) => boolean;
+  readonly when?: (value: unknown, outgoing: Outgoing) => boolean;
+  /** For the refusal. Default: the name of the operation or field. */
+  readonly what?: string;
+}
+
+/** A request that a client is about to send. */
+export interface Outgoing {
+  readonly request: Readonly<Record<string, unknown>>;
+  /** Whether its line is longer than that of the coordinator's largest value. */
+  readonly isLong: boolean;
 }
 
 export interface FieldSpec {
@@ -267,7 +276,16 @@ export const OPERATIONS = {
     access: "admin",
     fields: {
       checks: { type: "checks", optional: true, about: "keys with the versions that they must have; null: absent" },
-      changes: { type: "changes", optional: true, about: "puts, deletes and increments, applied in order" },
+      changes: {
+        type: "changes",
+        optional: true,
+        about: "puts, deletes and increments, applied in order",
+        since: {
+          revision: 2,
+          when: (_changes: unknown, { request, isLong }: Outgoing) => isLong || sizeOf(request) > 256 * 1024,
+          what: "a transaction of this size",
+        },
+      },
       timeoutMs: TIMEOUT,
       ...ATTEMPT,
     },

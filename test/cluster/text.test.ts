@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { ATOMIC_BYTES_MAX, lineBytesMax } from "../../shared/limits.ts";
+import { lineBytesMax } from "../../shared/limits.ts";
 import { fitsOlderLines } from "../../shared/model/value.ts";
 import { LONG } from "../support/long.ts";
 import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../support/processes/release.ts";
@@ -14,6 +14,8 @@ const MIB = 1024 * KIB;
 const THRESHOLDS = [1, 2 * KIB, 8 * KIB, 12 * KIB, 16 * KIB, 48 * KIB, 64 * KIB, 192 * KIB, 256 * KIB];
 const CHARACTERS = ["a", '"', "\\", "\n", "\u0000", "\u001f", "ä", "日", "😀", "\ufeff", '{"base64":"'];
 const KEY_BYTES = 24;
+/** What the previous release takes, too. large-transactions.test.ts has larger ones. */
+const TRANSACTION_BYTES = 256 * KIB;
 const PUSH = "redis.call('rpush', KEYS[1], ARGV[1]) return redis.call('incr', KEYS[2])";
 
 /** `count` values of about `bytes` each, which repeat a pattern. */
@@ -53,7 +55,7 @@ function pairsOf(sample: Sample, writer: Writer, valueBytesMax: number): { prefi
   const bytesMax = Math.min(
     sample.bytes,
     valueBytesMax,
-    writer.takes === "one" ? Infinity : ATOMIC_BYTES_MAX - KEY_BYTES,
+    writer.takes === "one" ? Infinity : TRANSACTION_BYTES - KEY_BYTES,
   );
   const growth = JSON.stringify(unit).length + Buffer.byteLength(unit) - unit.length - 2;
   const jsonMax = lineBytesMax(valueBytesMax) - 4 * KIB;
@@ -65,7 +67,7 @@ function pairsOf(sample: Sample, writer: Writer, valueBytesMax: number): { prefi
   const value = sample.isText ? text : Buffer.from(text).fill(writer.guessesText ? 0xff : 0x22, 0, 1);
   const bytes = Buffer.byteLength(value) + KEY_BYTES;
   const inLine = writer.hasJsonBody ? JSON.stringify(wire(value)).length + 2 * bytes : (bytes * 4) / 3 + 128;
-  const count = Math.max(1, Math.floor(Math.min(sample.count, ATOMIC_BYTES_MAX / bytes, jsonMax / inLine)));
+  const count = Math.max(1, Math.floor(Math.min(sample.count, TRANSACTION_BYTES / bytes, jsonMax / inLine)));
   return { prefix, pairs: Array.from({ length: count }, (_, at) => [`${prefix}${at}`, value] as const) };
 }
 

@@ -10,7 +10,13 @@ import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.t
 import { format, valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
 import type { Timer } from "../../../shared/timers.ts";
 import type { Epoch } from "../epoch.ts";
-import { type ClientNumber, MAINTENANCE, ownWrite, type WriteOutcome } from "../sequencer/operation.ts";
+import {
+  type AtomicOperation,
+  type ClientNumber,
+  MAINTENANCE,
+  ownWrite,
+  type WriteOutcome,
+} from "../sequencer/operation.ts";
 import { KeyRequest } from "../sequencer/turn.ts";
 
 /** An idle journal is deleted after this time, so that tombstones can be purged (T9). */
@@ -46,8 +52,10 @@ export class Journals {
   /** Committed transactions that wait for the next flush. */
   #waiting: Future<void>[] = [];
   #flushTimer: Timer | undefined;
-  /** Resolves when the next transaction ends. */
+  /** Resolves when the next transaction ends, or stops waiting for capacity. */
   #removed = new Future<void>();
+  /** The slots of each transaction that waits for capacity, in the order of arrival. */
+  readonly #blocked = new Set<readonly number[]>();
   #names: readonly string[] | undefined;
   /** Journals that are not known to be empty on disk. */
   readonly #journals = new Map<number, Journal>();
@@ -108,15 +116,35 @@ export class Journals {
   /**
    * Backpressure: waits until none of these journals is full. The caller must `add` its records
    * before it waits for anything else.
+   *
+   * A transaction that fills a journal by itself overtakes no other. Otherwise a series of them
+   * could keep two journals full in turn, and starve one that needs both.
    * @returns false if the deadline comes first
    */
-  *capacity(slots: readonly number[], deadline: number): Coroutine<boolean> {
+  *capacity(slots: readonly number[], { bytes, deadline }: AtomicOperation): Coroutine<boolean> {
     const { timers, ticks } = this.#epoch;
-    while (slots.some((slot) => (this.#journals.get(slot)?.bytes ?? 0) > JOURNAL_BYTES_MAX)) {
+    const mustWait = (): boolean =>
+      slots.some((slot) => (this.#journals.get(slot)?.bytes ?? 0) > JOURNAL_BYTES_MAX) ||
+      (bytes > JOURNAL_BYTES_MAX && this.#wouldOvertake(slots));
+    if (!mustWait()) return true;
+    this.#blocked.add(slots);
+    let isLate: boolean;
+    do {
       yield* wait(gather(timers, [this.#removed], deadline - timers.now, () => false));
-      if (timers.now >= deadline || ticks.ended) return false;
+      isLate = timers.now >= deadline || ticks.ended;
+    } while (!isLate && mustWait());
+    this.#blocked.delete(slots);
+    if (isLate) this.#notify();
+    return !isLate;
+  }
+
+  #wouldOvertake(slots: readonly number[]): boolean {
+    const own = new Set(slots);
+    for (const earlier of this.#blocked) {
+      if (earlier === slots) return false;
+      if (earlier.some((slot) => own.has(slot))) return true;
     }
-    return true;
+    return false;
   }
 
   /**
@@ -164,6 +192,10 @@ export class Journals {
       journal.bytes -= journal.records.get(name)?.bytes ?? 0;
       journal.records.delete(name);
     }
+    this.#notify();
+  }
+
+  #notify(): void {
     const removed = this.#removed;
     this.#removed = new Future<void>();
     removed.resolve();

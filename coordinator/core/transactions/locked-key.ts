@@ -5,8 +5,9 @@
 // that of its predecessor.
 import { type Coroutine, Future, gather, sleep, wait } from "../coroutine.ts";
 import type { KvError } from "../../../shared/errors.ts";
+import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
-import { compare, originOf, type Stamp, type Version, ZERO } from "../../../shared/model/record.ts";
+import { compare, originOf, type Stamp, valueWeight, type Version, ZERO } from "../../../shared/model/record.ts";
 import { type Current, isExpired } from "../sequencer/apply-update.ts";
 import type { Epoch } from "../epoch.ts";
 import type { KeyTask } from "../sequencer/key-queue.ts";
@@ -157,7 +158,8 @@ export class LockedKey implements KeyTask, Ticking {
     let missing: readonly KeyWrite[] = writes;
     for (let usable = own; missing.length > 0 && !ticks.ended; usable = undefined) {
       const attempt = missing;
-      const sent = yield* first.#ask(timers.now + APPLY_MS, (io) =>
+      const weight = attempt.reduce((sum, { content }) => sum + valueWeight(content.value), 0);
+      const sent = yield* first.#ask(timers.now + attemptMs(weight), (io) =>
         io.replicateAll(attempt.map((write) => write.locked.#writeOf(write, usable))),
       );
       if (sent instanceof Error) continue;
@@ -205,7 +207,13 @@ export interface OwnVersion {
   readonly stamp: Stamp;
 }
 
-/** Timeout of one attempt to write the keys of a slot. */
-const APPLY_MS = 2_000;
-/** Pause before the next one. Replicas may refuse at once, and for a long time. */
+/**
+ * Timeout of one attempt at a write that has to succeed: 2 s, and 4 s for each MiB. With a fixed
+ * one, a slow network could commit a transaction that it can never finish.
+ */
+export function attemptMs(weight: number): number {
+  return DEADLINE_MS_DEFAULT + Math.floor(weight / 256);
+}
+
+/** Pause before the next attempt. Replicas may refuse at once, and for a long time. */
 const RETRY_MS = 50;

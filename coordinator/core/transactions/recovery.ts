@@ -14,15 +14,24 @@
 import { all, type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
 import { JOURNAL_PREFIX, type JournalRecord, type JournalWrite } from "../../../shared/model/journal.ts";
-import { DEADLINE_MS_DEFAULT, PAGE_KEYS_MAX, SLOTS } from "../../../shared/limits.ts";
+import { PAGE_KEYS_MAX, SLOTS } from "../../../shared/limits.ts";
 import type { ListedRow, ListResult, OpResult, ReadResult } from "../../../shared/protocol/node-messages.ts";
-import { compare, equal, format, type NodeId, originOf, type Stamp, ZERO } from "../../../shared/model/record.ts";
+import {
+  compare,
+  equal,
+  format,
+  type NodeId,
+  originOf,
+  type Stamp,
+  valueWeight,
+  ZERO,
+} from "../../../shared/model/record.ts";
 import type { Epoch, StoredWrite } from "../epoch.ts";
 import { RECOVERY } from "../sequencer/operation.ts";
 import { highestOf } from "../sequencer/replica-io.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import type { Journals } from "./journals.ts";
-import { LockedKey } from "./locked-key.ts";
+import { attemptMs, LockedKey } from "./locked-key.ts";
 
 /** How often the slots are rechecked when no answer arrives. */
 const POLL_MS = 20;
@@ -198,7 +207,7 @@ export class TransactionRecovery {
    * new version supersedes it.
    */
   #rewrite(slot: Slot, reading: JournalRead, newest: ReadResult): void {
-    const deadline = this.#epoch.timers.now + DEADLINE_MS_DEFAULT;
+    const deadline = this.#epoch.timers.now + attemptMs(valueWeight(newest.value));
     reading.isWriting = true;
     this.#writing++;
     this.#journals.write(slot.slot, newest.value, deadline, RECOVERY).whenDone(({ type }) => {

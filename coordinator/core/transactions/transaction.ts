@@ -18,7 +18,7 @@
 import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { JournalRecord, JournalWrite } from "../../../shared/model/journal.ts";
-import { DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
+import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { originOf, type Version } from "../../../shared/model/record.ts";
 import { type Content, type Current, isExpired } from "../sequencer/apply-update.ts";
@@ -200,7 +200,7 @@ export class LeaderTransaction implements Ticking {
   *#commit(after: Changes): Coroutine<Commit | WriteOutcome> {
     const refusal = this.#missingQuorum() ?? this.#missingSpace(after) ?? (yield* wait(this.#journals.announce()));
     if (refusal) return this.#failure(refusal);
-    if (!(yield* this.#journals.capacity(this.#slots, this.operation.deadline))) return this.#failure(journalFull());
+    if (!(yield* this.#journals.capacity(this.#slots, this.operation))) return this.#failure(journalFull());
     const involved = bySlot([...this.#keys.values()]); // T3: also the keys that are only checked
     const changed = new Map([...involved].filter(([, keys]) => keys.some((key) => after.has(key))));
     if (involved.size - changed.size <= CHECKED_SLOTS_MAX) return yield* this.#storeRecord(involved, after);
@@ -312,7 +312,7 @@ export class LeaderTransaction implements Ticking {
   // Apply.
 
   *#apply(after: Changes, { version, slots, owned, group }: Commit): Coroutine<void> {
-    const { queues, doubts } = this.#epoch;
+    const { queues, doubts, timers } = this.#epoch;
     this.#publish(after, version);
     const flush = (): void => this.#journals.flush();
     for (const [key, { value, expiresAt }] of after) this.#keys.get(key)?.commit({ value, expiresAt, version }, flush);
@@ -324,6 +324,9 @@ export class LeaderTransaction implements Ticking {
     this.#journals.remove(slots, version); // T6: only when all keys are written
     this.#release();
     doubts.versions.settled(group);
+    // Until it is replaced, a failover or a move would have to copy the record.
+    if (this.operation.bytes > JOURNAL_BYTES_MAX)
+      for (const slot of slots) this.#journals.store(slot, timers.now + DEADLINE_MS_DEFAULT);
   }
 
   /** W6: publishes all changes to watchers together, ahead of any later write. */

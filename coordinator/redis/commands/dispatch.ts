@@ -26,11 +26,12 @@ function forClients(name: string, command: DataCommand): Command {
   const { writes = false, blocksOn, keys = FIRST } = command;
   const fastPath = Object.hasOwn(FAST_PATHS, name) ? FAST_PATHS[name] : undefined;
   const hasFastPath = (args: Args): boolean => fastPath !== undefined && fastPath.supports?.(args) !== false;
+  const isLong = (args: Args): boolean => args.length > BATCH || fastPath?.isLong?.(args) === true;
   return {
     ...command,
     keys,
     excludes: (args) =>
-      blocksOn || (hasFastPath(args) && args.length > BATCH) ? "all" : writes && !hasFastPath(args) && "keys",
+      blocksOn || (hasFastPath(args) && isLong(args)) ? "all" : writes && !hasFastPath(args) && "keys",
     run: (args, session, tx) => {
       const { database, port, level, target } = session;
       if (tx === undefined && fastPath !== undefined && hasFastPath(args)) return fastPath.run(args, session);

@@ -4,8 +4,9 @@ import { attempt } from "../../../shared/client/attempt.ts";
 import type { Entry } from "../../../shared/client/client.ts";
 import { checkKey } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_BATCH_BYTES, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";
+import { isTooLarge } from "../../../shared/protocol/atomic.ts";
 import {
   parseInteger,
   parseExpire,
@@ -26,6 +27,8 @@ import { encodeValue } from "../keyspace/values.ts";
 interface FastPath {
   /** Whether the fast path supports these arguments. Default: always. */
   readonly supports?: (args: Args) => boolean;
+  /** Whether it may take several steps, which the client's next request must not overtake. */
+  readonly isLong?: (args: Args) => boolean;
   readonly run: (args: Args, session: RedisSession) => Promise<Reply>;
 }
 
@@ -38,7 +41,7 @@ export const FAST_PATHS: Readonly<Record<string, FastPath>> = {
   setnx: { run: ([key, value], session) => set([key, value, "nx"], session).then((reply) => (reply === OK ? 1 : 0)) },
   setex: { run: ([key, time, value], session) => set([key, value, "ex", time], session, "setex") },
   psetex: { run: ([key, time, value], session) => set([key, value, "px", time], session, "psetex") },
-  mset: { run: mset },
+  mset: { isLong: (args) => args.reduce((sum, { length }) => sum + length, 0) > ATOMIC_BATCH_BYTES / 2, run: mset },
   del: { run: del },
   unlink: { run: del },
   incr: { run: ([key], session) => increment(key, 1n, session) },
@@ -111,27 +114,16 @@ async function mset(args: Args, session: RedisSession): Promise<Reply> {
   const atomic = session.port.kv.atomic();
   const pairs = pairsOf(args, "mset");
   for (const [key, value] of pairs) atomic.put(session.keyOf(key), encodeValue(value)); // refuses invalid ones
-  // Decide before the first await, or the client's next request would overtake the batch.
-  const prefixes = pairs.length * Buffer.byteLength(session.port.app?.hiddenPrefix ?? "");
-  const bytes = pairs.reduce(
-    (sum, [key, { length }]) => sum + Buffer.byteLength(session.keyOf(key)) + length,
-    prefixes,
-  );
-  if (pairs.length <= ATOMIC_KEYS_MAX && bytes <= ATOMIC_BYTES_MAX) {
+  if (pairs.length <= ATOMIC_KEYS_MAX) {
     try {
       await atomic.commit();
       return OK;
     } catch (error) {
-      if (!needsFallback(error)) throw error;
+      if (!isTooLarge(error)) throw error;
     }
   }
   const replies = await inBatches(pairs, (pair) => set(pair, session));
   return writeFailureOf(replies, pairs.length) ?? OK;
-}
-
-/** Whether the write is too large for a transaction. */
-export function needsFallback(error: unknown): boolean {
-  return error instanceof KvError && error.code === "TOO_LARGE";
 }
 
 async function del(args: Args, session: RedisSession): Promise<Reply> {

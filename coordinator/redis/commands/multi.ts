@@ -1,16 +1,15 @@
 // MULTI, EXEC and WATCH. EXEC runs the queued commands as one optimistic transaction.
 //
-// If that exceeds the limits of the cluster's transactions, or the leader is too old to have them,
-// EXEC falls back to running the commands non-atomically. With WATCH it fails instead, because the
-// watched keys could change in between.
+// If that exceeds the limits of the cluster's transactions, EXEC falls back to running the commands
+// non-atomically. With WATCH it fails instead, because the watched keys could change in between.
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";
+import { isTooLarge } from "../../../shared/protocol/atomic.ts";
 import type { Args } from "../arguments.ts";
 import { ALL, keysIn } from "./data-command.ts";
 import { BATCH, failedRead, firstFatal, inBatches, OK, writeFailureOf } from "../replies.ts";
 import { detached, NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
 import { type Command, type RedisSession, type Request, run } from "../session.ts";
-import { needsFallback } from "./fast-paths.ts";
 import type { Queued } from "../multi-queue.ts";
 import { runOptimistically, type RedisTransaction } from "../keyspace/optimistic.ts";
 import { WorkingSet } from "../keyspace/working-set.ts";
@@ -55,7 +54,7 @@ async function exec(_args: Args, session: RedisSession): Promise<Reply> {
       try {
         return await session.publisher.afterCommit((stage) => runAtomically(queued, session, stage));
       } catch (error) {
-        if (!needsFallback(error) || watched.size > 0) throw error;
+        if (!isTooLarge(error) || watched.size > 0) throw error;
       }
     }
     return await session.publisher.afterCommit((stage) => runAsBatch(requests, session, stage, reservation));

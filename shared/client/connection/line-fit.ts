@@ -1,12 +1,12 @@
 // Encodes a request so that it fits the coordinator's line length limit.
 //
-// The limit allows for the largest value in base64, but JSON escapes can make text six times as
-// long. So a request is sent as plain JSON if that fits, and otherwise its texts are sent as
+// The limit allows for values in base64, but JSON escapes can make text six times as long. So a
+// request is sent as plain JSON if that fits the line of one value. Otherwise its texts are sent as
 //
 //   {"base64":"…","text":true}
 
 import { KvError } from "../../errors.ts";
-import { JSON_GROWTH_MAX, lineBytesMax } from "../../limits.ts";
+import { JSON_GROWTH_MAX, lineBytesMax, requestBytesMax } from "../../limits.ts";
 import type { ClientHelloAnswer } from "../../protocol/client-messages.ts";
 import { valueWeight, type WireValue } from "../../model/record.ts";
 
@@ -28,13 +28,12 @@ const ADDED_BYTES = 192;
 const FIELDS_BYTES = 512;
 
 export function fitsLine(json: string, { valueBytesMax }: Receiver): boolean {
-  const bytesMax = lineBytesMax(valueBytesMax) - ADDED_BYTES;
-  return json.length * 3 <= bytesMax || Buffer.byteLength(json) <= bytesMax;
+  return isWithin(json, lineBytesMax(valueBytesMax));
 }
 
 /** The request in its wire form, to be passed to `JSON.stringify` only. */
-export function fitted<Message extends object>(request: Message, receiver: Receiver): Message {
-  return fitsAsItIs(request, receiver) ? request : shortened(request);
+export function fitted<Message extends object>(request: Message, { valueBytesMax }: Receiver): Message {
+  return fitsAsItIs(request, lineBytesMax(valueBytesMax)) ? request : shortened(request);
 }
 
 /**
@@ -42,20 +41,28 @@ export function fitted<Message extends object>(request: Message, receiver: Recei
  * its requests unknown. So clients check first.
  * @throws KvError TOO_LARGE if the request fits in no form
  */
-export function checkFitsLine(request: object, valueBytesMax: number): void {
-  const receiver = { valueBytesMax };
-  if (fitsAsItIs(request, receiver)) return;
-  const json = JSON.stringify(shortened(request));
-  if (fitsLine(json, receiver)) return;
-  const size = `the request has ${Math.ceil(Buffer.byteLength(json) / 1024)} KiB when it is encoded`;
-  const limit = `this cluster takes ${Math.floor(lineBytesMax(valueBytesMax) / 1024)} KiB`;
-  const advice = "ifValue" in request ? "use ifVersion instead of ifValue" : "split it, or raise --max-value";
+export function checkFitsLine(request: { readonly op: string }, valueBytesMax: number): void {
+  const isAtomic = request.op === "atomic";
+  const bytesMax = isAtomic ? requestBytesMax(valueBytesMax) : lineBytesMax(valueBytesMax);
+  if (fitsInSomeForm(request, bytesMax)) return;
+  const bytes = Buffer.byteLength(JSON.stringify(shortened(request)));
+  const size = `the request has ${Math.ceil(bytes / 1024)} KiB when it is encoded`;
+  const limit = `this cluster takes ${Math.floor(bytesMax / 1024)} KiB`;
+  const advice = isAtomic ? "split it" : "use ifVersion instead of ifValue";
   throw new KvError("TOO_LARGE", `${size}, and ${limit}; nothing was sent: ${advice}`);
 }
 
-function fitsAsItIs(request: Request, receiver: Receiver): boolean {
-  const isShort = jsonBytesAtMost(request) <= lineBytesMax(receiver.valueBytesMax) - ADDED_BYTES;
-  return isShort || fitsLine(JSON.stringify(request), receiver);
+export function fitsInSomeForm(request: object, bytesMax: number): boolean {
+  return fitsAsItIs(request, bytesMax) || isWithin(JSON.stringify(shortened(request)), bytesMax);
+}
+
+function fitsAsItIs(request: Request, bytesMax: number): boolean {
+  return jsonBytesAtMost(request) <= bytesMax - ADDED_BYTES || isWithin(JSON.stringify(request), bytesMax);
+}
+
+function isWithin(json: string, lineBytes: number): boolean {
+  const bytesMax = lineBytes - ADDED_BYTES;
+  return json.length * 3 <= bytesMax || Buffer.byteLength(json) <= bytesMax;
 }
 
 function jsonBytesAtMost({ key = "", value = "", ifValue = "", checks = [], changes = [] }: Request): number {
@@ -66,7 +73,7 @@ function jsonBytesAtMost({ key = "", value = "", ifValue = "", checks = [], chan
 }
 
 /** The request with each text in its shortest form. */
-function shortened<Message extends object>(request: Message): Message {
+export function shortened<Message extends object>(request: Message): Message {
   const { value, ifValue, changes }: Request = request;
   return {
     ...request,

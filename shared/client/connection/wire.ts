@@ -8,7 +8,7 @@ import { ERRORS, isErrorCode, KvError } from "../../errors.ts";
 import { BATCH_LINE_BYTES, lineBytesMax, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
 import type { CoordinatorMessage, ScanRequest, WithoutId } from "../../protocol/client-messages.ts";
 import type { AtomicRequest } from "../../protocol/atomic.ts";
-import { fitsLine, fitted, type Receiver } from "./line-fit.ts";
+import { fitsLine, type Receiver, shortened } from "./line-fit.ts";
 import { merged } from "../../merged.ts";
 import { Scratch } from "../../net/scratch.ts";
 import type { Level, UpdateName } from "../../protocol/operations.ts";
@@ -106,7 +106,7 @@ const DEFAULT_LIMIT: Receiver = { valueBytesMax: VALUE_BYTES_MAX_DEFAULT };
 /** The message as JSON without its opening brace, so that the caller can put more fields first. */
 export function operationJson(message: ClientMessage, receiver = DEFAULT_LIMIT): string {
   const json = usualJson(message);
-  return fitsLine(json, receiver) ? json : JSON.stringify(fitted(requestOf(message), receiver)).slice(1);
+  return fitsLine(json, receiver) ? json : JSON.stringify(shortened(requestOf(message))).slice(1);
 }
 
 function usualJson(message: ClientMessage): string {

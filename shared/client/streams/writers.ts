@@ -3,7 +3,13 @@
 // There is one queue for each stream, or combination of streams, and it commits in order. Atomic
 // commits share a commit, too, as long as none names a key that an earlier one changes.
 import { KvError } from "../../errors.ts";
-import { ATOMIC_BYTES_MAX, ATOMIC_KEYS_MAX, STREAM_WAITING_ADDS_MAX, STREAM_WAITING_BYTES_MAX } from "../../limits.ts";
+import {
+  ATOMIC_BATCH_BYTES,
+  ATOMIC_BYTES_MAX,
+  ATOMIC_KEYS_MAX,
+  STREAM_WAITING_ADDS_MAX,
+  STREAM_WAITING_BYTES_MAX,
+} from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { atomicBytes, type AtomicRequest } from "../../protocol/atomic.ts";
@@ -60,7 +66,7 @@ export class StreamWriters {
     const streams = [...new Set(messages.map(({ stream }) => stream))].sort();
     checkSparesStreams([...checks, ...changes], streams);
     const size = this.#sizeOf({ checks, changes }, messages);
-    checkFits(size, this.#roomBeside(streams));
+    checkFits(size, this.#roomBeside(streams, ATOMIC_BYTES_MAX));
     this.#admit(size.bytes);
     const queuedAtMs = monotonicMs();
     const queued = { checks, changes, messages, size, timeoutMs, queuedAtMs, isInDoubt: false, isAborted: false };
@@ -78,9 +84,9 @@ export class StreamWriters {
   }
 
   /** What is left of a transaction's limits. */
-  #roomBeside(streams: readonly string[]): Size {
+  #roomBeside(streams: readonly string[], bytesMax: number): Size {
     const bytes = streams.reduce((sum, stream) => sum + 2 * STREAM_KEYS * this.#bytesPerKey(stream), 0);
-    return { keys: ATOMIC_KEYS_MAX - STREAM_KEYS * streams.length, bytes: ATOMIC_BYTES_MAX - bytes };
+    return { keys: ATOMIC_KEYS_MAX - STREAM_KEYS * streams.length, bytes: bytesMax - bytes };
   }
 
   #bytesPerKey(stream: string): number {
@@ -116,7 +122,7 @@ export class StreamWriters {
   }
 
   #committer(streams: readonly string[]): (waiting: readonly Queued[]) => Promise<PromiseSettledResult<Added>[]> {
-    const room = this.#roomBeside(streams);
+    const room = this.#roomBeside(streams, ATOMIC_BATCH_BYTES);
     /** Why the last commit has failed, if the cluster was unavailable. */
     let outage: KvError | undefined;
     return async (waiting) => {
@@ -158,6 +164,7 @@ function fitsInto(room: Size): (queued: Queued) => boolean {
   const changed = new Set<string>();
   const isChanged = ({ key }: { readonly key: string }): boolean => changed.has(key);
   return ({ size, timeoutMs, checks, changes }) => {
+    const isFirst = batchTimeoutMs === undefined;
     keys -= size.keys;
     bytes -= size.bytes;
     batchTimeoutMs ??= timeoutMs;
@@ -165,7 +172,7 @@ function fitsInto(room: Size): (queued: Queued) => boolean {
     // apart.
     const isIndependent = !checks.some(isChanged) && !changes.some(isChanged);
     for (const { key } of changes) changed.add(key);
-    return keys >= 0 && bytes >= 0 && timeoutMs === batchTimeoutMs && isIndependent;
+    return isFirst || (keys >= 0 && bytes >= 0 && timeoutMs === batchTimeoutMs && isIndependent);
   };
 }
 

@@ -45,8 +45,9 @@ function takesMore(before: FieldSpec | undefined, today: FieldSpec): boolean {
 
 /** Pretends for one test that the previous release lacks it. */
 function mark(spec: OperationSpec | FieldSpec, when?: Since["when"]): void {
+  const { since } = spec;
   Object.assign(spec, { since: { revision: REVISION, when } });
-  onTestFinished(() => void Reflect.deleteProperty(spec, "since"));
+  onTestFinished(() => void Object.assign(spec, { since }));
 }
 
 describe.skipIf(!hasReleases())("the previous release", () => {

@@ -67,7 +67,12 @@ test.each([
     400,
     `at most ${ATOMIC_CHECKED_KEYS_MAX} keys`,
   ],
-  ["too many bytes", { changes: [put("a", "x".repeat(ATOMIC_BYTES_MAX + 1024))] }, 413, "at most 256 KiB"],
+  [
+    "too many bytes",
+    { changes: ["a", "b", "c"].map((key) => put(key, "x".repeat(ATOMIC_BYTES_MAX / 3))) },
+    413,
+    "at most 2304 KiB",
+  ],
   ["two versions of a key", { checks: [ABSENT, { key: "a", version: "1.1" }], changes: [put("a")] }, 400, '"a"'],
   [
     "a malformed version",

@@ -74,11 +74,13 @@ describe("a reply has at most 64 MiB", () => {
   });
 });
 
-test("a queue that changes together with another key, as Laravel's does, holds 360 jobs of 700 bytes", async () => {
+test("a queue that changes together with another key, as Laravel's does, holds 1,400 jobs of 700 bytes", async () => {
   const push = ["EVAL", "redis.call('rpush', KEYS[2], 1) return redis.call('rpush', KEYS[1], ARGV[1])", "2"];
   const pushes = (count: number) => times(count, [...push, "queues:default", "queues:default:notify", text(700)]);
-  expect(await last(...pushes(360))).toBe(":360");
-  expect(await last(...pushes(15))).toEqual(TOO_LARGE);
+  await ask("RPUSH", "queues:default", ...times(1_399, text(700)));
+  await ask("RPUSH", "queues:default:notify", ...times(1_399, "1"));
+  expect(await last(...pushes(1))).toBe(":1400");
+  expect(await last(...pushes(100))).toEqual(TOO_LARGE);
   expect(await ask("LLEN", "queues:default")).toBe(await ask("LLEN", "queues:default:notify"));
 });
 
@@ -96,9 +98,20 @@ test("a value has 1 MiB, and a key 1,024 bytes with the prefix of its database",
   expect(await client.send(["SELECT", "15"], ...sets, ["SELECT", "0"])).toEqual(["+OK", "+OK", TOO_LARGE, "+OK"]);
 });
 
-test.each(["RENAME", "COPY"])("%s takes 250 KiB, but not 256", async (command) => {
-  expect(await last(["SET", "a", text(250 * KIB)], [command, "a", "b"], ["STRLEN", "b"])).toBe(`:${250 * KIB}`);
-  expect(await last(["SET", "a", text(256 * KIB)], [command, "a", "c"])).toEqual(TOO_LARGE);
+test.each(["RENAME", "COPY"])("%s takes the largest value", async (command) => {
+  expect(await last(["SET", "a", text(MIB)], [command, "a", "b"], ["STRLEN", "b"])).toBe(`:${MIB}`);
+});
+
+test("LMOVE moves a job between two full queues", async () => {
+  for (const queue of ["a", "b"]) await ask("RPUSH", queue, ...times(1_040, text(1_000)));
+  expect(await last(["LMOVE", "a", "b", "LEFT", "RIGHT"], ["LLEN", "b"])).toBe(":1041");
+});
+
+test("a transaction with WATCH writes at most 2.25 MiB", async () => {
+  const watched = (bytes: number) =>
+    last(["WATCH", "a"], ["MULTI"], ["MSET", "a", text(MIB), "b", text(MIB), "c", text(bytes)], ["EXEC"]);
+  expect(await watched(256 * KIB - 3)).toEqual(TOO_LARGE);
+  expect(itemsOf(await watched(256 * KIB - 4))).toEqual(["+OK"]);
 });
 
 test("a transaction with WATCH changes at most 128 keys, and so does MSETNX", async () => {

@@ -39,7 +39,7 @@ test("many commands on a large value do not stop the port between MULTI and EXEC
   const commits: unknown[] = [];
   const send = clientOf(memoryStore((call) => void (call === "commit" && commits.push(call))));
   await send("MULTI");
-  for (let count = 0; count < 1_000; count++) await send("SETRANGE large 262144 x");
+  for (let count = 0; count < 100; count++) await send("SETRANGE large 2359296 x");
   // The first one already shows that the value is too large to be committed.
   expect(await send("EXEC")).toMatch(/^-TOO_LARGE /);
   expect(commits).toEqual([]);

@@ -6,7 +6,7 @@ import type { KvClient } from "../../../shared/client/client.ts";
 import type { OperationOptions } from "../../../shared/client/options.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { runTransaction } from "../../../shared/client/transaction.ts";
-import { ATOMIC_BYTES_MAX, ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import { soon } from "../../support/soon.ts";
 
 let cluster: TestCluster;
@@ -72,6 +72,10 @@ describe("kv.atomic", () => {
 
 describe("bad input gets one clear sentence, and nothing changes", () => {
   const base = (): Atomic => kv.atomic().put("a", "1");
+  const twoValues = () =>
+    base()
+      .put("b", "x".repeat(1024 * 1024))
+      .put("c", "x".repeat(1024 * 1024));
   const sentence = (text: string): unknown => expect.stringMatching(new RegExp(text));
 
   test.each([
@@ -89,23 +93,23 @@ describe("bad input gets one clear sentence, and nothing changes", () => {
       "can check at most 1000 keys, this one checks 1001",
     ],
     [
-      "1,000 checked keys of 1,024 bytes",
-      () => numbers(1_000).reduce((atomic, index) => atomic.check(String(index).padEnd(1_024, "k"), null), base()),
+      "two values of 1 MiB, and 1,000 checked keys of 1,024 bytes",
+      () => numbers(1_000).reduce((atomic, index) => atomic.check(String(index).padEnd(1_024, "k"), null), twoValues()),
       "TOO_LARGE",
-      "at most 256 KiB .* has 1001",
+      "at most 2304 KiB .* has 3049",
     ],
     [
       "checked keys that grow beyond a line when they are escaped",
-      () => numbers(1_000).reduce((atomic, index) => atomic.check(String(index).padEnd(260, "\u0001"), null), base()),
+      () => numbers(1_000).reduce((atomic, index) => atomic.check(String(index).padEnd(1_024, "\u0001"), null), base()),
       "TOO_LARGE",
       "when it is encoded",
     ],
-    ["257 KiB", () => base().put("b", "x".repeat(ATOMIC_BYTES_MAX + 1_000)), "TOO_LARGE", "at most 256 KiB .* has 257"],
+    ["2,305 KiB", () => twoValues().put("d", "x".repeat(256 * 1024)), "TOO_LARGE", "at most 2304 KiB .* has 2305"],
     [
       "more than the leader would read",
-      () => numbers(4).reduce((atomic, index) => atomic.put(`a${index}`, "x".repeat(1_000_000)), base()),
+      () => numbers(6).reduce((atomic, index) => atomic.put(`a${index}`, "x".repeat(1_000_000)), base()),
       "TOO_LARGE",
-      "at most 256 KiB",
+      "at most 2304 KiB",
     ],
     [
       "two different checks of one key",

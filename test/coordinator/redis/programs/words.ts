@@ -2,7 +2,12 @@
 //
 // Large arguments stay symbolic until they are sent, so that a counterexample fits on a screen.
 import fc from "fast-check";
-import { ATOMIC_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../../shared/limits.ts";
+import {
+  ATOMIC_BYTES_MAX,
+  JOURNAL_BYTES_MAX,
+  KEY_BYTES_MAX,
+  VALUE_BYTES_MAX_DEFAULT,
+} from "../../../../shared/limits.ts";
 
 /** All strings are binary strings. */
 export type Word =
@@ -125,9 +130,9 @@ const FILLS = ["x", '"', "\u0002", "\xff", utf8("日"), utf8("😀"), '{"id":"1"
 /** Where a request, a transaction or a value changes its encoding or its path, or is refused. */
 const size = weighted(
   [12, near(4_096, 8_192, 16_384)],
-  [4, near(65_536, ATOMIC_BYTES_MAX / 6 - ((ATOMIC_BYTES_MAX / 6) % 1), ATOMIC_BYTES_MAX / 2)],
-  [3, near(ATOMIC_BYTES_MAX)],
-  [1, near(VALUE_BYTES_MAX_DEFAULT / 2, VALUE_BYTES_MAX_DEFAULT)],
+  [3, near(65_536, Math.floor(JOURNAL_BYTES_MAX / 6), JOURNAL_BYTES_MAX / 2)],
+  [2, near(JOURNAL_BYTES_MAX, Math.floor(VALUE_BYTES_MAX_DEFAULT / 6))],
+  [3, near(VALUE_BYTES_MAX_DEFAULT / 2, ATOMIC_BYTES_MAX / 3, VALUE_BYTES_MAX_DEFAULT)],
 );
 const large: Words = fc
   .record({ fill: fc.constantFrom(...FILLS), bytes: size }, { noNullPrototype: true })

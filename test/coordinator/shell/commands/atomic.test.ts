@@ -85,12 +85,17 @@ describe("nothing changes", () => {
       2,
       `at most ${ATOMIC_KEYS_MAX} keys`,
     ],
-    ["with too many bytes", ["put c 1", `put d ${"x".repeat(257 * 1024)}`, "commit"], 2, "at most 256 KiB"],
+    [
+      "with too many bytes",
+      ["put c 1", ...["d", "e", "f"].map((key) => `put ${key} ${"x".repeat(768 * 1024)}`), "commit"],
+      2,
+      "at most 2304 KiB",
+    ],
     [
       "with more bytes than the leader can read",
-      ["put c 1", ...Array.from({ length: 8 }, (_, index) => `put d${index} ${"x".repeat(250_000)}`), "commit"],
+      ["put c 1", ...Array.from({ length: 20 }, (_, index) => `put d${index} ${"x".repeat(250_000)}`), "commit"],
       2,
-      "at most 256 KiB",
+      "at most 2304 KiB",
     ],
     ["if a counter has a text", ["put c 1", "put name Ann", "incr name", "commit"], 1, "name"],
   ])("%s", async (_name, lines, status, words) => {

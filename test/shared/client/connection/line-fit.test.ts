@@ -2,9 +2,9 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { checkFitsLine, fitted } from "../../../../shared/client/connection/line-fit.ts";
+import { checkFitsLine, fitsInSomeForm, fitted } from "../../../../shared/client/connection/line-fit.ts";
 import { operationJson, operationRow, type UpdateMessage } from "../../../../shared/client/connection/wire.ts";
-import { lineBytesMax } from "../../../../shared/limits.ts";
+import { ATOMIC_BYTES_MAX, ATOMIC_CHANGES_MAX, lineBytesMax, TIME_MS_MAX } from "../../../../shared/limits.ts";
 import { parseCoordinatorRequest } from "../../../../shared/protocol/parse-client-request.ts";
 
 const KIB = 1024;
@@ -13,7 +13,7 @@ function transactionOf(values: readonly string[]) {
   return { id: 1, op: "atomic", changes: values.map((value, at) => ({ op: "put", key: `k${at}`, value })) };
 }
 
-test("a transaction is refused before it is sent, or fits in a line and arrives as text", () => {
+test("a client knows whether a transaction fits in a line, and its text arrives as text", () => {
   const text = fc
     .tuple(fc.constantFrom("a", '"', "\u0000", "日", "\ufeff\n"), fc.integer({ min: 0, max: 4_000 }))
     .map(([unit, count]) => unit.repeat(count));
@@ -21,13 +21,25 @@ test("a transaction is refused before it is sent, or fits in a line and arrives 
     const valueBytesMax = 16 * KIB;
     const request = transactionOf(values);
     const line = JSON.stringify(fitted(request, { valueBytesMax }));
-    const check = () => checkFitsLine(request, valueBytesMax);
     const spareBytes = lineBytesMax(valueBytesMax) - Buffer.byteLength(line);
-    if (spareBytes < 0) expect(check).toThrow("nothing was sent");
-    if (spareBytes > KIB) check();
+    if (spareBytes < 0 || spareBytes > KIB)
+      expect(fitsInSomeForm(request, lineBytesMax(valueBytesMax))).toBe(spareBytes > 0);
     expect(parseCoordinatorRequest(JSON.parse(line), valueBytesMax)).toEqual(request);
   });
   fc.assert(property);
+});
+
+test("the transaction with the longest line fits, whatever the limit for values is", () => {
+  const key = "\u0001".repeat((ATOMIC_BYTES_MAX - 2 * KIB * KIB) / (2 * ATOMIC_CHANGES_MAX));
+  const check = { key, version: "4294967295.281474976710655" };
+  const put = { op: "put", key, value: "\u0000".repeat(2 * KIB), expiresAt: TIME_MS_MAX };
+  const increment = { op: "increment", key, by: "-".padEnd(20, "9"), min: "-".padEnd(20, "9"), max: "9".repeat(19) };
+  const large = { ...put, value: "\u0000".repeat(KIB * KIB) };
+  const lists = [Array(ATOMIC_CHANGES_MAX).fill(put), Array(ATOMIC_CHANGES_MAX).fill(increment).fill(large, 0, 2)];
+  for (const changes of lists) {
+    const request = { op: "atomic", checks: Array(ATOMIC_CHANGES_MAX).fill(check), changes };
+    expect(() => checkFitsLine(request, 2 * KIB)).not.toThrow();
+  }
 });
 
 test("a put fits in a line if the limit for values is small", () => {

@@ -10,7 +10,7 @@
 // lost, that key shows whether the transaction committed (fences.ts).
 
 import { KvError } from "../../../../errors.ts";
-import { ATOMIC_KEYS_MAX } from "../../../../limits.ts";
+import { ATOMIC_BATCH_BYTES, ATOMIC_KEYS_MAX } from "../../../../limits.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
 import { sleep } from "../../../../process/timers.ts";
 import { Batcher, rejected } from "../../../requests/batcher.ts";
@@ -231,6 +231,8 @@ export class QueueWriter {
       const text = isEmpty || value === undefined ? undefined : JSON.stringify(value);
       return { key, value: text === undefined ? undefined : value, text, ttlMs };
     });
+    // The batcher splits it.
+    if (tx.batchSize > 1 && bytesOf(writes) > ATOMIC_BATCH_BYTES) throw new KvError("TOO_LARGE", "the batch is full");
     const changes = new Map<string, { events: Fields[]; put: string[]; gone: string[] }>();
     const changesOf = (queueKey: string): { events: Fields[]; put: string[]; gone: string[] } => {
       const known = changes.get(queueKey) ?? { events: [], put: [], gone: [] };
@@ -338,6 +340,10 @@ async function applyAll(mutations: readonly Pending[], tx: Tx): Promise<Outcomes
     outcomes.push(outcome);
   }
   return outcomes;
+}
+
+function bytesOf(writes: readonly { readonly key: string; readonly text: string | undefined }[]): number {
+  return writes.reduce((sum, { key, text = "" }) => sum + key.length + Buffer.byteLength(text), 0);
 }
 
 /** The job that the transaction enqueues at this place, if it is small enough to inline. */
