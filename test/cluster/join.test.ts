@@ -41,7 +41,9 @@ test("a node retries until a coordinator runs, can join through any node, and ke
   const coordinator = `127.0.0.1:${port}`;
   const first = node("A", "--join", coordinator);
   expect(await logged(first, "cannot join yet")).toMatchObject({ level: "warn", code: "NODE_UNREACHABLE" });
-  expect((await startProgram("runtime", ["serve", "--port", port], folder).ready).line).toMatch(/ role=new$/);
+  // The node may join before the coordinator prints its role.
+  const { line } = await startProgram("runtime", ["serve", "--port", port], folder).ready;
+  expect(line).toMatch(/ role=(new|leader)$/);
   await logged(first, "joined the cluster");
 
   const second = node("B", "--join", "127.0.0.1:1", "--join", await addressOf(first), "--weight", "3");
