@@ -2,6 +2,7 @@
 // fail or lose power. LMDB does its own I/O.
 
 import { execFile } from "node:child_process";
+import { randomFill } from "node:crypto";
 import { close, constants, fdatasync, fdatasyncSync, open, write, writeSync } from "node:fs";
 import { mkdir, open as openHandle, readdir, readFile, rename, rm, stat, statfs } from "node:fs/promises";
 import { constants as osConstants } from "node:os";
@@ -171,6 +172,9 @@ export function isIoError(error: unknown): boolean {
 
 // N10: a write that never ends counts as a failure. The deadline counts timer ticks rather than
 // elapsed time, so a pause of the whole process does not trigger it.
+//
+// Neither does the wait for one of Node's threads, which an application can fill with its own work.
+// Their queue is FIFO, so a tick only counts when a task from the tick before has passed it.
 
 const STEPS = 40;
 
@@ -183,7 +187,11 @@ export class StuckError extends Error {}
 export function failIfStuck<T>(what: string, work: Promise<T>, stuckMs: number): Promise<T> {
   return new Promise((resolve, reject) => {
     let steps = 0;
+    let isQueued = false;
     const timer = setInterval(() => {
+      if (isQueued) return;
+      isQueued = true;
+      passThreadPool(() => (isQueued = false));
       if (++steps < STEPS) return;
       clearInterval(timer);
       reject(
@@ -192,4 +200,9 @@ export function failIfStuck<T>(what: string, work: Promise<T>, stuckMs: number):
     }, stuckMs / STEPS);
     work.then(resolve, reject).finally(() => clearInterval(timer));
   });
+}
+
+/** Node.js has no empty task. This one needs no disk. */
+function passThreadPool(passed: () => void): void {
+  randomFill(Buffer.alloc(1), passed);
 }
