@@ -1,5 +1,6 @@
 // Timers for the pure core, kept in a binary heap. The core has no clock: the owner passes the time
-// to `advance`, and reads `nextAt` to know when to call it again.
+// to `advance`, and reads `nextAt` to know when to call it again. The owner may let time pass that
+// does not count. Then `now` falls behind its clock, and every timer and timeout is that much later.
 
 export interface Timer {
   cancel(): void;
@@ -12,32 +13,46 @@ interface Entry {
 }
 
 export class Timers {
+  readonly #beatMsMin: number;
   #now: number;
+  #uncountedMs = 0;
   #order = 0;
   readonly #heap: Entry[] = [];
 
-  /** @param now In ms of a monotonic clock. */
-  constructor(now: number) {
+  /**
+   * @param now In ms of a monotonic clock.
+   * @param beatMsMin The shortest period of `untilBeat`.
+   */
+  constructor(now: number, beatMsMin = 0) {
     this.#now = now;
+    this.#beatMsMin = beatMsMin;
   }
 
-  /** The time of the latest `advance`. */
+  /** The time of the latest `advance`, less all time that did not count. */
   get now(): number {
     return this.#now;
   }
 
-  /** When the next timer is due. Undefined if there is none. */
+  /** The time of the latest `advance`. For comparisons with other clocks. */
+  get realNow(): number {
+    return this.#now + this.#uncountedMs;
+  }
+
+  /** When the next timer is due, by the owner's clock. Undefined if there is none. */
   get nextAt(): number | undefined {
     this.#dropCancelled();
-    return this.#heap[0]?.at;
+    const next = this.#heap[0];
+    return next && next.at + this.#uncountedMs;
   }
 
   /**
    * Time until the next multiple of a period. Periodic tasks align to it, so that they share one
    * wake-up of the process.
+   * @param isUrgent Whether the period holds even if it is below `beatMsMin`.
    */
-  untilBeat(periodMs: number): number {
-    return periodMs - (this.#now % periodMs);
+  untilBeat(periodMs: number, isUrgent = false): number {
+    const beatMs = isUrgent ? periodMs : Math.max(periodMs, this.#beatMsMin);
+    return beatMs - (this.#now % beatMs);
   }
 
   /** Timers with the same due time fire in the order in which they were set. */
@@ -51,13 +66,23 @@ export class Timers {
     };
   }
 
-  /** Sets the time and runs everything that is due. */
-  advance(now: number): void {
-    this.#now = Math.max(this.#now, now);
-    for (let top = this.#heap[0]; top && top.at <= this.#now; top = this.#heap[0]) {
+  /**
+   * Sets the time and runs everything that is due.
+   * @param countedMsMax How much of the time since the last call counts.
+   */
+  advance(now: number, countedMsMax = Infinity): void {
+    this.#uncountedMs += Math.max(0, now - this.realNow - countedMsMax);
+    this.#now = Math.max(this.#now, now - this.#uncountedMs);
+    for (let top = this.#heap[0]; top && this.#isDue(top, now); top = this.#heap[0]) {
       this.#pop();
+      this.#now = Math.max(this.#now, top.at);
       top.callback?.();
     }
+  }
+
+  /** Checks both clocks, because they round differently: a timer must be due at `nextAt`. */
+  #isDue({ at }: Entry, realNow: number): boolean {
+    return at <= this.#now || at + this.#uncountedMs <= realNow;
   }
 
   #dropCancelled(): void {

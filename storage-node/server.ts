@@ -19,6 +19,7 @@ import { ndjsonParser } from "../shared/net/ndjson-parser.ts";
 import { NO_SECURITY, type Security } from "../shared/net/security.ts";
 import { type Address, dial, parseAddress } from "../shared/net/sockets.ts";
 import { monotonicMs, wallClockMs } from "../shared/process/clock.ts";
+import type { OwnTime } from "../shared/model/cluster-time.ts";
 import { type ClusterId, type NodeId, RawValue } from "../shared/model/record.ts";
 import { clearTimeout, queueMicrotask, setTimeout } from "../shared/process/timers.ts";
 import { type NodeEffect, type NodeEvent, type PeerNumber, StorageNode } from "./core/node.ts";
@@ -41,6 +42,7 @@ interface NodeServerOptions {
   readonly engine?: Pick<DiskEngineOptions, "baseLimits" | "unref" | "files" | "checkLog">;
   /** See `StorageNode`. */
   readonly advancedMs?: () => number;
+  readonly ownTime?: OwnTime;
   /** Messages for the operator. */
   readonly log: (message: string) => void;
   /** N11: the data is stale. Restart with an empty directory, and join at this address. */
@@ -106,7 +108,7 @@ export class NodeServer {
 
   private constructor(
     engine: DiskEngine,
-    { security = NO_SECURITY, log, startEmpty, zone, inside, advancedMs }: NodeServerOptions,
+    { security = NO_SECURITY, log, startEmpty, zone, inside, advancedMs, ownTime }: NodeServerOptions,
   ) {
     this.#engine = engine;
     this.#security = security;
@@ -117,6 +119,7 @@ export class NodeServer {
     if (inside) this.#delays.stop(); // the stalls are the application's, and each tick wakes it up
     this.#node = new StorageNode(engine, wallClockMs, () => this.#delays.longest);
     this.#node.zone = zone;
+    this.#node.ownTime = ownTime;
     if (advancedMs) this.#node.advancedMs = advancedMs;
     this.#node.certificate = () => security.tlsFiles?.report;
   }

@@ -16,6 +16,7 @@ import type { CoordinatorRole } from "../../shared/protocol/client-messages.ts";
 import { REVISION } from "../../shared/protocol/version.ts";
 import { type ClusterId, format } from "../../shared/model/record.ts";
 import { Timers } from "../../shared/timers.ts";
+import { ALONE_BEAT_MS, countedMsMax } from "./alone.ts";
 import type { Agreement, WonEpoch } from "./election/agreement.ts";
 import { type AddNode, bootstrapCluster } from "./election/bootstrap.ts";
 import { VoterAgreement } from "./election/campaign.ts";
@@ -128,8 +129,8 @@ export class Coordinator {
   /** @param now Milliseconds of a monotonic clock. */
   constructor(options: CoordinatorOptions, now: number) {
     this.#options = options;
-    this.#timers = new Timers(now);
-    this.#links = new Links(this.#timers, (effect) => this.#effects.push(effect));
+    this.#timers = new Timers(now, options.alone && ALONE_BEAT_MS);
+    this.#links = new Links(this.#timers, (effect) => this.#effects.push(effect), { canBreak: !options.alone });
     this.#dedup = new DedupTable(fnv1a(options.owner, 0));
     const voterId = options.voterFile?.seat ?? options.voterId;
     const persist = (file: LocalVoterFile, token: number): void =>
@@ -240,7 +241,8 @@ export class Coordinator {
 
   /** Handles events and returns effects, which have to be executed in order. */
   handle(events: readonly CoordinatorEvent[], now: number): CoordinatorEffect[] {
-    this.#timers.advance(now);
+    const timers = this.#timers;
+    timers.advance(now, this.#options.alone && countedMsMax(timers, this.#links.awaitsAnswer)); // C18
     for (const event of events) this.#handleOne(event);
     this.#links.flush();
     return this.#takeEffects();

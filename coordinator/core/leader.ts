@@ -12,13 +12,14 @@
 
 import type { CertificateReport } from "../../shared/model/certificates.ts";
 import type { ClusterState } from "../../shared/model/cluster-state.ts";
-import { LeaderTime } from "../../shared/model/cluster-time.ts";
+import { LeaderTime, type LeadingTime } from "../../shared/model/cluster-time.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "./coroutine.ts";
 import { KvError } from "../../shared/errors.ts";
 import { AWAY_AFTER_MS, READ_CACHE_BYTES, REPLACE_AFTER_MS, TOMBSTONE_GC_AFTER_MS } from "../../shared/limits.ts";
 import type { CoordinatorRole, StatusAnswer } from "../../shared/protocol/client-messages.ts";
 import type { NodeId, OwnerId } from "../../shared/model/record.ts";
 import type { Timers } from "../../shared/timers.ts";
+import type { Alone } from "./alone.ts";
 import { Journals } from "./transactions/journals.ts";
 import { TransactionRecovery } from "./transactions/recovery.ts";
 import { type Agreement, type Leadership, StateLog, type WonEpoch } from "./election/agreement.ts";
@@ -72,8 +73,8 @@ export interface LeaderOptions {
   readonly maintenance?: Partial<Maintenance>;
   /** For `holdfast/testing`: is added to the cluster's time, here and on every node. */
   readonly advancedMs?: (() => number) | undefined;
-  /** The cluster has one node for as long as this process leads, so no replicas can differ. */
-  readonly isAlone?: boolean;
+  /** Set for the leader of an embedded store (C18). */
+  readonly alone?: Alone | undefined;
 }
 
 export interface LeaderHost extends LeaderOptions {
@@ -139,7 +140,7 @@ export class Leader {
   readonly heartbeats: Heartbeats;
   readonly relayLease: RelayLease;
   readonly standbys: StandbyList;
-  readonly time: LeaderTime;
+  readonly time: LeadingTime;
   readonly antiEntropy: AntiEntropy;
   readonly #maintenance: Maintenance;
   readonly #host: LeaderHost;
@@ -155,6 +156,7 @@ export class Leader {
     this.#host = host;
     const { timers, voters, links, http } = host;
     const { readCacheBytes = READ_CACHE_BYTES } = host;
+    const isAlone = host.alone !== undefined;
     this.since = timers.now;
     this.#maintenance = { ...MAINTENANCE_DEFAULTS, ...host.maintenance };
     const leading: Leadership = {
@@ -173,7 +175,7 @@ export class Leader {
     const options = { epoch: won.epoch, changes: this.slotChanges, hasJournal, doubts };
     const slots = won.state.slots.map(({ members, stamp }, slot) => new Slot(slot, members, stamp, options));
     const hints = new Hints(() => timers.now);
-    if (!host.isAlone) hints.markUnchecked(won.state);
+    if (!isAlone) hints.markUnchecked(won.state);
     const peers = new Peers({
       links,
       logs: voters.logs,
@@ -185,7 +187,7 @@ export class Leader {
       lostLogTail: (node) => hints.markUnchecked(stateLog.state, node),
       acceptedOldData: (member, times) => expireCursors(this.epoch, member, times),
     });
-    this.time = new LeaderTime(won.epoch, timers.now, host.wallClock);
+    this.time = host.alone?.time ?? new LeaderTime(won.epoch, timers.now, host.wallClock);
     links.heartbeatTime = () => this.time.heartbeatTime(timers.now);
     this.epoch = new Epoch({
       ...host,
@@ -196,7 +198,7 @@ export class Leader {
       peers,
       hints,
       doubts,
-      time: () => this.time.at(timers.now) + (host.advancedMs?.() ?? 0),
+      time: () => this.time.at(timers.realNow) + (host.advancedMs?.() ?? 0),
     });
     this.standbys = new StandbyList(this.epoch, http, () => this.heartbeats.hasMajority);
     this.heartbeats = new Heartbeats({
@@ -205,6 +207,7 @@ export class Leader {
       voters,
       stateLog,
       leading,
+      holdsLock: isAlone,
       resumed: () => this.sequencer.resume(),
       notice: (text) => host.notice("clock", text),
       answered: (id, { clientReads, admission }) => {
@@ -226,7 +229,7 @@ export class Leader {
       }),
       notice: (text) => host.notice("operation", text),
     });
-    this.antiEntropy = new AntiEntropy(this.epoch, this.journals, this.#maintenance.collectAfterMs, host.isAlone);
+    this.antiEntropy = new AntiEntropy(this.epoch, this.journals, this.#maintenance.collectAfterMs, isAlone);
   }
 
   get state(): ClusterState {
@@ -264,14 +267,19 @@ export class Leader {
     run(this.relayLease.run());
     run(this.#host.agreement.announceLeader(epoch.leading));
     this.#recovery = run(new TransactionRecovery(epoch, this.journals, epoch.slots).run());
-    run(detectFailures(epoch, (text) => this.#host.notice("node", text)));
     run(this.antiEntropy.run());
     run(sweepExpired(epoch, this.sequencer));
     run(settleDoubts(epoch));
+    if (!this.#host.alone) this.#superviseNodes();
+    topology.resume();
+  }
+
+  #superviseNodes(): void {
+    const { epoch, topology } = this;
+    run(detectFailures(epoch, (text) => this.#host.notice("node", text)));
     run(new NodeReplacement(epoch, topology, this.#maintenance).run());
     run(topology.maintainVoters());
     run(followZones(epoch, topology));
-    topology.resume();
   }
 
   /** For `status`: the etcd that keeps the cluster state. Undefined if storage nodes vote. */

@@ -6,10 +6,13 @@
 
 import { KvError } from "../../shared/errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT, WRITE_STUCK_MS } from "../../shared/limits.ts";
+import { OwnTime } from "../../shared/model/cluster-time.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
 import { EMBEDDED_LEADER, EMBEDDED_NODE, InsideNetwork } from "../../shared/net/inside.ts";
 import { parseAddress, type Transport } from "../../shared/net/sockets.ts";
+import { monotonicMs, wallClockMs } from "../../shared/process/clock.ts";
 import { DirectoryInUseError } from "../../shared/process/directory-lock.ts";
+import { clearInterval, setInterval } from "../../shared/process/timers.ts";
 import { ENGINE_LIMITS, type EngineLimits } from "../../storage-node/engine/engine.ts";
 import { failIfStuck, type FileLayer, isNoSpace, StuckError } from "../../storage-node/engine/wal/files.ts";
 import { NodeServer } from "../../storage-node/server.ts";
@@ -44,6 +47,7 @@ interface StoreOptions {
 export class Store {
   readonly #directory: StoreDirectory;
   readonly #network = new InsideNetwork((error) => this.#fail(error));
+  readonly #time = new OwnTime(monotonicMs(), wallClockMs);
   /** For the console. Nothing is printed. */
   readonly #events = new EventLog();
   #node: NodeServer | undefined;
@@ -64,10 +68,8 @@ export class Store {
       await store.#start(files);
       return store;
     } catch (error) {
-      // An election is a write, and the log waits for space.
-      const isFull = error instanceof StuckError && store && store.#node?.engine.admission === "nothing";
       await store?.close();
-      if (isFull || isNoSpace(error)) throw diskIsFull(directory);
+      if (isNoSpace(error)) throw diskIsFull(directory);
       if (error instanceof KvError) throw error;
       if (error instanceof DirectoryInUseError) throw servedByCluster(directory, error);
       throw new KvError("STORE_FAILED", `the store in ${directory} cannot be opened: ${causeOf(error)}`);
@@ -120,6 +122,7 @@ export class Store {
     const node = await NodeServer.start({
       ...parseAddress(EMBEDDED_NODE),
       inside: this.#network,
+      ownTime: this.#time,
       dataDirectory: this.#directory.node,
       engine: { baseLimits: LIMITS, unref: true, checkLog: logCheck(this.#directory.node), ...(files && { files }) },
       log: (text) => this.#events.notice("node", text),
@@ -129,12 +132,7 @@ export class Store {
     // The node knows its cluster even if a crash came before the cluster file was written.
     const { identity, voter } = node.engine.recovered;
     if (identity.cluster !== undefined) this.#directory.checkIsAlone(voter?.state ?? "");
-    const elected = new Promise<void>((resolve, reject) => {
-      this.#onFailure = reject;
-      if (this.#failure) reject(this.#failure);
-      else this.#lead(identity.cluster, resolve).catch(reject);
-    });
-    await failIfStuck("the first write", elected, WRITE_STUCK_MS);
+    await this.#elect(node, identity.cluster);
     this.#cluster = node.cluster as ClusterId;
     if (identity.cluster === undefined) this.#directory.describe(this.#cluster);
     else this.#publish(undefined);
@@ -142,11 +140,28 @@ export class Store {
     if (node.engine.logFiles >= LOG_FILES_MAX) node.engine.checkpoint().catch((error) => this.#fail(error));
   }
 
+  /**
+   * Has no timeout, because the engine notices a disk that hangs. But an election is a write, and
+   * on a full disk the log would wait for space for ever.
+   */
+  async #elect(node: NodeServer, cluster: ClusterId | undefined): Promise<void> {
+    let timer: NodeJS.Timeout | undefined;
+    await new Promise<void>((resolve, reject) => {
+      const checkSpace = (): void => {
+        if (node.engine.admission === "nothing") reject(diskIsFull(this.#directory.path));
+      };
+      timer = setInterval(checkSpace, WRITE_STUCK_MS);
+      this.#onFailure = reject;
+      if (this.#failure) reject(this.#failure);
+      else this.#lead(cluster, resolve).catch(reject);
+    }).finally(() => clearInterval(timer));
+  }
+
   /** @param cluster Undefined: the node is blank, and becomes the first one of a new cluster. */
   async #lead(cluster: ClusterId | undefined, elected: () => void): Promise<void> {
     const leader = new CoordinatorServer({
       ...parseAddress(EMBEDDED_LEADER),
-      surroundings: insideApplication(this.#network),
+      surroundings: insideApplication(this.#network, this.#time),
       clusterFile: this.#directory.clusterFile,
       foundCluster: cluster && { format: 1, cluster, addresses: [EMBEDDED_NODE] },
       directory: this.#directory.path,

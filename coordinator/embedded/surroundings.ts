@@ -2,6 +2,7 @@
 // ends the application's process nor keeps it alive.
 
 import { KvError } from "../../shared/errors.ts";
+import type { OwnTime } from "../../shared/model/cluster-time.ts";
 import type { InsideNetwork } from "../../shared/net/inside.ts";
 import type { Surroundings } from "../server/surroundings.ts";
 
@@ -12,10 +13,10 @@ const IS_EMBEDDED = new KvError(
   "an embedded store has one node and one coordinator. To grow it into a cluster, see docs/grow.md",
 );
 
-export function insideApplication(network: InsideNetwork): Surroundings {
+export function insideApplication(network: InsideNetwork, time: OwnTime): Surroundings {
   return {
     network,
-    isAlone: true,
+    alone: { time },
     openFiles: () => undefined,
     refusalOf: (op) => (NEED_A_CLUSTER.has(op) ? IS_EMBEDDED : undefined),
     crashed: network.crashed,

@@ -204,7 +204,7 @@ export class CoordinatorServer {
         voterId: `coordinator:${randomUUID()}`,
         directory: this.#options.directory,
         valueBytesMax,
-        isAlone: this.#surroundings.isAlone,
+        alone: this.#surroundings.alone,
         ...(etcd && { etcd }),
         http: () => this.httpAddress,
         certificate: () => this.#security.tlsFiles?.report,

@@ -3,13 +3,14 @@
 
 import type { KvError } from "../../shared/errors.ts";
 import type { InsideNetwork } from "../../shared/net/inside.ts";
+import type { Alone } from "../core/alone.ts";
 import { CoordinatorFiles } from "./state-files.ts";
 
 export interface Surroundings {
   /** Where the coordinator listens and dials. Undefined: on TCP. */
   readonly network: InsideNetwork | undefined;
-  /** Whether no other coordinator can exist. */
-  readonly isAlone: boolean;
+  /** Set if no other coordinator can exist. */
+  readonly alone: Alone | undefined;
   /** Without files, the coordinator has no vote, and `foundCluster` says which cluster it leads. */
   openFiles(clusterFile: string, warn: (text: string) => void): Promise<CoordinatorFiles> | undefined;
   /** Why an operation is not available here, once the cluster exists. */
@@ -22,7 +23,7 @@ export interface Surroundings {
 
 export const OWN_PROCESS: Surroundings = {
   network: undefined,
-  isAlone: false,
+  alone: undefined,
   openFiles: (clusterFile, warn) => CoordinatorFiles.open(clusterFile, warn),
   refusalOf: () => undefined,
   crashed: (error) => {

@@ -11,6 +11,8 @@
 // cannot. A new leader takes over time and number from the nodes. If none of them has received a
 // heartbeat since it started, the leader begins with a step to the latest time that a majority of
 // the wall clocks has reached.
+//
+// An embedded store has only one clock, so its leader and its node read the same `OwnTime`.
 
 import { HEARTBEAT_MS } from "../limits.ts";
 import { compare, equal, highest, type Pair, ZERO } from "./record.ts";
@@ -136,6 +138,9 @@ export const TIME_UNSURE =
   "not all clocks answered when this leader began; if one of the others is slow, keys with a TTL live longer";
 
 /** The cluster's time in the process that leads. */
+export type LeadingTime = Pick<LeaderTime, keyof LeaderTime>;
+
+/** The time of a leader that compares the clocks of its nodes and voters. */
 export class LeaderTime {
   readonly #epoch: number;
   readonly #clocks = new Map<string, ClockReading>();
@@ -207,8 +212,7 @@ export class LeaderTime {
     this.#countedAt = now;
     const aheadMs = this.#majorityAhead(now, clocks.needed);
     if (Math.abs(aheadMs) <= CLOCKS_AGREE_MS) {
-      const most = passedMs * ADJUSTMENT_MAX;
-      this.#time += Math.min(Math.max(aheadMs, -most), most);
+      this.#time += slewMs(aheadMs, passedMs);
       this.#apartMs = 0;
       return 0;
     }
@@ -274,6 +278,56 @@ export class LeaderTime {
     this.#step = [this.#epoch, epoch === this.#epoch ? number + 1 : 1];
     this.#apartMs = 0;
   }
+}
+
+/**
+ * The time of an embedded store (C18). Each reading slews or steps towards the machine's wall clock.
+ * So the time is always known, also right after a suspend, and heartbeats do not carry it.
+ */
+export class OwnTime implements LeadingTime {
+  readonly known = true;
+  readonly isUnsure = false;
+  readonly sleptAt = -Infinity;
+  readonly #wallClock: () => number;
+  /** Offset from the monotonic clock. */
+  #offsetMs: number;
+  #readAt: number;
+
+  constructor(now: number, wallClock: () => number) {
+    this.#wallClock = wallClock;
+    this.#offsetMs = wallClock() - now;
+    this.#readAt = now;
+  }
+
+  at(now: number): number {
+    const aheadMs = this.#wallClock() - now - this.#offsetMs;
+    const passedMs = Math.max(0, now - this.#readAt);
+    this.#readAt += passedMs;
+    this.#offsetMs += Math.abs(aheadMs) > CLOCKS_AGREE_MS ? aheadMs : slewMs(aheadMs, passedMs);
+    return now + this.#offsetMs;
+  }
+
+  heartbeatTime(): Omit<HeartbeatTime, "epoch"> {
+    return {};
+  }
+
+  recordReport(): void {}
+
+  adjust(): number {
+    return 0;
+  }
+
+  noticeSleep(): void {}
+
+  wrongClocks(): WrongClock[] {
+    return [];
+  }
+}
+
+/** How far the time may move towards a clock that is ahead of it, or behind it. */
+function slewMs(aheadMs: number, passedMs: number): number {
+  const most = passedMs * ADJUSTMENT_MAX;
+  return Math.min(Math.max(aheadMs, -most), most);
 }
 
 /**

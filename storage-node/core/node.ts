@@ -14,7 +14,7 @@
 
 import { unreachable } from "../../shared/assert.ts";
 import type { CertificateReport } from "../../shared/model/certificates.ts";
-import { FollowedTime } from "../../shared/model/cluster-time.ts";
+import { FollowedTime, type OwnTime } from "../../shared/model/cluster-time.ts";
 import { errorAnswer, faultText, KvError, parserRefusal } from "../../shared/errors.ts";
 import { slotOf } from "../../shared/model/hash.ts";
 import { NODE_PARKED_LINES_MAX, SLOTS } from "../../shared/limits.ts";
@@ -101,6 +101,8 @@ export class StorageNode {
   certificate: () => CertificateReport | undefined = () => undefined;
   /** For `holdfast/testing`: is added to the cluster's time, as the leader does. */
   advancedMs: () => number = () => 0;
+  /** In an embedded store: the leader's time itself, instead of what its heartbeats say. */
+  ownTime: OwnTime | undefined;
   readonly #engine: Engine;
   readonly #control: Control;
   readonly #registers: Registers;
@@ -471,7 +473,7 @@ export class StorageNode {
   }
 
   #clusterTime(): number | undefined {
-    const time = this.#time.at(this.#now);
+    const time = (this.ownTime ?? this.#time).at(this.#now);
     return time === undefined ? undefined : time + this.advancedMs();
   }
 

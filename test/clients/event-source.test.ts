@@ -126,7 +126,7 @@ for (const [name, isInstalled, start] of CLIENTS)
       folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-events-"));
       port = await freePort();
       kv = await open(folder, { http: port, timeoutMs: 30_000 });
-      await soon(() => kv.put("all:a", "1")); // on a busy machine, a new store may refuse at first
+      await kv.put("all:a", "1");
       stop = await start(await proxy.listen(), proxy);
     });
     afterAll(async () => {

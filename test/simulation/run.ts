@@ -113,14 +113,14 @@ class Run {
     this.#scenario = (options.scenario ?? anyScenario)(streamsOf(seed)("scenario"));
     simulateSlots(this.#scenario.slots);
     simulateParts(this.#scenario.partKeys);
-    const { collectAfterMs, awayAfterMs, replaceAfterMs, readCache, clients } = this.#scenario;
+    const { collectAfterMs, awayAfterMs, replaceAfterMs, readCache, clients, alone } = this.#scenario;
     const collects = collectAfterMs !== undefined;
     const maintenance = {
       ...(collects && { collectAfterMs }),
       ...(awayAfterMs !== undefined && { awayAfterMs }),
       ...(replaceAfterMs !== undefined && { replaceAfterMs }),
     };
-    this.#world = new World(seed, { ...options, maintenance, readCache });
+    this.#world = new World(seed, { ...options, maintenance, readCache, ...(alone && { alone, etcd: false }) });
     this.#random = this.#world.stream("topology changes");
     if (collects) this.#world.network.faults.clientLateMsMax = CLIENT_LATE_MS_WITH_COLLECTION;
     this.#clients = new Clients(this.#world, clients);

@@ -6,13 +6,14 @@
 //   - They bring the newest cluster state to nodes that missed it.
 //
 // If etcd elects the leader, a majority of the nodes confirms it instead of voters, or a live lease
-// does. So clients are served while etcd is down.
+// does. So clients are served while etcd is down. A leader that holds the lock of its store needs no
+// confirmation (C18).
 
 import { type ClusterState, confirmersOf, type Voter, votesNeeded } from "../../../shared/model/cluster-state.ts";
 import {
   aheadText,
   type Clocks,
-  type LeaderTime,
+  type LeadingTime,
   TIME_UNSURE,
   type TimeReport,
 } from "../../../shared/model/cluster-time.ts";
@@ -36,8 +37,10 @@ export interface HeartbeatsHost {
   readonly timers: Timers;
   readonly voters: Voters;
   readonly stateLog: StateLog;
-  readonly time: LeaderTime;
+  readonly time: LeadingTime;
   readonly leading: Leadership;
+  /** Whether the lock of an embedded store excludes every other leader. */
+  readonly holdsLock?: boolean;
   /** Called when a majority answers again. */
   readonly resumed: () => void;
   readonly notice: (text: string) => void;
@@ -67,13 +70,18 @@ export class Heartbeats {
    * process was suspended for as long.
    */
   get paused(): boolean {
-    if (this.#host.timers.now - this.#confirmedAt > LEASE_MS) this.#paused = true;
+    if (this.unconfirmedMs > LEASE_MS) this.#paused = true;
     return this.#paused;
   }
 
   /** How long ago a majority last confirmed this leader. */
   get unconfirmedMs(): number {
+    if (this.holdsLock) return 0; // C18
     return this.#host.timers.now - this.#confirmedAt;
+  }
+
+  get holdsLock(): boolean {
+    return this.#host.holdsLock === true;
   }
 
   /** Whether a majority has answered lately. */
@@ -137,7 +145,7 @@ export class Heartbeats {
   }
 
   /** Operations wait until the time is known. */
-  #updateTime<Result>(update: (time: LeaderTime, clocks: Clocks) => Result): Result {
+  #updateTime<Result>(update: (time: LeadingTime, clocks: Clocks) => Result): Result {
     const { time, stateLog, resumed, notice } = this.#host;
     const confirmers = confirmersOf(stateLog.state);
     const wasKnown = time.known;

@@ -6,7 +6,7 @@
 // leader may change tokens, and call one unknown (A1).
 import { LEASE_MS } from "../../../shared/limits.ts";
 import { votesNeeded } from "../../../shared/model/cluster-state.ts";
-import type { LeaderTime } from "../../../shared/model/cluster-time.ts";
+import type { LeadingTime } from "../../../shared/model/cluster-time.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { Heartbeats } from "./heartbeats.ts";
 import type { Epoch } from "../epoch.ts";
@@ -18,14 +18,14 @@ const POLL_MS = 50;
 export class RelayLease {
   readonly #epoch: Epoch;
   readonly #heartbeats: Heartbeats;
-  readonly #time: LeaderTime;
+  readonly #time: LeadingTime;
   #hasOutwaitedPredecessor: boolean;
 
-  constructor(epoch: Epoch, heartbeats: Heartbeats, time: LeaderTime) {
+  constructor(epoch: Epoch, heartbeats: Heartbeats, time: LeadingTime) {
     this.#epoch = epoch;
     this.#heartbeats = heartbeats;
     this.#time = time;
-    this.#hasOutwaitedPredecessor = epoch.number === 1; // P2
+    this.#hasOutwaitedPredecessor = heartbeats.holdsLock || epoch.number === 1; // P2
   }
 
   get isHeld(): boolean {

@@ -36,7 +36,8 @@ export function* sweepExpired(epoch: Epoch, sequencer: Sequencer): Coroutine<voi
     const { next, more } = yield* sweep(epoch, sequencer, slot);
     slot = next < SLOTS ? next : 0;
     const pause = clientsActive ? pauseAfter(timers.now - now) : 0;
-    yield* wait(sleep(timers, more ? pause : timers.untilBeat(idleMs)));
+    const isUrgent = epoch.slots.some(({ mayExpire }) => mayExpire); // watchers wait for expiries
+    yield* wait(sleep(timers, more ? pause : timers.untilBeat(idleMs, isUrgent)));
   }
 }
 

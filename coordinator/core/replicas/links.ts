@@ -27,6 +27,7 @@ export class Links {
   /** When `to` was last called for an address. */
   readonly #askedForAt = new Map<string, number>();
   readonly #emit: (effect: LinkEffect) => void;
+  readonly #canBreak: boolean;
   #checking = false;
   onUp: (link: Link, channel: Channel) => void = () => undefined;
   onDown: (link: Link, channel: Channel) => void = () => undefined;
@@ -35,8 +36,10 @@ export class Links {
   /** A node has seen this higher epoch: the leadership that asked is over (C4). */
   onFenced: (epoch: number) => void = () => undefined;
 
-  constructor(timers: Timers, emit: (effect: LinkEffect) => void) {
+  /** @param options.canBreak Whether a new connection could help with a silent node. */
+  constructor(timers: Timers, emit: (effect: LinkEffect) => void, { canBreak = true } = {}) {
     this.timers = timers;
+    this.#canBreak = canBreak;
     this.#emit = emit;
   }
 
@@ -48,7 +51,7 @@ export class Links {
     const link = new Link(address, this);
     this.#links.set(address, link);
     this.#emit({ type: "dial", address });
-    if (!this.#checking) this.#checkLater();
+    if (this.#canBreak && !this.#checking) this.#checkLater();
     return link;
   }
 
@@ -57,6 +60,12 @@ export class Links {
     let most = 0;
     for (const { unansweredBytes } of this.#links.values()) most = Math.max(most, unansweredBytes);
     return most;
+  }
+
+  /** Whether any node owes an answer. */
+  get awaitsAnswer(): boolean {
+    for (const link of this.#links.values()) if (link.isSilent(Infinity)) return true;
+    return false;
   }
 
   closeAllExcept(addresses: ReadonlySet<string>): void {

@@ -182,7 +182,7 @@ export class Router {
     const known = this.#transitTimes.get(client);
     const transitTime = known ?? new TransitTime();
     if (!known) this.#transitTimes.set(client, transitTime);
-    return transitTime.measure(sentAt, this.#host.timers.now);
+    return transitTime.measure(sentAt, this.#host.timers.realNow);
   }
 
   /** @throws KvError if the request is refused */
@@ -308,7 +308,7 @@ export class Router {
     this.#watches = new Watches(leader, {
       ...this.#replies,
       canReceive: (client) => this.canReceive(client),
-      clockOf: (client) => this.#transitTimes.get(client)?.clientClock(this.#host.timers.now),
+      clockOf: (client) => this.#transitTimes.get(client)?.clientClock(this.#host.timers.realNow),
       appOf: (client) => this.#callers.grantOf(client)?.app,
     });
     return this.#watches;

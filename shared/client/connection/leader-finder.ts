@@ -83,6 +83,8 @@ export type Search =
 interface FinderOptions {
   /** A process that passes the id of its predecessor fences it (C14). Default: a random one. */
   readonly clientId?: string | undefined;
+  /** The sessions lead to a store in this process. See `SessionOptions`. */
+  readonly isLocal?: boolean;
   /** Frees what the sessions lead to. `close` calls it after they have closed. */
   readonly release?: () => Promise<void>;
   /** Called when the current session ends, but not if the finder has replaced or closed it. */
@@ -119,8 +121,8 @@ export class LeaderFinder {
   readonly #retiring = new Set<Session>();
   /** See `closeWith`. */
   readonly #others = new Set<Session>();
-  readonly #silenceDetector: SilenceDetector;
-  readonly #lookups: NodeJS.Timeout;
+  readonly #silenceDetector: SilenceDetector | undefined;
+  readonly #lookups: NodeJS.Timeout | undefined;
   readonly #release: FinderOptions["release"];
   readonly #onLost: FinderOptions["onLost"];
   #closed = false;
@@ -132,13 +134,14 @@ export class LeaderFinder {
     seeds: readonly string[],
     credentials: Credentials = {},
     open: OpenSession = openSession,
-    { clientId = randomUUID(), release, onLost }: FinderOptions = {},
+    { clientId = randomUUID(), isLocal = false, release, onLost }: FinderOptions = {},
   ) {
-    this.open = (address, options) => open(address, { ...options, credentials, clientId });
+    this.open = (address, options) => open(address, { ...options, credentials, clientId, isLocal });
     this.#seeds = seeds;
     this.#release = release;
     this.#onLost = onLost;
     this.refused = new Promise((resolve) => (this.#resolveRefused = resolve));
+    if (isLocal) return;
     this.#silenceDetector = new SilenceDetector(
       () => this.session,
       (session, silentMs) => this.checkLeader(session, { keep: silentMs < UNREACHABLE_MS_MIN }),
@@ -243,6 +246,7 @@ export class LeaderFinder {
    * @param options.keep Keep the session even if the leader is unreachable.
    */
   checkLeader(session: Session, { keep = false } = {}): void {
+    if (session.isLocal) return;
     const nowMs = monotonicMs();
     if (this.#session !== session || this.#closed || nowMs - this.#checkedAtMs < CHECK_INTERVAL_MS) return;
     this.#checkedAtMs = nowMs;
@@ -274,7 +278,7 @@ export class LeaderFinder {
   async close(): Promise<void> {
     this.#closed = true;
     this.#closing.abort();
-    this.#silenceDetector.stop();
+    this.#silenceDetector?.stop();
     clearInterval(this.#lookups);
     for (const done of this.#waiters) done();
     for (const session of this.#others) session.abandon("the client is closed");

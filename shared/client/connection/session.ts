@@ -13,7 +13,13 @@ import {
   setTimeout,
 } from "../../process/timers.ts";
 import { changesKeys } from "../../protocol/operations.ts";
-import { DEADLINE_MS_DEFAULT, lineBytesMax, STORED_LINE_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
+import {
+  DEADLINE_MS_DEFAULT,
+  DEADLINE_MS_MAX,
+  lineBytesMax,
+  STORED_LINE_BYTES_MAX,
+  VALUE_BYTES_MAX_DEFAULT,
+} from "../../limits.ts";
 import type { Credentials } from "../../net/auth.ts";
 import { NdjsonConnection } from "../../net/connection.ts";
 import { type Address, dial, parseAddress, type TlsMaterial } from "../../net/sockets.ts";
@@ -46,6 +52,11 @@ export interface SessionOptions {
   readonly signal?: AbortSignal;
   /** How to connect. Default: TCP, or TLS. */
   readonly connect?: Connect;
+  /**
+   * The peer runs in this process. It is only silent while the application blocks the event loop,
+   * so the session is never given up, and only its callers set timeouts.
+   */
+  readonly isLocal?: boolean;
 }
 
 export type OpenSession = (address: string, options?: SessionOptions) => Promise<Session>;
@@ -84,7 +95,8 @@ const BUFFERED_BYTES_MAX = 8 * 1024 * 1024;
  * @throws KvError NODE_UNREACHABLE if there is no answer in time, UNSUPPORTED_PROTOCOL if the server
  * is too old, BAD_REQUEST for a malformed address
  */
-export async function openSession(address: string, options: SessionOptions = {}): Promise<Session> {
+export async function openSession(address: string, given: SessionOptions = {}): Promise<Session> {
+  const options = given.isLocal ? { ...given, timeoutMs: DEADLINE_MS_MAX, helloMs: DEADLINE_MS_MAX } : given;
   const timeoutMs = options.timeoutMs ?? DEADLINE_MS_DEFAULT;
   const startedAtMs = monotonicMs();
   const tls = options.credentials?.tls;
@@ -110,6 +122,7 @@ export async function openSession(address: string, options: SessionOptions = {})
 export class Session {
   /** As given to `openSession`. */
   readonly address: string;
+  readonly isLocal: boolean;
   /** Resolves with the reason when the connection has ended. Never rejects. */
   readonly closed: Promise<string>;
   readonly #connection: SessionConnection;
@@ -133,6 +146,7 @@ export class Session {
   /** Use `openSession`. */
   constructor(address: string, connection: SessionConnection, options: SessionOptions) {
     this.address = address;
+    this.isLocal = options.isLocal === true;
     this.#connection = connection;
     this.#timeoutMs = options.timeoutMs ?? DEADLINE_MS_DEFAULT;
     const limits = {
@@ -245,7 +259,7 @@ export class Session {
    * requests, so its timeout extends to their deadlines. Never rejects.
    */
   async giveUpIfSilent(): Promise<void> {
-    if (this.#isPinging || !this.open) return;
+    if (this.isLocal || this.#isPinging || !this.open) return;
     this.#isPinging = true;
     const { chunksReceived, receivedBytes } = this;
     const timeoutMs = Math.max(SILENT_MS_MAX, this.#calls.largeUntilMs - monotonicMs());

@@ -9,7 +9,7 @@ import type { CoordinatorMessage, WatchAnswer, WatchesAnswer } from "../../proto
 import { withTimeline } from "../../protocol/cursor.ts";
 import type { RequestOf } from "../../protocol/operations.ts";
 import { SetQueue } from "../../set-queue.ts";
-import { PromiseCall } from "./calls.ts";
+import { type CallOptions, PromiseCall } from "./calls.ts";
 import type { LeaderFinder } from "./leader-finder.ts";
 import type { Session } from "./session.ts";
 
@@ -102,7 +102,7 @@ export class SharedLink implements WatchLink {
    */
   async run(owner: string): Promise<KvError> {
     const onAnswer = (answer: WatchesAnswer): void => this.#received(answer);
-    const error = await endOf(this.#session.call({ op: "watches", owner }, onAnswer, { timeoutMs: SILENT_MS_MAX }));
+    const error = await endOf(this.#session.call({ op: "watches", owner }, onAnswer, firstAnswer(this.#session)));
     clearInterval(this.#timer);
     this.#session.abandon("its watches have ended");
     this.#lost([...this.#numbers.keys()], error);
@@ -265,12 +265,16 @@ export class OwnLink implements WatchLink {
     };
     try {
       const request = this.#subscription?.request();
-      if (request) await session.call({ op: "watch", ...request }, onAnswer, { timeoutMs: SILENT_MS_MAX });
+      if (request) await session.call({ op: "watch", ...request }, onAnswer, firstAnswer(session));
     } finally {
       clearInterval(timer);
       session.abandon("its watch has ended");
     }
   }
+}
+
+function firstAnswer({ isLocal }: Session): CallOptions {
+  return isLocal ? {} : { timeoutMs: SILENT_MS_MAX };
 }
 
 /** Why a stream of answers has ended. */
@@ -300,6 +304,7 @@ function reachedIn(session: Session, { timeline, asOf, token }: WatchAnswer, cur
  * process does not count as the leader's silence.
  */
 function silenceCheck(session: Session, finder: LeaderFinder): () => void {
+  if (session.isLocal) return () => {};
   let seen = 0;
   let silentMs = 0;
   return () => {

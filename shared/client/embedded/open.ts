@@ -27,7 +27,7 @@ function finderOf(attachment: Attachment): LeaderFinder {
   const connect = async (address: string): Promise<NdjsonConnection> =>
     new NdjsonConnection(attachment.dial(address), CONNECTION);
   const open: OpenSession = (address, options) => openSession(address, { ...options, connect }).catch(throwAsOwn);
-  return new LeaderFinder([attachment.directory], {}, open, { release: () => attachment.release() });
+  return new LeaderFinder([attachment.directory], {}, open, { isLocal: true, release: () => attachment.release() });
 }
 
 /** In Jest, an error from outside the sandbox is no `Error`, and so no `KvError` either. */

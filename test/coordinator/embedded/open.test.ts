@@ -4,7 +4,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Queue, Worker } from "bullmq";
 import fc from "fast-check";
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { attach } from "../../../coordinator/embedded/stores.ts";
 import { CoordinatorServer } from "../../../coordinator/server/server.ts";
@@ -14,7 +14,6 @@ import { openSession } from "../../../shared/client/connection/session.ts";
 import { openWith } from "../../../shared/client/embedded/open.ts";
 import { formatAddress } from "../../../shared/net/sockets.ts";
 import { lockDirectory, lockHolder } from "../../../shared/process/directory-lock.ts";
-import { timeSource } from "../../../shared/process/time-source.ts";
 import { NodeServer } from "../../../storage-node/server.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { soon } from "../../support/soon.ts";
@@ -69,26 +68,6 @@ test("a loop of awaited operations lets the event loop turn", async () => {
       expect(hasTurned).toBe(true);
     }
   }
-});
-
-test("it keeps leading through a blocked event loop and a sleep of the machine", async () => {
-  const kv = await opened();
-  const { monotonicMs, wallClockMs } = timeSource;
-  const ahead = { monotonic: 0, wall: 0 };
-  vi.spyOn(timeSource, "monotonicMs").mockImplementation(() => monotonicMs() + ahead.monotonic);
-  vi.spyOn(timeSource, "wallClockMs").mockImplementation(() => wallClockMs() + ahead.wall);
-  await kv.put("session", "s", { ttlMs: 1_800_000 });
-  // The stall begins before, and at each step of, an increment that has time to outlast it.
-  for (let turns = -1; turns < 5; turns++) {
-    const counted = turns < 0 ? undefined : kv.increment("count");
-    for (let turn = 0; turn < turns; turn++) await new Promise(setImmediate);
-    ahead.monotonic += 15_000;
-    ahead.wall += 15_000;
-    expect((await (counted ?? kv.increment("count"))).value).toBe(turns + 2);
-  }
-  ahead.wall += 3_600_000;
-  await soon(async () => expect(await kv.get("session")).toBeNull());
-  expect((await kv.put("a", "1")).version).toMatch(/^1\./);
 });
 
 test("all spellings of a directory and all copies of the module share one store", async () => {

@@ -2,7 +2,7 @@
 // and leaders change.
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { FollowedTime, LeaderTime, type HeartbeatTime } from "../../../shared/model/cluster-time.ts";
+import { FollowedTime, LeaderTime, OwnTime, type HeartbeatTime } from "../../../shared/model/cluster-time.ts";
 import type { Pair } from "../../../shared/model/record.ts";
 
 const HOUR = 3_600_000;
@@ -219,4 +219,17 @@ describe("a follower's time", () => {
       }),
     );
   });
+});
+
+test("an embedded store's time slews towards a clock that is a little off, and steps to any other", () => {
+  let wallTime = 12 * HOUR;
+  const time = new OwnTime(0, () => wallTime);
+  wallTime += 1_000 + 4_000;
+  expect(time.at(1_000)).toBe(12 * HOUR + 1_010);
+  wallTime += 1_000 - 8_000;
+  expect(time.at(2_000)).toBe(12 * HOUR + 2_000);
+  for (const jumpMs of [HOUR, -2 * HOUR]) {
+    wallTime += jumpMs;
+    expect(time.at(2_000)).toBe(wallTime);
+  }
 });

@@ -66,8 +66,10 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
 
   // Leadership and requests.
   "coordinator/core/coordinator.ts": [["A4", "this.#router.tableChanged(this.#appTable)", "undefined"]],
+  "coordinator/core/alone.ts": [["C18-turns", "Math.max(0, idleMs) + TURN_MS_MAX", "Infinity"]],
   "coordinator/core/election/heartbeats.ts": [
     ["A5-lease", "return <<this.#host.timers.now - this.#confirmedAt>>;", "0"],
+    ["C18", "this.#host.holdsLock === true", "false"],
     ["C10-follow", "this.#host.timers.now - this.#answeredAt < LOST_AFTER_MS", "true"],
   ],
   "coordinator/core/requests/applications.ts": [

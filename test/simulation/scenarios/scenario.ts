@@ -23,6 +23,8 @@ export interface Scenario {
   /** Replicas of each key. There may be fewer nodes than that. */
   readonly copies: number;
   readonly clients: ClientPlan;
+  /** Whether it is an embedded store (C18). */
+  readonly alone?: boolean;
   /** Coordinators besides the first one. */
   readonly standbys: number;
   /** Topology changes, one after the other. */
@@ -106,6 +108,7 @@ export type ShapedFault =
   | "wrong clock"
   | "clocks jump"
   | "sleep"
+  | "long turns"
   | "restart machine"
   | "old copy"
   | "fill disks"

@@ -477,6 +477,23 @@ function zoned(random: Random): Scenario {
   };
 }
 
+/** An embedded store in an application that blocks the event loop, and is killed (C18). */
+function alone(random: Random): Scenario {
+  const { clients, transactors } = anyScenario(random);
+  return {
+    ...quiet(random, 1),
+    alone: true,
+    nodes: 1,
+    spareNodes: 0,
+    zones: false,
+    clients: { ...clients, pauseMsMax: pick(random, [50, 500]), retryMsMax: 1_000 },
+    transactors,
+    faults: ["long turns", "restart machine", "stall disk", "disk full"],
+    faultEveryMs: pick(random, [500, 2_000]),
+    directReadEveryMs: 100,
+  };
+}
+
 export const SHAPES = {
   any: anyScenario,
   hasty,
@@ -503,5 +520,6 @@ export const SHAPES = {
   divided,
   counted,
   zoned,
+  alone,
   ...APPLICATION_SHAPES,
 } as const;

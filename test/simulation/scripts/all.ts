@@ -1,4 +1,5 @@
 // All scripted scenarios, by the name of their planted bug.
+import { ALONE_SCRIPTS } from "./alone.ts";
 import { APPLICATION_SCRIPTS } from "./applications.ts";
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
@@ -19,6 +20,7 @@ export const SCRIPTS: Scripts = {
   ...COUNT_SCRIPTS,
   ...EXPIRY_SCRIPTS,
   ...FULL_DISK_SCRIPTS,
+  ...ALONE_SCRIPTS,
   ...MOVE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
   ...WATCH_SCRIPTS,

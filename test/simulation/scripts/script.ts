@@ -26,6 +26,8 @@ interface Setup {
   readonly slots?: number;
   /** Default: false. */
   readonly readCache?: boolean;
+  /** Whether it is an embedded store (C18), with one member. */
+  readonly alone?: boolean;
   /** The grace period of tombstones. */
   readonly collectAfterMs?: number;
   /** Average number of keys in a part of a slot (C13). */
@@ -60,11 +62,11 @@ export class ScriptedCluster {
   readonly #interferences = new Set<Interference>();
 
   constructor(seed: number, disabledRules: ReadonlySet<string>, setup: Setup) {
-    const { members = 3, copies = 3, slots = 16, readCache = false, collectAfterMs, partKeys } = setup;
+    const { members = 3, copies = 3, slots = 16, readCache = false, collectAfterMs, partKeys, alone } = setup;
     simulateSlots(slots);
     simulateParts(partKeys);
     const maintenance = collectAfterMs === undefined ? {} : { collectAfterMs };
-    this.world = new World(seed, { disabledRules, readCache, maintenance });
+    this.world = new World(seed, { disabledRules, readCache, maintenance, alone });
     this.world.disks.canBeCopied = true;
     this.world.network.intercept = (passing) =>
       [...this.#interferences].find(({ matches }) => matches(passing))?.fate(passing);

@@ -7,6 +7,7 @@ import { CHANNELS, type Channel } from "../../../coordinator/core/replicas/link.
 import type { Maintenance } from "../../../coordinator/core/leader.ts";
 import type { OwnerId } from "../../../shared/model/record.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
+import type { Alone } from "../../../coordinator/core/alone.ts";
 import type { CoordinatorRole } from "../../../shared/protocol/client-messages.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { CLOSE_MS, guarded, seededToken } from "./app-tokens.ts";
@@ -31,6 +32,7 @@ export interface CoordinatorHost {
   readonly readCache: boolean;
   /** Undefined: voters elect the leader. */
   readonly etcd: SimulatedEtcd | undefined;
+  readonly alone: Alone | undefined;
   readonly role: (coordinator: SimulatedCoordinator, role: CoordinatorRole) => void;
   readonly notice: (coordinator: SimulatedCoordinator, text: string) => void;
 }
@@ -69,7 +71,7 @@ export class SimulatedCoordinator {
   }
 
   start(): void {
-    const { stream, maintenance, readCache, etcd } = this.#host;
+    const { stream, maintenance, readCache, etcd, alone } = this.#host;
     const random = stream(`coordinator ${this.process.name}`);
     this.process.start();
     this.#clients.clear();
@@ -93,6 +95,7 @@ export class SimulatedCoordinator {
         random,
         wallClock: () => this.process.wallTime,
         maintenance,
+        alone,
         ...(!readCache && { readCacheBytes: 0 }),
         ...(etcd && { etcd: { location: "etcd://simulated/k", prefix: "k" } }),
       },

@@ -1,6 +1,7 @@
 // A storage node in the simulator: the real core, with a disk in memory, and virtual connections
 // and syncs. The disk checks what is written: a register or a fence that goes back is a violation.
 import { assert } from "../../../shared/assert.ts";
+import type { OwnTime } from "../../../shared/model/cluster-time.ts";
 import { compare, format, type Incarnation } from "../../../shared/model/record.ts";
 import { StorageNode, type NodeEffect, type NodeEvent } from "../../../storage-node/core/node.ts";
 import { slotState } from "../../../storage-node/engine/control-state.ts";
@@ -89,6 +90,7 @@ export class SimulatedNode {
   readonly #random: Random;
   readonly #connections = new Map<number, Connection>();
   #engine: MemoryEngine | undefined;
+  ownTime: OwnTime | undefined;
   #core: StorageNode | undefined;
   #syncing = false;
   /** Records that a failed write has left in memory only. A power cut removes them (N10). */
@@ -123,6 +125,7 @@ export class SimulatedNode {
     });
     this.#core = new StorageNode(this.#engine, () => this.process.wallTime);
     this.#core.zone = this.zone;
+    this.#core.ownTime = this.ownTime;
   }
 
   /** Kills the process. Of the writes that were not synced, the first few survive. */

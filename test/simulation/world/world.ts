@@ -2,14 +2,14 @@
 // virtual clock, network and disk. One seed determines every random choice, so a run can be
 // replayed exactly. This file only connects the parts. Faults are in scenarios/faults.ts.
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { TIME_UNSURE } from "../../../shared/model/cluster-time.ts";
+import { OwnTime, TIME_UNSURE } from "../../../shared/model/cluster-time.ts";
 import { answersIn } from "../../../shared/protocol/compact.ts";
 import { asRequested } from "../../support/compact-line.ts";
 import type { Coordinator } from "../../../coordinator/core/coordinator.ts";
 import type { Maintenance } from "../../../coordinator/core/leader.ts";
 import { Timers } from "../../../shared/timers.ts";
 import { Network, type Connection, type Message } from "./network.ts";
-import { Process } from "./process.ts";
+import { Process, WALL_TIME_AT_START } from "./process.ts";
 import { type Random, type Streams, streamsOf } from "./random.ts";
 import { SimulatedCoordinator, type CoordinatorHost } from "./simulated-coordinator.ts";
 import { SimulatedEtcd } from "./simulated-etcd.ts";
@@ -31,6 +31,8 @@ export interface WorldOptions {
   readonly readCache?: boolean;
   /** Whether an etcd elects the leader, and not voters. */
   readonly etcd?: boolean;
+  /** Whether the only coordinator and the only node are an embedded store (C18). */
+  readonly alone?: boolean | undefined;
   /** Gets a line for everything that happens. */
   readonly trace?: (text: string) => void;
 }
@@ -54,6 +56,7 @@ export class World {
   /** The coordinator that has won each epoch. */
   readonly epochs = new Map<number, string>();
   readonly #options: WorldOptions;
+  readonly #ownTime: OwnTime | undefined;
   readonly #observer: Process;
   /** The connection over which `request` asks each coordinator. */
   readonly #rpcs = new Map<string, RpcConnection>();
@@ -66,6 +69,7 @@ export class World {
     this.network = new Network(this.timers, this.stream);
     this.#observer = new Process("observer", this.timers);
     this.#observer.start();
+    if (options.alone === true) this.#ownTime = new OwnTime(0, () => WALL_TIME_AT_START + this.timers.now);
     if (options.etcd === true) this.etcd = new SimulatedEtcd(this.timers, this.stream);
   }
 
@@ -80,6 +84,7 @@ export class World {
     const node = new SimulatedNode(process, this.network, this.stream(`disk ${address}`), this.disks);
     node.onStartEmpty = () => this.#startEmpty(address);
     node.zone = zone;
+    node.ownTime = this.#ownTime;
     this.nodes.set(address, node);
     node.start();
   }
@@ -171,6 +176,7 @@ export class World {
       maintenance: this.#options.maintenance ?? {},
       readCache: this.#options.readCache ?? true,
       etcd: this.etcd,
+      alone: this.#ownTime && { time: this.#ownTime },
       role: (coordinator, role) => {
         const { core, process } = coordinator;
         this.trace(`coordinator ${process.name}: ${role}${core?.epoch === undefined ? "" : ` of epoch ${core.epoch}`}`);
@@ -191,6 +197,19 @@ export class World {
     if (known !== undefined && known !== owner)
       throw new Error(`C1: ${process.name} leads epoch ${epoch}, as another owner did`);
     this.epochs.set(epoch, owner);
+  }
+
+  /**
+   * The application of an embedded store blocks the event loop, turn after turn. Each message and
+   * each sync takes one turn.
+   */
+  blockTurns(turns: number, turnMs: number): void {
+    const processes = [...this.nodes.values(), ...this.coordinators.values()].map(({ process }) => process);
+    for (const process of processes) process.pause();
+    this.timers.after(turnMs, () => {
+      for (const process of processes) process.resume();
+      if (turns > 1) this.blockTurns(turns - 1, turnMs);
+    });
   }
 
   // Requests, and the clock.

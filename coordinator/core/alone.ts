@@ -1,0 +1,30 @@
+// The leader of an embedded store is alone (C18): its process holds the directory's lock, and also
+// runs the only storage node. Three things follow.
+//
+//   - The lock is its lease. No other leader can exist, so it always counts as confirmed, and has
+//     no predecessor to wait for.
+//   - The node cannot be lost. Nothing detects failures, replaces nodes or changes voters.
+//   - The node can only answer when the application lets the event loop turn. So time for which the
+//     application blocks it does not count towards any timeout of the core.
+
+import type { OwnTime } from "../../shared/model/cluster-time.ts";
+import type { Timers } from "../../shared/timers.ts";
+
+export interface Alone {
+  /** Shared with the node. It follows the real time, whatever the timers count. */
+  readonly time: OwnTime;
+}
+
+/** Periodic work runs no more often, because each round wakes the application's process. */
+export const ALONE_BEAT_MS = 1_000;
+/** A turn of the event loop counts as no longer. The core's timeouts allow for ten turns or more. */
+const TURN_MS_MAX = 50;
+
+/**
+ * How much time may count until the core runs again. While it is idle, that is until its next timer.
+ * @param awaitsNode Whether the node owes an answer.
+ */
+export function countedMsMax(timers: Timers, awaitsNode: boolean): number {
+  const idleMs = awaitsNode ? 0 : (timers.nextAt ?? Infinity) - timers.realNow;
+  return Math.max(0, idleMs) + TURN_MS_MAX;
+}
