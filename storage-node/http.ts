@@ -149,12 +149,12 @@ const PAGES: Readonly<Record<string, (sources: Sources, url: string) => Promise<
 };
 
 /**
- * During a rolling update, the next node may stop once this one is ready. If the leader has not
- * reached this one yet, perhaps at a new address, that would leave keys without a quorum.
+ * During a rolling update, the next node may stop once this one is ready. That would leave keys
+ * without a quorum if the leader has not reached this one yet, or if it lacks its data.
  * @throws KvError if the node is not ready
  */
 function readiness({ node, tlsFiles }: Sources, url: string): Page {
-  const { id, leader, stopping } = node;
+  const { id, leader, stopping, hasCaughtUp } = node;
   const isFull = node.status()["diskFull"] === true;
   const checks = [
     { name: "running", ok: !stopping, detail: stopping ? "the node is shutting down" : "the node is running" },
@@ -166,6 +166,11 @@ function readiness({ node, tlsFiles }: Sources, url: string): Page {
       detail: leader ?? "no leader has reached this node since it started",
     },
     { name: "disk", ok: !isFull, detail: isFull ? "the disk is full" : "there is space" },
+    {
+      name: "data",
+      ok: hasCaughtUp,
+      detail: hasCaughtUp ? "the node has caught up" : "the node is catching up. The command nodes shows how far it is",
+    },
   ];
   const failed = checks.find(({ ok }) => !ok);
   const codes = {
@@ -174,6 +179,7 @@ function readiness({ node, tlsFiles }: Sources, url: string): Page {
     member: "NO_CLUSTER",
     leader: "NO_LEADER",
     disk: "DISK_FULL",
+    data: "NO_QUORUM",
   } as const;
   if (failed)
     throw new KvError(codes[failed.name as keyof typeof codes], `${failed.name}: ${failed.detail}`, { checks });

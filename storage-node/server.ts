@@ -153,6 +153,10 @@ export class NodeServer {
     return this.#node.leader;
   }
 
+  get hasCaughtUp(): boolean {
+    return this.#node.hasCaughtUp;
+  }
+
   get counters(): EngineCounters {
     return this.#engine.counters;
   }

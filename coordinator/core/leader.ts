@@ -38,6 +38,7 @@ import type { NewNode } from "./rebalance/change.ts";
 import { checkZone, followZones } from "./rebalance/spread-zones.ts";
 import { Topology } from "./rebalance/topology.ts";
 import { AntiEntropy } from "./repair/anti-entropy.ts";
+import { CatchingUp } from "./repair/catching-up.ts";
 import { sweepExpired, sweepOnce } from "./repair/expiry.ts";
 import { Hints } from "./repair/hints.ts";
 import { NodeReplacement, type ReplacementTimes } from "./repair/replace-node.ts";
@@ -201,6 +202,7 @@ export class Leader {
       time: () => this.time.at(timers.realNow) + (host.advancedMs?.() ?? 0),
     });
     this.standbys = new StandbyList(this.epoch, http, () => this.heartbeats.hasMajority);
+    const catchingUp = new CatchingUp(this.epoch);
     this.heartbeats = new Heartbeats({
       timers,
       time: this.time,
@@ -210,6 +212,7 @@ export class Leader {
       holdsLock: isAlone,
       resumed: () => this.sequencer.resume(),
       notice: (text) => host.notice("clock", text),
+      isCatchingUp: (id) => catchingUp.includes(id),
       answered: (id, { clientReads, admission }) => {
         const peer = peers.get(id as NodeId);
         if (!peer) return;

@@ -48,6 +48,8 @@ export interface NodeFields {
    * The ballot of the leader's state, if that has applications and the leader holds its lease (A5).
    */
   readonly current?: Ballot;
+  /** The node lacks slots or writes from before it has connected. */
+  readonly catchingUp?: boolean;
   readonly key: string;
   /**
    * The client accepts a large value as raw bytes. Instead of `value`, the answer then has `text`,
@@ -237,7 +239,7 @@ export const NODE_REQUESTS = {
    */
   startempty: ["cluster", "node", "incarnation", "epoch", "position", "leader"],
   /** From the leader, to all members and voters. */
-  heartbeat: ["cluster", "epoch", "owner", "leader", "time", "timeStep", "heard", "current"],
+  heartbeat: ["cluster", "epoch", "owner", "leader", "time", "timeStep", "heard", "current", "catchingUp"],
   /** From the leader to a node whose cluster state is old. Not stored on disk. */
   learn: ["cluster", "ballot", "state"],
   /** Returns the node's promise, accepted state and fence. */

@@ -57,6 +57,7 @@ const READERS: {
   timeStep: optional(pair),
   heard: optional(logPositions),
   current: optional(pair),
+  catchingUp: isTrue,
   key: field.key,
   raw: isTrue,
   reads: (fields, name) => parseReads(fields[name]),

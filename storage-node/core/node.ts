@@ -103,6 +103,8 @@ export class StorageNode {
   advancedMs: () => number = () => 0;
   /** In an embedded store: the leader's time itself, instead of what its heartbeats say. */
   ownTime: OwnTime | undefined;
+  /** Whether a leader has found it in sync since its start. Later failures do not change that. */
+  hasCaughtUp = false;
   readonly #engine: Engine;
   readonly #control: Control;
   readonly #registers: Registers;
@@ -480,6 +482,7 @@ export class StorageNode {
   #heartbeat(peer: PeerNumber, line: NodeRequestOf<"heartbeat">): void {
     const { body, durableAt } = this.#voter.heartbeat(line, peer, this.#now);
     this.#tokens.heartbeat(line.current, this.#now);
+    if (!line.catchingUp) this.hasCaughtUp = true;
     const report = { clientReads: this.#valuesRead, admission: this.#engine.admission };
     this.#answerWhenDurable(peer, line.id, { body: { ...body, ...report }, durableAt });
   }

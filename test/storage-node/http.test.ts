@@ -62,10 +62,11 @@ test("a member is ready, shows its status and metrics, and redirects clients to 
   await cluster.add("A", `127.0.0.1:${port}`);
   cluster.coordinator.httpAddress = cluster.api.server.address;
   await cluster.api.put("/keys/a", { value: "1" });
+  await cluster.until(async () => (await ask("/readyz")).status === 200);
   const ready = await ask("/readyz?verbose");
   expect(ready.status).toBe(200);
   const { checks } = (await ready.json()) as { readonly checks: readonly { readonly ok: boolean }[] };
-  expect(checks.map(({ ok }) => ok)).toEqual([true, true, true, true]);
+  expect(checks.map(({ ok }) => ok)).toEqual([true, true, true, true, true]);
   expect(await (await ask("/admin/status")).json()).toMatchObject({ node: "A", keys: 1, slots: 4096 });
   const scraped = await ask("/metrics");
   expect(scraped.headers.get("content-type")).toBe("text/plain; version=0.0.4; charset=utf-8");

@@ -1,9 +1,10 @@
-// Sends the leader's heartbeats to every node and voter, every 200 ms. They have three jobs:
+// Sends the leader's heartbeats to every node and voter, every 200 ms. They have four jobs:
 //
 //   - They show voters that the leader is alive, so that they elect no other (V4).
 //   - They renew the leader's lease. After 800 ms without a majority's confirmation, it holds new
 //     operations. After 2 s it refuses them, and lets its standbys campaign (C10).
 //   - They bring the newest cluster state to nodes that missed it.
+//   - They tell a node that it is still catching up, and so not ready (repair/catching-up.ts).
 //
 // If etcd elects the leader, a majority of the nodes confirms it instead of voters, or a live lease
 // does. So clients are served while etcd is down. A leader that holds the lock of its store needs no
@@ -46,6 +47,7 @@ export interface HeartbeatsHost {
   readonly notice: (text: string) => void;
   /** Gets each answer, in which a node also reports on itself. */
   readonly answered: (id: string, answer: Answer) => void;
+  readonly isCatchingUp?: (id: string) => boolean;
 }
 
 export class Heartbeats {
@@ -121,7 +123,8 @@ export class Heartbeats {
     // A5: without its lease, this leader may not know of a revocation.
     const table = applications && this.unconfirmedMs <= LEASE_MS && { current: stateLog.ballot };
     const heartbeat = { cluster, epoch, owner, leader: address, ...time.heartbeatTime(timers.now), ...table };
-    return voters.heartbeat(target, heartbeat, ANSWER_TIMEOUT_MS);
+    const catchingUp = this.#host.isCatchingUp?.(target.id) === true && { catchingUp: true };
+    return voters.heartbeat(target, { ...heartbeat, ...catchingUp }, ANSWER_TIMEOUT_MS);
   }
 
   #onAnswer(target: Voter, sentAt: number, answer: Answer): void {

@@ -111,6 +111,10 @@ export class SimulatedNode {
     });
   }
 
+  get hasCaughtUp(): boolean {
+    return this.#core?.hasCaughtUp === true;
+  }
+
   start(): void {
     this.process.start();
     // The engine writes the end of its log again when it opens.
