@@ -102,9 +102,34 @@ test("it holds programs, library and types, and neither sources, tests nor anyth
   );
   expect(foreign).toEqual([]);
   expect(all).toContain("dist/coordinator/http/console/static/index.html");
-  expect(all).toContain("dist/lua-redis-wasm/LICENSE");
   // It compiles its WebAssembly module when it is loaded.
   run(process.execPath, [path.join(installed, "dist/coordinator/redis/lua/vm.js")], project);
+});
+
+test("it has the licence notices of all that is compiled into the Lua module", () => {
+  const files = [
+    "lua-redis-wasm/LICENSE",
+    "lua-redis-wasm/THIRD_PARTY_NOTICES.md",
+    "coordinator/redis/lua/NOTICES.txt",
+  ];
+  const notices = files.map((file) => readFileSync(path.join(installed, "dist", file), "utf8")).join("");
+  const holders = [
+    "1994-2012 Lua.org, PUC-Rio",
+    "2010-2018 Lua.org, PUC-Rio",
+    "2010-2012  Mark Pulford",
+    "2011-2012  Mark Pulford",
+    "2012 Salvatore Sanfilippo",
+    "2006-2020, Salvatore Sanfilippo",
+    "2008-2012 Mike Pall",
+    "2010-2014 Emscripten authors",
+    "2005-2020 Rich Felker",
+    "1993 by Sun Microsystems",
+    "2018, Arm Limited",
+  ];
+  expect(holders.filter((holder) => !notices.includes(holder))).toEqual([]);
+  // Another version may be built from other sources: read its wasm/build/build.sh.
+  const version = /"lua-redis-wasm": "(.+)"/.exec(readFileSync(path.join(installed, "package.json"), "utf8"))?.[1];
+  expect(notices).toContain(`lua-redis-wasm ${version},`);
 });
 
 test("both commands run where there is nothing to build with, and say how to start them there", () => {
