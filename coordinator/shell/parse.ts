@@ -353,21 +353,25 @@ const UNITS: readonly (readonly [names: RegExp, ms: number])[] = [
   [/^(?:ms|milliseconds?)$/, 1],
 ];
 
-/** 0 if it is no duration. Units must decrease: `1m1m` is more likely a typo than 2 minutes. */
+/**
+ * 0 if it is no duration. Units must decrease: `1m1m` is more likely a typo than 2 minutes. A
+ * leading `1M` is refused, because it often means a month.
+ */
 function durationMs(text: string): number {
-  let [total, lastUnitMs, rest] = [0, Infinity, text];
+  if (/^[\d.]+ ?M(?![a-zA-Z])/.test(text)) return 0;
+  let [total, lastUnitMs, rest] = [0, Infinity, text.toLowerCase()];
   while (rest !== "") {
-    const [part = "", number, unit = ""] = /^(\d+) ?([a-z]+) ?/.exec(rest) ?? [];
+    const [part = "", number, unit = ""] = /^(\d+(?:\.\d+)?) ?([a-z]+) ?/.exec(rest) ?? [];
     const unitMs = UNITS.find(([names]) => names.test(unit))?.[1] ?? Infinity;
     if (unitMs >= lastUnitMs) return 0;
     total += Number(number) * unitMs;
     lastUnitMs = unitMs;
     rest = rest.slice(part.length);
   }
-  return total;
+  return Math.round(total);
 }
 
-/** `500ms`, `30s`, `1h30m`, `4w` or `30 days` as milliseconds. @throws UsageError */
+/** `500ms`, `30s`, `1h30m`, `1.5h`, `24H` or `30 days` as milliseconds. @throws UsageError */
 export function parseDuration(word: string, msMax: number): number {
   const ms = durationMs(word);
   if (ms >= 1 && ms <= msMax) return ms;

@@ -23,6 +23,7 @@ const HINT = 'write --at now, --at "10m ago", --at "2026-12-22 14:05" or --at 20
 const TEXT_CHARS_MAX = 4_096;
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
+const YEAR_MS = 365 * DAY_MS;
 const MONTHS = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
@@ -32,6 +33,10 @@ const ZONE = String.raw`(?: ?(?<zone>[a-z]{1,5}|[+-]\d\d(?::?\d\d)?))?`;
 const WEEKDAY = String.raw`(?:(?<weekday>${WEEKDAYS.join("|")}),? )?`;
 const [DAY, MONTH, YEAR] = [String.raw`(?<day>\d\d?)`, `(?<month>${MONTHS.join("|")})`, String.raw`(?<year>\d{4})`];
 const FILE_TIME = String.raw`(?<hour>\d\d)-(?<minute>\d\d)-(?<second>\d\d)(?:\.(?<fraction>\d+))?(?<zone>z)`;
+
+const MONTH_DAY_HOUR = String.raw`(?:0[1-9]|1[0-2])(?:0[1-9]|[12]\d|3[01])(?:[01]\d|2[0-4])`;
+/** `date +%Y%m%d%H` and `date +%y%m%d%H%M` */
+const COMPACT_DATE = new RegExp(String.raw`^(?:20\d\d${MONTH_DAY_HOUR}|\d\d${MONTH_DAY_HOUR}[0-5]\d)(?:\.|$)`);
 
 const FORMS = [
   `${DATE}[ t]${TIME}${ZONE}`,
@@ -78,12 +83,25 @@ export function parseRestoreTime(typed: string, now: number): RestoreTime {
   if (text === "") throw new UsageError("the time is missing", { hint: HINT });
   if (text === "now") return { at: Infinity };
   if (text.endsWith(" ago")) return { at: now - parseDuration(typed.trim().slice(0, -"ago".length).trim(), Infinity) };
-  if (/^(?:@\d{1,10}|\d{10})(?:\.\d+)?$/.test(text)) return { at: Math.round(Number(text.replace("@", "")) * 1_000) };
+  if (/^(?:@\d{1,10}|\d{10})(?:\.\d+)?$/.test(text)) return unixTime(text, now);
   const fields = FORMS.map((form) => form.exec(text)?.groups).find((groups) => groups !== undefined);
   if (!fields) throw new UsageError(`${shown} is not a time`, { hint: HINT });
   const wall = wallClockOf(fields, shown);
   const { zone } = fields;
   return zone === undefined ? localMoment(wall, shown) : { at: wall - offsetOfZone(zone, wall) };
+}
+
+/** Ten digits are also a date without separators, which as seconds is years ahead. @throws UsageError */
+function unixTime(text: string, now: number): RestoreTime {
+  const at = Math.round(Number(text.replace("@", "")) * 1_000);
+  if (at > now + YEAR_MS && COMPACT_DATE.test(text))
+    throw new UsageError(
+      `${text} looks like a date, and as seconds since 1970 it is in ${new Date(at).getUTCFullYear()}`,
+      {
+        hint: HINT,
+      },
+    );
+  return { at };
 }
 
 /** The date and time as if they were in UTC. @throws UsageError if the calendar has no such time */

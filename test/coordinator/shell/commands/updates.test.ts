@@ -72,7 +72,7 @@ test("expiry", async () => {
   expect(await shell(["ttl", "absent"])).toMatchObject({ status: 1 });
 });
 
-test.each([["0"], ["0s"], ["30"], ["-5m"], ["1.5h"], ["4000d"]])("a time of %s is refused", async (time) => {
+test.each([["0"], ["0s"], ["30"], ["-5m"], ["1M"], ["4000d"]])("a time of %s is refused", async (time) => {
   const { status, errors } = await shell(["put", "k", "v", "--ttl", time]);
   expect(status).toBe(2);
   expect(errors).toMatch(/write (30s|500ms, 30s, 30m, 12h or 7d)\n$/);

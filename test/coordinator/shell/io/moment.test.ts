@@ -57,11 +57,20 @@ test.each([
   ["2026-12-22 14:05 XYZ", "XYZ is not known"],
   ["2026-12-22 14:05+25:00", "not known"],
   ["2026-12-22", "is not a time"],
+  ["2026122214", "looks like a date, and as seconds since 1970 it is in 2034"],
+  ["2026122214.05", "looks like a date"],
+  ["2612221405", "looks like a date"],
   ["yesterday", "is not a time"],
   ["10M ago", "not a duration"],
   ["", "the time is missing"],
 ])("%s is refused", (text, reason) => {
   expect(() => parseRestoreTime(text, NOW)).toThrow(reason);
+});
+
+test("digits that resemble a date are seconds after an @, and when that time has come", () => {
+  expect(utc("@2026122214")).toBe("2034-03-16T11:43:34.000Z");
+  expect(parseRestoreTime("2026122214", Date.parse("2034-03-17")).at).toBe(2_026_122_214_000);
+  expect(parseRestoreTime("9999999999", NOW).at).toBe(9_999_999_999_000);
 });
 
 test("of an hour that occurs twice, the first is taken, and the note says how to get the second", () => {
@@ -78,10 +87,20 @@ test.each([
   ["1 hour 30 min", 5_400_000],
   ["1m1ms", 60_001],
   ["0h5s", 5_000],
+  ["1.5h", 5_400_000],
+  ["1.1 s", 1_100],
+  ["0.0015s", 2],
+  ["24H", 86_400_000],
+  ["1H30M", 5_400_000],
+  ["5 Min", 300_000],
+  ["500MS", 500],
 ])("%s is a duration", (text, ms) => {
   expect(parseDuration(text, Infinity)).toBe(ms);
 });
 
-test.each(["1h30", "30m1h", "1m1m", "1M", "1 month", "h", "", "0w"])("%s is no duration", (text) => {
-  expect(() => parseDuration(text, Infinity)).toThrow("duration");
-});
+test.each(["1h30", "30m1h", "1m1m", "1M", "1.5 M", "1,5h", "1.h", "1.2.3s", "0.1ms", "1 month", "h", "", "0w"])(
+  "%s is no duration",
+  (text) => {
+    expect(() => parseDuration(text, Infinity)).toThrow("duration");
+  },
+);
