@@ -8,6 +8,7 @@ import { checkClientName, resemblesAppToken } from "../model/applications.ts";
 import { isJournal } from "../model/journal.ts";
 import { DEADLINE_MS_MAX, KEY_BYTES_MAX, SCAN_LIMIT_MAX, TTL_MS_MAX } from "../limits.ts";
 import { type Credentials, parseTokens } from "../net/auth.ts";
+import { secretText } from "../model/secret-file.ts";
 import type { TlsMaterial } from "../net/sockets.ts";
 import { type Level, LEVELS } from "../protocol/operations.ts";
 import { checkSortedScan } from "../protocol/sorted-scan.ts";
@@ -303,7 +304,7 @@ export function credentialsOf({ token = appTokenInEnvironment(), tls: pems, name
 
 /** Has getters, because an application renews its certificates by changing the object. */
 function tlsMaterialOf(pems: NonNullable<ConnectOptions["tls"]>): TlsMaterial {
-  const text = (pem: string | Uint8Array): string => (types.isUint8Array(pem) ? Buffer.from(pem).toString() : pem);
+  const text = (pem: string | Uint8Array): string => (types.isUint8Array(pem) ? secretText(pem) : pem);
   const given = [pems?.ca, pems?.cert, pems?.key].map(text);
   if (!given.every((pem) => typeof pem === "string" && pem !== ""))
     throw bad("tls needs ca, cert and key, each as PEM in a string or a Buffer");

@@ -8,6 +8,7 @@ import { BlockList, isIPv6 } from "node:net";
 import type { Command } from "commander";
 import { isAppToken } from "../model/applications.ts";
 import { type Credentials, parseTokens, TokenSet } from "./auth.ts";
+import { secretText } from "../model/secret-file.ts";
 import { TlsFiles } from "./tls-files.ts";
 
 export interface SecurityFlags {
@@ -161,7 +162,7 @@ function loadTlsFiles({ tlsCa, tlsCert, tlsKey }: SecurityFlags): TlsFiles | und
 
 function readText(file: string, what: string): string {
   try {
-    return readFileSync(file, "utf8");
+    return secretText(readFileSync(file));
   } catch (error) {
     throw new Error(`cannot read the ${what} ${file}: ${(error as NodeJS.ErrnoException).code ?? "unknown"}`);
   }

@@ -19,6 +19,7 @@ import { wallClockMs } from "../process/clock.ts";
 import { setTimeout } from "../process/timers.ts";
 import { type Chain, inspectChain } from "./certificate-chain.ts";
 import type { TlsMaterial } from "./sockets.ts";
+import { secretText } from "../model/secret-file.ts";
 
 const POLL_MS = 1_000;
 /** The CA bundle of an operating system has about 200 KiB. */
@@ -183,7 +184,7 @@ async function readText(path: string): Promise<string> {
   const found = await stat(path).catch(unreadable);
   if (!found.isFile()) throw new Error(`${path} is not a regular file`); // a pipe would block the read
   if (found.size > FILE_BYTES_MAX) throw new Error(`${path} is larger than 4 MiB`);
-  return await readFile(path, "utf8").catch(unreadable);
+  return secretText(await readFile(path).catch(unreadable));
 }
 
 function isSame(a: TlsMaterial | Error, b: TlsMaterial | Error): boolean {

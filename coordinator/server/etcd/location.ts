@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { formatAddress, parseAddress } from "../../../shared/net/sockets.ts";
+import { secretText } from "../../../shared/model/secret-file.ts";
 
 const PREFIX_DEFAULT = "holdfast";
 const LOCATION = /^(?<scheme>etcds?):\/\/(?:(?<user>[^@/:]+)@)?(?<members>[^@/]+)(?:\/(?<prefix>.*))?$/;
@@ -54,7 +55,7 @@ export function parseEtcdLocation(text: string, passwordFile?: string): EtcdLoca
 /** The first line of the file. */
 function readPassword(file: string): string {
   try {
-    return readFileSync(file, "utf8").split(/\r?\n/, 1)[0] ?? "";
+    return secretText(readFileSync(file)).split(/\r?\n/, 1)[0] ?? "";
   } catch (error) {
     throw new Error(`cannot read the password file ${file}: ${(error as NodeJS.ErrnoException).code ?? "unknown"}`);
   }

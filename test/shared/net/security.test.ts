@@ -1,11 +1,13 @@
 // The flags for tokens and TLS, and the combinations with which a process refuses to start.
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { checkBind, isLoopback, loadSecurity, NO_SECURITY } from "../../../shared/net/security.ts";
 import { TokenSet, parseTokens } from "../../../shared/net/auth.ts";
 import { Authority, type CertificateFiles } from "../../support/certificates.ts";
+import { SAVED_AS } from "../../support/saved-as.ts";
+import { soon } from "../../support/soon.ts";
 
 const TOKEN = "0123456789abcdef0123456789abcdef";
 const OLD = "fedcba9876543210fedcba9876543210";
@@ -24,7 +26,7 @@ afterAll(() => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-function file(name: string, text: string): string {
+function file(name: string, text: string | Buffer): string {
   const where = path.join(folder, name);
   writeFileSync(where, text);
   return where;
@@ -41,6 +43,28 @@ describe("tokens", () => {
     expect([TOKEN, OLD, READER].map((token) => both.tokens?.roleOf(token))).toEqual(["admin", "admin", undefined]);
     const one = loadSecurity({ tokenFile: file("one", TOKEN) }, {});
     expect([TOKEN, OLD].map((token) => one.tokens?.roleOf(token))).toEqual(["admin", undefined]);
+  });
+
+  test.each(SAVED_AS)("tokens and TLS files can be saved as %s, also for a reload", async (_name, encode) => {
+    const saved = (name: string, from: string): string => file(name, encode(readFileSync(from, "utf8")));
+    const { credentials, tokens, tlsFiles } = loadSecurity(
+      {
+        tokenFile: file("saved", encode(`${TOKEN}\n`)),
+        readTokenFile: file("saved-read", encode(`# für alle\n${READER}\n`)),
+        tlsCa: saved("ca", files.ca),
+        tlsCert: saved("cert", files.cert),
+        tlsKey: saved("key", files.key),
+      },
+      {},
+    );
+    expect([credentials.token, tokens?.roleOf(READER)]).toEqual([TOKEN, "read"]);
+    const renewed = authority.issue();
+    saved("cert", renewed.cert);
+    saved("key", renewed.key);
+    await soon(async () => {
+      await tlsFiles?.poll(Date.now(), undefined);
+      expect(tlsFiles?.cert.replaceAll("\r", "")).toBe(readFileSync(renewed.cert, "utf8"));
+    });
   });
 
   test("a token can come from the environment, and a file has priority", () => {

@@ -9,6 +9,7 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { EtcdGateway } from "../../../../coordinator/server/etcd/gateway.ts";
 import { parseEtcdLocation } from "../../../../coordinator/server/etcd/location.ts";
+import { SAVED_AS } from "../../../support/saved-as.ts";
 
 test("an address lists the members of an etcd, and a prefix if several clusters share it", () => {
   expect(parseEtcdLocation("etcd://10.0.0.1:2379,10.0.0.2:2379")).toEqual({
@@ -47,6 +48,10 @@ test("etcds:// means TLS, and a user has a password in a file", () => {
     tls: true,
     login: { name: "me", password: "a secret" },
   });
+  for (const [, encode] of SAVED_AS) {
+    writeFileSync(file, encode("a sécret\n"));
+    expect(parseEtcdLocation("etcds://me@db1:2379", file).login?.password).toBe("a sécret");
+  }
   rmSync(folder, { recursive: true });
   expect(() => parseEtcdLocation("etcds://me@db1:2379", file)).toThrow("cannot read the password file");
   expect(() => parseEtcdLocation("etcds://me@db1:2379")).toThrow("--state-password-file");
