@@ -9,6 +9,7 @@ import { KEY_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Grant } from "../../../shared/model/applications.ts";
 import { utf8Bytes, type WireValue } from "../../../shared/model/record.ts";
 import { bytesOf } from "../../../shared/model/value.ts";
+import { secretBytes } from "../../../shared/model/secret-file.ts";
 import type { Arguments, OptionSpec, Reply, ShellContext } from "../command.ts";
 import { describeFailure, throwIfCancelled, UsageError } from "../failure.ts";
 import type { CopiedKey, RedisSource, RedisSourceOptions, UnsupportedKey } from "../import/redis-source.ts";
@@ -82,7 +83,7 @@ async function readSecrets(
   const read = async (name: string): Promise<Uint8Array | undefined> => {
     const file = options[name];
     if (file === undefined) return undefined;
-    const bytes = await files.read(file, SECRET_FILE_BYTES_MAX);
+    const bytes = secretBytes(await files.read(file, SECRET_FILE_BYTES_MAX));
     if (bytes.every((byte) => byte === 0x0a || byte === 0x0d)) throw new UsageError(`the file of --${name} is empty`);
     return bytes;
   };

@@ -9,12 +9,14 @@ import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test
 import { parseRedisUrl } from "../../../coordinator/shell/import/redis-url.ts";
 import { OVERSIZED, SourceConnection } from "../../../coordinator/shell/io/redis/connection.ts";
 import { runShell } from "../../../coordinator/shell/io/shell.ts";
+import { request } from "../../coordinator/redis/talk.ts";
 import { runWords, TextSink } from "../../coordinator/shell/run-shell.ts";
 import { Authority } from "../../support/certificates.ts";
 import { longTest } from "../../support/long.ts";
 import { freePort } from "../../support/processes/cluster-process.ts";
 import { MachineClock } from "../../support/processes/machine-clock.ts";
 import { buildProgram } from "../../support/processes/node-process.ts";
+import { SAVED_AS } from "../../support/saved-as.ts";
 import { soon } from "../../support/soon.ts";
 import {
   type Command,
@@ -243,6 +245,50 @@ describe.skipIf(!HAS_REDIS)("an import from Redis", () => {
       expect([printed.status, printed.output + printed.errors]).toEqual([status, expect.stringContaining(text)]);
       expect(printed.output + printed.errors).not.toContain("s3cr");
     }
+    await send(guarded, ["AUTH", binary], ["ACL", "SETUSER", "default", ">\xe9\xff"]);
+    for (const contents of [
+      ...SAVED_AS.map(([, encode]) => encode(`${password}\n`)),
+      Buffer.of(0xe9, 0xff),
+      `${password} \r\n\r\n`,
+    ]) {
+      fs.writeFileSync(file, contents);
+      expect(await target.run(guarded.url, "--from-password-file", file)).toMatchObject({ status: 0 });
+    }
+  });
+
+  test("logs in as a user without a password, also if the default user has none", async () => {
+    await using guarded = await startRedis("--requirepass", "p");
+    const addUser: Command = ["ACL", "SETUSER", "bob", "on", "nopass", "~a*", "+@all"];
+    await send(guarded, ["AUTH", "p"], ["SET", "a", "1"], addUser);
+    for (const login of ["bob", "bob:"])
+      expect((await target.run(withLogin(guarded, login))).output).toContain("Imported 1 key");
+    expect(await target.run(withLogin(guarded, "eve"))).toMatchObject(failure(3, "refuses the login"));
+    await send(redis, ["SET", "pear", "2"], addUser);
+    expect((await target.run(withLogin(redis, "bob"))).output).toContain("no permission");
+  });
+
+  test("reads a Redis that cannot save", async () => {
+    await using full = await startRedis("--save", "3600", "1");
+    fs.mkdirSync(path.join(full.folder, "dump.rdb"));
+    await send(full, ["SET", "a", "1"], ["BGSAVE"]);
+    await soon(async () => expect(String(await send(full, ["PING"]))).toMatch(/^-MISCONF/));
+    for (const url of [full.url, withLogin(full, ":needless")])
+      expect((await target.run(url)).output).toContain("Imported 1 key");
+  });
+
+  test("asks Redis to keep the idle times before it reads a key", async () => {
+    let sent = "";
+    await using source = await startProxy(redis, (requests) => void (sent += requests));
+    expect(await target.run(source.url)).toMatchObject({ status: 0, errors: "" });
+    expect(sent.slice(0, sent.indexOf("SCAN"))).toContain(request("CLIENT", "NO-TOUCH", "ON"));
+  });
+
+  test("does not skip the check for fields that expire if an ACL forbids it", async () => {
+    // Redis 7.0 has no HPTTL, so a command that takes the same arguments gets its name.
+    await using newer = await startRedis("--rename-command", "HMGET", "HPTTL");
+    const rules = "on >p ~* +scan +type +hlen +hscan +pttl".split(" ");
+    await send(newer, ["HSET", "pear", "a", "b"], ["ACL", "SETUSER", "ann", ...rules]);
+    expect(await target.run(`${withLogin(newer, "ann:p")}/0`)).toMatchObject(failure(3, "refuses HPTTL"));
   });
 
   test("works with a user who may only read, and says what an ACL hides", async () => {
@@ -256,8 +302,10 @@ describe.skipIf(!HAS_REDIS)("an import from Redis", () => {
       output: expect.stringContaining("2 keys"),
     });
     expect(await as("~* +@read", "/0")).toMatchObject({ status: 0 });
-    expect(await as("~* +@read")).toMatchObject(failure(3, "without SELECT"));
-    expect(await as("~* +@read +info")).toMatchObject(failure(3, "refuses SELECT"));
+    expect(await as("~* +@read")).toMatchObject(failure(3, "without SELECT 1;"));
+    expect(await as("~* +@read +select|0 +select|1")).toMatchObject(failure(3, "without SELECT 2;"));
+    expect(await as("~* +@read +info +select|1 +select|2")).toMatchObject(failure(3, "refuses SELECT 0 "));
+    expect(await as("~* +@read +info")).toMatchObject(failure(3, "refuses SELECT 2 "));
     expect(await as("~* +@all -hscan")).toMatchObject(failure(3, "refuses HSCAN"));
     expect(await as("~a* +@all")).toMatchObject({
       status: 2,

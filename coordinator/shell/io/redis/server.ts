@@ -26,6 +26,7 @@ const INFO_BYTES_MAX = 1024 * 1024;
 const CLUSTER_NODE =
   "This is a node of a Redis Cluster, and has only the keys of its own slots. Import each primary of the cluster.";
 const NO_INFO = "This server refuses INFO. Check that it is neither a node of a Redis Cluster nor a stale replica.";
+const TOUCHES = "This user may not run CLIENT NO-TOUCH, so the import resets the idle time of all keys.";
 
 /** @throws KvError, or UsageError if this server cannot be imported */
 export async function openServer(options: RedisSourceOptions): Promise<SourceServer> {
@@ -62,19 +63,31 @@ function connectTo({ url, ca, cert, key }: RedisSourceOptions): SourceConnection
 }
 
 async function logIn(ask: Ask, pong: Reply, { url, password: file }: RedisSourceOptions): Promise<void> {
-  const needsLogin = pong instanceof ErrorReply && /^NOAUTH|authenticat/i.test(pong.text);
-  if (pong instanceof ErrorReply && !needsLogin && !isForbidden(pong)) throw refusal(url, "PING", pong);
+  // A Redis that cannot save refuses PING and writes, but serves reads.
+  const error = pong instanceof ErrorReply && !pong.text.startsWith("MISCONF") ? pong : undefined;
+  const needsLogin = error !== undefined && /^NOAUTH|authenticat/i.test(error.text);
+  if (error !== undefined && !needsLogin && !isForbidden(error)) throw refusal(url, "PING", error);
   const password = file === undefined ? url.password : binaryOf(file).replace(/\r?\n$/, "");
-  // As in redis-cli, a single word before the @ is the password.
   const login = [url.user, password].filter((word) => word !== "");
   if (login.length === 0) {
     if (!needsLogin) return;
     throw new KvError("UNAUTHORIZED", `${url.name} requires a password; use --from-password-file`);
   }
-  const reply = await ask("AUTH", ...login);
-  if (!(reply instanceof ErrorReply) || (pong === "PONG" && login.length === 1)) return;
+  for (const words of [login, ...otherReadings(url.user, password)])
+    if (!((await ask("AUTH", ...words)) instanceof ErrorReply)) return;
+  if (error === undefined && login.length === 1) return;
   // The reply is not shown, because it can quote the arguments.
   throw new KvError("UNAUTHORIZED", `${url.name} refuses the login; check the user and the password`);
+}
+
+/** The arguments of AUTH to try if Redis refuses the login as it was written. */
+function otherReadings(user: string, password: string): string[][] {
+  // As in redis-cli, a single word before the @ is the password. If not, it is a user who has none.
+  if (password === "") return [[user, ""]];
+  // Editors leave blank lines at the end of a file, and `echo` on Windows leaves a space.
+  const trimmed = password.slice(0, password.split("").findLastIndex((char) => !" \t\r\n".includes(char)) + 1);
+  if (trimmed === password) return [];
+  return [user === "" ? [trimmed] : [user, trimmed]];
 }
 
 async function inspect(ask: Ask, url: RedisUrl): Promise<Omit<SourceServer, "connection">> {
@@ -92,13 +105,24 @@ async function inspect(ask: Ask, url: RedisUrl): Promise<Omit<SourceServer, "con
       hint: "import from the primary, or promote this replica with REPLICAOF NO ONE",
     });
   const isClusterNode = has(/^cluster_enabled:1/m);
-  if (isClusterNode) await ask("READONLY"); // a replica would redirect every read
+  if (isClusterNode && has(/^role:slave/m)) await insist(ask, url, "READONLY"); // or it redirects every read
+  const noTouch = await ask("CLIENT", "NO-TOUCH", "ON"); // Redis 7.2 and later
   return {
     databases: url.database === undefined ? await databasesOf(ask, url, info) : [url.database],
-    warnings: [...(isClusterNode ? [CLUSTER_NODE] : []), ...(info === undefined ? [NO_INFO] : [])],
+    warnings: [
+      ...(isClusterNode ? [CLUSTER_NODE] : []),
+      ...(info === undefined ? [NO_INFO] : []),
+      ...(isDeniedByAcl(noTouch) ? [TOUCHES] : []),
+    ],
     // The first field is that of Redis, the second that of Valkey.
     mayExpireFields: info === undefined || has(/^db\d+:.*(?:subexpiry|keys_with_volatile_items)=[1-9]/m),
   };
+}
+
+/** Runs a command that the import cannot do without. @throws KvError */
+async function insist(ask: Ask, url: RedisUrl, ...words: string[]): Promise<void> {
+  const reply = await ask(...words);
+  if (reply instanceof ErrorReply) throw refusal(url, words.join(" "), reply);
 }
 
 /** INFO is only trusted for databases above 15, because that of our own port is an estimate. */
@@ -110,22 +134,31 @@ async function databasesOf(ask: Ask, url: RedisUrl, info: string | undefined): P
       "FORBIDDEN",
       `cannot list the databases of ${url.name} without ${command}; allow it, or end the URL with one, such as /0`,
     );
+  let hasLeft0 = false;
   for (let database = 1; database < DATABASES; database++) {
     const reply = await ask("SELECT", String(database));
     if (reply instanceof ErrorReply) {
-      if (isForbidden(reply) && info === undefined) throw cannotList("SELECT");
-      if (!/^(?:ERR|NOPERM)/.test(reply.text)) throw refusal(url, "SELECT", reply);
+      if (isForbidden(reply) && info === undefined) throw cannotList(`SELECT ${database}`);
+      if (!/^(?:ERR|NOPERM)/.test(reply.text)) throw refusal(url, `SELECT ${database}`, reply);
       break;
     }
     databases.add(database);
+    hasLeft0 = true;
   }
-  if (info === undefined && (await ask("SELECT", String(DATABASES))) === "OK") throw cannotList("INFO");
-  await ask("SELECT", "0");
+  if (info === undefined && hasLeft0) {
+    const beyond = await ask("SELECT", String(DATABASES));
+    if (beyond === "OK" || isDeniedByAcl(beyond)) throw cannotList("INFO");
+  }
+  if (hasLeft0) await insist(ask, url, "SELECT", "0");
   return [...databases].toSorted((a, b) => a - b);
 }
 
+export function isDeniedByAcl(reply: unknown): boolean {
+  return reply instanceof ErrorReply && reply.text.startsWith("NOPERM");
+}
+
 /** Whether an ACL forbids the command, or the server does not have it. */
-export function isForbidden({ text }: ErrorReply): boolean {
+function isForbidden({ text }: ErrorReply): boolean {
   return /^(?:NOPERM|ERR unknown command)/.test(text);
 }
 

@@ -17,7 +17,7 @@ import { textOf } from "../../../redis/resp.ts";
 import type { CopiedKey, KeyVisitor, RedisSource, RedisSourceOptions } from "../../import/redis-source.ts";
 import { sizeText, truncate } from "../../text.ts";
 import { ErrorReply, OVERSIZED, type Reply, type ReplyLimits } from "./connection.ts";
-import { isForbidden, openServer, refusal, type SourceServer } from "./server.ts";
+import { isDeniedByAcl, openServer, refusal, type SourceServer } from "./server.ts";
 
 const SCAN_KEYS = 256;
 /** One more byte than a key may have shows that it is too long. */
@@ -134,7 +134,7 @@ class Source implements RedisSource {
     if (!isSupported(type)) throw new Unsupported(`type ${truncate(type, 20)}`);
     const [count, usage] = await Promise.all([
       this.#ask([COMMANDS[type].length, name]),
-      type === "string" ? null : this.#askIfAllowed(["MEMORY", "USAGE", name, "SAMPLES", MEMORY_SAMPLES]),
+      type === "string" ? null : this.#askOptional(["MEMORY", "USAGE", name, "SAMPLES", MEMORY_SAMPLES], isUnavailable),
     ]);
     const length = this.#integerIn(count);
     this.#checkSize(type === "string" ? length : length * STORED_MEMBER_BYTES_MIN);
@@ -190,7 +190,7 @@ class Source implements RedisSource {
   async #checkFields(name: string, fields: readonly string[]): Promise<void> {
     if (!this.#server.mayExpireFields) return;
     const words = ["HPTTL", name, "FIELDS", String(fields.length), ...fields];
-    const times = await this.#askIfAllowed(words, { bytesMax: (fields.length + 1) * NUMBER_BYTES_MAX });
+    const times = await this.#askOptional(words, isUnknown, { bytesMax: (fields.length + 1) * NUMBER_BYTES_MAX });
     if (Array.isArray(times) && times.some((time) => Number(time) >= 0)) throw new Unsupported("fields expire");
   }
 
@@ -212,13 +212,16 @@ class Source implements RedisSource {
     return [this.#accepted(words, reply), this.#integerIn(this.#accepted(["PTTL"], ttl))];
   }
 
-  /** Null if the server forbids the command, or does not have it. */
-  async #askIfAllowed(words: readonly string[], limits = SHORT_REPLY): Promise<Reply> {
+  /** Null if the server refuses the command in a way that is excused. Then it is not sent again. */
+  async #askOptional(
+    words: readonly string[],
+    isExcused: (reply: ErrorReply) => boolean,
+    limits = SHORT_REPLY,
+  ): Promise<Reply> {
     const [command = ""] = words;
     if (this.#forbidden.has(command)) return null;
     const reply = await this.#send(words, limits);
-    if (!(reply instanceof ErrorReply) || isAboutKey(reply) || !(isForbidden(reply) || reply.text.startsWith("ERR")))
-      return this.#accepted(words, reply);
+    if (!(reply instanceof ErrorReply) || isAboutKey(reply) || !isExcused(reply)) return this.#accepted(words, reply);
     this.#forbidden.add(command);
     return null;
   }
@@ -232,10 +235,11 @@ class Source implements RedisSource {
     return await this.#server.connection.call(words, limits);
   }
 
-  #accepted([command = ""]: readonly string[], reply: Reply | typeof OVERSIZED): Reply {
+  #accepted([command = "", first]: readonly string[], reply: Reply | typeof OVERSIZED): Reply {
     if (reply === OVERSIZED) throw this.#server.connection.notRedis();
     if (!(reply instanceof ErrorReply)) return reply;
     if (reply.text.startsWith("WRONGTYPE")) throw new TypeChanged("type keeps changing");
+    if (command === "SELECT") throw refusal(this.#options.url, `SELECT ${first}`, reply);
     if (isAboutKey(reply) && command !== "SCAN") throw new Unsupported("no permission");
     throw refusal(this.#options.url, command, reply);
   }
@@ -271,6 +275,15 @@ interface Read {
 
 function isSupported(type: string): type is Type {
   return Object.hasOwn(COMMANDS, type);
+}
+
+/** Whether the server does not have the command. */
+function isUnknown({ text }: ErrorReply): boolean {
+  return text.startsWith("ERR");
+}
+
+function isUnavailable(reply: ErrorReply): boolean {
+  return isUnknown(reply) || isDeniedByAcl(reply);
 }
 
 /** Whether an ACL allows the command, but not on this key. */
