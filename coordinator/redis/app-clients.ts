@@ -16,7 +16,7 @@ import { isToken } from "../../shared/net/auth.ts";
 import type { TlsMaterial } from "../../shared/net/sockets.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { SubscriptionCounts } from "./pubsub/counts.ts";
-import type { AppContexts, PortContext, RedisSession } from "./session.ts";
+import type { AppContexts, AppScope, PortContext, RedisSession } from "./session.ts";
 
 export interface AppLimits {
   /** Open clients. At the limit, the one that has been unused longest is closed. */
@@ -42,7 +42,7 @@ export interface App {
   /** Differs from that of a removed application with the same name. */
   readonly id: string;
   readonly subscriptions: SubscriptionCounts;
-  readonly totals: { connections: number; commands: number };
+  readonly totals: AppScope["totals"];
   readonly sessions: () => readonly RedisSession[];
 }
 
@@ -176,7 +176,7 @@ export class AppClients implements AppContexts {
     const app: App = {
       id: String(++this.#lastAppId),
       subscriptions: new SubscriptionCounts(),
-      totals: { connections: 0, commands: 0 },
+      totals: { connections: 0, commands: 0, blocked: 0 },
       sessions: () =>
         [...this.#open.values()]
           .flatMap((client) => (client.app === app ? [...client.sessions] : []))

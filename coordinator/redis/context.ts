@@ -10,6 +10,7 @@ import { tokenLabel } from "../../shared/model/applications.ts";
 import { refusalLog, type TokenSet } from "../../shared/net/auth.ts";
 import { MemoryBudget, Reservation } from "../../shared/net/memory-budget.ts";
 import { AppClients, type AppClientsOptions, type ContextFactory } from "./app-clients.ts";
+import { BlockedClients } from "./blocked-clients.ts";
 import { CLIENT_COMMANDS } from "./commands/connection.ts";
 import { adoptedStore } from "./keyspace/adopted-store.ts";
 import { ConflictQueues } from "./keyspace/conflict-queues.ts";
@@ -51,10 +52,10 @@ export interface ContextOptions extends Partial<AppClientsOptions> {
   readonly clients?: () => readonly RedisSession[];
 }
 
-/** What all contexts of a port have in common. It holds no keys, channels, scripts or clients. */
-type Common = Pick<PortContext, "tokens" | "refused" | "commands" | "allowsDev" | "appClients" | "memory">;
+/** What all contexts of a port have in common. No command shows keys, channels or clients from it. */
+type Common = Pick<PortContext, "tokens" | "refused" | "commands" | "allowsDev" | "appClients" | "memory" | "blocked">;
 
-const NO_STATS: PortStats = { port: 0, clients: 0, connections: 0, commands: 0 };
+const NO_STATS: PortStats = { port: 0, clients: 0, blocked: 0, connections: 0, commands: 0 };
 
 /** Returns the context of operators, in which every session begins. */
 export function createContext(options: ContextOptions): PortContext {
@@ -65,6 +66,7 @@ export function createContext(options: ContextOptions): PortContext {
   const common: Common = {
     tokens,
     memory,
+    blocked: new BlockedClients(),
     refused: refusalLog(log),
     commands: new Map(commands.filter(([, { dev }]) => devCommands || dev !== true)),
     allowsDev: devCommands,

@@ -61,6 +61,7 @@ export class RedisServer {
       stats: () => ({
         port: (this.#server.address() as AddressInfo).port,
         clients: this.#connections.size,
+        blocked: this.#context.blocked.count,
         connections: this.#sessions,
         commands: this.metrics.commands,
       }),

@@ -28,7 +28,8 @@ import type { ScriptCache } from "./lua/script-cache.ts";
 import type { Store } from "./store.ts";
 import { MultiQueue } from "./multi-queue.ts";
 import type { Target, RedisTransaction } from "./keyspace/optimistic.ts";
-import { type Polls, block } from "./commands/blocking.ts";
+import type { BlockedClients } from "./blocked-clients.ts";
+import type { Polls } from "./commands/blocking.ts";
 import type { Frame } from "./pubsub/frames.ts";
 import type { Hub } from "./pubsub/hub.ts";
 import { Publisher, type Stage } from "./pubsub/publisher.ts";
@@ -52,6 +53,8 @@ export interface Command extends Omit<DataCommand, "run"> {
   readonly dev?: boolean;
   /** @param tx The enclosing transaction, within EXEC. @throws KvError, RedisError */
   readonly run: (args: readonly string[], session: RedisSession, tx?: RedisTransaction) => Reply | Promise<Reply>;
+  /** Replaces `run` outside of MULTI, for a command that can block. */
+  readonly runBlocking?: Command["run"];
 }
 
 export type CommandTable = ReadonlyMap<string, Command>;
@@ -80,7 +83,7 @@ export interface AppScope {
   /** What the application itself has to add. Empty if its prefix is hidden. */
   readonly adoptedPrefix: string;
   /** For INFO. All tokens of the application share them. */
-  readonly totals: { connections: number; commands: number };
+  readonly totals: { connections: number; commands: number; blocked: number };
 }
 
 /** The contexts of applications' tokens (app-clients.ts). */
@@ -123,6 +126,7 @@ export interface PortContext {
   readonly scriptCache: ScriptCache;
   readonly info: Info;
   readonly polls: Polls;
+  readonly blocked: BlockedClients;
   /** Identifies the connection to the leader, so it changes with a failover. */
   readonly leaderSession: () => unknown;
   readonly hub: Hub;
@@ -281,8 +285,7 @@ export class RedisSession {
     if (refusal !== undefined) return this.refuse(refusal, request);
     const args = request.slice(1);
     if (this.multi.isOpen && command.immediate !== true) return this.#queue({ command, args });
-    if (command.blocksOn === undefined) return run({ command, args }, this);
-    return catchErrors(() => block(name, () => run({ command, args }, this), command, args, this));
+    return catchErrors(() => (command.runBlocking ?? command.run)(args, this));
   }
 
   #queue(request: Request): Reply | Promise<Reply> {

@@ -1,5 +1,5 @@
 // Blocking commands such as BRPOP, implemented by polling their keys. As in Redis, they do not
-// block within EXEC or in scripts.
+// block within EXEC or in scripts, and clients are served in the order of their arrival.
 //
 // A failover disconnects subscribers, and a worker such as Celery's then closes all its connections
 // without reading them. So a pop that spans a failover puts its item back, and pauses until such a
@@ -8,10 +8,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Entry } from "../../../shared/client/client.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { type Args, parseDouble } from "../arguments.ts";
-import { type DataCommand, FIRST_TWO, keysIn } from "./data-command.ts";
+import type { Waiter } from "../blocked-clients.ts";
+import { type DataCommand, FIRST_TWO } from "./data-command.ts";
 import { failedRead } from "../replies.ts";
 import { doubleText, isFailure, NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
-import type { Store } from "../store.ts";
+import type { Change, PortContext, RedisSession } from "../session.ts";
 
 const POLL_MS = 50;
 const AFTER_FAILOVER_MS = 1_000;
@@ -56,46 +57,74 @@ function addAgain([key = "", member = "", score = ""]: readonly Reply[]): readon
 /** The next poll of each key that clients are blocked on. */
 export type Polls = Map<string, Promise<Entry | null>>;
 
-interface Client {
-  readonly port: { readonly kv: Store; readonly polls: Polls; readonly leaderSession: () => unknown };
-  readonly isDisconnected: () => boolean;
-  execute(request: Args): Reply | Promise<Reply>;
-  keysOf(args: Args): string[];
+/** A blocking request of a client. */
+export interface Pop {
+  readonly name: string;
+  readonly args: Args;
+  /** All its keys, as the client library takes them. */
+  readonly keys: readonly string[];
+  /** The first of `keys`: those that it takes an item from. */
+  readonly sources: readonly string[];
+  /** Returns nil if there is no item. */
+  readonly attempt: Change;
 }
 
-/** Retries until there is an item, the timeout ends, or the client disconnects. @throws KvError */
-export async function block(
-  name: string,
-  attempt: () => Reply | Promise<Reply>,
-  { keys, blocksOn }: Pick<DataCommand, "keys" | "blocksOn">,
-  args: Args,
-  client: Client,
-): Promise<Reply> {
-  const beganAtMs = monotonicMs();
-  let leader = client.port.leaderSession();
-  const hasFailedOver = (): boolean => client.port.leaderSession() !== leader;
-  const pop = async (): Promise<Reply> => {
-    const popped = await attempt();
-    return hasFailedOver() ? await putBack(name, popped, client) : popped;
+/**
+ * Retries until there is an item, the timeout ends, or the client disconnects.
+ * @throws KvError, RedisError
+ */
+export async function block(pop: Pop, client: RedisSession): Promise<Reply> {
+  const untilMs = monotonicMs() + parseTimeoutMs(pop.args);
+  const { blocked, app } = client.port;
+  const keys = pop.sources.map((key) => (app?.hiddenPrefix ?? "") + key);
+  if (app) app.totals.blocked++;
+  try {
+    return await blocked.during(keys, (waiter) => waitForItem(pop, client, waiter, untilMs));
+  } finally {
+    if (app) app.totals.blocked--;
+  }
+}
+
+async function waitForItem(pop: Pop, client: RedisSession, waiter: Waiter, untilMs: number): Promise<Reply> {
+  const { port } = client;
+  let leader = port.leaderSession();
+  const hasFailedOver = (): boolean => port.leaderSession() !== leader;
+  /** Set if the last attempt has left an item to this earlier client. There may be enough for both. */
+  let ahead: Waiter | undefined;
+  const inTurn: Change = async (tx) => {
+    await tx.load(pop.keys);
+    const source = pop.sources.findIndex((key) => tx.workingSet.items.get(key) !== null);
+    ahead = source < 0 ? undefined : waiter.aheadAt(source, tx);
+    if (ahead !== undefined) return NULL_ARRAY;
+    if (source >= 0) waiter.servedIn = tx;
+    return await pop.attempt(tx);
   };
-  let reply = await pop();
-  if (!isNil(reply)) return reply; // also if the arguments are wrong
-  const untilMs = beganAtMs + parseTimeoutMs(args);
-  const names = client.keysOf(keysIn(args, keys)).slice(0, blocksOn === "first" ? 1 : undefined);
-  while (isNil(reply) && monotonicMs() < untilMs && !client.isDisconnected()) {
+  const attempt = async (): Promise<Reply> => {
+    const popped = await port.changes.submit(inTurn, pop.keys, client.target);
+    return hasFailedOver() ? await putBack(pop.name, popped, client) : popped;
+  };
+  let reply = await attempt();
+  while (isNil(reply) && (ahead !== undefined || monotonicMs() < untilMs) && !client.isDisconnected()) {
+    const turn = ahead === undefined ? [] : [ahead.left.then(() => true)];
+    ahead = undefined;
     if (hasFailedOver()) {
-      await sleep(Math.min(AFTER_FAILOVER_MS, untilMs - monotonicMs() + 1));
-      leader = client.port.leaderSession();
+      await sleep(Math.max(0, Math.min(AFTER_FAILOVER_MS, untilMs - monotonicMs() + 1)));
+      leader = port.leaderSession();
       continue;
     }
-    const entries = await Promise.all(names.map((key) => nextPoll(key, client.port))).catch(failedRead);
-    if (entries.some((entry) => entry !== null) && !client.isDisconnected() && !hasFailedOver()) reply = await pop();
+    const mayHaveItem = await Promise.race([hasItem(pop.sources, port), ...turn]);
+    if (mayHaveItem && !client.isDisconnected() && !hasFailedOver()) reply = await attempt();
   }
   return isNil(reply) ? NULL_ARRAY : reply;
 }
 
+async function hasItem(keys: readonly string[], port: PortContext): Promise<boolean> {
+  const entries = await Promise.all(keys.map((key) => nextPoll(key, port))).catch(failedRead);
+  return entries.some((entry) => entry !== null);
+}
+
 /** Undoes a pop. Returns nil, or the same reply if the client has to get it after all. */
-async function putBack(name: string, popped: Reply, client: Client): Promise<Reply> {
+async function putBack(name: string, popped: Reply, client: RedisSession): Promise<Reply> {
   const undo = PUT_BACK[name];
   if (undo === undefined || !Array.isArray(popped) || isNil(popped)) return popped;
   const request = undo(popped).map((word) => (typeof word === "string" ? word : doubleText((word as Double).double)));
@@ -108,8 +137,8 @@ function isNil(reply: Reply): boolean {
   return reply === null || reply === NULL_ARRAY;
 }
 
-/** Clients that are blocked on the same key share one poll, and resume in FIFO order. */
-function nextPoll(key: string, { kv, polls }: Client["port"]): Promise<Entry | null> {
+/** Clients that are blocked on the same key share one poll. */
+function nextPoll(key: string, { kv, polls }: PortContext): Promise<Entry | null> {
   const poll = polls.get(key) ?? sleep(POLL_MS).then(() => kv.get(key).finally(() => polls.delete(key)));
   polls.set(key, poll);
   return poll;

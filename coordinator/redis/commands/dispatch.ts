@@ -3,11 +3,12 @@
 // (keyspace/write-batcher.ts).
 import { ATOMIC_CHECKED_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
+import { block } from "./blocking.ts";
 import { DATA_COMMANDS } from "./table.ts";
 import { type DataCommand, FIRST, keysIn } from "./data-command.ts";
 import { catchErrors, BATCH } from "../replies.ts";
 import { RedisError, type Reply } from "../resp.ts";
-import type { Change, Command } from "../session.ts";
+import type { Change, Command, RedisSession } from "../session.ts";
 import { FAST_PATHS } from "./fast-paths.ts";
 import { RedisTransaction } from "../keyspace/optimistic.ts";
 
@@ -27,20 +28,30 @@ function forClients(name: string, command: DataCommand): Command {
   const fastPath = Object.hasOwn(FAST_PATHS, name) ? FAST_PATHS[name] : undefined;
   const hasFastPath = (args: Args): boolean => fastPath !== undefined && fastPath.supports?.(args) !== false;
   const isLong = (args: Args): boolean => args.length > BATCH || fastPath?.isLong?.(args) === true;
+  const namesOf = (args: Args, session: RedisSession): string[] => {
+    const names = session.keysOf(keysIn(args, keys));
+    if (names.length <= ATOMIC_CHECKED_KEYS_MAX) return names;
+    throw new RedisError(`TOO_LARGE this command takes at most ${ATOMIC_CHECKED_KEYS_MAX} keys here; nothing was done`);
+  };
+  const changeOf =
+    (args: Args, { database }: RedisSession): Change =>
+    async (tx) =>
+      await tx.run(command, args, database);
+  const runBlocking: Command["run"] = (args, session) => {
+    const [attempt, names] = [changeOf(args, session), namesOf(args, session)];
+    const sources = blocksOn === "first" ? names.slice(0, 1) : names;
+    return block({ name, args, keys: names, sources, attempt }, session);
+  };
   return {
     ...command,
     keys,
     excludes: (args) =>
       blocksOn || (hasFastPath(args) && isLong(args)) ? "all" : writes && !hasFastPath(args) && "keys",
+    ...(blocksOn && { runBlocking }),
     run: (args, session, tx) => {
-      const { database, port, level, target } = session;
       if (tx === undefined && fastPath !== undefined && hasFastPath(args)) return fastPath.run(args, session);
-      const names = session.keysOf(keysIn(args, keys));
-      if (names.length > ATOMIC_CHECKED_KEYS_MAX)
-        throw new RedisError(
-          `TOO_LARGE this command takes at most ${ATOMIC_CHECKED_KEYS_MAX} keys here; nothing was done`,
-        );
-      const run: Change = async (each) => await each.run(command, args, database);
+      const { port, level, target } = session;
+      const [run, names] = [changeOf(args, session), namesOf(args, session)];
       if (tx !== undefined || writes) return port.changes.submit(run, names, target, tx);
       return port
         .reserve()

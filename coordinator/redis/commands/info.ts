@@ -15,10 +15,10 @@ const TIMEOUT_MS = 500;
 const MEBIBYTE = 2 ** 20;
 
 /**
- * `clients` is the current number. `connections` and `commands` are totals since the start. For an
- * application, they count only its own.
+ * `clients` and `blocked` are current numbers. `connections` and `commands` are totals since the
+ * start. For an application, they count only its own.
  */
-export type PortStats = Readonly<Record<"port" | "clients" | "connections" | "commands", number>>;
+export type PortStats = Readonly<Record<"port" | "clients" | "blocked" | "connections" | "commands", number>>;
 
 type Section = Readonly<Record<string, string | number>>;
 
@@ -56,7 +56,7 @@ export class Info {
   }
 
   #sections(): Readonly<Record<string, Section>> {
-    const { port, clients, connections, commands } = this.#stats();
+    const { port, clients, blocked, connections, commands } = this.#stats();
     const seconds = Math.floor(process.uptime());
     const { rss } = process.memoryUsage();
     return {
@@ -64,12 +64,17 @@ export class Info {
         redis_version: REDIS_VERSION,
         redis_mode: "standalone",
         os: `${process.platform} ${process.arch}`,
+        arch_bits: /64|s390x/.test(process.arch) ? 64 : 32,
         process_id: process.pid,
         tcp_port: port,
         uptime_in_seconds: seconds,
         uptime_in_days: Math.floor(seconds / 86_400),
       },
-      Clients: { connected_clients: clients, blocked_clients: 0, pubsub_clients: this.#subscriptions.subscribers },
+      Clients: {
+        connected_clients: clients,
+        blocked_clients: blocked,
+        pubsub_clients: this.#subscriptions.subscribers,
+      },
       Memory: {
         used_memory: rss,
         used_memory_human: `${(rss / MEBIBYTE).toFixed(2)}M`,

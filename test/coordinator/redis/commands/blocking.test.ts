@@ -8,6 +8,7 @@ import { RedisServer } from "../../../../coordinator/redis/server.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";
+import { soon } from "../../../support/soon.ts";
 import { memoryStore } from "../memory-store.ts";
 import { ask, replies, type Value } from "../talk.ts";
 
@@ -37,13 +38,67 @@ async function waitingClient(line: string): Promise<{ readonly socket: Socket; r
 }
 
 test("the blocked clients of a port are served in FIFO order", async () => {
-  const context = createContext({ kv: memoryStore() });
-  const send = async (id: number, ...words: readonly string[]): Promise<Reply> =>
-    await new RedisSession(context, { id, peer: "test" }).execute(words);
-  const waiting = [1, 2, 3].map((id) => send(id, "BRPOP", "queue", "0"));
-  await send(4, "LPUSH", "queue", "a", "b");
-  await send(4, "LPUSH", "queue", "c");
+  const send = clientsOf();
+  const waiting = [1, 2, 3].map(() => send("BRPOP queue 0"));
+  await send("LPUSH queue a b");
+  await send("LPUSH queue c");
   expect(await Promise.all(waiting)).toEqual(["a", "b", "c"].map((item) => ["queue", item]));
+});
+
+/** Sends each line as a new client of one port, whose store is in memory. */
+function clientsOf(kv = memoryStore()): (line: string) => Promise<Reply> {
+  const context = createContext({ kv });
+  return async (line) => await new RedisSession(context, { id: 1, peer: "test" }).execute(line.split(" "));
+}
+
+const LIST_POPS = ["BLPOP queue", "BRPOP none queue", "BLMOVE queue to LEFT LEFT", "BRPOPLPUSH queue other"];
+const SET_POPS = ["BZPOPMIN queue", "BZPOPMAX none queue"];
+const pairsOf = (pops: readonly string[], push: string): string[][] =>
+  pops.flatMap((first) => pops.map((second) => [first, second, push]));
+
+test.each([...pairsOf(LIST_POPS, "RPUSH queue"), ...pairsOf(SET_POPS, "ZADD queue 1")])(
+  "%s is not overtaken by a later %s",
+  async (first, second, push) => {
+    const send = clientsOf();
+    const waiting = send(`${first} 0`);
+    expect(await send(`${second} 0.001`)).toBe(NULL_ARRAY);
+    const [, later] = await Promise.all([send(`${push} token`), send(`${second} 0.001`)]);
+    expect(later).toBe(NULL_ARRAY);
+    expect([await waiting].flat()).toContain("token");
+  },
+);
+
+test("later clients get the remaining items in order, even if their timeout is shorter than a poll", async () => {
+  const send = clientsOf();
+  const first = send("BLPOP queue 0");
+  await send("BLPOP queue 0.001");
+  await send("RPUSH queue a b c");
+  await send("RPUSH low x");
+  const later = [send("BLMOVE queue to LEFT LEFT 0.001"), send("BLPOP queue low 0.001"), send("BLPOP queue low 0.001")];
+  expect(await Promise.all([first, ...later])).toEqual([["queue", "a"], "b", ["queue", "c"], ["low", "x"]]);
+});
+
+test("concurrent pops of a long queue share one write", async () => {
+  let writes = 0;
+  const send = clientsOf(memoryStore((call) => void (call === "put" && writes++)));
+  await send("RPUSH queue a b c d");
+  const popped = await Promise.all([1, 2, 3].map(() => send("BLPOP queue 0")));
+  expect([popped, writes]).toEqual([["a", "b", "c"].map((item) => ["queue", item]), 2]);
+});
+
+test("INFO counts a blocked client once, until it is served or disconnects", async () => {
+  const blocked = (count: number): Promise<void> =>
+    soon(async () => expect(String(await ask(portOf(0), "INFO clients"))).toContain(`blocked_clients:${count}\r`));
+  const [served, leaving] = [await waitingClient("BLPOP counted too counted 0"), await waitingClient("BLPOP too 0")];
+  await blocked(2);
+  leaving.reply.catch(() => {});
+  leaving.socket.destroy();
+  await blocked(1);
+  await ask(portOf(0), "RPUSH counted a");
+  expect(await served.reply).toEqual(["counted", "a"]);
+  await blocked(0);
+  served.socket.destroy();
+  expect(String(await ask(portOf(0), "INFO server"))).toMatch(/^arch_bits:(?:32|64)\r$/m);
 });
 
 test.each([
