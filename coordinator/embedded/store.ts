@@ -26,7 +26,7 @@ import { insideApplication } from "./surroundings.ts";
 const MIB = 1024 * 1024;
 /**
  * Checkpoints come earlier than in a node of its own: `open` has to replay the log, and the
- * memtable takes the application's memory.
+ * memtable takes the application's memory. The map starts small, because there may be many stores.
  */
 const LIMITS: EngineLimits = {
   ...ENGINE_LIMITS,
@@ -34,6 +34,7 @@ const LIMITS: EngineLimits = {
   walBytesMax: 64 * MIB,
   walRecordsMax: 150_000,
   segmentBytesMax: 8 * MIB,
+  mapBytes: MIB,
 };
 /** Each `open` adds a file to the log, however little is written. Only a checkpoint deletes it. */
 const LOG_FILES_MAX = 8;

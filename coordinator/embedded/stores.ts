@@ -9,6 +9,7 @@ import { KvError } from "../../shared/errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../shared/limits.ts";
 import type { Transport } from "../../shared/net/sockets.ts";
 import type { FileLayer } from "../../storage-node/engine/wal/files.ts";
+import { checkCapacity } from "./capacity.ts";
 import { realDirectory } from "./directory.ts";
 import { type PortSettings, portSettings } from "./ports.ts";
 import { Store } from "./store.ts";
@@ -32,6 +33,10 @@ export async function attach(given: string, options: OpenOptions, files?: FileLa
   table().set(directory, shared);
   return await shared.attach(options);
 }
+
+/** The stores of this copy of the module that take resources of the process. */
+const opened = new Set<SharedStore>();
+const opening = new Set<SharedStore>();
 
 class SharedStore {
   readonly #directory: string;
@@ -76,13 +81,21 @@ class SharedStore {
     let store = this.#store;
     if (store === undefined || !store.checkHealth()) {
       await store?.close();
-      const waitMs = options.timeoutMs ?? DEADLINE_MS_DEFAULT;
-      store = this.#store = await Store.open(this.#directory, { waitMs, files: this.#files });
+      store = await this.#start(options.timeoutMs ?? DEADLINE_MS_DEFAULT);
     }
     const ports = portSettings(options) ?? this.#ports;
     if (ports) await store.serve(ports);
     this.#ports = ports;
     return store;
+  }
+
+  async #start(waitMs: number): Promise<Store> {
+    opened.delete(this);
+    checkCapacity(this.#directory, { open: opened.size, opening: opening.size });
+    opening.add(this);
+    this.#store = await Store.open(this.#directory, { waitMs, files: this.#files }).finally(() => opening.delete(this));
+    opened.add(this);
+    return this.#store;
   }
 
   /** `final` and `cluster` end a client's search for a leader at once. */
@@ -97,6 +110,7 @@ class SharedStore {
     if (--this.#clients > 0) return;
     await this.#enqueue(async () => {
       await this.#store?.close();
+      opened.delete(this);
       this.#store = undefined;
       this.#ports = undefined;
       if (this.#clients === 0 && table().get(this.#directory) === this) table().delete(this.#directory);

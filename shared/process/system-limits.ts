@@ -1,16 +1,36 @@
 // Reads the resource limits of this process (`ulimit`). Linux only: elsewhere they are Infinity.
 // The soft limit of open files needs no care, because Node.js raises it to the hard one.
 
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 
 /** The most files and sockets that this process may have open. */
 export function openFilesMax(): number {
-  return limitIn(read("limits"), "Max open files");
+  return limitIn(read("self/limits"), "Max open files");
 }
+
+/** How many more it may open. */
+export function openFilesLeft(): number {
+  const max = openFilesMax();
+  return max === Infinity ? max : max - readdirSync("/proc/self/fd").length;
+}
+
+/** One line for each memory map of this process. That of a file ends with its path. */
+export function memoryMaps(): string[] {
+  return read("self/maps").split("\n").slice(0, -1);
+}
+
+/** How many more memory maps the kernel allows this process. */
+export function memoryMapsLeft(): number {
+  return Number(read("sys/vm/max_map_count") || Infinity) - memoryMaps().length;
+}
+
+/** The stack's end never moves, and reading thousands of maps takes milliseconds. */
+let stackMap: string | undefined;
 
 /** The virtual address space that is left for memory-mapped files. */
 export function addressBytesLeft(): number {
-  return addressBytesIn({ limits: read("limits"), maps: read("maps"), status: read("status") });
+  stackMap ??= memoryMaps().find((map) => map.endsWith("[stack]"));
+  return addressBytesIn({ limits: read("self/limits"), maps: stackMap ?? "", status: read("self/status") });
 }
 
 /** @param files The texts of the files in `/proc/self`. Empty if there are none. */
@@ -36,7 +56,7 @@ function limitIn(limits: string, name: string): number {
 
 function read(name: string): string {
   try {
-    return readFileSync(`/proc/self/${name}`, "utf8");
+    return readFileSync(`/proc/${name}`, "utf8");
   } catch {
     return ""; // not Linux, or hidden
   }

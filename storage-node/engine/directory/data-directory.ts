@@ -23,7 +23,7 @@ import { RecordCursor } from "../codec.ts";
 import { blankControlState, slotState, applyRecord } from "../control-state.ts";
 import { type ControlState, ENGINE_LIMITS, type EngineEvents, type EngineLimits } from "../engine.ts";
 import { fitTo } from "./disk-space.ts";
-import { type FileLayer, isIoError, isNoSpace, realFiles } from "../wal/files.ts";
+import { type FileLayer, isIoError, isNoSpace, realFiles, systemCode } from "../wal/files.ts";
 import { type CheckLog, recover, type Recovered } from "../wal/recovery.ts";
 import { RegisterStore } from "../register-store.ts";
 import { segmentNumber } from "../wal/segments.ts";
@@ -126,6 +126,7 @@ function openTable(directory: string, limits: EngineLimits): Table {
   try {
     return Table.open(join(directory, "table"), limits);
   } catch (error) {
+    if (systemCode(error) !== undefined) throw error; // a limit of the process, and no damage
     throw new DataDirectoryError(
       `the table in ${directory} cannot be opened (${(error as Error).message}). ${START_EMPTY}`,
     );

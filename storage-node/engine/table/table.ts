@@ -20,7 +20,6 @@ import { totalmem } from "node:os";
 import { join } from "node:path";
 import { type Database, open, type RootDatabase } from "lmdb";
 import { KEY_BYTES_MAX, SLOTS } from "../../../shared/limits.ts";
-import { addressBytesLeft } from "../../../shared/process/system-limits.ts";
 import type { StoredRecord, Version } from "../../../shared/model/record.ts";
 import { isTimeoutFaked, withRealTimers } from "../../../shared/process/library-timers.ts";
 import { sleep } from "../../../shared/process/timers.ts";
@@ -46,6 +45,7 @@ import {
   tableRegister,
   writeTableKey,
 } from "./format.ts";
+import { firstMapBytes, reachableBytes, withAddresses } from "./map.ts";
 import { ViewCache } from "../views.ts";
 
 const PAGE_KINDS = ["treeBranchPageCount", "treeLeafPageCount", "overflowPages"] as const;
@@ -54,6 +54,7 @@ const PAGE_KINDS = ["treeBranchPageCount", "treeLeafPageCount", "overflowPages"]
 interface Stats extends Readonly<Record<(typeof PAGE_KINDS)[number], number>> {
   readonly pageSize: number;
   readonly lastPageNumber: number;
+  readonly mapSize: number;
   /** The list of databases, and the list of free pages. */
   readonly root: Stats;
   readonly free: Stats;
@@ -61,6 +62,12 @@ interface Stats extends Readonly<Record<(typeof PAGE_KINDS)[number], number>> {
 
 /** The file begins with two pages that name the last transaction. */
 const HEADER_PAGES = 2;
+/** An operation copies a path through the registers and one through the index. */
+const PAGES_COPIED = 8;
+/** A summary, or the headers of a register and its index entry. */
+const ENTRY_BYTES = 64;
+/** Entries take up to this multiple of their size in pages. */
+const FILL_FACTOR = 3;
 
 /** A register to put or to remove. Its bytes must not change until the transaction has ended. */
 export interface TableChange {
@@ -146,12 +153,6 @@ export async function isTable(directory: string): Promise<boolean> {
 }
 
 /**
- * The largest map: half of the remaining address space. LMDB crashes the process if a map does not
- * fit.
- */
-const mapBytesMax = (): number => Math.floor(addressBytesLeft() / 2);
-
-/**
  * Read-ahead warms up a table that fits in memory. For a larger one it pollutes the page cache:
  * with a table of three times the memory, a get takes four times as long. (The option is missing in
  * the types of lmdb-js.)
@@ -163,7 +164,7 @@ function readAheadFor(directory: string): { readonly noReadAhead: boolean } {
 }
 
 /**
- * Opens the files of the table as LMDB will do, and creates them. If LMDB cannot open, fill or map
+ * Opens the files of the table as LMDB will do, and creates them. If LMDB cannot open or fill
  * them, it crashes the process.
  * @throws an error that says why
  */
@@ -172,13 +173,7 @@ export async function checkFiles(directory: string): Promise<void> {
   for (const name of [TABLE_FILE, LOCK_FILE]) {
     const file = await openFile(join(directory, name), constants.O_RDWR | constants.O_CREAT, 0o600);
     try {
-      const { size } = await file.stat();
-      if (size > mapBytesMax()) {
-        throw new Error(
-          `${join(directory, name)} has ${Math.ceil(size / 1e9)} GB, but this process may not use enough addresses to map it. Raise its limit (\`ulimit -v\`)`,
-        );
-      }
-      if (size === 0) await probeSpace(directory);
+      if ((await file.stat()).size === 0) await probeSpace(directory);
     } finally {
       await file.close();
     }
@@ -247,17 +242,13 @@ export class Table {
   /** The index of tombstones and expiries. Without it, finding them would scan the whole slot. */
   readonly #removable: Database<Buffer, Buffer>;
   readonly #stuckMs: number;
-  readonly #bytesMax: number;
   readonly #key = new RecordWriter(KEY_BUFFER_BYTES);
   readonly #keyViews = new ViewCache(this.#key.buffer);
   #valueViews = new ViewCache(NOTHING);
   /** The index has no entries of the slots in this range, but some of the slot `until`. */
   #indexGap: { readonly from: number; readonly until: number } | undefined;
 
-  private constructor(
-    root: RootDatabase<Buffer, Buffer>,
-    { stuckMs, bytesMax }: { stuckMs: number; bytesMax: number },
-  ) {
+  private constructor(root: RootDatabase<Buffer, Buffer>, stuckMs: number) {
     const encodings = { encoding: "binary", keyEncoding: "binary" } as const;
     this.#root = root;
     this.#registers = root.openDB<Buffer, Buffer>({ name: "registers", ...encodings });
@@ -265,20 +256,15 @@ export class Table {
     this.#meta = root.openDB<Buffer, Buffer>({ name: "meta", ...encodings });
     this.#removable = root.openDB<Buffer, Buffer>({ name: "going", ...encodings });
     this.#stuckMs = stuckMs;
-    this.#bytesMax = bytesMax;
   }
 
   /**
    * Opens or creates the table in a directory.
-   *
-   * If the table outgrows its map, LMDB makes one of twice the size. The old one stays until the
-   * table is closed, so what points into it remains valid. So a table that grows can need four
-   * times its size in addresses.
    * @param options `mapBytes`: size of the first map.
+   * @throws an error with a system code, if the process is at one of its limits
    */
   static open(directory: string, options: { readonly mapBytes: number; readonly stuckMs: number }): Table {
-    const half = mapBytesMax();
-    const mapSize = Math.min(options.mapBytes, half);
+    const mapSize = firstMapBytes(join(directory, TABLE_FILE), options.mapBytes);
     const root = open<Buffer, Buffer>({
       path: directory,
       noSubdir: false,
@@ -291,7 +277,7 @@ export class Table {
       maxDbs: 4,
       maxReaders: 16,
     });
-    return withRealTimers(() => new Table(root, { stuckMs: options.stuckMs, bytesMax: Math.max(mapSize, half / 2) }));
+    return withRealTimers(() => new Table(root, options.stuckMs));
   }
 
   /** @param rawFrom See `Engine.read`. */
@@ -456,9 +442,11 @@ export class Table {
 
   /**
    * Commits one durable transaction.
-   * @throws StuckError if it does not end. Otherwise the error of LMDB; then nothing was changed.
+   * @throws StuckError if it does not end. Otherwise ENOSPC if the map cannot grow, or the error of
+   * LMDB; then nothing was changed.
    */
   async commit({ changes = [], summaries = [], meta, tombstones = [] }: TableCommit): Promise<void> {
+    const metaBytes = meta && encodeMeta(meta);
     const write = (): void => {
       const owned = new IgnoredRejections();
       for (const { key, value, oldRemovableFrom: before } of changes) {
@@ -473,18 +461,36 @@ export class Table {
       }
       for (const key of tombstones) owned.take(this.#removable.put(indexKey(key, AT_ANY_TIME), NOTHING));
       for (const [slot, summary] of summaries) owned.take(this.#meta.put(summaryKey(slot), encodeSummary(summary)));
-      if (meta) owned.take(this.#meta.put(META_KEY, encodeMeta(meta)));
+      if (metaBytes) owned.take(this.#meta.put(META_KEY, metaBytes));
     };
-    const committed = withRealTimers(() => this.#registers.batch(write));
+    const operations = changes.length + tombstones.length + summaries.length + 1;
+    let bytes = operations * ENTRY_BYTES + (metaBytes?.length ?? 0);
+    for (const { key, value } of changes) bytes += 2 * key.length + (value?.length ?? 0);
+    for (const key of tombstones) bytes += key.length;
     try {
-      await failIfStuck("a transaction of the table", committed, this.#stuckMs);
+      await withAddresses(this.#sizeAfter(operations, bytes), () => {
+        const committed = withRealTimers(() => this.#registers.batch(write));
+        return failIfStuck("a transaction of the table", committed, this.#stuckMs);
+      });
     } catch (error) {
       throw await commitCause(error);
     }
   }
 
-  /** Takes about 20 µs. */
+  /** An upper estimate: each operation copies pages, and new entries may fill theirs badly. */
+  #sizeAfter(operations: number, bytes: number): { readonly mapBytes: number; readonly tableBytes: number } {
+    const { size, free, mapSize, pageSize } = this.#sizes();
+    const copied = Math.min(size - free, operations * PAGES_COPIED * pageSize);
+    return { mapBytes: mapSize, tableBytes: size + Math.max(0, copied + FILL_FACTOR * bytes - free) };
+  }
+
   space(): TableSpace {
+    const { size, free, large, mapSize } = this.#sizes();
+    return { free, large, growth: reachableBytes(mapSize) - size };
+  }
+
+  /** In bytes. Takes about 20 µs. */
+  #sizes(): Readonly<Record<"size" | "free" | "large" | "mapSize" | "pageSize", number>> {
     this.#beginRead();
     const registers = this.#registers.getStats() as Stats;
     const others = [this.#meta, this.#removable].map((database) => database.getStats() as Stats);
@@ -492,9 +498,9 @@ export class Table {
       PAGE_KINDS.map((kind) => stats[kind]),
     );
     const used = pages.reduce((sum, count) => sum + count, HEADER_PAGES);
-    const { pageSize, overflowPages, lastPageNumber } = registers;
+    const { pageSize, overflowPages, lastPageNumber, mapSize } = registers;
     const size = (lastPageNumber + 1) * pageSize;
-    return { free: size - used * pageSize, large: overflowPages * pageSize, growth: this.#bytesMax - size };
+    return { size, free: size - used * pageSize, large: overflowPages * pageSize, mapSize, pageSize };
   }
 
   /** Makes the next read see everything that was committed. */

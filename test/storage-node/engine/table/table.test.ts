@@ -2,6 +2,7 @@
 import { readFileSync, truncateSync } from "node:fs";
 import { totalmem } from "node:os";
 import { join } from "node:path";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { RecordWriter, valueSize, writeBody } from "../../../../storage-node/engine/codec.ts";
 import { Table, type TableChange } from "../../../../storage-node/engine/table/table.ts";
@@ -44,6 +45,30 @@ test("a walk reads values of any size in place, and a bound may be longer than a
   );
   expect(found).toEqual(sizes.map((size, key) => [`key 00000${key}`, size]));
   expect([table.get(7, long), table.page(7, { from: long }, 10)]).toEqual([undefined, []]);
+  await table.close();
+  await removeDirectory(directory);
+});
+
+test("a table outgrows a small map many times, while a reader is in the middle of its keys", async () => {
+  const directory = await temporaryDirectory();
+  const table = Table.open(directory, { mapBytes: 2 ** 18, stuckMs: 10_000 });
+  const deleted = Array.from({ length: 1_000 }, (_, key) => key);
+  await table.commit({ changes: deleted.map((key) => change(key, null)) });
+  table.refresh();
+  const reader = table.tombstones(7)[Symbol.iterator]();
+  const sizes = [1, 10, 100, 1_000].map((count) => count * 4_000);
+  for (const [round, size] of sizes.entries()) {
+    const keys = deleted.slice(0, 8).map((key) => 1_000 + 8 * round + key);
+    const committed = table.commit({ changes: keys.map((key) => change(key, "v".repeat(size))) });
+    for (let isDone = false; !isDone; isDone = await Promise.race([committed.then(() => true), nextIteration(false)]))
+      expect(table.page(7, { from: "" }, 100)).toHaveLength(100);
+    table.refresh();
+    expect(reader.next().value).toBe(`key 00000${round}`);
+  }
+  expect([...{ [Symbol.iterator]: () => reader }]).toHaveLength(deleted.length - sizes.length);
+  const found: number[] = [];
+  table.walk(7, { from: "key 001" }, (_, { bytes, start, end }) => found.push(valueSize(bytes, start, end)) > 0);
+  expect(found).toEqual(sizes.flatMap((size) => Array.from({ length: 8 }, () => size)));
   await table.close();
   await removeDirectory(directory);
 });
