@@ -252,6 +252,9 @@ export const REPLACE_AFTER_MS = 600_000;
 /** A node exits if a write to its write-ahead log takes this long (N10). */
 export const WRITE_STUCK_MS = 10_000;
 
+/** The longest that closing an embedded store waits for its followers to store the last writes. */
+export const FOLLOWERS_WAIT_MS = 5_000;
+
 assert(LEASE_MS < LEADER_TIMEOUT_MS, "a lease expires before voters support a rival");
 assert(OPERATIONS_REMEMBERED_MS + DEADLINE_MS_MAX < TOMBSTONE_GC_AFTER_MS, "tombstones outlive retries");
 assert(IN_FLIGHT_MAX < OPERATIONS_REMEMBERED_MAX / 2, "operations in flight fit into one generation of outcomes");

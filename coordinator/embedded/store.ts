@@ -20,6 +20,7 @@ import { EventLog } from "../http/events.ts";
 import { CoordinatorServer } from "../server/server.ts";
 import { causeOf, logCheck, recordPosition } from "./damage.ts";
 import { diskIsFull, NODE_ID, servedByCluster, StoreDirectory } from "./directory.ts";
+import { followersCaughtUp } from "./followers.ts";
 import { type OpenPorts, openPorts, type PortSettings } from "./ports.ts";
 import { insideApplication } from "./surroundings.ts";
 
@@ -217,6 +218,7 @@ export class Store {
 
   async #close(): Promise<void> {
     const ports = await this.#ports;
+    if (ports?.address !== undefined && this.#leader && !this.#failure) await followersCaughtUp(this.#leader);
     // The leader answers the open requests of tools, which lets their ports drain.
     await Promise.allSettled([ports?.close(), this.#leader?.stop()]);
     this.#network.cut("the store was closed");

@@ -114,7 +114,7 @@ const STATUS = open(
     },
     zoneProblem: { ...TEXT, description: "what is wrong with the zones, and what to do about it" },
     followers: {
-      ...list(open({ name: TEXT, behindMs: MS })),
+      ...list(open({ name: TEXT, behindMs: MS, disconnected: FLAG }, ["disconnected"])),
       description: "followers started with `./runtime follow`, and their replication lag",
     },
     certificates: { ...list(CERTIFICATE), description: "TLS certificates; the first to expire comes first" },

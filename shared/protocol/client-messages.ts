@@ -299,6 +299,8 @@ export interface FollowerStatus {
   readonly name: string;
   /** Replication lag: the age of its latest durable state. 0: it has every acknowledged write. */
   readonly behindMs: number;
+  /** It has no connection to this leader now. */
+  readonly disconnected?: true;
 }
 
 export interface StatusAnswer extends Ok {

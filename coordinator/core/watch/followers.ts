@@ -17,8 +17,10 @@ interface Feed {
   readonly name: string;
   readonly acknowledges: boolean;
   pingedAt: number;
-  /** When it was last sent changes, or has finished a catch-up. */
+  /** The lowest token that covers all changes that it was sent, and its last catch-up. */
   changedAt: number;
+  /** The latest token that it was sent. */
+  sentAt: number;
   /** The latest token that it has returned. */
   storedAt: number;
 }
@@ -34,7 +36,13 @@ export class Followers {
       if (this.#currentAt.size >= FOLLOWERS_MAX) return;
       this.#currentAt.set(name, now);
     }
-    this.#feeds.set(client, { ...follower, pingedAt: now, changedAt: now, storedAt: -Infinity });
+    this.#feeds.set(client, {
+      ...follower,
+      pingedAt: now,
+      changedAt: Math.floor(now),
+      sentAt: -Infinity,
+      storedAt: -Infinity,
+    });
   }
 
   disconnected(client: ClientNumber): void {
@@ -43,13 +51,14 @@ export class Followers {
 
   changesSent(client: ClientNumber, now: number): void {
     const feed = this.#feeds.get(client);
-    if (feed) feed.changedAt = now;
+    // A cursor of the same millisecond may have been sent before these changes.
+    if (feed) feed.changedAt = Math.max(Math.floor(now), feed.sentAt + 1);
   }
 
   /** @returns the token for this cursor, if the client is a follower that acknowledges */
   cursorSent(client: ClientNumber, now: number): number | undefined {
     const feed = this.#feeds.get(client);
-    if (feed?.acknowledges === true) return Math.floor(now);
+    if (feed?.acknowledges === true) return (feed.sentAt = Math.floor(now));
     if (feed && keepsUp(feed, now)) this.#currentAt.set(feed.name, now);
     return undefined;
   }
@@ -67,14 +76,16 @@ export class Followers {
   status(isServed: (client: ClientNumber) => boolean, now: number): FollowerStatus[] {
     const current = [...this.#feeds].filter(([client, feed]) => isServed(client) && keepsUp(feed, now));
     const names = new Set(current.map(([, { name }]) => name));
+    const connected = new Set([...this.#feeds.values()].map(({ name }) => name));
     return [...this.#currentAt].map(([name, at]) => ({
       name,
       behindMs: names.has(name) ? 0 : Math.max(1, Math.round(now - at)),
+      ...(!connected.has(name) && { disconnected: true }),
     }));
   }
 }
 
 function keepsUp({ acknowledges, pingedAt, changedAt, storedAt }: Feed, now: number): boolean {
   if (!acknowledges) return now - pingedAt < SILENT_MS_MAX;
-  return storedAt >= Math.floor(changedAt) && now - storedAt < UNACKNOWLEDGED_MS_MAX;
+  return storedAt >= changedAt && now - storedAt < UNACKNOWLEDGED_MS_MAX;
 }

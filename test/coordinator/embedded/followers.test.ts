@@ -1,0 +1,84 @@
+// What `close` waits for when a follower backs the store up.
+import { expect, onTestFinished, test } from "vitest";
+import { Follower, type Sink } from "../../../coordinator/backup/follower.ts";
+import type { KvClient } from "../../../shared/client/client.ts";
+import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
+import { openSession } from "../../../shared/client/connection/session.ts";
+import { FOLLOWERS_WAIT_MS } from "../../../shared/limits.ts";
+import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
+import { freePort } from "../../support/processes/cluster-process.ts";
+import { soon } from "../../support/soon.ts";
+import { data, opened, PATIENT, useDataDirectories } from "./folders.ts";
+
+useDataDirectories();
+
+interface Followed {
+  readonly kv: KvClient;
+  /** The keys that the follower has made durable. `isBroken` keeps it from acknowledging more. */
+  readonly backup: { stored: string[]; isBroken: boolean };
+  readonly followers: () => Promise<readonly FollowerStatus[] | undefined>;
+  readonly stop: () => Promise<void>;
+}
+
+/** Resolves when the follower is up to date. */
+async function followed(): Promise<Followed> {
+  const port = await freePort();
+  const kv = await opened(data, { port });
+  const backup: Followed["backup"] = { stored: [], isBroken: false };
+  const received: string[] = [];
+  const sink: Sink = {
+    open: async () => undefined,
+    followerName: async (name) => name,
+    begin: async () => {},
+    write: async (changes) => void received.push(...changes.map(({ key }) => key)),
+    mark: async () => {
+      if (!backup.isBroken) backup.stored = [...received];
+      return !backup.isBroken;
+    },
+    close: async () => {},
+  };
+  const finder = new LeaderFinder([`127.0.0.1:${port}`]);
+  const stopping = new AbortController();
+  const running = new Follower(finder, sink, "backups", () => {}).run(stopping.signal);
+  const stop = async (): Promise<void> => {
+    stopping.abort();
+    await running;
+    await finder.close();
+  };
+  onTestFinished(stop);
+  const followers: Followed["followers"] = async () => {
+    await using session = await openSession(`127.0.0.1:${port}`, PATIENT);
+    return (await session.call({ op: "status" })).followers;
+  };
+  await soon(async () => expect(await followers()).toEqual([{ name: "backups", behindMs: 0 }]));
+  return { kv, backup, followers, stop };
+}
+
+/** Whether `close` has waited as long as it may. A timer can fire a millisecond early. */
+async function closesAtLimit(kv: KvClient): Promise<boolean> {
+  const startedAt = performance.now();
+  await kv.close();
+  return performance.now() - startedAt > FOLLOWERS_WAIT_MS - 10;
+}
+
+test("after close, the follower has stored the last writes, unless the time has run out", async () => {
+  const { kv, backup } = await followed();
+  for (const key of ["a", "b", "c"]) await kv.put(key, "1");
+  const isLate = await closesAtLimit(kv);
+  expect(isLate || backup.stored.join()).toBeOneOf(["a,b,c", true]);
+});
+
+test("close gives up on a follower that receives the writes, but does not store them", async () => {
+  const { kv, backup } = await followed();
+  backup.isBroken = true;
+  await kv.put("a", "1");
+  expect(await closesAtLimit(kv)).toBe(true);
+});
+
+test("close does not wait for a follower that has gone", async () => {
+  const { kv, followers, stop } = await followed();
+  await stop();
+  await kv.put("a", "1");
+  await soon(async () => expect(await followers()).toMatchObject([{ disconnected: true }]));
+  expect(await closesAtLimit(kv)).toBe(false);
+});
