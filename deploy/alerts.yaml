@@ -50,7 +50,8 @@ groups:
           summary: Some voters do not answer. Without a majority, there can be no leader.
           action: Start the nodes that are down.
       - alert: HoldfastNoStandby
-        expr: kv_standbys == 0
+        # One node with one copy, such as an embedded store, is not meant to survive a failure.
+        expr: kv_standbys == 0 unless (kv_nodes == 1 and kv_copies_wanted == 1)
         for: 10m
         labels: { severity: info }
         annotations:

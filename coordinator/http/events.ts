@@ -1,6 +1,7 @@
 // The recent events of this coordinator, its nodes and its operations, kept in memory for the
 // console. The log has all of them.
 
+import { isEmbeddedAddress, shownAddresses } from "../../shared/model/embedded-address.ts";
 import { wallClockMs } from "../../shared/process/clock.ts";
 import type { RoleChange, NoticeSubject } from "../core/leader.ts";
 
@@ -31,14 +32,15 @@ export class EventLog {
   }
 
   notice(about: NoticeSubject, text: string): void {
-    this.#events.push({ id: ++this.#count, at: wallClockMs(), about, text });
+    this.#events.push({ id: ++this.#count, at: wallClockMs(), about, text: shownAddresses(text) });
     if (this.#events.length > EVENTS_MAX) this.#events.shift();
   }
 
   /** @param own Address of this coordinator. */
   role(news: RoleChange, own: string): void {
     if (news.role === "leader") this.#elections++;
-    this.notice("coordinator", roleText(news, own));
+    if (!isEmbeddedAddress(own)) this.notice("coordinator", roleText(news, own));
+    else if (news.role === "leader") this.notice("coordinator", `the store was opened, in epoch ${news.epoch}`);
   }
 }
 

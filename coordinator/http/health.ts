@@ -5,6 +5,7 @@
 //             False while its certificate has expired, because no new client can connect.
 
 import { majority } from "../../shared/model/cluster-state.ts";
+import { shownAddresses } from "../../shared/model/embedded-address.ts";
 import { KvError, type ErrorCode } from "../../shared/errors.ts";
 import type { TlsFiles } from "../../shared/net/tls-files.ts";
 import { wallClockMs } from "../../shared/process/clock.ts";
@@ -88,7 +89,7 @@ function roleCheck({ role }: ClientHelloAnswer): Check {
 
 function leaderCheck({ leader, epoch }: ClientHelloAnswer): Check {
   if (leader === undefined) return { name: "leader", ok: false, detail: "no leader is known" };
-  return { name: "leader", ok: true, detail: `${leader}, epoch ${epoch}` };
+  return { name: "leader", ok: true, detail: `${shownAddresses(leader)}, epoch ${epoch}` };
 }
 
 /** An etcd outage delays topology changes, but does not affect clients. */

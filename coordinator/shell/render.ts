@@ -4,6 +4,7 @@
 // answer, is any slot under-replicated. Problems are shown in yellow or red.
 
 import { majority } from "../../shared/model/cluster-state.ts";
+import { isEmbeddedAddress, shownAddresses } from "../../shared/model/embedded-address.ts";
 import { slowLimits, slownessText } from "../../shared/metrics/node-stalls.ts";
 import type {
   CallerFields,
@@ -50,16 +51,9 @@ const SORTED = "sorted within each partition, as in orders:ann~1, orders:ann~2";
 const NOT_SORTED = "in no order, because an older version has created this cluster";
 
 function headLines(answer: StatusAnswer, style: Style): readonly string[] {
-  const since = answer.leader === undefined ? "" : ` for ${durationText(answer.leader.sinceMs)}`;
-  const leader = answer.leader === undefined ? style.red("none") : style.green(answer.leader.address) + since;
   return [
     `Cluster   ${answer.cluster ?? "-"}`,
-    `Leader    ${leader}, epoch ${answer.epoch}`,
-    `Standbys  ${answer.standbys.length === 0 ? "none" : answer.standbys.join(", ")}`,
-    `Voters    ${voterText(answer, style)}`,
-    ...(lacksMajority(answer)
-      ? [`          ${style.red("if they are lost for good, see ./runtime recover --help")}`]
-      : []),
+    ...leadershipLines(answer, style),
     `Copies    ${copiesText(answer, style)}`,
     ...diskLines(answer.nodes),
     ...(answer.sortsKeys === undefined ? [] : [`Keys      ${answer.sortsKeys ? SORTED : NOT_SORTED}`]),
@@ -71,6 +65,21 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...(answer.zoneProblem === undefined ? [] : zoneLines(answer.zoneProblem, style)),
     ...(answer.balance === undefined ? [] : [`Balance   ${style.yellow(safeText(answer.balance))}`]),
     ...certificateLines(answer, style),
+  ];
+}
+
+function leadershipLines(answer: StatusAnswer, style: Style): readonly string[] {
+  const since = answer.leader === undefined ? "" : ` for ${durationText(answer.leader.sinceMs)}`;
+  if (isEmbeddedAddress(answer.leader?.address))
+    return [`Store     ${style.green("open in an application")}${since}, epoch ${answer.epoch}`];
+  const leader = answer.leader === undefined ? style.red("none") : style.green(answer.leader.address) + since;
+  return [
+    `Leader    ${leader}, epoch ${answer.epoch}`,
+    `Standbys  ${answer.standbys.length === 0 ? "none" : answer.standbys.join(", ")}`,
+    `Voters    ${voterText(answer, style)}`,
+    ...(lacksMajority(answer)
+      ? [`          ${style.red("if they are lost for good, see ./runtime recover --help")}`]
+      : []),
   ];
 }
 
@@ -185,7 +194,7 @@ export function nodeLines(nodes: readonly NodeStatus[], style: Style): readonly 
   };
   const rows = nodes.map((node) => [
     node.id,
-    node.address,
+    shownAddresses(node.address),
     stateText(node.state, style) + (node.diskFull ? `, ${style.red("disk full")}` : ""),
     String(node.slots),
     keysText(node),
@@ -215,7 +224,7 @@ export function keysText({ keys, counting }: NodeStatus): string {
 /** The output of `status <id>`. */
 export function nodeDetailLines(node: NodeStatus, style: Style): readonly string[] {
   const facts: readonly (readonly [string, string])[] = [
-    ["Node", `${style.bold(node.id)} (${node.address})`],
+    ["Node", `${style.bold(node.id)} (${shownAddresses(node.address)})`],
     ["State", stateText(node.state, style)],
     ...(node.problem === undefined ? [] : [["Problem", style.yellow(node.problem)] as const]),
     ["Voter", node.voter ? "yes" : "no"],
@@ -291,6 +300,8 @@ export function ringLines(
   options: { readonly columns: number; readonly style: Style },
 ): readonly string[] {
   if (ring.members.length === 0) return [NO_NODES];
+  if (isEmbeddedAddress(ring.members[0]?.address))
+    return ["An embedded store has no ring: its one node has every key."];
   const { style } = options;
   const idWidth = Math.max(4, ...ring.members.map((member) => member.id.length));
   const available = options.columns - idWidth - NUMBERS_WIDTH;

@@ -8,7 +8,7 @@
 // Nothing leaves this network. An address at which no part listens refuses the connection.
 
 import { EventEmitter } from "node:events";
-import { EMBEDDED_HOST } from "./lookup.ts";
+import { EMBEDDED_HOST } from "../model/embedded-address.ts";
 import { type Address, formatAddress, type Transport } from "./sockets.ts";
 
 /** The addresses that an embedded store has in its cluster state. */

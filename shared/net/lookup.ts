@@ -12,6 +12,7 @@
 
 import dns, { type LookupAddress, type LookupOptions } from "node:dns";
 import type { LookupFunction } from "node:net";
+import { EMBEDDED_HOST } from "../model/embedded-address.ts";
 import { callbackify } from "node:util";
 import { setTimeout } from "../process/timers.ts";
 import { askNameServer } from "./name-server.ts";
@@ -33,8 +34,6 @@ interface Lookup {
   readonly late: Promise<void>;
 }
 
-/** The host in the addresses of an embedded store (inside.ts). It is never looked up. */
-export const EMBEDDED_HOST = "embedded.invalid";
 const IS_EMBEDDED =
   "the store is embedded in an application that is not running, or has no port. Start it with a port, or type ./runtime up";
 

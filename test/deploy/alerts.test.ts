@@ -35,6 +35,8 @@ const HEALTHY: Series = {
   kv_voters: always(3),
   kv_voters_answering: always(3),
   kv_standbys: always(1),
+  kv_nodes: always(3),
+  kv_copies_wanted: always(3),
   'kv_node_lag_seconds{node="A"}': always(0),
   'kv_node_slots_missed{node="A"}': always(0),
   'kv_node_disk_delay_seconds{node="A"}': always(0.01),
@@ -72,7 +74,7 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
   HoldfastUnderReplicated: [{ kv_slots_under_replicated: always(7) }],
   HoldfastZoneNeeded: [{ 'kv_zone_slots_stopped{zone="eu-1a"}': always(7) }],
   HoldfastVotersMissing: [{ kv_voters_answering: always(2) }],
-  HoldfastNoStandby: [{ kv_standbys: always(0) }],
+  HoldfastNoStandby: [{ kv_standbys: always(0) }, { kv_standbys: always(0), kv_copies_wanted: always(1) }],
   HoldfastLag: [{ 'kv_node_lag_seconds{node="A"}': always(400), 'kv_node_slots_missed{node="A"}': always(3) }],
   HoldfastSlow: [{ [bucket("0.01")]: always(0) }],
   HoldfastNodeSlow: [
@@ -141,9 +143,10 @@ describe.skipIf(!isInstalled)("promtool (skipped without Debian's package `prome
     expect(complaints(cases)).toBe("");
   });
 
-  test("no alert fires while the cluster is healthy, or copies what is missing", () => {
+  test("no alert fires while the cluster is healthy, copies what is missing, or is an embedded store", () => {
     const copying = { kv_slots_under_replicated: always(7), kv_rebalance_operations: always(1) };
-    const cases = [{}, copying].map((series) => ({ series, firing: [] }));
+    const store = { kv_standbys: always(0), kv_nodes: always(1), kv_copies_wanted: always(1) };
+    const cases = [{}, copying, store].map((series) => ({ series, firing: [] }));
     expect(complaints(cases)).toBe("");
     expect(complaints([{ series: {}, firing: ["HoldfastNoLeader"] }])).toContain("FAILED");
   });

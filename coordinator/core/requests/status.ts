@@ -8,6 +8,7 @@ import { type ClusterState, effectiveCopies, memberOf, withPlacements } from "..
 import { aheadText, type LeaderTime } from "../../../shared/model/cluster-time.ts";
 import { all, type Coroutine, gather, run, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { isEmbeddedAddress } from "../../../shared/model/embedded-address.ts";
 import { hash32, PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
 import type {
@@ -48,7 +49,8 @@ export function* status(leader: Leader, followers: readonly FollowerStatus[]): C
   const answers = yield* askNodes(epoch, false);
   const nodes = statusesOf(leader, answers);
   const balance = yield* balanceProblem(epoch, answers);
-  const copies = effectiveCopies(state.rf, state.members.length);
+  const rf = copiesWanted(state);
+  const copies = effectiveCopies(rf, state.members.length);
   const { now } = leader.epoch.timers;
   const clocks = clockProblem(leader.time, now);
   return {
@@ -62,9 +64,9 @@ export function* status(leader: Leader, followers: readonly FollowerStatus[]): C
     voters: state.voters.map(({ id, address }) => ({ id, address, answers: leader.heartbeats.answers(id) })),
     ...(leader.agreementLocation && { stateAt: leader.agreementLocation }),
     sortsKeys: state.seed >= PARTITIONED_SEED_MIN,
-    rf: state.rf,
+    rf,
     copies,
-    underReplicatedSlots: state.slots.filter(({ members }) => members.length < state.rf).length,
+    underReplicatedSlots: state.slots.filter(({ members }) => members.length < rf).length,
     slotsByLiveCopies: slotsByLiveCopies(epoch, copies),
     nodes,
     operations: leader.topology.operations(),
@@ -74,6 +76,11 @@ export function* status(leader: Leader, followers: readonly FollowerStatus[]): C
     ...(followers.length > 0 && { followers }),
     ...certificateStatus(leader, answers),
   };
+}
+
+/** An embedded store wants one copy. The number in its state is for the cluster that it may become. */
+function copiesWanted({ leader, rf }: ClusterState): number {
+  return isEmbeddedAddress(leader.address) ? 1 : rf;
 }
 
 /** Processes without TLS report no certificate. */
@@ -254,7 +261,7 @@ export function ring(
     seed: state.seed,
     ballot,
     epoch: epoch.number,
-    rf: state.rf,
+    rf: copiesWanted(state),
     members: state.members.map(({ id, address, incarnation, weight }) => ({ id, address, incarnation, weight })),
     slots: state.slots.map(({ members }) => members.map((id) => index.get(id) ?? 0)),
   };

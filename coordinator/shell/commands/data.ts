@@ -1,6 +1,7 @@
 // Commands on keys: put, get, scan and where.
 
 import { KvError } from "../../../shared/errors.ts";
+import { shownAddresses } from "../../../shared/model/embedded-address.ts";
 import { SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX, TTL_MS_MAX } from "../../../shared/limits.ts";
 import type {
   GetAnswer,
@@ -287,7 +288,7 @@ function whereLines(context: ShellContext, answer: WhereAnswer): readonly string
   const { style } = context;
   const rows = answer.replicas.map((replica) => [
     replica.id,
-    replica.address,
+    shownAddresses(replica.address),
     replica.version ?? "-",
     replica.tombstone === true ? "deleted" : (replica.digest ?? "-"),
     replicaState(context, replica),

@@ -1,6 +1,7 @@
 // Commands that show the cluster: show, stats, status, nodes, ring, metrics, slowlog and clients.
 
 import { KvError } from "../../../shared/errors.ts";
+import { shownAddresses } from "../../../shared/model/embedded-address.ts";
 import type {
   AnswerTo,
   ClientStatus,
@@ -55,7 +56,9 @@ export const SHOW: CommandSpec = {
   examples: ["show"],
   run: async (context) => {
     const { nodes } = await context.call<"status">({ op: "status" });
-    const lines = nodes.map((node) => `  ${node.id} (${node.address}, keys=${keysText(node)}${unlessUp(node)})`);
+    const lines = nodes.map(
+      (node) => `  ${node.id} (${shownAddresses(node.address)}, keys=${keysText(node)}${unlessUp(node)})`,
+    );
     return { lines: ["Active Nodes:", ...lines], json: { status: "ok", nodes } };
   },
 };
@@ -157,7 +160,7 @@ function clientLines(clients: readonly ClientStatus[], context: ShellContext): r
   const titles = ["client", ">requests", ">watches", ">received", ">sent", ">unread", ""];
   const shown = clients.slice(0, CLIENTS_SHOWN);
   const rows = shown.map((client) => [
-    client.address,
+    shownAddresses(client.address),
     String(client.requests),
     String(client.watches ?? 0),
     ...[client.receivedBytes, client.sentBytes, client.unreadBytes].map(sizeText),

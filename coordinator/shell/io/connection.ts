@@ -14,6 +14,7 @@ import { RetryLoop } from "../../../shared/client/requests/retry-loop.ts";
 import { mayChange, RetryBudget } from "../../../shared/client/requests/retry.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { hiddenPrefix } from "../../../shared/model/applications.ts";
+import { isEmbeddedAddress } from "../../../shared/model/embedded-address.ts";
 import { monotonicMs, wallClockMs } from "../../../shared/process/clock.ts";
 import type { AnswerTo, CoordinatorMessage } from "../../../shared/protocol/client-messages.ts";
 import { HiddenPrefix } from "../../../shared/protocol/hidden-prefix.ts";
@@ -66,7 +67,8 @@ export class CoordinatorConnection {
   get target(): Connection {
     if (this.#node !== undefined) return { kind: "node", name: this.#node.id, address: this.#node.address };
     const { session } = this.#finder;
-    const address = this.#target ?? session?.hello.leader ?? session?.address ?? "not connected";
+    const leader = isEmbeddedAddress(session?.hello.leader) ? undefined : session?.hello.leader;
+    const address = this.#target ?? leader ?? session?.address ?? "not connected";
     return { kind: this.#target === undefined ? "leader" : "coordinator", name: address, address };
   }
 
@@ -122,6 +124,8 @@ export class CoordinatorConnection {
    * @throws KvError if it does not answer; then nothing changes
    */
   async switchToNode(id: string, address: string): Promise<void> {
+    if (isEmbeddedAddress(address))
+      throw new KvError("BAD_REQUEST", `an embedded store has one copy, so get already reads from ${id}`);
     const session = await this.#options.connect(address);
     void session.close();
     this.#node = { id, address };

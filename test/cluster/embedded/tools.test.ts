@@ -2,7 +2,7 @@
 // it through the cluster file, without flags.
 import fs from "node:fs";
 import path from "node:path";
-import { expect } from "vitest";
+import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { longTest } from "../../support/long.ts";
 import { freePort } from "../../support/processes/cluster-process.ts";
@@ -22,6 +22,28 @@ function holdfast(...args: string[]): Promise<string> {
     return stdout;
   });
 }
+
+test("the shell's commands work on a store, and show nothing that only a cluster has", async () => {
+  await using kv = await open(path.join(folder, "data"), { ...PATIENT, port: await freePort() });
+  await kv.put("a", "1");
+  const run = async (commands: readonly string[]): Promise<{ readonly stdout: string; readonly stderr: string }> => {
+    fs.writeFileSync(path.join(folder, "script"), commands.join("\n"));
+    return await startProgram("runtime", ["shell"], folder, ["sh", "-c", 'exec "$0" "$@" < script']).ended;
+  };
+  const views = ["show", "stats", "status", "status A", "nodes", "ring", "where a", "clients", "switch", "ops"];
+  const stdout = await soon(async () => {
+    const output = await run(["stream add chat hello", "stream read chat --no-wait", ...views]);
+    expect(output.stdout + output.stderr).not.toContain("Error");
+    return output.stdout;
+  });
+  expect(stdout).toMatch(/^\d+ "hello"$/m);
+  expect(stdout).toMatch(/^Store +open in an application .*\nCopies +1 of each key; every slot has them$/m);
+  expect(stdout).not.toMatch(/embedded\.invalid|standby|under-replicated|wanted|█/i);
+  await soon(async () => {
+    const { stderr } = await run(["plan setreplica 2", "plan removenode A", "switch A"]);
+    expect(stderr.match(/^Error: an embedded store has one/gm)).toHaveLength(3);
+  });
+});
 
 longTest("export reads the keys of a running application", async () => {
   await using kv = await open(path.join(folder, "data"), { ...PATIENT, port: await freePort() });

@@ -50,6 +50,18 @@ test("a later open adds the ports, which require the token and close with the st
   await expect(fetch(url)).rejects.toThrow(/fetch failed/);
 });
 
+test("with its one copy, it is healthy in the status, the readiness and the metrics", async () => {
+  const http = await freePort();
+  await opened(data, { http });
+  const get = (route: string): Promise<Response> => fetch(`http://127.0.0.1:${http}/${route}`);
+  expect(await (await get("admin/status")).json()).toMatchObject({ rf: 1, copies: 1, underReplicatedSlots: 0 });
+  expect(await (await get("admin/ring")).json()).toMatchObject({ rf: 1 });
+  const checks = [{}, { detail: "in-process, epoch 1" }, {}, {}];
+  expect(await (await get("readyz?verbose")).json()).toMatchObject({ status: "ok", checks });
+  const healthy = ["kv_nodes 1", "kv_copies_wanted 1", "kv_copies 1", "kv_slots_under_replicated 0"];
+  expect((await (await get("metrics")).text()).split("\n")).toEqual(expect.arrayContaining(healthy));
+});
+
 test("a port speaks TLS, and one that is taken is refused", async () => {
   using authority = new Authority();
   const [port, tls] = [await freePort(), authority.material()];

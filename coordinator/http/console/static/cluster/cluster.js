@@ -25,6 +25,7 @@ let isPolling = false;
 function showState(state) {
   standing = undefined;
   byId("parts").hidden = false;
+  document.body.classList.toggle("store", isStore(state));
   knowCluster(state);
   setText("cluster", state.cluster?.slice(0, 8) ?? "");
   byId("cluster").title = `Cluster ${state.cluster}`;
@@ -32,22 +33,25 @@ function showState(state) {
   showTiles(state);
   showHealth(state, slow);
   showStates(state.nodes);
-  showCoordinators(state);
+  if (!isStore(state)) showCoordinators(state);
   showFollowers(state);
   showOperations(state.operations);
   showProgress(state);
   showSlow(state);
-  if (state.leader) markLeader(state.epoch, state.at - state.leader.sinceMs);
+  if (state.leader && !isStore(state)) markLeader(state.epoch, state.at - state.leader.sinceMs);
   knowTotal(state.keys);
   knowQueues(state);
   if (!isPolling) pollTraffic(showTraffic, showNoTraffic); // there is a cluster
   isPolling = true;
   showLink("live");
   showProblems(state);
-  setText(
-    "as-of",
-    `As of ${clock(state.at)}, seen by the leader ${state.leader?.address ?? ""} · epoch ${state.epoch}`,
-  );
+  const seenBy = isStore(state) ? "" : `, seen by the leader ${state.leader?.address ?? ""}`;
+  setText("as-of", `As of ${clock(state.at)}${seenBy} · epoch ${state.epoch}`);
+}
+
+/** Whether this is the store of `open`, as in shared/model/embedded-address.ts. */
+function isStore({ leader }) {
+  return leader?.address.startsWith("embedded.invalid:") === true;
 }
 
 function showTraffic(traffic) {
@@ -62,26 +66,30 @@ function showNoTraffic(error) {
 }
 
 /** @param slow Names of nodes that are slower than the others. */
-function showHealth({ nodes, operations, underReplicatedSlots }, slow) {
+function showHealth(state, slow) {
+  const { nodes, operations, underReplicatedSlots } = state;
   const isDegraded = underReplicatedSlots > 0 || nodes.some(({ state }) => state === "down" || state === "suspect");
   const isGood = !isDegraded && slow.length === 0;
   setText("tile-health", isDegraded ? "Degraded" : isGood ? "Healthy" : "Slow");
   byId("tile-health").className = `tile-value ${isGood ? "good-text" : "warn-text"}`;
-  const quiet = isDegraded ? "copies missing" : "all copies in place";
+  const quiet = isDegraded ? "copies missing" : isStore(state) ? "embedded, with one copy" : "all copies in place";
   const slowNote = `slow: ${slow.join(", ")}`;
   const moving = operations.find(isOpen);
   setText("tile-health-note", slow.length > 0 ? slowNote : moving ? `rebalancing, ${movedPart(moving)} %` : quiet);
 }
 
-function showTiles({ nodes, leader, epoch, copies, rf, inFlight, shed, queued, keys, bytes: size }) {
+function showTiles(state) {
+  const { nodes, leader, epoch, copies, rf, inFlight, shed, queued, keys, bytes: size } = state;
   const down = nodes.filter((node) => node.state === "down").length;
+  setText("tile-open", duration(leader?.sinceMs));
+  setText("tile-open-note", `epoch ${epoch}`);
   setText("tile-leader", leader?.address ?? "–");
   setText("tile-leader-note", `epoch ${epoch}, for ${duration(leader?.sinceMs)}`);
   setText("tile-nodes", `${nodes.length - down} / ${nodes.length}`);
   byId("tile-nodes").className = `tile-value ${down > 0 ? "bad-text" : ""}`;
   setText("tile-nodes-note", `${plural(copies, "copy", "copies")}${copies < rf ? ` of ${rf} wanted` : ""}`);
   setText("tile-keys", count(keys));
-  setText("tile-keys-note", `${bytes(size)} in all copies`);
+  setText("tile-keys-note", `${bytes(size)}${isStore(state) ? "" : " in all copies"}`);
   setText(
     "tile-rate-note",
     `${count(inFlight)} in flight${queued > 0 ? `, ${count(queued)} queued` : ""}${shed > 0 ? `, ${count(shed)} shed` : ""}`,

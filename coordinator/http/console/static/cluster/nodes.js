@@ -66,7 +66,7 @@ function newRow(id) {
     state: el("span.badge"),
     bar: el("span.bar-fill"),
     share: el("span.mono"),
-    address: el("span.muted.small.mono"),
+    address: el("span.muted.small.mono.cluster-only"),
     zone: cell(".zone", "Zone"),
     dot: el("span.swatch", { "aria-hidden": "true" }),
     keys: cell(".number", "Keys"),
@@ -92,14 +92,14 @@ function newRow(id) {
     ),
     cell("", undefined, el("span.state", parts.state, parts.why)),
     parts.zone,
-    cell("", "Share", el("span.share", el("span.bar", { "aria-hidden": "true" }, parts.bar), parts.share)),
+    cell(".cluster-only", "Share", el("span.share", el("span.bar", { "aria-hidden": "true" }, parts.bar), parts.share)),
     parts.keys,
     parts.bytes,
     parts.free,
     parts.ops,
     parts.disk,
     parts.loop,
-    cell(".number", undefined, remove),
+    cell(".number.cluster-only", undefined, remove),
   );
   element.addEventListener("pointerenter", () => choose(id));
   element.addEventListener("pointerleave", () => choose(undefined));

@@ -80,7 +80,8 @@ async function open(key, message) {
   mark(key);
   // Remove the old form now, or it could be replaced while the user types.
   detail.replaceChildren(el("h3.mono.key-name", keyText(key)), el("p.muted.small", { role: "status" }, "Reading…"));
-  const where = isOperator && call("GET", `/admin/where?${new URLSearchParams({ key })}`).catch(() => undefined);
+  const hasReplicas = isOperator && !document.body.classList.contains("store");
+  const where = hasReplicas && call("GET", `/admin/where?${new URLSearchParams({ key })}`).catch(() => undefined);
   try {
     const entry = await (viewer.readOnly ? getByPath(key, level()) : run({ op: "get", key, consistency: level() }));
     const replicas = await where;
