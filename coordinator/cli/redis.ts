@@ -29,7 +29,7 @@ export async function redis(flags: Flags): Promise<number> {
     database0For,
     log: warn,
   });
-  const metrics = (): Promise<string> => server.metrics.text(server.clients, ownVersion());
+  const metrics = (): Promise<string> => server.metricsText(ownVersion());
   if (typeof http === "number") await serveMetrics({ host, port: http, security, metrics, log: warn });
   log.info({ address: server.address }, "listening");
   announce(`redis listening on ${server.address} http=${http === undefined || http === false ? "off" : http}`);

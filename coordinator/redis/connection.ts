@@ -23,6 +23,7 @@ import {
   argsBytes,
   detached,
   encode,
+  isFailure,
   ProtocolError,
   RedisError,
   type Reply,
@@ -30,7 +31,7 @@ import {
   RequestReader,
 } from "./resp.ts";
 import { costOf, type RequestCost, type RunningRequests } from "./running-requests.ts";
-import { NO_REPLY, type RedisSession } from "./session.ts";
+import { NO_REPLY, type RedisSession, type Request } from "./session.ts";
 
 export const REQUEST_LIMITS: RequestLimits = { requestBytesMax: 8 * 1024 * 1024, argsMax: 128 * 1024 };
 /** The same as in Redis. */
@@ -218,6 +219,7 @@ export class RedisConnection implements PausableConnection, Holder {
         return this.#reader.next();
       } catch (error) {
         if (!(error instanceof RedisError)) throw error;
+        this.#warn(undefined, error.message, []);
         const refusal = encode(this.session.refuse(error.message), this.session.version);
         const text = this.session.skipsReply() ? "" : refusal;
         this.#replies.push({ text });
@@ -268,6 +270,7 @@ export class RedisConnection implements PausableConnection, Holder {
     const ticket = session.publisher.order.begin();
     const cost = costOf(command, args);
     const reservation = cost.bytes < COUNTED_BYTES_MIN ? undefined : session.port.reserve();
+    const queued = name === "exec" ? session.multi.requests : undefined;
     const reply = this.#execute(request, cost, reservation);
     const { version } = session;
     const isSilent = session.skipsReply();
@@ -278,6 +281,7 @@ export class RedisConnection implements PausableConnection, Holder {
       const isUnwanted = isSilent || result === NO_REPLY || this.#state === "ended";
       this.#replied(pending, isUnwanted ? "" : encode(sent, isExclusive ? session.version : version));
       session.publisher.order.end(ticket);
+      if (isFailure(sent)) this.#warn(request[0], sent.error, queued ?? (command ? [{ command, args }] : []));
       if (command) this.#host.metrics.record(name, sent, monotonicMs() - beganAtMs);
       if (command && session.port.app) session.port.app.totals.commands++;
       if (this.#reader.limits === UNAUTHENTICATED_LIMITS && session.isAuthenticated) this.#authenticated();
@@ -289,6 +293,14 @@ export class RedisConnection implements PausableConnection, Holder {
       void this.#trackRunning(reply.then(ended), cost, isExclusive).then(() => lock && this.#keyLocks.delete(lock));
     } else ended(reply);
     return true;
+  }
+
+  /** @param requests Their keys are named. */
+  #warn(name: string | undefined, error: string, requests: readonly Request[]): void {
+    if (!this.session.isAuthenticated) return;
+    const keys = (): string[] =>
+      requests.flatMap(({ command, args }) => (command.keys ? keysIn(args, command.keys) : []));
+    this.session.port.warnings.failed({ name, keys, peer: this.peer, error });
   }
 
   /** Refuses the request if the port has no memory for it. */

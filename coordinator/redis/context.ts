@@ -6,6 +6,7 @@
 import { KvClient } from "../../shared/client/client.ts";
 import { openChannels } from "../../shared/client/connection/channels.ts";
 import { CLIENT_INTERNALS } from "../../shared/client/connection/client-internals.ts";
+import { VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import { tokenLabel } from "../../shared/model/applications.ts";
 import { refusalLog, type TokenSet } from "../../shared/net/auth.ts";
 import { MemoryBudget, Reservation } from "../../shared/net/memory-budget.ts";
@@ -28,6 +29,8 @@ import { TRANSACTION_COMMANDS } from "./commands/multi.ts";
 import { PUBSUB_COMMANDS } from "./commands/pubsub.ts";
 import { SubscriptionCounts } from "./pubsub/counts.ts";
 import { Hub } from "./pubsub/hub.ts";
+import { LargeCollections } from "./large-collections.ts";
+import { Warnings } from "./warnings.ts";
 
 const TABLES = [
   CLIENT_DATA_COMMANDS,
@@ -53,7 +56,10 @@ export interface ContextOptions extends Partial<AppClientsOptions> {
 }
 
 /** What all contexts of a port have in common. No command shows keys, channels or clients from it. */
-type Common = Pick<PortContext, "tokens" | "refused" | "commands" | "allowsDev" | "appClients" | "memory" | "blocked">;
+type Common = Pick<
+  PortContext,
+  "tokens" | "refused" | "commands" | "allowsDev" | "appClients" | "memory" | "blocked" | "largeCollections"
+>;
 
 const NO_STATS: PortStats = { port: 0, clients: 0, blocked: 0, connections: 0, commands: 0 };
 
@@ -67,6 +73,10 @@ export function createContext(options: ContextOptions): PortContext {
     tokens,
     memory,
     blocked: new BlockedClients(),
+    largeCollections: new LargeCollections(
+      kv,
+      () => CLIENT_INTERNALS.get(kv)?.finder.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT,
+    ),
     refused: refusalLog(log),
     commands: new Map(commands.filter(([, { dev }]) => devCommands || dev !== true)),
     allowsDev: devCommands,
@@ -78,6 +88,7 @@ export function createContext(options: ContextOptions): PortContext {
     ...batchersWith(new ScriptCache(kv)),
     kv,
     app: undefined,
+    warnings: new Warnings(log, common.largeCollections),
     reserve: () => new Reservation(memory, ""),
     database0For,
     checkDatabase: databaseCheck({ kv, database0For, log }),
@@ -105,6 +116,7 @@ function appContexts(
   const cursorTexts = new Map<string, string>();
   return (client, grant, { id, subscriptions, totals, sessions }) => {
     const user = tokenLabel(grant);
+    const logForApp = (text: string): void => log(`${user}: ${text}`);
     const [hiddenPrefix, adoptedPrefix] = grant.hidden ? [grant.prefix, ""] : ["", grant.prefix];
     const kv = grant.hidden ? client : adoptedStore(client, adoptedPrefix);
     return {
@@ -112,6 +124,7 @@ function appContexts(
       ...batchersWith(new ScriptCache(kv, scriptTexts, id, adoptedPrefix)),
       kv,
       app: { user, isReadOnly: grant.readOnly, hiddenPrefix, adoptedPrefix, totals },
+      warnings: new Warnings(logForApp, common().largeCollections, hiddenPrefix),
       reserve: () => new Reservation(common().memory, user),
       // Only adopted keys can be from a version without databases.
       database0For: grant.hidden ? [] : database0For,
@@ -119,7 +132,7 @@ function appContexts(
       cursors: new ScanCursors(cursorTexts, id, hiddenPrefix),
       info: new Info(kv, () => ({ port: stats().port, clients: sessions().length, ...totals }), subscriptions),
       leaderSession: () => CLIENT_INTERNALS.get(client)?.finder.session,
-      hub: new Hub(openChannels(client), subscriptions, (text) => log(`${user}: ${text}`)),
+      hub: new Hub(openChannels(client), subscriptions, logForApp),
       clients: sessions,
     };
   };

@@ -29,12 +29,18 @@ export class RedisMetrics {
     series.durations.record(durationMs);
   }
 
-  async text(clients: ClientCounts, version: string): Promise<string> {
+  /** @param collections The share of the size limit, by key. */
+  async text(clients: ClientCounts, collections: ReadonlyMap<string, number>, version: string): Promise<string> {
     const all = [...this.#series];
     const families = [
       gauge("kv_build_info", "Always 1; the label has the software version", { labels: { version }, value: 1 }),
       gauge("kv_clients", "Connections of Redis clients", { value: clients.connected }),
       gauge("kv_redis_subscribers", "Redis clients with at least one subscription", { value: clients.subscribed }),
+      gauge(
+        "kv_redis_collection_fill_ratio",
+        "Size of the fullest collections as a share of their limit, from 0.5 on",
+        ...Array.from(collections, ([key, value]) => ({ labels: { key }, value })),
+      ),
       counter("kv_clients_dropped_total", "Clients disconnected because their buffers grew too large", {
         value: clients.dropped,
       }),

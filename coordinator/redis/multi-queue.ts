@@ -60,6 +60,10 @@ export class MultiQueue<Request extends { readonly args: readonly string[] }> im
     return this.#queued !== undefined;
   }
 
+  get requests(): readonly Request[] {
+    return this.#queued ?? [];
+  }
+
   begin(): Reply {
     if (this.isOpen) throw new RedisError("ERR MULTI calls can not be nested");
     this.#queued = [];
@@ -109,7 +113,7 @@ export class MultiQueue<Request extends { readonly args: readonly string[] }> im
     if (this.#eviction !== undefined)
       throw new RedisError(`EXECABORT Transaction discarded because of: ${this.#eviction}`);
     if (this.#isAborted) throw new RedisError("EXECABORT Transaction discarded because of previous errors.");
-    return { requests: this.#queued ?? [], watched: this.#watched, bytes: this.heldBytes };
+    return { requests: this.requests, watched: this.#watched, bytes: this.heldBytes };
   }
 
   evict(reason: string): void {

@@ -30,7 +30,7 @@ export interface RedisServerOptions extends Omit<ContextOptions, "tokens" | "tls
 }
 
 export class RedisServer {
-  readonly metrics = new RedisMetrics();
+  readonly #metrics = new RedisMetrics();
   readonly #server: Server;
   readonly #context: PortContext;
   readonly #backpressure: Backpressure;
@@ -63,7 +63,7 @@ export class RedisServer {
         clients: this.#connections.size,
         blocked: this.#context.blocked.count,
         connections: this.#sessions,
-        commands: this.metrics.commands,
+        commands: this.#metrics.commands,
       }),
       clients: () => [...this.#connections].map(({ session }) => session),
     });
@@ -88,6 +88,11 @@ export class RedisServer {
     return { connected: this.#connections.size, subscribed, dropped };
   }
 
+  async metricsText(version: string): Promise<string> {
+    const collections = await this.#context.largeCollections.measure();
+    return await this.#metrics.text(this.clients, collections, version);
+  }
+
   /** Accepts no more commands, answers the running ones, and closes all connections. */
   async stop(): Promise<void> {
     this.#server.close();
@@ -106,7 +111,7 @@ export class RedisServer {
     const connection = new RedisConnection(socket, session, {
       backpressure: this.#backpressure,
       running: this.#running,
-      metrics: this.metrics,
+      metrics: this.#metrics,
       fellBehind: () => {
         this.#slowSubscribers++;
         this.#log(`client ${session.peer} was closed: it reads its messages too slowly`);

@@ -34,6 +34,8 @@ import type { Frame } from "./pubsub/frames.ts";
 import type { Hub } from "./pubsub/hub.ts";
 import { Publisher, type Stage } from "./pubsub/publisher.ts";
 import { SessionSubscriptions } from "./pubsub/subscriptions.ts";
+import type { LargeCollections } from "./large-collections.ts";
+import type { Warnings } from "./warnings.ts";
 
 /** Unlike a data command, it has no keys by default. */
 export interface Command extends Omit<DataCommand, "run"> {
@@ -109,6 +111,9 @@ export interface PortContext {
   /** Undefined if the cluster has no tokens. Then any password is accepted. */
   readonly tokens: TokenSet | undefined;
   readonly refused: RefusalLog;
+  readonly warnings: Warnings;
+  /** Has the keys of all applications, so it is only for the metrics. */
+  readonly largeCollections: LargeCollections;
   readonly memory: MemoryBudget;
   /** Begins to count the memory of a running request, for this context's token. */
   readonly reserve: () => Reservation;
@@ -204,8 +209,8 @@ export class RedisSession {
 
   /** For conditional writes and counters, which do not work at level `one`. */
   get target(): Target {
-    const { kv, conflicts, reserve } = this.port;
-    return { kv, conflicts, reserve, consistency: this.level === "one" ? "quorum" : this.level };
+    const { kv, conflicts, reserve, warnings } = this.port;
+    return { kv, conflicts, reserve, warnings, consistency: this.level === "one" ? "quorum" : this.level };
   }
 
   /**

@@ -18,7 +18,8 @@ import { WorkingSet, KeyNotLoaded } from "./working-set.ts";
 import { failedRead } from "../replies.ts";
 import { RedisError, type Reply, replyBytes } from "../resp.ts";
 import type { Store } from "../store.ts";
-import { type Expiry, type Item, encodeValue, type Value, decodeValue } from "./values.ts";
+import type { Warnings } from "../warnings.ts";
+import { type Expiry, type Item, encodeValue, type Stored, type Value, decodeValue } from "./values.ts";
 
 /** By key. Null if the key was absent. */
 export type Versions = ReadonlyMap<string, string | null>;
@@ -29,6 +30,7 @@ export interface Target {
   readonly consistency: Level;
   readonly conflicts: ConflictQueues;
   readonly reserve: () => Reservation;
+  readonly warnings: Warnings;
 }
 
 const CHANGED = "a key has changed; nothing was done";
@@ -116,12 +118,22 @@ export class RedisTransaction {
       throw tooLarge(`read ${ATOMIC_CHECKED_KEYS_MAX} keys and change ${ATOMIC_KEYS_MAX}`);
     const atomic = this.#target.kv.atomic();
     for (const [name, version] of checks) atomic.check(name, version ?? null);
-    for (const [name, item] of changes) {
-      if (item === null) atomic.delete(name);
-      else atomic.put(name, encodeValue(item.value), expiryOf(item));
+    const written = new Map<string, Stored>();
+    try {
+      for (const [name, item] of changes) {
+        if (item === null) {
+          atomic.delete(name);
+          continue;
+        }
+        const stored = encodeValue(item.value);
+        written.set(name, stored);
+        atomic.put(name, stored, expiryOf(item));
+      }
+      const committing = atomic.commit();
+      await (changes.size === 0 ? committing.catch(failedRead) : committing);
+    } finally {
+      for (const [name, stored] of written) this.#target.warnings.wrote(name, stored);
     }
-    const committing = atomic.commit();
-    await (changes.size === 0 ? committing.catch(failedRead) : committing);
   }
 }
 
@@ -131,19 +143,22 @@ export class RedisTransaction {
  * @param version Null if the key was absent. Undefined for a blind write
  */
 async function commitSingleKey(
-  { kv, consistency }: Target,
+  { kv, consistency, warnings }: Target,
   key: string,
   item: Item | null,
   version: string | null | undefined,
 ): Promise<void> {
   const options = { consistency, ifVersion: version ?? undefined };
-  if (item !== null)
-    await kv.put(key, encodeValue(item.value), {
-      ...expiryOf(item),
-      ...options,
-      ifAbsent: version === null || undefined,
-    });
-  else if (version !== null) await kv.delete(key, options);
+  if (item === null) {
+    if (version !== null) await kv.delete(key, options);
+    return;
+  }
+  const stored = encodeValue(item.value);
+  try {
+    await kv.put(key, stored, { ...expiryOf(item), ...options, ifAbsent: version === null || undefined });
+  } finally {
+    warnings.wrote(key, stored);
+  }
 }
 
 function expiryOf({ ttlMs, expiresAt }: Expiry): Expiry {

@@ -199,6 +199,21 @@ describe("channels and clients", () => {
   });
 });
 
+test("the tokens of an application share its queue of blocked clients, and INFO counts no others", async () => {
+  const [shop, blog] = [await newApp(), await newApp()];
+  const [first, second] = [await port.logIn(shop.token), await port.logIn(await shop.addToken())];
+  const stranger = await port.logIn(blog.token);
+  const waiting = first.ask("BLPOP queue 0");
+  await soon(async () => expect(String(await second.ask("INFO clients"))).toContain("blocked_clients:1\r"));
+  expect(await stranger.ask("INFO clients", "RPUSH queue own", "BLPOP queue 0")).toEqual([
+    expect.stringContaining("blocked_clients:0\r"),
+    1,
+    ["queue", "own"],
+  ]);
+  expect(await second.ask("RPUSH queue a", "BLPOP queue 0.001")).toEqual([1, null]);
+  expect(await waiting).toEqual([["queue", "a"]]);
+});
+
 describe("AUTH", () => {
   test("a pipeline can log in with HELLO, change its token, and send a large value at once", async () => {
     const [shop, blog] = [await newApp(), await newApp()];

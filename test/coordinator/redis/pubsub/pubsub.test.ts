@@ -274,7 +274,7 @@ test("CLIENT LIST, INFO and the metrics show the subscribers of the port", async
   expect(subscribed).toMatch(/^.* flags=P db=0 sub=2 psub=1 .*\n.* flags=P db=0 sub=1 psub=0 .*\n$/);
   expect(normal).toMatch(/^.* flags=N db=0 sub=0 psub=0 .*\n$/);
   expect(info).toMatch(/pubsub_clients:2\r\n[^]*pubsub_channels:2\r\npubsub_patterns:1\r\n/);
-  expect(await first.server.metrics.text(first.server.clients, "1")).toContain("\nkv_redis_subscribers 2\n");
+  expect(await first.server.metricsText("1")).toContain("\nkv_redis_subscribers 2\n");
 });
 
 test("a port that loses the leader disconnects its subscribers, and only them", async () => {
