@@ -8,11 +8,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Entry } from "../../../shared/client/client.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { type Args, parseDouble } from "../arguments.ts";
-import type { Waiter } from "../blocked-clients.ts";
+import type { BlockedClients, Waiter } from "../blocked-clients.ts";
 import { type DataCommand, FIRST_TWO } from "./data-command.ts";
+import type { RedisTransaction, Target } from "../keyspace/optimistic.ts";
+import type { WriteBatcher } from "../keyspace/write-batcher.ts";
 import { failedRead } from "../replies.ts";
 import { doubleText, isFailure, NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
-import type { Change, PortContext, RedisSession } from "../session.ts";
+import type { Store } from "../store.ts";
 
 const POLL_MS = 50;
 const AFTER_FAILOVER_MS = 1_000;
@@ -57,6 +59,22 @@ function addAgain([key = "", member = "", score = ""]: readonly Reply[]): readon
 /** The next poll of each key that clients are blocked on. */
 export type Polls = Map<string, Promise<Entry | null>>;
 
+type Change = (tx: RedisTransaction) => Promise<Reply>;
+
+interface Client {
+  readonly port: {
+    readonly kv: Store;
+    readonly app: { readonly hiddenPrefix: string; readonly totals: { blocked: number } } | undefined;
+    readonly changes: WriteBatcher<Change>;
+    readonly blocked: BlockedClients;
+    readonly polls: Polls;
+    readonly leaderSession: () => unknown;
+  };
+  readonly target: Target;
+  readonly isDisconnected: () => boolean;
+  execute(request: Args): Reply | Promise<Reply>;
+}
+
 /** A blocking request of a client. */
 export interface Pop {
   readonly name: string;
@@ -73,7 +91,7 @@ export interface Pop {
  * Retries until there is an item, the timeout ends, or the client disconnects.
  * @throws KvError, RedisError
  */
-export async function block(pop: Pop, client: RedisSession): Promise<Reply> {
+export async function block(pop: Pop, client: Client): Promise<Reply> {
   const untilMs = monotonicMs() + parseTimeoutMs(pop.args);
   const { blocked, app } = client.port;
   const keys = pop.sources.map((key) => (app?.hiddenPrefix ?? "") + key);
@@ -85,7 +103,7 @@ export async function block(pop: Pop, client: RedisSession): Promise<Reply> {
   }
 }
 
-async function waitForItem(pop: Pop, client: RedisSession, waiter: Waiter, untilMs: number): Promise<Reply> {
+async function waitForItem(pop: Pop, client: Client, waiter: Waiter, untilMs: number): Promise<Reply> {
   const { port } = client;
   let leader = port.leaderSession();
   const hasFailedOver = (): boolean => port.leaderSession() !== leader;
@@ -118,13 +136,13 @@ async function waitForItem(pop: Pop, client: RedisSession, waiter: Waiter, until
   return isNil(reply) ? NULL_ARRAY : reply;
 }
 
-async function hasItem(keys: readonly string[], port: PortContext): Promise<boolean> {
+async function hasItem(keys: readonly string[], port: Client["port"]): Promise<boolean> {
   const entries = await Promise.all(keys.map((key) => nextPoll(key, port))).catch(failedRead);
   return entries.some((entry) => entry !== null);
 }
 
 /** Undoes a pop. Returns nil, or the same reply if the client has to get it after all. */
-async function putBack(name: string, popped: Reply, client: RedisSession): Promise<Reply> {
+async function putBack(name: string, popped: Reply, client: Client): Promise<Reply> {
   const undo = PUT_BACK[name];
   if (undo === undefined || !Array.isArray(popped) || isNil(popped)) return popped;
   const request = undo(popped).map((word) => (typeof word === "string" ? word : doubleText((word as Double).double)));
@@ -138,7 +156,7 @@ function isNil(reply: Reply): boolean {
 }
 
 /** Clients that are blocked on the same key share one poll. */
-function nextPoll(key: string, { kv, polls }: PortContext): Promise<Entry | null> {
+function nextPoll(key: string, { kv, polls }: Client["port"]): Promise<Entry | null> {
   const poll = polls.get(key) ?? sleep(POLL_MS).then(() => kv.get(key).finally(() => polls.delete(key)));
   polls.set(key, poll);
   return poll;
