@@ -58,7 +58,9 @@ import { expireCursors } from "./watch/timelines.ts";
 /** For a planned hand-over: time for running operations, and then for the standby. */
 const DRAIN_MS = 200;
 const HAND_OVER_MS = 1_000;
-const TIME_POLL_MS = 10;
+const POLL_MS = 10;
+/** Background work begins after this time, even if a slot without a quorum cannot be recovered. */
+const CLIENTS_FIRST_MS = 5_000;
 
 export interface LeaderOptions {
   readonly owner: OwnerId;
@@ -265,16 +267,26 @@ export class Leader {
 
   /** Connects to the nodes, starts all background work, and continues unfinished operations. */
   start(): void {
-    const { epoch, topology } = this;
+    const { epoch } = this;
     run(this.heartbeats.run());
     run(this.relayLease.run());
     run(this.#host.agreement.announceLeader(epoch.leading));
     this.#recovery = run(new TransactionRecovery(epoch, this.journals, epoch.slots).run());
-    run(this.antiEntropy.run());
-    run(sweepExpired(epoch, this.sequencer));
     run(settleDoubts(epoch));
     if (!this.#host.alone) this.#superviseNodes();
-    topology.resume();
+    run(this.#startBackgroundWork(this.#recovery));
+  }
+
+  /** Clients wait for the connections and for the recovery, so these get the CPU first. */
+  *#startBackgroundWork(recovery: Future<void>): Coroutine<void> {
+    const { timers, peers } = this.epoch;
+    const until = timers.now + CLIENTS_FIRST_MS;
+    const isReady = (): boolean =>
+      recovery.done && peers.all().every((peer) => peer.up || !peer.upOrRecovering(timers.now));
+    while (this.#active && !isReady() && timers.now < until) yield* wait(sleep(timers, POLL_MS));
+    run(this.antiEntropy.run());
+    run(sweepExpired(this.epoch, this.sequencer));
+    this.topology.resume();
   }
 
   #superviseNodes(): void {
@@ -302,7 +314,7 @@ export class Leader {
 
   /** Deletes the keys that have expired by now, without waiting for the background sweep. */
   *sweep(): Coroutine<void> {
-    while (this.#active && !this.time.known) yield* wait(sleep(this.#host.timers, TIME_POLL_MS));
+    while (this.#active && !this.time.known) yield* wait(sleep(this.#host.timers, POLL_MS));
     yield* sweepOnce(this.epoch, this.sequencer);
   }
 

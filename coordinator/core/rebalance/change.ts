@@ -19,6 +19,7 @@ import {
 import type { OperationChange, TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import { diffMembers, targetPlacement } from "../ring/plan.ts";
 import type { Incarnation } from "../../../shared/model/record.ts";
+import { atOnce, type Work } from "../work.ts";
 import type { SlotSize } from "./slot-sizes.ts";
 import type { Move } from "./steps.ts";
 
@@ -68,7 +69,7 @@ function checkAdd(state: ClusterState, change: AddNode): KvError | undefined {
   const taken = state.members.find(({ address }) => address === change.address);
   if (same && same.address === change.address) {
     // The same command again. It resumes a cancelled operation, or changes the node's weight.
-    const nothing = allMoves(preview(state, change)).length === 0;
+    const nothing = atOnce(allMoves(preview(state, change))).length === 0;
     return nothing ? new KvError("NODE_EXISTS", `node ${change.node} is already in the cluster`) : undefined;
   }
   if (same)
@@ -169,8 +170,8 @@ export function isAutomatic({ op }: OperationChange): boolean {
 }
 
 /** Every slot that is not where it should be, with the members that it should have. */
-export function allMoves(state: ClusterState): Move[] {
-  const moves = targetPlacement(state).map((members, slot) => ({ slot, members }));
+export function* allMoves(state: ClusterState): Work<Move[]> {
+  const moves = (yield* targetPlacement(state)).map((members, slot) => ({ slot, members }));
   return moves.filter(({ slot, members }) => {
     const { added, removed } = diffMembers(state.slots[slot]?.members ?? [], members);
     return added.length + removed.length > 0;
@@ -183,8 +184,8 @@ export function allMoves(state: ClusterState): Move[] {
  * wait for it. When other nodes replace it, slots that lack a copy get one, too: they may have
  * moved while it was away, and have kept its place free.
  */
-export function movesForChange(state: ClusterState, change: OperationChange): Move[] {
-  const moves = allMoves(state);
+export function* movesForChange(state: ClusterState, change: OperationChange): Work<Move[]> {
+  const moves = yield* allMoves(state);
   if (change.op !== "replace" || change.as === "up") return moves;
   const { node, as } = change;
   return moves.filter(({ slot, members }) => {

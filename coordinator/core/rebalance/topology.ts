@@ -7,13 +7,14 @@
 // example `waiting: slot 7: only 1 of the 2 required old members answered`. So if an addnode hangs,
 // read this reason first, and then search for its text in this folder.
 
-import { memberOf, type TopologyOperation } from "../../../shared/model/cluster-state.ts";
+import { type ClusterState, memberOf, type TopologyOperation } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { OperationChange, OperationStatus, TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { VoterConditions } from "../election/voter-set.ts";
 import type { Epoch } from "../epoch.ts";
+import { inSlices } from "../work.ts";
 import { adjustVoters } from "./adjust-voters.ts";
 import {
   allMoves,
@@ -265,9 +266,10 @@ export class Topology {
    * can end. Slots that lack dead nodes need no operation: they follow when these nodes are back.
    */
   *#move(operation: TopologyOperation, progress: OperationProgress): Coroutine<string | undefined> {
+    // Only this operation changes members and slots, so the placement is still right at its end.
+    const moves = yield* inSlices(this.#epoch.timers, movesForChange(this.#epoch.state, operation.change));
     const { sizeOf } = slotSizes(this.#epoch, yield* askNodes(this.#epoch, true));
     if (!this.#epoch.active()) return undefined;
-    const moves = movesForChange(this.#epoch.state, operation.change);
     const { ready, lost, silent } = sortMoves(this.#epoch, moves, this.#givenUp());
     progress.hasLeftSlots = lost.count > 0;
     this.#countTotals(progress, ready, sizeOf);
@@ -428,13 +430,12 @@ export class Topology {
   }
 
   /**
-   * What a change would move now, for `plan`.
+   * What a change would move in this state, for `plan`.
    * @param added The node that `addnode` would add.
    */
-  plan(change: TopologyChange, added: NewNode | undefined): readonly Move[] | KvError {
-    const state = this.#epoch.state;
+  *plan(state: ClusterState, change: TopologyChange, added: NewNode | undefined): Coroutine<readonly Move[] | KvError> {
     const refusal = checkChange(state, change);
-    return refusal ?? allMoves(preview(state, change, added));
+    return refusal ?? (yield* inSlices(this.#epoch.timers, allMoves(preview(state, change, added))));
   }
 }
 

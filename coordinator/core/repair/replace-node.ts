@@ -15,6 +15,7 @@ import type { NodeId } from "../../../shared/model/record.ts";
 import { movesForChange, preview } from "../rebalance/change.ts";
 import type { Topology } from "../rebalance/topology.ts";
 import type { Epoch } from "../epoch.ts";
+import { inSlices } from "../work.ts";
 
 const CHECK_MS = 500;
 /**
@@ -39,7 +40,7 @@ export class NodeReplacement {
   readonly #topology: Topology;
   readonly #after: ReplacementTimes;
   readonly #times = new Map<NodeId, NodeTimes>();
-  /** Nodes with a request that the voters have not accepted yet. */
+  /** Nodes with a request that is being considered, or that the voters have not accepted yet. */
   readonly #requested = new Set<NodeId>();
 
   constructor(epoch: Epoch, topology: Topology, after: ReplacementTimes) {
@@ -100,7 +101,13 @@ export class NodeReplacement {
     const seen = this.#times.get(change.node);
     if (seen?.considered === state && seen.consideredAs === change.as) return;
     if (seen) Object.assign(seen, { considered: state, consideredAs: change.as });
-    if (movesForChange(preview(state, change), change).length > 0) this.#request(change);
+    const { timers, peers, active } = this.#epoch;
+    this.#requested.add(change.node);
+    run(inSlices(timers, movesForChange(preview(state, change), change))).whenDone(({ length }) => {
+      this.#requested.delete(change.node);
+      if (peers.get(change.node)?.state(timers.now) !== "down") this.#times.delete(change.node);
+      else if (length > 0 && active()) this.#request(change);
+    });
   }
 
   #request(change: ReplaceChange): void {

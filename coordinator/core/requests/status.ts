@@ -328,9 +328,9 @@ export function gauges({ epoch, antiEntropy }: Leader): Gauges {
 export function* plan(leader: Leader, change: TopologyChange): Coroutine<Omit<PlanAnswer, "id"> | KvError> {
   const added = yield* plannedZone(leader, change);
   if (added instanceof KvError) return added;
-  const moves = leader.topology.plan(change, added.node);
-  if (moves instanceof KvError) return moves;
   const before = leader.state;
+  const moves = yield* leader.topology.plan(before, change, added.node);
+  if (moves instanceof KvError) return moves;
   const after = finishChange(preview(before, change, added.node), change);
   const zones = zoneProblem(withMoves(after, moves));
   const answers = yield* askNodes(leader.epoch, true);

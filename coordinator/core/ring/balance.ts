@@ -8,14 +8,16 @@
 import { assert } from "../../../shared/assert.ts";
 import { hash32 } from "../../../shared/model/hash.ts";
 import { SLOTS } from "../../../shared/limits.ts";
+import type { Work } from "../work.ts";
 import { CopiesInZones, zoneGroups } from "./zones.ts";
 
 /** @param targets How many slots each member should hold. */
-export function balance(table: Assignment, targets: readonly number[], seed: number): void {
+export function* balance(table: Assignment, targets: readonly number[], seed: number): Work<void> {
   const surplus: Surplus = (member) => table.slotsOf(member).size - targets[member]!;
   for (;;) {
     const chains = cheapestChains(table, surplus);
     if (chains.length === 0) break;
+    yield SLOTS;
     const impossible = new Set<string>();
     // A search is expensive, and the others above target can often begin the same chain.
     for (const [first, ...rest] of chains) {
@@ -26,6 +28,7 @@ export function balance(table: Assignment, targets: readonly number[], seed: num
         if (surplus(from) <= 0 || chain.some((step) => impossible.has(nameOf(step)))) continue;
         const missing = repeatChain(table, surplus, chain, seed);
         if (missing) impossible.add(nameOf(missing));
+        yield table.slotsOf(from).size;
       }
     }
   }

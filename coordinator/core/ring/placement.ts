@@ -16,6 +16,7 @@
 import { assert } from "../../../shared/assert.ts";
 import { allSlots, hash32 } from "../../../shared/model/hash.ts";
 import { NODES_MAX, SLOTS, WEIGHT_MAX } from "../../../shared/limits.ts";
+import { forAllSlots, type Work } from "../work.ts";
 import { Assignment, balance } from "./balance.ts";
 import { buildRing, byId, firstTokenAt, type Ring, type RingNode } from "./ring.ts";
 import { zoneGroups, zoneNumbers, zoneShares } from "./zones.ts";
@@ -34,20 +35,21 @@ export interface PlacementInput<Id extends string = string> {
 }
 
 /** Returns the new table. Every slot has min(copies, nodes) distinct live members. */
-export function place<Id extends string>(input: PlacementInput<Id>): Id[][] {
+export function* place<Id extends string>(input: PlacementInput<Id>): Work<Id[][]> {
   const members = input.members.toSorted(byId);
   assertUsable(input, members);
   const copies = Math.min(input.copies, members.length);
   const zones = zoneNumbers(members);
-  const table = new Assignment(keptByIndex(input.old, members), zones, copies);
+  const table = new Assignment(yield* keptByIndex(input.old, members), zones, copies);
+  yield SLOTS;
   const targets = slotTargets(
     members.map(({ weight }, index) => ({ weight, held: table.slotsOf(index).size, zone: zones[index]! })),
     copies,
   );
-  for (const slot of allSlots()) table.shorten(slot);
-  fillShort(table, targets, copies, { members, seed: input.seed });
-  balance(table, targets, input.seed);
-  return allSlots().map((slot) => inOrder(table.list(slot), slot).map((index) => members[index]!.id));
+  yield* forAllSlots((slot) => table.shorten(slot));
+  yield* fillShort(table, targets, copies, { members, seed: input.seed });
+  yield* balance(table, targets, input.seed);
+  return yield* forAllSlots((slot) => inOrder(table.list(slot), slot).map((index) => members[index]!.id));
 }
 
 /** Every member comes first in its share of the slots. A copy is made from the first member. */
@@ -67,11 +69,9 @@ function assertUsable(input: PlacementInput, members: readonly RingNode[]): void
 }
 
 /** The current lists as indices into `members`, without nodes that are gone. */
-function keptByIndex(old: SlotTable, members: readonly RingNode[]): number[][] {
+function keptByIndex(old: SlotTable, members: readonly RingNode[]): Work<number[][]> {
   const indexOf = new Map(members.map((member, index) => [member.id, index]));
-  return Array.from({ length: SLOTS }, (_, slot) =>
-    (old[slot] ?? []).map((id) => indexOf.get(id)).filter((index) => index !== undefined),
-  );
+  return forAllSlots((slot) => (old[slot] ?? []).map((id) => indexOf.get(id)).filter((index) => index !== undefined));
 }
 
 export interface MemberShare {
@@ -143,18 +143,19 @@ function cappedShares(members: readonly MemberShare[], total: number): number[] 
 }
 
 /** Step 2: adds members to lists that are too short. */
-function fillShort(
+function* fillShort(
   table: Assignment,
   targets: readonly number[],
   copies: number,
   from: { readonly members: readonly RingNode[]; readonly seed: number },
-): void {
+): Work<void> {
   const short = allSlots().filter((slot) => table.list(slot).length < copies);
   if (short.length === 0) return;
   const ring = buildRing(from.members, from.seed);
   for (const slot of short) {
     const start = firstTokenAt(ring, hash32(`slot:${slot}`, from.seed));
     while (table.list(slot).length < copies) table.add(slot, nextOnRing(ring, start, slot, table, targets));
+    yield 1;
   }
 }
 

@@ -6,22 +6,23 @@
 
 import { type ClusterState, majority, type Member, sealQuorum } from "../../../shared/model/cluster-state.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
+import { forAllSlots, type Work } from "../work.ts";
 import { place } from "./placement.ts";
 
 /**
  * Returns the members that every slot should have. It starts from the placement for all live nodes
  * and then decides, slot by slot, what to do about nodes that do not answer.
  */
-export function targetPlacement(state: ClusterState): (readonly NodeId[])[] {
+export function* targetPlacement(state: ClusterState): Work<(readonly NodeId[])[]> {
   const { rf: copies, seed } = state;
   const old = state.slots.map(({ members }) => members);
   const idsOf = (...states: readonly Member["state"][]): ReadonlySet<NodeId> =>
     new Set(state.members.filter((member) => states.includes(member.state)).map(({ id }) => id));
   const nodes = { absent: idsOf("away", "replaced"), replaced: idsOf("replaced"), leaving: idsOf("draining") };
   const members = state.members.filter(({ id }) => !nodes.replaced.has(id) && !nodes.leaving.has(id));
-  const placed = place({ old, members, copies, seed });
+  const placed = yield* place({ old, members, copies, seed });
   if (nodes.absent.size === 0) return placed;
-  return placed.map((list, slot) => adjustForAbsentMembers(old[slot] ?? [], list, copies, nodes));
+  return yield* forAllSlots((slot) => adjustForAbsentMembers(old[slot] ?? [], placed[slot] ?? [], copies, nodes));
 }
 
 /** The nodes that do not simply keep their slots. */

@@ -49,6 +49,8 @@ const ANSWER_MS_MAX = 500;
  * client's write may have to queue behind so many.
  */
 const BACKGROUND_SHARE = 1 / 32;
+/** The share of all journals that a node lists at a time, so that it answers heartbeats in between. */
+const LISTED_SHARE = 1 / 8;
 const RETRY_MS = 50;
 /** Why a node refuses to list a slot. */
 const SLOT_REFUSALS: ReadonlySet<ErrorCode> = new Set(["NOT_OWNER", "STALE_SLOT"]);
@@ -80,6 +82,8 @@ export class TransactionRecovery {
   readonly #slots: Set<Slot>;
   /** Rewrites in flight. */
   #writing = 0;
+  /** The number of slots that each node is listing. */
+  readonly #listing = new Map<NodeId, number>();
   readonly #readings = new Map<number, JournalRead>();
   readonly #transactions = new Map<string, OpenTransaction>();
   /** Resolves when an answer has arrived since the last check. */
@@ -97,10 +101,10 @@ export class TransactionRecovery {
     const isOpen = ({ isDecided }: OpenTransaction): boolean => !isDecided;
     while (!ticks.ended) {
       this.#answerArrived = new Future<void>();
-      this.#ask();
       const urgent = this.#urgentSlots();
+      this.#ask(urgent);
       for (const slot of Array.from(this.#slots))
-        this.#settleJournal(slot, this.#readingOf(slot), urgent.has(slot.slot));
+        if (this.#readings.has(slot.slot)) this.#settleJournal(slot, this.#readingOf(slot), urgent.has(slot.slot));
       for (const found of this.#transactions.values()) if (!found.isDecided) this.#decide(found);
       queues.proceedAll();
       if (this.#slots.size === 0 && ![...this.#transactions.values()].some(isOpen)) return;
@@ -122,14 +126,17 @@ export class TransactionRecovery {
     return urgent;
   }
 
-  /** Asks each node for all the journals that it stores, in one message. */
-  #ask(): void {
+  /** Asks each node for the next journals that it stores, in one message. */
+  #ask(urgent: ReadonlySet<number>): void {
     const wanted = new Map<NodeId, Slot[]>();
+    const isBusy = (node: NodeId): boolean =>
+      (this.#listing.get(node) ?? 0) + (wanted.get(node)?.length ?? 0) >= SLOTS * LISTED_SHARE;
     for (const slot of this.#slots) {
-      const { asked, answers, isWriting, members } = this.#readingOf(slot);
-      if (slot.held || isWriting) continue;
-      for (const node of members) {
-        if (asked.has(node) || answers.has(node) || !this.#epoch.replicas.reaches(node)) continue;
+      if (slot.held) continue;
+      for (const node of slot.members) {
+        if ((isBusy(node) && !urgent.has(slot.slot)) || !this.#epoch.replicas.reaches(node)) continue;
+        const { asked, answers, isWriting } = this.#readingOf(slot);
+        if (isWriting || asked.has(node) || answers.has(node)) continue;
         asked.add(node);
         const slots = wanted.get(node);
         if (slots) slots.push(slot);
@@ -141,7 +148,10 @@ export class TransactionRecovery {
 
   #askFor(node: NodeId, slots: readonly Slot[]): void {
     const readings = slots.map((slot) => this.#readingOf(slot));
+    const count = (change: number): void => void this.#listing.set(node, (this.#listing.get(node) ?? 0) + change);
+    count(slots.length);
     const settled = (_node: NodeId, result: OpResult): void => {
+      count(-slots.length);
       this.#answerArrived.resolve();
       if (result.status !== "ok") {
         // The node refuses all slots because of one.

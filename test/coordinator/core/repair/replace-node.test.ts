@@ -6,6 +6,7 @@ import type { NodeId } from "../../../../shared/model/record.ts";
 import { SLOTS } from "../../../../shared/limits.ts";
 import { movesForChange, allMoves } from "../../../../coordinator/core/rebalance/change.ts";
 import { targetPlacement } from "../../../../coordinator/core/ring/plan.ts";
+import { atOnce } from "../../../../coordinator/core/work.ts";
 import { World, type WorldOptions } from "../../../simulation/world/world.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
@@ -151,7 +152,7 @@ test("a slot with more copies than necessary drops the one that is away, and mov
   const state = world.coordinator?.state;
   if (!state) throw new Error("there is no leader");
   const members = state.members.map((member) => (member.id === "D" ? { ...member, state: "away" as const } : member));
-  for (const list of targetPlacement({ ...state, rf: 3, members }))
+  for (const list of atOnce(targetPlacement({ ...state, rf: 3, members })))
     expect([...list].toSorted()).toEqual(["A", "B", "C"]);
 });
 
@@ -163,9 +164,9 @@ test("replacing a node moves only the slots that it has, because other moves mig
   const d = { ...a, id: "D" as NodeId, address: at(3) };
   const change = { op: "replace", node: a.id, as: "away" } as const;
   const left = { ...state, members: [{ ...a, state: "away" as const }, ...others, d] };
-  expect(allMoves(left).some(({ members }) => members.includes(a.id))).toBe(true);
-  expect(movesForChange(left, change).some(({ members }) => members.includes(a.id))).toBe(false);
-  expect(movesForChange(left, { ...change, as: "up" })).toEqual(allMoves(left));
+  expect(atOnce(allMoves(left)).some(({ members }) => members.includes(a.id))).toBe(true);
+  expect(atOnce(movesForChange(left, change)).some(({ members }) => members.includes(a.id))).toBe(false);
+  expect(atOnce(movesForChange(left, { ...change, as: "up" }))).toEqual(atOnce(allMoves(left)));
 });
 
 test("slots that moved while a node was away get their last copy when it is replaced (seed 7302276)", () => {
@@ -175,15 +176,15 @@ test("slots that moved while a node was away get their last copy when it is repl
   const slots = state.slots.map((slot) => ({ ...slot, members: slot.members.filter((id) => id !== a.id) }));
   const short = slots.flatMap(({ members }, slot) => (members.length < 3 ? [slot] : []));
   const without = { ...state, slots, members: [{ ...a, state: "replaced" as const }, ...others] };
-  const moves = movesForChange(without, { op: "replace", node: a.id, as: "replaced" });
+  const moves = atOnce(movesForChange(without, { op: "replace", node: a.id, as: "replaced" }));
   expect(short.length).toBeGreaterThan(0);
   expect(moves.map(({ slot }) => slot)).toEqual(short);
-  expect(movesForChange(without, { op: "replace", node: a.id, as: "away" })).toEqual([]);
+  expect(atOnce(movesForChange(without, { op: "replace", node: a.id, as: "away" }))).toEqual([]);
 });
 
 test("another order of a slot's members is no move", () => {
   const state = cluster(9, { nodes: 4, copies: 3 }).coordinator?.state;
   if (!state) throw new Error("there is no leader");
   const slots = state.slots.map((placement) => ({ ...placement, members: placement.members.toReversed() }));
-  expect(allMoves({ ...state, slots })).toEqual([]);
+  expect(atOnce(allMoves({ ...state, slots }))).toEqual([]);
 });

@@ -4,6 +4,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { place } from "../../../../coordinator/core/ring/placement.ts";
 import type { SlotTable } from "../../../../coordinator/core/ring/placement.ts";
+import { atOnce } from "../../../../coordinator/core/work.ts";
 import type { RingNode } from "../../../../coordinator/core/ring/ring.ts";
 import { SLOTS } from "../../../../shared/limits.ts";
 import {
@@ -29,7 +30,7 @@ interface Cluster {
  * Places, checks what must hold for every table, and returns how much moved and the least possible.
  */
 function placeSound(old: SlotTable, members: readonly RingNode[], copies: number, seed = SEED) {
-  const table = place({ old, members, copies, seed });
+  const table = atOnce(place({ old, members, copies, seed }));
   expect(brokenSlots(table, members, copies)).toEqual([]);
   expect(worstDeviation(table, members, copies)).toBeLessThan(1.000001);
   return { table, moved: moved(old, table), least: leastMoved(old, table, members) };
@@ -50,11 +51,13 @@ describe("a new cluster", () => {
   test("may start from empty lists or from no table", () => {
     const empty = Array.from({ length: SLOTS }, () => []);
     const input = { members: membersNamed(4), copies: 3, seed: SEED };
-    expect(place({ ...input, old: empty })).toEqual(place({ ...input, old: [] }));
+    expect(atOnce(place({ ...input, old: empty }))).toEqual(atOnce(place({ ...input, old: [] })));
   });
 
   test("without nodes has empty lists", () => {
-    expect(place({ old: [], members: [], copies: 3, seed: SEED })).toEqual(Array.from({ length: SLOTS }, () => []));
+    expect(atOnce(place({ old: [], members: [], copies: 3, seed: SEED }))).toEqual(
+      Array.from({ length: SLOTS }, () => []),
+    );
   });
 
   test("pairs every node with every other one, so that all of them share a dead node's load", () => {
@@ -132,29 +135,29 @@ describe("movement with equal weights is the minimum", () => {
 describe("the result depends only on the input", () => {
   test("and not on the order of the nodes", () => {
     const members = membersNamed(9, (index) => 1 + (index % 3));
-    const old = place({ old: [], members: members.slice(2), copies: 3, seed: SEED });
+    const old = atOnce(place({ old: [], members: members.slice(2), copies: 3, seed: SEED }));
     const input = { old, copies: 3, seed: SEED };
-    expect(place({ ...input, members: members.toReversed() })).toEqual(place({ ...input, members }));
+    expect(atOnce(place({ ...input, members: members.toReversed() }))).toEqual(atOnce(place({ ...input, members })));
   });
 
   test("the same input gives the same table, and is not modified", () => {
-    const old = place({ old: [], members: membersNamed(5), copies: 3, seed: SEED });
+    const old = atOnce(place({ old: [], members: membersNamed(5), copies: 3, seed: SEED }));
     const copy = structuredClone(old);
     const input = { old, members: membersNamed(6), copies: 2, seed: SEED };
-    expect(place(input)).toEqual(place(input));
+    expect(atOnce(place(input))).toEqual(atOnce(place(input)));
     expect(old).toEqual(copy);
   });
 
   test("placing again changes nothing: after a rebalance there is nothing left to move", () => {
     for (const weight of [() => 1, (index: number) => [1, 5, 0.5][index % 3]!]) {
       const { table } = placeSound([], membersNamed(7, weight), 3);
-      expect(place({ old: table, members: membersNamed(7, weight), copies: 3, seed: SEED })).toEqual(table);
+      expect(atOnce(place({ old: table, members: membersNamed(7, weight), copies: 3, seed: SEED }))).toEqual(table);
     }
   });
 
   test("another seed gives another table", () => {
     const input = { old: [], members: membersNamed(5), copies: 1 };
-    expect(place({ ...input, seed: 1 })).not.toEqual(place({ ...input, seed: 2 }));
+    expect(atOnce(place({ ...input, seed: 1 }))).not.toEqual(atOnce(place({ ...input, seed: 2 })));
   });
 });
 
@@ -193,7 +196,8 @@ describe("weights", () => {
 
   test("asserts that weights are within the limits and that ids are distinct", () => {
     const bad = [membersNamed(2, () => 0), membersNamed(2, () => 101), [...membersNamed(2), ...membersNamed(1)]];
-    for (const members of bad) expect(() => place({ old: [], members, copies: 1, seed: SEED })).toThrow("invariant");
+    for (const members of bad)
+      expect(() => atOnce(place({ old: [], members, copies: 1, seed: SEED }))).toThrow("invariant");
   });
 });
 
@@ -249,7 +253,7 @@ describe("random sequences of changes keep the table correct, and nothing moves 
 
   test("the check detects a table that moves more than necessary", () => {
     const members = membersNamed(5);
-    const old = place({ old: [], members, copies: 2, seed: SEED });
+    const old = atOnce(place({ old: [], members, copies: 2, seed: SEED }));
     expect(canCopyLess(old, old, members)).toBe(false);
     expect(canCopyLess(old, [...old.slice(1), ...old.slice(0, 1)], members)).toBe(true);
   });

@@ -3,6 +3,7 @@
 import fc from "fast-check";
 import { beforeAll, describe, expect, test } from "vitest";
 import { place, type SlotTable } from "../../../../coordinator/core/ring/placement.ts";
+import { atOnce } from "../../../../coordinator/core/work.ts";
 import type { RingNode } from "../../../../coordinator/core/ring/ring.ts";
 import { SLOTS } from "../../../../shared/limits.ts";
 import { LONG } from "../../../support/long.ts";
@@ -63,11 +64,11 @@ function unbalanced(table: SlotTable, members: readonly RingNode[]): string[] {
 }
 
 function placeSound(old: SlotTable, members: readonly RingNode[], copies: number): string[][] {
-  const table = place({ old, members, copies, seed: SEED });
+  const table = atOnce(place({ old, members, copies, seed: SEED }));
   expect(brokenSlots(table, members, copies)).toEqual([]);
   expect(unevenSlots(table, members)).toEqual([]);
   expect(unbalanced(table, members)).toEqual([]);
-  expect(moved(table, place({ old: table, members, copies, seed: SEED })), "placed again").toBe(0);
+  expect(moved(table, atOnce(place({ old: table, members, copies, seed: SEED }))), "placed again").toBe(0);
   return table;
 }
 
@@ -82,7 +83,7 @@ describe("random clusters", () => {
     fc.assert(
       fc.property(cluster, copies, (members, wanted) => {
         const unzoned = members.map(({ id, weight }) => ({ id, weight }));
-        placeSound(place({ old: [], members: unzoned, copies: wanted, seed: SEED }), members, wanted);
+        placeSound(atOnce(place({ old: [], members: unzoned, copies: wanted, seed: SEED })), members, wanted);
       }),
       RUNS,
     );
@@ -129,17 +130,19 @@ test("a zone at some nodes only changes nothing", () => {
   const members = membersNamed(6);
   const some = members.map((member, index) => (index < 5 ? { ...member, zone: `z${index % 3}` } : member));
   const input = { old: [], copies: 3, seed: SEED };
-  expect(place({ ...input, members: some })).toEqual(place({ ...input, members }));
+  expect(atOnce(place({ ...input, members: some }))).toEqual(atOnce(place({ ...input, members })));
 });
 
 test("when all nodes get their zones, only copies that share one move", () => {
   const members = nodesIn(2, 2, 2);
-  const old = place({
-    old: [],
-    members: members.map(({ id, weight }) => ({ id, weight })),
-    copies: 3,
-    seed: SEED,
-  });
+  const old = atOnce(
+    place({
+      old: [],
+      members: members.map(({ id, weight }) => ({ id, weight })),
+      copies: 3,
+      seed: SEED,
+    }),
+  );
   const sharing = old.filter((list) => Math.max(...countIn(list, members).values()) > 1).length;
   expect(sharing).toBeGreaterThan(0);
   expect(moved(old, placeSound(old, members, 3))).toBe(sharing);
