@@ -17,7 +17,7 @@ import { withoutAppTokens } from "../../shared/model/token-text.ts";
 import { BROWSER_LIMITS, HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { type Backpressure, LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import { MemoryBudget } from "../../shared/net/memory-budget.ts";
-import { listenError } from "../../shared/net/listener.ts";
+import { checkUnused, listenError } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { type Address, advertisedAddress, peerOf, tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
@@ -118,6 +118,7 @@ const PARAMETER_CHARS_MAX = 16 * 1024;
 
 /** @throws the error of the system if the port is not available (EADDRINUSE, …) */
 export async function startHttp(options: HttpOptions): Promise<HttpServer> {
+  await checkUnused(options);
   const timeouts = options.timeouts ?? HTTP_TIMEOUTS;
   const { app, routes } = build(options, timeouts);
   const close = closerOf(app, timeouts.drainMs);

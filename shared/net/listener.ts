@@ -6,6 +6,7 @@ import type { AddressInfo, Server } from "node:net";
 import type { Port } from "../protocol/roles.ts";
 import { type Guard, refusalLog, tokenGuard } from "./auth.ts";
 import { openFilesMax } from "../process/system-limits.ts";
+import { hasHiddenListener } from "./hidden-listener.ts";
 import { type ConnectionHandlers, type ConnectionOptions, NdjsonConnection } from "./connection.ts";
 import type { InsideNetwork } from "./inside.ts";
 import { ndjsonParser } from "./ndjson-parser.ts";
@@ -183,6 +184,7 @@ class Acceptor {
  * @throws Error with advice if the port is not available
  */
 export async function opened(server: Server, { host, port }: Address): Promise<Address> {
+  await checkUnused({ host, port });
   await once(server.listen({ host, port, backlog: BACKLOG }), "listening").catch((error: NodeJS.ErrnoException) =>
     Promise.reject(listenError(error, { host, port })),
   );
@@ -190,6 +192,11 @@ export async function opened(server: Server, { host, port }: Address): Promise<A
   server.on("error", () => {});
   const bound = server.address() as AddressInfo;
   return { host: bound.address, port: bound.port };
+}
+
+/** Call this before listening. @throws Error EADDRINUSE, where the system would not report it */
+export async function checkUnused(address: Address): Promise<void> {
+  if (await hasHiddenListener(address)) throw listenError(Object.assign(new Error(), { code: "EADDRINUSE" }), address);
 }
 
 /** Adds advice to a system error, and keeps its `code`. */

@@ -10,6 +10,7 @@ import path from "node:path";
 import { DEFAULT_PORT, UP_DIRECTORY } from "../../../shared/client/connection/default-cluster.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
+import { hasHiddenListener } from "../../../shared/net/hidden-listener.ts";
 import { DEFAULT_HTTP_PORT, type Seat } from "../flags.ts";
 
 export interface Ports {
@@ -77,6 +78,7 @@ function tooFew(first: number): KvError {
 }
 
 async function isFree(port: number): Promise<boolean> {
+  if (await hasHiddenListener({ host: "127.0.0.1", port })) return false;
   const probe = createServer();
   probe.listen(port, "127.0.0.1");
   try {
