@@ -18,6 +18,7 @@ import { exitStatusOf, messageOf, UsageError } from "./shell/failure.ts";
 import { flushed, shownOn } from "./shell/io/output.ts";
 import { runOneShot, runShell } from "./shell/io/shell.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
+import { refuseOnWindows } from "../shared/process/windows.ts";
 
 /** Ends the process when the command is done. @param argv Without the program's name. */
 export async function main(argv: readonly string[]): Promise<void> {
@@ -58,6 +59,9 @@ const PROGRAM: Readonly<
   shell: () => Promise.resolve((flags) => runShell(shellOptions(flags))),
 };
 
+/** They start servers, or run as a service. */
+const NOT_ON_WINDOWS: readonly ProgramCommand[] = ["", "up", "serve", "demo", "redis", "follow"];
+
 async function run(flags: Flags, words: readonly string[]): Promise<number> {
   const [command = "", ...rest] = words;
   if (!isProgramCommand(command)) {
@@ -67,6 +71,7 @@ async function run(flags: Flags, words: readonly string[]): Promise<number> {
   const extra = rest[command === "up" && !rest[0]?.startsWith("-") ? 1 : 0]; // `up` takes a directory
   if (extra !== undefined && command !== "recover" && command !== "follow")
     throw new UsageError(`${command} does not take ${extra}; see ./runtime ${command} --help`);
+  if (NOT_ON_WINDOWS.includes(command)) refuseOnWindows(command === "" ? "a coordinator" : `\`${command}\``);
   const program = await PROGRAM[command]();
   return await program(flags, rest);
 }

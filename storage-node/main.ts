@@ -18,6 +18,7 @@ import { checkBind, loadSecurity, type Security } from "../shared/net/security.t
 import { formatAddress, advertisedAddress } from "../shared/net/sockets.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
 import { announce, openLog } from "../shared/process/log.ts";
+import { refuseOnWindows } from "../shared/process/windows.ts";
 import type { NodeId } from "../shared/model/record.ts";
 import { type NodeConfig, parseConfig } from "./config.ts";
 import { moveToCluster } from "./engine/directory/copied-data.ts";
@@ -35,6 +36,7 @@ import { NodeServer } from "./server.ts";
 export async function main(argv: string[]): Promise<void> {
   tuneGarbageCollection();
   const config = parseConfig(argv);
+  await orRefuse(async () => refuseOnWindows("a storage node"));
   const log = openLog({ name: "node_server", file: config.logFile });
   const security = await orRefuse(async () => {
     const loaded = loadSecurity(config, process.env);

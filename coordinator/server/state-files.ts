@@ -9,25 +9,14 @@
 // A file that is deleted while the coordinator runs is written again, or the next start would not
 // know that there is a cluster. A deleted directory is not recreated.
 
-import {
-  accessSync,
-  closeSync,
-  constants,
-  existsSync,
-  fsyncSync,
-  linkSync,
-  mkdirSync,
-  openSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { accessSync, constants, existsSync, linkSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import path from "node:path";
 import { readClusterFile, readJson } from "../../shared/client/connection/cluster-file.ts";
 import type { ClusterFile } from "../../shared/model/cluster-state.ts";
 import { KvError } from "../../shared/errors.ts";
 import { DirectoryInUseError, LOCK_FILE, lockDirectory } from "../../shared/process/directory-lock.ts";
+import { renameFileBlocking, syncDirectoryBlocking } from "../../shared/process/file-system.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
 import type { LocalVoterFile } from "../core/election/local-voter.ts";
@@ -166,7 +155,7 @@ export class CoordinatorFiles {
     this.#voter = record;
     const { file } = this.#voterFile;
     try {
-      writeDurably(file, record, (written) => renameSync(written, file));
+      writeDurably(file, record, (written) => renameFileBlocking(written, file));
     } catch (error) {
       if (!this.#voterFailed)
         this.#warn(`This coordinator cannot vote until ${file} can be written: ${(error as Error).message}`);
@@ -216,7 +205,7 @@ export function replaceClusterFile(file: string, content: ClusterFile): void {
 
 /** Writes JSON atomically and durably. */
 export function replaceFile(file: string, content: object): void {
-  writeDurably(file, content, (written) => renameSync(written, file));
+  writeDurably(file, content, (written) => renameFileBlocking(written, file));
 }
 
 class OtherClusterError extends Error {}
@@ -229,7 +218,7 @@ function installClusterFile(written: string, file: string, cluster: ClusterId): 
     if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
     if (readClusterFile(file)?.cluster !== cluster)
       throw new OtherClusterError("another coordinator has just created a cluster with this file");
-    renameSync(written, file);
+    renameFileBlocking(written, file);
   }
 }
 
@@ -244,14 +233,9 @@ function writeDurably(file: string, content: object, install: (written: string) 
   } finally {
     rmSync(temporary, { force: true });
   }
-  syncDirectory(directory);
+  syncDirectoryBlocking(directory);
 }
 
 export function syncDirectory(directory: string): void {
-  const handle = openSync(directory, "r");
-  try {
-    fsyncSync(handle);
-  } finally {
-    closeSync(handle);
-  }
+  syncDirectoryBlocking(directory);
 }

@@ -2,7 +2,7 @@
 // coordinators, on free ports of this machine. Their data is in a temporary directory, which is
 // removed at the end.
 
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { connect, type KvClient } from "../../shared/client/client.ts";
@@ -13,6 +13,7 @@ import { VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import { formatAddress } from "../../shared/net/sockets.ts";
 import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../shared/model/record.ts";
+import { removeDirectory } from "../../shared/process/file-system.ts";
 import { sleep } from "../../shared/process/timers.ts";
 import { NodeServer } from "../../storage-node/server.ts";
 import { CoordinatorServer } from "../server/server.ts";
@@ -181,7 +182,7 @@ export class TestCluster implements AsyncDisposable {
     // Standbys first, so that none of them takes over.
     for (const coordinator of this.#coordinators.splice(0).reverse()) await coordinator.stop();
     await Promise.all([...this.#nodes.keys()].map((id) => this.stopNode(id)));
-    rmSync(this.#folder, { recursive: true, force: true });
+    await removeDirectory(this.#folder);
   }
 
   #node(id: string): { server: NodeServer | undefined; readonly port: number } {

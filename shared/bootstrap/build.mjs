@@ -21,6 +21,9 @@ import { withLock } from "./lock.mjs";
 /** Longer output of a failed command is cut off. */
 const OUTPUT_CHARS_MAX = 64 * 1024;
 
+/** On Windows, npm is a batch file, which only the command interpreter can start. */
+const NPM = process.platform === "win32" ? [process.env.ComSpec ?? "cmd.exe", "/d", "/c", "npm"] : ["npm"];
+
 /** How npm reports that it cannot reach the registry. */
 const OFFLINE = /code (?:EAI_AGAIN|ENOTFOUND|ECONNREFUSED|ENETUNREACH|EHOSTUNREACH|ETIMEDOUT)\b/;
 
@@ -72,9 +75,9 @@ async function install(root, lock) {
   ];
   // `npm ci` fails if this version of npm finds the lockfile incomplete. `npm install` does not,
   // and --no-save keeps the lockfile unchanged.
-  const clean = await run(root, lock, "npm", ["ci", ...options]);
+  const clean = await run(root, lock, [...NPM, "ci", ...options]);
   const isOffline = !clean.ok && OFFLINE.test(clean.output);
-  const result = clean.ok || isOffline ? clean : await run(root, lock, "npm", ["install", "--no-save", ...options]);
+  const result = clean.ok || isOffline ? clean : await run(root, lock, [...NPM, "install", "--no-save", ...options]);
   if (result.ok) {
     writeInstallStamp(root);
     return true;
@@ -103,7 +106,7 @@ async function build(root, target, lock) {
   rmSync(path.join(root, "dist", target.stamp), { force: true });
   rmSync(path.join(root, "dist", PROGRAM.stamp), { force: true });
   const tsc = path.join(root, "node_modules", "typescript", "bin", "tsc");
-  const result = await run(root, lock, process.execPath, [tsc, "-p", target.config, "--noEmitOnError"]);
+  const result = await run(root, lock, [process.execPath, tsc, "-p", target.config, "--noEmitOnError"]);
   if (!result.ok) {
     process.stderr.write(`${result.output.trimEnd()}\n`);
     say("the sources do not compile, see above.");
@@ -155,11 +158,11 @@ function tidyDist(root, target) {
  * Runs a command and collects its output.
  * @param {string} root
  * @param {Parameters<typeof install>[1]} lock
- * @param {string} command
- * @param {string[]} args
+ * @param {string[]} words
  * @returns {Promise<{ok: boolean, output: string}>}
  */
-function run(root, lock, command, args) {
+function run(root, lock, words) {
+  const [command, ...args] = words;
   return new Promise((resolve) => {
     let output = "";
     const keep = (/** @type {string} */ text) => {

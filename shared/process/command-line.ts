@@ -4,6 +4,7 @@
 import { createRequire } from "node:module";
 import { type Command, InvalidArgumentError } from "commander";
 import { type Address, formatAddress, parseAddress } from "../net/sockets.ts";
+import { IS_WINDOWS } from "./windows.ts";
 
 /** @param start How to start the program, for error messages: `./runtime`. */
 export function addCommonBehaviour(command: Command, start: string): Command {
@@ -27,11 +28,11 @@ const IS_GLOBAL = import.meta.url.includes("/lib/node_modules/holdfast/");
 
 /**
  * Our texts name the programs as one starts them in a clone: `./runtime up`. In an installed
- * package that is `npx holdfast up`. Call this where such a text is printed, but not for values of
- * users.
+ * package that is `npx holdfast up`, and Windows needs `node runtime up`. Call this where such a
+ * text is printed, but not for values of users.
  */
 export function asTyped(text: string): string {
-  if (!IS_PACKAGE) return text;
+  if (!IS_PACKAGE) return IS_WINDOWS ? text.replaceAll(/\.\/(?=(?:runtime|node_server)\b)/g, "node ") : text;
   const holdfast = IS_GLOBAL ? "holdfast" : "npx holdfast";
   return text
     .replaceAll(/(?:\.\/|(?<=^Usage: ))runtime\b/g, holdfast)

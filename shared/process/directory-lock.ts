@@ -16,11 +16,13 @@
 import { randomBytes, randomInt } from "node:crypto";
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { kernelHolder, LOCK_FILE, lockInKernel } from "./kernel-lock.ts";
+import { kernelHolder, lockInKernel, WINDOWS_FILE } from "./kernel-lock.ts";
 import { sleep } from "./timers.ts";
 import { announceAt, closeAll, type Held, inodeOf, listenerAt } from "./unix-sockets.ts";
+import { IS_WINDOWS } from "./windows.ts";
 
-export { LOCK_FILE };
+const SOCKET_FILE = "lock.sock";
+export const LOCK_FILE = IS_WINDOWS ? WINDOWS_FILE : SOCKET_FILE;
 
 const CLAIM = /^lock-[\da-f]{12}\.sock$/;
 /** With a random backoff that grows by this step, the attempts take about two seconds. */
@@ -45,18 +47,18 @@ export interface DirectoryLock {
 
 /** Whether a name in a directory belongs to its lock, and so is no data. */
 export function isLockFile(name: string): boolean {
-  return name === LOCK_FILE || CLAIM.test(name);
+  return name === SOCKET_FILE || name === WINDOWS_FILE || CLAIM.test(name);
 }
 
 /** The pid of the process that has locked a directory, or empty. Undefined if there is none. */
 export async function lockHolder(directory: string): Promise<string | undefined> {
-  const pid = process.platform === "win32" ? undefined : await listenerAt(join(directory, LOCK_FILE));
+  const pid = IS_WINDOWS ? undefined : await listenerAt(join(directory, LOCK_FILE));
   return pid ?? (await kernelHolder(directory));
 }
 
 /** @throws DirectoryInUseError if another process has locked it */
 export async function lockDirectory(directory: string): Promise<DirectoryLock> {
-  const held = [process.platform === "win32" ? await takeKernelLock(directory) : await takeWithClaim(directory)];
+  const held = [IS_WINDOWS ? await takeKernelLock(directory) : await takeWithClaim(directory)];
   return { release: async () => held.pop()?.close() };
 }
 

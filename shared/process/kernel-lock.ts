@@ -10,9 +10,13 @@ import { closeSync, constants, openSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { sleep } from "./timers.ts";
 import { announceOn, type Held, listenerOn } from "./unix-sockets.ts";
+import { IS_WINDOWS } from "./windows.ts";
 
-/** A plain file on Windows. It has one name everywhere, so that a copy can leave it out. */
-export const LOCK_FILE = "lock.sock";
+/**
+ * Since libuv 1.52, `fs.watch` fails with EBUSY on a file that is open without sharing, which ends
+ * Vite and nodemon. Their watcher, chokidar, skips names that end in `~`.
+ */
+export const WINDOWS_FILE = "lock~";
 
 /** Node.js passes both flags on, but has no constants for them. */
 const UV_FS_O_EXLOCK = 0x1000_0000;
@@ -51,17 +55,16 @@ function abstractPath(directory: string): string {
 
 function openExclusively(directory: string): Held | undefined {
   const { O_CREAT, O_NONBLOCK, O_RDONLY, O_RDWR } = constants;
-  const isWindows = process.platform === "win32";
-  if (!isWindows && !BSD.includes(process.platform)) return NOTHING;
+  if (!IS_WINDOWS && !BSD.includes(process.platform)) return NOTHING;
   try {
-    const descriptor = isWindows
-      ? openSync(join(directory, LOCK_FILE), O_RDWR | O_CREAT | UV_FS_O_EXLOCK)
+    const descriptor = IS_WINDOWS
+      ? openSync(join(directory, WINDOWS_FILE), O_RDWR | O_CREAT | UV_FS_O_EXLOCK)
       : openSync(directory, O_RDONLY | O_NONBLOCK | O_EXLOCK);
     return { close: () => closeSync(descriptor) };
   } catch (error) {
     const { code = "" } = error as NodeJS.ErrnoException;
-    if (code === (isWindows ? "EBUSY" : "EAGAIN")) return undefined;
-    if (!isWindows && NO_FLOCK.includes(code)) return NOTHING;
+    if (code === (IS_WINDOWS ? "EBUSY" : "EAGAIN")) return undefined;
+    if (!IS_WINDOWS && NO_FLOCK.includes(code)) return NOTHING;
     throw error;
   }
 }

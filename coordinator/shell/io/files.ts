@@ -4,10 +4,12 @@
 // devices and standard output are written directly.
 
 import { createReadStream, createWriteStream } from "node:fs";
-import { readdir, realpath, rename, rm, stat } from "node:fs/promises";
+import { readdir, realpath, rm, stat } from "node:fs/promises";
 import { homedir } from "node:os";
+import path from "node:path";
 import type { Readable, Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
+import { renameFile } from "../../../shared/process/file-system.ts";
 import { FolderReader } from "../../backup/folder/reader.ts";
 import { stateAt } from "../../backup/folder/point-in-time.ts";
 import type { OpenBackup, ShellFiles } from "../command.ts";
@@ -55,7 +57,7 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
       const mode = found?.mode ?? 0o600;
       try {
         await writeTo(file, createWriteStream(temporary, { flags: "wx", mode, flush: true }), texts);
-        await rename(temporary, target);
+        await renameFile(temporary, target);
       } finally {
         await rm(temporary, { force: true });
       }
@@ -99,7 +101,8 @@ export async function* bytesIn(input: Readable): AsyncGenerator<Uint8Array> {
 
 /** Expands `~`, as Unix shells do. */
 function withHome(file: string): string {
-  return file.replace(/^~(?=\/|$)/, homedir());
+  const isInHome = file === "~" || ["~/", `~${path.sep}`].includes(file.slice(0, 2));
+  return isInHome ? homedir() + file.slice(1) : file;
 }
 
 const FILE_AT_END = /(?:^\s*(?:import|export|restore)|\s--file)\s+(?!--)(\S*)$/;

@@ -9,6 +9,7 @@ import path from "node:path";
 import { userInfo } from "node:os";
 import { KvError } from "../../errors.ts";
 import { formatAddress, parseAddress } from "../../net/sockets.ts";
+import { IS_WINDOWS } from "../../process/windows.ts";
 import type { ClientHelloAnswer } from "../../protocol/client-messages.ts";
 import { readClusterFile } from "./cluster-file.ts";
 
@@ -53,11 +54,14 @@ function clusterFiles(start: string): readonly string[] {
   }
 }
 
-/** An ancestor such as /tmp may be writable by other users, so their files are ignored there. */
+/**
+ * An ancestor such as /tmp may be writable by other users, so their files are ignored there. On
+ * Windows, Node.js reports no owners.
+ */
 function isUsable(file: string, isHere: boolean): boolean {
   try {
     const found = statSync(file, { throwIfNoEntry: false });
-    return found !== undefined && (isHere || found.uid === userInfo().uid);
+    return found !== undefined && (isHere || IS_WINDOWS || found.uid === userInfo().uid);
   } catch {
     return isHere; // reading it will report the error
   }

@@ -4,9 +4,10 @@
 import { execFile } from "node:child_process";
 import { randomFill } from "node:crypto";
 import { close, constants, fdatasync, fdatasyncSync, open, write, writeSync } from "node:fs";
-import { mkdir, open as openHandle, readdir, readFile, rename, rm, stat, statfs } from "node:fs/promises";
+import { mkdir, readdir, readFile, stat, statfs } from "node:fs/promises";
 import { constants as osConstants } from "node:os";
 import { promisify } from "node:util";
+import { NO_SPACE_CODES, removeFile, renameFile, syncDirectory } from "../../../shared/process/file-system.ts";
 import { clearInterval, setInterval } from "../../../shared/process/timers.ts";
 
 /** A file of fixed size that is written in place. */
@@ -93,17 +94,9 @@ export const realFiles: FileLayer = {
     const flags = constants.O_WRONLY | (create ? constants.O_CREAT | constants.O_TRUNC : 0) | (dsync ?? 0);
     return new RealFile(await openFile(path, flags, 0o600));
   },
-  rename: (from, to) => rename(from, to),
-  remove: (path) => rm(path, { force: true }),
-  async syncDirectory(directory) {
-    if (process.platform === "win32") return; // Windows cannot open a directory, and journals its entries itself.
-    const handle = await openHandle(directory, "r");
-    try {
-      await handle.sync();
-    } finally {
-      await handle.close();
-    }
-  },
+  rename: renameFile,
+  remove: removeFile,
+  syncDirectory,
   async identity(path) {
     try {
       const { dev, ino } = await stat(path, { bigint: true });
@@ -158,10 +151,7 @@ export function systemCode(error: unknown): string | undefined {
 
 /** True if the disk or the user's quota is full. LMDB reports numbers, Node.js reports names. */
 export function isNoSpace(error: unknown): boolean {
-  const code = (error as { code?: unknown } | null)?.code;
-  return (
-    code === "ENOSPC" || code === "EDQUOT" || code === osConstants.errno.ENOSPC || code === osConstants.errno.EDQUOT
-  );
+  return NO_SPACE_CODES.includes((error as { code?: unknown } | null)?.code);
 }
 
 /** True for a device error. LMDB also reports it when a write was cut short. */
