@@ -12,6 +12,7 @@ import { pathToFileURL } from "node:url";
 import { Worker } from "node:worker_threads";
 import { afterEach, describe, expect, test } from "vitest";
 import { LOCK_FILE, lockDirectory, lockHolder } from "../../../shared/process/directory-lock.ts";
+import { WINDOWS_FILE } from "../../../shared/process/kernel-lock.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { buildRelease, hasReleases, RELEASES } from "../../support/processes/release.ts";
@@ -40,10 +41,12 @@ function moduleOf(build: string): string {
 
 class Contender {
   readonly child: ChildProcess;
+  readonly system: System;
   readonly #lines: AsyncIterator<string, undefined>;
   readonly #ended: Promise<unknown>;
 
   constructor(system: System, build = ROOT) {
+    this.system = system;
     const args = [path.join(import.meta.dirname, "lock-contender.mjs"), moduleOf(build), system];
     const env = { ...process.env, TMPDIR: directoryOf("tmp") };
     this.child = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "inherit", "ipc"] });
@@ -101,7 +104,7 @@ async function race(all: readonly Contender[], directory: string, prepare: (roun
     await prepare(round);
     const answers = await Promise.all(all.map((contender) => contender.ask("lock", directory)));
     expect(answers.toSorted(), `round ${round}`).toEqual(["locked", ...all.slice(1).map(() => REFUSED)]);
-    expect(fs.readdirSync(directory)).toEqual([LOCK_FILE]);
+    expect(fs.readdirSync(directory)).toEqual([all[0]?.system === "Windows" ? WINDOWS_FILE : LOCK_FILE]);
     await all[answers.indexOf("locked")]?.ask("release");
   }
 }
@@ -121,7 +124,7 @@ describe.each([...UNIX, "Windows"] as const)("%s", (system) => {
     expect(await second.ask("holder", directory)).toBe("holder undefined");
     expect(await second.ask("lock", directory)).toBe("locked");
     expect(await second.ask("release")).toBe("released");
-    expect(fs.readdirSync(directory)).toEqual(isUnix ? [] : [LOCK_FILE]);
+    expect(fs.readdirSync(directory)).toEqual(isUnix ? [] : [WINDOWS_FILE]);
     expect(fs.readdirSync(directoryOf("tmp"))).toEqual([]);
     expect(await second.ask("lock", directory)).toBe("locked");
   });

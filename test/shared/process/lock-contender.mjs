@@ -2,57 +2,19 @@
 //
 // Arguments: the URL of a built directory-lock.js, and the system to imitate on Linux. Each call
 // that the lock makes to the system is a step, before which the process can pause, stop or die.
-import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
+import { imitateMacOS, imitateMacSockets, imitateWindows, wrap } from "../../systems/imitations.mjs";
 
 const [module, system] = process.argv.slice(2);
 const PAUSE_MS_MAX = 3;
-
-/** Calls `around` with the original function and its arguments. */
-function wrap(owner, name, around) {
-  const original = owner[name];
-  owner[name] = function (...args) {
-    return around(original.bind(this), ...args);
-  };
-}
 
 /** Abstract sockets belong to a network namespace. */
 function imitateContainer() {
   const own = (path) => (path.startsWith("\0") ? `${path}-${process.pid}` : path);
   wrap(net.Server.prototype, "listen", (listen, where, done) => listen({ ...where, path: own(where.path) }, done));
   wrap(net, "connect", (connect, path) => connect(own(path)));
-}
-
-/** Linux ignores the flag. `flock` locks the open file that it shares with this process. */
-function imitateExclusiveOpen(flag, code) {
-  wrap(fs, "openSync", (open, path, flags, ...rest) => {
-    if (typeof flags !== "number" || (flags & flag) === 0) return open(path, flags, ...rest);
-    const descriptor = open(path, flags & ~flag);
-    const { status, error } = spawnSync("flock", ["--nonblock", "0"], { stdio: [descriptor, "ignore", "inherit"] });
-    if (error) throw error;
-    if (status === 0) return descriptor;
-    fs.closeSync(descriptor);
-    throw Object.assign(new Error(code), { code });
-  });
-}
-
-function imitateMacSockets() {
-  Object.defineProperty(process, "platform", { value: "darwin" });
-  wrap(net, "connect", (connect, path) =>
-    connect(path).on("error", (error) => {
-      if (error.code === "EAGAIN") error.code = "ECONNREFUSED"; // the backlog is full
-    }),
-  );
-}
-
-function imitateWindows() {
-  Object.defineProperty(process, "platform", { value: "win32" });
-  imitateExclusiveOpen(0x1000_0000, "EBUSY");
-  wrap(net.Server.prototype, "listen", () => {
-    throw new Error("a server can only listen on a named pipe");
-  });
 }
 
 /** The methods behind a Unix socket. Only there are `bind` and `listen` two calls. */
@@ -65,8 +27,8 @@ function pipePrototype() {
 
 const pipe = pipePrototype();
 if (system === "containers") imitateContainer();
-if (system.startsWith("macOS")) imitateMacSockets();
-if (system === "macOS") imitateExclusiveOpen(0x20, "EAGAIN");
+if (system === "macOS without flock") imitateMacSockets();
+if (system === "macOS") imitateMacOS();
 if (system === "Windows") imitateWindows();
 
 /** @type {{ signal: string, step: number } | undefined} */
