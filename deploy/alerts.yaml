@@ -28,6 +28,16 @@ groups:
         annotations:
           summary: Storage node {{ $labels.node }} does not answer.
           action: Start it again with its data, or remove it with removenode.
+      - alert: HoldfastMemberWithoutPod
+        # Only in Kubernetes, where the id of a node is the name of its pod.
+        expr: >-
+          kv_node_up{pod!="", node=~"holdfast-node-.+"} == 0 and kv_node_slots > 0
+          unless on (cluster, namespace, node) label_replace(up{job="holdfast"}, "node", "$1", "pod", "(.+)")
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Storage node {{ $labels.node }} holds data, but has no running pod. If it was scaled away, the disruption budget does not count it.
+          action: Drain no machine, and do not update. If the pod is pending, make room for it. If it is gone, scale the StatefulSet up again, or run removenode.
       - alert: HoldfastUnderReplicated
         expr: kv_slots_under_replicated > 0 and kv_rebalance_operations == 0
         for: 10m

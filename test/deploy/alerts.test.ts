@@ -63,6 +63,16 @@ const OTHER: Series = Object.fromEntries(
   }),
 );
 
+/** A node in Kubernetes that does not answer. The label `pod` is that of the leader. */
+const downInKubernetes = (slots: number): Series => ({
+  'kv_node_up{namespace="a",pod="holdfast-coordinator-0",node="holdfast-node-3"}': always(0),
+  'kv_node_slots{namespace="a",pod="holdfast-coordinator-0",node="holdfast-node-3"}': always(slots),
+});
+const podIn = (namespace: string): Series => ({
+  [`kv_leader{namespace="${namespace}"}`]: always(1),
+  [`up{job="holdfast",namespace="${namespace}",pod="holdfast-node-3"}`]: always(1),
+});
+
 /** What differs from a healthy cluster when the alert has to fire. */
 const CAUSES: Readonly<Record<string, readonly Series[]>> = {
   HoldfastNotScraped: [{ 'up{job="holdfast",instance="n1"}': always(0) }],
@@ -71,6 +81,7 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
     { 'kv_leader{instance="c1"}': "_x200", 'kv_leader{instance="c2"}': "_x200" },
   ],
   HoldfastNodeDown: [{ 'kv_node_up{node="A"}': always(0) }],
+  HoldfastMemberWithoutPod: [downInKubernetes(7), { ...downInKubernetes(7), ...podIn("b") }],
   HoldfastUnderReplicated: [{ kv_slots_under_replicated: always(7) }],
   HoldfastZoneNeeded: [{ 'kv_zone_slots_stopped{zone="eu-1a"}': always(7) }],
   HoldfastVotersMissing: [{ kv_voters_answering: always(2) }],
@@ -92,6 +103,9 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
   HoldfastCertificateExpires: [{ [expiry("c1")]: always(14 * DAY_S), [expiry("n1")]: always(14 * DAY_S) }],
   HoldfastDiskNearlyFull: [{ kv_disk_free_bytes: always(9) }],
 };
+
+/** Alerts that give the reason for another one. */
+const ALSO_FIRING: Readonly<Record<string, readonly string[]>> = { HoldfastMemberWithoutPod: ["HoldfastNodeDown"] };
 
 const promtool = (...args: readonly string[]): { readonly status: number | null; readonly said: string } => {
   const { status, stdout, stderr } = spawnSync("promtool", args, { encoding: "utf8" });
@@ -138,7 +152,7 @@ describe.skipIf(!isInstalled)("promtool (skipped without Debian's package `prome
 
   test("each alert fires for its cause, and no other alert does", () => {
     const cases = Object.entries(CAUSES).flatMap(([alert, causes]) =>
-      causes.map((series) => ({ series, firing: [alert] })),
+      causes.map((series) => ({ series, firing: [alert, ...(ALSO_FIRING[alert] ?? [])] })),
     );
     expect(complaints(cases)).toBe("");
   });
@@ -149,6 +163,11 @@ describe.skipIf(!isInstalled)("promtool (skipped without Debian's package `prome
     const cases = [{}, copying, store].map((series) => ({ series, firing: [] }));
     expect(complaints(cases)).toBe("");
     expect(complaints([{ series: {}, firing: ["HoldfastNoLeader"] }])).toContain("FAILED");
+  });
+
+  test("a node that has a pod, or no data, is only down", () => {
+    const cases = [{ ...downInKubernetes(7), ...podIn("a") }, downInKubernetes(0)];
+    expect(complaints(cases.map((series) => ({ series, firing: ["HoldfastNodeDown"] })))).toBe("");
   });
 
   test("the configuration of Prometheus is valid, and so are the texts of the alerts", () => {
