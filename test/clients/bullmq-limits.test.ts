@@ -43,10 +43,11 @@ async function largeKeys(name: string): Promise<readonly string[]> {
 }
 
 test.each([20, 25])("%i due jobs start although they exceed a transaction together", async (count) => {
+  const opts = { ...DUE, note: "x".repeat(120 * KIB) };
   const { queue, take } = start(`due${count}`);
   await queue.add("running", {});
   const running = await take();
-  await queue.addBulk(Array.from({ length: count }, () => ({ name: "due", data: "x".repeat(14_000), opts: DUE })));
+  await queue.addBulk(Array.from({ length: count }, () => ({ name: "due", data: "x".repeat(14_000), opts })));
   expect(await running.moveToCompleted("done", TOKEN)).toMatchObject([{ name: "due" }, expect.any(String), 0, 0]);
   expect(await queue.getJobCounts("waiting", "delayed")).toEqual({ waiting: count - 1, delayed: 0 });
 });
@@ -57,13 +58,13 @@ test("a child and its parent at every limit can fail, be retried and complete", 
   const opts = { attempts: 2, ignoreDependencyOnFailure: true };
   const { job, children } = await flows.add({ ...node, name: "parent", children: [{ ...node, name: "child", opts }] });
   const child = children?.[0]?.job as Job;
-  for (const each of [job, child]) await each.updateProgress("x".repeat(100 * KIB));
+  for (const each of [job, child]) await each.updateProgress('"'.repeat(127 * KIB));
   await child.log("x".repeat(1_000 * KIB));
 
   const error = new Error("\u0001".repeat(10_000));
   await (await take()).moveToFailed(error, TOKEN, true);
   expect(await (await take()).moveToFailed(error, TOKEN, true)).toMatchObject([{ name: "parent" }, job.id, 0, 0]);
-  expect((await queue.getJob(child.id as string))?.failedReason).toMatch(/^.{100,}…$/);
+  expect((await queue.getJob(child.id as string))?.failedReason).toBe(error.message);
   await child.retry();
   await (await take()).moveToCompleted("y".repeat(16_000), TOKEN);
   expect(Object.values(await job.getChildrenValues())).toEqual(["y".repeat(16_000)]);
@@ -73,8 +74,8 @@ test("a child and its parent at every limit can fail, be retried and complete", 
 
 test("a name, options or progress beyond the limit are refused, and change nothing", async () => {
   const { queue } = start("refused");
-  const long = "日".repeat(67 * KIB);
-  const message = "at most 200 KiB together";
+  const long = "日".repeat(86 * KIB);
+  const message = "at most 256 KiB together";
   const job = await queue.add("job", {});
   await expect(queue.add(long, {})).rejects.toThrow(message);
   await expect(queue.upsertJobScheduler("s", { every: HOUR_MS }, { name: long })).rejects.toThrow(message);
@@ -83,22 +84,56 @@ test("a name, options or progress beyond the limit are refused, and change nothi
   expect(await queue.getJobs()).toMatchObject([{ name: "job", progress: 0 }]);
 });
 
-test("a job outside of flows can fail and complete with twice as large options", async () => {
-  const { queue, take } = start("wide");
-  const opts = { attempts: 2, note: "x".repeat(199 * KIB) };
-  await queue.add("job", "x".repeat(16_000), opts);
+test.each([255, 1_023])("a job from a transaction, with %i KiB of data, can fail and complete", async (kib) => {
+  const { queue, take } = start(`wide${kib}`);
+  const data = { text: "x".repeat(kib * KIB), list: [null, 1e21] };
+  const atomic = kv.atomic();
+  addJob(atomic, queue, "job", data, { attempts: 2, note: "x".repeat(255 * KIB) });
+  await atomic.commit();
   await (await take()).moveToFailed(new Error("\u0001".repeat(10_000)), TOKEN, false);
   const job = await take();
+  expect(job.data).toEqual(data);
   await job.updateProgress(50);
   await job.moveToCompleted("y".repeat(16_000), TOKEN);
   expect(await job.getState()).toBe("completed");
+  await job.remove();
+  await expect.poll(() => largeKeys(queue.name), { timeout: 30_000 }).toEqual([]);
+});
+
+test("concurrent adds share commits of at most 256 KiB", async () => {
+  const { queue } = start("batches");
+  await queue.addBulk(Array.from({ length: 60 }, () => ({ name: "job", data: "x".repeat(15 * KIB) })));
+  const jobsByCommit = new Map<string, number>();
+  for await (const { version } of kv.scan({ prefix: "bull:batches~job/", values: true }))
+    jobsByCommit.set(version, (jobsByCommit.get(version) ?? 0) + 1);
+  expect(Math.max(...jobsByCommit.values())).toSatisfy((jobs: number) => jobs > 1 && jobs * 15 <= 256);
+});
+
+test("the next block of ids is reserved before an add needs it", async () => {
+  const { queue } = start("blocks");
+  const add = (count: number) => queue.addBulk(Array.from({ length: count }, () => ({ name: "job", data: {} })));
+  await add(400);
+  await expect.poll(() => kv.get("bull:blocks~ids/1000"), { timeout: 30_000 }).not.toBeNull();
+  expect((await add(200)).map(({ id }) => Number(id))).toEqual(Array.from({ length: 200 }, (_, at) => 401 + at));
+});
+
+test("the job of a scheduler whose large data is gone does not run", async () => {
+  const { queue, take } = start("bereft");
+  await queue.upsertJobScheduler("s", { every: HOUR_MS }, { data: "x".repeat(200 * KIB) });
+  const template = (await kv.get("bull:bereft~scheduler/s"))?.json<{ largeData: string }>();
+  await kv.delete(`bull:bereft~large/${template?.largeData}`);
+  await (await take()).moveToCompleted("done", TOKEN, false);
+  const [next] = await queue.getDelayed();
+  expect(next?.data).toBeNull();
+  await next?.promote();
+  expect(await take()).toBeUndefined();
 });
 
 test.each([
   ["long ids", { jobId: "p".repeat(600) }, { jobId: "c".repeat(600) }, "its parent's is 201 bytes too long"],
   ["an id that grows when it is escaped", { jobId: "日".repeat(120) }, {}, "bytes too long"],
-  ["a large parent", { note: "x".repeat(102 * KIB) }, {}, "in a flow have at most 101 KiB"],
-  ["a large child", {}, { note: "x".repeat(102 * KIB) }, "in a flow have at most 101 KiB"],
+  ["a large parent", { note: "x".repeat(257 * KIB) }, {}, "have at most 256 KiB"],
+  ["a large child", {}, { note: "x".repeat(257 * KIB) }, "have at most 256 KiB"],
 ])("a flow with %s is refused, and leaves nothing", async (_what, opts: object, childOpts: object, message) => {
   const { queue } = start("ids");
   const node = { name: "job", queueName: "ids" };

@@ -92,7 +92,11 @@ function errorOf(reason: values.Text, isFinal: boolean): Error {
 
 const take = ({ worker }: Context): Promise<Bull.Job | undefined> => worker().getNextJob(TOKEN, { block: false });
 const completion = fc.record({ result: payload, fetchNext: fc.boolean() });
-const failure = fc.record({ reason: text(3_000, 7_000), isFinal: one(false, false, true), fetchNext: fc.boolean() });
+const failure = fc.record({
+  reason: text(3_000, 7_000, 10_000),
+  isFinal: one(false, false, true),
+  fetchNext: fc.boolean(),
+});
 const newJob = (opts: fc.Arbitrary<Options>): fc.Arbitrary<{ data: values.Text; opts: Options }> =>
   fc.record({ data: payload, opts });
 
@@ -130,7 +134,7 @@ export const CALLS = {
     fc.array(newJob(values.jobOptions), { maxLength: 4 }),
     ({ queue }, jobs) => queue.addBulk(jobs.map(({ data, opts }) => ({ name: "job", data: textOf(data), opts }))),
   ),
-  /** More jobs, and more bytes, than fit into a transaction. The last one has to start first. */
+  /** More jobs, and more bytes, than fit into a batch. The last one has to start first. */
   addMany: call(
     { topic: "jobs", weight: 1 },
     fc.record({
@@ -277,7 +281,7 @@ export const CALLS = {
   ),
   updateProgress: call(
     { topic: "details", weight: 3, states: any },
-    fc.oneof(text(5_000, 10_000), one<unknown>(50, 0, false, null, { done: null })),
+    fc.oneof(text(5_000, 10_000, 25_000), one<unknown>(50, 0, false, null, { done: null })),
     ({ queue, id }, progress) =>
       queue.updateJobProgress(id, Array.isArray(progress) ? textOf(progress as never) : (progress as number)),
   ),

@@ -40,8 +40,8 @@ export function text(...lengths: number[]): fc.Arbitrary<Text> {
   );
 }
 
-/** Around the size from which a value gets a key of its own, and that of a transaction. */
-export const payload = text(2_700, 5_400, 8_100, 14_000, 16_380, 16_384, 45_000, 140_000);
+/** Around the size from which a value gets a key of its own, and that of a batch. */
+export const payload = text(2_700, 5_400, 8_100, 14_000, 16_380, 16_384, 45_000, 140_000, 170_000);
 
 export const delay = one<unknown>(1, STRIDE_MS, 2 * STRIDE_MS, 15, 0, 1e4 * STRIDE_MS, String(STRIDE_MS), -5);
 export const priority = one(1, 2, 2, 0, 2 ** 21 - 1);
@@ -70,6 +70,8 @@ const COMMON = {
   keepLogs: rarely(8, one<unknown>(1, 2, "2", null)),
   stackTraceLimit: rarely(12, one(0, 1)),
   sizeLimit: rarely(30, one<unknown>(10, "6000", null)),
+  // With the largest progress, this is close to the limit for both.
+  note: rarely(30, one("x".repeat(110_000))),
 };
 const DELAYED = { ...COMMON, delay: rarely(3, fc.oneof(delay, delay, delay, one(null))) };
 

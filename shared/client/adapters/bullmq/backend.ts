@@ -19,10 +19,10 @@ import { finishAndClaim, leaveAndClaim } from "./operations/fetch-next.ts";
 import { promoteBacklog } from "./operations/promote.ts";
 import { type NewJob, storeLarge } from "./operations/jobs.ts";
 import { checkDetails, checkJobId, checkRelatedKeys, failureFields, shortReason } from "./store/limits.ts";
-import { readJob } from "./operations/list.ts";
+import { readData, withData } from "./operations/list.ts";
 import { addLog, clearLogs } from "./operations/logs.ts";
 import { type JobJson, type JobOptions, largeKey, type Progress, timePlace, waitPlace } from "./store/schema.ts";
-import { MISSING_LARGE, type QueueRegistry, type QueueState } from "./store/queue-state.ts";
+import { type QueueRegistry, type QueueState } from "./store/queue-state.ts";
 import {
   clean,
   drain,
@@ -126,17 +126,17 @@ export class BullmqBackend extends BackendQueries {
   ): Promise<[Error | null, string | number][]> {
     const jobs = entries.map(async ({ jobData, jobId, parentKeyOpts, prefix, queueName }): Promise<FlowJob> => {
       const queue = this.#registry.queue(`${prefix}:${queueName}`);
-      const job = await this.#newJob(queue, jobData, jobId, Boolean(parentKeyOpts.addToWaitingChildren));
+      const job = await this.#newJob(queue, jobData, jobId);
       return { ...job, queueKey: queue.key, ...(parentKeyOpts.addToWaitingChildren && { hasChildren: true }) };
     });
     const ids = await addFlow(this.queue, await Promise.all(jobs));
     return ids.map((id) => [null, id]);
   }
 
-  async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined, hasChildren = false): Promise<NewJob> {
+  async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined): Promise<NewJob> {
     if (jobId) checkJobId(queue, jobId);
     checkRelatedKeys(queue, jobId || LONGEST_NUMBER, job);
-    checkDetails(job, hasChildren);
+    checkDetails(job);
     const largeData = await storeLarge(queue, job.data);
     const stamped = typeof job.timestamp === "number" ? job : { ...job, timestamp: numberOf(job.timestamp) };
     const stored = largeData === undefined ? { job: stamped } : { job: { ...stamped, data: "" }, largeData };
@@ -165,8 +165,9 @@ export class BullmqBackend extends BackendQueries {
     // The worker compares these times with its own clock, such as to decide when to extend a lock.
     const { clock } = this.queue;
     if (id === undefined || !record) return [null, 0, limitMs, nextAtMs && clock.toLocal(nextAtMs)];
-    const job = await readJob(this.queue, id, record);
-    if (record.largeData !== undefined && job.data === MISSING_LARGE) {
+    const data = await readData(this.queue, record);
+    const job = await withData(this.queue, id, record, data);
+    if (data === undefined && record.largeData !== undefined) {
       // A restore may still bring the data back, so the job stalls once before the worker fails it.
       if (job.stalledCounter === 0) return [null, 0, 0, 0];
       job.deferredFailure ??= "the job's data was deleted";
@@ -349,7 +350,7 @@ export class BullmqBackend extends BackendQueries {
     await this.queue.run(async (tx) => {
       await updateJob(tx, this.queue, id, "updateProgress", (record) => {
         const job = { ...record.job, progress };
-        checkDetails(job, record.hasChildren);
+        checkDetails(job);
         return { ...record, job };
       });
       tx.event(this.queue.key, "progress", { jobId: id, data: JSON.stringify(progress) });

@@ -125,7 +125,7 @@ export class Listener implements EventSink {
   async #withResult(fields: Fields): Promise<Fields> {
     const { large, ...rest } = fields;
     if (large === undefined) return fields;
-    return { ...rest, returnvalue: await this.#queue.getLarge(large) };
+    return { ...rest, returnvalue: (await this.#queue.getLarge(large)) ?? "null" };
   }
 }
 

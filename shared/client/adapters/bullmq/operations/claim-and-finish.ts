@@ -12,7 +12,7 @@ import { childEnded } from "./flows.ts";
 import { deleteJob } from "./jobs.ts";
 import { numberOf } from "../options.ts";
 import { promoteBacklog, promoteFew } from "./promote.ts";
-import { fitted, unlessTooLarge } from "../store/limits.ts";
+import { unlessTooLarge } from "../store/limits.ts";
 import {
   type Child,
   childrenPrefix,
@@ -295,7 +295,7 @@ export async function finishJob(tx: Tx, queue: QueueState, finish: Finish): Prom
     job[result] = finish.largeResult === undefined ? value : "";
     if (state === "failed") delete job.deferredFailure;
     const finished = { ...withResult, place: timePlace(state, id, tx.nowMs), job };
-    await moveJob(tx, queue, id, record.place, fitted(finished));
+    await moveJob(tx, queue, id, record.place, finished);
   } else await deleteJob(tx, queue, id, withResult);
   tx.event(queue.key, state, {
     jobId: id,
@@ -315,7 +315,7 @@ export async function moveFromActive(
   place: string,
   fields: Partial<JobJson>,
 ): Promise<void> {
-  await moveJob(tx, queue, id, record.place, fitted({ ...record, place, job: { ...record.job, ...fields } }));
+  await moveJob(tx, queue, id, record.place, { ...record, place, job: { ...record.job, ...fields } });
   emitState(tx, queue, id, place, "active");
 }
 

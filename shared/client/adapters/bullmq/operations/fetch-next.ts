@@ -5,9 +5,9 @@
 import { type Claimed, type Claimer, claimJob, claimNext, type Finish, finishJob } from "./claim-and-finish.ts";
 import { emitDrained } from "./drained.ts";
 import { countFinished } from "./metrics.ts";
-import { REASON_CHARS_MIN, shortReason, unlessTooLarge } from "../store/limits.ts";
+import { unlessTooLarge } from "../store/limits.ts";
 import type { QueueState } from "../store/queue-state.ts";
-import { type JobRecord, largeName } from "../store/schema.ts";
+import type { JobRecord } from "../store/schema.ts";
 import type { Tx } from "../store/transaction.ts";
 
 interface Left {
@@ -25,28 +25,15 @@ export async function finishAndClaim(
   claimer: Claimer | undefined,
   pointsMax: number,
 ): Promise<Left> {
-  const attempt = (ending: Finish): Promise<Left> => {
-    const leave = async (tx: Tx): Promise<JobRecord> => {
-      const record = await finishJob(tx, queue, ending);
-      if (pointsMax > 0) await countFinished(tx, queue, ending.state, pointsMax);
-      if (!claimer) await emitDrained(tx, queue);
-      return record;
-    };
-    return leaveAndClaim(queue, claimer, leave);
-  };
-  const left = (await unlessTooLarge(attempt(finish))) ?? (await attempt(await smallest(queue, finish)));
+  const left = await leaveAndClaim(queue, claimer, async (tx) => {
+    const record = await finishJob(tx, queue, finish);
+    if (pointsMax > 0) await countFinished(tx, queue, finish.state, pointsMax);
+    if (!claimer) await emitDrained(tx, queue);
+    return record;
+  });
   // The job's id is free again, and a new job with that id must not meet the old one's keys.
   if (!finish.isKept && (left.record.hasLogs || left.record.hasChildren)) await queue.swept();
   return left;
-}
-
-/** The value is stored three times: in the job, in its event and in its parent. */
-async function smallest(queue: QueueState, finish: Finish): Promise<Finish> {
-  if (finish.state === "failed") return { ...finish, value: shortReason(finish.value, REASON_CHARS_MIN) };
-  if (finish.largeResult !== undefined) return finish;
-  const largeResult = largeName(queue.registry.process);
-  await queue.putLarge(largeResult, finish.value);
-  return { ...finish, largeResult };
 }
 
 /** @param leave Moves the job out of the active state, and returns its record from before. */

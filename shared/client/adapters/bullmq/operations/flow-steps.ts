@@ -10,6 +10,7 @@
 
 import { KvError } from "../../../../errors.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
+import { isTooLarge } from "../../../../protocol/atomic.ts";
 import { isTransient } from "../../../requests/retry-transient.ts";
 import { undefinedIfForbidden } from "../store/connection.ts";
 import type { QueueState } from "../store/queue-state.ts";
@@ -132,7 +133,7 @@ async function* applySteps(flow: Flow, steps?: number): AsyncGenerator<Progress>
       });
     } catch (error) {
       // A job's parent and its duplicate count, too, and their sizes are only known here.
-      if (!(error instanceof KvError) || error.code !== "TOO_LARGE" || most === 1) throw error;
+      if (!isTooLarge(error) || most === 1) throw error;
       most = Math.ceil(most / 2);
       continue;
     }

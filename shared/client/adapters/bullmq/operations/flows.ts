@@ -32,7 +32,8 @@ export interface Result {
 async function forParent(queue: QueueState, parents: QueueState, result: Result): Promise<Omit<Outcome, "state">> {
   if (result.largeResult === undefined) return { value: result.value };
   const largeResult = `${result.largeResult}-parent`;
-  await parents.putLarge(largeResult, await queue.getLarge(result.largeResult));
+  const text = await queue.getLarge(result.largeResult);
+  if (text !== undefined) await parents.putLarge(largeResult, text);
   return { largeResult };
 }
 

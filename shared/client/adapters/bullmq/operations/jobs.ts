@@ -3,13 +3,14 @@
 import { merged } from "../../../../merged.ts";
 import { attachToParent, detachFromParent, type Ready, wakeParent } from "./flows.ts";
 import { numberOf, withoutNulls } from "../options.ts";
-import { checkDetails, isLarge } from "../store/limits.ts";
+import { checkDetails, isLarge, storedBytes } from "../store/limits.ts";
 import {
   EVENT_TTL_MS,
   type EventRecord,
   type JobJson,
   type JobRecord,
   keyPrefix,
+  largeKey,
   largeName,
   nextOrder,
   stateOf,
@@ -23,6 +24,9 @@ import type { Tx } from "../store/transaction.ts";
 
 /** Fields that a new job does not need. */
 const NOT_STORED: ReadonlySet<string> = new Set(["id", "returnvalue", "failedReason", "stacktrace"]);
+
+/** Within an application's transaction, keys are scarce. Only larger data takes one more. */
+const INLINE_BYTES_MAX = 256 * 1024;
 
 export interface NewJob {
   readonly id: string;
@@ -57,9 +61,10 @@ export function newJobKeys(
   queueKey: string,
   id: string,
   job: JobJson,
-): readonly [key: string, value: unknown, ttlMs?: number][] {
+): readonly (readonly [key: string, value: unknown, ttlMs?: number])[] {
   checkDetails(job);
-  const record = newRecord({ id, job });
+  const largeData = storedBytes(job.data) > INLINE_BYTES_MAX ? largeName(id) : undefined;
+  const record = newRecord(largeData === undefined ? { id, job } : { id, job: { ...job, data: "" }, largeData });
   const events = [
     { event: "added", jobId: id, name: job.name },
     stateOf(record.place) === "delayed"
@@ -70,6 +75,7 @@ export function newJobKeys(
   return [
     [`${start}job/${id}`, record],
     [start + record.place, ""],
+    ...(largeData === undefined ? [] : [[start + largeKey(largeData), JSON.parse(job.data) as unknown] as const]),
     [`${start}event/${nextOrder()}/${id}`, { events, put: [record.place] } satisfies EventRecord, EVENT_TTL_MS],
   ];
 }

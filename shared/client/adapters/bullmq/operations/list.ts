@@ -78,11 +78,25 @@ const DEFAULTS = {
 
 /** Converts a record to BullMQ's job, with its defaults and large values. */
 export async function readJob(queue: QueueState, id: string, record: JobRecord): Promise<WholeJob> {
-  const { job, largeData, largeResult } = record;
+  return await withData(queue, id, record, await readData(queue, record));
+}
+
+/** Undefined if it is large, and its key is gone. */
+export async function readData(queue: QueueState, { job, largeData }: JobRecord): Promise<string | undefined> {
+  return largeData === undefined ? job.data : await queue.getLarge(largeData);
+}
+
+/** The same as `readJob`, for a caller that has read the data. */
+export async function withData(
+  queue: QueueState,
+  id: string,
+  { job, largeData, largeResult }: JobRecord,
+  data: string | undefined,
+): Promise<WholeJob> {
   const whole = merged(DEFAULTS, job) as WholeJob;
   whole.id = id;
-  if (largeData !== undefined) whole.data = await queue.getLarge(largeData);
-  if (largeResult !== undefined) whole.returnvalue = await queue.getLarge(largeResult);
+  if (largeData !== undefined) whole.data = data ?? "null";
+  if (largeResult !== undefined) whole.returnvalue = (await queue.getLarge(largeResult)) ?? "null";
   return whole;
 }
 
@@ -97,7 +111,7 @@ export async function listChildren(
     const outcomes: [string, Outcome][] = [];
     for (const outcome of outcomesOf(await queue.get<Child>(key))) {
       const name = withValues ? outcome.largeResult : undefined;
-      const whole = name === undefined ? outcome : { ...outcome, value: await queue.getLarge(name) };
+      const whole = name === undefined ? outcome : { ...outcome, value: (await queue.getLarge(name)) ?? "null" };
       outcomes.push([key.slice(prefix.length), whole]);
     }
     return outcomes;

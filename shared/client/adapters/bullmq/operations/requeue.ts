@@ -5,7 +5,6 @@ import { jobError } from "../errors.ts";
 import { reattachToParent } from "./flows.ts";
 import { numberOf } from "../options.ts";
 import { promoteJob } from "./promote.ts";
-import { fitted } from "../store/limits.ts";
 import {
   idOf,
   type JobJson,
@@ -138,7 +137,7 @@ export async function updateJob(
 ): Promise<void> {
   const record = await findJob(tx, queue, id);
   if (!record) throw jobError("jobMissing", id, command);
-  tx.put(jobKey(queue, id), fitted(change(record)));
+  tx.put(jobKey(queue, id), change(record));
 }
 
 export async function changeMeta(

@@ -185,7 +185,7 @@ export async function readScheduler(
   { next: _, largeData, ...fields }: Scheduler,
 ): Promise<Record<string, string>> {
   const texts = Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, String(value)]));
-  return largeData === undefined ? texts : { ...texts, data: await queue.getLarge(largeData) };
+  return largeData === undefined ? texts : { ...texts, data: (await queue.getLarge(largeData)) ?? "null" };
 }
 
 export async function removeScheduler(tx: Tx, queue: QueueState, id: string): Promise<boolean> {
@@ -220,7 +220,8 @@ async function addNext(
   const id = jobIdOf(schedulerId, next);
   const delay = Math.max(0, next - tx.nowMs);
   const isSeparate = largeData !== undefined || isLarge(data);
-  if (isSeparate) await queue.putLarge(copy, largeData === undefined ? data : await queue.getLarge(largeData));
+  const text = largeData === undefined ? data : await queue.getLarge(largeData);
+  if (isSeparate && text !== undefined) await queue.putLarge(copy, text);
   const { deduplication } = options;
   const job: JobJson = {
     name,

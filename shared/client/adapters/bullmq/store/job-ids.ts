@@ -12,6 +12,8 @@ import type { Connection } from "./connection.ts";
 import { QUORUM, type VersionedCache, type Tx } from "./transaction.ts";
 
 const BLOCK_IDS = 500;
+/** With so many ids left, the next block is reserved. That takes three requests, which no add waits for. */
+const AHEAD_IDS = 200;
 /** Afterwards, the process takes another block. */
 const LEASE_MS = 24 * 3_600_000;
 /** Other ids sort between the numbers of a block. With so many, the block is not worth a scan. */
@@ -31,7 +33,9 @@ export class JobIds {
   readonly #queue: Queue;
   #next = 1;
   #last = 0;
-  #reserving: Promise<void> | undefined;
+  #advancing: Promise<void> | undefined;
+  /** The last id of the next block. */
+  #ahead: Promise<number> | undefined;
 
   constructor(queue: Queue) {
     this.#queue = queue;
@@ -39,8 +43,12 @@ export class JobIds {
 
   async next(): Promise<string> {
     while (this.#next > this.#last) {
-      this.#reserving ??= this.#reserve().finally(() => (this.#reserving = undefined));
-      await this.#reserving;
+      this.#advancing ??= this.#advance().finally(() => (this.#advancing = undefined));
+      await this.#advancing;
+    }
+    if (this.#last - this.#next === AHEAD_IDS) {
+      this.#ahead = this.#reserve();
+      this.#ahead.catch(() => (this.#ahead = undefined)); // `#advance` tries again
     }
     return String(this.#next++);
   }
@@ -56,17 +64,20 @@ export class JobIds {
     return await this.validated(tx, await this.next());
   }
 
-  async #reserve(): Promise<void> {
+  async #advance(): Promise<void> {
+    const last = await (this.#ahead ?? this.#reserve());
+    [this.#next, this.#last, this.#ahead] = [last - BLOCK_IDS + 1, last, undefined];
+  }
+
+  /** @returns the last id of a new block */
+  async #reserve(): Promise<number> {
     const { connection } = this.#queue.registry;
     let step = BLOCK_IDS;
     for (;;) {
       // A repeated increment only skips a block.
       const { value: last } = await connection.retry((kv) => kv.increment(this.#queue.keyOf("id"), step, QUORUM));
       const first = last - BLOCK_IDS + 1;
-      if (first > this.#last && (await this.#acquire(first, last))) {
-        [this.#next, this.#last] = [first, last];
-        return;
-      }
+      if (first > this.#last && (await this.#acquire(first, last))) return last;
       // The counter was set back. Beyond this process's own ids, it is unknown by how much.
       step = Math.max(2 * step, this.#last + BLOCK_IDS - last);
     }

@@ -2,13 +2,14 @@
 // transaction is rejected or truncated up front. Otherwise the queue could accept a job that no
 // worker can ever finish.
 //
-// Sizes are bytes as stored: UTF-8, with JSON's escapes. A transaction must hold the records of a
-// job and its parent, so a record in a flow may fill a little less than half of one.
+// Sizes are bytes as stored: UTF-8, with JSON's escapes. With all its parts at their limits, a
+// record still fits into a value, and a transaction holds those of a job and its parent.
 
 import { KvError } from "../../../../errors.ts";
 import { JSON_GROWTH_MAX, KEY_BYTES_MAX } from "../../../../limits.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
-import { childrenPrefix, holderName, type JobJson, type JobRecord, keyPrefix, timePlace } from "./schema.ts";
+import { isTooLarge } from "../../../../protocol/atomic.ts";
+import { childrenPrefix, holderName, type JobJson, keyPrefix, timePlace } from "./schema.ts";
 import type { Fields } from "../options.ts";
 
 const QUEUE_BYTES_MAX = 512;
@@ -17,12 +18,8 @@ const PLACE_BYTES = timePlace("completed", "", 0).length;
 /** Job data, results and log lines of this size are written outside the transaction. */
 const LARGE_BYTES = 16 * 1024;
 /** A job's name, options and progress. */
-const DETAILS_BYTES_MAX = 200 * 1024;
-const FLOW_DETAILS_BYTES_MAX = 101 * 1024;
-const RECORD_BYTES_MAX = FLOW_DETAILS_BYTES_MAX + LARGE_BYTES + 2 * 1024;
+const DETAILS_BYTES_MAX = 256 * 1024;
 const REASON_CHARS_MAX = 10_000;
-/** For a failure that does not fit otherwise: it is stored in the job, its event and its parent. */
-export const REASON_CHARS_MIN = 200;
 const TRACES_CHARS_MAX = 30_000;
 
 /** The part of `QueueState` that counts towards the size of a key. */
@@ -67,16 +64,12 @@ function checkKeyBytes(what: string, key: string, moreBytes = 0): void {
 }
 
 /** @throws KvError TOO_LARGE */
-export function checkDetails(
-  { name, opts, progress, parent }: Pick<JobJson, "name" | "opts" | "progress" | "parent">,
-  hasChildren = false,
-): void {
+export function checkDetails({ name, opts, progress }: Pick<JobJson, "name" | "opts" | "progress">): void {
   const bytes = storedBytes([name, opts, progress]);
-  const [job, most] = parent || hasChildren ? ["job in a flow", FLOW_DETAILS_BYTES_MAX] : ["job", DETAILS_BYTES_MAX];
-  if (bytes <= most) return;
+  if (bytes <= DETAILS_BYTES_MAX) return;
   throw new KvError(
     "TOO_LARGE",
-    `the name, options and progress of a ${job} have at most ${most / 1024} KiB together, these have ` +
+    `the name, options and progress of a job have at most ${DETAILS_BYTES_MAX / 1024} KiB together, these have ` +
       `${Math.ceil(bytes / 1024)}; nothing was changed. Move large values to the job's data`,
   );
 }
@@ -94,45 +87,28 @@ export async function unlessTooLarge<Result>(running: Promise<Result>): Promise<
   try {
     return await running;
   } catch (error) {
-    if (error instanceof KvError && error.code === "TOO_LARGE") return undefined;
+    if (isTooLarge(error)) return undefined;
     throw error;
   }
 }
 
-export function shortReason(text: string, charsMax = REASON_CHARS_MAX): string {
-  return text.length > charsMax ? `${text.slice(0, charsMax - 1)}…` : text;
+export function shortReason(text: string): string {
+  return text.length > REASON_CHARS_MAX ? `${text.slice(0, REASON_CHARS_MAX - 1)}…` : text;
 }
 
 /** The fields that a worker may update after a failed attempt, truncated. */
 export function failureFields({ failedReason, stacktrace }: Fields = {}): Partial<JobJson> {
   return {
     ...(typeof failedReason === "string" && { failedReason: shortReason(failedReason) }),
-    ...(typeof stacktrace === "string" && { stacktrace: latestTraces(stacktrace, TRACES_CHARS_MAX) }),
+    ...(typeof stacktrace === "string" && { stacktrace: latestTraces(stacktrace) }),
   };
 }
 
-/** Truncates the failure details until the record is within its limit. */
-export function fitted(record: JobRecord): JobRecord {
-  let { job } = record;
-  if (job.failedReason === undefined && job.stacktrace === undefined) return record;
-  for (let chars = TRACES_CHARS_MAX / 2; storedBytes(job) > RECORD_BYTES_MAX && chars > 50; chars >>= 1) {
-    const { failedReason, stacktrace } = job;
-    job = {
-      ...job,
-      ...(failedReason !== undefined && { failedReason: shortReason(failedReason, chars) }),
-      ...(stacktrace !== undefined && { stacktrace: latestTraces(stacktrace, chars) }),
-    };
-  }
-  return { ...record, job };
-}
-
 /** @param json A list with the stack trace of each attempt */
-function latestTraces(json: string, charsMax: number): string {
-  if (json.length <= charsMax) return json;
-  const traces = (JSON.parse(json) as string[]).map((trace) =>
-    shortReason(trace, Math.min(charsMax, REASON_CHARS_MAX)),
-  );
+function latestTraces(json: string): string {
+  if (json.length <= TRACES_CHARS_MAX) return json;
+  const traces = (JSON.parse(json) as string[]).map((trace) => shortReason(trace));
   let chars = JSON.stringify(traces).length;
-  while (chars > charsMax && traces.length > 1) chars -= JSON.stringify(traces.shift()).length + 1;
+  while (chars > TRACES_CHARS_MAX && traces.length > 1) chars -= JSON.stringify(traces.shift()).length + 1;
   return JSON.stringify(traces);
 }

@@ -33,8 +33,6 @@ import { JobReservations } from "./reservations.ts";
 import { Subscription } from "./subscription.ts";
 import { QUORUM, VersionedCache, type Tx } from "./transaction.ts";
 
-/** What a large value reads as once its key is gone. No such value is that short. */
-export const MISSING_LARGE = "null";
 const PAGE_KEYS = 1_000;
 const DELETE = { ...QUORUM, found: false } as const;
 const SPREAD_MAX = 32;
@@ -251,9 +249,10 @@ export class QueueState {
     return (await (await this.registry.kv).get(this.keyOf(key), QUORUM).catch(rethrow))?.json<Value>();
   }
 
-  async getLarge(name: string): Promise<string> {
+  /** Undefined if its key is gone. */
+  async getLarge(name: string): Promise<string | undefined> {
     const entry = await this.registry.connection.retry((kv) => kv.get(this.keyOf(largeKey(name)), QUORUM));
-    return entry?.text() ?? MISSING_LARGE;
+    return entry?.text();
   }
 
   async putLarge(name: string, text: string): Promise<void> {

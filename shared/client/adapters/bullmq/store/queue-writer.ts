@@ -231,8 +231,6 @@ export class QueueWriter {
       const text = isEmpty || value === undefined ? undefined : JSON.stringify(value);
       return { key, value: text === undefined ? undefined : value, text, ttlMs };
     });
-    // The batcher splits it.
-    if (tx.batchSize > 1 && bytesOf(writes) > ATOMIC_BATCH_BYTES) throw new KvError("TOO_LARGE", "the batch is full");
     const changes = new Map<string, { events: Fields[]; put: string[]; gone: string[] }>();
     const changesOf = (queueKey: string): { events: Fields[]; put: string[]; gone: string[] } => {
       const known = changes.get(queueKey) ?? { events: [], put: [], gone: [] };
@@ -270,6 +268,8 @@ export class QueueWriter {
       atomic.put(eventKeyOf(queueKey), text, { ttlMs: EVENT_TTL_MS });
       return { queueKey, order, record, chars: text.length };
     });
+    if (tx.batchSize > 1 && bytesOf(writes, commits) > ATOMIC_BATCH_BYTES)
+      throw new KvError("TOO_LARGE", "the batch is too large"); // the batcher splits it
     for (const { queueKey } of commits) if (!this.#listed.has(queueKey)) await this.#ensureListed(queueKey);
     const firstQueue = commits[0]?.queueKey as string;
     const fence = this.#fences.keyOf(firstQueue);
@@ -342,8 +342,10 @@ async function applyAll(mutations: readonly Pending[], tx: Tx): Promise<Outcomes
   return outcomes;
 }
 
-function bytesOf(writes: readonly { readonly key: string; readonly text: string | undefined }[]): number {
-  return writes.reduce((sum, { key, text = "" }) => sum + key.length + Buffer.byteLength(text), 0);
+/** An estimate. */
+function bytesOf(writes: readonly { key: string; text: string | undefined }[], commits: readonly Commit[]): number {
+  const events = commits.reduce((sum, { chars }) => sum + chars, 0);
+  return writes.reduce((sum, { key, text = "" }) => sum + key.length + Buffer.byteLength(text), events);
 }
 
 /** The job that the transaction enqueues at this place, if it is small enough to inline. */
