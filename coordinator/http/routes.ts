@@ -28,7 +28,7 @@ export interface BodyForm {
   readonly optional?: boolean;
   /** Any JSON value is stored as it is. So it must not be missing, nor lose digits when parsed. */
   readonly exact?: boolean;
-  /** Default: enough for the largest value. */
+  /** For long texts. Default: enough for the largest value. */
   readonly bytesMax?: number;
 }
 
@@ -86,7 +86,7 @@ function registerOne(app: FastifyInstance, { method, path, query, body, forApps,
     ...(body?.optional === true && { preValidation: emptyBody }),
     ...(body?.exact === true && { preValidation: requireBody }),
     ...(body?.bytesMax !== undefined && { bodyLimit: body.bytesMax }),
-    config: { forApps, exact: body?.exact },
+    config: { forApps, exact: body?.exact, bytesMax: body?.bytesMax },
     handler: handle,
   });
 }
@@ -130,13 +130,36 @@ export function takeJson(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
   app.addContentTypeParser("application/json", { parseAs: "buffer" }, ({ routeOptions }, body, done) => {
     try {
+      const { exact, bytesMax } = routeOptions.config as Pick<BodyForm, "exact" | "bytesMax">;
+      if (bytesMax !== undefined) checkMostlyText(body as Buffer);
       const value = jsonOf(body as Buffer);
-      if ((routeOptions.config as Pick<BodyForm, "exact">).exact === true) checkExactIntegers(body.toString());
+      if (exact === true) checkExactIntegers(body.toString());
       done(null, value);
     } catch (error) {
       done(error as KvError);
     }
   });
+}
+
+/** What a long body may have outside its strings. */
+const JSON_STRUCTURE_BYTES_MAX = 1024 * 1024;
+const [SPACE, QUOTE, BACKSLASH] = [0x20, 0x22, 0x5c];
+
+/**
+ * A body of `[{},{},…]` takes twenty times its size when it is parsed.
+ * @throws KvError TOO_LARGE
+ */
+function checkMostlyText(body: Buffer): void {
+  if (body.length <= JSON_STRUCTURE_BYTES_MAX) return;
+  let structureBytes = 0;
+  for (let at = 0; at < body.length; at++) {
+    const byte = body[at] as number;
+    if (byte > SPACE) structureBytes++;
+    if (byte !== QUOTE) continue;
+    for (at++; at < body.length && body[at] !== QUOTE; at++) if (body[at] === BACKSLASH) at++;
+  }
+  if (structureBytes <= JSON_STRUCTURE_BYTES_MAX) return;
+  throw new KvError("TOO_LARGE", "the body has too many items; nothing was changed: split it");
 }
 
 /** Accepts everything else as bytes, up to `bytesMax`. */

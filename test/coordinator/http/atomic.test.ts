@@ -73,6 +73,7 @@ test.each([
     413,
     "at most 2304 KiB",
   ],
+  ["too many items to parse", { changes: [put("a"), ...Array<object>(400_000).fill({})] }, 413, "too many items"],
   ["two versions of a key", { checks: [ABSENT, { key: "a", version: "1.1" }], changes: [put("a")] }, 400, '"a"'],
   [
     "a malformed version",
