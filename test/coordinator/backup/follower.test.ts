@@ -10,6 +10,8 @@ import { backupFiles, stateAt } from "../../../coordinator/backup/folder/point-i
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
+import { commitPairs, digestOf, largestPairs } from "../../support/large-transactions.ts";
+import { longTest } from "../../support/long.ts";
 import { soon } from "../../support/soon.ts";
 
 let cluster: TestCluster;
@@ -77,6 +79,34 @@ test("a folder resumes from its last mark, and half a line of a killed process d
   expect(await keysAt(now())).toEqual(["pear", "short"]);
   expect(await keysAt(now() + 3_600_000)).toEqual(["pear"]);
   await expect(stateAt(folder, 0, 0)).rejects.toThrow("does not go back so far: it begins at 20");
+});
+
+longTest("a folder and another cluster get the largest transaction", async () => {
+  await using second = await startCluster();
+  const [other, own] = [await second.connect({ timeoutMs: 60_000 }), path.join(folder, "large")];
+  await using patient = await cluster.connect({ timeoutMs: 60_000 });
+  const pairs = largestPairs("large~", "quotes");
+  const wanted = pairs.map(([, value]) => digestOf(value));
+  const sinks = [
+    new FolderSink(own, Infinity, () => {}),
+    new ClusterSink(await second.connect({ timeoutMs: 60_000 }), () => {}),
+  ] as const;
+  const copied = async (): Promise<void> => {
+    const entries = await Promise.all(pairs.map(([key]) => other.get(key)));
+    expect(entries.map((entry) => entry && digestOf(entry.text()))).toEqual(wanted);
+  };
+  const backedUp = async (): Promise<void> => {
+    const found: string[] = [];
+    for await (const { key, value } of (await stateAt(own, now(), now())).entries())
+      if (key.startsWith("large~")) found.push(digestOf(value as string));
+    expect(found.toSorted()).toEqual(wanted.toSorted());
+  };
+  const commitLive = async (): Promise<void> => {
+    await soon(async () => expect((await other.get(FOLLOW_KEY))?.text()).toMatch(/^\d/));
+    await commitPairs(patient, pairs);
+  };
+  await Promise.all([followUntil(sinks[0], backedUp), followUntil(sinks[1], copied), commitLive()]);
+  await Promise.all(pairs.map(([key]) => kv.delete(key)));
 });
 
 test("another cluster gets every change, and one with other data is refused", async () => {

@@ -56,6 +56,21 @@ test("if too many large requests arrive, the later ones wait, and resume in orde
   expect(reports).toHaveLength(1);
 });
 
+test("a request counts with its own size, once that is known to be above the usual one", () => {
+  const { rules } = fixture();
+  const all = connections(3);
+  const [grown, announced, last] = all as [FakeConnection, FakeConnection, FakeConnection];
+  rules.received(grown, 100 * KB, false);
+  rules.received(grown, 1.5 * MB, true);
+  rules.received(announced, 3 * MB, false);
+  rules.received(last, 100 * KB, false);
+  expect(states(all)).toBe("open paused paused");
+  rules.closed(grown);
+  expect(states(all)).toBe("open open paused");
+  rules.closed(announced);
+  expect(states(all)).toBe("open open open");
+});
+
 test("a client that begins its next large request has to wait behind others", () => {
   const { rules } = fixture();
   const all = connections(3);
