@@ -7,10 +7,11 @@
 // The real leader and one real storage node run in the application's process (store.ts). Clients
 // of the same directory share them (stores.ts).
 
+import { fileURLToPath } from "node:url";
 import type { KvClient } from "../../shared/client/client.ts";
+import { attachAfter, type Stores, storesOfBundle } from "../../shared/client/embedded/load.ts";
 import { openWith } from "../../shared/client/embedded/open.ts";
 import type { OpenOptions } from "../../shared/client/embedded/options.ts";
-import { attach } from "./stores.ts";
 
 export type { OpenOptions } from "../../shared/client/embedded/options.ts";
 
@@ -21,5 +22,14 @@ export type { OpenOptions } from "../../shared/client/embedded/options.ts";
  * files or belongs to a cluster, DISK_FULL or STORE_FAILED if it cannot be read or written
  */
 export function open(directory: string, options: OpenOptions = {}): Promise<KvClient> {
-  return openWith(attach, directory, options);
+  return openWith(attachAfter(load), directory, options);
+}
+
+async function load(options: OpenOptions): Promise<Stores> {
+  const ownCopy = (): Promise<Stores> => import("./stores.ts");
+  // In a bundle, these name the bundle or are missing. Next.js keeps only the `url` of this file.
+  const [url, dirname]: unknown[] = [import.meta.url, import.meta.dirname];
+  const file = typeof url === "string" ? fileURLToPath(url) : __filename;
+  const isBundled = dirname === undefined || !/coordinator.embedded.embedded\.[jt]s$/.test(file);
+  return await (isBundled ? storesOfBundle(file, options, ownCopy) : ownCopy());
 }

@@ -4,14 +4,16 @@
 // The store exists only as ES modules, which Jest's loader cannot load. So Node's own loader does
 // that, outside any sandbox. Jest's fake timers and `resetModules` do not reach the store there.
 
-import { runInThisContext } from "node:vm";
+import path from "node:path";
 import type { KvClient } from "../client.ts";
+import { attachAfter, type Stores, storesOfBundle, storesOfPackage } from "./load.ts";
 import { openWith } from "./open.ts";
-import type { Attach, OpenOptions } from "./options.ts";
+import type { OpenOptions } from "./options.ts";
 
 export type { OpenOptions } from "./options.ts";
 
-const IMPORTER = "../../../../coordinator/embedded/import-stores.cjs";
+/** From the compiled file to the root of the package. */
+const ROOT = "../../../../../..";
 
 /**
  * Opens the store in a directory, or creates it, and returns a client like that of `connect`. The
@@ -20,11 +22,17 @@ const IMPORTER = "../../../../coordinator/embedded/import-stores.cjs";
  * files or belongs to a cluster, DISK_FULL or STORE_FAILED if it cannot be read or written
  */
 export function open(directory: string, options: OpenOptions = {}): Promise<KvClient> {
-  return openWith(attach, directory, options);
+  return openWith(attachAfter(load), directory, options);
 }
 
-const attach: Attach = async (directory, options) => {
-  const { createRequire } = (runInThisContext("process") as NodeJS.Process).getBuiltinModule("node:module");
-  const importStores = createRequire(__filename)(IMPORTER) as () => Promise<{ readonly attach: Attach }>;
-  return await (await importStores()).attach(directory, options);
-};
+async function load(options: OpenOptions): Promise<Stores> {
+  // A bundle that is an ES module has no `__filename`.
+  const file = typeof __filename === "string" ? __filename : undefined;
+  const own = file === undefined ? undefined : storesOfPackage(path.join(file, ROOT));
+  return await (own ?? storesOfBundle(file, options, ownCopy));
+}
+
+/** Only a bundler reads this `require`. */
+function ownCopy(): Promise<Stores> {
+  return (require("../../../../coordinator/embedded/import-stores.cjs") as () => Promise<Stores>)();
+}

@@ -115,9 +115,10 @@ async function makePrivate(files: FileLayer, directory: string): Promise<void> {
   const table = (await files.names(join(directory, "table"))).map((name) => join("table", name));
   for (const name of [...(await files.names(directory)).filter(isOurs), ...table]) {
     const path = join(directory, name);
-    // Some file systems refuse it, and the simulated files of tests are not on the disk.
+    // Some file systems refuse it, and the simulated files of tests are not on the disk. File
+    // watchers see even a `chmod` that changes nothing.
     await stat(path)
-      .then(({ mode }) => chmod(path, mode & 0o700))
+      .then(({ mode }) => ((mode & 0o077) === 0 ? undefined : chmod(path, mode & 0o700)))
       .catch(() => {});
   }
 }

@@ -1,0 +1,86 @@
+// `open` in a site of Next.js. A build takes long, so only one is part of every run.
+import fs from "node:fs";
+import path from "node:path";
+import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { LONG, longTest } from "../../support/long.ts";
+import { freePort } from "../../support/processes/cluster-process.ts";
+import { HAS_PACKAGES, PACKAGES } from "../packages.ts";
+import { copyPackages, elsewhere, project, run, type Server, startServer, useProject } from "./project.ts";
+
+useProject();
+
+const NEXT = "node_modules/next/dist/bin/next";
+const LINE = 'serverExternalPackages: ["holdfast"], outputFileTracingIncludes: { "/*": ["node_modules/@lmdb/**"] }';
+const ROUTE = `import { open } from "holdfast/embedded";
+export async function POST() {
+  const kv = await open(process.env.STORE, { timeoutMs: 60_000, http: Number(process.env.CONSOLE) });
+  return Response.json((await kv.increment("visits")).value);
+}`;
+
+function configure(settings: string): void {
+  fs.rmSync(path.join(project, ".next"), { recursive: true, force: true });
+  fs.writeFileSync(path.join(project, "next.config.js"), `module.exports = { ${settings} };`);
+}
+
+/** Returns a copy of the standalone folder. For the rest of the test, the project is gone. */
+async function deploy(settings: string, ...flags: string[]): Promise<string> {
+  configure(`output: "standalone", ${settings}`);
+  expect(await run(process.execPath, [NEXT, "build", ...flags], project)).not.toMatch(/warning/i);
+  const deployed = elsewhere();
+  fs.cpSync(path.join(project, ".next/standalone"), deployed, { recursive: true, verbatimSymlinks: true });
+  fs.renameSync(project, `${project}-away`);
+  onTestFinished(() => fs.renameSync(`${project}-away`, project));
+  return deployed;
+}
+
+interface Site {
+  readonly server: Server;
+  readonly visits: string;
+  readonly console: string;
+}
+
+async function serve(folder: string, args: readonly string[] = ["server.js"]): Promise<Site> {
+  const [PORT, CONSOLE] = [String(await freePort()), String(await freePort())];
+  const server = startServer(args, folder, { PORT, CONSOLE, HOSTNAME: "127.0.0.1", STORE: elsewhere() });
+  await expect.poll(() => server.printed).toContain("Ready");
+  return { server, visits: `http://127.0.0.1:${PORT}/visits`, console: `http://127.0.0.1:${CONSOLE}/console` };
+}
+
+async function expectWorks({ server, visits, console }: Site): Promise<void> {
+  const visit = async (): Promise<string> => await (await fetch(visits, { method: "POST" })).text();
+  expect([await visit(), await visit()], server.printed).toEqual(["1", "2"]);
+  for (const file of ["main.js", "uPlot.esm.js", "uPlot.min.css"])
+    expect((await fetch(`${console}/${file}`)).status, file).toBe(200);
+}
+
+async function expectAdvice({ server, visits }: Site): Promise<void> {
+  expect((await fetch(visits, { method: "POST" })).status).toBe(500);
+  await expect.poll(() => server.printed).toContain(LINE);
+}
+
+describe.skipIf(!HAS_PACKAGES)("Next.js", () => {
+  beforeAll(() => {
+    copyPackages(["next", "react", "react-dom"], PACKAGES, project);
+    fs.mkdirSync(path.join(project, "app/visits"), { recursive: true });
+    fs.writeFileSync(path.join(project, "app/visits/route.js"), ROUTE);
+  });
+
+  test.each(LONG ? ["--turbopack", "--webpack"] : ["--turbopack"])(
+    "a standalone build with %s works with the line that the error names",
+    async (bundler) => {
+      const deployed = await deploy(LINE, bundler);
+      await expectWorks(await serve(deployed));
+      fs.rmSync(path.join(deployed, "node_modules/@lmdb"), { recursive: true });
+      await expectAdvice(await serve(deployed));
+    },
+  );
+
+  longTest("a standalone build without that line names it", async () => {
+    await expectAdvice(await serve(await deploy("")));
+  });
+
+  longTest("the development server needs no configuration", async () => {
+    configure("");
+    await expectWorks(await serve(project, [NEXT, "dev", "--hostname", "127.0.0.1"]));
+  });
+});

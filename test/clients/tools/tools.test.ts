@@ -1,0 +1,125 @@
+// `open` in the bundles of esbuild and Rolldown.
+import fs from "node:fs";
+import path from "node:path";
+import { describe, expect, test } from "vitest";
+import { LONG } from "../../support/long.ts";
+import { freePort } from "../../support/processes/cluster-process.ts";
+import { HAS_PACKAGES, PACKAGES } from "../packages.ts";
+import { elsewhere, project, run, startServer, useProject } from "./project.ts";
+import { buy, type ShopPorts, shopSource } from "./shop.ts";
+
+useProject();
+
+const node = (args: readonly string[], cwd: string): Promise<string> => run(process.execPath, args, cwd);
+
+/** A new folder in the project, with these files. */
+function folderWith(files: Readonly<Record<string, string>>): string {
+  const folder = fs.mkdtempSync(path.join(project, "application-"));
+  for (const [name, text] of Object.entries(files)) {
+    fs.mkdirSync(path.dirname(path.join(folder, name)), { recursive: true });
+    fs.writeFileSync(path.join(folder, name), text);
+  }
+  return folder;
+}
+
+async function shopPorts(): Promise<ShopPorts> {
+  return { shop: await freePort(), port: await freePort(), http: await freePort() };
+}
+
+interface Bundling {
+  readonly bundler: "esbuild" | "rolldown";
+  readonly format: "esm" | "cjs";
+  readonly minify: boolean;
+  readonly external: readonly string[];
+}
+
+/** Returns the bundle's main file, relative to the folder. */
+async function bundle(
+  folder: string,
+  source: string,
+  { bundler, format, minify, external }: Bundling,
+): Promise<string> {
+  const name = format === "esm" ? "main.mjs" : "main.cjs";
+  if (bundler === "esbuild") {
+    const args = [source, "--platform=node", `--format=${format}`, ...(minify ? ["--minify"] : [])];
+    const binary = path.join(PACKAGES, `@esbuild/${process.platform}-${process.arch}/bin/esbuild`);
+    const externals = external.map((one) => `--external:${one}`);
+    const printed = await run(binary, [...args, ...externals, "--bundle", `--outfile=out/${name}`], folder);
+    expect(printed).not.toContain("WARNING");
+  } else {
+    const output = { format, minify, dir: "out", entryFileNames: name, chunkFileNames: `[name]-[hash]-${name}` };
+    const externals = external.map((one) => `/^${one}/`).join();
+    const config = `{ input: "${source}", platform: "node", external: [${externals}], output: ${JSON.stringify(output)} }`;
+    fs.writeFileSync(path.join(folder, "rolldown.config.cjs"), `module.exports = ${config};`);
+    await node([path.join(PACKAGES, "rolldown/bin/cli.mjs"), "--config", "rolldown.config.cjs"], folder);
+  }
+  return `out/${name}`;
+}
+
+const APPLICATION = fs.readFileSync(new URL("application.mjs", import.meta.url), "utf8");
+const SOURCES = {
+  "import.mjs": APPLICATION,
+  "require.cjs": APPLICATION.replaceAll(/^import (.*) from (.*);$/gm, "const $1 = require($2);"),
+};
+const WORKS = "ann\ntrue CONDITION_FAILED\n";
+const WORKS_WITH_HTTP = WORKS + "200\n".repeat(4);
+const ADVICE = /^STORE_FAILED the store cannot be loaded: .* external: \["holdfast"\] .* external: \[\/\^holdfast\/\] /;
+
+const EVERY_BUNDLE = (["esbuild", "rolldown"] as const).flatMap((bundler) =>
+  (["esm", "cjs"] as const).flatMap((format) =>
+    Object.keys(SOURCES).flatMap((source) =>
+      [false, true].flatMap((minify) =>
+        [[], ["lmdb"], ["holdfast"]].map((external) => ({ bundler, format, source, minify, external })),
+      ),
+    ),
+  ),
+);
+const SOME_BUNDLES: readonly (Bundling & { readonly source: string })[] = [
+  { bundler: "esbuild", format: "esm", source: "import.mjs", minify: true, external: [] },
+  { bundler: "esbuild", format: "cjs", source: "import.mjs", minify: false, external: ["lmdb"] },
+  { bundler: "rolldown", format: "esm", source: "require.cjs", minify: false, external: [] },
+  { bundler: "rolldown", format: "cjs", source: "require.cjs", minify: true, external: ["lmdb"] },
+];
+/** esbuild cannot turn a `require` of a built-in module into an `import`, as its manual says. */
+const needsRequire = ({ bundler, format }: Bundling): boolean => bundler === "esbuild" && format === "esm";
+
+describe.skipIf(!HAS_PACKAGES)("a bundle", () => {
+  const bundles = (LONG ? EVERY_BUNDLE : SOME_BUNDLES).filter(
+    (one) => !needsRequire(one) || one.source === "import.mjs",
+  );
+
+  test.each(bundles)("of $source by $bundler as $format, minify $minify, external $external", async (bundling) => {
+    const folder = folderWith(SOURCES);
+    const external = [...bundling.external, ...(needsRequire(bundling) ? ["bullmq"] : [])];
+    const main = await bundle(folder, bundling.source, { ...bundling, external });
+    const start = async (cwd: string, more: object = {}): Promise<string> =>
+      await node([main, JSON.stringify({ timeoutMs: 60_000, port: await freePort(), ...more })], cwd);
+    expect(await start(folder, { http: await freePort() })).toBe(WORKS_WITH_HTTP);
+    if (external.includes("holdfast")) return;
+
+    // It is deployed with only its external packages.
+    const deployed = elsewhere();
+    fs.cpSync(path.join(folder, "out"), path.join(deployed, "out"), { recursive: true });
+    fs.mkdirSync(path.join(deployed, "node_modules"));
+    for (const name of external)
+      fs.symlinkSync(path.join(project, "node_modules", name), path.join(deployed, "node_modules", name));
+    if (!external.includes("lmdb") || needsRequire(bundling)) return expect(await start(deployed)).toMatch(ADVICE);
+    expect(await start(deployed)).toBe(WORKS);
+    expect(await start(deployed, { http: await freePort() })).toMatch(ADVICE);
+  });
+
+  test.each(LONG ? (["rolldown", "esbuild"] as const) : (["rolldown"] as const))(
+    "of the shop by %s",
+    async (bundler) => {
+      const ports = await shopPorts();
+      const folder = folderWith({ "shop.mjs": shopSource(ports) });
+      const external = bundler === "esbuild" ? ["bullmq"] : [];
+      const shop = startServer(
+        [await bundle(folder, "shop.mjs", { bundler, format: "esm", minify: true, external })],
+        folder,
+      );
+      await expect.poll(() => shop.printed).toContain("listening");
+      await buy(shop, ports, "ann");
+    },
+  );
+});
