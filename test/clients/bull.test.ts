@@ -102,12 +102,12 @@ describe.skipIf(!HAS_PACKAGES)("Bull 4 (test/clients/install installs it)", () =
       await Promise.all(ids(count).map(() => queue.add({}, { delay: 60_000 })));
       await updateDelaySet(queue, Date.now() + 120_000);
     });
-    await check("data", [255 * 1024, 256 * 1024], (queue, count) => queue.add({ text: "x".repeat(count) }));
-    await check("waiting", [29_000, 30_000], async (queue, count) => {
+    await check("data", [1_023 * 1_024, 1_024 * 1_024], (queue, count) => queue.add({ text: "x".repeat(count) }));
+    await check("waiting", [116_000, 117_000], async (queue, count) => {
       await queue.client.call("RPUSH", queue.toKey("wait"), ...ids(count));
       await queue.add({});
     });
-    await check("completed", [11_000, 12_000], async (queue, count) => {
+    await check("completed", [45_000, 46_000], async (queue, count) => {
       await queue.client.call("ZADD", queue.toKey("completed"), ...ids(count).flatMap((id) => [Date.now(), id]));
       await queue.add({});
       await (await queue.getNextJob()).moveToCompleted("result", true, true);

@@ -84,6 +84,41 @@ test("a queue that changes together with another key, as Laravel's does, holds 1
   expect(await ask("LLEN", "queues:default")).toBe(await ask("LLEN", "queues:default:notify"));
 });
 
+/** A distinct job that takes this many bytes as stored, without its quotes. */
+const job = (bytes: number, id: number): string => String(id).padEnd(bytes, "x");
+const jobs = (count: number, wordsOf: (id: number) => readonly string[]): string[] =>
+  Array.from({ length: count }, (_, id) => wordsOf(id)).flat();
+
+// The sizes are those that these programs store for a job with one number as its argument.
+const celeryTask = (id: number): string[] => [job(966, id)];
+const heldTask = (id: number): string[] => [job(36, id), job(1_017, id)];
+
+test.each<[string, number, string, (id: number) => readonly string[]]>([
+  ["Celery's queue", 1_080, "LPUSH", celeryTask],
+  ["Celery's hash of held tasks", 980, "HSET", heldTask],
+  ["Sidekiq's queue", 5_600, "LPUSH", (id) => [job(183, id)]],
+  ["Sidekiq's retry set", 2_900, "ZADD", (id) => ["1798320000.1234567", job(335, id)]],
+  ["Laravel's queue", 1_500, "RPUSH", (id) => [job(683, id)]],
+  ["Laravel's delayed set", 1_500, "ZADD", (id) => ["1798320000", job(683, id)]],
+])("%s holds %i jobs, and few more", async (_what, count, add, wordsOf) => {
+  expect(await ask(add, "jobs", ...jobs(count, wordsOf))).toBe(`:${count}`);
+  expect(await ask(add, "jobs", ...jobs(40, (id) => wordsOf(count + id)))).toEqual(TOO_LARGE);
+});
+
+test.each([800, 400, 1])("a Celery worker that stops gives a task back while it holds %i of 800", async (held) => {
+  const tag = job(36, 0);
+  await ask("HSET", "unacked", ...jobs(held, heldTask));
+  await ask("ZADD", "unacked_index", ...jobs(held, (id) => ["1798320000.1234567", job(36, id)]));
+  await ask("RPUSH", "celery", ...jobs(801 - held, celeryTask));
+  await ask("WATCH", "unacked");
+  const giveBack = [
+    ["ZREM", "unacked_index", tag],
+    ["HDEL", "unacked", tag],
+    ["RPUSH", "celery", ...celeryTask(0)],
+  ];
+  expect(itemsOf(await exec(giveBack))).toEqual([":1", ":1", `:${802 - held}`]);
+});
+
 test("a queue that changes alone holds 1,000 jobs of 1,000 bytes, and at most 1 MiB", async () => {
   expect(await ask("RPUSH", "queue", ...times(1_000, text(1_000)))).toBe(":1000");
   expect(await ask("RPUSH", "queue", ...times(50, text(1_000)))).toEqual(TOO_LARGE);
