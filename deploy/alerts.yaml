@@ -123,6 +123,14 @@ groups:
         annotations:
           summary: Less than 10 % of the disk of {{ $labels.instance }} is free.
           action: Delete data, free or add space, or add nodes. A full node refuses puts.
+      - alert: HoldfastCollectionFilling
+        # From the HTTP port of `runtime redis`. Several ports can report the same key.
+        expr: max by (cluster, namespace, key) (kv_redis_collection_fill_ratio) >= 0.5
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The Redis collection {{ $labels.key | printf "%q" }} has reached {{ $value | humanizePercentage }} of its size limit.
+          action: Remove members, or keep this data in Redis. A full collection refuses writes, and Celery or Sidekiq then lose jobs.
       - alert: HoldfastFollowerBehind
         # Also if the follower has not connected to a new leader: its series of the last day is gone.
         expr: >-

@@ -96,6 +96,12 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
   HoldfastGreedyClients: [{ kv_clients_paused: always(1) }, { kv_clients_dropped_total: burst }],
   HoldfastUnknownOutcomes: [{ 'kv_operations_total{operation="get",outcome="unknown"}': burst }],
   HoldfastDiskFull: [{ 'kv_node_disk_full{node="A"}': always(1) }],
+  HoldfastCollectionFilling: [
+    {
+      'kv_redis_collection_fill_ratio{key="retry",instance="r1"}': always(0.5),
+      'kv_redis_collection_fill_ratio{key="retry",instance="r2"}': always(0.5),
+    },
+  ],
   HoldfastFollowerBehind: [
     { 'kv_follower_behind_seconds{follower="backups"}': always(1_000) },
     { 'kv_follower_behind_seconds{follower="backups"}': "0x20 _x180" },

@@ -6,7 +6,12 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
-const SOURCES = ["coordinator/http/prometheus.ts", "storage-node/metrics.ts", "shared/model/certificates.ts"];
+const SOURCES = [
+  "coordinator/http/prometheus.ts",
+  "coordinator/redis/metrics.ts",
+  "storage-node/metrics.ts",
+  "shared/model/certificates.ts",
+];
 const read = (file: string): string => fs.readFileSync(path.join(ROOT, file), "utf8");
 
 /** All metric names in the source, including the three series of each histogram. */
