@@ -3,7 +3,8 @@
 // Operations that are queued during one iteration of the event loop are batched at its end: one
 // line with all reads, one with all writes. There are three connections, to avoid head-of-line
 // blocking behind large values: `data` for operations, `bulk` for those with large values, and
-// `control` for votes, handshakes and pings.
+// `control` for votes, handshakes and pings. Only a few large values are requested at a time,
+// because a node builds every answer in memory at once.
 //
 // Nothing is sent twice on an open connection, because TCP delivers it. If the node owes an answer
 // and is silent for a second, `Links` opens new connections.
@@ -22,6 +23,7 @@ import type {
 } from "../../../shared/protocol/node-messages.ts";
 import { type NodeId, weightOf } from "../../../shared/model/record.ts";
 import { GenerationalMap } from "../../../shared/generational-map.ts";
+import { SetQueue } from "../../../shared/set-queue.ts";
 import type { Timers } from "../../../shared/timers.ts";
 
 export const CHANNELS = ["data", "bulk", "control"] as const;
@@ -34,9 +36,11 @@ export interface OpListener {
   settled(node: NodeId, result: OpResult): void;
   /**
    * Called instead if the value is large: the node has sent only its version. Without this method,
-   * the node is asked for the value at once.
+   * the node is asked for the value.
    */
   leftOut?(node: NodeId, found: VersionResult): void;
+  /** Called when it is the turn of a large value. If false, the read is settled as CANCELLED. */
+  isWanted?(): boolean;
 }
 
 interface LinkHost {
@@ -62,6 +66,8 @@ const SILENT_MS_MAX = 1_000;
 const CHANNEL_SILENT_MS_MAX = WRITE_STUCK_MS + 2_000;
 /** Values of this size and more use the `bulk` connection. */
 const BULK_BYTES_MIN = 64 * 1024;
+/** So many of the largest values fit into the 64 MiB of output that a node keeps for us. */
+const LARGE_READS_MAX = 8;
 /** Estimated size of an operation without its key and value. */
 const OP_OVERHEAD_BYTES = 160;
 
@@ -79,6 +85,8 @@ export class Link {
   #reads = new Operations();
   #writes = new Operations();
   #bulkWrites = new Operations();
+  readonly #largeReads = new SetQueue<{ readonly op: DataOp; readonly listener: OpListener }>();
+  #largeReadsUnanswered = 0;
   /** The waiter of each unanswered line, by its id. */
   readonly #waiters = new GenerationalMap<number, Waiter>(WAITERS_PER_GENERATION);
   #nextId = 1;
@@ -161,8 +169,27 @@ export class Link {
   }
 
   /** Asks for a value that is known to be large. */
-  enqueueLarge(op: ReadOp, listener: OpListener): void {
-    this.#askAgain(new Operations([op], [listener]));
+  enqueueLarge(op: DataOp, listener: OpListener): void {
+    this.#largeReads.add({ op, listener });
+    this.#sendLargeReads();
+  }
+
+  #sendLargeReads(): void {
+    while (this.#largeReadsUnanswered < LARGE_READS_MAX) {
+      const next = this.#largeReads.shift();
+      if (!next) return;
+      const { op, listener } = next;
+      if (listener.isWanted?.() === false) {
+        listener.settled(this.#target?.node ?? UNKNOWN_NODE, failure("CANCELLED", "the value is not needed now"));
+        continue;
+      }
+      const settled = (node: NodeId, result: OpResult): void => {
+        this.#largeReadsUnanswered--;
+        listener.settled(node, result);
+      };
+      this.#largeReadsUnanswered++;
+      this.#askAgain(new Operations([op], [{ settled }]), "bulk");
+    }
   }
 
   /** Sends one operation at once, in a line of its own. */
@@ -265,13 +292,14 @@ export class Link {
     this.#channels[waiter?.channel ?? "control"].waitingSince = this.lastSeenAt;
     if (!waiter || typeof id !== "number") return; // its call has timed out
     this.#removeWaiter(id, waiter);
-    const unanswered = settleWith(waiter, message);
-    if (unanswered) this.#askAgain(unanswered);
+    const rest = settleWith(waiter, message, this);
+    if (rest) this.#askAgain(rest, waiter.channel);
+    this.#sendLargeReads();
   }
 
-  /** Asks again for values that were left out because the line would have become too long. */
-  #askAgain(operations: Operations): void {
-    if (this.up) this.#sendOps(operations, 0, "bulk");
+  /** Asks for what an earlier answer has left out. */
+  #askAgain(operations: Operations, channel: Channel): void {
+    if (this.up) this.#sendOps(operations, 0, channel);
     else refuseAll(operations, this.#target?.node, this.#unreachable());
   }
 
@@ -302,7 +330,9 @@ export class Link {
     }
     const lost = [...this.#waiters.entries()].filter(([, waiter]) => waiter.channel === channel);
     for (const [id, waiter] of lost) this.#removeWaiter(id, waiter);
-    for (const [, waiter] of lost) settleWith(waiter, failure("LOST", `the connection to ${this.address} closed`));
+    const closed = failure("LOST", `the connection to ${this.address} closed`);
+    for (const [, waiter] of lost) settleWith(waiter, closed, this);
+    this.#sendLargeReads();
   }
 
   #unreachable(): Refusal {
@@ -365,9 +395,9 @@ function refuseAll({ listeners }: Operations, node: NodeId | undefined, refusal:
 
 /**
  * Passes on what the node answered.
- * @returns the operations that it left out, because the values are large
+ * @returns the operations that it has not run, because its line would have become too long
  */
-function settleWith(waiter: Waiter, message: Answer): Operations | undefined {
+function settleWith(waiter: Waiter, message: Answer, link: Link): Operations | undefined {
   if (waiter.type === "call") {
     waiter.future.resolve(message);
     return undefined;
@@ -380,16 +410,15 @@ function settleWith(waiter: Waiter, message: Answer): Operations | undefined {
   const isEmpty = results?.length === 0 && ops.length > 0;
   const noResult = isEmpty ? failure("LOST", "the node answered without a result") : undefined;
   const answered = results && !noResult ? Math.min(results.length, listeners.length) : listeners.length;
-  let leftOut = answered < listeners.length ? operations.slice(answered) : undefined;
   for (let index = 0; index < answered; index++) {
     // Without `results`, the message is the result of every operation: a refusal, or a plain ok.
     const result = results?.[index] ?? noResult ?? (message as unknown as Refusal);
     const listener = listeners[index] as OpListener;
     if (result.status !== "error" || result.code !== "TOO_LARGE") listener.settled(node, result);
     else if (listener.leftOut && "found" in result) listener.leftOut(node, result["found"] as VersionResult);
-    else (leftOut ??= new Operations()).add(ops[index] as DataOp, listener);
+    else link.enqueueLarge(ops[index] as DataOp, listener);
   }
-  return leftOut;
+  return answered < listeners.length ? operations.slice(answered) : undefined;
 }
 
 /** Undefined if the answer is one "ok" for all. */

@@ -13,27 +13,31 @@ interface LargeValue {
   readonly key: string;
   /** The replicas that have reported the version. */
   readonly holders: readonly NodeId[];
+  /** Asked when the read has waited behind other large ones. */
+  readonly isWanted: () => boolean;
 }
 
 /**
  * @returns what the first of them has sent. It may have a newer version by now. Undefined: none
- * has.
+ * has. "unwanted": it was not requested.
  */
 export function* readLarge(
   { timers, replicas, ticks }: Epoch,
   { slot, stamp }: Slot,
-  { key, holders }: LargeValue,
+  { key, holders, isWanted }: LargeValue,
   deadline: number,
-): Coroutine<ReadResult | undefined> {
+): Coroutine<ReadResult | "unwanted" | undefined> {
   for (const node of holders) {
     if (ticks.ended) return undefined;
     const answered = new Future<OpResult | undefined>();
     const timer = timers.after((deadline - timers.now) / 2, () => answered.resolve(undefined));
     const settled = (_node: NodeId, result: OpResult): void => answered.resolve(result);
-    replicas.sendLarge(node, { op: "read", slot, stamp, key }, { settled });
+    const listener = { settled, isWanted: () => !answered.done && isWanted() };
+    replicas.sendLarge(node, { op: "read", slot, stamp, key }, listener);
     const result = yield* wait(answered);
     timer.cancel();
     if (result?.status === "ok") return result as ReadResult;
+    if (result?.code === "CANCELLED") return "unwanted";
   }
   return undefined;
 }

@@ -23,7 +23,7 @@ import { buildWrite, Replication } from "./replicate.ts";
 
 /** When enough replicas have answered but disagree, how long the others may still answer. */
 const EXTRA_ANSWERS_MS = 100;
-/** When a silent replica is asked again. */
+/** When a replica that has refused, or lost its connection, is asked again. */
 const ASK_AGAIN_MS = 160;
 
 /**
@@ -142,20 +142,27 @@ export class ReplicaIo implements Timing {
     const holders = [...answers].filter(([, answer]) => equal(answer.version, version));
     const small = holders.map(([, answer]) => answer).find((answer): answer is ReadResult => "value" in answer);
     const nodes = holders.map(([node]) => node);
-    if (!small) yield* this.when(hasCapacity);
-    const result = small ?? (yield* this.#readLarge(nodes));
+    const result = small ?? (yield* this.#readLarge(nodes, hasCapacity));
     // A large value may have been replaced meanwhile. Then only its one replica is known to have
     // it.
     const isAgreed = agreed !== undefined && (enough === 1 || !result || equal(result.version, version));
     return { answered: reported.length, isAgreed, result };
   }
 
-  *#readLarge(holders: readonly NodeId[]): Coroutine<ReadResult | undefined> {
-    const done = new Future<void>();
-    const large = run(readLarge(this.#epoch, this.#slot, { key: this.#key, holders }, this.deadline));
-    large.whenDone(() => done.resolve());
-    yield* this.#until(done, () => undefined);
-    return large.done ? yield* wait(large) : undefined;
+  /** The client may fall behind while the read waits for its turn. Then it queues again later. */
+  *#readLarge(holders: readonly NodeId[], hasCapacity: () => boolean): Coroutine<ReadResult | undefined> {
+    const isOpen = (): boolean => !this.interrupted && this.#epoch.timers.now < this.deadline;
+    const wanted = { key: this.#key, holders, isWanted: () => isOpen() && hasCapacity() };
+    while (isOpen()) {
+      yield* this.when(hasCapacity);
+      const done = new Future<void>();
+      const large = run(readLarge(this.#epoch, this.#slot, wanted, this.deadline));
+      large.whenDone(() => done.resolve());
+      yield* this.#until(done, () => undefined);
+      const result = large.done ? yield* wait(large) : undefined;
+      if (result !== "unwanted") return result;
+    }
+    return undefined;
   }
 
   /**
@@ -167,6 +174,8 @@ export class ReplicaIo implements Timing {
     const { members, slot } = this.#slot;
     const answers = new Map<NodeId, ReadResult | VersionResult>();
     const askedAt = new Map<NodeId, number>();
+    // TCP delivers what was sent. Repeating it would only add to the work of a node that is behind.
+    const unanswered = new Set<NodeId>();
     const done = new Future<void>();
     const startedAt = timers.now;
     this.sentAt ??= Math.floor(startedAt);
@@ -175,6 +184,7 @@ export class ReplicaIo implements Timing {
     const settled = (node: NodeId, result: OpResult): void => {
       if (done.done) return;
       latest = node;
+      unanswered.delete(node);
       if (result.status === "ok") answers.set(node, result as ReadResult);
       if (answers.size === members.length || agreedAmong([...answers.values()], enough)) done.resolve();
     };
@@ -183,8 +193,9 @@ export class ReplicaIo implements Timing {
       for (const node of members) {
         const last = askedAt.get(node);
         if (answers.has(node) || (last !== undefined && now - last < ASK_AGAIN_MS)) continue;
-        if (!replicas.reaches(node)) continue;
+        if (unanswered.has(node) || !replicas.reaches(node)) continue;
         askedAt.set(node, now);
+        unanswered.add(node);
         const op = { op: "read", slot, stamp: this.#slot.stamp, key: this.#key } as const;
         replicas.send(node, op, { settled, leftOut });
       }

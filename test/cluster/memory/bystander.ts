@@ -6,8 +6,7 @@ import { request } from "../../coordinator/redis/talk.ts";
 import { until } from "../../support/processes/cluster-process.ts";
 import { ask, open, type Site } from "./site.ts";
 
-/** Larger values would queue behind those of the load, between the leader and the node. */
-const VALUE = `${"b".repeat(8_000)}the end`;
+const VALUE = `${"b".repeat(20_000)}the end`;
 /** What a slow machine causes: deadlines pass, and the leader loses its lease for a moment. */
 const TRANSIENT = /UNKNOWN|CLUSTERDOWN|TRYAGAIN|"code":"(?:NO_LEADER|NO_QUORUM|TIMEOUT|OVERLOADED)"/;
 

@@ -132,6 +132,31 @@ test("large values use a connection of their own in both directions", () => {
   expect(received).toEqual(["small ok", "large ok"]);
 });
 
+test("reads that an answer has no room for stay on the connection for small values", () => {
+  const { link, sent, ask } = connected();
+  link.connected("bulk");
+  ask("a", "b");
+  link.received({ id: sent[0]?.id, status: "ok", results: [value("1")] });
+  expect(sent[1]).toMatchObject({ ops: [{ key: "b" }], valueBytesMax: expect.any(Number) as number });
+});
+
+test("eight large values are requested at a time, and only those that are still wanted", () => {
+  const { link, sent, results } = connected();
+  link.connected("bulk");
+  for (const key of "abcdefghijk") {
+    const settled = (_node: NodeId, result: OpResult): void => void results.set(key, result);
+    link.enqueueLarge({ op: "read", slot: 0, stamp: [1, 1], key }, { settled, isWanted: () => key !== "i" });
+  }
+  const requested = (): string => sent.flatMap(keysOf).join("");
+  expect(requested()).toBe("abcdefgh");
+  link.received({ id: sent[0]?.id, status: "ok", results: [value("1")] });
+  expect(requested()).toBe("abcdefghj");
+  expect(results.get("i")).toMatchObject({ code: "CANCELLED" });
+  link.disconnected("bulk");
+  expect(requested()).toBe("abcdefghjk");
+  expect(results.get("j")).toMatchObject({ code: "LOST" });
+});
+
 test("a node that owes an answer is silent after a second, but time in which our process was stopped does not count", () => {
   const timers = new Timers(0);
   const link = new Link("127.0.0.1:5001", { timers, send: () => {} });

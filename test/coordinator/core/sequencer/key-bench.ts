@@ -80,6 +80,11 @@ export class KeyBench {
     return this.#open.flatMap(({ node, wantsLarge }) => (wantsLarge ? [node] : [])).join("");
   }
 
+  /** The node of each unanswered read. */
+  get reading(): string {
+    return this.#open.flatMap(({ node, op }) => (op.op === "read" ? [node] : [])).join("");
+  }
+
   put(value: string, change: Partial<WriteOperation> = {}): number {
     return this.#write({ op: "put", value, update: undefined, ...change });
   }
@@ -113,7 +118,8 @@ export class KeyBench {
   /** These nodes execute and answer what they were sent so far. */
   answer(nodes: string): void {
     for (const { node, op, listener, wantsLarge } of this.#take(nodes)) {
-      if (op.op === "read" && this.isLarge && !wantsLarge) listener.leftOut?.(node, { ...this.#read(node, op) });
+      if (listener.isWanted?.() === false) listener.settled(node, { status: "error", code: "CANCELLED", message: "" });
+      else if (op.op === "read" && this.isLarge && !wantsLarge) listener.leftOut?.(node, { ...this.#read(node, op) });
       else listener.settled(node, op.op === "read" ? this.#read(node, op) : this.#store(node, op));
     }
   }

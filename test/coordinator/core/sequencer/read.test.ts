@@ -144,3 +144,26 @@ test("a large value waits until its client reads its answers, and delays no othe
   bench.settle();
   expect(bench.outcomes).toMatchObject({ [slow]: "new 3.1" });
 });
+
+test("a large value is not fetched for a client that has fallen behind while the read was queued", () => {
+  let hasCapacity = true;
+  const bench = new KeyBench([], { clientHasCapacity: () => hasCapacity });
+  bench.isLarge = true;
+  bench.get();
+  while (bench.sendingLarge === "") bench.answer("ABC");
+  hasCapacity = false;
+  bench.settle();
+  expect(bench.outcomes).toEqual({});
+  hasCapacity = true;
+  bench.after(10);
+  bench.settle();
+  expect(bench.outcomes).toEqual({ 1: "before 1.0" });
+});
+
+test("a replica is asked again after a refusal, but not while it still owes the answer", () => {
+  const bench = new KeyBench();
+  bench.get({ level: "all" });
+  bench.refuse("A", "LOST");
+  bench.after(DEADLINE_MS / 2);
+  expect(bench.reading).toBe("BCA");
+});
