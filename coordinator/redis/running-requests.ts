@@ -8,7 +8,11 @@ import { BATCH } from "./replies.ts";
 import { argsBytes } from "./resp.ts";
 import type { Command } from "./session.ts";
 
-const PIPELINED_BYTES_MAX = 64 * 1024 * 1024;
+/**
+ * At most 8,192 operations, half of what the client library accepts. The other half is for the one
+ * request that each connection may always run.
+ */
+const PIPELINED_BYTES_MAX = 16 * 1024 * 1024;
 /** What the port and the client library keep for one operation in flight. */
 const OPERATION_BYTES = 2 * 1024;
 
