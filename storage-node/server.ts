@@ -22,6 +22,8 @@ import { monotonicMs, wallClockMs } from "../shared/process/clock.ts";
 import type { OwnTime } from "../shared/model/cluster-time.ts";
 import { type ClusterId, type NodeId, RawValue } from "../shared/model/record.ts";
 import { clearTimeout, queueMicrotask, setTimeout } from "../shared/process/timers.ts";
+import { TimeSlice } from "../shared/process/time-slice.ts";
+import { ClientReads } from "./client-reads.ts";
 import { type NodeEffect, type NodeEvent, type PeerNumber, StorageNode } from "./core/node.ts";
 import type { DiskEngineOptions } from "./engine/directory/data-directory.ts";
 import { type DiskEngine, openDiskEngine } from "./engine/disk-engine.ts";
@@ -53,15 +55,14 @@ interface NodeServerOptions {
 
 /** Several times more than all coordinators, nodes and clients of a large cluster need. */
 const CONNECTIONS_MAX = 4_096;
-const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
+/** Holds the longest lines for all the large reads that a leader has in flight. */
+const OUTPUT_BYTES_MAX = 256 * 1024 * 1024;
 /** Concurrent calls to other nodes. Further ones fail immediately. */
 const CALLS_MAX = 64;
 const CALL_TIMEOUT_MS = 5_000;
 const DRAIN_MS_MAX = 5_000;
 /** The leader waits a second for an answer. */
 const COUNTED_MS_MAX = 250;
-/** What clients may ask a node. Everything else comes from coordinators and other nodes. */
-const CLIENT_REQUESTS: ReadonlySet<unknown> = new Set(["hello", "read", "reads", "ping", "stats"]);
 
 /**
  * Clients send only small requests to a node. But a coordinator's first request can be large, and
@@ -80,6 +81,7 @@ export class NodeServer {
   readonly #node: StorageNode;
   readonly #delays: DelayMonitor;
   readonly #connections = new Map<PeerNumber, NdjsonConnection>();
+  readonly #clientTime = new TimeSlice();
   #listener: Listener | undefined;
   #stopping = false;
   #isAbandoned = false;
@@ -230,7 +232,7 @@ export class NodeServer {
   #accept(connection: NdjsonConnection): ConnectionHandlers {
     const peer = ++this.#peers;
     this.#connections.set(peer, connection);
-    const reads = new ClientReads(connection, (lines) => this.#lines(peer, lines));
+    const reads = new ClientReads(connection, this.#clientTime, (lines) => this.#lines(peer, lines));
     return {
       identified: (identity) => {
         reads.isApplication = "hash" in identity;
@@ -294,42 +296,6 @@ export class NodeServer {
         resolve();
       };
     });
-  }
-}
-
-/**
- * Backpressure for clients' direct reads, whose values may be large: requests are handled one by
- * one, and only as fast as the client reads the answers. Coordinators are exempt. They are
- * recognised by their first request that a client would not send.
- */
-class ClientReads {
-  /** Such a connection is never exempt, whatever it sends. */
-  isApplication = false;
-  readonly #connection: NdjsonConnection;
-  readonly #handle: (lines: readonly Record<string, unknown>[]) => void;
-  #isClient = true;
-  #isBacklogged = false;
-  #waiting: Record<string, unknown>[] = [];
-
-  constructor(connection: NdjsonConnection, handle: (lines: readonly Record<string, unknown>[]) => void) {
-    this.#connection = connection;
-    this.#handle = handle;
-    connection.onBacklog = (isBacklogged) => {
-      this.#isBacklogged = isBacklogged;
-      if (!isBacklogged) this.take([]);
-    };
-  }
-
-  take(lines: readonly Record<string, unknown>[]): void {
-    if (this.#isClient && !this.isApplication && !lines.every(({ op }) => CLIENT_REQUESTS.has(op))) {
-      this.#isClient = false;
-      this.#connection.disableBackpressure();
-    }
-    if (!this.#isClient && this.#waiting.length === 0) return this.#handle(lines);
-    const waiting = [...this.#waiting, ...lines];
-    let taken = 0;
-    while (taken < waiting.length && !this.#isBacklogged) this.#handle([waiting[taken++] as Record<string, unknown>]);
-    this.#waiting = waiting.slice(taken);
   }
 }
 

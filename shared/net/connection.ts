@@ -99,6 +99,8 @@ export class NdjsonConnection implements PausableConnection, Holder {
   readonly peer: string;
   /** For servers: the hash of an application's token, once the client has presented it. */
   token = "";
+  /** For servers: the memory of requests that the owner has put off. */
+  keptBytes = 0;
   /** With backpressure: called when the client stops reading answers, and when it catches up. */
   onBacklog: (isBacklogged: boolean) => void = () => {};
   readonly #socket: Transport;
@@ -155,7 +157,8 @@ export class NdjsonConnection implements PausableConnection, Holder {
   }
 
   get heldBytes(): number {
-    return this.#state === "open" ? this.#reader.unfinishedBytes + this.bufferedBytes + this.#delayedBytes : 0;
+    if (this.#state !== "open") return 0;
+    return this.#reader.unfinishedBytes + this.keptBytes + this.bufferedBytes + this.#delayedBytes;
   }
 
   get isWaiting(): boolean {

@@ -66,7 +66,7 @@ const SILENT_MS_MAX = 1_000;
 const CHANNEL_SILENT_MS_MAX = WRITE_STUCK_MS + 2_000;
 /** Values of this size and more use the `bulk` connection. */
 const BULK_BYTES_MIN = 64 * 1024;
-/** So many of the largest values fit into the 64 MiB of output that a node keeps for us. */
+/** So many of the longest lines fit into the output that a node keeps for one connection. */
 const LARGE_READS_MAX = 8;
 /** Estimated size of an operation without its key and value. */
 const OP_OVERHEAD_BYTES = 160;
