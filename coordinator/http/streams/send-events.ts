@@ -18,6 +18,7 @@ import type { FastifyReply } from "fastify";
 import type { Message, StreamReader } from "../../../shared/client/client.ts";
 import { Stream } from "../../../shared/client/streams/stream.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { TimeSlice } from "../../../shared/process/time-slice.ts";
 import { clearInterval, clearTimeout, nextIteration, setInterval, setTimeout } from "../../../shared/process/timers.ts";
 import { problemOf } from "../answers.ts";
 import { countWithOutput } from "../client-memory.ts";
@@ -27,6 +28,8 @@ import { type JsonMessage, withJsonPages } from "./json-pages.ts";
 
 /** A reader itself would wait for an unavailable cluster for ever. */
 const START_MS_MAX = 5_000;
+/** For all readers. A page for each of 1,000 would stall the leader for half a minute. */
+const SENDING = new TimeSlice();
 
 export interface Start {
   readonly after?: number | undefined;
@@ -114,6 +117,7 @@ async function pump(
     if (typeof json === "string") write(output, `id: ${id}\ndata: ${json}\n\n`);
     else for (const part of [`id: ${id}\ndata: `, json, "\n\n"]) write(output, part);
     if (output.writableNeedDrain && !ending.aborted) await drained(output, ending);
+    if (!SENDING.hasTimeLeft()) await new Promise<void>((resume) => SENDING.wait(resume));
   }
 }
 
