@@ -12,7 +12,7 @@ import { peerOf } from "../../shared/net/sockets.ts";
 import { tokenOf } from "./callers.ts";
 
 /** The objects of a request and its response. */
-const EXCHANGE_BYTES = 4 * 1024;
+const EXCHANGE_BYTES = 8 * 1024;
 /** What a socket keeps for one write of a chunked response, beside its bytes. */
 const WRITE_BYTES = 256;
 /** A longer text is written as bytes, so that it waits outside the heap, and only once. */

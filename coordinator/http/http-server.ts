@@ -27,6 +27,7 @@ import { applicationRoutes } from "./applications.ts";
 import { type Backend, localBackend, type OpenLocal, withoutMetrics } from "./backend.ts";
 import { endWhenRevoked, rememberCaller } from "./callers.ts";
 import { HttpMemory } from "./client-memory.ts";
+import { limitPipelining } from "./pipelining.ts";
 import { consoleRoutes } from "./console/page.ts";
 import { isFromPage, leaderOf } from "./console/relay.ts";
 import { ConsoleStreams } from "./console/stream.ts";
@@ -175,6 +176,7 @@ function build(
   const plain = plainRequests({ routes: keys, valueBytesMax, idOf, check, compile, refuse, others });
   app.server.removeAllListeners("request").on("request", plain);
   app.server.on("request", (request, response) => memory.began(request, response));
+  limitPipelining(app.server);
   return { app, routes };
 }
 
