@@ -7,7 +7,7 @@
 
 import { readFileSync } from "node:fs";
 import path from "node:path";
-import { POSITION_FILE } from "../../shared/process/data-directory.ts";
+import { OLD_POSITION_FILE, POSITION_FILE } from "../../shared/process/data-directory.ts";
 import type { CheckLog } from "../../storage-node/engine/wal/recovery.ts";
 import { replaceFile } from "../server/state-files.ts";
 
@@ -27,19 +27,22 @@ export function causeOf(error: unknown): string {
  * @throws an error of the system
  */
 export function recordPosition(node: string, position: number): void {
-  replaceFile(positionFile(node), { format: 1, incarnation: incarnationOf(node), position });
+  replaceFile(beside(node, POSITION_FILE), { format: 1, incarnation: incarnationOf(node), position });
 }
 
 /** Refuses a log that ends before the recorded position. @param node The node's directory. */
 export function logCheck(node: string): CheckLog {
   return ({ position, lacksCheckpointBatch }) => {
-    const file = positionFile(node);
-    const { format, incarnation, position: recorded } = fieldsOf(file);
-    // A cluster may have rebuilt the node since then, with a new log.
-    if (format !== 1 || typeof recorded !== "number" || incarnation !== incarnationOf(node)) return;
-    if (position >= recorded && !lacksCheckpointBatch) return;
+    const showsLoss = (file: string): boolean => {
+      const { format, incarnation, position: recorded } = fieldsOf(file);
+      // A cluster may have rebuilt the node since then, with a new log.
+      if (format !== 1 || typeof recorded !== "number" || incarnation !== incarnationOf(node)) return false;
+      return position < recorded || lacksCheckpointBatch;
+    };
+    const files = [POSITION_FILE, OLD_POSITION_FILE].map((name) => beside(node, name)).filter(showsLoss);
+    if (files.length === 0) return;
     const text = `confirmed writes are lost, because a file ${path.join(node, "log-*")} is missing or damaged`;
-    throw new Error(`${text}. ${RESTORE}. To continue without those writes, delete ${file}`);
+    throw new Error(`${text}. ${RESTORE}. To continue without those writes, delete ${files.join(" and ")}`);
   };
 }
 
@@ -57,8 +60,8 @@ export async function checkNode(directory: string): Promise<void> {
 }
 
 /** Outside the node's directory, so that what happens to the log does not happen to it. */
-function positionFile(node: string): string {
-  return path.join(path.dirname(node), POSITION_FILE);
+function beside(node: string, name: string): string {
+  return path.join(path.dirname(node), name);
 }
 
 function incarnationOf(node: string): unknown {

@@ -4,7 +4,7 @@
 // A directory with other files is refused, because a mistyped path would litter them. So is that
 // of a cluster: one node of several has neither all keys nor their newest versions.
 
-import { existsSync, readdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, realpathSync, rmSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -15,13 +15,15 @@ import { monotonicMs } from "../../shared/process/clock.ts";
 import {
   createDataDirectory,
   EMBEDDED_MARKER,
+  OLD_POSITION_FILE,
+  PORT_FILE,
   POSITION_FILE,
   storeDirectory,
 } from "../../shared/process/data-directory.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../shared/process/directory-lock.ts";
 import { sleep } from "../../shared/process/timers.ts";
 import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
-import { replaceClusterFile, syncDirectory } from "../server/state-files.ts";
+import { replaceClusterFile, replaceFile, syncDirectory } from "../server/state-files.ts";
 import { RESTORE } from "./damage.ts";
 
 export const NODE_ID = "A" as NodeId;
@@ -29,7 +31,7 @@ export const NODE_ID = "A" as NodeId;
 /** What version control and operating systems put into a directory that is otherwise empty. */
 const HARMLESS = new Set([".gitignore", ".gitkeep", ".keep", ".DS_Store", "lost+found"]);
 /** Each of these is written after the node's files. */
-const SIGNS_OF_USE = new Set(["cluster.json", EMBEDDED_MARKER, POSITION_FILE]);
+const SIGNS_OF_USE = new Set(["cluster.json", EMBEDDED_MARKER, POSITION_FILE, OLD_POSITION_FILE]);
 const LOCK_RETRY_MS = 25;
 
 /** Creates the directory if it is missing, and resolves its links. @throws KvError */
@@ -104,10 +106,13 @@ export class StoreDirectory {
   describe(cluster: ClusterId, address?: string): void {
     const marker = path.join(storeDirectory(this.path), EMBEDDED_MARKER);
     if (!existsSync(marker)) writeFileSync(marker, "");
+    const portFile = path.join(storeDirectory(this.path), PORT_FILE);
+    if (address === undefined) rmSync(portFile, { force: true });
+    else replaceFile(portFile, { format: 1, address });
     const addresses = address === undefined ? [EMBEDDED_NODE] : [address, EMBEDDED_NODE];
     const known = intactClusterFile(this.clusterFile);
     if (known?.cluster === cluster && known.addresses.join() === addresses.join()) return;
-    replaceClusterFile(this.clusterFile, { format: 1, cluster, addresses });
+    replaceClusterFile(this.clusterFile, { format: 1, cluster, addresses: [EMBEDDED_NODE] });
   }
 }
 

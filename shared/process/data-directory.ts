@@ -3,16 +3,23 @@
 //
 //   data/up/cluster.json    the cluster's id and addresses
 //   data/up/A/              a storage node. `open` has only this one
-//   data/up/position.json   how long the log of A was when `open` last opened or closed it
+//   data/up/position        how long the log of A was when `open` last opened or closed it
+//   data/up/port            the address of the `port` of `open`, while it is open
 //   data/up/embedded        an empty file: an application has opened this store
 //   data/up/grown           what that file is renamed to when the store has become a cluster
+//
+// nodemon restarts an application when a `.json` file changes. So the files that each `open` and
+// `close` write have no such name.
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 
 export const EMBEDDED_MARKER = "embedded";
 export const GROWN_MARKER = "grown";
-export const POSITION_FILE = "position.json";
+export const PORT_FILE = "port";
+export const POSITION_FILE = "position";
+/** Only read: release 3b11b5fd records the position under this name. */
+export const OLD_POSITION_FILE = "position.json";
 
 /** Where `open(directory)` keeps its files. For `data`, that is the directory of `up`. */
 export function storeDirectory(directory: string): string {

@@ -1,8 +1,12 @@
-// Reads a coordinator's cluster file, which has the cluster's id and addresses.
+// Reads a coordinator's cluster file, which has the cluster's id and addresses. That of an embedded
+// store never changes, so the address of its port comes from a file beside it.
 
 import { readFileSync } from "node:fs";
+import path from "node:path";
 import type { ClusterFile } from "../../model/cluster-state.ts";
 import { KvError } from "../../errors.ts";
+import { EMBEDDED_HOST } from "../../model/embedded-address.ts";
+import { PORT_FILE } from "../../process/data-directory.ts";
 
 /** Returns undefined if there is no such file. @throws KvError if it is damaged, or too new */
 export function readJson(file: string): Readonly<Record<string, unknown>> | undefined {
@@ -45,5 +49,16 @@ export function readClusterFile(file: string): ClusterFile | undefined {
   const { cluster, addresses } = found;
   const text = (item: unknown): boolean => typeof item === "string";
   if (!text(cluster) || !Array.isArray(addresses) || !addresses.every(text)) throw damaged(file);
-  return found as unknown as ClusterFile;
+  const known = found as unknown as ClusterFile;
+  const isStore = known.addresses.some((address) => address.startsWith(`${EMBEDDED_HOST}:`));
+  return isStore ? { ...known, addresses: [...portBeside(file), ...known.addresses] } : known;
+}
+
+function portBeside(clusterFile: string): string[] {
+  try {
+    const address = readJson(path.join(path.dirname(clusterFile), PORT_FILE))?.["address"];
+    return typeof address === "string" ? [address] : [];
+  } catch {
+    return []; // the next `open` replaces it
+  }
 }

@@ -80,6 +80,23 @@ describe.each(RELEASES)("%s", (release) => {
     });
 
   if (store)
+    test("the embedded store is refused without the end of its log, before and after an open", async () => {
+      const [whole, damaged] = [path.join(folder, "whole"), path.join(folder, "damaged")];
+      const openDamagedCopy = async (): Promise<unknown> => {
+        fs.rmSync(damaged, { recursive: true, force: true });
+        fs.cpSync(whole, damaged, { recursive: true });
+        const node = path.join(damaged, "up/A");
+        const logs = fs.readdirSync(node).filter((name) => name.startsWith("log-"));
+        for (const name of logs.sort().slice(-2)) fs.rmSync(path.join(node, name));
+        return await open(damaged, PATIENT);
+      };
+      fs.cpSync(path.join(folder, "store"), whole, { recursive: true });
+      await expect(openDamagedCopy()).rejects.toThrow(/confirmed writes are lost.* delete \S+position\.json$/);
+      await (await open(whole, PATIENT)).close();
+      await expect(openDamagedCopy()).rejects.toThrow(/confirmed writes are lost.* delete \S+position\b/);
+    });
+
+  if (store)
     test("the embedded store has every value, its applications and its streams", async () => {
       const port = await freePort();
       await using kv = await open(path.join(folder, "store"), { ...PATIENT, port });

@@ -11,7 +11,7 @@ import { data, folder, listing, opened, textOf, useDataDirectories } from "./fol
 useDataDirectories();
 
 const VALUE = "v".repeat(5_000);
-const LOST = /confirmed writes are lost.* To continue without those writes, delete .*position\.json$/;
+const LOST = /confirmed writes are lost.* To continue without those writes, delete .*position$/;
 const events = { durable: (): void => {}, failed: (): void => {} };
 
 const inStore = (name: string, directory = data): string => path.join(directory, "up", name);
@@ -79,17 +79,17 @@ test("open and up refuse a log without its end, and leave it, until the user acc
   await expect(opened()).rejects.toMatchObject(refusal);
   await expect(checkOnlyCopy(inStore(""))).rejects.toMatchObject(refusal);
   expect(logs()).toEqual(before);
-  fs.rmSync(inStore("position.json"));
+  fs.rmSync(inStore("position"));
   const kv = await opened();
   expect([await textOf(kv, "kept"), await textOf(kv, "lost")]).toEqual([VALUE, undefined]);
 });
 
 test("a store that was not closed opens, but not without its log, even after a checkpoint", async () => {
   const kv = await opened();
-  const atOpening = fs.readFileSync(inStore("position.json"));
+  const atOpening = fs.readFileSync(inStore("position"));
   await kv.put("a", VALUE);
   await kv.close();
-  fs.writeFileSync(inStore("position.json"), atOpening);
+  fs.writeFileSync(inStore("position"), atOpening);
   for (const change of [async () => {}, checkpoint]) {
     await change();
     const [whole, damaged] = [copyOf(data), copyOf(data)];
