@@ -37,7 +37,7 @@ test("a collection is named from half of the limit on, and again when it is full
     expect.stringMatching(/^the collection "jobs" is full/),
     expect.stringMatching(/^refused "rpush" on "jobs" from 127.0.0.1:\d+: TOO_LARGE /),
   ]);
-  expect(await seriesOf(port)).toEqual(['{key="jobs"} 0.501']);
+  await soon(async () => expect(await seriesOf(port)).toEqual(['{key="jobs"} 0.501']));
   await (await cluster.connect({ timeoutMs: 60_000 })).delete("jobs");
   await soon(async () => expect(await seriesOf(port)).toEqual([]));
 });
