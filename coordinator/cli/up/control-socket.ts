@@ -12,7 +12,7 @@
 import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, realpathSync, rmSync, statSync } from "node:fs";
 import { connect, type Server, type Socket } from "node:net";
-import { tmpdir, userInfo } from "node:os";
+import { tmpdir } from "node:os";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { KvError } from "../../../shared/errors.ts";
@@ -20,6 +20,7 @@ import { ownVersion } from "../../../shared/process/command-line.ts";
 import { checkWritable } from "../../server/state-files.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
 import { inodeOf, listenOn } from "../../../shared/process/unix-sockets.ts";
+import { userId } from "../../../shared/process/user.ts";
 import { nodesWithData } from "./copied-directory.ts";
 
 const SOCKET = "control.sock";
@@ -317,7 +318,7 @@ function dial(file: string): Promise<Socket | undefined> {
 function refusedError(file: string, { code, message }: NodeJS.ErrnoException): KvError {
   const directory = path.dirname(file);
   const owner = code === "EACCES" ? statSync(file, { throwIfNoEntry: false })?.uid : undefined;
-  if (owner === undefined || owner === userInfo().uid)
+  if (owner === undefined || owner === userId())
     return new KvError("NODE_UNREACHABLE", `cannot find out whether a cluster runs in ${directory}: ${message}`);
   const text = `the cluster in ${directory} belongs to the user with id ${owner}, and only this user can start or stop it`;
   return new KvError("BAD_REQUEST", `${text}: sudo -u '#${owner}' ./runtime down`);
@@ -330,7 +331,7 @@ async function firstDescription(socket: Socket | undefined): Promise<RunningClus
   return undefined;
 }
 
-const SPARE_DIRECTORY = path.join(tmpdir(), `holdfast-${userInfo().uid}`);
+const SPARE_DIRECTORY = path.join(tmpdir(), `holdfast-${userId()}`);
 
 function sparePrefix(directory: string): string {
   return `${createHash("sha256").update(path.resolve(directory)).digest("hex").slice(0, 16)}-`;
@@ -359,7 +360,7 @@ function spareSockets(directory?: string): { readonly file: string; readonly pid
 
 /** Any user can create files in the temporary directory. */
 function isOurs(directory: string): boolean {
-  return statSync(directory, { throwIfNoEntry: false })?.uid === userInfo().uid;
+  return statSync(directory, { throwIfNoEntry: false })?.uid === userId();
 }
 
 /** Also right after the directory was moved. Undefined if there is none. */

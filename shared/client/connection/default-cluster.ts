@@ -6,9 +6,9 @@
 
 import { statSync } from "node:fs";
 import path from "node:path";
-import { userInfo } from "node:os";
 import { KvError } from "../../errors.ts";
 import { formatAddress, parseAddress } from "../../net/sockets.ts";
+import { userId } from "../../process/user.ts";
 import { IS_WINDOWS } from "../../process/windows.ts";
 import type { ClientHelloAnswer } from "../../protocol/client-messages.ts";
 import { readClusterFile } from "./cluster-file.ts";
@@ -61,7 +61,7 @@ function clusterFiles(start: string): readonly string[] {
 function isUsable(file: string, isHere: boolean): boolean {
   try {
     const found = statSync(file, { throwIfNoEntry: false });
-    return found !== undefined && (isHere || IS_WINDOWS || found.uid === userInfo().uid);
+    return found !== undefined && (isHere || IS_WINDOWS || found.uid === userId());
   } catch {
     return isHere; // reading it will report the error
   }
