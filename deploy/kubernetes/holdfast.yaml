@@ -1,15 +1,8 @@
-# Three storage nodes and two coordinators. Needs two secrets in the same namespace:
+# Three storage nodes and two coordinators. deploy/README.md says how to make the secrets
+# holdfast-token and holdfast-tls, which they need.
 #
-#   kubectl create namespace holdfast
-#   kubectl -n holdfast create secret generic holdfast-token \
-#     --from-literal=token="$(openssl rand -hex 32)"
-#   kubectl -n holdfast create secret generic holdfast-tls \
-#     --from-file=ca.pem --from-file=cert.pem --from-file=key.pem
-#   kubectl -n holdfast apply -f deploy/kubernetes/holdfast.yaml
-#
-# The certificate must be valid for `*.holdfast-node.holdfast.svc` and
-# `*.holdfast-coordinator.holdfast.svc`, where the second `holdfast` is the namespace. It must also
-# be valid for `localhost`, which is the name that monitoring.yaml checks.
+# Apply this file with the script `apply` beside it, which sets the two marked lines. A plain
+# `kubectl apply` resets the number of storage nodes, and lets them share a zone.
 #
 # The processes listen on `::`, which takes IPv6 and IPv4. A kernel without IPv6 only has 0.0.0.0.
 apiVersion: v1
@@ -164,7 +157,7 @@ metadata:
   labels: { app.kubernetes.io/name: holdfast, app.kubernetes.io/component: node }
 spec:
   serviceName: holdfast-node
-  replicas: 3
+  replicas: 3 # set by apply
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: holdfast, app.kubernetes.io/component: node }
@@ -191,7 +184,7 @@ spec:
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
-          whenUnsatisfiable: ScheduleAnyway
+          whenUnsatisfiable: ScheduleAnyway # set by apply
           labelSelector:
             matchLabels: { app.kubernetes.io/name: holdfast, app.kubernetes.io/component: node }
       containers:

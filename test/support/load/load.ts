@@ -5,7 +5,7 @@
 // - The other half read, write and delete a few keys that all clients share. Their history must be
 //   linearizable. Each shared key is replaced after some operations, which keeps the checker fast.
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, KvError, type KvClient } from "../../../shared/client/client.ts";
+import { connect, type ConnectOptions, KvError, type KvClient } from "../../../shared/client/client.ts";
 import {
   type Answer,
   HistoryRecorder,
@@ -36,7 +36,7 @@ export interface LoadOptions {
    */
   readonly roundMsMax?: number;
   /** Of the client library to use. Default: ours. */
-  readonly connect?: typeof connect;
+  readonly connect?: (addresses: readonly string[], options: ConnectOptions) => Promise<KvClient>;
 }
 
 export interface LoadReport {

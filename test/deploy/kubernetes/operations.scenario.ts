@@ -1,0 +1,154 @@
+// An operator follows deploy/README.md, while clients write. Each task begins as soon as Kubernetes
+// says that all pods are ready, so a pod that is ready too early costs a quorum.
+import fs from "node:fs";
+import path from "node:path";
+import type { IPod } from "kubernetes-models/v1/Pod";
+import { expect, onTestFailed, test } from "vitest";
+import { connect } from "../../../shared/client/client.ts";
+import { Load } from "../../support/load/load.ts";
+import { expectKept, SEED } from "../../support/processes/cluster-checks.ts";
+import { list, startControlPlane } from "./control-plane.ts";
+import { buildImages, NEW_IMAGE, NEWER_IMAGE, OLD_IMAGE, OLD_RELEASE } from "./images.ts";
+import { runKubelet } from "./kubelet.ts";
+import { addMachine, addStorageClass, ZONE } from "./machines.ts";
+import { blockWith, checkOut, follow, withHoldfast } from "./manual.ts";
+import { isReady } from "./network.ts";
+import { LOGS } from "./pod.ts";
+import { FOLDER, quoted, ROOT, sh } from "./shell.ts";
+
+const SERVICE = "holdfast-coordinator.holdfast.svc";
+const LOG_LINES_SHOWN = 40;
+
+test("no routine operation fails a request or loses a write", async () => {
+  onTestFailed(showPods);
+  await startRelease();
+  const load = await startLoad();
+  const task = (name: string, run: () => Promise<void>): Promise<void> => underLoad(load, name, run);
+  await task("apply the new manifests", () => update(NEW_IMAGE, 3));
+  await task("connect an application", connectApplication);
+  await task("add a node", addNode);
+  await task("update", () => update(NEWER_IMAGE, 4));
+  await task("drain a machine", () => drainMachineOf("holdfast-node-0"));
+  await task("replace a volume", replaceVolume);
+  await task("drain another machine", () => drainMachineOf("holdfast-node-2"));
+  await task("remove a node", removeNode);
+  const { acknowledged, errors, slowestMs } = await load.stop();
+  console.log(`${acknowledged} requests were confirmed, the slowest after ${slowestMs} ms. Seed ${SEED}`);
+  expect.soft([...errors]).toEqual([]);
+  await expectKept(load);
+});
+
+async function startRelease(): Promise<void> {
+  const images = buildImages();
+  await startControlPlane();
+  await addStorageClass();
+  for (const zone of ["a", "b", "c"]) for (const number of [1, 2, 3]) await addMachine(`${zone}${number}`, zone);
+  void runKubelet(images);
+  await follow("create namespace");
+  // The manual of that release does not ask for the name of the service.
+  await sh(blockWith("subjectAltName").replace(`DNS:${SERVICE},`, ""));
+  await sh(
+    `git -C ${quoted(ROOT)} show ${OLD_RELEASE}:deploy/kubernetes/holdfast.yaml | kubectl -n holdfast apply -f -`,
+  );
+  await allReady(3, OLD_IMAGE);
+  await expect.poll(members).toEqual(numbered("holdfast-node", 3));
+}
+
+async function startLoad(): Promise<Load> {
+  const token = fs.readFileSync(path.join(FOLDER, "secrets/holdfast/holdfast-token/token"), "utf8");
+  const read = (name: string): Buffer => fs.readFileSync(path.join(FOLDER, `${name}.pem`));
+  const tls = { ca: read("ca"), cert: read("cert"), key: read("key") };
+  return await Load.start({
+    addresses: numbered("holdfast-coordinator", 2).map((pod) => `${pod}.${SERVICE}:7401`),
+    connect: (addresses, options) => connect(addresses, { ...options, token, tls }),
+    callers: 2,
+    thinkMs: 100,
+    timeoutMs: 10_000,
+    seed: SEED,
+  });
+}
+
+async function update(image: string, nodes: number): Promise<void> {
+  checkOut(image);
+  await follow("--for=condition=Ready");
+  await allReady(nodes, image);
+  expect(await members()).toEqual(numbered("holdfast-node", nodes));
+}
+
+async function connectApplication(): Promise<void> {
+  const status = blockWith("holdfast() {").replace("localhost", SERVICE) + "holdfast status";
+  await expect(sh(status)).rejects.toThrow("certificate");
+  await follow("subjectAltName");
+  await expect.poll(() => sh(status)).toBeDefined();
+  await follow("app add");
+  await sh(`echo ${quoted(blockWith("kind: Deployment"))} | kubectl apply -f -`);
+  await expect.poll(async () => (await withHoldfast("holdfast get shop/greeting")).stdout).toContain("hello");
+}
+
+async function addNode(): Promise<void> {
+  await follow("--replicas=4");
+  await allReady(4, NEW_IMAGE);
+  expect(await members()).toEqual(numbered("holdfast-node", 4));
+}
+
+async function drainMachineOf(name: string): Promise<void> {
+  const machineOf = async (): Promise<string> =>
+    (await pods()).find(({ metadata }) => metadata?.name === name)?.spec?.nodeName ?? "";
+  const machine = await machineOf();
+  await sh(blockWith("kubectl drain").replace("machine-1", machine));
+  await allReady(4, NEWER_IMAGE);
+  expect(await machineOf()).not.toBe(machine);
+  await sh(`kubectl uncordon ${machine}`);
+}
+
+async function replaceVolume(): Promise<void> {
+  const volumes = (): number => fs.readdirSync(path.join(FOLDER, "volumes")).length;
+  const before = volumes();
+  await follow("delete pod holdfast-node-1");
+  await allReady(4, NEWER_IMAGE);
+  expect(volumes()).toBe(before + 1);
+}
+
+async function removeNode(): Promise<void> {
+  await follow("removenode");
+  await allReady(3, NEWER_IMAGE);
+  expect(await members()).toEqual(numbered("holdfast-node", 3));
+}
+
+/** Also prints how long this machine stood still, which tells a busy one from a fault. */
+async function underLoad(load: Load, name: string, run: () => Promise<void>): Promise<void> {
+  const begun = { at: performance.now(), clock: load.clock.now };
+  await run();
+  await load.progress(50);
+  const tookMs = performance.now() - begun.at;
+  const [took, stalled] = [tookMs, tookMs - (load.clock.now - begun.clock)].map((ms) => Math.round(ms / 1_000));
+  const time = new Date().toISOString();
+  console.log(`${time} ${name}: ${took} s, of which ${stalled} s stalled. Longest pause ${load.gapMs()} ms`);
+}
+
+function numbered(name: string, count: number): string[] {
+  return Array.from({ length: count }, (_, number) => `${name}-${number}`);
+}
+
+async function pods(): Promise<IPod[]> {
+  return await list<IPod>("namespaces/holdfast/pods");
+}
+
+async function allReady(nodes: number, image: string): Promise<void> {
+  const names = [...numbered("holdfast-coordinator", 2), ...numbered("holdfast-node", nodes)];
+  const summary = (pod: IPod): unknown => [pod.metadata?.name, pod.spec?.containers[0]?.image, isReady(pod)];
+  await expect.poll(async () => (await pods()).map(summary)).toEqual(names.map((name) => [name, image, true]));
+}
+
+/** The nodes that hold slots. */
+async function members(): Promise<string[]> {
+  const { stdout } = await withHoldfast("holdfast status --json");
+  const { nodes } = JSON.parse(stdout) as { readonly nodes: readonly { id: string; slots: number }[] };
+  return nodes.flatMap(({ id, slots }) => (slots > 0 ? id : [])).sort();
+}
+
+async function showPods(): Promise<void> {
+  console.log(
+    (await sh(`kubectl get pods,pvc -A -o wide -L ${ZONE}; tail -n ${LOG_LINES_SHOWN} ${quoted(LOGS)}/*`)).stdout,
+  );
+}
