@@ -207,5 +207,7 @@ async function lockWithin(directory: string, waitMs: number): Promise<DirectoryL
 function openElsewhere(directory: string, pid: string): KvError {
   const other = pid === "" ? "another process" : `another process (pid ${pid})`;
   const who = pid === String(process.pid) ? "another thread of this process" : other;
-  return new KvError("LOCKED", `${who} has opened ${directory}. To share the store, ${useCluster(directory)}`);
+  const byPort = 'open it there with { port: 7401 }, and use connect("127.0.0.1:7401") here';
+  const advice = `To share the store, ${byPort}. Or ${useCluster(directory)}`;
+  return new KvError("LOCKED", `${who} has opened ${directory}. ${advice}`);
 }

@@ -65,7 +65,9 @@ test("a watch keeps its process alive, another process is refused, and a killed 
     `console.log(await open({ timeoutMs: 1 }).catch(({ code, message }) => code + " " + message));
      console.log((await (await open()).get("a")).text());`,
   );
-  expect((await second.ready).line).toMatch(/^LOCKED another process .*has opened .*data\. .*`npx holdfast up`/);
+  expect((await second.ready).line).toMatch(
+    /^LOCKED another process .*has opened .*data\. .*port: .*connect\(.*`npx holdfast up`/,
+  );
   expect(await killProcess(first)).toMatchObject({ signal: "SIGKILL", stderr: "" });
   expect(await second.ended).toMatchObject({ code: 0, stdout: expect.stringMatching(/\n1\n$/) });
 });
