@@ -1,16 +1,18 @@
 // The transactional workload (T1 to T14). It runs beside the other clients, and has keys of
 // its own. There are four kinds of keys:
 //
-//   left, right    get the same value, or are deleted together
+//   left, right    get the same value, or are deleted together. In some runs, a few values are large
 //   debit, credit  counters: one goes up and the other down, together, often with a bound
 //   seat 1, …      are never deleted: one is taken if another one is free
 //   spare 1, …     are never written: some transactions check all of them
 import type { AtomicMessage, OperationMessage } from "../../../shared/client/requests/retry.ts";
 import type { KvError } from "../../../shared/errors.ts";
-import { ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
+import { ATOMIC_KEYS_MAX, JOURNAL_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
+import type { WireValue } from "../../../shared/model/record.ts";
 import { textOf } from "../../../shared/model/value.ts";
 import { Client, type Recorded } from "./client.ts";
+import { labelOf } from "./large-clients.ts";
 import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
 import type { Reading } from "./quorum-readers.ts";
@@ -37,6 +39,15 @@ const SEATS = Array.from({ length: 5 }, (_, index) => `seat ${index + 1}`);
 /** With them, a transaction checks more keys than it could change, in most slots. */
 const SPARES = Array.from({ length: ATOMIC_KEYS_MAX }, (_, index) => `spare ${index + 1}`);
 const TTLS_MS = [100, 500];
+/** What fills a large value, and its size. Two of each fill a journal, or nearly do. */
+const PADDINGS = [
+  ["x", JOURNAL_BYTES_MAX / 2 - 512],
+  ["x", JOURNAL_BYTES_MAX / 2 + 1],
+  ['"', JOURNAL_BYTES_MAX / 2 + 1],
+  ["\u0001", JOURNAL_BYTES_MAX / 2 + 1],
+  ["x", VALUE_BYTES_MAX_DEFAULT],
+  ["x", VALUE_BYTES_MAX_DEFAULT],
+] as const;
 const READ_MS_MAX = 20_000;
 /** Client numbers start here, apart from all others. Even ones use compact messages. */
 const CLIENT_FIRST = 1_000;
@@ -62,12 +73,15 @@ export class Transactors {
   readonly #counts = new Map<AtomicRecord, Count>();
   /** A lower bound for `debit`. */
   #counted = 0;
+  /** Large values cost real time, so most runs have none. */
+  #largeLeft: number;
   #running = 0;
   #values = 0;
 
   constructor(world: World, plan: TransactorPlan) {
     this.#world = world;
     this.#plan = plan;
+    this.#largeLeft = pick(world.stream("sizes"), [0, 0, 0, 2, 4]) ?? 0;
     const prefixed = (names: readonly string[]): string[] => names.map((name) => `${plan.prefix ?? ""}${name}`);
     this.#pair = prefixed(PAIR);
     this.#counters = prefixed(COUNTERS);
@@ -108,12 +122,21 @@ export class Transactors {
     }
     const shuffled = <T>(items: readonly T[]): readonly T[] => (chance(random, 0.5) ? items : items.toReversed());
     if (dice < 0.6) return { op: "atomic", changes: shuffled(this.#drawCount()), timeoutMs };
-    if (dice < 0.8) return { op: "atomic", ...this.#drawPair(random, shuffled(this.#pair), value), timeoutMs };
+    if (dice < 0.8)
+      return { op: "atomic", ...this.#drawPair(random, shuffled(this.#pair), this.#padded(value)), timeoutMs };
     const free = between(random, 0, this.#seats.length - 1);
     const taken = this.#seats[(free + between(random, 1, this.#seats.length - 1)) % this.#seats.length] ?? "";
     const check = { key: dice < 0.85 ? (pick(random, this.#pair) ?? "") : (this.#seats[free] ?? ""), version: null };
     const checks = dice < 0.97 ? [check] : [...this.#spareChecks, check];
     return { op: "atomic", checks, changes: [{ op: "put", key: taken, value }], timeoutMs };
+  }
+
+  #padded(label: string): string {
+    const random = this.#world.stream("sizes");
+    if (this.#largeLeft === 0 || !chance(random, 0.3)) return label;
+    this.#largeLeft--;
+    const [padding, bytes] = pick(random, PADDINGS) ?? PADDINGS[0];
+    return `${label}\n`.padEnd(bytes, padding);
   }
 
   /** A bound is close to the count, so many transactions take the last unit or just miss it. */
@@ -147,9 +170,9 @@ export class Transactors {
   #record(client: string, message: Sent): Recorded {
     const changes = message.op === "atomic" ? (message.changes ?? []) : [];
     const writes = new Map<string, string | null>();
-    for (const change of changes) writes.set(change.key, change.op === "put" ? (textOf(change.value) ?? "") : null);
+    for (const change of changes) writes.set(change.key, change.op === "put" ? labelIn(change.value) : null);
     if (message.op === "put" || message.op === "delete")
-      writes.set(message.key, message.op === "put" ? (textOf(message.value) ?? "") : null);
+      writes.set(message.key, message.op === "put" ? labelIn(message.value) : null);
     const number = this.#records.length + 1;
     const name = `${number}: ${client} ${describe(message)}`;
     const { now } = this.#world.timers;
@@ -174,9 +197,9 @@ export class Transactors {
   #ok(record: AtomicRecord, message: Sent, answer: Message): void {
     const version = String(answer["version"]);
     this.#end(record, "ok");
-    this.#world.trace(`${record.name}: ${version} ${message.op === "get" ? String(answer["value"]) : ""}`);
+    this.#world.trace(`${record.name}: ${version} ${message.op === "get" ? labelOf(String(answer["value"])) : ""}`);
     if (message.op === "get") {
-      const value = answer["value"] === null ? null : (textOf(answer["value"] as string) ?? "");
+      const value = answer["value"] === null ? null : labelIn(answer["value"] as string);
       record.reads = this.#mayBePurged(message.key, version) ? [] : [{ key: message.key, version, value }];
       this.#known.set(message.key, value === null ? null : version);
       if (value === null) record.absent = [message.key];
@@ -230,7 +253,9 @@ export class Transactors {
 
   /** Records a watcher's state at a cursor, which must be a consistent snapshot (W6). */
   readonly marked = (watcher: string, state: readonly Seen[]): void => {
-    const reads = state.filter(({ key }) => this.keys.includes(key));
+    const reads = state
+      .filter(({ key }) => this.keys.includes(key))
+      .map((seen) => ({ ...seen, value: seen.value && labelOf(seen.value) }));
     const text = `${watcher} ${JSON.stringify(reads)}`;
     if (this.#marks.has(text)) return;
     this.#marks.set(text, {
@@ -289,6 +314,10 @@ export class Transactors {
   }
 }
 
+function labelIn(value: WireValue): string {
+  return labelOf(textOf(value) ?? "");
+}
+
 /** How far from 0 the change may take its counter. */
 function limitOf(change: AtomicChange): number {
   return change.op === "increment" ? Math.abs(Number(change.min ?? change.max ?? Infinity)) : Infinity;
@@ -300,11 +329,11 @@ function limitText(change: AtomicChange): string {
 
 function describe(message: Sent): string {
   if (message.op !== "atomic")
-    return `${message.op} ${"key" in message ? message.key : ""}${"value" in message ? `=${textOf(message.value)}` : ""}`;
+    return `${message.op} ${"key" in message ? message.key : ""}${"value" in message ? `=${labelIn(message.value)}` : ""}`;
   const checks = (message.checks ?? []).map(({ key, version }) => `check ${key}=${version}`);
   if (checks.length > SPARES.length) checks.splice(0, SPARES.length, "check all spares");
   const changes = (message.changes ?? []).map((change) =>
-    change.op === "put" ? `${change.key}=${textOf(change.value)}` : `${change.op} ${change.key}${limitText(change)}`,
+    change.op === "put" ? `${change.key}=${labelIn(change.value)}` : `${change.op} ${change.key}${limitText(change)}`,
   );
   return `[${[...checks, ...changes].join(", ")}]`;
 }
