@@ -8,7 +8,7 @@ import { ask, open, type Site } from "./site.ts";
 
 const VALUE = `${"b".repeat(20_000)}the end`;
 /** What a slow machine causes: deadlines pass, and the leader loses its lease for a moment. */
-const TRANSIENT = /UNKNOWN|CLUSTERDOWN|TRYAGAIN|"code":"(?:NO_LEADER|NO_QUORUM|TIMEOUT|OVERLOADED)"/;
+export const TRANSIENT = /UNKNOWN|CLUSTERDOWN|TRYAGAIN|"code":"(?:NO_LEADER|NO_QUORUM|TIMEOUT|OVERLOADED)"/;
 
 export interface Bystander extends AsyncDisposable {
   /** Writes and reads at each port. @throws if it is refused for memory, or disconnected */

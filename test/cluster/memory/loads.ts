@@ -2,6 +2,7 @@
 import type { Socket } from "node:net";
 import { expect } from "vitest";
 import { request } from "../../coordinator/redis/talk.ts";
+import { TRANSIENT } from "./bystander.ts";
 import { ask, type Port, readUntil, send, type Site } from "./site.ts";
 
 export interface Load {
@@ -133,7 +134,9 @@ const REDIS: readonly Load[] = [
     run: async (site) => {
       const pop = (client: number): string => request("BLPOP", ...times(1_000, (key) => `${client}:${key}`), "5");
       const replies = await each(await site.crowd("redis", 1_000), (socket, index) => ask(socket, pop(index)));
-      expect(replies.join("")).toMatch(REFUSED);
+      // The port's client reaches its limit for operations before the budget is used up.
+      expect(replies.join("")).toContain("-TRYAGAIN");
+      expect(replies.filter((reply) => reply !== "*-1\r\n" && !TRANSIENT.test(reply))).toEqual([]);
     },
   },
   {
