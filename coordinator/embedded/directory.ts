@@ -21,15 +21,16 @@ import {
   storeDirectory,
 } from "../../shared/process/data-directory.ts";
 import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../shared/process/directory-lock.ts";
+import { syncDirectoryBlocking } from "../../shared/process/file-system.ts";
 import { sleep } from "../../shared/process/timers.ts";
 import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
-import { replaceClusterFile, replaceFile, syncDirectory } from "../server/state-files.ts";
+import { replaceClusterFile, replaceFile } from "../server/state-files.ts";
 import { RESTORE } from "./damage.ts";
 
 export const NODE_ID = "A" as NodeId;
 
 /** What version control and operating systems put into a directory that is otherwise empty. */
-const HARMLESS = new Set([".gitignore", ".gitkeep", ".keep", ".DS_Store", "lost+found"]);
+const HARMLESS = new Set([".gitignore", ".gitkeep", ".keep", ".DS_Store", "desktop.ini", "Thumbs.db", "lost+found"]);
 /** Each of these is written after the node's files. */
 const SIGNS_OF_USE = new Set(["cluster.json", EMBEDDED_MARKER, POSITION_FILE, OLD_POSITION_FILE]);
 const LOCK_RETRY_MS = 25;
@@ -48,9 +49,10 @@ export function realDirectory(given: string): string {
 /** After a power cut, a new directory only exists if its parent was synced. */
 function createDurably(directory: string): void {
   const missing: string[] = [];
-  for (let one = directory; !existsSync(one); one = path.dirname(one)) missing.push(one);
+  const { root } = path.parse(directory); // on Windows, even that can be missing
+  for (let one = directory; one !== root && !existsSync(one); one = path.dirname(one)) missing.push(one);
   createDataDirectory(directory);
-  for (const one of missing) syncDirectory(path.dirname(one));
+  for (const one of missing) syncDirectoryBlocking(path.dirname(one));
 }
 
 /** A directory that this process has checked and locked. */

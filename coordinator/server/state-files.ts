@@ -235,7 +235,3 @@ function writeDurably(file: string, content: object, install: (written: string) 
   }
   syncDirectoryBlocking(directory);
 }
-
-export function syncDirectory(directory: string): void {
-  syncDirectoryBlocking(directory);
-}

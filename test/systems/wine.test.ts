@@ -106,5 +106,9 @@ if (LONG) {
       const script = "require('holdfast/embedded').open('required').then(kv => kv.get('a')).then(console.log)";
       expect(await typed(APPLICATION, "node", "-e", script)).toBe("null");
     });
+
+    test("a drive that does not exist is refused", async () => {
+      expect(JSON.parse(await typed(APPLICATION, "node", "missing-drive.mjs"))).toBe("BAD_REQUEST");
+    });
   });
 }

@@ -16,10 +16,10 @@ import {
   storeDirectory,
 } from "../../../shared/process/data-directory.ts";
 import { DirectoryInUseError, LOCK_FILE, lockHolder } from "../../../shared/process/directory-lock.ts";
+import { syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
 import { causeOf, checkNode, RESTORE } from "../../embedded/damage.ts";
 import { UsageError } from "../../shell/failure.ts";
 import { safeText } from "../../shell/text.ts";
-import { syncDirectory } from "../../server/state-files.ts";
 import { shellText } from "./child-process.ts";
 import { nodesWithData } from "./copied-directory.ts";
 
@@ -77,7 +77,7 @@ export async function linkStore(directory: string): Promise<void> {
   // A relative link survives a move of the project.
   const target = path.isAbsolute(store) ? store : path.relative(realpathSync(parent), realpathSync(store));
   symlinkSync(target, UP_DIRECTORY);
-  for (const changed of [parent, "."]) syncDirectory(changed);
+  for (const changed of [parent, "."]) syncDirectoryBlocking(changed);
 }
 
 /**
