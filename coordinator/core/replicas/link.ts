@@ -128,9 +128,13 @@ export class Link {
     return this.#unansweredBytes;
   }
 
+  get awaitsAnswer(): boolean {
+    return this.#waiters.size > 0;
+  }
+
   /** Whether the node owes an answer and has been silent for too long. */
   isSilent(now: number): boolean {
-    if (this.#waiters.size > 0 && now - this.#waitingSince > SILENT_MS_MAX) return true;
+    if (this.awaitsAnswer && now - this.#waitingSince > SILENT_MS_MAX) return true;
     const channels = Object.values(this.#channels);
     return channels.some((each) => each.unanswered > 0 && now - each.waitingSince > CHANNEL_SILENT_MS_MAX);
   }

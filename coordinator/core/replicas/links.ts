@@ -64,7 +64,7 @@ export class Links {
 
   /** Whether any node owes an answer. */
   get awaitsAnswer(): boolean {
-    for (const link of this.#links.values()) if (link.isSilent(Infinity)) return true;
+    for (const { awaitsAnswer } of this.#links.values()) if (awaitsAnswer) return true;
     return false;
   }
 
