@@ -7,14 +7,7 @@ import type { InsideNetwork } from "../../shared/net/inside.ts";
 import type { Surroundings } from "../server/surroundings.ts";
 
 /** No other process can reach the node of an embedded store, so none can join it. */
-const NEED_A_CLUSTER: ReadonlySet<unknown> = new Set([
-  "addnode",
-  "join",
-  "plan",
-  "removenode",
-  "setreplica",
-  "stepdown",
-]);
+const NEED_A_CLUSTER: ReadonlySet<unknown> = new Set(["addnode", "join", "removenode", "setreplica", "stepdown"]);
 const IS_EMBEDDED = new KvError(
   "BAD_REQUEST",
   "an embedded store has one node and one coordinator. To grow it into a cluster, see docs/grow.md",

@@ -40,7 +40,7 @@ test("the shell's commands work on a store, and show nothing that only a cluster
   expect(stdout).toMatch(/^Store +open in an application .*\nCopies +1 of each key; every slot has them$/m);
   expect(stdout).not.toMatch(/embedded\.invalid|standby|under-replicated|wanted|█/i);
   await soon(async () => {
-    const { stderr } = await run(["plan setreplica 2", "plan removenode A", "switch A"]);
+    const { stderr } = await run(["setreplica 2", "removenode A", "switch A"]);
     expect(stderr.match(/^Error: an embedded store has one/gm)).toHaveLength(3);
   });
 });
