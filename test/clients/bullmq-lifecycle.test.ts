@@ -133,7 +133,7 @@ test(`a flow is added entirely or not at all, wherever its producer dies (seed $
 
 test("a flow with a job that fits into no transaction is refused before its first write", async () => {
   const producer = new (withBackend(bullmqBackend(kv)).FlowProducer)({ ...OPTIONS, prefix: "huge" });
-  const children = Array.from({ length: 40 }, (_, at) => ({ name: "語".repeat(at < 39 ? 1 : 45_000), queueName: "q" }));
+  const children = Array.from({ length: 40 }, (_, at) => ({ name: "語".repeat(at < 39 ? 1 : 90_000), queueName: "q" }));
   await expect(producer.add({ name: "root", queueName: "q", children })).rejects.toThrow("nothing was changed");
   expect([...(await keysOf("huge:q~job/")), ...(await keysOf("huge:~flow/"))]).toEqual([]);
 });

@@ -41,7 +41,10 @@ test("--database-0-for lets clients find what they have in database 0, and hides
   await talkTo([], ["SET old 1"]);
   const without = await talkTo([], ["SELECT 1", "GET old"], ["SELECT 1", "GET old"], ["SELECT 16", "GET old"]);
   expect(without.last).toEqual([null, null, expect.stringMatching(/^-NOPERM nothing was done/)]);
-  expect(without.log).toEqual([expect.stringMatching(/database 1, which is empty.* with --database-0-for 1$/)]);
+  expect(without.log).toEqual([
+    expect.stringMatching(/database 1, which is empty.* with --database-0-for 1$/),
+    expect.stringMatching(/^refused "get" on "old" from .*: NOPERM /),
+  ]);
 
   const used = await talkTo([], ["SELECT 1", "SET new 1"], ["SELECT 2", "SET new 2"]);
   expect(used.log).toHaveLength(2);
@@ -56,7 +59,10 @@ test("--database-0-for lets clients find what they have in database 0, and hides
     ["SELECT 1", "FLUSHDB"],
   );
   expect(mapped.last).toEqual(["1", "1", null, "2", expect.stringMatching(/^-NOPERM FLUSHDB works in databases 1/)]);
-  expect(mapped.log).toEqual(["database 1 has keys, which clients do not see while --database-0-for names it"]);
+  expect(mapped.log).toEqual([
+    "database 1 has keys, which clients do not see while --database-0-for names it",
+    expect.stringMatching(/^refused "flushdb".*: NOPERM /),
+  ]);
   expect((await talkTo([], ["SELECT 1", "GET new"])).last).toEqual(["1"]);
 });
 

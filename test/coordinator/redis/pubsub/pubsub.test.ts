@@ -206,6 +206,7 @@ describe("limits", () => {
       await first.open(),
     ];
     slow.socket.pause();
+    const logged = first.log.length; // the refusals of earlier tests
     const line = ["PUBLISH", "flood", "x".repeat(MEBIBYTE / 4)];
     let sent = 0;
     while (first.server.clients.dropped === 0) {
@@ -214,7 +215,7 @@ describe("limits", () => {
       await fast.until(() => fast.pushes.length > sent);
     }
     expect(sent / 4).toBeGreaterThanOrEqual(32);
-    expect(first.log).toEqual([expect.stringMatching(/was closed: it reads its messages too slowly$/)]);
+    expect(first.log.slice(logged)).toEqual([expect.stringMatching(/was closed: it reads its messages too slowly$/)]);
     slow.socket.resume();
     await slow.until(() => slow.isClosed);
     await expect.poll(() => writer.ask("PUBLISH flood m")).toEqual([1]);
