@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // Makes docs/images/console-light.png and console-dark.png: the console while three applications
-// read and write. See recording.md.
+// read and write. See test/pictures.md.
 
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // Makes docs/images/demo-light.svg and demo-dark.svg from a recording of the demo: see
-// recording.md.
+// test/pictures.md.
 //
 // svg-term turns the recording into an animated SVG. This script shortens the waits before that,
 // and afterwards sets the colours and makes the text look the same in every browser.

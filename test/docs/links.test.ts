@@ -1,4 +1,4 @@
-// Every relative link of the documentation resolves, and the README lists every page.
+// Every relative link of the documentation resolves, and the manual's index lists every page.
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import { anchorsOf, linksOf, type Page } from "./markdown.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
+const INDEX = "docs/README.md";
 /** Folders that are not in the repository. */
 const SKIPPED = new Set(["node_modules", "dist", "data", "coverage", ".git"]);
 
@@ -41,11 +42,11 @@ test("every link to a file or heading in the repository works", () => {
   expect(brokenLinks(pages)).toEqual([]);
 });
 
-test("the README links to every page of the manual", () => {
-  const pages = readPages();
-  const linked = pages.filter((page) => page.path === "README.md").flatMap(linksOf);
-  const manual = pages.map((page) => page.path).filter((name) => name.startsWith("docs/"));
-  expect(linked).toEqual(expect.arrayContaining(manual));
+test("the index links to every page of the manual", () => {
+  const manual = readPages("docs");
+  const linked = manual.filter((page) => page.path === INDEX).flatMap(linksOf);
+  const others = manual.filter((page) => page.path !== INDEX).map((page) => path.posix.relative("docs", page.path));
+  expect(linked).toEqual(expect.arrayContaining(others));
 });
 
 test("a missing file, heading or picture is found", () => {
