@@ -23,6 +23,7 @@ import type { OwnTime } from "../shared/model/cluster-time.ts";
 import { type ClusterId, type NodeId, RawValue } from "../shared/model/record.ts";
 import { clearTimeout, queueMicrotask, setTimeout } from "../shared/process/timers.ts";
 import { TimeSlice } from "../shared/process/time-slice.ts";
+import type { LocalValue } from "../shared/protocol/node-messages.ts";
 import { ClientReads } from "./client-reads.ts";
 import { type NodeEffect, type NodeEvent, type PeerNumber, StorageNode } from "./core/node.ts";
 import type { DiskEngineOptions } from "./engine/directory/data-directory.ts";
@@ -192,6 +193,11 @@ export class NodeServer {
       if (!this.#inside) throw error;
       this.#inside.crashed(error);
     }
+  }
+
+  /** For an embedded store: see `StorageNode.readAlone`. @throws Error if the engine fails */
+  readAlone(key: string): LocalValue | null | undefined {
+    return this.#node.readAlone(key, monotonicMs());
   }
 
   /** Stops as a crash would, but releases the directory and all else. Never rejects. */

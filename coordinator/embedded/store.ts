@@ -13,6 +13,7 @@ import { parseAddress, type Transport } from "../../shared/net/sockets.ts";
 import { monotonicMs, wallClockMs } from "../../shared/process/clock.ts";
 import { DirectoryInUseError } from "../../shared/process/directory-lock.ts";
 import { clearInterval, setInterval } from "../../shared/process/timers.ts";
+import type { LocalValue } from "../../shared/protocol/node-messages.ts";
 import { ENGINE_LIMITS, type EngineLimits } from "../../storage-node/engine/engine.ts";
 import { failIfStuck, type FileLayer, isNoSpace, StuckError } from "../../storage-node/engine/wal/files.ts";
 import { NodeServer } from "../../storage-node/server.ts";
@@ -99,6 +100,17 @@ export class Store {
 
   dial(address: string): Transport {
     return this.#network.dialAsClient(address === EMBEDDED_NODE ? address : EMBEDDED_LEADER);
+  }
+
+  /** Undefined if the client has to send a request, which also tells it of a failure. */
+  read(key: string): LocalValue | null | undefined {
+    if (this.#closing) return undefined;
+    try {
+      return this.#node?.readAlone(key);
+    } catch (error) {
+      this.#fail(error);
+      return undefined;
+    }
   }
 
   /** Opens the ports, unless they are open. Calls must not overlap. @throws KvError */

@@ -63,6 +63,7 @@ class SharedStore {
       return {
         directory: this.#directory,
         dial: (address) => this.#dial(address, cluster),
+        read: (key) => (this.#store?.cluster === cluster ? this.#store.read(key) : undefined),
         release: () => (released ??= this.#release()),
       };
     } catch (error) {

@@ -406,3 +406,13 @@ export interface InspectResult {
   readonly log?: LogPosition;
   readonly heard?: readonly LogPosition[];
 }
+
+/** What the node of an embedded store finds for a client in its process. Plain data, like a line. */
+export interface LocalValue {
+  readonly value: WireValue;
+  readonly version: string;
+  /** 0: never. */
+  readonly expiresAt: number;
+  /** The cluster's time, if the value expires. */
+  readonly time: number | undefined;
+}

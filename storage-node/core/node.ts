@@ -27,6 +27,7 @@ import type {
   BatchRequest,
   DataOpOf,
   ListResult,
+  LocalValue,
   NodeRequest,
   NodeRequestOf,
   OpResult,
@@ -43,7 +44,7 @@ import { measureSlots } from "./measure.ts";
 import { readResult, WaitPosition, notOwner, OK, refuse, Registers } from "./registers.ts";
 import { BatchOperations } from "./slots.ts";
 import { type TrailingPayload, borrowBuffer } from "../../shared/protocol/trailing-payload.ts";
-import { RawValue } from "../../shared/model/record.ts";
+import { format, RawValue } from "../../shared/model/record.ts";
 import { copyOf, pullable, pullRequest } from "./transfer.ts";
 import { Voter, type PendingAnswer } from "./voter.ts";
 
@@ -504,14 +505,12 @@ export class StorageNode {
       this.#valuesRead++;
       this.#traffic.count(key, table, this.#now);
     }
-    const { openJournals } = this.#registers;
     const results = found.map((result, index) => {
       const { slot, key } = reads[index] as ReadOp;
-      return openJournals.mayChange(slot, key) ? ASK_LEADER : result; // Q3
+      return this.#isInTransaction(slot, key) ? ASK_LEADER : result;
     });
     const expires = results.some((result) => expiryIn(result) !== 0);
-    const known = expires ? this.#clusterTime() : undefined;
-    const time = known === undefined ? undefined : known + BEHIND_MS;
+    const time = expires ? this.#timeForClients() : undefined;
     const fields = foundFields(results);
     this.#answer(
       peer,
@@ -519,6 +518,36 @@ export class StorageNode {
       { status: "ok", ...(fields ? { found: fields } : { results }), ...(time !== undefined && { time }) },
       0,
     );
+  }
+
+  /**
+   * The same read for a client in this process, if this is the cluster's only node. No slot can
+   * move then, so it needs no stamp.
+   * @returns null if the key has no value, and undefined if the client has to send a request
+   */
+  readAlone(key: string, now: number): LocalValue | null | undefined {
+    const control = this.#control;
+    const slot = slotOf(key, control.state.identity.seed ?? 0);
+    const isServed = this.#voter.wasGreeted && control.isMember(slot) && control.slotDurableAt(slot) <= control.durable;
+    if (!isServed || this.#isInTransaction(slot, key)) return undefined;
+    const record = this.#engine.read(slot, key, undefined, CLIENT_READ_BYTES_MAX);
+    if (record?.value instanceof RawValue) return undefined; // large reads share the process's time
+    this.#now = now;
+    this.#valuesRead++;
+    this.#traffic.count(key, this.#tokens.table, now);
+    if (record === undefined || record.value === null) return null;
+    const { value, origin, expiresAt } = record;
+    return { value, version: format(origin), expiresAt, time: expiresAt === 0 ? undefined : this.#timeForClients() };
+  }
+
+  /** Q3. */
+  #isInTransaction(slot: number, key: string): boolean {
+    return this.#registers.openJournals.mayChange(slot, key);
+  }
+
+  #timeForClients(): number | undefined {
+    const time = this.#clusterTime();
+    return time === undefined ? undefined : time + BEHIND_MS;
   }
 }
 

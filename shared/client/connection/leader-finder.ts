@@ -19,6 +19,7 @@ import type { Credentials } from "../../net/auth.ts";
 import { lookupHost } from "../../net/lookup.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearInterval, setInterval, setTimeout } from "../../process/timers.ts";
+import type { Attachment } from "../embedded/options.ts";
 import { backoffMs, type Deadline, waitFor, type WaitResult } from "../requests/retry.ts";
 import { type OpenSession, openSession, type Session } from "./session.ts";
 
@@ -80,13 +81,13 @@ export type Search =
       readonly reachable: string | undefined;
     };
 
+type LocalStore = Pick<Attachment, "read" | "release">;
+
 interface FinderOptions {
   /** A process that passes the id of its predecessor fences it (C14). Default: a random one. */
   readonly clientId?: string | undefined;
-  /** The sessions lead to a store in this process. See `SessionOptions`. */
-  readonly isLocal?: boolean;
-  /** Frees what the sessions lead to. `close` calls it after they have closed. */
-  readonly release?: () => Promise<void>;
+  /** The store in this process that the sessions lead to. `close` releases it after them. */
+  readonly store?: LocalStore;
   /** Called when the current session ends, but not if the finder has replaced or closed it. */
   readonly onLost?: (session: Session, reason: string) => void;
 }
@@ -94,6 +95,7 @@ interface FinderOptions {
 export class LeaderFinder {
   /** Opens a session with the credentials of this client. */
   readonly open: OpenSession;
+  readonly store: LocalStore | undefined;
   /** Resolves when the leader has refused an application's token, also while the client is idle. */
   readonly refused: Promise<KvError>;
   #resolveRefused: (error: KvError) => void = () => {};
@@ -123,7 +125,6 @@ export class LeaderFinder {
   readonly #others = new Set<Session>();
   readonly #silenceDetector: SilenceDetector | undefined;
   readonly #lookups: NodeJS.Timeout | undefined;
-  readonly #release: FinderOptions["release"];
   readonly #onLost: FinderOptions["onLost"];
   #closed = false;
   /** Aborts the probes in flight on `close`. */
@@ -134,11 +135,12 @@ export class LeaderFinder {
     seeds: readonly string[],
     credentials: Credentials = {},
     open: OpenSession = openSession,
-    { clientId = randomUUID(), isLocal = false, release, onLost }: FinderOptions = {},
+    { clientId = randomUUID(), store, onLost }: FinderOptions = {},
   ) {
+    const isLocal = store !== undefined;
     this.open = (address, options) => open(address, { ...options, credentials, clientId, isLocal });
     this.#seeds = seeds;
-    this.#release = release;
+    this.store = store;
     this.#onLost = onLost;
     this.refused = new Promise((resolve) => (this.#resolveRefused = resolve));
     if (isLocal) return;
@@ -285,7 +287,7 @@ export class LeaderFinder {
     const sessions = [...this.#retiring, ...(this.#session === null ? [] : [this.#session])];
     this.#session = null;
     await Promise.all(sessions.map((session) => session.close()));
-    await this.#release?.();
+    await this.store?.release();
   }
 
   #resolveAll(): void {

@@ -1,6 +1,6 @@
 // The client's half of `open`: an ordinary client, whose connections lead to a store in this
-// process (coordinator/embedded/). Only bytes cross that border, so the two halves can come from
-// different copies of the package.
+// process (coordinator/embedded/). Only bytes and plain data cross that border, so the two halves
+// can come from different copies of the package.
 
 import { isErrorCode, KvError } from "../../errors.ts";
 import { DEADLINE_MS_MAX } from "../../limits.ts";
@@ -27,7 +27,7 @@ function finderOf(attachment: Attachment): LeaderFinder {
   const connect = async (address: string): Promise<NdjsonConnection> =>
     new NdjsonConnection(attachment.dial(address), CONNECTION);
   const open: OpenSession = (address, options) => openSession(address, { ...options, connect }).catch(throwAsOwn);
-  return new LeaderFinder([attachment.directory], {}, open, { isLocal: true, release: () => attachment.release() });
+  return new LeaderFinder([attachment.directory], {}, open, { store: attachment });
 }
 
 /** In Jest, an error from outside the sandbox is no `Error`, and so no `KvError` either. */

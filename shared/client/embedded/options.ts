@@ -6,6 +6,7 @@
 import { badRequest } from "../../errors.ts";
 import type { TlsMaterial, Transport } from "../../net/sockets.ts";
 import { checkOptions, credentialsOf, type Names, unknownOption } from "../options.ts";
+import type { ReadLocally } from "../reads/local-read.ts";
 
 /** How tools reach an embedded store. Default: they do not. */
 export interface PortOptions {
@@ -38,6 +39,8 @@ export interface Attachment {
   readonly directory: string;
   /** Connects to the storage node if this is its address, else to the leader. @throws KvError */
   dial(address: string): Transport;
+  /** Reads a key without a message. A store of another version may lack it. */
+  readonly read?: ReadLocally;
   /** The store closes with its last attachment. Never rejects. */
   release(): Promise<void>;
 }

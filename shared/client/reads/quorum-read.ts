@@ -25,7 +25,7 @@ import type { Session } from "../connection/session.ts";
 const SLOW_MS = 40;
 const ROWS_MAX = 64;
 
-type Found = Omit<GetAnswer, "id">;
+export type Found = Omit<GetAnswer, "id">;
 
 /** Exactly one of the three callbacks is called, once. */
 export interface QuorumReader {
@@ -75,7 +75,6 @@ export class QuorumReads {
     });
   }
 
-  /** 192 */
   #quorumOf(holders: Holders): readonly ConnectedNode[] | undefined {
     const known = this.#chosen.get(holders);
     if (known?.every(isConnected) === true) return known;
@@ -142,9 +141,9 @@ class PendingRead {
    */
   onValue(value: WireValue | null, version: string, expiresAt: number, time: number | undefined): void {
     if (value === null) return;
-    if (expiresAt === 0) this.#answer = { status: "ok", value, version };
-    else if (time === undefined || expiresAt <= time) this.askLeader();
-    else this.#answer = { status: "ok", value, version, ...lifetimeAt(expiresAt, time) };
+    const found = foundAt(value, version, expiresAt, time);
+    if (found) this.#answer = found;
+    else this.askLeader();
   }
 
   onVersion(epoch: number, number: number): void {
@@ -171,6 +170,18 @@ class PendingRead {
     this.#isOver = true;
     this.#reader.askLeader();
   }
+}
+
+/** Undefined if the value may have expired, which only the leader can decide (E3). */
+export function foundAt(
+  value: WireValue,
+  version: string,
+  expiresAt: number,
+  time: number | undefined,
+): Found | undefined {
+  if (expiresAt === 0) return { status: "ok", value, version };
+  if (time === undefined || expiresAt <= time) return undefined;
+  return { status: "ok", value, version, ...lifetimeAt(expiresAt, time) };
 }
 
 /** Computed as the leader does: the TTL is at least 1. */

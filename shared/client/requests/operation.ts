@@ -19,6 +19,7 @@ import { type Call, deferred } from "../connection/calls.ts";
 import { SlotMap } from "../reads/slot-map.ts";
 import { KeyOrder, type Place } from "./per-key-ordering.ts";
 import { LargeReads } from "../reads/large-read.ts";
+import { LocalReads } from "../reads/local-read.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
 import { checkFitsLine } from "../connection/line-fit.ts";
 import { BulkRunner } from "./bulk.ts";
@@ -63,6 +64,7 @@ export class OperationRunner {
   readonly #nodes: NodeSessions;
   readonly #largeReads: LargeReads;
   readonly #quorumReads: QuorumReads;
+  readonly #localReads: LocalReads | undefined;
   readonly #keyOrder = new KeyOrder();
   readonly #retryContext: RetryContext;
   readonly #timeoutMs: number;
@@ -78,6 +80,7 @@ export class OperationRunner {
     const table = new SlotMap(() => finder.session, this.#nodes);
     this.#quorumReads = new QuorumReads(table, this.#nodes);
     this.#largeReads = new LargeReads(table, this.#nodes);
+    this.#localReads = finder.store?.read && new LocalReads(finder.store.read);
     this.#retryContext = { finder, budget: new RetryBudget() };
     this.#timeoutMs = timeoutMs;
   }
@@ -107,12 +110,22 @@ export class OperationRunner {
     asked: Message,
     prefix: string,
   ): Promise<Result> {
+    const local = this.#localReads;
+    if (local && message.op === "get" && this.#mayReadLocally(message, limits)) {
+      const found = local.read(message.key);
+      if (found !== undefined) return local.deliver((toResult as AnyToResult)(found, asked) as Result);
+    }
     const operation = this.#start(message, limits, toResult as AnyToResult); // the protocol says which answer it gets
     operation.asked = asked;
     operation.prefix = prefix;
     if (message.op !== "get") this.#send(operation);
     else if (!this.#readFromNodes(operation, message)) this.#readElsewhere(operation);
     return operation.promise as Promise<Result>;
+  }
+
+  /** Not if an earlier operation on the key is running: the get has to follow it (C3). */
+  #mayReadLocally({ key }: GetMessage, { signal }: TimeLimits): boolean {
+    return !this.#closed && signal?.aborted !== true && !this.#keyOrder.has(key);
   }
 
   /** Returns false if the leader has to answer. */

@@ -29,6 +29,11 @@ export class KeyOrder {
     return new JointPlace([...keys].map((key) => this.enter(key, changes.length > 0, keys.size > 1)));
   }
 
+  /** Whether the key has running operations. */
+  has(key: string): boolean {
+    return this.#last.has(key);
+  }
+
   /** How many keys have running operations. */
   get size(): number {
     return this.#last.size;

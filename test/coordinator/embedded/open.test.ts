@@ -64,6 +64,7 @@ test("a loop of awaited operations lets the event loop turn", async () => {
     for (let round = 0; round < 30; round++) {
       let hasTurned = false;
       setImmediate(() => (hasTurned = true));
+      for (const untilMs = performance.now() + 2; performance.now() < untilMs;) await operation();
       await operation();
       expect(hasTurned).toBe(true);
     }

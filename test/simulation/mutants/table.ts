@@ -38,7 +38,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["N3", "fenceUntil > this.#control.durable", "false"],
     ["N3", "stampsUntil > this.#control.durable", "false"],
     ["E5", "const now = <<this.#clusterTime()>>", "this.#time.report(this.#now).wallTime"],
-    ["Q3", "openJournals.mayChange(slot, key)", "false"],
+    ["Q3", "this.#registers.openJournals.mayChange(slot, key)", "false"],
   ],
   "storage-node/core/registers.ts": [
     ["N4", "order > 0", "order !== 0"],
