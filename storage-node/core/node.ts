@@ -16,10 +16,8 @@ import { unreachable } from "../../shared/assert.ts";
 import type { CertificateReport } from "../../shared/model/certificates.ts";
 import { FollowedTime, type OwnTime } from "../../shared/model/cluster-time.ts";
 import { errorAnswer, faultText, KvError, parserRefusal } from "../../shared/errors.ts";
-import { slotOf } from "../../shared/model/hash.ts";
 import { NODE_PARKED_LINES_MAX, SLOTS } from "../../shared/limits.ts";
 import type { NodeDelays } from "../../shared/metrics/node-stalls.ts";
-import { Traffic } from "../../shared/metrics/traffic.ts";
 import { checkNodeRequest } from "../../shared/protocol/boundary.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
 import { foundFields } from "../../shared/protocol/compact.ts";
@@ -31,25 +29,19 @@ import type {
   NodeRequest,
   NodeRequestOf,
   OpResult,
-  ReadOp,
-  ReadResult,
   SlotSizeRow,
 } from "../../shared/protocol/node-messages.ts";
 import { parseNodeRequest } from "../../shared/protocol/parse-node-request.ts";
 import type { Engine } from "../engine/engine.ts";
 import { AppTokens } from "./app-tokens.ts";
 import { Control } from "./control.ts";
+import { DirectReads } from "./direct-reads.ts";
 import { adopt, hello, init, startEmpty } from "./handshake.ts";
 import { measureSlots } from "./measure.ts";
-import { readResult, WaitPosition, notOwner, OK, refuse, Registers } from "./registers.ts";
+import { WaitPosition, OK, refuse, Registers } from "./registers.ts";
 import { BatchOperations } from "./slots.ts";
-import { type TrailingPayload, borrowBuffer } from "../../shared/protocol/trailing-payload.ts";
-import { format, RawValue } from "../../shared/model/record.ts";
 import { copyOf, pullable, pullRequest } from "./transfer.ts";
 import { Voter, type PendingAnswer } from "./voter.ts";
-
-/** With `raw`, values of at least this size are sent as a trailing payload. */
-const RAW_BYTES_MIN = 16 * 1024;
 
 /** Identifies a connection. */
 export type PeerNumber = number;
@@ -112,6 +104,7 @@ export class StorageNode {
   readonly #operations: BatchOperations;
   readonly #voter: Voter;
   readonly #tokens: AppTokens;
+  readonly #reads: DirectReads;
   readonly #time: FollowedTime;
   readonly #delays: (() => NodeDelays) | undefined;
   #now = 0;
@@ -123,9 +116,6 @@ export class StorageNode {
   /** Indirect probes for the leader that are waiting for the other node's answer. */
   readonly #probes = new Map<number, { readonly peer: PeerNumber; readonly id: number }>();
   #calls = 0;
-  /** Values that were sent to clients. */
-  #valuesRead = 0;
-  readonly #traffic = new Traffic();
   #draining = false;
 
   /**
@@ -143,6 +133,15 @@ export class StorageNode {
     this.#tokens = new AppTokens(this.#voter, {
       disconnect: (peer) => void this.#effects.push({ type: "disconnect", peer }),
       log: (text) => void this.#effects.push({ type: "refused", text }),
+    });
+    this.#reads = new DirectReads({
+      engine,
+      control: this.#control,
+      registers: this.#registers,
+      operations: this.#operations,
+      voter: this.#voter,
+      tokens: this.#tokens,
+      clusterTime: (now) => this.#clusterTime(now),
     });
   }
 
@@ -175,6 +174,11 @@ export class StorageNode {
     const effects = this.#effects;
     this.#effects = [];
     return effects;
+  }
+
+  /** See `DirectReads.alone`. */
+  readAlone(key: string, now: number): LocalValue | null | undefined {
+    return this.#reads.alone(key, now);
   }
 
   /** Refuses new requests from now on. Accepted ones are still answered. */
@@ -275,9 +279,8 @@ export class StorageNode {
       case "batch":
         return this.#batch(peer, line);
       case "read":
-        return this.#directRead(peer, line);
       case "reads":
-        return this.#clientReads(peer, line);
+        return this.#directRead(peer, line);
       case "hello": {
         const facts = { tailCut: this.#engine.tailCut, zone: this.zone, grant: this.#tokens.callers.grantOf(peer) };
         return this.#answerWhenDurable(peer, line.id, hello(line, this.#control, this.#voter, facts));
@@ -294,7 +297,7 @@ export class StorageNode {
       case "measure":
         return this.#answer(peer, line.id, measureSlots(this.#engine, this.#control, line), 0);
       case "traffic":
-        return this.#answer(peer, line.id, { status: "ok", ...this.#traffic.report(this.#now, line) }, 0);
+        return this.#answer(peer, line.id, { status: "ok", ...this.#reads.traffic.report(this.#now, line) }, 0);
       case "init":
         return this.#answerWhenDurable(peer, line.id, init(line, this.#control));
       case "adopt":
@@ -454,29 +457,14 @@ export class StorageNode {
     this.#answer(peer, line.id, { status: "ok", results: [result] }, wait.position);
   }
 
-  /**
-   * A direct read by a client. Any member that a leader has greeted since its start answers (N7),
-   * even if it is partitioned from the leader now.
-   */
-  #directRead(peer: PeerNumber, line: Extract<NodeRequest, { op: "read" }>): void {
-    if (!this.#voter.wasGreeted) throw notGreeted();
-    const { seed } = this.#control.state.identity;
-    const slot = slotOf(line.key, seed ?? 0);
-    if (this.#control.slotDurableAt(slot) > this.#control.durable) return this.#park(peer, line);
-    if (this.#control.slot(slot).role !== "member") return this.#answer(peer, line.id, notOwner(slot), 0);
-    const record = this.#engine.read(slot, line.key, undefined, line.raw ? RAW_BYTES_MIN : undefined);
-    this.#valuesRead++;
-    const { expiresAt, value, ...found } = readResult(record);
-    const known = { ...found, ...(value instanceof RawValue ? bytesBehind(value) : { value }) };
-    if (expiresAt === 0) return this.#answer(peer, line.id, known, 0);
-    // E5: use the cluster's time. The clock of this machine may be wrong.
-    const now = this.#clusterTime();
-    if (now === undefined) throw notGreeted();
-    this.#answer(peer, line.id, expiresAt <= now ? { ...found, value: null } : { ...known, expiresAt, time: now }, 0);
+  #directRead(peer: PeerNumber, line: NodeRequestOf<"read" | "reads">): void {
+    const body = line.op === "read" ? this.#reads.single(line, this.#now) : this.#reads.batch(line, this.#now);
+    if (body === undefined) this.#park(peer, line);
+    else this.#answer(peer, line.id, body, 0);
   }
 
-  #clusterTime(): number | undefined {
-    const time = (this.ownTime ?? this.#time).at(this.#now);
+  #clusterTime(now: number): number | undefined {
+    const time = (this.ownTime ?? this.#time).at(now);
     return time === undefined ? undefined : time + this.advancedMs();
   }
 
@@ -484,102 +472,9 @@ export class StorageNode {
     const { body, durableAt } = this.#voter.heartbeat(line, peer, this.#now);
     this.#tokens.heartbeat(line.current, this.#now);
     if (!line.catchingUp) this.hasCaughtUp = true;
-    const report = { clientReads: this.#valuesRead, admission: this.#engine.admission };
+    const report = { clientReads: this.#reads.valuesRead, admission: this.#engine.admission };
     this.#answerWhenDurable(peer, line.id, { body: { ...body, ...report }, durableAt });
   }
-
-  /**
-   * A client's quorum reads (Q1): it compares the replicas' versions itself. The stamps prove that
-   * its slot map is current (N6).
-   */
-  #clientReads(peer: PeerNumber, line: NodeRequestOf<"reads">): void {
-    if (!this.#voter.wasGreeted) throw notGreeted();
-    const { id, reads } = line;
-    const { durable } = this.#control;
-    if (reads.some(({ slot }) => this.#control.slotDurableAt(slot) > durable)) return this.#park(peer, line);
-    const request = { form: "reads", ops: reads, valueBytesMax: CLIENT_READ_BYTES_MAX } as const;
-    const found = this.#operations.run(request, new WaitPosition());
-    const { table } = this.#tokens;
-    for (const { key, versionOnly } of reads) {
-      if (versionOnly) continue; // another replica counts this read
-      this.#valuesRead++;
-      this.#traffic.count(key, table, this.#now);
-    }
-    const results = found.map((result, index) => {
-      const { slot, key } = reads[index] as ReadOp;
-      return this.#isInTransaction(slot, key) ? ASK_LEADER : result;
-    });
-    const expires = results.some((result) => expiryIn(result) !== 0);
-    const time = expires ? this.#timeForClients() : undefined;
-    const fields = foundFields(results);
-    this.#answer(
-      peer,
-      id,
-      { status: "ok", ...(fields ? { found: fields } : { results }), ...(time !== undefined && { time }) },
-      0,
-    );
-  }
-
-  /**
-   * The same read for a client in this process, if this is the cluster's only node. No slot can
-   * move then, so it needs no stamp.
-   * @returns null if the key has no value, and undefined if the client has to send a request
-   */
-  readAlone(key: string, now: number): LocalValue | null | undefined {
-    const control = this.#control;
-    const slot = slotOf(key, control.state.identity.seed ?? 0);
-    const isServed = this.#voter.wasGreeted && control.isMember(slot) && control.slotDurableAt(slot) <= control.durable;
-    if (!isServed || this.#isInTransaction(slot, key)) return undefined;
-    const record = this.#engine.read(slot, key, undefined, CLIENT_READ_BYTES_MAX);
-    if (record?.value instanceof RawValue) return undefined; // large reads share the process's time
-    this.#now = now;
-    this.#valuesRead++;
-    this.#traffic.count(key, this.#tokens.table, now);
-    if (record === undefined || record.value === null) return null;
-    const { value, origin, expiresAt } = record;
-    return { value, version: format(origin), expiresAt, time: expiresAt === 0 ? undefined : this.#timeForClients() };
-  }
-
-  /** Q3. */
-  #isInTransaction(slot: number, key: string): boolean {
-    return this.#registers.openJournals.mayChange(slot, key);
-  }
-
-  #timeForClients(): number | undefined {
-    const time = this.#clusterTime();
-    return time === undefined ? undefined : time + BEHIND_MS;
-  }
-}
-
-/** Also for a result whose value was omitted. */
-function expiryIn(result: OpResult): number {
-  const found = result.status === "error" ? result["found"] : result;
-  return (found as Partial<ReadResult> | undefined)?.expiresAt ?? 0;
-}
-
-/** Copies the bytes, because the engine may reuse its memory before they are sent. */
-function bytesBehind({ bytes, isText }: RawValue): TrailingPayload {
-  const copy = borrowBuffer(bytes.length);
-  copy.set(bytes);
-  return { text: isText, bytesBehind: copy };
-}
-
-/**
- * A node's time usually lags the leader's by up to this much. Clients ask the leader about a key
- * that may already have expired.
- */
-const BEHIND_MS = 10;
-
-/** Clients read larger values one by one. */
-const CLIENT_READ_BYTES_MAX = 16 * 1024;
-
-const ASK_LEADER = refuse("NOT_OWNER", "a transaction may have changed this key: ask the coordinator");
-
-function notGreeted(): KvError {
-  return new KvError(
-    "NOT_OWNER",
-    "this node was restarted or suspended, and no leader has contacted it since. Ask the coordinator",
-  );
 }
 
 /** The answer to a batch. Results that are all a plain `ok` are left out. */

@@ -41,7 +41,7 @@ async function race(clients: readonly KvClient[], round: number): Promise<readon
 
   async function remove(kv: KvClient, client: number, key: string): Promise<void> {
     const call = history.invoke({ client, op: "delete", key });
-    call.ok({ found: (await kv.delete(key)).found });
+    call.ok({ found: (await kv.delete(key)).found === true });
   }
 
   async function transact(kv: KvClient, client: number, key: string): Promise<void> {

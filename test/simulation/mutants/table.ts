@@ -37,9 +37,9 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["N2", "<<this.#control.checkFence(line.epoch)>>; // N2", "undefined"],
     ["N3", "fenceUntil > this.#control.durable", "false"],
     ["N3", "stampsUntil > this.#control.durable", "false"],
-    ["E5", "const now = <<this.#clusterTime()>>", "this.#time.report(this.#now).wallTime"],
-    ["Q3", "this.#registers.openJournals.mayChange(slot, key)", "false"],
+    ["E5", "clusterTime: (now) => <<this.#clusterTime(now)>>", "this.#time.report(now).wallTime"],
   ],
+  "storage-node/core/direct-reads.ts": [["Q3", "this.#node.registers.openJournals.mayChange(slot, key)", "false"]],
   "storage-node/core/registers.ts": [
     ["N4", "order > 0", "order !== 0"],
     ["N4-durable", "<<wait.raiseTo(pending.position)>>; // N4", "undefined"],

@@ -1,0 +1,158 @@
+// The reads that clients send to a node, past the leader. The node only reports what it has: the
+// client compares the replicas, and asks the leader at any doubt (Q1).
+//
+// Any member that a leader has greeted since its start answers (N7), even if it is partitioned from
+// the leader now.
+
+import { KvError } from "../../shared/errors.ts";
+import { Traffic } from "../../shared/metrics/traffic.ts";
+import { slotOf } from "../../shared/model/hash.ts";
+import { format, RawValue } from "../../shared/model/record.ts";
+import { foundFields } from "../../shared/protocol/compact.ts";
+import type { LocalValue, NodeRequestOf, OpResult, ReadOp, ReadResult } from "../../shared/protocol/node-messages.ts";
+import { borrowBuffer, type TrailingPayload } from "../../shared/protocol/trailing-payload.ts";
+import type { Engine } from "../engine/engine.ts";
+import type { AppTokens } from "./app-tokens.ts";
+import type { Control } from "./control.ts";
+import { notOwner, readResult, refuse, type Registers, WaitPosition } from "./registers.ts";
+import type { BatchOperations } from "./slots.ts";
+import type { Voter } from "./voter.ts";
+
+/** With `raw`, values of at least this size are sent as a trailing payload. */
+const RAW_BYTES_MIN = 16 * 1024;
+/** Clients read larger values one by one. */
+const CLIENT_READ_BYTES_MAX = 16 * 1024;
+/**
+ * A node's time usually lags the leader's by up to this much. Clients ask the leader about a key
+ * that may already have expired.
+ */
+const BEHIND_MS = 10;
+
+const ASK_LEADER = refuse("NOT_OWNER", "a transaction may have changed this key: ask the coordinator");
+
+interface NodeParts {
+  readonly engine: Engine;
+  readonly control: Control;
+  readonly registers: Registers;
+  readonly operations: BatchOperations;
+  readonly voter: Voter;
+  readonly tokens: AppTokens;
+  readonly clusterTime: (now: number) => number | undefined;
+}
+
+/** Each `now` is in ms of a monotonic clock. */
+export class DirectReads {
+  /** Values that were sent to clients. */
+  valuesRead = 0;
+  readonly traffic = new Traffic();
+  readonly #node: NodeParts;
+
+  constructor(node: NodeParts) {
+    this.#node = node;
+  }
+
+  /**
+   * One value, of any size.
+   * @returns the answer, or undefined if the request has to wait for the disk
+   * @throws KvError to refuse it
+   */
+  single({ key, raw }: NodeRequestOf<"read">, now: number): object | undefined {
+    const { control, engine, voter, clusterTime } = this.#node;
+    if (!voter.wasGreeted) throw notGreeted();
+    const slot = this.#slotOf(key);
+    if (this.#isChanging(slot)) return undefined;
+    if (!control.isMember(slot)) return notOwner(slot);
+    const record = engine.read(slot, key, undefined, raw ? RAW_BYTES_MIN : undefined);
+    this.valuesRead++;
+    const { expiresAt, value, ...found } = readResult(record);
+    const known = { ...found, ...(value instanceof RawValue ? bytesBehind(value) : { value }) };
+    if (expiresAt === 0) return known;
+    const time = clusterTime(now); // E5: the clock of this machine may be wrong
+    if (time === undefined) throw notGreeted();
+    return expiresAt <= time ? { ...found, value: null } : { ...known, expiresAt, time };
+  }
+
+  /**
+   * This replica's part of quorum reads. The stamps prove that the client's slot map is current
+   * (N6). Returns and throws like `single`.
+   */
+  batch({ reads }: NodeRequestOf<"reads">, now: number): object | undefined {
+    const { operations, voter } = this.#node;
+    if (!voter.wasGreeted) throw notGreeted();
+    if (reads.some(({ slot }) => this.#isChanging(slot))) return undefined;
+    const request = { form: "reads", ops: reads, valueBytesMax: CLIENT_READ_BYTES_MAX } as const;
+    const found = operations.run(request, new WaitPosition());
+    for (const { key, versionOnly } of reads) if (!versionOnly) this.#count(key, now); // one replica counts
+    const results = found.map((result, index) => {
+      const { slot, key } = reads[index] as ReadOp;
+      return this.#isInTransaction(slot, key) ? ASK_LEADER : result;
+    });
+    const time = results.some((result) => expiryIn(result) !== 0) ? this.#latestTime(now) : undefined;
+    const fields = foundFields(results);
+    return { status: "ok", ...(fields ? { found: fields } : { results }), ...(time !== undefined && { time }) };
+  }
+
+  /**
+   * A quorum read for a client in this process, if this is the cluster's only node. No slot can
+   * move then, so it needs no stamp.
+   * @returns null if the key has no value, and undefined if the client has to send a request
+   */
+  alone(key: string, now: number): LocalValue | null | undefined {
+    const { control, engine, voter } = this.#node;
+    const slot = this.#slotOf(key);
+    const isServed = voter.wasGreeted && control.isMember(slot) && !this.#isChanging(slot);
+    if (!isServed || this.#isInTransaction(slot, key)) return undefined;
+    const record = engine.read(slot, key, undefined, CLIENT_READ_BYTES_MAX);
+    if (record?.value instanceof RawValue) return undefined; // many large ones would block the process
+    this.#count(key, now);
+    if (record === undefined || record.value === null) return null;
+    const { value, origin, expiresAt } = record;
+    return { value, version: format(origin), expiresAt, time: expiresAt === 0 ? undefined : this.#latestTime(now) };
+  }
+
+  #slotOf(key: string): number {
+    return slotOf(key, this.#node.control.state.identity.seed ?? 0);
+  }
+
+  /** Whether a new role or stamp of the slot is not durable yet. */
+  #isChanging(slot: number): boolean {
+    const { control } = this.#node;
+    return control.slotDurableAt(slot) > control.durable;
+  }
+
+  /** Q3. */
+  #isInTransaction(slot: number, key: string): boolean {
+    return this.#node.registers.openJournals.mayChange(slot, key);
+  }
+
+  #count(key: string, now: number): void {
+    this.valuesRead++;
+    this.traffic.count(key, this.#node.tokens.table, now);
+  }
+
+  /** What the leader's time may be by now. */
+  #latestTime(now: number): number | undefined {
+    const time = this.#node.clusterTime(now);
+    return time === undefined ? undefined : time + BEHIND_MS;
+  }
+}
+
+/** Also for a result whose value was omitted. */
+function expiryIn(result: OpResult): number {
+  const found = result.status === "error" ? result["found"] : result;
+  return (found as Partial<ReadResult> | undefined)?.expiresAt ?? 0;
+}
+
+/** Copies the bytes, because the engine may reuse its memory before they are sent. */
+function bytesBehind({ bytes, isText }: RawValue): TrailingPayload {
+  const copy = borrowBuffer(bytes.length);
+  copy.set(bytes);
+  return { text: isText, bytesBehind: copy };
+}
+
+function notGreeted(): KvError {
+  return new KvError(
+    "NOT_OWNER",
+    "this node was restarted or suspended, and no leader has contacted it since. Ask the coordinator",
+  );
+}
