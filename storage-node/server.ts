@@ -143,7 +143,10 @@ export class NodeServer {
   }
 
   /** For an embedded store, which decides about checkpoints itself. */
-  get engine(): Pick<DiskEngine, "recovered" | "position" | "admission" | "logFiles" | "checkpoint" | "checkpointed"> {
+  get engine(): Pick<
+    DiskEngine,
+    "recovered" | "position" | "admission" | "logFiles" | "logRecords" | "checkpoint" | "checkpointed"
+  > {
     return this.#engine;
   }
 

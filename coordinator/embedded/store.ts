@@ -19,6 +19,7 @@ import { failIfStuck, type FileLayer, isNoSpace, StuckError } from "../../storag
 import { NodeServer } from "../../storage-node/server.ts";
 import { EventLog } from "../http/events.ts";
 import { CoordinatorServer } from "../server/server.ts";
+import { keepLogShort } from "./checkpoints.ts";
 import { causeOf, logCheck, recordPosition } from "./damage.ts";
 import { diskIsFull, NODE_ID, servedByCluster, StoreDirectory } from "./directory.ts";
 import { followersCaughtUp } from "./followers.ts";
@@ -38,8 +39,6 @@ const LIMITS: EngineLimits = {
   segmentBytesMax: 8 * MIB,
   mapBytes: MIB,
 };
-/** Each `open` adds a file to the log, however little is written. Only a checkpoint deletes it. */
-const LOG_FILES_MAX = 8;
 
 interface StoreOptions {
   /** How long another process may still hold the directory. */
@@ -55,6 +54,7 @@ export class Store {
   readonly #events = new EventLog();
   #node: NodeServer | undefined;
   #leader: CoordinatorServer | undefined;
+  #checkpointTimer: NodeJS.Timeout | undefined;
   #ports: Promise<OpenPorts | undefined> = Promise.resolve(undefined);
   #cluster = "" as ClusterId;
   #failure: KvError | undefined;
@@ -151,7 +151,7 @@ export class Store {
     if (identity.cluster === undefined) this.#directory.describe(this.#cluster);
     else this.#publish(undefined);
     this.#recordPosition();
-    if (node.engine.logFiles >= LOG_FILES_MAX) node.engine.checkpoint().catch((error) => this.#fail(error));
+    if (!this.#closing) this.#checkpointTimer = keepLogShort(node.engine, (error) => this.#fail(error));
   }
 
   /**
@@ -229,6 +229,7 @@ export class Store {
   }
 
   async #close(): Promise<void> {
+    clearInterval(this.#checkpointTimer);
     const ports = await this.#ports;
     if (ports?.address !== undefined && this.#leader && !this.#failure) await followersCaughtUp(this.#leader);
     // The leader answers the open requests of tools, which lets their ports drain.

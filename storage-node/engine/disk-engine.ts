@@ -283,6 +283,11 @@ export class DiskEngine implements Engine {
     return this.#segments.neededFiles.length;
   }
 
+  /** The records that recovery would replay, once a running checkpoint has ended. */
+  get logRecords(): number {
+    return this.#walRecords;
+  }
+
   /** Resolves when the checkpoint that is due or running has ended, or the disk is full. */
   async checkpointed(): Promise<void> {
     const mayWait = (): boolean => this.#alive && this.admission === "puts";
