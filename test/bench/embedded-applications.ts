@@ -5,13 +5,16 @@ import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import { pathToFileURL } from "node:url";
 import { KEYS, keyOf, VALUE_BYTES } from "./load/workload.ts";
 import { medianOf } from "./report/average.ts";
 import { type Single, withLimit } from "./report/figures.ts";
 import { orderOfRound, type Plan } from "./rounds.ts";
 import { cpuSeconds, residentMiB } from "./systems/process-figures.ts";
 
-const LIBRARY = new URL("../../coordinator/embedded/embedded.js", import.meta.url).href;
+/** An idle store has finished its checkpoint by then. */
+export const REST_MS = 15_000;
+const LIBRARY = "coordinator/embedded/embedded.js";
 const START_MS_MAX = 1_000;
 const IDLE_PERCENT_MAX = 1;
 const IDLE_MB_MAX = 40;
@@ -19,7 +22,7 @@ const MB_PER_MIB = 1.048576;
 
 /** The time includes loading the library, and not the start of Node.js. */
 const OPEN = `const began = performance.now();
-  const kv = await (await import(${JSON.stringify(LIBRARY)})).open(process.argv[1], { timeoutMs: 60_000 });
+  const kv = await (await import(process.argv[2])).open(process.argv[1], { timeoutMs: 60_000 });
   const entry = await kv.get(${JSON.stringify(keyOf(0))});
   ms = performance.now() - began;`;
 const FILL = `${OPEN}
@@ -27,6 +30,30 @@ const FILL = `${OPEN}
   const put = () => kv.put("key:" + String(next++).padStart(9, "0"), "v".repeat(${VALUE_BYTES}));
   await Promise.all(Array.from({ length: 512 }, async () => { while (next < ${KEYS}) await put(); }));`;
 const REOPEN = `${OPEN} if (entry === null) throw new Error("the store has lost its keys");`;
+
+const ENDINGS = ["closed when idle", "killed under load"] as const;
+type Ending = (typeof ENDINGS)[number];
+
+/** @param builds This one, and maybe another. */
+export async function measureStarts(
+  builds: readonly EmbeddedApplications[],
+  { rounds, note }: Plan,
+): Promise<Single[]> {
+  note(`embedded · opening ${KEYS} keys …`);
+  await Promise.all(builds.map((build) => build.prepare()));
+  const singles: Single[] = [];
+  for (const ending of ENDINGS) {
+    const times = new Map(builds.map((build) => [build, [] as number[]]));
+    for (let round = 1; round <= rounds; round++)
+      for (const build of orderOfRound(builds, round)) times.get(build)?.push(await build.startMs(ending));
+    const [ours = [], other] = times.values();
+    const name = `embedded: open of ${KEYS} keys until the first answer, ${ending}`;
+    singles.push(withLimit({ name, value: medianOf(ours), unit: "ms" }, START_MS_MAX));
+    const ratios = other?.map((ms, round) => (ours[round] as number) / ms);
+    if (ratios) singles.push({ name: `${name}, times the other build`, value: medianOf(ratios), unit: "×" });
+  }
+  return singles;
+}
 
 interface Application {
   readonly child: ChildProcess;
@@ -37,40 +64,43 @@ interface Application {
 export class EmbeddedApplications implements AsyncDisposable {
   readonly #folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-bench-open-"));
   readonly #children: ChildProcess[] = [];
+  readonly #library: string;
   readonly #remove = (): void => fs.rmSync(this.#folder, { recursive: true, force: true });
 
-  constructor() {
+  /** @param build Folder of another build to run instead of this one. */
+  constructor(build?: string) {
+    const url =
+      build === undefined
+        ? new URL(`../../${LIBRARY}`, import.meta.url)
+        : pathToFileURL(path.join(build, "dist", LIBRARY));
+    this.#library = url.href;
     process.once("exit", this.#remove); // after Ctrl-C
   }
 
-  /** After a kill, `open` replays the log. Each round gets a new copy of that log. */
-  async measureStarts({ rounds, note }: Plan): Promise<Single[]> {
-    note(`embedded · opening ${KEYS} keys …`);
-    await kill(await this.#start(FILL, "killed"));
-    this.#copy("killed", "closed");
-    await kill(await this.#start(`${REOPEN} await kv.close();`, "closed"));
-    const times = { closed: [] as number[], killed: [] as number[] };
-    for (let round = 1; round <= Math.ceil(rounds / 2); round++)
-      for (const how of orderOfRound(["closed", "killed"] as const, round)) {
-        this.#copy(how, "copy");
-        const application = await this.#start(REOPEN, "copy");
-        times[how].push(application.ms);
-        await kill(application);
-      }
-    return Object.entries(times).map(([how, ms]) => {
-      const name = `embedded: open of ${KEYS} keys until the first answer, ${how} before`;
-      return withLimit({ name, value: medianOf(ms), unit: "ms" }, START_MS_MAX);
-    });
+  /** Fills a store, and leaves it in each of the `ENDINGS`. */
+  async prepare(): Promise<void> {
+    await kill(await this.#start(FILL, "killed under load"));
+    this.#copy("killed under load", "closed when idle");
+    const rest = `await new Promise((resolve) => setTimeout(resolve, ${REST_MS}));`;
+    await kill(await this.#start(`${REOPEN} ${rest} await kv.close();`, "closed when idle"));
   }
 
-  /** Starts idle processes, after `measureStarts`. Call `begin` when they have settled. */
+  /** After a kill, `open` replays the log. So each start gets a new copy. */
+  async startMs(ending: Ending): Promise<number> {
+    this.#copy(ending, "copy");
+    const application = await this.#start(REOPEN, "copy");
+    await kill(application);
+    return application.ms;
+  }
+
+  /** Starts idle processes, after `prepare`. Call `begin` when they have settled. */
   async leaveIdle(): Promise<{ begin(): void; end(): Single[] }> {
     const pidOf = async (script: string, store: string): Promise<number> =>
       (await this.#start(script, store)).child.pid ?? 0;
     const bare = await pidOf("", "none");
     const stores = [
       { name: "empty", pid: await pidOf(OPEN, "empty") },
-      { name: `${KEYS} keys`, pid: await pidOf(REOPEN, "closed") },
+      { name: `${KEYS} keys`, pid: await pidOf(REOPEN, "closed when idle") },
     ];
     let began = { atMs: 0, seconds: [0] };
     const figures = ({ name, pid }: (typeof stores)[number], index: number): Single[] => {
@@ -91,7 +121,7 @@ export class EmbeddedApplications implements AsyncDisposable {
   /** Resolves when the script has run. The process then lives until its input closes. */
   async #start(script: string, store: string): Promise<Application> {
     const text = `let ms = 0; ${script} process.stdout.write(String(ms)); process.stdin.resume();`;
-    const words = ["--input-type=module", "--eval", text, path.join(this.#folder, store)];
+    const words = ["--input-type=module", "--eval", text, path.join(this.#folder, store), this.#library];
     const child = spawn(process.execPath, words, { stdio: ["pipe", "pipe", "inherit"] });
     this.#children.push(child);
     return await new Promise((resolve, reject) => {

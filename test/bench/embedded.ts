@@ -3,7 +3,8 @@
 //
 // The embedded store and SQLite each run inside a load process of their own. So their CPU time
 // includes that of the load, and their background work does not slow the client of another store.
-import { EmbeddedApplications } from "./embedded-applications.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import { EmbeddedApplications, measureStarts, REST_MS } from "./embedded-applications.ts";
 import type { Flags } from "./flags.ts";
 import { needPackages, turn as jobsTurn } from "./jobs.ts";
 import type { LoadProcess, RunFigures } from "./load/load-process.ts";
@@ -16,7 +17,7 @@ import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
 import { undisturbed } from "./undisturbed.ts";
 
-/** Turns are this much shorter than `--seconds`, so that the run takes at most 90 s. */
+/** Turns are this much shorter than `--seconds`: an idle store must not begin a checkpoint. */
 const TURN_SHARE = 1 / 6;
 const WARM_SHARE = 0.1;
 const MANY = 64;
@@ -25,7 +26,9 @@ const NO_SQLITE = "SQLite has no binary (npm rebuild better-sqlite3, in HOLDFAST
 /** The least throughput that we aim for, as a multiple of a peer's. */
 const TARGETS = [
   { row: "put, 1 in flight", peer: "redis", atLeast: 1.2 },
-  { row: "get, 1 in flight", peer: "redis", atLeast: 1 },
+  { row: "put, 1 in flight", peer: "sqlite", atLeast: 0.55 },
+  { row: "get, 1 in flight", peer: "sqlite", atLeast: 1.3 },
+  { row: "get, 64 in flight", peer: "sqlite", atLeast: 1.3 },
   { row: "jobs added, 1 at once", peer: "postgres", atLeast: 0.75 },
   { row: "jobs finished, 1 at once", peer: "postgres", atLeast: 0.8 },
 ];
@@ -34,11 +37,15 @@ type Contestant = Store & { readonly load: LoadProcess };
 /** The figures of one turn, by the name of their row. */
 type Turn = readonly (readonly [row: string, figures: RunFigures])[];
 
-export async function embedded(systems: Systems, { alone }: Flags, given: Plan): Promise<Partial<Report>> {
-  needPackages();
+export async function embedded(systems: Systems, { alone, against }: Flags, given: Plan): Promise<Partial<Report>> {
   const plan = { ...given, measureMs: given.measureMs * TURN_SHARE };
   await using applications = new EmbeddedApplications();
-  const starts = await applications.measureStarts(plan);
+  if (against !== undefined) {
+    await using others = new EmbeddedApplications(against);
+    return { singles: await measureStarts([applications, others], plan) };
+  }
+  needPackages();
+  const starts = await measureStarts([applications], plan);
   const idle = await applications.leaveIdle(); // it settles and is measured while the others run
   const ours = systems.inProcess("embedded", { name: OURS, version: "open(), one copy: on its disk" });
   const load = systems.load();
@@ -47,6 +54,7 @@ export async function embedded(systems: Systems, { alone }: Flags, given: Plan):
   const sqlite = alone ? [] : startSqlite(systems, plan);
   await prepare([ours, ...redis, ...sqlite], plan);
   idle.begin();
+  await sleep(REST_MS); // so the gets read the table, which is slower than the memtable
   const rows = await putsAndGets(ours, { redis, sqlite }, plan);
   const postgres = alone ? [] : served(await systems.postgres(plan.note));
   rows.push(...(await jobs([ours, ...postgres], plan)));
@@ -93,10 +101,10 @@ async function putsAndGets(
   const rows: Row[] = [];
   let seed = 0;
   for (const [work, inFlight, peers] of [
-    ["put", 1, [...redis, ...sqlite]],
     ["get", 1, [...redis, ...sqlite]],
-    ["put", MANY, [...redis.map(batched), ...sqlite, ...sqlite.map(batched)]],
     ["get", MANY, [...redis.map(batched), ...sqlite]],
+    ["put", 1, [...redis, ...sqlite]],
+    ["put", MANY, [...redis.map(batched), ...sqlite, ...sqlite.map(batched)]],
   ] as const) {
     const asked = workload(`${work}, ${inFlight} in flight`, work, inFlight);
     const order = { workload: asked, warmMs: measureMs * WARM_SHARE, measureMs };

@@ -9,6 +9,7 @@ import { short } from "./report/figure-text.ts";
 import { rateOf, type Report, type Row, rowOf, type Single } from "./report/figures.ts";
 import type { Flags } from "./flags.ts";
 import type { JobOrder, LoadProcess, RunFigures } from "./load/load-process.ts";
+import { newCluster } from "./new-cluster.ts";
 import { orderOfRound, type Plan, WARM_UP_MS } from "./rounds.ts";
 import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
@@ -29,8 +30,9 @@ export async function jobs(systems: Systems, { alone, against }: Flags, plan: Pl
   const peers = hasPeers ? [await systems.redis(plan.note, 0), await systems.postgres(plan.note)] : [];
   const load = systems.load();
   const figures = await compare(load, [...builds, ...peers.filter((store) => store !== undefined)], plan);
+  const inNewCluster = await newCluster(systems, { load, warm: builds }, plan);
   const loads = [load, ...Array.from({ length: PROCESSES - 1 }, () => systems.load())];
-  return { ...figures, singles: await workerProcesses(loads, builds, plan) };
+  return { ...figures, singles: [...inNewCluster, ...(await workerProcesses(loads, builds, plan))] };
 }
 
 /** Two clusters: in one of them a million jobs wait all the time, and in the other a thousand. */

@@ -17,7 +17,8 @@
 // A whole run continues with the measurements in `WHOLE_RUN`. These and some more can be made
 // alone, each in fresh clusters:
 //
-//   --only redis-benchmark  the load tool of Redis, against Redis and against `./runtime redis`
+//   --only redis-benchmark  the load tool of Redis, against Redis and against `./runtime redis`;
+//                    also with --against
 //   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts
 //   --only streams   adds, delivery and reads of streams, beside those of Redis
 //   --only addnode   puts while a fourth node joins
@@ -27,9 +28,11 @@
 //                    10000000 keys take minutes to write and gigabytes of disk
 //   --only greedy    memory, and small puts of others, while greedy clients send large puts, never
 //                    read, never finish a line, or get large values; also with --against
-//   --only jobs      BullMQ on Holdfast, Redis and PostgreSQL, and with several worker processes
+//   --only jobs      BullMQ on Holdfast, Redis and PostgreSQL, in a new cluster, and with several
+//                    worker processes; also with --against
 //   --only backlog   BullMQ while a million jobs wait, beside a thousand
-//   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost
+//   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost.
+//                    With --against, only its start
 //   --only idle      CPU time of an idle `./runtime up`; also with --against
 //   --only applications  puts and gets with an application's token, beside an admin's
 //   --only watches   10,000 readers of streams: opening them, their idle cost, and a failover; then
@@ -56,7 +59,7 @@ import { hasWrk, measureHttp } from "./http-rounds.ts";
 import { idle } from "./idle.ts";
 import { backlog, jobs } from "./jobs.ts";
 import { pubsub } from "./pubsub.ts";
-import { besideRedis } from "./systems/redis-tool.ts";
+import { besideOtherPort, besideRedis } from "./systems/redis-tool.ts";
 import { tableOf } from "./report/report-text.ts";
 import type { Plan } from "./rounds.ts";
 import { streams } from "./streams.ts";
@@ -66,7 +69,7 @@ import { addedNode, expiredKeys } from "./upkeep.ts";
 import { watches } from "./watches.ts";
 
 /** Measurements of `ALONE` that take `--against`. */
-const COMPARES_BUILDS = ["greedy", "jobs", "idle"];
+const COMPARES_BUILDS = ["greedy", "jobs", "idle", "embedded", "redis-benchmark"];
 
 const note = (line: string): void => void process.stderr.write(`${line}\n`);
 
@@ -141,7 +144,10 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   watches: async () => ({ singles: await watches(note) }),
   addnode: ADDNODE,
   expiry: upkeep(expiredKeys),
-  "redis-benchmark": async (flags, systems) => await besideRedis(systems, planOf(flags)),
+  "redis-benchmark": async (flags, systems) =>
+    await (flags.against === undefined
+      ? besideRedis(systems, planOf(flags))
+      : besideOtherPort(systems, flags.against, planOf(flags))),
 };
 
 /** What follows the puts and gets. The report is saved after each, because they take long. */

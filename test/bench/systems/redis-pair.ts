@@ -17,28 +17,40 @@ export interface RedisPair {
   readonly servers: readonly [ours: Server, redis: Server];
   readonly holdfast: HoldfastStore;
   readonly versions: Readonly<Record<string, string>>;
-  stop(): Promise<void>;
+  readonly stop: () => Promise<void>;
 }
 
 /** Undefined, with a note, if Redis is not installed. */
 export async function startRedisPair(systems: Systems, note: (text: string) => void): Promise<RedisPair | undefined> {
   const redis = await systems.redis(note, 0);
   if (redis === undefined) return undefined;
-  const holdfast = await systems.holdfast();
-  const port = await freePort();
-  const args = ["redis", "--port", String(port), "--connect", holdfast.cluster.address];
-  const portProcess = startProgram("runtime", args, holdfast.cluster.folder);
-  await portProcess.ready;
+  const { holdfast, ...ours } = await startPort(systems);
   return {
-    servers: [
-      { name: OURS, port, roles: [...holdfast.roles, { role: "port", pid: portProcess.child.pid ?? 0 }] },
-      { name: redis.name, port: Number(redis.target.address.split(":")[1]), roles: redis.roles },
-    ],
+    servers: [ours, { name: redis.name, port: Number(redis.target.address.split(":")[1]), roles: redis.roles }],
     holdfast,
     versions: { [OURS]: holdfast.version, [redis.name]: redis.version },
+    stop: async () => void (await Promise.all([ours.stop(), systems.stop(redis)])),
+  };
+}
+
+/** A cluster with a Redis port. @param build Folder of another build to run instead of this one. */
+export async function startPort(
+  systems: Systems,
+  build?: string,
+): Promise<Server & Pick<RedisPair, "holdfast" | "stop">> {
+  const holdfast = await systems.holdfast(3, build);
+  const port = await freePort();
+  const args = ["redis", "--port", String(port), "--connect", holdfast.cluster.address];
+  const portProcess = startProgram("runtime", args, holdfast.cluster.folder, [], build);
+  await portProcess.ready;
+  return {
+    name: holdfast.name,
+    port,
+    roles: [...holdfast.roles, { role: "port", pid: portProcess.child.pid ?? 0 }],
+    holdfast,
     stop: async () => {
       await killProcess(portProcess);
-      await Promise.all([systems.stop(redis), systems.stop(holdfast)]);
+      await systems.stop(holdfast);
     },
   };
 }

@@ -7,8 +7,8 @@ import { rateOf, type Report, type Row, rowOf } from "../report/figures.ts";
 import { outputOf } from "../http-rounds.ts";
 import type { RunFigures } from "../load/load-process.ts";
 import { cpuByRole, cpuMicros } from "./process-figures.ts";
-import { type Server, startRedisPair } from "./redis-pair.ts";
-import type { Plan } from "../rounds.ts";
+import { type Server, startPort, startRedisPair } from "./redis-pair.ts";
+import { orderOfRound, type Plan } from "../rounds.ts";
 import { versionOf } from "./store.ts";
 import type { Systems } from "./systems.ts";
 import { undisturbed } from "../undisturbed.ts";
@@ -35,6 +35,14 @@ export async function besideRedis(systems: Systems, plan: Plan): Promise<Pick<Re
   return { rows, versions: pair.versions };
 }
 
+/** The port of this build beside that of another one, each with a cluster of its own. */
+export async function besideOtherPort(systems: Systems, build: string, plan: Plan): Promise<Pick<Report, "rows">> {
+  const ports = [await startPort(systems), await startPort(systems, build)];
+  const rows = await measure(ports, plan);
+  await Promise.all(ports.map(({ stop }) => stop()));
+  return { rows };
+}
+
 async function measure(servers: readonly Server[], { rounds, measureMs, note }: Plan): Promise<Row[]> {
   const rows: Row[] = [];
   for (const test of TESTS) {
@@ -43,7 +51,7 @@ async function measure(servers: readonly Server[], { rounds, measureMs, note }: 
       const name = `redis-benchmark ${test}, pipeline ${pipeline}`;
       const runs: Record<string, RunFigures[]> = {};
       for (let round = 1; round <= rounds; round++) {
-        for (const server of servers) {
+        for (const server of orderOfRound(servers, round)) {
           const requests = Math.ceil((perSecond * measureMs) / 1_000);
           const figures = await undisturbed(() => run(server, { test, pipeline: Number(pipeline), requests }));
           (runs[server.name] ??= []).push(figures);
