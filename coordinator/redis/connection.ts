@@ -72,6 +72,19 @@ interface PendingReply {
   readonly frame?: Frame;
 }
 
+/** Of a read-modify-write command in flight. The batcher orders those with the same `batchKey`. */
+interface KeyLock {
+  readonly batchKey: string;
+  readonly keys: ReadonlySet<string>;
+}
+
+/** What a request holds while it runs. */
+interface Claims {
+  readonly cost: RequestCost;
+  readonly isExclusive: boolean;
+  readonly lock: KeyLock | undefined;
+}
+
 export class RedisConnection implements PausableConnection, Holder {
   readonly peer: string;
   readonly #socket: Socket;
@@ -95,8 +108,7 @@ export class RedisConnection implements PausableConnection, Holder {
   #window = WINDOW_INITIAL;
   /** Whether the request in flight excludes all others. */
   #isExclusive = false;
-  /** Read-modify-write commands in flight. The batcher orders those with the same `batchKey`. */
-  readonly #keyLocks = new Set<{ readonly batchKey: string; readonly keys: ReadonlySet<string> }>();
+  readonly #keyLocks = new Set<KeyLock>();
   /** The next request, if it has to wait for conflicting ones. */
   #waiting: readonly string[] | undefined;
   #isFlushScheduled = false;
@@ -256,10 +268,7 @@ export class RedisConnection implements PausableConnection, Holder {
     const keys = needsKeys && command?.keys !== undefined ? keysIn(args, command.keys) : [];
     // Scripts have a batcher of their own.
     const batchKey = excludes === "keys" ? [name.startsWith("eval"), ...keys].join("\n") : undefined;
-    const isBlocked = [...this.#keyLocks].some(
-      (lock) => lock.batchKey !== batchKey && keys.some((key) => lock.keys.has(key)),
-    );
-    const mustWait = isBlocked || (isExclusive && this.#running > 0);
+    const mustWait = this.#isLocked(keys, batchKey) || (isExclusive && this.#running > 0);
     this.#waiting = mustWait ? request : undefined;
     if (mustWait) return false;
     const beganAtMs = monotonicMs();
@@ -271,7 +280,7 @@ export class RedisConnection implements PausableConnection, Holder {
     const cost = costOf(command, args);
     const reservation = cost.bytes < COUNTED_BYTES_MIN ? undefined : session.port.reserve();
     const queued = name === "exec" ? session.multi.requests : undefined;
-    const reply = this.#execute(request, cost, reservation);
+    const reply = this.#execute(request, name, cost, reservation);
     const { version } = session;
     const isSilent = session.skipsReply();
     const ended = (result: Reply): void => {
@@ -287,12 +296,16 @@ export class RedisConnection implements PausableConnection, Holder {
       if (this.#reader.limits === UNAUTHENTICATED_LIMITS && session.isAuthenticated) this.#authenticated();
       this.#scheduleFlush();
     };
-    if (reply instanceof Promise) {
-      const lock = batchKey === undefined ? undefined : { batchKey, keys: new Set(keys) };
-      if (lock) this.#keyLocks.add(lock);
-      void this.#trackRunning(reply.then(ended), cost, isExclusive).then(() => lock && this.#keyLocks.delete(lock));
-    } else ended(reply);
+    const lock = batchKey === undefined ? undefined : { batchKey, keys: new Set(keys) };
+    if (reply instanceof Promise) this.#trackRunning(reply, ended, { cost, isExclusive, lock });
+    else ended(reply);
     return true;
+  }
+
+  #isLocked(keys: readonly string[], batchKey: string | undefined): boolean {
+    for (const lock of this.#keyLocks)
+      if (lock.batchKey !== batchKey && keys.some((key) => lock.keys.has(key))) return true;
+    return false;
   }
 
   /** @param requests Their keys are named. */
@@ -304,13 +317,18 @@ export class RedisConnection implements PausableConnection, Holder {
   }
 
   /** Refuses the request if the port has no memory for it. */
-  #execute(request: readonly string[], cost: RequestCost, reservation?: Reservation): Reply | Promise<Reply> {
+  #execute(
+    request: readonly string[],
+    name: string,
+    cost: RequestCost,
+    reservation?: Reservation,
+  ): Reply | Promise<Reply> {
     try {
       reservation?.add(cost.bytes);
     } catch (error) {
       return this.session.refuse(failureOf(error).error, request);
     }
-    return this.session.execute(cost.kind === "blocking" ? request.map(detached) : request);
+    return this.session.execute(cost.kind === "blocking" ? request.map(detached) : request, name);
   }
 
   #replied(pending: PendingReply, text: string): void {
@@ -320,15 +338,20 @@ export class RedisConnection implements PausableConnection, Holder {
     if (text.length >= LARGE_REPLY_BYTES) this.#host.backpressure.memory.update(this, false);
   }
 
-  async #trackRunning(ended: Promise<void>, cost: RequestCost, isExclusive: boolean): Promise<void> {
+  /** Adds only one promise, because each costs as much as parsing the request. */
+  #trackRunning(reply: Promise<Reply>, ended: (reply: Reply) => void, { cost, isExclusive, lock }: Claims): void {
     this.#running++;
     this.#host.running.began(cost);
     this.#isExclusive = isExclusive;
-    await ended;
-    this.#running--;
-    this.#host.running.ended(cost);
-    this.#isExclusive = false;
-    if (cost.kind === "large") this.#host.backpressure.resumeWaiting();
+    if (lock) this.#keyLocks.add(lock);
+    void reply.then((result) => {
+      ended(result);
+      this.#running--;
+      this.#host.running.ended(cost);
+      this.#isExclusive = false;
+      if (lock) this.#keyLocks.delete(lock);
+      if (cost.kind === "large") this.#host.backpressure.resumeWaiting();
+    });
   }
 
   #authenticated(): void {

@@ -281,12 +281,14 @@ export class RedisSession {
     return this.port.app?.adoptedPrefix ? 1 : DATABASES;
   }
 
-  /** Runs a request, or queues it for EXEC. Only rejects if we have a bug. */
-  execute(request: readonly string[]): Reply | Promise<Reply> {
-    const name = (request[0] ?? "").toLowerCase();
+  /**
+   * Runs a request, or queues it for EXEC. Only rejects if we have a bug.
+   * @param name Its first word, in lower case.
+   */
+  execute(request: readonly string[], name = (request[0] ?? "").toLowerCase()): Reply | Promise<Reply> {
     const command = this.port.commands.get(name);
     if (command === undefined) return this.refuse(missingCommand(request));
-    const refusal = this.#refusalOf(command, request);
+    const refusal = this.#refusalOf(command, request, name);
     if (refusal !== undefined) return this.refuse(refusal, request);
     const args = request.slice(1);
     if (this.multi.isOpen && command.immediate !== true) return this.#queue({ command, args });
@@ -376,8 +378,7 @@ export class RedisSession {
     return { error: `EXECABORT Transaction discarded because of: ${text.replace(/^ERR /, "")}` };
   }
 
-  #refusalOf({ arity, open, writes }: Command, request: readonly string[]): string | undefined {
-    const name = (request[0] ?? "").toLowerCase();
+  #refusalOf({ arity, open, writes }: Command, request: readonly string[], name: string): string | undefined {
     if (open !== true && this.#role === undefined) {
       this.port.refused(this.peer, "this cluster requires a token as the password");
       return "NOAUTH Authentication required.";

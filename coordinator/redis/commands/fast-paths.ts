@@ -1,8 +1,8 @@
 // Fast paths: common commands that map to native operations of the cluster, and need no optimistic
 // transaction. Within EXEC and in scripts, they run on the working set like all others.
 import { attempt } from "../../../shared/client/attempt.ts";
-import type { Entry } from "../../../shared/client/client.ts";
-import { checkKey } from "../../../shared/client/options.ts";
+import type { Entry, Level } from "../../../shared/client/client.ts";
+import { checkKey, NO_OPTIONS } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_BATCH_BYTES, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Reservation } from "../../../shared/net/memory-budget.ts";
@@ -37,7 +37,7 @@ export const FAST_PATHS: Readonly<Record<string, FastPath>> = {
   mget: { run: mget },
   exists: { run: exists },
   touch: { run: exists },
-  set: { supports: ([, , ...options]) => !options.some((option) => option.toLowerCase() === "get"), run: set },
+  set: { supports: (args) => !args.some((option, at) => at >= 2 && option.toLowerCase() === "get"), run: set },
   setnx: { run: ([key, value], session) => set([key, value, "nx"], session).then((reply) => (reply === OK ? 1 : 0)) },
   setex: { run: ([key, time, value], session) => set([key, value, "ex", time], session, "setex") },
   psetex: { run: ([key, time, value], session) => set([key, value, "px", time], session, "psetex") },
@@ -55,7 +55,12 @@ export const FAST_PATHS: Readonly<Record<string, FastPath>> = {
 };
 
 function read(key: Arg, session: RedisSession): Promise<Entry | null> {
-  return session.port.kv.get(session.keyOf(key), { consistency: session.level });
+  return session.port.kv.get(session.keyOf(key), levelOf(session));
+}
+
+/** The client library need not validate its own default. */
+function levelOf({ level }: RedisSession): { readonly consistency?: Level } {
+  return level === "quorum" ? NO_OPTIONS : { consistency: level };
 }
 
 /** @throws RedisError if it is a collection */
@@ -97,14 +102,17 @@ async function exists(args: Args, session: RedisSession): Promise<Reply> {
   return firstFatal(replies) ?? replies.filter((reply) => reply === 1).length;
 }
 
-async function set(
+function set(args: readonly Arg[], session: RedisSession, command?: string): Promise<Reply> {
+  if (args.length > 2) return setWithOptions(args, session, command);
+  return session.port.kv.put(session.keyOf(args[0]), encodeValue(args[1] ?? ""), levelOf(session)).then(() => OK);
+}
+
+async function setWithOptions(
   [key, value = "", ...more]: readonly Arg[],
   session: RedisSession,
   command?: string,
 ): Promise<Reply> {
   const { kv, consistency } = session.target;
-  if (more.length === 0)
-    return await kv.put(session.keyOf(key), encodeValue(value), { consistency: session.level }).then(() => OK);
   const options = { ...parseSetOptions(more as Args, command), consistency };
   const { ok } = await attempt(kv.put(session.keyOf(key), encodeValue(value), options));
   return ok ? OK : null;
