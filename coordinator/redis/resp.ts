@@ -31,6 +31,11 @@ const SHARED_BYTES_MIN = 512;
 /** V8 stores concatenated input as a rope with 32 bytes per chunk. Flatten it this often. */
 const PIECES_MAX = 1_024;
 
+const SHORT_DIGITS_MAX = 4;
+const STAR = 0x2a;
+const DOLLAR = 0x24;
+const ZERO_DIGIT = 0x30;
+
 export class RequestReader {
   /** Can be changed between two requests. */
   limits: RequestLimits;
@@ -81,6 +86,7 @@ export class RequestReader {
   }
 
   #parse(): readonly string[] | undefined {
+    if (this.#missing === 0) this.#missing = this.#shortHeader(STAR, this.limits.argsMax) ?? 0;
     while (this.#missing === 0) {
       const line = this.#line();
       if (line === undefined) return undefined;
@@ -122,15 +128,41 @@ export class RequestReader {
   }
 
   #readHeader(): boolean {
-    const line = this.#line();
-    if (line === undefined) return false;
-    if (!line.startsWith("$")) throw new ProtocolError(`ERR Protocol error: expected '$', got '${line.charAt(0)}'`);
-    const length = lengthIn(line, STRING_BYTES_MAX, "bulk");
-    if (length < 0) throw new ProtocolError("ERR Protocol error: invalid bulk length");
+    const length = this.#shortHeader(DOLLAR, STRING_BYTES_MAX) ?? this.#stringHeader();
+    if (length === undefined) return false;
     this.#left = length + 2;
     this.#bytes += length + STRING_OVERHEAD_BYTES;
     if (this.#isTooLarge) this.#args = [];
     return true;
+  }
+
+  #stringHeader(): number | undefined {
+    const line = this.#line();
+    if (line === undefined) return undefined;
+    if (!line.startsWith("$")) throw new ProtocolError(`ERR Protocol error: expected '$', got '${line.charAt(0)}'`);
+    const length = lengthIn(line, STRING_BYTES_MAX, "bulk");
+    if (length < 0) throw new ProtocolError("ERR Protocol error: invalid bulk length");
+    return length;
+  }
+
+  /**
+   * Reads the usual header, such as `$100`, without allocating. If the input is anything else, or
+   * is incomplete, it consumes nothing and returns undefined.
+   */
+  #shortHeader(mark: number, max: number): number | undefined {
+    const input = this.#input;
+    const start = this.#at + 1;
+    if (start >= input.length || input.charCodeAt(this.#at) !== mark) return undefined;
+    let length = 0;
+    let at = start;
+    for (const end = Math.min(start + SHORT_DIGITS_MAX, input.length); at < end; at++) {
+      const digit = input.charCodeAt(at) - ZERO_DIGIT;
+      if (digit < 0 || digit > 9) break;
+      length = 10 * length + digit;
+    }
+    if (at === start || length > max || !input.startsWith("\r\n", at)) return undefined;
+    this.#at = at + 2;
+    return length;
   }
 
   #line(): string | undefined {
