@@ -192,7 +192,7 @@ const SLOW_OPERATION = open(
     queuedMs: {
       ...MS,
       description:
-        "time before it was sent to replicas: it waited for earlier writes of the key, or for its slot to move",
+        "time before it was sent to replicas: it waited for earlier writes of its keys, for other scans, or for its slot to move",
     },
     replicasMs: { ...MS, description: "time until enough replicas had answered" },
     slowest: { ...list(TEXT), description: "nodes that answered last" },

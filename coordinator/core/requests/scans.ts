@@ -6,6 +6,7 @@ import { type Coroutine, Future, wait } from "../coroutine.ts";
 import type { Leader } from "../leader.ts";
 import { count } from "../scan/count.ts";
 import { scan } from "../scan/scan.ts";
+import { Waits } from "../sequencer/waits.ts";
 import type { LineContext } from "./data.ts";
 import type { Metrics } from "./metrics.ts";
 
@@ -18,7 +19,8 @@ export class ScanQueue {
     if (this.#waiting.length >= SCANS_WAITING_MAX) return tooManyScans();
     const { client, transitMs } = line;
     const { timers } = leader.epoch;
-    const page = (request.count === true ? count : scan)(leader, client, request);
+    const waits = new Waits(leader.epoch);
+    const page = (request.count === true ? count : scan)(leader, { client, waits }, request);
     const startedAt = timers.now - transitMs;
     if (this.#running >= SCANS_MAX) {
       const admitted = new Future<void>();
@@ -31,7 +33,7 @@ export class ScanQueue {
     this.#waiting.shift()?.resolve();
     const error = body instanceof KvError ? body : undefined;
     const key = request.prefix ?? "";
-    metrics.ended({ op: "scan", key, level: "quorum", error, startedAt, now: timers.now, timing: undefined, client });
+    metrics.ended({ op: "scan", key, level: "quorum", error, startedAt, now: timers.now, timing: waits, client });
     return body;
   }
 }

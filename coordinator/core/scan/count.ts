@@ -15,10 +15,9 @@ import { compareKeys, nextKey, type NodeId } from "../../../shared/model/record.
 import type { ScanAnswer, ScanRequest } from "../../../shared/protocol/client-messages.ts";
 import type { CountedRow, ListResult } from "../../../shared/protocol/node-messages.ts";
 import type { Leader } from "../leader.ts";
-import type { ClientNumber } from "../sequencer/operation.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import { isIn, LIST_TIMEOUT_MS, readersOf, type SortedRange } from "./list-window.ts";
-import { parseCursor, rangeOf, scanRange } from "./scan.ts";
+import { type Asker, parseCursor, rangeOf, scanRange } from "./scan.ts";
 
 /** Parts that a node is asked for. It only returns that many if they are cached. */
 const PARTS_AT_ONCE = 256;
@@ -33,17 +32,17 @@ type Reports = readonly (readonly CountedRow[])[];
  * Makes one page. Its cursor is the last key that it covers.
  * @throws KvError BAD_REQUEST for a bad cursor or range, at once
  */
-export function count(leader: Leader, client: ClientNumber, request: ScanRequest): Coroutine<Body | KvError> {
+export function count(leader: Leader, asker: Asker, request: ScanRequest): Coroutine<Body | KvError> {
   const { prefix = "", cursor } = request;
   if (cursor?.startsWith(prefix) === false)
     throw new KvError("BAD_REQUEST", "cursor: must come from an earlier page of a count with the same prefix");
   const range = rangeOf(request, leader.state.seed) as SortedRange; // it refuses any other count
-  return new CountPage(leader, client, request, range).fill();
+  return new CountPage(leader, asker, request, range).fill();
 }
 
 class CountPage {
   readonly #leader: Leader;
-  readonly #client: ClientNumber;
+  readonly #asker: Asker;
   readonly #prefix: string;
   readonly #slot: Slot;
   readonly #range: SortedRange;
@@ -58,11 +57,11 @@ class CountPage {
   /** Whether the transactions that were open when the page began have written their keys. */
   #hasWaited = false;
 
-  constructor(leader: Leader, client: ClientNumber, request: ScanRequest, range: SortedRange) {
+  constructor(leader: Leader, asker: Asker, request: ScanRequest, range: SortedRange) {
     const { prefix = "", cursor, timeoutMs = DEADLINE_MS_DEFAULT } = request;
     const { now } = leader.epoch.timers;
     this.#leader = leader;
-    this.#client = client;
+    this.#asker = asker;
     this.#prefix = prefix;
     this.#slot = leader.epoch.slot(slotOf(prefix, leader.state.seed));
     this.#range = range;
@@ -104,7 +103,7 @@ class CountPage {
     const { members, stamp } = slot;
     const range = { from: this.#from, to: this.#range.to, countAt: Math.floor(epoch.time()) };
     const op = { op: "list", slots: [slot.slot], stamps: [stamp], limit: PARTS_AT_ONCE, range } as const;
-    const answers = yield* wait(all(readers.map((id) => epoch.peers.ask(id, op, LIST_TIMEOUT_MS))));
+    const answers = yield* wait(all(readers.map((id) => this.#asker.waits.ask(id, op, LIST_TIMEOUT_MS))));
     const refused = readers.filter((_, index) => answers[index]?.status !== "ok");
     const hasTime = !this.#isFull && epoch.timers.now < this.#deadline;
     if (hasTime && refused.some((id) => !this.#avoid.has(id))) {
@@ -139,7 +138,7 @@ class CountPage {
     const timeoutMs = Math.max(1, this.#deadline - this.#leader.epoch.timers.now);
     const request = { id: 0, op: "scan", prefix, limit: SCAN_LIMIT_MAX, timeoutMs } as const;
     const range = { from: this.#from, to: this.#endAfter(last), reverse: false, values: false };
-    const page = yield* scanRange(this.#leader, this.#client, request, range, this.#avoid);
+    const page = yield* scanRange(this.#leader, this.#asker, request, range, this.#avoid);
     if (page instanceof KvError) return page;
     const { keys, cursor } = page;
     this.#advance(keys.length, cursor === undefined ? last : parseCursor(cursor, prefix, "up").position.key);

@@ -18,6 +18,7 @@ import { type Compared, type ComparedKey, comparePositions, Listing, type Positi
 import type { Peer } from "../replicas/peers.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import { isExpired } from "../sequencer/apply-update.ts";
+import type { Waits } from "../sequencer/waits.ts";
 
 export function atEnd({ slot }: Position): boolean {
   return slot >= SLOTS;
@@ -87,6 +88,7 @@ export interface WindowRequest {
   readonly limit: number;
   /** Nodes that refused or did not answer. They are only asked if there are no others. */
   readonly avoid: ReadonlySet<NodeId>;
+  readonly waits?: Waits;
 }
 
 /** A slot of the window. Its `members` are the nodes that list it. */
@@ -107,7 +109,7 @@ export function* listWindow(leader: Leader, request: WindowRequest): Coroutine<W
     return yield* listWindow(leader, { ...request, width: slot - from.slot });
   }
   const listing = listingOf(leader, request, slots);
-  yield* listing.nextPage(leader.epoch.peers, request.limit, LIST_TIMEOUT_MS);
+  yield* listing.nextPage(request.waits ?? leader.epoch.peers, request.limit, LIST_TIMEOUT_MS);
   if (listing.refusals.length > 0)
     return { type: "refused", refusals: new Map(listing.refusals.map(({ member, answer }) => [member, answer])) };
   // Slots that have other members by now do not count.

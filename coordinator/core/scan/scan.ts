@@ -33,6 +33,7 @@ import { atEnd, isUnclear, type ListedKey, listWindow, type SortedRange, type Wi
 import { comparePositions, type Position } from "../replicas/listing.ts";
 import type { ClientNumber, ReadOutcome } from "../sequencer/operation.ts";
 import { lifetimeOf } from "../sequencer/apply-update.ts";
+import type { Waits } from "../sequencer/waits.ts";
 
 /** Time until a window that was refused is tried again. */
 const RETRY_MS = 20;
@@ -50,20 +51,26 @@ const VALUES_BYTES = BATCH_LINE_BYTES;
 type Body = Omit<ScanAnswer, "id">;
 type ReadValue = Extract<ReadOutcome, { readonly type: "value" }>;
 
+/** The client that a page is for, and where its time goes. */
+export interface Asker {
+  readonly client: ClientNumber;
+  readonly waits: Waits;
+}
+
 /** Makes one page. @throws KvError BAD_REQUEST for a bad cursor or range, at once */
-export function scan(leader: Leader, client: ClientNumber, request: ScanRequest): Coroutine<Body | KvError> {
-  return new Page(leader, client, request, rangeOf(request, leader.state.seed)).fill();
+export function scan(leader: Leader, asker: Asker, request: ScanRequest): Coroutine<Body | KvError> {
+  return new Page(leader, asker, request, rangeOf(request, leader.state.seed)).fill();
 }
 
 /** The first page of any range within the request's prefix. @param avoid Nodes that have refused */
 export function scanRange(
   leader: Leader,
-  client: ClientNumber,
+  asker: Asker,
   request: ScanRequest,
   range: SortedRange,
   avoid: Set<NodeId>,
 ): Coroutine<Body | KvError> {
-  return new Page(leader, client, request, range, avoid).fill();
+  return new Page(leader, asker, request, range, avoid).fill();
 }
 
 /**
@@ -91,7 +98,7 @@ interface Blocked {
 
 class Page {
   readonly #leader: Leader;
-  readonly #client: ClientNumber;
+  readonly #asker: Asker;
   readonly #prefix: string;
   readonly #limit: number;
   readonly #startedAt: number;
@@ -111,7 +118,7 @@ class Page {
 
   constructor(
     leader: Leader,
-    client: ClientNumber,
+    asker: Asker,
     request: ScanRequest,
     range: SortedRange | undefined,
     avoid = new Set<NodeId>(),
@@ -122,7 +129,7 @@ class Page {
     this.#range = range;
     this.#avoidedNodes = avoid;
     this.#leader = leader;
-    this.#client = client;
+    this.#asker = asker;
     this.#prefix = prefix;
     this.#withValues = values === true;
     this.#limit = limit ?? SCAN_LIMIT_DEFAULT;
@@ -171,6 +178,7 @@ class Page {
       range,
       limit: range ? this.#missing : Math.min(Math.max(this.#missing, NODE_LIMIT_MIN), PAGE_KEYS_MAX),
       avoid: this.#avoidedNodes,
+      waits: this.#asker.waits,
     });
     if (window.type === "listed") return yield* this.#take(window.found, window.upTo);
     return yield* this.#waitFor(window);
@@ -272,11 +280,14 @@ class Page {
 
   #read(key: string): Future<ReadOutcome> {
     const { state, sequencer, epoch } = this.#leader;
-    const about = { client: this.#client, id: 0, key, slot: slotOf(key, state.seed) };
+    const about = { client: this.#asker.client, id: 0, key, slot: slotOf(key, state.seed) };
     const outcome = new Future<ReadOutcome>();
     sequencer.read(
       { type: "read", ...about, level: "quorum", startedAt: epoch.timers.now, deadline: this.#deadline },
-      (read) => outcome.resolve(read),
+      (read, _operation, timing) => {
+        this.#asker.waits.add(timing);
+        outcome.resolve(read);
+      },
     );
     return outcome;
   }

@@ -132,7 +132,7 @@ export const SLOWLOG: CommandSpec = {
   details: [
     "The latest 128 operations that took at least 100 ms.",
     "queued    time until it was sent to replicas: it waited for earlier writes",
-    "          of its key, or its slot was moving to other nodes",
+    "          of its keys or for other scans, or its slot was moving",
     "replicas  time until enough replicas had answered",
     "slowest   the nodes that answered last",
     "who       the application and its token, and the client's name",

@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from "vitest";
 import type { SlowOperation } from "../../../../shared/protocol/client-messages.ts";
-import { SLOW_LOG_MAX } from "../../../../shared/limits.ts";
+import { SCANS_MAX, SLOW_LOG_MAX } from "../../../../shared/limits.ts";
 import { World } from "../../../simulation/world/world.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
@@ -58,6 +58,31 @@ test("a slow scan is in the log, and a request of the console is not", () => {
   world.ask({ op: "get", key: "k", uncounted: true });
   expect(slowest()).toHaveLength(before);
 });
+
+/** Sends the requests together. Returns their entries in the log, newest first. */
+function loggedFor(...requests: Record<string, unknown>[]): SlowOperation[] {
+  let left = requests.length;
+  for (const request of requests) world.request(request, () => left--);
+  world.runUntil(() => left === 0);
+  return slowest().slice(0, requests.length);
+}
+
+function delayAllButA(): void {
+  world.network.intercept = undefined;
+  world.runFor(3_000);
+  world.network.intercept = ({ from }) => (from === SLOW_NODE || from === "127.0.0.1:5003" ? 150 : undefined);
+}
+
+test.each([{ prefix: "us" }, { prefix: "us~" }, { prefix: "us~", count: true }])(
+  "a scan of %j names the node that it waited for, and shows its time behind other scans",
+  (scan) => {
+    delayAllButA();
+    const scans = loggedFor(...Array.from({ length: SCANS_MAX + 1 }, () => ({ op: "scan", ...scan })));
+    expect(scans[0]?.queuedMs).toBeGreaterThan(140);
+    expect(scans.at(-1)?.queuedMs).toBeLessThan(10);
+    for (const { slowest: nodes } of scans) expect(nodes?.join()).toMatch(/^[BC]$/);
+  },
+);
 
 test("a write names a replica that never answered", () => {
   world.network.intercept = undefined;
