@@ -21,6 +21,7 @@
 //                    also with --against
 //   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts
 //   --only streams   adds, delivery and reads of streams, beside those of Redis
+//   --only leader    the most puts that pass through one leader
 //   --only addnode   puts while a fourth node joins
 //   --only expiry    puts while many expired keys are deleted
 //   --only growth    cost of puts and gets as keys, nodes and value sizes grow, one at a time.
@@ -58,6 +59,7 @@ import { largestNodeMiB } from "./systems/holdfast-store.ts";
 import { hasWrk, measureHttp } from "./http-rounds.ts";
 import { idle } from "./idle.ts";
 import { backlog, jobs } from "./jobs.ts";
+import { leader } from "./leader.ts";
 import { pubsub } from "./pubsub.ts";
 import { besideOtherPort, besideRedis } from "./systems/redis-tool.ts";
 import { tableOf } from "./report/report-text.ts";
@@ -125,8 +127,6 @@ async function run(flags: Flags, systems: Systems): Promise<Report> {
   return quick || alone === undefined ? await compare(flags, systems) : { ...bare, ...(await alone(flags, systems)) };
 }
 
-const ADDNODE = again(upkeep(addedNode));
-
 type Measurement = (flags: Flags, systems: Systems) => Promise<Partial<Report>>;
 
 /** Measurements that `--only` runs alone, by name. */
@@ -141,8 +141,9 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   embedded: async (flags, systems) => await embedded(systems, flags, planOf(flags)),
   idle: async ({ against }) => ({ singles: await idle(against, note) }),
   applications: async (flags, systems) => ({ rows: await applications(systems, planOf(flags)) }),
+  leader: async (flags, systems) => ({ rows: await leader(systems, planOf(flags)) }),
   watches: async () => ({ singles: await watches(note) }),
-  addnode: ADDNODE,
+  addnode: again(upkeep(addedNode)),
   expiry: upkeep(expiredKeys),
   "redis-benchmark": async (flags, systems) =>
     await (flags.against === undefined
@@ -150,17 +151,18 @@ const ALONE: Readonly<Record<string, Measurement>> = {
       : besideOtherPort(systems, flags.against, planOf(flags))),
 };
 
-/** What follows the puts and gets. The report is saved after each, because they take long. */
+/** What docs/performance.md shows after the puts and gets. The report is saved after each. */
 const WHOLE_RUN = [
+  "leader",
   "redis-benchmark",
+  "pubsub",
   "jobs",
   "streams",
   "embedded",
   "applications",
   "failover",
   "idle",
-  "backlog",
-  "addnode",
+  "watches",
   "growth",
 ];
 
@@ -214,8 +216,8 @@ async function compare(flags: Flags, systems: Systems): Promise<Report> {
 
 async function withWholeRun(first: Report, flags: Flags, systems: Systems): Promise<Report> {
   const skipped = [
-    ...(flags.alone ? ["redis-benchmark"] : []),
-    ...(HAS_PACKAGES ? [] : ["jobs", "backlog", "embedded"]),
+    ...(flags.alone ? ["redis-benchmark", "pubsub"] : []),
+    ...(HAS_PACKAGES ? [] : ["jobs", "embedded"]),
   ];
   let report = first;
   for (const name of WHOLE_RUN.filter((each) => !skipped.includes(each))) {
