@@ -12,6 +12,10 @@ export class SetQueue<Item> {
     return this.#items.size;
   }
 
+  has(item: Item): boolean {
+    return this.#items.has(item);
+  }
+
   /** An item that is queued already keeps its place. */
   add(item: Item): void {
     this.#items.add(item);

@@ -14,6 +14,7 @@ import { orderAt } from "../../shared/client/adapters/bullmq/store/schema.ts";
 import { Tx } from "../../shared/client/adapters/bullmq/store/transaction.ts";
 import { storageDriver } from "../../shared/client/adapters/unstorage.ts";
 import type { KvClient, Watch } from "../../shared/client/client.ts";
+import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { KvError } from "../../shared/errors.ts";
 import { LONG } from "../support/long.ts";
 import type { Closable } from "./bullmq.ts";
@@ -299,6 +300,23 @@ test("a listener misses no event when its buffer overflows, or when its watch ha
   expire();
   published.push(await publisher.publishEvent({ event: "during the gap" }));
   await hearAll();
+});
+
+test("a listener gets no event twice when its watch resumes from an earlier cursor", async () => {
+  const client = await newClient();
+  const watchSessions = vi.spyOn(LeaderFinder.prototype, "closeWith");
+  const publisher = bullmqBackend(kv)("repeats", {});
+  const listener = closedLater(bullmqBackend(client)("repeats", {}, { blocking: true }));
+  await listener.waitUntilReady();
+  const published: string[] = [];
+  const heard: string[] = [];
+  for (let round = 0; round < 6; round++) {
+    published.push(await publisher.publishEvent({ event: "custom" }));
+    while (heard.at(-1) !== published.at(-1))
+      for (const [id] of (await listener.readEvents(heard.at(-1) ?? "$", 1_000))?.[0]?.[1] ?? []) heard.push(id);
+    if (round % 2 === 1) for (const [session] of watchSessions.mock.calls) session.abandon("the test cuts it");
+  }
+  expect(heard).toEqual(published);
 });
 
 test("unstorage keeps watching if the leader refuses its first attempt to resubscribe", async () => {

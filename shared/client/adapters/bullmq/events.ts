@@ -6,13 +6,14 @@
 // a listener keeps no events.
 
 import { monotonicMs } from "../../../process/clock.ts";
+import { SetQueue } from "../../../set-queue.ts";
 import type { EventSink, QueueState } from "./store/queue-state.ts";
 import { EVENT_TTL_MS, type EventRecord, type Fields } from "./store/schema.ts";
 
 /** The size of a listener's buffer, as JSON. */
 const BUFFER_CHARS_MAX = 4_000_000;
-/** The watch may repeat records that a scan has delivered. This many of their ids are kept. */
-const SCANNED_MAX = 10_000;
+/** A scan, and a watch that resumes, may repeat records. This many of their ids are kept. */
+const SEEN_MAX = 10_000;
 
 /** An event, with the id from which a listener can resume: `ORDER/PROCESS/INDEX`. */
 export interface QueueEvent {
@@ -33,7 +34,7 @@ export class Listener implements EventSink {
   #resumeAfter: string | undefined;
   /** On the monotonic clock. A scan skips older events, unless the caller has asked for them. */
   #sinceMs = monotonicMs();
-  readonly #scanned = new Set<string>();
+  #seen = new SetQueue<string>();
 
   constructor(queue: QueueState) {
     this.#queue = queue;
@@ -45,7 +46,7 @@ export class Listener implements EventSink {
   }
 
   push(id: string, events: readonly Fields[], chars: number): void {
-    if (events.length === 0 || this.#scanned.has(id)) return;
+    if (events.length === 0 || this.#seen.has(id)) return;
     this.#buffer.set(id, events);
     this.#bufferedChars += chars;
     if (this.#bufferedChars > BUFFER_CHARS_MAX) this.catchUp();
@@ -80,6 +81,7 @@ export class Listener implements EventSink {
 
   #seek(after: string): void {
     this.#taken = [];
+    this.#seen = new SetQueue();
     this.#last = after;
     this.#resumeAfter = after;
     this.#sinceMs = -Infinity;
@@ -104,11 +106,9 @@ export class Listener implements EventSink {
     });
     for (const { id, events, ttlMs } of records) {
       this.#buffer.delete(id);
-      this.#scanned.add(id);
-      if (this.#scanned.size > SCANNED_MAX) this.#scanned.delete(this.#scanned.values().next().value as string);
       // The cluster's clock may run 1 % fast.
-      if (monotonicMs() - 0.99 * (EVENT_TTL_MS - ttlMs - 1) < this.#sinceMs) continue;
-      this.#take(id, events, id === first ? Number(index) + 1 : 0);
+      const isTooOld = monotonicMs() - 0.99 * (EVENT_TTL_MS - ttlMs - 1) < this.#sinceMs;
+      this.#take(id, isTooOld ? [] : events, id === first ? Number(index) + 1 : 0);
     }
     if (isLast && this.#resumeAfter === undefined) return;
     // The space sorts the position directly behind that record.
@@ -117,6 +117,9 @@ export class Listener implements EventSink {
   }
 
   #take(id: string, events: readonly Fields[], start: number): void {
+    if (this.#seen.has(id)) return;
+    this.#seen.add(id);
+    if (this.#seen.size > SEEN_MAX) this.#seen.shift();
     for (const [index, fields] of events.entries())
       if (index >= start) this.#taken.push({ id: `${id}/${index}`, fields });
   }
