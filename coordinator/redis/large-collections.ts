@@ -1,14 +1,16 @@
 // The collections that have reached half of the size limit, for the port's metrics.
 //
-// Writes through this port add them. Each scrape reads them again, because they can also expire,
-// or be changed by another port.
+// Commands at this port add them. Each scrape reads the fullest ones again, because they can also
+// expire, or be changed by another port.
 import { COLLECTION_MARK } from "../../shared/model/collection-text.ts";
 import type { Store } from "./store.ts";
 
 /** From this share of the limit on, a collection is large. */
 const LARGE_RATIO = 0.5;
 /** Bounds the series of the metric, and the reads of a scrape. */
-const KEYS_MAX = 10;
+const SHOWN_MAX = 10;
+/** These take the place of shown ones that shrink. */
+const KNOWN_MAX = 1_000;
 /** A scrape also has to end while the cluster is down. */
 const READ_TIMEOUT_MS = 2_000;
 
@@ -39,17 +41,23 @@ export class LargeCollections {
   /** Keeps the fullest ones. */
   add(key: string, ratio: number): void {
     this.#known.set(key, { ratio });
-    const sorted = [...this.#known].sort(([, a], [, b]) => b.ratio - a.ratio);
-    for (const [smallest] of sorted.slice(KEYS_MAX)) this.#known.delete(smallest);
+    if (this.#known.size <= KNOWN_MAX) return;
+    for (const [smallest] of this.#sorted().slice(KNOWN_MAX)) this.#known.delete(smallest);
   }
 
   /** Their current shares of the limit, or the last known ones if the cluster does not answer. */
   async measure(): Promise<ReadonlyMap<string, number>> {
-    this.#reading ??= Promise.allSettled(Array.from(this.#known.keys(), (key) => this.#read(key))).finally(() => {
+    const shown = (): [string, number][] => this.#sorted().slice(0, SHOWN_MAX);
+    this.#reading ??= Promise.allSettled(shown().map(([key]) => this.#read(key))).finally(() => {
       this.#reading = undefined;
     });
     await this.#reading;
-    return new Map(Array.from(this.#known, ([key, { ratio }]) => [key, ratio]));
+    return new Map(shown());
+  }
+
+  /** The fullest first. */
+  #sorted(): [key: string, ratio: number][] {
+    return Array.from(this.#known, ([key, { ratio }]): [string, number] => [key, ratio]).sort(([, a], [, b]) => b - a);
   }
 
   async #read(key: string): Promise<void> {

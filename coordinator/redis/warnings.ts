@@ -68,8 +68,8 @@ export class Warnings {
     this.#log(`refused ${command}${where} from ${peer}: ${escaped(shortened(why))}`);
   }
 
-  /** Called after each attempt to write a value, whatever its outcome. */
-  wrote(key: string, stored: string | Uint8Array): void {
+  /** Gets each value that a transaction reads or tries to write. */
+  measure(key: string, stored: string | Uint8Array): void {
     const ratio = this.#large.ratioOf(stored);
     if (ratio === 0) return;
     const name = this.#hiddenPrefix + key;

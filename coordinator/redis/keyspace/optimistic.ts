@@ -77,7 +77,9 @@ export class RedisTransaction {
     const item = itemOf(entry);
     if (item !== null) this.reservation.add(replyBytes(item.value));
     this.#versions.set(key, entry?.version ?? null);
-    if (entry !== null) this.#loadedBytes += storedValue(entry).length;
+    const stored = entry === null ? "" : storedValue(entry);
+    this.#loadedBytes += stored.length;
+    this.#target.warnings.measure(key, stored);
     // Keep the result of a blind write.
     if (!this.workingSet.items.has(key)) this.workingSet.items.set(key, item);
   }
@@ -132,7 +134,7 @@ export class RedisTransaction {
       const committing = atomic.commit();
       await (changes.size === 0 ? committing.catch(failedRead) : committing);
     } finally {
-      for (const [name, stored] of written) this.#target.warnings.wrote(name, stored);
+      for (const [name, stored] of written) this.#target.warnings.measure(name, stored);
     }
   }
 }
@@ -157,7 +159,7 @@ async function commitSingleKey(
   try {
     await kv.put(key, stored, { ...expiryOf(item), ...options, ifAbsent: version === null || undefined });
   } finally {
-    warnings.wrote(key, stored);
+    warnings.measure(key, stored);
   }
 }
 
@@ -202,9 +204,11 @@ export async function runOptimistically<Result>(
   action: (tx: RedisTransaction) => Promise<Result>,
   watched: Versions = new Map(),
 ): Promise<Result | null> {
+  const place = target.conflicts.place();
   const attempt = async (reservation: Reservation): Promise<Result | null> => {
     const tx = new RedisTransaction(target, reservation);
     const result = await action(tx).finally(() => tx.check());
+    await place.giveWay(tx.workingSet.changes().keys());
     try {
       await tx.commit(watched);
       return result;
@@ -216,7 +220,6 @@ export async function runOptimistically<Result>(
   };
   const run = (): Promise<Result | null> => target.reserve().during(attempt);
   const deadlineAtMs = monotonicMs() + QUEUED_MS_MAX;
-  const place = target.conflicts.place();
   const onConflict = async (key: string): Promise<void> => {
     await place.join(key);
     if (monotonicMs() > deadlineAtMs) throw new RedisError(CONTENDED);

@@ -42,6 +42,16 @@ test("a collection is named from half of the limit on, and again when it is full
   await soon(async () => expect(await seriesOf(port)).toEqual([]));
 });
 
+test("a new port finds a large collection by a read, also behind ten fuller ones that then go", async () => {
+  const kv = await cluster.connect({ timeoutMs: 60_000 });
+  const keys = Array.from({ length: 11 }, (_, at) => `old${at}`);
+  await kv.putMany(keys.map((key, at) => [key, `\u0001list ["${filling(6_000 + at)}"]`] as const));
+  await using port = await servePort(cluster);
+  await (await port.logIn(ADMIN)).ask(...keys.map((key) => ["LLEN", key]));
+  await kv.deleteMany(keys.slice(1));
+  await soon(async () => expect(await seriesOf(port)).toEqual(['{key="old0"} 0.6']));
+});
+
 const PUSH = "redis.call('incr', KEYS[1]) return redis.call('rpush', KEYS[2], ARGV[1])";
 const BIG = "x".repeat(LIMIT);
 
@@ -111,7 +121,7 @@ test("a warning is repeated after a minute", () => {
   const warnings = new Warnings((text) => logged.push(text), new LargeCollections(memoryStore(), () => 10));
   const counts = [0, 59_999, 60_000].map((ms) => {
     clock.mockReturnValue(ms);
-    warnings.wrote("q", '\u0001list ["a"]');
+    warnings.measure("q", '\u0001list ["a"]');
     return logged.length;
   });
   expect(counts).toEqual([1, 1, 2]);
