@@ -51,6 +51,8 @@ export interface CallEvents {
   work(): void;
   /** A call in flight has missed its deadline. */
   late(): void;
+  /** Whether the connection takes no more, because the peer has not read what was sent. */
+  isCongested(): boolean;
 }
 
 const LARGE_BYTES_MIN = 16 * 1024;
@@ -241,11 +243,15 @@ export class Calls {
     return new KvError("TIMEOUT", text, { ...details, aborted: true });
   }
 
-  #late({ op, line }: Call): KvError {
+  /** @param isBehind Whether unsent calls were waiting for the peer. */
+  #late({ op, line }: Call, isBehind: boolean): KvError {
     const details = { op, address: this.#address };
     if (line !== 0) return new KvError("TIMEOUT", `${this.#address} did not answer ${op} in time${doubt(op)}`, details);
-    const text = `${op} could not be sent in time: ${this.#address} still has ${this.#inFlight.size} operations to answer`;
-    return new KvError("OVERLOADED", text, details);
+    // With capacity, a call only waits for the end of the iteration.
+    const why = isBehind
+      ? `${this.#address} has not answered earlier operations`
+      : "the event loop of this process was blocked. Block it for less time, or raise timeoutMs";
+    return new KvError("OVERLOADED", `${op} could not be sent in time: ${why}`, details);
   }
 
   #lost({ op, line }: Call, reason: string): KvError {
@@ -284,10 +290,11 @@ export class Calls {
     const nowMs = monotonicMs();
     let nextMs = Number.POSITIVE_INFINITY;
     let isLate = false;
+    const isBehind = this.#isFull || this.#on.isCongested(); // before late calls free their capacity
     for (const call of [...this.#inFlight.all(), ...this.#waiting]) {
       if (call.deadlineAtMs <= nowMs) {
         isLate ||= call.line !== 0;
-        this.#giveUp(call, this.#late(call));
+        this.#giveUp(call, this.#late(call, isBehind));
       } else nextMs = Math.min(nextMs, call.deadlineAtMs);
     }
     if (nextMs < this.#timerAtMs) this.#setTimer(nextMs);

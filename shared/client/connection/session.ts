@@ -156,6 +156,7 @@ export class Session {
     this.#calls = new Calls(address, limits, {
       work: () => this.#scheduleFlush(),
       late: () => void this.giveUpIfSilent(),
+      isCongested: () => this.#isCongested,
     });
     this.closed = new Promise((resolve) => (this.#resolveClosed = resolve));
     connection.start({
@@ -362,9 +363,13 @@ export class Session {
     });
   }
 
+  get #isCongested(): boolean {
+    return this.#connection.bufferedBytes > BUFFERED_BYTES_MAX;
+  }
+
   /** Sends as many calls as the limits allow. The rest follow as replies free capacity. */
   flush(): void {
-    if (!this.open || this.#connection.bufferedBytes > BUFFERED_BYTES_MAX) return;
+    if (!this.open || this.#isCongested) return;
     const batchBytes = batchBytesMax(this.#hello?.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT);
     for (const line of this.#calls.take({ bytesMax: BUFFERED_BYTES_MAX, lineBytesMax: batchBytes })) {
       this.#connection.sendRaw(line);

@@ -6,6 +6,7 @@ import { LINE_OPS_MAX } from "../../../../shared/client/connection/wire.ts";
 import { openSession, type Session, type SessionOptions } from "../../../../shared/client/connection/session.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { serve } from "../../../../shared/net/sockets.ts";
+import { nextIteration } from "../../../../shared/process/timers.ts";
 import { Authority } from "../../../support/certificates.ts";
 import { materialFor, sign } from "../../../support/dated-certificates.ts";
 import { FakeServer, type Script, until } from "../fake-server.ts";
@@ -183,6 +184,25 @@ test("if too many calls are in flight, others wait, and if too many wait, others
     "later",
     "later",
   ]);
+});
+
+test.each([
+  { cause: "a blocked event loop", earlier: 0, bytes: 0, text: "the event loop of this process was blocked" },
+  { cause: "large calls that are late too", earlier: 8, bytes: 900_000, text: "has not answered earlier" },
+  { cause: "output that the peer has not read", earlier: 2_000, bytes: 15_000, text: "has not answered earlier" },
+])("a call that is not sent in time because of $cause says so", async ({ earlier, bytes, text }) => {
+  const { session } = await serverAndSession(() => {});
+  const value = "x".repeat(bytes);
+  const put = (): Promise<KvError> =>
+    failure(session.call({ op: "put", key: "a", value }, undefined, { timeoutMs: 20 }));
+  await nextIteration(); // from here, timers run before the next flush
+  const calls = Array.from({ length: earlier }, put);
+  session.flush();
+  const last = put();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 40);
+  expect(await last).toMatchObject({ code: "OVERLOADED", outcome: "failed" });
+  expect((await last).message).toContain(text);
+  await Promise.all(calls);
 });
 
 test("an aborted call is CANCELLED if it was not sent, and unknown if it was", async () => {
