@@ -1,11 +1,12 @@
-// `open` in the bundles of esbuild and Rolldown.
+// `open` under nodemon, and in the bundles of esbuild and Rolldown.
 import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, test } from "vitest";
 import { LONG } from "../../support/long.ts";
 import { freePort } from "../../support/processes/cluster-process.ts";
+import { soon } from "../../support/soon.ts";
 import { HAS_PACKAGES, PACKAGES } from "../packages.ts";
-import { elsewhere, project, run, startServer, useProject } from "./project.ts";
+import { elsewhere, project, run, type Server, startServer, useProject } from "./project.ts";
 import { buy, type ShopPorts, shopSource } from "./shop.ts";
 
 useProject();
@@ -25,6 +26,47 @@ function folderWith(files: Readonly<Record<string, string>>): string {
 async function shopPorts(): Promise<ShopPorts> {
   return { shop: await freePort(), port: await freePort(), http: await freePort() };
 }
+
+describe.skipIf(!HAS_PACKAGES)("the shop under nodemon", () => {
+  async function startNodemon(folder: string): Promise<Server> {
+    const program = path.join(PACKAGES, "nodemon/bin/nodemon.js");
+    const nodemon = startServer([program, "--verbose", "--no-colors", "shop.mjs"], folder);
+    await expect.poll(() => nodemon.printed).toMatch(/watching \d+ file/);
+    await expect.poll(() => nodemon.printed).toContain("listening");
+    return nodemon;
+  }
+
+  /** The files that nodemon names as the causes of its restarts. */
+  function causesOf({ printed }: Server): string[] {
+    const restarts = printed.matchAll(/restarting due to changes.*\n(?:.*\n)*?\[nodemon\] (\S+)\n/g);
+    return [...new Set([...restarts].map(([, file = ""]) => file))];
+  }
+
+  test("starts with a new store, and only two of its files can restart it", async () => {
+    const ports = await shopPorts();
+    const nodemon = await startNodemon(folderWith({ "shop.mjs": shopSource(ports) }));
+    // nodemon may be late with a restart, and then ends a shop that listens already.
+    await soon(async () => expect(await (await fetch(`http://127.0.0.1:${ports.shop}/`)).text()).toContain("Shop"));
+    expect(["data/up/A/format.json", "data/up/cluster.json"]).toEqual(expect.arrayContaining(causesOf(nodemon)));
+  });
+
+  test("restarts only for an edit once it has a store, and keeps its orders", async () => {
+    const ports = await shopPorts();
+    const folder = folderWith({ "shop.mjs": shopSource(ports) });
+    await node(["--eval", 'require("holdfast/embedded").open("data", { timeoutMs: 60_000 })'], folder);
+    const nodemon = await startNodemon(folder);
+    await buy(nodemon, ports, "ann");
+
+    const edited = path.join(project, "edited.mjs"); // an edit in place can be two changes
+    fs.writeFileSync(edited, shopSource(ports).replace('"listening"', '"listening again"'));
+    fs.renameSync(edited, path.join(folder, "shop.mjs"));
+    await expect.poll(() => nodemon.printed).toContain("listening again");
+    await buy(nodemon, ports, "bob");
+    const holdfast = path.join(project, "node_modules/holdfast/runtime");
+    expect(await node([holdfast, "get", "stock:tea"], folder)).toMatch(/\b98\b/);
+    expect(causesOf(nodemon)).toEqual(["shop.mjs"]);
+  });
+});
 
 interface Bundling {
   readonly bundler: "esbuild" | "rolldown";
