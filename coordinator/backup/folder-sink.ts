@@ -14,7 +14,7 @@ import { durationText } from "../../shared/text.ts";
 import { ApplicationsWriter } from "./folder/applications-file.ts";
 import { type Chain, timeOf, verifyChain } from "./folder/chain.ts";
 import { ChainGuard } from "./folder/chain-guard.ts";
-import { FileWriter, replaceFile, syncDirectory } from "./folder/file-writer.ts";
+import { FileWriter, replaceFile, syncFolder } from "./folder/file-writer.ts";
 import { applicationsReference, fileName, type BackupFile, TRAILER } from "./folder/format.ts";
 import { FolderLock } from "./folder/lock.ts";
 import { FolderReader, isMissing, isSystemError } from "./folder/reader.ts";
@@ -241,7 +241,7 @@ export class FolderSink implements Sink {
     this.#cursor = end.mark.cursor;
     if (needsFile) return await this.#beginFile(end.mark);
     this.#writer = await FileWriter.resume(this.#folder, end);
-    await syncDirectory(this.#folder); // the last follower may have died right after a rename
+    await syncFolder(this.#folder); // the last follower may have died right after a rename
     this.#fileBeganAt = end.file.from;
     this.#isMergeDue = true;
   }
@@ -285,5 +285,5 @@ export class FolderSink implements Sink {
 /** Makes a new folder durable. @param created The topmost directory that `mkdir` has created. */
 async function syncParents(folder: string, created: string): Promise<void> {
   for (let child = path.resolve(folder); child.length >= path.resolve(created).length; child = path.dirname(child))
-    await syncDirectory(path.dirname(child)).catch(() => {}); // a parent need not be readable
+    await syncFolder(path.dirname(child)).catch(() => {}); // a parent need not be readable
 }

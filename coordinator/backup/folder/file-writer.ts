@@ -6,6 +6,7 @@ import { createHash, type Hash, randomUUID } from "node:crypto";
 import { constants } from "node:fs";
 import { type FileHandle, open, readdir, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
+import { syncDirectory } from "../../../shared/process/file-system.ts";
 import type { Mark } from "../snapshot.ts";
 import { type Change, changeLine, fileName, type BackupFile, markLine } from "./format.ts";
 import { isMissing } from "./reader.ts";
@@ -73,7 +74,7 @@ export class FileWriter {
     if (name === this.#name) return;
     await rename(path.join(this.#folder, this.#name), path.join(this.#folder, name));
     this.#name = name;
-    await syncDirectory(this.#folder);
+    await syncFolder(this.#folder);
   }
 
   /** @throws Error if the file of this name is not as long as what was written */
@@ -114,15 +115,12 @@ export async function removeTemporaryFiles(folder: string): Promise<void> {
   for (const name of await readdir(folder)) if (name.endsWith(PART)) await rm(path.join(folder, name), { force: true });
 }
 
-/** Makes new names in a directory durable. Some network file systems neither need nor allow it. */
-export async function syncDirectory(directory: string): Promise<void> {
-  const handle = await open(directory, "r");
+/** A backup may be on a network file system, and some of them neither need nor allow this sync. */
+export async function syncFolder(folder: string): Promise<void> {
   try {
-    await handle.sync();
+    await syncDirectory(folder);
   } catch (error) {
     if (!["EINVAL", "ENOTSUP"].includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
-  } finally {
-    await handle.close();
   }
 }
 
@@ -141,5 +139,5 @@ export async function replaceFile(folder: string, name: string, text: string): P
   } finally {
     await rm(temporary, { force: true });
   }
-  await syncDirectory(folder);
+  await syncFolder(folder);
 }

@@ -7,7 +7,7 @@ import path from "node:path";
 import { batchesOf } from "../snapshot.ts";
 import { type Chain, timeOf, verifyChain } from "./chain.ts";
 import type { ChainGuard } from "./chain-guard.ts";
-import { FileWriter, syncDirectory } from "./file-writer.ts";
+import { FileWriter, syncFolder } from "./file-writer.ts";
 import { applicationsReference, fileName, fileNamed, type BackupFile } from "./format.ts";
 import type { FolderLock } from "./lock.ts";
 import { FolderReader } from "./reader.ts";
@@ -49,7 +49,7 @@ export async function mergeOldFiles({ folder, lock, guard, signal }: Retention, 
     signal.throwIfAborted();
     await rm(path.join(folder, name), { force: true });
   }
-  await syncDirectory(folder);
+  await syncFolder(folder);
 }
 
 async function writeFullBackup(reader: FolderReader, chain: Chain, name: string): Promise<void> {
