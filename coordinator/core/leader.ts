@@ -136,6 +136,8 @@ export class Leader {
   readonly epoch: Epoch;
   /** When it began to lead. */
   readonly since: number;
+  /** Whether it leads an embedded store (alone.ts). */
+  readonly isAlone: boolean;
   readonly slotChanges = { latest: 1 };
   readonly journals: Journals;
   readonly sequencer: Sequencer;
@@ -159,7 +161,7 @@ export class Leader {
     this.#host = host;
     const { timers, voters, links, http } = host;
     const { readCacheBytes = READ_CACHE_BYTES } = host;
-    const isAlone = host.alone !== undefined;
+    this.isAlone = host.alone !== undefined;
     this.since = timers.now;
     this.#maintenance = { ...MAINTENANCE_DEFAULTS, ...host.maintenance };
     const leading: Leadership = {
@@ -178,7 +180,7 @@ export class Leader {
     const options = { epoch: won.epoch, changes: this.slotChanges, hasJournal, doubts };
     const slots = won.state.slots.map(({ members, stamp }, slot) => new Slot(slot, members, stamp, options));
     const hints = new Hints(() => timers.now);
-    if (!isAlone) hints.markUnchecked(won.state);
+    if (!this.isAlone) hints.markUnchecked(won.state);
     const peers = new Peers({
       links,
       logs: voters.logs,
@@ -211,7 +213,7 @@ export class Leader {
       voters,
       stateLog,
       leading,
-      holdsLock: isAlone,
+      holdsLock: this.isAlone,
       resumed: () => this.sequencer.resume(),
       notice: (text) => host.notice("clock", text),
       isCatchingUp: (id) => catchingUp.includes(id),
@@ -234,7 +236,7 @@ export class Leader {
       }),
       notice: (text) => host.notice("operation", text),
     });
-    this.antiEntropy = new AntiEntropy(this.epoch, this.journals, this.#maintenance.collectAfterMs, isAlone);
+    this.antiEntropy = new AntiEntropy(this.epoch, this.journals, this.#maintenance.collectAfterMs, this.isAlone);
   }
 
   get state(): ClusterState {
@@ -273,7 +275,7 @@ export class Leader {
     run(this.#host.agreement.announceLeader(epoch.leading));
     this.#recovery = run(new TransactionRecovery(epoch, this.journals, epoch.slots).run());
     run(settleDoubts(epoch));
-    if (!this.#host.alone) this.#superviseNodes();
+    if (!this.isAlone) this.#superviseNodes();
     run(this.#startBackgroundWork(this.#recovery));
   }
 

@@ -109,12 +109,12 @@ export class StoreDirectory {
     const marker = path.join(storeDirectory(this.path), EMBEDDED_MARKER);
     if (!existsSync(marker)) writeFileSync(marker, "");
     const portFile = path.join(storeDirectory(this.path), PORT_FILE);
-    if (address === undefined) rmSync(portFile, { force: true });
-    else replaceFile(portFile, { format: 1, address });
-    const addresses = address === undefined ? [EMBEDDED_NODE] : [address, EMBEDDED_NODE];
+    rmSync(portFile, { force: true });
     const known = intactClusterFile(this.clusterFile);
-    if (known?.cluster === cluster && known.addresses.join() === addresses.join()) return;
-    replaceClusterFile(this.clusterFile, { format: 1, cluster, addresses: [EMBEDDED_NODE] });
+    // Other addresses are from `up`, or from release 3b11b5fd.
+    if (known?.cluster !== cluster || known.addresses.join() !== EMBEDDED_NODE)
+      replaceClusterFile(this.clusterFile, { format: 1, cluster, addresses: [EMBEDDED_NODE] });
+    if (address !== undefined) replaceFile(portFile, { format: 1, address });
   }
 }
 

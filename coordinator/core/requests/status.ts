@@ -8,7 +8,6 @@ import { type ClusterState, effectiveCopies, memberOf, withPlacements } from "..
 import { aheadText, type LeaderTime } from "../../../shared/model/cluster-time.ts";
 import { all, type Coroutine, gather, run, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { isEmbeddedAddress } from "../../../shared/model/embedded-address.ts";
 import { hash32, PARTITIONED_SEED_MIN, slotOf } from "../../../shared/model/hash.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
 import type {
@@ -49,7 +48,7 @@ export function* status(leader: Leader, followers: readonly FollowerStatus[]): C
   const answers = yield* askNodes(epoch, false);
   const nodes = statusesOf(leader, answers);
   const balance = yield* balanceProblem(epoch, answers);
-  const rf = copiesWanted(state);
+  const rf = copiesWanted(leader);
   const copies = effectiveCopies(rf, state.members.length);
   const { now } = leader.epoch.timers;
   const clocks = clockProblem(leader.time, now);
@@ -79,8 +78,8 @@ export function* status(leader: Leader, followers: readonly FollowerStatus[]): C
 }
 
 /** An embedded store wants one copy. The number in its state is for the cluster that it may become. */
-function copiesWanted({ leader, rf }: ClusterState): number {
-  return isEmbeddedAddress(leader.address) ? 1 : rf;
+function copiesWanted({ isAlone, state }: Leader): number {
+  return isAlone ? 1 : state.rf;
 }
 
 /** Processes without TLS report no certificate. */
@@ -261,7 +260,7 @@ export function ring(
     seed: state.seed,
     ballot,
     epoch: epoch.number,
-    rf: copiesWanted(state),
+    rf: copiesWanted(leader),
     members: state.members.map(({ id, address, incarnation, weight }) => ({ id, address, incarnation, weight })),
     slots: state.slots.map(({ members }) => members.map((id) => index.get(id) ?? 0)),
   };

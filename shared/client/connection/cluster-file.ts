@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import type { ClusterFile } from "../../model/cluster-state.ts";
 import { KvError } from "../../errors.ts";
-import { EMBEDDED_HOST } from "../../model/embedded-address.ts";
+import { isEmbeddedAddress } from "../../model/embedded-address.ts";
 import { PORT_FILE } from "../../process/data-directory.ts";
 
 /** Returns undefined if there is no such file. @throws KvError if it is damaged, or too new */
@@ -50,7 +50,7 @@ export function readClusterFile(file: string): ClusterFile | undefined {
   const text = (item: unknown): boolean => typeof item === "string";
   if (!text(cluster) || !Array.isArray(addresses) || !addresses.every(text)) throw damaged(file);
   const known = found as unknown as ClusterFile;
-  const isStore = known.addresses.some((address) => address.startsWith(`${EMBEDDED_HOST}:`));
+  const isStore = known.addresses.some(isEmbeddedAddress);
   return isStore ? { ...known, addresses: [...portBeside(file), ...known.addresses] } : known;
 }
 
