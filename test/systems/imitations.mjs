@@ -78,7 +78,7 @@ export function imitateWindows() {
   refuseSockets(() => "EACCES"); // a server can only listen on a named pipe
   refuseWhatAHandleMayNot();
   imitateVirusScanner();
-  wrap(os, "userInfo", (userInfo) => ({ ...userInfo(), uid: -1, gid: -1 }));
+  for (const name of ["getuid", "geteuid", "getgid", "getegid"]) delete process[name];
   os.constants.errno = { ...os.constants.errno, EDQUOT: undefined };
 }
 

@@ -9,6 +9,7 @@ useOwnFolders();
 const MIB = 1024 * 1024;
 /** `leave` lowers a limit of the process, so that it has this much left. */
 const HELPERS = `
+  import assert from "node:assert/strict";
   import { execFileSync } from "node:child_process";
   import fs from "node:fs";
   const openIn = await load();
@@ -94,7 +95,7 @@ test("with any number of descriptors left, the first open throws or works, and l
      leave("nofile", 40);
      const before = used.nofile();
      const taken = [];
-     try { for (;;) taken.push(fs.openSync("/dev/null")); } catch {}
+     assert.throws(() => { for (;;) taken.push(fs.openSync("/dev/null")); }, { code: "EMFILE" });
      let kv;
      while (!(kv = await openStore("first").catch(({ message }) => void console.log(message)))) fs.closeSync(taken.pop());
      for (const descriptor of taken) fs.closeSync(descriptor);
