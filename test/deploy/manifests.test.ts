@@ -171,7 +171,7 @@ describe("deploy/kubernetes", () => {
 
   test("the script `apply` finds its two lines, and they belong to the storage nodes", () => {
     const texts = read("deploy/kubernetes/holdfast.yaml").split("\n---\n");
-    const patterns = [...read("deploy/kubernetes/apply").matchAll(/\bs\/([^/]+ # set by apply)\//g)];
+    const patterns = [...read("deploy/kubernetes/apply").matchAll(/\bs\/([^/]+# set by apply)\//g)];
     const found = patterns.map(([, pattern = ""]) => texts.filter((text) => new RegExp(pattern).test(text)));
     const nodes = texts.filter((text) => text.includes("serviceName: holdfast-node"));
     expect(found).toEqual([nodes, nodes]);

@@ -1,6 +1,6 @@
 // Where the real scheduler puts the storage pods. No pod runs here.
 import type { IPod } from "kubernetes-models/v1/Pod";
-import { afterEach, beforeAll, expect, test } from "vitest";
+import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { list, startControlPlane } from "./control-plane.ts";
 import { NEW_IMAGE } from "./images.ts";
 import { addMachine, addStorageClass, provisionVolumes, zones } from "./machines.ts";
@@ -13,8 +13,9 @@ beforeAll(async () => {
   await startControlPlane();
   await addStorageClass();
   await follow("create namespace");
-  checkOut(NEW_IMAGE);
 });
+
+beforeEach(() => checkOut(NEW_IMAGE));
 
 afterEach(async () => {
   await sh(`
@@ -83,4 +84,40 @@ test("pods that already share a zone are reported, and can still restart", async
   expect((await follow(APPLY)).stderr).toMatch(/not spread evenly.* 2 in a,/);
   await restartPods();
   await expect.poll(places).toEqual(["a", "a", "b"]);
+});
+
+test("the rule does not change, and so restarts no pod, while one is not ready", async () => {
+  for (const name of ["a1", "b1", "c1"]) await addMachine(name, name[0]);
+  await sh("kubectl -n holdfast apply -f deploy/kubernetes/holdfast.yaml");
+  await expect.poll(places).toEqual(["a", "b", "c"]);
+  expect((await follow(APPLY)).stderr).toContain("stays ScheduleAnyway");
+  expect((await sh("kubectl -n holdfast get statefulset holdfast-node -o json")).stdout).not.toContain("DoNotSchedule");
+});
+
+test("a zone with only tainted machines keeps no pod waiting, and the shared zone is reported", async () => {
+  for (const name of ["a1", "a2", "b1", "c1"]) await addMachine(name, name[0]);
+  await sh("kubectl taint node c1 gpu=true:NoSchedule");
+  expect((await follow(APPLY)).stderr).toContain("will share a zone");
+  await expect.poll(places).toEqual(["a", "a", "b"]);
+  await restartPods();
+  await expect.poll(places).toEqual(["a", "a", "b"]);
+});
+
+test("four pods stay four after their StatefulSet was deleted, also with a reformatted file", async () => {
+  for (const name of ["one", "two", "three", "four"]) await addMachine(name);
+  await follow(APPLY);
+  await sh("kubectl -n holdfast scale statefulset holdfast-node --replicas=4");
+  await expect.poll(places).toEqual(["none", "none", "none", "none"]);
+  await sh(`
+    kubectl -n holdfast delete statefulset holdfast-node --cascade=orphan
+    sed -i 's/ # set by apply/  # set by apply/' deploy/kubernetes/holdfast.yaml`);
+  await follow(APPLY);
+  expect((await sh("kubectl -n holdfast get statefulset holdfast-node -o jsonpath={.spec.replicas}")).stdout).toBe("4");
+});
+
+test("an option, or a file without its marks, is refused", async () => {
+  await expect(sh(`${APPLY} --dry-run=server`)).rejects.toThrow("takes no options");
+  await sh("sed -i 's/# set by apply//' deploy/kubernetes/holdfast.yaml");
+  await expect(sh(APPLY)).rejects.toThrow("nothing was applied");
+  expect((await sh("kubectl -n holdfast get statefulsets -o name")).stdout).toBe("");
 });
