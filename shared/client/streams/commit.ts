@@ -3,8 +3,8 @@
 // It is an optimistic transaction on the head: the messages get the ids after it, and the commit
 // checks its version. Two things go beyond `kv.transaction`:
 //
-// - Contention never fails it. After two conflicts it takes the stream's lock, a key that every
-//   other commit checks for absence. Otherwise a writer near the leader could starve a distant one.
+// - Contention never fails it. After a conflict it takes the stream's lock, a key that every other
+//   commit checks for absence. The writer that this displaces pauses, so busy writers take turns.
 // - An unknown outcome is resolved. A write to the head fences the lost commit off, and the first
 //   message then shows whether it had committed.
 import { randomBytes } from "node:crypto";
@@ -15,7 +15,7 @@ import type { AtomicChange, AtomicCheck, AtomicRequest } from "../../protocol/at
 import type { Entry } from "../entry.ts";
 import type { Committed } from "../results.ts";
 import { attempt } from "../attempt.ts";
-import { conflictingKey, retryConflicts } from "../requests/retry-conflicts.ts";
+import { conflictingKey } from "../requests/retry-conflicts.ts";
 import { retryTransient } from "../requests/retry-transient.ts";
 import {
   commitInSeries,
@@ -29,14 +29,11 @@ import {
 } from "./format.ts";
 import { lastStoredId, readChunks, type StreamStore } from "./store.ts";
 
-/** After this many conflicts, a commit takes the lock. */
-const CONFLICTS_MAX = 2;
 /**
- * The longest pause after a conflict grows with the batch. A lone message is retried soon, and busy
- * writers each get the stream for many commits in a row, because a change of writer costs several.
+ * How long a writer stays away after another has taken the stream from it. A change of writer costs
+ * as much as three commits, so each should get several in a row.
  */
-const PAUSE_MS_PER_ADD = 4;
-const PAUSE_MS_MAX = 250;
+const YIELD_MS = 40;
 /** How long the other writers wait if the one with the lock dies. */
 const LOCK_MS = 1_000;
 /** What is left of a lock after the clocks were set back, at most. */
@@ -88,9 +85,6 @@ export class StreamHeadCache {
   }
 }
 
-/** A conflict on a key that the caller has checked. Wrapped, so that it is not retried. */
-class CallersConflict extends Error {}
-
 export class StreamCommit {
   readonly #store: StreamStore;
   readonly #cache: StreamHeadCache;
@@ -100,9 +94,10 @@ export class StreamCommit {
   readonly #id = randomBytes(12).toString("base64url");
   /** The keys of the locks that it has taken. */
   readonly #locks = new Set<string>();
-  #contended: string;
-  /** The last run has conflicted because its cached head was stale, which is no contention. */
-  #wasStale = false;
+  /** The heads that the cache had. Only the first run uses them. */
+  readonly #cached = new Map<string, Head>();
+  /** The stream whose lock the next run takes. */
+  #contended: string | undefined;
   /** Since when its requests end without a result, as in a failover. */
   #interruptedAtMs: number | undefined;
 
@@ -119,21 +114,21 @@ export class StreamCommit {
     this.#streams = streams;
     this.#additions = additions;
     this.#options = { consistency: "quorum", timeoutMs };
-    this.#contended = streams[0] as string;
   }
 
   /** @returns nothing for an addition that was aborted before it was sent */
   async run(): Promise<ReadonlyMap<Addition, Added>> {
-    const pauseMs = Math.min(PAUSE_MS_MAX, PAUSE_MS_PER_ADD * this.#additions.length);
-    const backoff = (): number => (this.#wasStale ? 0 : pauseMs);
+    for (const stream of this.#streams) {
+      const head = this.#cache.take(stream);
+      if (head) this.#cached.set(stream, head);
+    }
     try {
       for (;;) {
-        const added = await retryConflicts((run) => this.#runOnce(run), { runsMax: Infinity, backoff });
+        const startedAtMs = monotonicMs();
+        const added = await this.#runOnce().catch((error: unknown) => this.#conflicted(error, startedAtMs));
         if (added) return added;
-        await sleep(RETRY_MS);
+        this.#cached.clear();
       }
-    } catch (error) {
-      throw error instanceof CallersConflict ? error.cause : error;
     } finally {
       // Its TTL releases a lock, too.
       for (const lock of this.#locks) this.#store.client.delete(lock, this.#options).catch(() => {});
@@ -141,9 +136,8 @@ export class StreamCommit {
   }
 
   /** @returns undefined if it was interrupted, and is known not to have committed */
-  async #runOnce(run: number): Promise<ReadonlyMap<Addition, Added> | undefined> {
-    this.#wasStale = false;
-    const heads = await this.#prepare(run).catch((error: unknown) => this.#interrupted(error));
+  async #runOnce(): Promise<ReadonlyMap<Addition, Added> | undefined> {
+    const heads = await this.#prepare().catch((error: unknown) => this.#interrupted(error));
     if (!heads) return undefined;
     const additions = this.#additions.filter(({ isAborted }) => !isAborted);
     if (additions.length === 0) return new Map();
@@ -151,7 +145,7 @@ export class StreamCommit {
     for (const addition of additions) addition.isInDoubt = true;
     const version = await this.#send(request, heads).catch((error: unknown) => {
       if (!isUnknown(error)) for (const addition of additions) addition.isInDoubt = false;
-      throw this.#blamed(error, heads);
+      throw error;
     });
     if (version === undefined) {
       for (const addition of additions) addition.isInDoubt = false;
@@ -163,9 +157,25 @@ export class StreamCommit {
     return new Map(additions.map((addition, index) => [addition, { id: firstIds[index] as number, version }]));
   }
 
-  async #prepare(run: number): Promise<Heads> {
-    if (run > CONFLICTS_MAX) await this.#takeLock();
+  async #prepare(): Promise<Heads> {
+    if (this.#contended !== undefined) await this.#takeLock(this.#contended);
     return await this.#readHeads();
+  }
+
+  /**
+   * S2: plans the next run, and waits until it is due.
+   * @throws any error but contention on a stream, such as a failed check of a caller
+   */
+  async #conflicted(error: unknown, startedAtMs: number): Promise<undefined> {
+    const key = conflictingKey(error);
+    const stream = this.#streams.find((name) => key === headKey(name) || key === lockKey(name));
+    if (stream === undefined) throw error;
+    this.#interruptedAtMs = undefined;
+    const wasCached = this.#cached.has(stream);
+    if (wasCached && key === headKey(stream)) return; // a stale cache is no contention
+    this.#contended = stream;
+    // The head is checked before the lock. So if it was cached, this client has had the last turn.
+    await sleep(wasCached ? YIELD_MS : Math.random() * Math.min(YIELD_MS, monotonicMs() - startedAtMs));
   }
 
   /**
@@ -173,22 +183,24 @@ export class StreamCommit {
    * for ever: the slot of one of the callers' keys may be unavailable.
    * @throws the reason to give up
    */
-  #interrupted(error: unknown): undefined {
+  async #interrupted(error: unknown): Promise<undefined> {
     if (!isUnknown(error)) throw error;
     this.#interruptedAtMs ??= monotonicMs();
-    if (monotonicMs() - this.#interruptedAtMs < this.#options.timeoutMs) return undefined;
-    throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
+    if (monotonicMs() - this.#interruptedAtMs >= this.#options.timeoutMs)
+      throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
+    this.#contended = undefined;
+    await sleep(RETRY_MS);
   }
 
   /** S2. @throws KvError CONDITION_FAILED if another writer has the lock, BAD_REQUEST */
-  async #takeLock(): Promise<void> {
-    const key = lockKey(this.#contended);
+  async #takeLock(stream: string): Promise<void> {
+    const key = lockKey(stream);
     if (this.#locks.delete(key)) await this.#store.client.delete(key, this.#options); // it may have expired
     const { client } = this.#store;
     const { error } = await attempt(client.put(key, this.#id, { ...this.#options, ifAbsent: true, ttlMs: LOCK_MS }));
     if (!error) return void this.#locks.add(key);
     const holder = await client.get(key, this.#options);
-    if (!holder || isLock(holder)) throw error;
+    if (!holder || isLock(holder)) throw new KvError(error.code, error.message, { key });
     const text = `${JSON.stringify(key)} is not the lock of a stream: delete it, or give the stream another name`;
     throw new KvError("BAD_REQUEST", `${text}; nothing was changed`, { key });
   }
@@ -196,7 +208,7 @@ export class StreamCommit {
   async #readHeads(): Promise<Heads> {
     const read = async (stream: string): Promise<[string, Head]> => [
       stream,
-      this.#cache.take(stream) ?? (await this.#readEnd(stream)),
+      this.#cached.get(stream) ?? (await this.#readEnd(stream)),
     ];
     return new Map(await Promise.all(this.#streams.map(read)));
   }
@@ -280,18 +292,6 @@ export class StreamCommit {
   async #fence(stream: string, { id, version }: Head): Promise<boolean> {
     const condition = version === null ? { ifAbsent: true } : { ifVersion: version };
     return (await attempt(this.#store.client.put(headKey(stream), String(id), { ...this.#options, ...condition }))).ok;
-  }
-
-  /** Tells contention on a stream from a failed check of a caller. */
-  #blamed(error: unknown, heads: Heads): unknown {
-    const key = conflictingKey(error);
-    if (key === undefined) return error;
-    const stream = this.#streams.find((name) => key === headKey(name) || key === lockKey(name));
-    if (stream === undefined) return new CallersConflict("a check has failed", { cause: error });
-    this.#contended = stream;
-    this.#interruptedAtMs = undefined;
-    this.#wasStale = key === headKey(stream) && heads.get(stream)?.series !== undefined;
-    return error;
   }
 }
 
