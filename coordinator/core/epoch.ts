@@ -5,6 +5,7 @@ import type { Timers } from "../../shared/timers.ts";
 import type { ClusterState } from "../../shared/model/cluster-state.ts";
 import type { Coroutine } from "./coroutine.ts";
 import type { Stamp, Version } from "../../shared/model/record.ts";
+import type { AtomicCheck } from "../../shared/protocol/atomic.ts";
 import type { WriteOp } from "../../shared/protocol/node-messages.ts";
 import type { Hints } from "./repair/hints.ts";
 import type { Leadership, StateLog } from "./election/agreement.ts";
@@ -22,6 +23,12 @@ import { Ticks } from "./sequencer/ticks.ts";
 
 /** What watchers need to know of a write. */
 export type StoredWrite = Pick<WriteOp, "key" | "value" | "expiresAt" | "version" | "origin">;
+
+/** What they may get of its transaction (W11). */
+export interface PublishedCommit {
+  readonly checks: readonly AtomicCheck[];
+  readonly after: ReadonlyMap<string, Pick<WriteOp, "value" | "expiresAt">>;
+}
 
 export interface EpochOptions {
   readonly leading: Leadership;
@@ -74,7 +81,7 @@ export class Epoch {
    * Called with every write that a quorum has, in the order of each key. Set while keys are
    * watched.
    */
-  onStored: ((write: StoredWrite) => void) | undefined;
+  onStored: ((write: StoredWrite, commit?: PublishedCommit) => void) | undefined;
   #versions = 0;
   #stamps: number;
 

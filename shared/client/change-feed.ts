@@ -36,6 +36,8 @@ interface FeedOptions {
   readonly since?: string | undefined;
   /** The follower's name, for `status`. A follower must acknowledge cursors. */
   readonly follower?: string | undefined;
+  /** Asks for the `commit` of each change of the key that equals the prefix (W11). */
+  readonly siblings?: boolean;
 }
 
 export class ChangeFeed {
@@ -103,13 +105,15 @@ class FeedSubscription implements Subscription {
   /** The length of the client's prefix. */
   readonly #hiddenChars: number;
   readonly #follower: string | undefined;
+  readonly #siblings: boolean;
   readonly #listener: FeedListener;
 
-  constructor({ prefix, clientPrefix, since, follower }: FeedOptions, listener: FeedListener) {
+  constructor({ prefix, clientPrefix, since, follower, siblings = false }: FeedOptions, listener: FeedListener) {
     this.#prefix = clientPrefix + prefix;
     this.#hiddenChars = clientPrefix.length;
     this.since = since;
     this.#follower = follower;
+    this.#siblings = siblings;
     this.#listener = listener;
   }
 
@@ -122,6 +126,7 @@ class FeedSubscription implements Subscription {
       prefix: this.#prefix,
       ...(this.since !== undefined && resumeFields(this.since)),
       ...(this.#follower !== undefined && { follower: this.#follower, acknowledges: true }),
+      ...(this.#siblings && { siblings: true }),
     };
   }
 

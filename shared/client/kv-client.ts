@@ -463,7 +463,8 @@ export class KvClient implements AsyncDisposable {
       timeoutMs: this.#timeoutMs,
       valueBytesMax: () => this.#finder.valueBytesMax,
       commit: (request, options) => this.#commit(request, options),
-      feed: (prefix, listener) => new ChangeFeed(this.#finder, { prefix, clientPrefix: this.#prefix }, listener),
+      feed: (prefix, listener) =>
+        new ChangeFeed(this.#finder, { prefix, clientPrefix: this.#prefix, siblings: true }, listener),
     };
   }
 

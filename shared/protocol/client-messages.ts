@@ -122,6 +122,23 @@ export interface WatchedChange {
   readonly version: string;
   readonly expiresAt?: number;
   readonly ttlMs?: number;
+  /** Only for a watch with `siblings`, and for the key that equals its prefix. It may be missing. */
+  readonly commit?: WatchedCommit;
+}
+
+/** The transaction that has made a change (W11). */
+export interface WatchedCommit {
+  /** The version that the key had before. */
+  readonly replaced: string;
+  /** The other values that it has stored, of keys that are alike up to the key's last `~`. */
+  readonly siblings: readonly Sibling[];
+}
+
+export interface Sibling {
+  /** The rest of its key, after that `~`. */
+  readonly suffix: string;
+  readonly value: WireValue;
+  readonly expiresAt?: number;
 }
 
 /** One message of a change stream. It has `changes`, `cursor` or `reset`, or none of them. */

@@ -335,7 +335,16 @@ export const OPERATIONS = {
    */
   watches: { ...WATCHING, fields: { owner: { type: "text", optional: true, charsMax: 64 } }, app: ["owner"] },
   /** Replaces a watch with the same number. */
-  addwatch: { ...WATCHING, fields: { watch: WATCH, ...WATCHED }, app: ["watch", "prefix", "since", "timeline"] },
+  addwatch: {
+    ...WATCHING,
+    fields: {
+      watch: WATCH,
+      ...WATCHED,
+      /** Asks for the `commit` of a change (W11). It is only a hint, and an older leader ignores it. */
+      siblings: { ...FLAG, since: { revision: 2, when: () => false } },
+    },
+    app: ["watch", "prefix", "since", "timeline", "siblings"],
+  },
   endwatch: { ...WATCHING, fields: { watch: WATCH }, app: ["watch"] },
   /** Backpressure for one watch (W10). Without `paused`, the watch resumes. */
   pausewatch: { ...WATCHING, fields: { watch: WATCH, paused: FLAG }, app: ["watch", "paused"] },

@@ -87,13 +87,15 @@ async function addTogether(loads: readonly LoadProcess[], store: Store, ms: numb
   return { ...slowest, operations, seconds, cpu: Object.fromEntries(cpu) as RunFigures["cpu"] };
 }
 
-/** The two ratios that the table of rows does not show. */
+/** The ratios that the table of rows does not show. */
 function singlesOf(runs: Runs): Single[] {
   const values = (workload: string, store: string, pick: (run: RunFigures) => number): number[] =>
     (runs[workload]?.[store] ?? []).map(pick);
   const stores = Object.keys(runs[ADDS] ?? {});
   const delay = (store: string): number[] => values(DELIVERY, store, ({ p50Ms }) => p50Ms);
+  const p99 = (workload: string): number[] => values(workload, OURS, ({ p99Ms }) => p99Ms);
   return [
+    ratio(`${OURS}: adds to a stream from ${PROCESSES} processes, p99 times one process`, p99(SHARED_ADDS), p99(ADDS)),
     ...stores.map((store) => {
       const name = `${store}: adds to a stream from ${PROCESSES} processes, times one process`;
       return ratio(name, values(SHARED_ADDS, store, rateOf), values(ADDS, store, rateOf));

@@ -331,7 +331,8 @@ export class LeaderTransaction implements Ticking {
 
   /** W6: publishes all changes to watchers together, ahead of any later write. */
   #publish(after: Changes, version: Version): void {
-    for (const [key, { value, expiresAt }] of after) this.#epoch.onStored?.({ key, value, expiresAt, version });
+    const commit = { checks: this.operation.checks, after };
+    for (const [key, { value, expiresAt }] of after) this.#epoch.onStored?.({ key, value, expiresAt, version }, commit);
   }
 
   /** Writes the changed keys, in one group for each slot. */

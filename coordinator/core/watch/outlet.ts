@@ -25,6 +25,8 @@ export interface Watcher {
   /** The client's number for it. */
   readonly number: number;
   readonly prefix: string;
+  /** Whether it gets the siblings of the key that equals its prefix (W11). */
+  readonly wantsSiblings: boolean;
   /**
    * `new` until the next round, or `ahead` if its cursor has a higher epoch. Then `waiting` for a
    * catch-up, `catchingUp`, or `live`: it is up to date.

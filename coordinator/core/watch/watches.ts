@@ -1,4 +1,4 @@
-// Serves the change stream: publishes changes of keys to watchers (W1 to W10). Changes of one key
+// Serves the change stream: publishes changes of keys to watchers (W1 to W11). Changes of one key
 // arrive in order, and its latest state is never missed. Intermediate states may be skipped, and
 // the latest may be repeated.
 //
@@ -18,7 +18,7 @@ import { cursorCluster, formatCursor, parseCursor, withTimeline } from "../../..
 import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
 import { compare, equal, highest, originOf, utf8Bytes, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Leader } from "../leader.ts";
-import type { StoredWrite } from "../epoch.ts";
+import type { PublishedCommit, StoredWrite } from "../epoch.ts";
 import type { ClientNumber } from "../sequencer/operation.ts";
 import { canResume, CatchUpQueue } from "./catch-up-queue.ts";
 import { ChangeLines, type KeyState } from "./change-lines.ts";
@@ -26,6 +26,7 @@ import { Followers } from "./followers.ts";
 import { canReceive, type Line, Outlet, sendTo, SINGLE, type WatchClients, type Watcher } from "./outlet.ts";
 import { PrefixIndex } from "./prefix-index.ts";
 import { type Use, WatchQuota } from "./quota.ts";
+import { withSiblings } from "./siblings.ts";
 import { isOnLostTimeline, timelineOf } from "./timelines.ts";
 
 /**
@@ -43,6 +44,8 @@ const CURSOR_MS = 1_000;
 const UNCONFIRMED_MS_MAX = 2_000;
 
 type Start = Pick<Watcher, "state" | "since" | "isRewound">;
+/** The unsent changes of one prefix, by key. */
+type Pending = Map<string, KeyState & { readonly commit: PublishedCommit | undefined }>;
 
 export class Watches {
   readonly leader: Leader;
@@ -61,7 +64,7 @@ export class Watches {
   /** Those that are `new` or `ahead`. */
   readonly #arrivals = new Set<Watcher>();
   /** Unsent changes, by watched prefix. */
-  readonly #pending = new Map<string, Map<string, KeyState>>();
+  readonly #pending = new Map<string, Pending>();
   /** The outlets that get a cursor in the next round. */
   readonly #due = new Set<Outlet>();
   /** Every live watcher was sent everything up to this version. */
@@ -149,7 +152,7 @@ export class Watches {
     if (follower === undefined) this.#quota.take(outlet.app, { singles: 1, ...useOf(prefix) });
     else this.#followers.connected(client, { name: follower, acknowledges }, now);
     this.#open(outlet);
-    this.#add(outlet, SINGLE, prefix, start);
+    this.#add(outlet, { watch: SINGLE, prefix }, start);
   }
 
   /** A connection that its client has abandoned may look open for minutes, so it is replaced. */
@@ -185,17 +188,18 @@ export class Watches {
   }
 
   #addShared(outlet: Outlet, request: RequestOf<"addwatch">): void {
-    const { watch, prefix = "" } = request;
     const start = this.#startOf(request);
-    this.#quota.take(outlet.app, useOf(prefix));
-    this.#add(outlet, watch, prefix, start);
+    this.#quota.take(outlet.app, useOf(request.prefix ?? ""));
+    this.#add(outlet, request, start);
   }
 
-  #add(outlet: Outlet, number: number, prefix: string, { state, since, isRewound }: Start): void {
+  #add(outlet: Outlet, watched: Omit<RequestOf<"addwatch">, "id" | "op">, { state, since, isRewound }: Start): void {
+    const { watch: number, prefix = "", siblings: wantsSiblings = false } = watched;
     const watcher: Watcher = {
       outlet,
       number,
       prefix,
+      wantsSiblings,
       state,
       since,
       begunAt: ZERO,
@@ -329,7 +333,7 @@ export class Watches {
     const { timers } = leader.epoch;
     const { epoch } = leader.sequencer;
     this.#isWorking = true;
-    epoch.onStored = (write) => this.#stored(write);
+    epoch.onStored = (write, commit) => this.#stored(write, commit);
     this.#sentUpTo = epoch.settledUpTo();
     this.#earlier = { versions: [this.#sentUpTo, this.#sentUpTo], at: timers.now };
     this.#purged = leader.state.purged;
@@ -356,13 +360,13 @@ export class Watches {
   }
 
   /** A quorum has this version of a key (W1). */
-  #stored(write: StoredWrite): void {
+  #stored(write: StoredWrite, commit: PublishedCommit | undefined): void {
     const { key, value, expiresAt } = write;
     if (isJournal(key)) return;
     for (const prefix of this.#watchers.prefixesOf(key)) {
       let pending = this.#pending.get(prefix);
-      if (!pending) this.#pending.set(prefix, (pending = new Map<string, KeyState>()));
-      pending.set(key, { key, value, expiresAt, origin: originOf(write) });
+      if (!pending) this.#pending.set(prefix, (pending = new Map()));
+      pending.set(key, { key, value, expiresAt, origin: originOf(write), commit });
       this.#wake.resolve();
     }
   }
@@ -374,7 +378,7 @@ export class Watches {
     const settled = this.leader.epoch.settledUpTo();
     this.#checkPurged();
     let sent = 0;
-    for (const [prefix, states] of this.#pending) sent += this.#publish(prefix, states.values());
+    for (const [prefix, states] of this.#pending) sent += this.#publish(prefix, states);
     this.#pending.clear();
     this.#sentUpTo = settled;
     for (const watcher of this.#arrivals) this.#admit(watcher);
@@ -384,9 +388,9 @@ export class Watches {
   }
 
   /** Drops the changes for watchers without capacity. Another catch-up makes up for them. */
-  #publish(prefix: string, states: Iterable<KeyState>): number {
+  #publish(prefix: string, states: Pending): number {
     const { timers } = this.leader.epoch;
-    const lines = this.#lines.of(states);
+    const lines = this.#lines.of(states.values());
     if (lines.length === 0) return 0;
     const receivers: Watcher[] = [];
     for (const watcher of this.#watchers.get(prefix) ?? []) {
@@ -401,7 +405,10 @@ export class Watches {
         this.#needsCatchUp(watcher);
       } else watcher.missed = true; // W10
     }
-    sendTo(receivers, lines);
+    const plain = receivers.filter(({ wantsSiblings }) => !wantsSiblings);
+    const others = receivers.filter(({ wantsSiblings }) => wantsSiblings);
+    sendTo(plain, lines);
+    if (others.length > 0) sendTo(others, withSiblings(lines, prefix, states.get(prefix)?.commit));
     return receivers.length * lines.reduce((sum, { changes }) => sum + changes.length, 0);
   }
 

@@ -6,7 +6,6 @@
 
 import { Entry } from "../../../shared/client/entry.ts";
 import { decodeChunk } from "../../../shared/client/streams/format.ts";
-import type { StreamClient } from "../../../shared/client/streams/store.ts";
 import { KvError } from "../../../shared/errors.ts";
 
 /** The value of a message, as such a reader yields it. */
@@ -22,29 +21,15 @@ const PAGE_BYTES = 512 * 1024;
 /** Longer JSON is kept as bytes, which the sockets of all readers share. */
 const SHARED_CHARS_MIN = 16 * 1024;
 
-export function withJsonPages(client: StreamClient): StreamClient {
-  return {
-    put: (key, value, options) => client.put(key, value, options),
-    delete: (key, options) => client.delete(key, options),
-    get: async (key, options) => {
-      const entry = await client.get(key, options);
-      return entry && asJson(entry, { bytes: 0 });
-    },
-    scanPage: async (options) => {
-      const scanned = await client.scanPage(options);
-      const page = { bytes: 0 };
-      const entries = (scanned.entries ?? []).flatMap((entry) =>
-        page.bytes < PAGE_BYTES ? [asJson(entry, page)] : [],
-      );
-      return { ...scanned, entries };
-    },
-  };
+export function asJsonPage(chunks: readonly Entry[]): readonly Entry[] {
+  const page = { bytes: 0 };
+  return chunks.flatMap((entry) => (page.bytes < PAGE_BYTES ? [asJson(entry, page)] : []));
 }
 
 /** Replaces the messages of a chunk, and adds their size to the page. */
 function asJson(entry: Entry, page: { bytes: number }): Entry {
   const chunk = decodeChunk(entry);
-  if (chunk instanceof KvError) return entry; // the head, or a key that the reader reports
+  if (chunk instanceof KvError) return entry; // the reader reports it
   const values = chunk.values.map((value): JsonMessage => {
     const text = JSON.stringify(value);
     const json = text.length < SHARED_CHARS_MIN ? text : Buffer.from(text);

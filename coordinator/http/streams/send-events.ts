@@ -24,7 +24,7 @@ import { problemOf } from "../answers.ts";
 import { countWithOutput } from "../client-memory.ts";
 import { beginEvents, positionEvent, RETRY_MS } from "../watch.ts";
 import type { Lease } from "./clients.ts";
-import { type JsonMessage, withJsonPages } from "./json-pages.ts";
+import { asJsonPage, type JsonMessage } from "./json-pages.ts";
 
 /** A reader itself would wait for an unavailable cluster for ever. */
 const START_MS_MAX = 5_000;
@@ -54,7 +54,7 @@ export async function sendEvents(
   reply: FastifyReply,
   { commentMs }: EventOptions,
 ): Promise<FastifyReply> {
-  const reader = Stream.readThrough(kv.stream<JsonMessage>(name), { after, last }, withJsonPages);
+  const reader = Stream.readThrough(kv.stream<JsonMessage>(name), { after, last }, asJsonPage);
   const ending = new AbortController();
   const end = (reason?: KvError): void => {
     ending.abort(reason ?? new KvError("CANCELLED", "the response has ended"));

@@ -43,7 +43,7 @@ export interface Subscription {
   /** Since its last cursor. */
   failures: number;
   /** Where it resumes now. */
-  request(): Omit<RequestOf<"watch">, "id" | "op">;
+  request(): Omit<RequestOf<"watch">, "id" | "op"> & Pick<RequestOf<"addwatch">, "siblings">;
   received(answer: WatchAnswer): void;
   reached(cursor: ReachedCursor): void;
   failed(error: KvError): void;

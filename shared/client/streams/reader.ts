@@ -1,4 +1,4 @@
-// `stream.read`: the messages of a stream as an async iterator (S4, S5).
+// `stream.read`: the messages of a stream as an async iterator (S4 to S6).
 //
 // Its whole state is the last message that it has delivered: its id, and the commit that stored it.
 // It reads the next page when the loop asks for more, so a slow loop buffers one page, and a
@@ -10,9 +10,9 @@ import type { ReadOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
 import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
 import { backoffMs } from "../requests/retry.ts";
-import { seriesOf } from "./format.ts";
+import { lastIdOf, seriesOf } from "./format.ts";
 import { decodePage, type Origin, originOf, type Stored } from "./page.ts";
-import type { StreamSource } from "./source.ts";
+import type { Push, StreamSource } from "./source.ts";
 
 /** A message of a stream. */
 export interface Message<Value = unknown> {
@@ -117,7 +117,8 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
         }
         this.#page = [];
         if (this.#lastId >= this.#head && !this.#waits) return;
-        if (this.#lastId >= this.#head) this.#head = await this.#nextHead();
+        if (this.#lastId >= this.#head) this.#page = await this.#waitForNext();
+        if (this.#page.length > 0) continue;
         this.#page = await this.#readPage();
         await this.#checkContinues(this.#page[0]?.origin);
         this.#checkIsNext(this.#page[0]);
@@ -174,25 +175,46 @@ export class StreamReader<Value = unknown> implements AsyncIterable<Message<Valu
     return decodePage(await this.#ask(() => this.#host.source.readPage(this.#lastId, this.#head)), this.#lastId);
   }
 
-  /** Waits until there is a message after the last one. */
-  async #nextHead(): Promise<number> {
+  /**
+   * Waits until there is a message after the last one, and moves `#head` there.
+   * @returns the new messages, if they came with the wake-up
+   */
+  async #waitForNext(): Promise<readonly Stored[]> {
     const { source } = this.#host;
     for (;;) {
       this.#checkIsOpen();
       let unsubscribe = (): void => {};
-      const changed = new Promise<void>((resolve) => (unsubscribe = source.onChange(resolve)));
+      const changed = new Promise<Push | undefined>((resolve) => (unsubscribe = source.onChange(resolve)));
       try {
         const watched = source.watchedHead() ?? this.#lastId;
         const version = source.watchedVersion;
         // A lower head means that the watch lags, or that the stream has gone back.
         const head = watched < this.#lastId ? await this.#readHead() : watched;
-        if (head > this.#lastId) return head;
+        if (head > this.#lastId) {
+          this.#head = head;
+          return [];
+        }
         if (watched === this.#lastId) await this.#checkHeadVersion(version);
-        await this.#unlessClosed(changed);
+        const page = this.#pushedPage(await this.#unlessClosed(changed));
+        if (page.length > 0) {
+          this.#head = this.#lastId + page.length;
+          return page;
+        }
       } finally {
         unsubscribe();
       }
     }
+  }
+
+  /**
+   * S6: the watch may lag, so a push may be from a stream that has been deleted since.
+   * @returns its messages, if it directly follows the commit of the last one, and has no gap
+   */
+  #pushedPage(push: Push | undefined): readonly Stored[] {
+    if (!push || push.replaced !== this.#lastOrigin?.version) return [];
+    const chunks = push.chunks.filter(({ key }) => lastIdOf(key) > this.#lastId && lastIdOf(key) <= push.head);
+    const page = decodePage(chunks, this.#lastId);
+    return page.length === push.head - this.#lastId ? page : [];
   }
 
   /** A stream that was replaced may have grown to the same length. */

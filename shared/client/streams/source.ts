@@ -1,32 +1,51 @@
 // What the readers of one stream in a client share: one watch on its head, and the reads in flight.
 // So a room with a thousand browsers costs the cluster as much as a room with one.
 //
-// The watch may skip states of the head. That loses nothing, because it only wakes the readers.
+// The watch may skip states of the head. That loses nothing, because it only wakes the readers. If a
+// state comes with the chunks of its commit, the readers that are waiting get those, too. They are
+// not kept, so an idle stream holds no messages.
 import { KvError } from "../../errors.ts";
 import { SCAN_LIMIT_MAX } from "../../limits.ts";
+import type { WatchedChange } from "../../protocol/client-messages.ts";
 import type { ChangeFeed } from "../change-feed.ts";
-import type { Entry } from "../entry.ts";
-import { headKey, headOf, messageKey, parseHead } from "./format.ts";
+import { Entry } from "../entry.ts";
+import { headKey, headOf, messageKey, messagePrefix, parseHead } from "./format.ts";
 import { readChunks, type StreamStore } from "./store.ts";
 
 /** Overrides the consistency level of the application's client. */
 const QUORUM = { consistency: "quorum" } as const;
 
+/** Changes the form in which readers get a page of chunks. It may cut the page short. */
+export type View = (chunks: readonly Entry[]) => readonly Entry[];
+
+/** A commit, as the watch has brought it. */
+export interface Push {
+  /** The version of the head before it. */
+  readonly replaced: string;
+  /** The id of its last message. */
+  readonly head: number;
+  readonly chunks: readonly Entry[];
+}
+
+type Wake = (push: Push | undefined) => void;
+
 export class StreamSource {
   readonly #store: StreamStore;
   readonly #stream: string;
+  readonly #view: View;
   /** By range of ids. */
   readonly #reading = new Map<string, Promise<readonly Entry[]>>();
-  readonly #waiting = new Set<() => void>();
+  readonly #waiting = new Set<Wake>();
   #feed: ChangeFeed | undefined;
   /** The value of the head, as the watch has reported it. Undefined: not yet. */
   #head: unknown;
   #headVersion: string | undefined;
   #error: KvError | undefined;
 
-  constructor(store: StreamStore, stream: string) {
+  constructor(store: StreamStore, stream: string, view: View = (chunks) => chunks) {
     this.#store = store;
     this.#stream = stream;
+    this.#view = view;
   }
 
   /** Whether the watch has ended for good. New readers need a new source then. */
@@ -57,9 +76,9 @@ export class StreamSource {
 
   async #read(after: number, head: number): Promise<readonly Entry[]> {
     if (head > after + 1)
-      return await readChunks(this.#store, this.#stream, { after, upTo: head, pageKeys: SCAN_LIMIT_MAX });
+      return this.#view(await readChunks(this.#store, this.#stream, { after, upTo: head, pageKeys: SCAN_LIMIT_MAX }));
     const entry = await this.#store.client.get(messageKey(this.#stream, head), QUORUM);
-    return entry ? [entry] : [];
+    return entry ? this.#view([entry]) : [];
   }
 
   /**
@@ -73,7 +92,7 @@ export class StreamSource {
   }
 
   /** Calls back whenever `watchedHead` may have changed. Returns a function that unsubscribes. */
-  onChange(wake: () => void): () => void {
+  onChange(wake: Wake): () => void {
     this.#waiting.add(wake);
     return () => void this.#waiting.delete(wake);
   }
@@ -90,7 +109,8 @@ export class StreamSource {
         if (isRewound) this.#fail(new KvError("CURSOR_EXPIRED", "the cluster was rolled back: read the stream anew"));
       },
       changed: (changes) => {
-        for (const change of changes) if (change.key === key) this.#report(change.value, change.version);
+        for (const change of changes)
+          if (change.key === key) this.#report(change.value, change.version, this.#pushOf(change));
       },
       reached: () => void (this.#head === undefined && this.#report(null)),
       failed: (error, isTransient) => void (isTransient || this.#fail(error)),
@@ -99,15 +119,23 @@ export class StreamSource {
     return feed;
   }
 
-  #report(head: unknown, version?: string): void {
+  #pushOf({ value: head, version, commit }: WatchedChange): Push | undefined {
+    if (!commit || this.#waiting.size === 0) return undefined;
+    const chunks = commit.siblings
+      .map(({ suffix, value, expiresAt }) => new Entry({ key: `${this.#stream}~${suffix}`, version, value, expiresAt }))
+      .filter(({ key }) => key.startsWith(messagePrefix(this.#stream)));
+    return { replaced: commit.replaced, head: Number(head), chunks: this.#view(chunks) };
+  }
+
+  #report(head: unknown, version?: string, push?: Push): void {
     this.#headVersion = version;
     this.#head = head;
-    for (const wake of this.#waiting) wake();
+    for (const wake of this.#waiting) wake(push);
   }
 
   #fail(error: KvError): void {
     this.#error = error;
     this.close();
-    for (const wake of this.#waiting) wake();
+    for (const wake of this.#waiting) wake(undefined);
   }
 }

@@ -20,6 +20,7 @@ export interface StreamStore {
   readonly timeoutMs: number;
   valueBytesMax(): number;
   commit(request: AtomicRequest, options: CommitOptions): Promise<Committed>;
+  /** Its changes come with their siblings (W11). */
   feed(prefix: string, listener: FeedListener): ChangeFeed;
 }
 

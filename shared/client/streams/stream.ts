@@ -23,7 +23,8 @@ import { errorWithoutPrefix, wholeKey } from "../prefix.ts";
 import { type StandardSchema, validated } from "../schema.ts";
 import type { NewMessage } from "./format.ts";
 import { type Message, StreamReader } from "./reader.ts";
-import type { Streams, View } from "./streams.ts";
+import type { View } from "./source.ts";
+import type { Streams } from "./streams.ts";
 
 const NO_CHANGES = { checks: [], changes: [] };
 

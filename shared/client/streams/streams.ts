@@ -1,10 +1,7 @@
 // The streams of one root client: it owns the writers, and the source of each stream that is read.
-import { StreamSource } from "./source.ts";
-import type { StreamClient, StreamStore } from "./store.ts";
+import { StreamSource, type View } from "./source.ts";
+import type { StreamStore } from "./store.ts";
 import { StreamWriters } from "./writers.ts";
-
-/** Changes what readers get from the cluster. */
-export type View = (client: StreamClient) => StreamClient;
 
 interface Shared {
   readonly source: StreamSource;
@@ -28,8 +25,8 @@ export class Streams {
    */
   share(stream: string, view?: View): { readonly source: StreamSource; readonly release: () => void } {
     const known = this.#sources.get(stream);
-    const store = view ? { ...this.#store, client: view(this.#store.client) } : this.#store;
-    const shared = known?.source.hasFailed === false ? known : { source: new StreamSource(store, stream), readers: 0 };
+    const shared =
+      known?.source.hasFailed === false ? known : { source: new StreamSource(this.#store, stream, view), readers: 0 };
     this.#sources.set(stream, shared);
     shared.readers++;
     const release = (): void => {

@@ -247,6 +247,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
 
   // Watches.
   "coordinator/core/watch/change-lines.ts": [["W3", "this.#admit(key, origin)", "this.#admit(key, origin) || true"]],
+  "coordinator/core/watch/siblings.ts": [["W11", "other.startsWith(stem)", "true"]],
   "coordinator/core/watch/watches.ts": [
     ["W3-now", "this.leader.hasRecovered", "true"],
     ["W7", "isOnLostTimeline(state, cursor)", "false"],
@@ -283,7 +284,10 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["S3", "if (await this.#fence(", "return undefined;"],
     ["S3-fence", "this.#fence(stream, head)", "false"],
   ],
-  "shared/client/streams/reader.ts": [["S5", "stored && stored.commit !== last?.commit", "false"]],
+  "shared/client/streams/reader.ts": [
+    ["S5", "stored && stored.commit !== last?.commit", "false"],
+    ["S6", "push.replaced !== this.#lastOrigin?.version", "false"],
+  ],
 };
 
 /** Declares a constant as a variable, with a setter that restores the real value by default. */

@@ -165,6 +165,13 @@ function streaming(random: Random): Scenario {
   };
 }
 
+/** The same faults, while a stream is deleted beneath its readers, and grows again (S5, S6). */
+function refilling(random: Random): Scenario {
+  const pauseMsMax = pick(random, [30, 300]);
+  const applications = { does: "refills", clients: 3, turns: 15, pauseMsMax, timeoutMs: 2_000 } as const;
+  return { ...streaming(random), applications };
+}
+
 export const APPLICATION_SHAPES = {
   locking,
   transferring,
@@ -174,4 +181,5 @@ export const APPLICATION_SHAPES = {
   publishing,
   revoking,
   streaming,
+  refilling,
 } as const;

@@ -169,4 +169,33 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withRule: ["old 1", "old 2", "CURSOR_EXPIRED"],
     withoutRule: ["old 1", "old 2", "new 3"],
   },
+
+  // The client's watch lags while the stream gets message 3, is deleted, and grows to 2 again. A new
+  // reader waits there, and the watch then brings the deleted message.
+  S6: {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        const stream = kv.stream(STREAM);
+        const waitingReader = async (): Promise<{ next: Promise<unknown> }> => {
+          const messages = stream.read()[Symbol.asyncIterator]();
+          const next = messages.next().then(({ value }) => value?.value, failure);
+          await sleep(100);
+          return { next };
+        };
+        for (const id of [1, 2]) await stream.add(`old ${id}`);
+        await waitingReader(); // starts the watch
+        const release = cluster.hold(({ to, message }) => to === CLIENT && "watches" in message);
+        await stream.add("old 3");
+        await sleep(20); // or the leader skips this state of the head
+        await kv.deleteMany([headKey(STREAM), ...[1, 2, 3].map((id) => messageKey(STREAM, id))]);
+        for (const id of [1, 2]) await stream.add(`new ${id}`);
+        const { next } = await waitingReader();
+        await stream.add("new 3");
+        release();
+        return await next;
+      });
+    },
+    withRule: "new 3",
+    withoutRule: "old 3",
+  },
 };

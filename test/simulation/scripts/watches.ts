@@ -1,6 +1,8 @@
 // Scripted scenarios for watches (W).
 import { JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
+import type { WatchesAnswer } from "../../../shared/protocol/client-messages.ts";
 import { Watchers } from "../workloads/watchers.ts";
+import { Process } from "../world/process.ts";
 import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
 
 function watch({ world }: ScriptedCluster): Watchers {
@@ -167,5 +169,44 @@ export const WATCH_SCRIPTS: Scripts = {
     slots: 1,
     withRule: "up to date",
     withoutRule: "stale",
+  },
+
+  // One transaction writes a watched key, a sibling, and a key of another application. Only the first
+  // of two watches asks for siblings.
+  W11: {
+    run(cluster) {
+      const { world } = cluster;
+      const key = "shop/chat~head";
+      const { version } = cluster.must({ op: "put", key, value: "1" });
+      const received: unknown[] = [];
+      const watcher = new Process("watcher", world.timers);
+      watcher.start();
+      world.network.connect(watcher, FIRST, {
+        up(connection) {
+          const watch = { op: "addwatch", prefix: key, since: "now" };
+          connection.send(watcher, { id: 1, op: "watches" });
+          connection.send(watcher, { id: 2, ...watch, watch: 1, siblings: true });
+          connection.send(watcher, { id: 3, ...watch, watch: 2 });
+        },
+        line(_connection, { watches, changes = [] }: Partial<WatchesAnswer>) {
+          for (const { commit } of changes) received.push([watches, commit?.siblings.map(({ value }) => value)]);
+        },
+        down() {},
+      });
+      world.runFor(100);
+      const values = { [key]: "2", "shop/chat~msg": "own", "bank/chat~msg": "foreign" };
+      const changes = Object.entries(values).map(([name, value]) => ({ op: "put", key: name, value }));
+      cluster.must({ op: "atomic", checks: [{ key, version }], changes });
+      world.runFor(100);
+      return received;
+    },
+    withRule: [
+      [[2], undefined],
+      [[1], ["own"]],
+    ],
+    withoutRule: [
+      [[2], undefined],
+      [[1], ["own", "foreign"]],
+    ],
   },
 };

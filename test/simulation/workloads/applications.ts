@@ -6,6 +6,7 @@ import { libraryClient } from "./library-client.ts";
 import { Locks } from "./locks.ts";
 import { Pipelines } from "./pipelines.ts";
 import { Process } from "../world/process.ts";
+import { RefilledStream } from "./refilled-stream.ts";
 import { StreamUsers } from "./streams.ts";
 import { Tokens } from "./tokens.ts";
 import { Transfers } from "./transfers.ts";
@@ -29,6 +30,7 @@ const APPLICATIONS = {
   lateWrites: LateWriters,
   tokens: Tokens,
   streams: StreamUsers,
+  refills: RefilledStream,
 } as const;
 /** Numbers of their clients in the history start here. */
 const CLIENT_FIRST = 500;

@@ -1,0 +1,95 @@
+// What a stream costs its readers and writers, with the real client library on the virtual clock.
+import { expect, onTestFinished, test, vi } from "vitest";
+import type { KvClient } from "../../shared/client/client.ts";
+import { headKey, messageKey } from "../../shared/client/streams/format.ts";
+import { StreamSource } from "../../shared/client/streams/source.ts";
+import { WATCH_SIBLINGS_BYTES_MAX } from "../../shared/limits.ts";
+import { withClient } from "./scripts/client-library.ts";
+import { FIRST, ScriptedCluster } from "./scripts/script.ts";
+import { sleep } from "./workloads/application.ts";
+import { libraryClient } from "./workloads/library-client.ts";
+import { Process } from "./world/process.ts";
+
+const STREAM = "chat";
+
+function clientOf({ world }: ScriptedCluster, name: string): KvClient {
+  return libraryClient(world, new Process(name, world.timers), 10_000);
+}
+
+/** @param write Runs when the reader waits for a message. @returns that, and whether it was read */
+type Deliver = (write: () => Promise<unknown>) => Promise<[value: unknown, how: "read" | "no read"]>;
+
+/** A reader that has received message 1. */
+async function idleReader(kv: KvClient): Promise<Deliver> {
+  const reads = vi.spyOn(StreamSource.prototype, "readPage");
+  onTestFinished(() => reads.mockRestore());
+  await kv.stream(STREAM).add("first");
+  const messages = kv.stream(STREAM).read({ after: 0 })[Symbol.asyncIterator]();
+  await messages.next();
+  return async (write) => {
+    reads.mockClear();
+    const [{ value }] = await Promise.all([messages.next(), sleep(500).then(write)]);
+    return [value?.value, reads.mock.calls.length > 0 ? "read" : "no read"];
+  };
+}
+
+test("an idle reader needs no read, whoever writes, and after a failover", async () => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  cluster.startStandby();
+  await withClient(cluster, async (kv) => {
+    await using other = clientOf(cluster, "other");
+    const deliver = await idleReader(kv);
+    for (const [value, writer] of [kv, other, other, kv].entries())
+      expect(await deliver(() => writer.stream(STREAM).add(value))).toEqual([value, "no read"]);
+    cluster.world.crashCoordinator(FIRST);
+    expect((await deliver(() => other.stream(STREAM).add("during")))[0]).toBe("during");
+    expect(await deliver(() => other.stream(STREAM).add("after"))).toEqual(["after", "no read"]);
+  });
+});
+
+test("it reads a commit that is too large, or that is not whole, and then needs no read again", async () => {
+  await withClient(new ScriptedCluster(1, new Set(), {}), async (kv) => {
+    const [stream, deliver] = [kv.stream(STREAM), await idleReader(kv)];
+    const large = "語".repeat(WATCH_SIBLINGS_BYTES_MAX / 3);
+    expect(await deliver(() => stream.add(large))).toEqual([large, "read"]);
+    const beside = kv.atomic().put("other", large.repeat(2)).put(`${STREAM}~msg:-`, "no chunk").add(stream, 3);
+    expect(await deliver(() => beside.commit())).toEqual([3, "no read"]);
+    // As after an import: the next add continues behind a chunk that is beyond the head.
+    await kv.put(messageKey(STREAM, 4), JSON.stringify({ commit: "imported", values: [4] }));
+    await sleep(1_000); // the writer forgets the head
+    expect(await deliver(() => stream.add(5))).toEqual([4, "read"]);
+    expect(await deliver(async () => {})).toEqual([5, "no read"]); // the same page
+    expect(await deliver(() => stream.add(6))).toEqual([6, "no read"]);
+    await kv.put(headKey(STREAM), "6");
+    expect(await deliver(() => stream.add(7))).toEqual([7, "read"]);
+  });
+});
+
+/** @returns for each writer, how long its adds have taken */
+async function busyWriters(count: number): Promise<number[][]> {
+  const cluster = new ScriptedCluster(1, new Set(), { readCache: true });
+  const { timers, network, disks } = cluster.world;
+  // A commit takes about 3 ms, as on a local network.
+  network.faults.delayMsMax = 0.4;
+  disks.syncMsMax = 3;
+  const write = async (index: number): Promise<number[]> => {
+    await using kv = clientOf(cluster, `writer ${index}`);
+    const tookMs: number[] = [];
+    for (const endMs = timers.now + 600; timers.now < endMs;) {
+      const startMs = timers.now;
+      await kv.stream(STREAM).add(index);
+      tookMs.push(timers.now - startMs);
+    }
+    return tookMs;
+  };
+  const writers = (): Promise<number[][]> => Promise.all(Array.from({ length: count }, (_, index) => write(index)));
+  return (await withClient(cluster, writers)) as number[][];
+}
+
+test("four busy writers take turns, at half the rate of one or more", async () => {
+  const [alone, four] = [(await busyWriters(1)).flat(), await busyWriters(4)];
+  const adds = four.flat();
+  expect(adds.length).toBeGreaterThan(alone.length / 2);
+  expect(Math.max(...adds)).toBeLessThan(100);
+  for (const own of four) expect(own.length).toBeGreaterThan(adds.length / 8);
+});
