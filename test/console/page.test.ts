@@ -163,9 +163,11 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   test("the nodes that an operation waited for are in sight at every width", async () => {
     const times = { agoMs: 5_000, totalMs: 812, queuedMs: 100, replicasMs: 712 };
     const operation = { op: "increment", key: "long".repeat(50), level: "quorum", result: "ok", ...times };
-    answers["slowlog"] = () => ({ operations: [{ ...operation, slowest: ["node-10"] }] });
+    const queued = { ...operation, op: "atomic", queuedMs: 810, replicasMs: 2 };
+    answers["slowlog"] = () => ({ operations: [{ ...operation, slowest: ["node-10"] }, queued] });
     const page = await opened(`${api.server.url}#events-card`); // on a phone, the page shows one part
     await page.locator("#slow td", { hasText: "node-10" }).waitFor();
+    expect(await page.locator("#slow td:last-child").allTextContents()).toEqual(["node-10", "queue"]);
     expect(await widthsThatCut(page, "#slow td:last-child", [360, 600, 768, 1024, 1260, 1280, 1920])).toEqual([]);
   });
 

@@ -60,14 +60,21 @@ async function tokenFrom(target: string, body: object): Promise<string> {
   return ((await answer.json()) as { readonly token: string }).token;
 }
 
-/** Stores a folder of two keys, 2 KiB in all, and a queue with one job. */
+/** Stores a folder of two keys, 2 KiB in all, a stream, and a queue with one job. */
 async function fill(token: string, word: string, prefix = ""): Promise<void> {
   const kv = await connect(address, { token, timeoutMs: WAIT_MS });
   for (const id of [1, 2]) await kv.put(`${prefix}${word}:${id}`, word.padEnd(1_010, "."));
+  await kv.stream(`${prefix}${word}-log`).add({ word });
   const queue = bullmqBackend(prefix === "" ? kv : kv.prefix(prefix))(`${word}-jobs`, {});
   await queue.addJob({ name: "first", data: "{}", opts: {}, timestamp: Date.now() }, undefined);
   await queue.close();
   await kv.close();
+}
+
+async function messagesOf(page: Page, stream: string): Promise<string[]> {
+  await page.locator(`[data-key="${stream}~"]`).click();
+  await page.getByText("1 message added").waitFor();
+  return await textsOf(page, ".messages li");
 }
 
 const textsOf = (page: Page, items: string): Promise<string[]> => page.locator(items).allTextContents();
@@ -140,6 +147,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       .toEqual(["mail", "blog/", "posts-jobs", "shop/", "carts-jobs", "w:", "pages-jobs"]);
     await page.locator('tr[data-app="shop"]', { hasText: "KiB" }).getByRole("button").click();
     await page.locator("summary", { hasText: "carts:2 keys · 2.0 KiB" }).waitFor();
+    expect(await messagesOf(page, "shop/carts-log")).toEqual(['1{"word":"carts"}']);
 
     // As if another tab had signed in with an application's token.
     await page.setExtraHTTPHeaders({ authorization: `Bearer ${await tokenFrom("/apps/blog/tokens", {})}` });
@@ -168,6 +176,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.locator("#queues tr", { hasText: /^posts-jobsno worker1/ }).waitFor();
     await page.getByRole("link", { name: "Keys" }).click();
     await page.locator("summary", { hasText: "posts:2 keys · 2.0 KiB" }).waitFor();
+    expect(await messagesOf(page, "posts-log")).toEqual(['1{"word":"posts"}']);
 
     await watching;
     for (const key of ["shop%2Fcarts:3", "blog%2Fnews"]) await asAdmin(`/keys/${key}`, "PUT", { value: "live" });
@@ -193,6 +202,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.locator("#queues tr", { hasText: /^w:pages-jobsno worker1/ }).waitFor();
     await page.setViewportSize({ width: 360, height: 800 });
     await page.getByRole("link", { name: "Keys" }).click();
+    expect(await messagesOf(page, "w:pages-log")).toEqual(['1{"word":"pages"}']);
     await page.locator("summary", { hasText: "pages:2 keys · 2.0 KiB" }).click();
     await page.locator('[data-key="w:pages:1"]').click();
     await expect.poll(() => page.locator("#value").inputValue(), POLL).toMatch(/^pages\.+$/);

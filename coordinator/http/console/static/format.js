@@ -59,9 +59,13 @@ export function share(part) {
 /** Invisible characters, and those that change the text direction. */
 const HIDDEN = /[\p{Cc}\p{Zl}\p{Zp}\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060-\u2069\ufeff]/gu;
 
+export function escaped(text) {
+  return text.replace(HIDDEN, (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
 /** A key for display: quoted and escaped if it has invisible characters or outer spaces. */
 export function keyText(key) {
-  const shown = key.replace(HIDDEN, (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  const shown = escaped(key);
   return shown === key && key.trim() === key ? key : `"${shown}"`;
 }
 

@@ -23,6 +23,6 @@ function rowOf({ op, key, result, totalMs, queuedMs, replicasMs, slowest = [], a
     el("td.number", latency(totalMs)),
     el("td.number.narrow-gone", latency(queuedMs)),
     el("td.number.narrow-gone", latency(replicasMs)),
-    el("td", slowest.join(", ") || "–"),
+    el("td", slowest.join(", ") || (queuedMs > replicasMs ? "queue" : "–")),
   );
 }

@@ -10,6 +10,7 @@ import { about, byId, bytes, clock, count, el, focusOn, keyText, plural, put, se
 import { reportKey, reportPrefix } from "../queue-prefixes.js";
 import { viewer } from "../viewer.js";
 import { dropSizes, levelAt, startSizes } from "./folder-sizes.js";
+import { withStreams } from "./stream-keys.js";
 
 /** Clusters with at most this many keys are read in full. No list gets longer. */
 const READ_MAX = 20_000;
@@ -25,6 +26,7 @@ const searchForm = /** @type {HTMLFormElement} */ (byId("search"));
 /** The open groups, by their prefix, and how many lines of each are shown. */
 const opened = new Map();
 let onOpen;
+let onOpenStream;
 let onChange;
 let chosen;
 let { prefix } = viewer;
@@ -47,14 +49,15 @@ let isFollowed = true;
 let readAt;
 /** The keys that the list shows, as JSON. */
 let shown;
+/** The lines that are streams, each with the number of keys that it replaces. */
+let streams = new Map();
 
 /**
- * @param on `onOpen` is called when a key is chosen, `onSearch` when a search begins, and
- * `onChange` when a client has changed a key with the prefix.
+ * @param on `onOpen` is called when a key is chosen, `onOpenStream` when a stream is, `onSearch`
+ * when a search begins, and `onChange` when a client has changed a key.
  */
 export function startList(on) {
-  onOpen = on.onOpen;
-  onChange = on.onChange;
+  ({ onOpen, onOpenStream, onChange } = on);
   prefixInput.value = prefix;
   startSizes(showMeasured);
   const search = () => {
@@ -90,8 +93,8 @@ export function searchFor(next) {
 export function showChange(change) {
   const { key, hasValue } = change;
   if (hasValue) reportKey(key);
-  if (!isLoaded || !key.startsWith(prefix)) return;
   onChange(change);
+  if (!isLoaded || !key.startsWith(prefix)) return;
   if (hasValue && (isPart || listed.size >= READ_MAX)) isPart = true;
   else keep(key, hasValue);
 }
@@ -212,7 +215,9 @@ function show(keys) {
   if (next === shown) return showSizes();
   shown = next;
   const focused = document.activeElement?.getAttribute("data-key");
-  fill(place, keys, "");
+  const found = withStreams(keys, prefix);
+  ({ streams } = found);
+  fill(place, found.lines, "");
   if (focused) focusOn(place, "data-key", focused);
 }
 
@@ -242,9 +247,11 @@ function fill(into, keys, begin) {
   const lines = opened.get(begin) ?? LINES;
   const items = (unread.length === 0 ? [...groups] : sortedGroups(groups)).slice(0, lines);
   into.replaceChildren(
-    ...items.map(([group, inside]) =>
-      inside.length > 1 || folders.has(group) ? groupItem(inside, group, begin) : keyItem(inside[0], begin),
-    ),
+    ...items.map(([group, inside]) => {
+      const isFolder = inside.length > 1 || (folders.has(group) && !streams.has(group));
+      if (isFolder) return groupItem(inside, group, begin);
+      return streams.has(inside[0]) ? streamItem(inside[0], group, begin) : keyItem(inside[0], begin);
+    }),
   );
   if (groups.size <= lines) return;
   const more = () => {
@@ -282,7 +289,11 @@ function groupOf(key, begin) {
 function groupItem(keys, group, begin) {
   const inner = el("ul.plain");
   const size = el("span.muted.small.folder-size");
-  Object.assign(size.dataset, { folder: group, begin, read: keys.length });
+  Object.assign(size.dataset, {
+    folder: group,
+    begin,
+    read: keys.reduce((sum, key) => sum + (streams.get(key) ?? 1), 0),
+  });
   showSize(size);
   const name = el("span.mono", keyText(group.slice(begin.length)));
   const search = () => searchFor(group);
@@ -309,7 +320,8 @@ function showSize(element) {
   const { total: all, folders, problem } = levelAt(begin.length < prefix.length ? prefix : begin);
   const size = folder.length <= prefix.length ? all : folders?.get(folder);
   const found = count(Number(read));
-  if (size) {
+  if (read === undefined) put(element, size ? about(bytes(size.bytes), size.exact) : ""); // a stream
+  else if (size) {
     const keys = isPart ? about(plural(size.keys, "key"), size.exact) : plural(Number(read), "key");
     put(element, `${keys} · ${about(bytes(size.bytes), size.exact)}`);
   } else put(element, isPart ? `${found} read` : found);
@@ -321,6 +333,26 @@ function keyItem(key, begin) {
   const text = keyText(key.slice(begin.length) || key);
   const button = el("button.key.mono", { title: key, onclick: () => onOpen(key) }, text);
   button.dataset.key = key;
+  markButton(button);
+  return el("li", button);
+}
+
+/** @param group Its line's folder: the stream's own partition, or one that holds nothing else. */
+function streamItem(partition, group, begin) {
+  const name = partition.slice(0, -1);
+  const size = el("span.muted.small");
+  if (group.length > begin.length) {
+    size.classList.add("folder-size");
+    Object.assign(size.dataset, { folder: group, begin });
+    showSize(size);
+  }
+  const button = el(
+    "button.key.stream-line",
+    { title: name, "data-key": partition, onclick: () => onOpenStream(partition) },
+    el("span.mono", keyText(name.slice(begin.length) || name)),
+    el("span.badge.stream", "stream"),
+    size,
+  );
   markButton(button);
   return el("li", button);
 }

@@ -6,6 +6,8 @@ import { byId, bytes, duration, el, keyText, table } from "../format.js";
 import { jsonOf } from "./json.js";
 import { withLineEnds } from "./line-ends.js";
 import { keep, mark, markedKey, startList } from "./key-list.js";
+import { streamOf } from "./stream-keys.js";
+import { StreamView } from "./stream-view.js";
 import { confirm } from "../cluster/manage.js";
 import { isOperator, viewer } from "../viewer.js";
 
@@ -17,6 +19,8 @@ let shownVersion;
 let isEdited = () => false;
 /** How often a key was opened. */
 let opened = 0;
+/** @type {StreamView | undefined} The stream that was opened last. */
+let stream;
 
 /** The choices for the expiry of a key. */
 const LIFETIMES = [
@@ -28,7 +32,7 @@ const LIFETIMES = [
 ];
 
 export function startKeys() {
-  startList({ onOpen: choose, onSearch: close, onChange: changedElsewhere });
+  startList({ onOpen: choose, onOpenStream: chooseStream, onSearch: close, onChange: changedElsewhere });
   byId("new-key").addEventListener("click", edit);
 }
 
@@ -42,11 +46,22 @@ function choose(key) {
   detail.scrollIntoView({ block: "nearest" });
 }
 
-/** Opens a key from another card. */
+/** @param key Is opened instead, if the partition turns out to be no stream. */
+function chooseStream(partition, key = `${partition}head`) {
+  mark(partition);
+  stream = new StreamView(partition, () => void open(key));
+  detail.replaceChildren(stream.element);
+  void stream.refresh();
+  detail.scrollIntoView({ block: "nearest" });
+}
+
+/** Opens a key from another card, or the stream that it belongs to. */
 export function showKey(key) {
   location.hash = "keys-card";
   byId("keys-card").scrollIntoView();
-  void open(key);
+  const partition = streamOf(key);
+  if (partition === undefined || key === `${partition}turn`) void open(key);
+  else chooseStream(partition, key);
 }
 
 function close() {
@@ -66,6 +81,8 @@ function isNewer(version, shown = "0.0") {
 
 /** Shows another client's change, unless this page has unsaved edits. */
 async function changedElsewhere({ key, version }) {
+  if (stream && streamOf(key) === stream.partition) void stream.refresh();
+  if (key !== markedKey()) return;
   await new Promise((resolve) => setTimeout(resolve, OWN_WRITE_MS));
   if (key !== markedKey() || !isNewer(version, shownVersion)) return;
   if (!isEdited()) return void open(key);
