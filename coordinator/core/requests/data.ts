@@ -129,11 +129,11 @@ export class DataRequests {
     leader.sequencer.atomic(operation, this.#atomicDone);
   }
 
-  readonly #atomicDone = (outcome: WriteOutcome, operation: AtomicOperation): void => {
+  readonly #atomicDone = (outcome: WriteOutcome, operation: AtomicOperation, timing?: Timing): void => {
     const { client, id, bytes, slots } = operation;
     this.writeBytes -= bytes;
     const [key = ""] = slots.keys();
-    this.#count("atomic", { key, ...operation }, outcome, undefined);
+    this.#count("atomic", { key, ...operation }, outcome, timing);
     if (outcome.type === "error") this.#host.refuse(client, id, outcome.error);
     else this.#host.answer(client, id, { version: format(outcome.version) });
   };

@@ -4,7 +4,7 @@
 // A read-only turn releases the lock when it begins. Only requests of its own connections wait for
 // its end, so that each connection keeps its order.
 import { GenerationalMap } from "../../../shared/generational-map.ts";
-import { type ClientNumber, type ReadOperation, RECOVERY, type WriteOperation } from "./operation.ts";
+import { type ClientNumber, type ReadOperation, RECOVERY, type Timing, type WriteOperation } from "./operation.ts";
 
 /** Something that needs the lock of a key. */
 export interface KeyTask {
@@ -12,6 +12,8 @@ export interface KeyTask {
   readonly answered: boolean;
   /** Whether it can be batched with its neighbours in the queue. */
   readonly isBatchable: boolean;
+  /** Undefined until its turn begins. */
+  readonly timing?: Timing | undefined;
   /**
    * Called when its turn comes. At the end, `release` has to be called once.
    * @param batch The tasks of this turn, in order
@@ -68,6 +70,11 @@ export class KeyQueues {
   /** Whether a committed transaction has not written the key yet. */
   hasCommitted(key: string): boolean {
     return this.#tasksOf(key).some(({ isCommitted }) => isCommitted === true);
+  }
+
+  /** Of the turn that is running. */
+  timingOf(key: string): Timing | undefined {
+    return this.#tasksOf(key).find(({ timing }) => timing !== undefined)?.timing;
   }
 
   /** Starts the task when its turn comes: at once, or later. */

@@ -24,6 +24,7 @@ import {
   type ClientNumber,
   type Failed,
   MAINTENANCE,
+  NEVER_SENT,
   type Outcome,
   ownWrite,
   type ReadOperation,
@@ -114,7 +115,7 @@ export class Sequencer {
     reply: Reply<Asked, Outcome | Failed>,
     start: (operation: Asked, reply: Reply<Asked, Outcome | Failed>) => void,
   ): void {
-    const refuse = (error: KvError): void => reply(failed(error), operation);
+    const refuse = (error: KvError): void => reply(failed(error), operation, NEVER_SENT);
     if (this.#over) return refuse(this.#over(false));
     if (!ignoresPause(operation) && this.#paused() === "unavailable") return refuse(unavailableError());
     if (this.#queue.length >= QUEUED_MAX) {
@@ -212,8 +213,8 @@ export class Sequencer {
       this.epoch,
       this.#journals,
       isLate ? { ...operation, earliest: ZERO } : operation,
-      (outcome) => {
-        reply(outcome, operation);
+      (outcome, timing) => {
+        reply(outcome, operation, timing);
         this.#operationEnded(client);
         this.#remember(id, outcome, operation.slots.keys());
       },

@@ -84,6 +84,10 @@ export class KeyRequest implements KeyTask, Ticking {
     return operation.type === "write" ? !isRetry(operation) : operation.level !== "all";
   }
 
+  get timing(): Timing | undefined {
+    return this.#turn;
+  }
+
   /** Joins the key's queue. */
   enter(): void {
     this.#epoch.ticks.add(this);

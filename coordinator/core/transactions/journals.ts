@@ -18,6 +18,7 @@ import {
   type WriteOutcome,
 } from "../sequencer/operation.ts";
 import { KeyRequest } from "../sequencer/turn.ts";
+import type { Waits } from "../sequencer/waits.ts";
 
 /** An idle journal is deleted after this time, so that tombstones can be purged (T9). */
 const IDLE_MS = 1_000;
@@ -202,22 +203,31 @@ export class Journals {
   }
 
   /** Writes the journal to a quorum. */
-  store(slot: number, deadline: number): Future<WriteOutcome> {
+  store(slot: number, deadline: number, waits?: Waits): Future<WriteOutcome> {
     // Concatenation copies nothing, so a value that a later write of its turn replaces costs
     // little.
     let list = "";
     for (const { json } of this.#journals.get(slot)?.records.values() ?? []) list += list === "" ? json : `,${json}`;
-    return this.write(slot, list === "" ? null : `[${list}]`, deadline, MAINTENANCE);
+    return this.write(slot, list === "" ? null : `[${list}]`, deadline, MAINTENANCE, waits);
   }
 
-  write(slot: number, value: WireValue | null, deadline: number, client: ClientNumber): Future<WriteOutcome> {
+  write(
+    slot: number,
+    value: WireValue | null,
+    deadline: number,
+    client: ClientNumber,
+    waits?: Waits,
+  ): Future<WriteOutcome> {
     const { timers } = this.#epoch;
     const outcome = new Future<WriteOutcome>();
     this.flush();
     const journal = this.#journals.get(slot);
     if (journal) Object.assign(journal, { writtenAt: timers.now, hasValue: value !== null });
     const operation = ownWrite({ client, key: this.nameOf(slot), slot, value, startedAt: timers.now, deadline });
-    new KeyRequest(this.#epoch, operation, (found: WriteOutcome) => outcome.resolve(found)).enter();
+    new KeyRequest(this.#epoch, operation, (found: WriteOutcome, _operation, timing) => {
+      waits?.add(timing);
+      outcome.resolve(found);
+    }).enter();
     return outcome;
   }
 

@@ -15,6 +15,7 @@ import { type ClientNumber, notSettled, RECOVERY, type Ticking } from "../sequen
 import { askReplicas, type ReplicaIo } from "../sequencer/replica-io.ts";
 import { buildWrite, type WriteContent } from "../sequencer/replicate.ts";
 import type { Slot } from "../sequencer/slot.ts";
+import type { Waits } from "../sequencer/waits.ts";
 
 export class LockedKey implements KeyTask, Ticking {
   readonly key: string;
@@ -121,13 +122,14 @@ export class LockedKey implements KeyTask, Ticking {
   }
 
   /** The value that a quorum agrees on (C5, C6). */
-  *quorumRead(): Coroutine<ReadResult | KvError> {
+  *quorumRead(waits?: Waits): Coroutine<ReadResult | KvError> {
     const { timers, readCache } = this.#epoch;
     const predecessor = this.#predecessor;
     predecessor?.onContention?.();
     if (predecessor) yield* wait(gather(timers, [predecessor.#written], this.#deadline - timers.now, () => false));
     if (this.#predecessor) return notSettled();
     const agreed = yield* this.#ask(this.#deadline, (io) => io.quorumRead(this.operation));
+    waits?.add(this.#io);
     if (!(agreed instanceof Error)) readCache.found(this.key, agreed, this.#slot);
     return agreed;
   }

@@ -30,10 +30,12 @@ import {
   failed,
   neverBegan,
   type Ticking,
+  type Timing,
   tooLittleSpace,
   type WriteOutcome,
 } from "../sequencer/operation.ts";
 import type { WriteGroup } from "../sequencer/settled-versions.ts";
+import { Waits } from "../sequencer/waits.ts";
 import { changesOf } from "./changes.ts";
 import type { Journals } from "./journals.ts";
 import { type KeyWrite, LockedKey, type OwnVersion } from "./locked-key.ts";
@@ -72,9 +74,10 @@ export class LeaderTransaction implements Ticking {
   readonly operation: AtomicOperation;
   readonly #epoch: Epoch;
   readonly #journals: Journals;
-  readonly #reply: (outcome: WriteOutcome) => void;
+  readonly #reply: (outcome: WriteOutcome, timing: Timing) => void;
   readonly #keys: ReadonlyMap<string, LockedKey>;
   readonly #slots: readonly number[];
+  readonly #waits: Waits;
   #isAnswered = false;
   /** Whether it may be in a journal. */
   #isSent = false;
@@ -82,11 +85,17 @@ export class LeaderTransaction implements Ticking {
   readonly #quorumLost = new Future<(KvError | undefined)[]>();
 
   /** @param reply Called once. */
-  constructor(epoch: Epoch, journals: Journals, operation: AtomicOperation, reply: (outcome: WriteOutcome) => void) {
+  constructor(
+    epoch: Epoch,
+    journals: Journals,
+    operation: AtomicOperation,
+    reply: (outcome: WriteOutcome, timing: Timing) => void,
+  ) {
     this.operation = operation;
     this.#epoch = epoch;
     this.#journals = journals;
     this.#reply = reply;
+    this.#waits = new Waits(epoch);
     const { client, deadline, slots } = operation;
     this.#keys = new Map([...slots].map(([key, slot]) => [key, new LockedKey(epoch, key, slot, client, deadline)]));
     this.#slots = [...new Set(slots.values())];
@@ -155,7 +164,7 @@ export class LeaderTransaction implements Ticking {
     const { earliest } = this.operation;
     const keys = this.#readKeys;
     if (keys.length === 0) return NOTHING;
-    const found = yield* readAll(keys);
+    const found = yield* readAll(keys, this.#waits);
     if (found instanceof KvError) return found;
     const earlier = earliest && this.#firstAttempt(found, earliest);
     if (earlier) return earlier;
@@ -234,7 +243,7 @@ export class LeaderTransaction implements Ticking {
     const named = [...slots, ...[...checked.keys()].slice(0, 1)];
     for (const [slot, keys] of changed) this.#journals.add(slot, this.#recordOf(id, named, keys, after));
     const stored = yield* wait(all(slots.map((slot) => run(this.#store(slot)))));
-    const read = stored.find(Boolean) ?? (yield* readAll([...checked.values()]));
+    const read = stored.find(Boolean) ?? (yield* readAll([...checked.values()], this.#waits));
     const error = read instanceof KvError ? read : undefined;
     if (!error && !this.#epoch.ticks.ended) return id;
     this.#journals.remove(slots, id);
@@ -285,7 +294,7 @@ export class LeaderTransaction implements Ticking {
     const { timers, ticks } = this.#epoch;
     const { deadline } = this.operation;
     for (;;) {
-      const outcome = yield* wait(this.#journals.store(slot, deadline));
+      const outcome = yield* wait(this.#journals.store(slot, deadline, this.#waits));
       if (outcome.type === "written") return undefined;
       // An unknown outcome before the deadline: the slot began to move.
       if (outcome.error.outcome !== "unknown" || timers.now >= deadline || ticks.ended) return outcome.error;
@@ -375,7 +384,10 @@ export class LeaderTransaction implements Ticking {
     if (this.#isAnswered) return;
     this.#isAnswered = true;
     for (const key of this.#keys.values()) key.answered = true;
-    this.#reply(outcome);
+    // After a timeout, the writes of its journals are still running.
+    if (this.#isSent && outcome.type === "error")
+      for (const slot of this.#slots) this.#waits.add(this.#epoch.queues.timingOf(this.#journals.nameOf(slot)));
+    this.#reply(outcome, this.#waits);
   }
 
   #release(): void {
@@ -406,11 +418,11 @@ function bySlot(keys: readonly LockedKey[]): KeysBySlot {
 }
 
 /** The value that a quorum agrees on, for each key. */
-function* readAll(keys: readonly LockedKey[]): Coroutine<Map<string, ReadResult> | KvError> {
+function* readAll(keys: readonly LockedKey[], waits: Waits): Coroutine<Map<string, ReadResult> | KvError> {
   const found = new Map<string, ReadResult>();
   for (let start = 0; start < keys.length; start += CONCURRENT_READS_MAX) {
     const batch = keys.slice(start, start + CONCURRENT_READS_MAX);
-    const results = yield* wait(all(batch.map((key) => run(key.quorumRead()))));
+    const results = yield* wait(all(batch.map((key) => run(key.quorumRead(waits)))));
     for (const [index, { key }] of batch.entries()) {
       const result = results[index] as ReadResult | KvError;
       if (result instanceof KvError) return result;

@@ -73,6 +73,28 @@ function delayAllButA(): void {
   world.network.intercept = ({ from }) => (from === SLOW_NODE || from === "127.0.0.1:5003" ? 150 : undefined);
 }
 
+const putOf = (key: string): Record<string, unknown> => ({ op: "atomic", changes: [{ op: "put", key, value: "v" }] });
+
+test("a transaction shows how long it waited for a lock, and which replicas held up its commit", () => {
+  world.ask(putOf("first"));
+  delayAllButA();
+  const [second, first] = loggedFor(putOf("locked"), putOf("locked"));
+  expect(first).toMatchObject({ op: "atomic", key: "locked", result: "ok", slowest: ["B", "C"] });
+  expect(first?.queuedMs).toBeLessThan(10);
+  expect(second?.queuedMs).toBeGreaterThan(140);
+  expect(second?.replicasMs).toBeGreaterThan(140);
+});
+
+test("a transaction that fails names the replicas that it waited for", () => {
+  delayAllButA();
+  const [conflict] = loggedFor({ ...putOf("checked"), checks: [{ key: "checked", version: "1.1" }] });
+  expect(conflict).toMatchObject({ key: "checked", result: "CONDITION_FAILED", slowest: ["B", "C"] });
+  const [late] = loggedFor({ ...putOf("late"), timeoutMs: 120 });
+  expect(late).toMatchObject({ key: "late", result: "TIMEOUT" });
+  expect(late?.slowest?.toSorted()).toEqual(["B", "C"]);
+  expect(late?.queuedMs).toBeLessThan(10);
+});
+
 test.each([{ prefix: "us" }, { prefix: "us~" }, { prefix: "us~", count: true }])(
   "a scan of %j names the node that it waited for, and shows its time behind other scans",
   (scan) => {
