@@ -37,13 +37,18 @@ function environment(): NodeJS.ProcessEnv {
 }
 
 /** Runs a command as a user types it. Node.js cannot write to a pipe of Linux, but to a file. */
-async function typed(cwd: string, ...words: readonly string[]): Promise<string> {
+async function resultOf(cwd: string, ...words: readonly string[]): Promise<{ status: number; text: string }> {
   const file = path.join(BASE, "output");
   const output = fs.openSync(file, "w");
   const child = spawn("wine", ["cmd", "/c", ...words], { cwd, env: environment(), stdio: ["ignore", output, output] });
   const [status] = (await once(child, "exit")) as [number];
   fs.closeSync(output);
-  const text = fs.readFileSync(file, "utf8").trim();
+  return { status, text: fs.readFileSync(file, "utf8").trim() };
+}
+
+/** The output of a command that has to succeed. */
+async function typed(cwd: string, ...words: readonly string[]): Promise<string> {
+  const { status, text } = await resultOf(cwd, ...words);
   expect(status, text).toBe(0);
   return text;
 }
@@ -84,6 +89,12 @@ if (LONG) {
 
     test("the first command in a clone installs and builds", () => {
       expect(firstStart).toMatch(/installing packages.*building.*\n\d+\.\d+\.\d+$/s);
+    });
+
+    test("`npm start` names WSL 2, before cmd can fail on its `exec`", async () => {
+      const { status, text } = await resultOf(CLONE, "npm", "start", "--silent");
+      expect(text).toMatch(/`up` does not run on Windows, .*WSL 2.*$/);
+      expect(status).toBe(1);
     });
 
     test("the installed package has its commands", async () => {
