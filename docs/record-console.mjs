@@ -16,12 +16,21 @@ const CHROMIUM = process.env["HOLDFAST_CHROMIUM"] ?? "/usr/bin/chromium";
 const COORDINATOR = "127.0.0.1:7401";
 const PAGE = "http://127.0.0.1:8001";
 const THEMES = /** @type {const} */ (["light", "dark"]);
-const SIZE = { width: 1420, height: 1080 };
+const SIZE = { width: 1420, height: 1280 };
 /** Each caller makes one request after the other, and one in `writeEvery` is a write. */
 const APPS = [
   { app: "shop", folder: "cart:", keys: 12_400, bytes: 600, callers: 8, writeEvery: 4 },
   { app: "blog", folder: "post:", keys: 3_100, bytes: 4_000, callers: 3, writeEvery: 31 },
   { app: "reports", folder: "month:", keys: 120, bytes: 400_000, callers: 0, writeEvery: 1 },
+];
+const ORDERS = [
+  { user: "ann", item: "tea", count: 2 },
+  { user: "bob", item: "cups", count: 6 },
+  { user: "eve", item: "kettle", count: 1 },
+  { user: "ann", item: "honey", count: 3 },
+  { user: "joe", item: "teapot", count: 1 },
+  { user: "mia", item: "cake", count: 4 },
+  { user: "bob", item: "spoons", count: 12 },
 ];
 const PAUSE_MS = 8;
 /** Rates cover a minute, and the charts then have something to show. */
@@ -43,6 +52,8 @@ try {
   for (const app of apps)
     for (let from = 0; from < app.keys; from += 20)
       await Promise.all(Array.from({ length: 20 }, (_, index) => put(app, from + index)));
+  const orders = apps[0]?.kv.stream("orders");
+  for (let round = 0; round < 6; round++) for (const order of ORDERS) await orders?.add(order);
   const load = Promise.all(apps.flatMap((app) => Array.from({ length: app.callers }, () => call(app))));
   load.catch(() => {}); // thrown below
   await sleep(LOAD_MS);
@@ -68,7 +79,10 @@ async function connectAs(app) {
 async function takePicture(colorScheme) {
   const page = await browser.newPage({ viewport: SIZE, deviceScaleFactor: 1.5, reducedMotion: "reduce", colorScheme });
   await page.goto(PAGE);
-  await page.locator("summary", { hasText: "MiB" }).first().waitFor();
+  await page.locator("summary", { hasText: "shop/" }).click();
+  await page.locator(".stream-line", { hasText: "KiB" }).click();
+  await page.locator(".messages li").first().waitFor();
+  await page.mouse.move(0, 0);
   await page.locator("#apps", { hasText: "MiB" }).waitFor();
   await page.locator("#tile-rate", { hasText: "/s" }).waitFor();
   const [taken, picture] = [path.join(folder, "taken.png"), path.join(ROOT, `docs/images/console-${colorScheme}.png`)];
