@@ -55,10 +55,17 @@ export async function openPorts(
     if (http !== undefined) rest = await serveRest(server, events, { host, port: http, security });
   } catch (error) {
     await close();
-    throw new KvError("BAD_REQUEST", (error as Error).message);
+    throw new KvError("BAD_REQUEST", whyNotOpen(error as NodeJS.ErrnoException));
   }
   server.httpAddress = rest?.address;
   return { settings, address: listener && advertisedAddress(listener, undefined), close };
+}
+
+/** With webpack, Next.js traces neither the console's pages nor its chart library. */
+function whyNotOpen({ code, message }: NodeJS.ErrnoException): string {
+  if (code !== "MODULE_NOT_FOUND" && code !== "ENOENT") return message;
+  const advice = 'In Next.js, add "node_modules/holdfast/**", "node_modules/uplot/**" to outputFileTracingIncludes';
+  return `the files of the console are missing: ${message.split("\n")[0]}. ${advice}`;
 }
 
 async function serveRest(

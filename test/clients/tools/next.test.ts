@@ -11,6 +11,8 @@ useProject();
 
 const NEXT = "node_modules/next/dist/bin/next";
 const LINE = 'serverExternalPackages: ["holdfast"], outputFileTracingIncludes: { "/*": ["node_modules/@lmdb/**"] }';
+/** With webpack, the option `http` needs these too. */
+const CONSOLE_FILES = '"node_modules/holdfast/**", "node_modules/uplot/**"';
 const ROUTE = `import { open } from "holdfast/embedded";
 export async function POST() {
   const kv = await open(process.env.STORE, { timeoutMs: 60_000, http: Number(process.env.CONSOLE) });
@@ -53,9 +55,9 @@ async function expectWorks({ server, visits, console }: Site): Promise<void> {
     expect((await fetch(`${console}/${file}`)).status, file).toBe(200);
 }
 
-async function expectAdvice({ server, visits }: Site): Promise<void> {
+async function expectAdvice({ server, visits }: Site, advice = LINE): Promise<void> {
   expect((await fetch(visits, { method: "POST" })).status).toBe(500);
-  await expect.poll(() => server.printed).toContain(LINE);
+  await expect.poll(() => server.printed).toContain(advice);
 }
 
 describe.skipIf(!HAS_PACKAGES)("Next.js", () => {
@@ -66,10 +68,15 @@ describe.skipIf(!HAS_PACKAGES)("Next.js", () => {
   });
 
   test.each(LONG ? ["--turbopack", "--webpack"] : ["--turbopack"])(
-    "a standalone build with %s works with the line that the error names",
+    "a standalone build with %s works with the lines that the errors name",
     async (bundler) => {
-      const deployed = await deploy(LINE, bundler);
+      const deployed = await deploy(
+        bundler === "--webpack" ? LINE.replace("] }", `, ${CONSOLE_FILES}] }`) : LINE,
+        bundler,
+      );
       await expectWorks(await serve(deployed));
+      fs.rmSync(path.join(deployed, "node_modules/uplot"), { recursive: true });
+      await expectAdvice(await serve(deployed), CONSOLE_FILES);
       fs.rmSync(path.join(deployed, "node_modules/@lmdb"), { recursive: true });
       await expectAdvice(await serve(deployed));
     },
