@@ -26,8 +26,8 @@ export interface LocalClient {
 
 /** No large request is admitted while the nodes still have this much to write. */
 const WRITING_BYTES_MAX = 1024 * 1024;
-/** Requests that the core has not seen yet. They are parsed, so they take several times as much. */
-const UNHANDLED_BYTES_MAX = 16 * 1024 * 1024;
+/** Delayed requests are parsed, so they take several times as much. */
+const DELAYED_BYTES_MAX = 16 * 1024 * 1024;
 
 interface Receiver {
   send(message: object): void;
@@ -51,8 +51,6 @@ export class Clients {
   /** The number of delayed requests per client. */
   readonly #delayedOf = new Map<ClientNumber, number>();
   #delayedBytes = 0;
-  /** What the connections have received in this iteration of the event loop. */
-  #iterationBytes = 0;
   /** Connections that are not read until the core has their requests. */
   readonly #paused = new Map<ClientNumber, NdjsonConnection>();
   /** Whether this iteration already has a large request. */
@@ -86,7 +84,7 @@ export class Clients {
       lines: (lines) => {
         let bytes = connection.receivedBytes - bytesSeen;
         bytesSeen = connection.receivedBytes;
-        this.#pauseIfFull(client, connection, bytes);
+        this.#pauseIfFull(client, connection);
         // Only the first can be large.
         for (const line of lines) {
           this.#received(client, { type: "line", client, line }, bytes);
@@ -154,7 +152,6 @@ export class Clients {
       this.#hasLarge = isLarge(bytes);
       this.#enqueue(event);
     }
-    this.#iterationBytes = 0;
     for (const [client, connection] of this.#paused) {
       if (this.#delayedOf.has(client)) continue;
       this.#paused.delete(client);
@@ -179,9 +176,8 @@ export class Clients {
     return clients.sort((a, b) => traffic(b) - traffic(a));
   }
 
-  #pauseIfFull(client: ClientNumber, connection: NdjsonConnection, bytes: number): void {
-    this.#iterationBytes += bytes;
-    if (this.#iterationBytes + this.#delayedBytes <= UNHANDLED_BYTES_MAX || this.#paused.has(client)) return;
+  #pauseIfFull(client: ClientNumber, connection: NdjsonConnection): void {
+    if (this.#delayedBytes <= DELAYED_BYTES_MAX || this.#paused.has(client)) return;
     this.#paused.set(client, connection);
     connection.pause();
   }

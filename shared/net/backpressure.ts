@@ -4,10 +4,14 @@
 // capacity, its connection is paused, and TCP flow control slows the client down. Paused
 // connections resume in FIFO order. Small requests never wait.
 //
+// Parsed requests take many times the memory of their text, and Node.js reads from all connections
+// in each event loop iteration. So parsing gets a slice of the iteration, and later input waits.
+//
 // Clients can also stall halfway through a request, or not read their answers. That memory counts
 // against the server's budget (memory-budget.ts).
 
 import { monotonicMs } from "../process/clock.ts";
+import { TimeSlice } from "../process/time-slice.ts";
 import { clearInterval, setInterval } from "../process/timers.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 
@@ -38,6 +42,7 @@ const CHECK_INTERVAL_MS = 1_000;
 
 export class Backpressure {
   readonly memory: MemoryBudget;
+  readonly parsing = new TimeSlice();
   readonly #options: BackpressureOptions;
   /** Connections that are sending a large request. */
   readonly #reading = new Map<PausableConnection, { readonly sinceMs: number; bytes: number }>();

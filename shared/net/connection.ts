@@ -75,6 +75,8 @@ const CLIENT_OUTPUT_BYTES = 1024 * 1024;
  * of it, so a large change for thousands of watchers is not in our memory thousands of times.
  */
 const CLIENT_WRITE_BYTES = 64 * 1024;
+/** With backpressure: a smaller chunk is parsed at once, so that it never waits for a flood. */
+const SMALL_CHUNK_BYTES = 1024;
 
 /**
  * Longer lines are encoded one by one: a string of several would be too long for V8's fast memory.
@@ -101,12 +103,16 @@ export class NdjsonConnection implements PausableConnection, Holder {
   token = "";
   /** For servers: the memory of requests that the owner has put off. */
   keptBytes = 0;
+  /** Input that was parsed. */
+  receivedBytes = 0;
   /** With backpressure: called when the client stops reading answers, and when it catches up. */
   onBacklog: (isBacklogged: boolean) => void = () => {};
   readonly #socket: Transport;
   readonly #options: ConnectionOptions;
   readonly #reader: NdjsonReader;
   #handlers: ConnectionHandlers | null = null;
+  /** Input that waits for its share of time. Reading is paused meanwhile. */
+  #unparsed: Buffer | undefined;
   /** Unsent output: first the chunks, then the text. */
   #chunks: (string | Uint8Array)[] = [];
   #chunkBytes = 0;
@@ -158,15 +164,12 @@ export class NdjsonConnection implements PausableConnection, Holder {
 
   get heldBytes(): number {
     if (this.#state !== "open") return 0;
-    return this.#reader.unfinishedBytes + this.keptBytes + this.bufferedBytes + this.#delayedBytes;
+    const inputBytes = (this.#unparsed?.length ?? 0) + this.#reader.unfinishedBytes + this.keptBytes;
+    return inputBytes + this.bufferedBytes + this.#delayedBytes;
   }
 
   get isWaiting(): boolean {
     return this.isPaused && this.#socket.writableLength === 0;
-  }
-
-  get receivedBytes(): number {
-    return this.#socket.bytesRead;
   }
 
   /** Includes unsent output. */
@@ -315,6 +318,7 @@ export class NdjsonConnection implements PausableConnection, Holder {
     if (this.#state === "closed") return;
     this.#state = "closing";
     this.#reason ??= reason;
+    this.#unparsed = undefined;
     this.#takeOutput();
     this.#takeDelayed();
     this.#socket.destroy();
@@ -366,6 +370,24 @@ export class NdjsonConnection implements PausableConnection, Holder {
 
   #received(chunk: Buffer): void {
     if (this.#state !== "open") return;
+    const backpressure = this.#backpressure;
+    if (!backpressure || chunk.length < SMALL_CHUNK_BYTES || backpressure.parsing.hasTimeLeft())
+      return this.#parse(chunk);
+    this.#unparsed = chunk;
+    this.pause();
+    backpressure.parsing.wait(() => this.#parseWaiting());
+    backpressure.memory.update(this, true);
+  }
+
+  #parseWaiting(): void {
+    const chunk = this.#unparsed;
+    this.#unparsed = undefined;
+    this.resume();
+    if (chunk && this.#state === "open") this.#parse(chunk);
+  }
+
+  #parse(chunk: Buffer): void {
+    this.receivedBytes += chunk.length;
     const runs = this.#reader.push(chunk);
     for (const { messages, problem } of runs) {
       if (messages.length > 0) this.#deliver(messages);
@@ -393,6 +415,9 @@ export class NdjsonConnection implements PausableConnection, Holder {
   }
 
   #endedByPeer(): void {
+    if (this.#state === "closed") return;
+    // A paused socket reports its end, too.
+    if (this.#unparsed) return this.#backpressure?.parsing.wait(() => this.#endedByPeer());
     this.#peerEnded = true;
     if (this.#state === "closing") return this.#socket.destroySoon();
     const graceMs = this.#options.answerGraceMs ?? 0;

@@ -73,7 +73,6 @@ const NOW = Promise.resolve();
 class PipeEnd implements Transport {
   readonly remoteAddress = EMBEDDED_HOST;
   readonly remotePort = 0;
-  bytesRead = 0;
   bytesWritten = 0;
   readonly #events = new EventEmitter();
   readonly #crashed: Crashed | undefined;
@@ -185,7 +184,6 @@ class PipeEnd implements Transport {
     while (!this.#isPaused && this.#inbox.length > 0) {
       const chunk = this.#inbox.shift() as Buffer;
       this.#inboxBytes -= chunk.length;
-      this.bytesRead += chunk.length;
       this.#emit("data", chunk);
       if (this.#inbox.length === 0 && !peer.#isDestroyed) peer.#emit("drain");
     }

@@ -98,10 +98,7 @@ export function tlsClientOptions({ ca, cert, key }: TlsMaterial, host: string): 
 }
 
 /** What a connection needs of a socket. inside.ts has the second implementation. */
-export interface Transport extends Pick<
-  Socket,
-  "remoteAddress" | "remotePort" | "bytesRead" | "bytesWritten" | "writableLength"
-> {
+export interface Transport extends Pick<Socket, "remoteAddress" | "remotePort" | "bytesWritten" | "writableLength"> {
   on(event: "data", listener: (chunk: Buffer) => void): unknown;
   on(event: "error", listener: (error: Error) => void): unknown;
   on(event: "drain" | "end" | "close", listener: () => void): unknown;

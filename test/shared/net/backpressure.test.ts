@@ -1,6 +1,6 @@
 // Backpressure: which connections are paused when memory is short, and which are closed. Most tests
-// have fake connections, and the last one has a real one.
-import { expect, test } from "vitest";
+// have fake connections, and the last two have real ones.
+import { expect, test, vi } from "vitest";
 import { Backpressure, type PausableConnection } from "../../../shared/net/backpressure.ts";
 import { rawClient, recorderOf, testServer, until } from "./loopback.ts";
 
@@ -123,4 +123,26 @@ test("while a client does not read its answers, the server does not read its req
     .map((line) => (JSON.parse(line) as { readonly id: number }).id);
   expect(ids).toEqual(Array.from({ length: 13 }, (_, index) => index + 1));
   expect(recorder.connection.isPaused).toBe(false);
+});
+
+test("input waits for time to parse it, unless it is small, and is served before its end", async () => {
+  const backpressure = new Backpressure({ bytesMax: 64 * MB, requestBytesMax: MB, inUse: () => 0, report: () => {} });
+  const hasTimeLeft = vi.spyOn(backpressure.parsing, "hasTimeLeft").mockReturnValue(false);
+  const waits = vi.spyOn(backpressure.parsing, "wait");
+  await using server = await testServer({ backpressure });
+  const flooding = await rawClient(server);
+  const recorder = await recorderOf(server);
+  const requests = Array.from({ length: 500 }, (_, id) => ({ id }));
+  flooding.socket.end(requests.map((request) => `${JSON.stringify(request)}\n`).join(""));
+  await until(() => waits.mock.calls.length === 2, "the input and its end wait");
+  const small = await rawClient(server);
+  small.socket.write('{"id":1}\n');
+  await until(() => small.text() !== "", "the answer to the small request");
+  expect(recorder.events).toEqual([]);
+  expect(recorder.connection.heldBytes).toBeGreaterThan(4 * KB);
+  hasTimeLeft.mockRestore();
+  backpressure.parsing.hasTimeLeft(); // begins a slice
+  await until(flooding.ended, "the end of the connection");
+  expect(recorder.events).toEqual(requests);
+  expect(flooding.text().trim().split("\n")).toHaveLength(requests.length);
 });

@@ -52,7 +52,7 @@ test(`a pipe delivers what was written, in order, and not while it is paused (se
         sent.push(Buffer.from(data));
         client.write(data, () => typeof data === "string" || data.fill(0));
       }
-      expect(client.writableLength).toBe(client.bytesWritten - server.bytesRead);
+      expect(client.writableLength).toBe(client.bytesWritten - Buffer.concat(received).length);
     }
     client.destroySoon();
     isPaused = false;
