@@ -76,6 +76,12 @@ function serve(
       resolve(reply);
       send(output, line, following, resetId);
     });
+    const stop = (): void => {
+      following.stop();
+      reject(new KvError("CANCELLED", "the client has disconnected"));
+    };
+    if (reply.raw.destroyed) stop();
+    else reply.raw.once("close", stop);
   });
 }
 
@@ -117,7 +123,6 @@ export function beginEvents(reply: FastifyReply): ServerResponse {
 function begin(reply: FastifyReply, following: Following): ServerResponse {
   const output = beginEvents(reply);
   output.write(`retry: ${RETRY_MS}\n\n`);
-  output.once("close", () => following.stop());
   output.on("drain", () => following.setBehind(false));
   return output;
 }

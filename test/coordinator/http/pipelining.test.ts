@@ -28,3 +28,24 @@ test("the pipelines of many connections are read over several iterations of the 
   await until(() => counts.requests === CLIENTS * REQUESTS, "all requests");
   expect(counts.most).toBeLessThanOrEqual(3 * REQUESTS);
 });
+
+test("each response closes once with its connection, also one that waits behind another", async () => {
+  const closed: string[] = [];
+  const server = createServer(({ url = "" }, response) => {
+    response.on("close", () => closed.push(url));
+    if (url === "/ended") response.end();
+    else response.write(`${url} has begun`);
+  });
+  onTestFinished(() => server.close().closeAllConnections());
+  limitPipelining(server);
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const paths = ["/ended", "/endless", "/waiting"];
+  const client = connect((server.address() as AddressInfo).port, "127.0.0.1");
+  let text = "";
+  client.on("data", (chunk) => (text += chunk.toString()));
+  client.write(paths.map((path) => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`).join(""));
+  await until(() => text.includes("/endless has begun"), "the second response");
+  client.destroy();
+  await until(() => closed.length >= paths.length, "all responses to close");
+  expect(closed.toSorted()).toEqual(paths);
+});

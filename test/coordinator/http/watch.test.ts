@@ -1,5 +1,7 @@
 // `GET /watch`: the changes of keys as server-sent events.
+import { connect } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { parseAddress } from "../../../shared/net/sockets.ts";
 import { always, closeAll, RestCluster, serveFake } from "./rest.ts";
 
 let cluster: RestCluster;
@@ -65,6 +67,16 @@ test("without a leader, a browser gets events that end, and connects again", asy
   const answer = await api.get("/watch", { accept: "text/event-stream" });
   expect([answer.status, answer.text]).toEqual([200, ": nobody leads\nretry: 500\n\n"]);
   expect((await api.get("/watch")).status).toBe(503);
+});
+
+test("watches end with their connection, also before their first line, and when pipelined", async () => {
+  let watches = 0;
+  const api = await serveFake(() => ({ send: () => ++watches > 0, close: () => void watches-- }));
+  const client = connect(parseAddress(api.server.address));
+  client.write("GET /watch HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(3));
+  await expect.poll(() => watches).toBe(3);
+  client.destroy();
+  await expect.poll(() => watches).toBe(0);
 });
 
 test("a malformed cursor is refused, and HEAD does not wait for changes", async () => {
