@@ -1,6 +1,7 @@
 // Loads that stay within every limit for one connection, and multiply it by many connections.
 import type { Socket } from "node:net";
 import { expect } from "vitest";
+import { ATOMIC_BYTES_MAX } from "../../../shared/limits.ts";
 import { request } from "../../coordinator/redis/talk.ts";
 import { TRANSIENT } from "./bystander.ts";
 import { ask, type Port, readUntil, send, type Site } from "./site.ts";
@@ -9,12 +10,13 @@ export interface Load {
   readonly name: string;
   /** Whether it is quick enough for every run. */
   readonly isRegular?: boolean;
-  /** Its connections stay open afterwards. */
+  /** The connections that it leaves open are closed at the end of the test. */
   readonly run: (site: Site) => Promise<unknown>;
 }
 
 const MIB = 1024 * 1024;
 const LARGE = "v".repeat(1_000_000);
+const FLOOD_ANSWERS = 500;
 const PING = request("PING");
 const REFUSED = /TRYAGAIN the memory for clients is used up/;
 /** 240 KB of JSON, and ten times as much when it is parsed. */
@@ -51,6 +53,20 @@ async function redisReplies(site: Site, count: number, commands: string): Promis
 
 function lines(messages: readonly object[]): string {
   return messages.map((message, index) => `${JSON.stringify({ id: index + 1, ...message })}\n`).join("");
+}
+
+/**
+ * Each connection sends the same pings. All are closed once `FLOOD_ANSWERS` of them are answered or
+ * evicted, because answering every ping would take many minutes.
+ */
+async function flood(site: Site, port: Port, count: number, pings: number): Promise<void> {
+  const bytes = Buffer.from(lines(times(pings, () => ({ op: "ping" }))));
+  const sockets = await site.crowd(port, count);
+  await new Promise<void>((resolve) => {
+    let left = FLOOD_ANSWERS;
+    for (const socket of sockets) void ask(socket, bytes).then(() => --left === 0 && resolve());
+  });
+  for (const socket of sockets) socket.resetAndDestroy();
 }
 
 function post({ head }: Site, path: string, json: object): string {
@@ -160,11 +176,20 @@ const LEADER: readonly Load[] = [
     },
   },
   {
-    name: "1,000 stalled readers of a stream of 500,000 tiny messages",
+    // One scan returns nearly all of them: 6 MB for each reader, if a page were not cut.
+    name: "600 stalled readers of a stream of 60,000 tiny messages",
     run: async (site) => {
       const stream = site.kv.stream("tiny");
-      for (let part = 0; part < 50; part++) await Promise.all(times(10_000, () => stream.add([])));
-      await followers(site, 1_000, "/streams/tiny?after=0");
+      for (let part = 0; part < 6; part++) await Promise.all(times(10_000, () => stream.add([])));
+      // Behind an endless response, a reader stalls at once, and need not fill the kernel's buffers.
+      const endless = site.head("GET /watch?prefix=none");
+      for (let after = 0; after < 600; after += 10) {
+        for (const [index, socket] of (await site.crowd("http", 10)).entries())
+          socket.write(endless + site.head(`GET /streams/tiny?after=${after + index}`)); // a page of its own
+        // All at once would miss the deadline for their first page. This reader queues behind them.
+        for (const socket of await followers(site, 1, "/streams/tiny?after=59990")) socket.destroy();
+      }
+      await expect.poll(site.processes.leader.said).toContain("was evicted");
     },
   },
   {
@@ -199,6 +224,19 @@ const LEADER: readonly Load[] = [
     run: (site) => stall(site, "http", 600, post(site, "/streams/readings?timeoutMs=60000", READINGS)),
   },
   {
+    name: "200 TCP clients that each commit a transaction of 2.25 MiB",
+    run: async (site) => {
+      const value = "v".repeat(ATOMIC_BYTES_MAX / 3 - 100);
+      const commit = (client: number): string => {
+        const changes = times(3, (index) => ({ op: "put", key: `shop/${client}:${index}`, value }));
+        return lines([{ op: "atomic", checks: [], changes, timeoutMs: 60_000 }]);
+      };
+      const replies = await each(await site.crowd("tcp", 200), (socket, index) => ask(socket, commit(index)));
+      expect(replies.filter((reply) => !reply.includes('"status":"ok"') && !TRANSIENT.test(reply))).toEqual([]);
+      expect(replies.join("")).toContain('"status":"ok"');
+    },
+  },
+  {
     name: "30 TCP clients that do not read 50 answers of 1 MB",
     run: async (site) => {
       const gets = (await largeKeys(site, 50)).map((key) => ({ op: "get", key: `shop/${key}`, timeoutMs: 60_000 }));
@@ -206,8 +244,12 @@ const LEADER: readonly Load[] = [
     },
   },
   {
-    name: "500 TCP clients that send 2 MB of small requests, and read nothing",
-    run: (site) => stall(site, "tcp", 500, lines(times(80_000, () => ({ op: "ping" })))),
+    name: "500 TCP clients that each send 2 MB of small requests",
+    run: (site) => flood(site, "tcp", 500, 80_000),
+  },
+  {
+    name: "5,000 TCP clients that each send 60 KB of small requests",
+    run: (site) => flood(site, "tcp", 5_000, 2_500),
   },
   {
     name: "9,000 partial lines of 60 KB",
@@ -216,6 +258,10 @@ const LEADER: readonly Load[] = [
 ];
 
 const NODE: readonly Load[] = [
+  {
+    name: "4,000 clients of a node that each send 60 KB of small requests",
+    run: (site) => flood(site, "node", 4_000, 2_500),
+  },
   {
     name: "800 clients of a node that do not read 8 answers of 1 MB",
     run: async (site) => {
@@ -254,6 +300,17 @@ const HEALTHY: readonly Load[] = [
     },
   },
   {
+    name: "1,000 readers of GET /streams that replay 500 tiny messages",
+    run: async (site) => {
+      const stream = site.kv.stream("tiny");
+      await Promise.all(times(500, () => stream.add([])));
+      await stream.add("the last");
+      const replay = site.head("GET /streams/tiny?after=0");
+      const tails = await each(await site.crowd("http", 1_000), (socket) => ask(socket, replay, /the last|"code"/));
+      expect(tails.find((tail) => !tail.includes("the last"))).toBeUndefined();
+    },
+  },
+  {
     name: "500 readers of GET /watch that keep up",
     run: async (site) => {
       const watchers = await followers(site, 500, "/watch");
@@ -269,7 +326,7 @@ const HEALTHY: readonly Load[] = [
     run: async (site) => {
       const mget = request("MGET", ...times(20, (key) => `key:${key}`));
       const replies = await redisReplies(site, 400, mget.repeat(40));
-      expect(replies.filter((tail) => tail.includes("TRYAGAIN") || !tail.includes("+PONG")).length).toBe(0);
+      expect(replies.find((tail) => tail.includes("TRYAGAIN") || !tail.includes("+PONG"))).toBeUndefined();
     },
   },
   {
