@@ -3,6 +3,8 @@
 // The regular run kills each kind of start at a few of its system calls that change a file, and the
 // long run at all of them, also in the last release. KILLS sets their number, and KILL_AT selects
 // them with a regular expression, such as "ftruncate .*data.mdb".
+//
+// A kill of `up` costs a dozen process starts, so it leaves out the calls of `COVERED_ALONE`.
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
@@ -27,6 +29,11 @@ import { expectThreeCopies, ROOT, runtime } from "./grow/project.ts";
 
 const SEED = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 const KILL_AT = new RegExp(process.env["KILL_AT"] ?? "");
+/**
+ * The first start of a node or a coordinator alone has the same calls: those within a node's engine,
+ * and those that fill a temporary file. Node C repeats node B, and no start reads a log.
+ */
+const COVERED_ALONE = /\/table\b|log-\d|^(?!rename|link).*\.(?:new|tmp) |\/C\b|\.log /;
 const PATIENT = { timeoutMs: 60_000 };
 const LONG_TIMEOUT_MS = 4 * 3_600_000;
 const traceable = spawnSync("strace", ["-f", "-o", "/dev/null", "true"]).status === 0;
@@ -42,6 +49,8 @@ interface Run {
 interface Scenario {
   /** Kills in the regular run. */
   readonly sample: number;
+  /** The calls at which it is not killed. */
+  readonly except?: RegExp;
   /** Resolves when the first start is complete, or its process has ended. */
   first(run: Run): Promise<NodeProcess>;
   /** Starts again, and checks that it works. */
@@ -68,16 +77,21 @@ function startCoordinator({ wrapper, build }: Run, ...words: string[]): NodeProc
   return startProgram("runtime", args, folder, wrapper, build);
 }
 
-async function putAndGet(timeoutMs = PATIENT.timeoutMs): Promise<boolean> {
-  await using kv = await connect([COORDINATOR], { timeoutMs });
-  await kv.put("pear", "2");
-  return (await kv.get("pear"))?.text() === "2";
+async function putAndGet(signal?: AbortSignal): Promise<boolean> {
+  await using kv = await connect([COORDINATOR], { ...PATIENT, signal });
+  await kv.put("pear", "2", { signal });
+  return (await kv.get("pear", { signal }))?.text() === "2";
 }
 
 /** Waits until the program has ended, or has made a cluster with the other one. */
-async function joined(program: NodeProcess): Promise<NodeProcess> {
-  const works = (): Promise<boolean> => putAndGet(500).catch(() => false);
-  return await until("a cluster", async () => (program.child.signalCode || (await works()) ? program : undefined));
+async function joined(program: NodeProcess, startOther: () => NodeProcess): Promise<NodeProcess> {
+  const ending = new AbortController();
+  void program.ended.then(() => ending.abort());
+  const { signal } = ending;
+  await started(program);
+  if (program.child.signalCode === null) startOther();
+  await until("a cluster", async () => signal.aborted || (await putAndGet(signal).catch(() => undefined)));
+  return program;
 }
 
 /** The node may know a cluster that no cluster file names yet, so the coordinator has to ask it. */
@@ -85,7 +99,7 @@ async function restartBoth(): Promise<void> {
   await killNodes();
   await startNode(UNTRACED).ready;
   await startCoordinator(UNTRACED, "--create", "--join", `127.0.0.1:${nodePort}`).ready;
-  await until("a write", () => putAndGet(2_000).catch(() => undefined));
+  await until("a write", () => putAndGet().catch(() => undefined));
   expect(await putAndGet()).toBe(true);
 }
 
@@ -112,7 +126,12 @@ async function putApple(): Promise<void> {
   await kv.put("apple", "1");
 }
 
-const FIRST_UP: Scenario = { sample: 1, first: (run) => startUp(run), next: () => restartUp([]) };
+const FIRST_UP: Scenario = {
+  sample: 1,
+  except: COVERED_ALONE,
+  first: (run) => startUp(run),
+  next: () => restartUp([]),
+};
 
 const SCENARIOS: Readonly<Record<string, Scenario>> = {
   open: {
@@ -131,23 +150,18 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   },
   "a storage node": {
     sample: 1,
-    async first(run) {
-      await startCoordinator({ ...run, wrapper: [] }).ready;
-      return await joined(startNode(run));
-    },
+    first: (run) => joined(startNode(run), () => startCoordinator({ ...run, wrapper: [] })),
     next: restartBoth,
   },
   "a coordinator": {
     sample: 1,
-    async first(run) {
-      await startNode({ ...run, wrapper: [] }).ready;
-      return await joined(startCoordinator(run));
-    },
+    first: (run) => joined(startCoordinator(run), () => startNode({ ...run, wrapper: [] })),
     next: restartBoth,
   },
   "up --nodes 3": FIRST_UP,
   "up --nodes 3 on a store": {
     sample: 1,
+    except: COVERED_ALONE,
     async first(run) {
       await putApple();
       return await startUp(run, "store");
@@ -176,7 +190,7 @@ function textOf({ call, file, nth }: KillPoint): string {
 async function killAndRestart(scenario: Scenario, build: string): Promise<void> {
   const random = seededRandom(SEED);
   const points = killPoints(await traceOf(scenario, build, listingCalls), fs.realpathSync(folder))
-    .filter((point) => KILL_AT.test(textOf(point)))
+    .filter((point) => KILL_AT.test(textOf(point)) && !scenario.except?.test(textOf(point)))
     .map((point) => ({ point, order: random() }))
     .toSorted((one, other) => one.order - other.order);
   const wanted = Number(process.env["KILLS"] ?? (LONG ? Infinity : scenario.sample));
@@ -187,6 +201,7 @@ async function killAndRestart(scenario: Scenario, build: string): Promise<void> 
     if (wasKilled(trace)) kills++;
     await expect.soft(scenario.next(), `after a kill at ${textOf(point)}`).resolves.toBeUndefined();
   }
+  console.log(`killed at ${kills} of ${points.length} calls`);
   expect(kills).toBeGreaterThanOrEqual(Math.max(1, Math.min(wanted, points.length / 2)));
 }
 

@@ -47,19 +47,30 @@ export function wasKilled(trace: string): boolean {
   return /= \?$/m.test(trace);
 }
 
-/** The calls that change a file below the working directory. @param trace Of the first run */
+/**
+ * The calls that change a file below the working directory. Calls of several threads that strace
+ * cannot tell apart are one point.
+ * @param trace Of the first run
+ */
 export function killPoints(trace: string, folder: string): KillPoint[] {
   const counts = new Map<string, number>();
   const count = (key: string): number => counts.set(key, (counts.get(key) ?? 0) + 1).get(key) as number;
-  const points: KillPoint[] = [];
-  for (const [, thread, call = "", rest = ""] of trace.matchAll(/^(\d+)\s+(\w+)\((.*)$/gm)) {
+  const points = new Map<string, KillPoint>();
+  for (const { 1: thread, 2: call = "", 3: rest = "", index } of trace.matchAll(/^(\d+)\s+(\w+)\((.*)$/gm)) {
     const file = fileOf(call, rest).replace(`${folder}/`, "");
     const [onAny, onFile] = [count(`${thread} ${call}`), count(`${thread} ${call} ${file}`)];
     const isOurs = UNSTABLE.test(file) || /^[\w.][^:]*$/.test(file);
-    const changes = !rest.includes(" = -1 ") && (call !== "openat" || /O_CREAT|O_TRUNC/.test(rest));
-    if (isOurs && changes) points.push({ call, file, nth: UNSTABLE.test(file) ? onAny : onFile });
+    if (!isOurs || (call === "openat" && !/O_CREAT|O_TRUNC/.test(rest)) || hasFailed(trace.slice(index))) continue;
+    if (UNSTABLE.test(file)) points.set(`${call} #${onAny}`, { call, file, nth: onAny });
+    else points.set(`${call} ${file} #${onFile}`, { call, file, nth: onFile });
   }
-  return points;
+  return [...points.values()];
+}
+
+/** The result of a call is on a later line if another thread came in between. */
+function hasFailed(fromCall: string): boolean {
+  const thread = Number.parseInt(fromCall);
+  return new RegExp(`^${thread} .*\\) += (\\S+)`, "m").exec(fromCall)?.[1] === "-1";
 }
 
 /** Of two names, the one that strace filters by. Empty for an address that is no file. */
