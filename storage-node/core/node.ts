@@ -463,6 +463,7 @@ export class StorageNode {
     else this.#answer(peer, line.id, body, 0);
   }
 
+  /** E5: keys expire by this time, not by the clock of this machine. */
   #clusterTime(now: number): number | undefined {
     const time = (this.ownTime ?? this.#time).at(now);
     return time === undefined ? undefined : time + this.advancedMs();
