@@ -26,6 +26,7 @@ const NO_SQLITE = "SQLite has no binary (npm rebuild better-sqlite3, in HOLDFAST
 /** The least throughput that we aim for, as a multiple of a peer's. */
 const TARGETS = [
   { row: "put, 1 in flight", peer: "redis", atLeast: 1.2 },
+  { row: "get, 1 in flight", peer: "redis", atLeast: 1 },
   { row: "put, 1 in flight", peer: "sqlite", atLeast: 0.55 },
   { row: "get, 1 in flight", peer: "sqlite", atLeast: 1.3 },
   { row: "get, 64 in flight", peer: "sqlite", atLeast: 1.3 },

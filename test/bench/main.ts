@@ -151,7 +151,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
       : besideOtherPort(systems, flags.against, planOf(flags))),
 };
 
-/** What docs/performance.md shows after the puts and gets. The report is saved after each. */
+/** What follows the puts and gets. The report is saved after each, because they take long. */
 const WHOLE_RUN = [
   "leader",
   "redis-benchmark",

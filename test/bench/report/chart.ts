@@ -1,4 +1,4 @@
-// Draws the README's chart from the committed report, as SVG for light and dark pages.
+// Draws a chart from the committed report, as SVG for light and dark pages.
 //
 // After a new baseline, run `vitest run test/bench/bench.test.ts -u` to write it to docs/images/.
 import type { Report, Row } from "./figures.ts";
