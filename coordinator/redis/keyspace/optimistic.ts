@@ -12,7 +12,6 @@ import type { Reservation } from "../../../shared/net/memory-budget.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { Args } from "../arguments.ts";
 import type { ConflictQueues } from "./conflict-queues.ts";
-import { keyIn } from "./databases.ts";
 import { type DataCommand, keysIn } from "../commands/data-command.ts";
 import { WorkingSet, KeyNotLoaded } from "./working-set.ts";
 import { failedRead } from "../replies.ts";
@@ -92,7 +91,7 @@ export class RedisTransaction {
     } catch (error) {
       if (!(error instanceof KeyNotLoaded)) throw error;
     }
-    await this.load(keysIn(args, keys).map((arg) => keyIn(database, arg)));
+    await this.load(keysIn(args, keys).map((arg) => this.workingSet.keyOf(arg)));
     return run(args, this.workingSet);
   }
 
@@ -208,7 +207,7 @@ export async function runOptimistically<Result>(
   const attempt = async (reservation: Reservation): Promise<Result | null> => {
     const tx = new RedisTransaction(target, reservation);
     const result = await action(tx).finally(() => tx.check());
-    await place.giveWay(tx.workingSet.changes().keys());
+    await place.giveWay(tx.workingSet.changedKeys);
     try {
       await tx.commit(watched);
       return result;

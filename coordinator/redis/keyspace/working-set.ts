@@ -35,7 +35,7 @@ export class WorkingSet {
 
   /** @throws KeyNotLoaded. Commands read before they write, so they can safely run again */
   get(arg: Arg): Item | undefined {
-    const key = this.#keyOf(arg);
+    const key = this.keyOf(arg);
     const item = this.items.get(key);
     if (item === undefined) throw new KeyNotLoaded(`${key} was not read`);
     if (!this.#changed.has(key)) this.read.add(key);
@@ -58,7 +58,7 @@ export class WorkingSet {
 
   /** @param item Undefined, an empty collection or an expiry in the past deletes the key. */
   put(arg: Arg, item: Item | undefined): void {
-    const key = this.#keyOf(arg);
+    const key = this.keyOf(arg);
     const isGone = item === undefined || isEmpty(item.value) || remainingMs(item) <= 0;
     this.items.set(key, isGone ? null : item);
     this.#changed.add(key);
@@ -69,7 +69,8 @@ export class WorkingSet {
     this.put(arg, { ...this.get(arg), value });
   }
 
-  #keyOf(arg: Arg): string {
+  /** The cluster's key for an argument. @throws RedisError, KvError if there can be no such key */
+  keyOf(arg: Arg): string {
     const key = keyIn(this.database, arg);
     checkKey(key);
     return key;
@@ -82,6 +83,10 @@ export class WorkingSet {
       this.items.set(key, item);
       this.#changed.add(key);
     }
+  }
+
+  get changedKeys(): ReadonlySet<string> {
+    return this.#changed;
   }
 
   changes(): Items {

@@ -45,6 +45,19 @@ test("many commands on a large value do not stop the port between MULTI and EXEC
   expect(commits).toEqual([]);
 });
 
+test.each(["SUNION LONG b", "SUNION b LONG", "RENAME b LONG"])(
+  "a key that is too long aborts a transaction, wherever it stands: %s",
+  async (command) => {
+    const send = clientOf(memoryStore());
+    await send("SADD b member");
+    await send("MULTI");
+    await send("SET a 1");
+    await send(command.replace("LONG", "k".repeat(1_025)));
+    expect(await send("EXEC")).toMatch(/^-EXECABORT .*TOO_LARGE the key has 1025 bytes/);
+    expect(await send("EXISTS a")).toBe(":0");
+  },
+);
+
 test("other clients get a turn while a long transaction runs", async () => {
   const send = clientOf(memoryStore());
   await send("MULTI");
