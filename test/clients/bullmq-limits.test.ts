@@ -117,6 +117,12 @@ test("the next block of ids is reserved before an add needs it", async () => {
   expect((await add(200)).map(({ id }) => Number(id))).toEqual(Array.from({ length: 200 }, (_, at) => 401 + at));
 });
 
+test("the last job of a scheduler cannot be removed, also while it runs", async () => {
+  const { queue, take } = start("limited");
+  await queue.upsertJobScheduler("s", { every: HOUR_MS, limit: 1 });
+  await expect(queue.remove(String((await take()).id))).rejects.toThrow("belongs to a job scheduler");
+});
+
 test("the job of a scheduler whose large data is gone does not run", async () => {
   const { queue, take } = start("bereft");
   await queue.upsertJobScheduler("s", { every: HOUR_MS }, { data: "x".repeat(200 * KIB) });

@@ -77,14 +77,14 @@ async function childrenOf({ queue, id }: Node, states?: readonly string[]): Prom
 /** @returns false if the job is locked or, with `withChildren`, an unfinished descendant is */
 export async function removeJob(queue: QueueState, id: string, withChildren: boolean): Promise<boolean> {
   const node = { queue, id };
-  if (withChildren && (await hasLocked(node))) return false;
+  const isTreeLocked = withChildren && (await hasLocked(node));
   const record = await queue.get<JobRecord>(`job/${id}`);
   const children = withChildren && record?.hasChildren ? await childrenOf(node) : [];
   const removed = await queue.run(async (tx) => {
     const found = await findJob(tx, queue, id);
     if (!found) return true;
     if (await isScheduled(tx, queue, id, found.job)) throw jobError("scheduled", id, "removeJob");
-    if (await isLocked(tx, queue, id, found)) return false;
+    if (isTreeLocked || (await isLocked(tx, queue, id, found))) return false;
     await removeOne(tx, queue, id, found);
     return true;
   });
