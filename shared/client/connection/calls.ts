@@ -368,6 +368,8 @@ interface CallRequest {
 /** About as many calls as a session has in flight. Must be a power of two. */
 const RING_SIZE = 4_096;
 const RING_MASK = RING_SIZE - 1;
+/** Each connection copies it, which is far cheaper than `Array.from`. */
+const EMPTY_RING: readonly undefined[] = Array.from({ length: RING_SIZE }, () => undefined);
 
 /**
  * Calls in flight, by id. Works like a Map, but three Map lookups for each call would take 10 % of
@@ -377,7 +379,7 @@ const RING_MASK = RING_SIZE - 1;
  * when its index is needed again.
  */
 export class InFlightCalls<Item extends { readonly id: number }> {
-  readonly #ring: (Item | undefined)[] = Array.from({ length: RING_SIZE }, () => undefined);
+  readonly #ring: (Item | undefined)[] = EMPTY_RING.slice();
   readonly #slow = new Map<number, Item>();
   #size = 0;
 
