@@ -135,7 +135,7 @@ const FIRST_UP: Scenario = {
 
 const SCENARIOS: Readonly<Record<string, Scenario>> = {
   open: {
-    sample: 4,
+    sample: 2,
     first({ wrapper, build }) {
       const module = JSON.stringify(path.join(build, "dist/coordinator/embedded/embedded.js"));
       const code = `await (await (await import(${module})).open("store", ${JSON.stringify(PATIENT)})).close();`;

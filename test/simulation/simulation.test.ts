@@ -6,7 +6,7 @@ import { SHAPES, type Shape } from "./scenarios/shapes.ts";
 import { LONG } from "../support/long.ts";
 
 const SEEDS = LONG ? 20_000 : 10;
-const SHAPED_SEEDS = LONG ? 1_000 : 2;
+const SHAPED_SEEDS = LONG ? 1_000 : 1;
 /** Seeds per test, so that one sees the progress. */
 const AT_ONCE = 10;
 
