@@ -17,8 +17,8 @@ import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
 import { undisturbed } from "./undisturbed.ts";
 
-/** Turns are this much shorter than `--seconds`: an idle store must not begin a checkpoint. */
-const TURN_SHARE = 1 / 6;
+/** While the peers have their turns, the idle store must not begin a checkpoint. */
+const TURN_MS_MAX = 500;
 const WARM_SHARE = 0.1;
 const MANY = 64;
 const NO_SQLITE = "SQLite has no binary (npm rebuild better-sqlite3, in HOLDFAST_CLIENTS): its column stays empty";
@@ -39,7 +39,7 @@ type Contestant = Store & { readonly load: LoadProcess };
 type Turn = readonly (readonly [row: string, figures: RunFigures])[];
 
 export async function embedded(systems: Systems, { alone, against }: Flags, given: Plan): Promise<Partial<Report>> {
-  const plan = { ...given, measureMs: given.measureMs * TURN_SHARE };
+  const plan = { ...given, measureMs: Math.min(given.measureMs, TURN_MS_MAX) };
   await using applications = new EmbeddedApplications();
   if (against !== undefined) {
     await using others = new EmbeddedApplications(against);
