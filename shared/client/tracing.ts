@@ -16,7 +16,7 @@ export interface TracedOperation {
     readonly "db.operation.name": string;
     /** The number of checks and changes of an `atomic`, if there are several. */
     readonly "db.operation.batch.size"?: number;
-    /** The leader, if it was known when the operation began. */
+    /** The leader, if it was known when the operation began. An embedded store has none. */
     readonly "server.address"?: string;
     readonly "server.port"?: number;
   };

@@ -100,7 +100,8 @@ export class OperationRunner {
     if (!operations.hasSubscribers) return this.#run(message, limits, toResult, asked, prefix);
     // An error that is thrown at once would have no `asyncEnd`.
     const run = async (): Promise<Result> => await this.#run(message, limits, toResult, asked, prefix);
-    return operations.tracePromise(run, traced(message, this.#finder.session?.address));
+    const { store, session } = this.#finder;
+    return operations.tracePromise(run, traced(message, store ? undefined : session?.address));
   }
 
   #run<Message extends ClientMessage, Result>(

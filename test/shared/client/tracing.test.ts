@@ -4,6 +4,9 @@ import { inspect } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient, TracedOperation } from "../../../shared/client/client.ts";
+import { opened, useDataDirectories } from "../../coordinator/embedded/folders.ts";
+
+useDataDirectories();
 
 let cluster: TestCluster;
 let kv: KvClient;
@@ -73,4 +76,18 @@ test("a failed operation has its error, also if it was refused at once", async (
     await expect(closed.get("a")).rejects.toThrow("the client is closed");
   });
   expect(ended.map(({ error }) => error?.code)).toEqual(["CONDITION_FAILED", "SHUTTING_DOWN"]);
+});
+
+test("the operations of an embedded store have no server", async () => {
+  const store = await opened();
+  const { ended } = await follow(
+    ({ key }) => key === "embedded",
+    async () => {
+      await store.put("embedded", "1");
+      expect((await store.get("embedded"))?.text()).toBe("1");
+    },
+  );
+  expect(ended.map(({ attributes }) => attributes)).toEqual(
+    ["put", "get"].map((name) => ({ "db.system.name": "holdfast", "db.operation.name": name })),
+  );
 });
