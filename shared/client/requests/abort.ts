@@ -1,21 +1,36 @@
 // Fans out an AbortSignal to many operations through a single listener. Node.js warns of a memory
 // leak above ten listeners, and is slow to remove one of many.
+//
+// The listener goes with the last operation, because Node.js keeps a signal of `AbortSignal.any`
+// in memory for as long as it has one.
 
-const callbacks = new WeakMap<AbortSignal, Set<() => void>>();
+interface Subscribers {
+  readonly callbacks: Set<() => void>;
+  readonly listener: () => void;
+}
+
+const subscribed = new WeakMap<AbortSignal, Subscribers>();
 
 /** Calls back once when the signal aborts. Returns a function that unsubscribes. */
 export function onAbort(signal: AbortSignal, callback: () => void): () => void {
-  const known = callbacks.get(signal);
-  const all = known ?? new Set();
-  const abort = (): void => {
-    callbacks.delete(signal);
-    for (const call of all) call();
-  };
-  if (known === undefined) {
-    callbacks.set(signal, all);
-    signal.addEventListener("abort", abort, { once: true });
-  }
+  const { callbacks, listener } = subscribed.get(signal) ?? listenTo(signal);
   const entry = (): void => callback(); // the same callback may be registered twice
-  all.add(entry);
-  return () => void all.delete(entry);
+  callbacks.add(entry);
+  return () => {
+    if (!callbacks.delete(entry) || callbacks.size > 0) return;
+    subscribed.delete(signal);
+    signal.removeEventListener("abort", listener);
+  };
+}
+
+function listenTo(signal: AbortSignal): Subscribers {
+  const callbacks = new Set<() => void>();
+  const listener = (): void => {
+    subscribed.delete(signal);
+    for (const call of callbacks) call();
+  };
+  const subscribers = { callbacks, listener };
+  subscribed.set(signal, subscribers);
+  signal.addEventListener("abort", listener, { once: true });
+  return subscribers;
 }
