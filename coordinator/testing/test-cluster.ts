@@ -199,8 +199,13 @@ export class TestCluster implements AsyncDisposable {
 
   async #change(change: TopologyChange): Promise<void> {
     const address = this.addresses[0] ?? "";
-    await using session = await openSession(address, { timeoutMs: ADD_TIMEOUT_MS });
-    await session.call(change);
+    const session = await openSession(address, { timeoutMs: ADD_TIMEOUT_MS });
+    // Not `await using`: on Node.js 20, the VM of a test runner may lack its symbol.
+    try {
+      await session.call(change);
+    } finally {
+      await session.close();
+    }
   }
 }
 

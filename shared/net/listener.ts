@@ -80,7 +80,7 @@ async function openPort(
   const server = serve(tls, (socket) => acceptor.accept(socket));
   // Connections in their handshake are not counted by the acceptor.
   if (tls) server.maxConnections = limit.connectionsMax + limit.handshakesMax;
-  return { ...(await opened(server, options)), stop: () => void server.close() };
+  return { ...(await opened(server, options, { exclusive: true })), stop: () => void server.close() };
 }
 
 interface Limit {
@@ -181,12 +181,18 @@ class Acceptor {
 
 /**
  * Makes a server listen, and returns where.
+ * @param sharing Workers of `node:cluster` share a port unless it is `exclusive`, which it must be
+ * if they would serve different data.
  * @throws Error with advice if the port is not available
  */
-export async function opened(server: Server, { host, port }: Address): Promise<Address> {
+export async function opened(
+  server: Server,
+  { host, port }: Address,
+  sharing: { readonly exclusive?: boolean } = {},
+): Promise<Address> {
   await checkUnused({ host, port });
-  await once(server.listen({ host, port, backlog: BACKLOG }), "listening").catch((error: NodeJS.ErrnoException) =>
-    Promise.reject(listenError(error, { host, port })),
+  await once(server.listen({ host, port, backlog: BACKLOG, ...sharing }), "listening").catch(
+    (error: NodeJS.ErrnoException) => Promise.reject(listenError(error, { host, port })),
   );
   // One accept has failed, perhaps for want of file descriptors. The next one may work.
   server.on("error", () => {});

@@ -14,7 +14,8 @@ export function parsedBytes(json: unknown): number {
   for (const parts = [json]; parts.length > 0;) {
     const part = parts.pop();
     bytes += FIELD_BYTES;
-    if (typeof part === "string" || part instanceof Uint8Array) bytes += part.length;
+    if (typeof part === "string") bytes += part.length;
+    else if (ArrayBuffer.isView(part)) bytes += part.byteLength;
     else if (typeof part === "object" && part !== null && !counted.has(part)) {
       if (Array.isArray(part)) counted.add(part);
       bytes += OBJECT_BYTES;

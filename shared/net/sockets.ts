@@ -3,7 +3,7 @@
 // TLS is mutual: both sides need a certificate from the cluster's own CA. The connecting side also
 // verifies the host name.
 
-import { connect, createServer, isIP, type Server, type Socket } from "node:net";
+import { connect, createServer, isIP, type Server, Socket } from "node:net";
 import {
   connect as connectTls,
   type ConnectionOptions,
@@ -134,9 +134,18 @@ export function dial(address: Address, tls: TlsMaterial | undefined): Dialled {
     socket.emit("data", readBuffer.subarray(0, length));
     return true; // keep reading
   };
-  const plain = { ...address, allowHalfOpen: true, lookup: lookupHost, onread: { buffer: readBuffer, callback } };
+  const reading = isIntercepted() ? {} : { onread: { buffer: readBuffer, callback } };
+  const plain = { ...address, allowHalfOpen: true, lookup: lookupHost, ...reading };
   const socket = tls ? connectTls({ ...plain, ...tlsClientOptions(tls, address.host) }) : connect(plain);
   return { socket, ready: tls ? "secureConnect" : "connect" };
+}
+
+/**
+ * Libraries that mock HTTP, such as nock, replace Node's `connect`, which has no name. Their sockets
+ * do not support `onread`.
+ */
+function isIntercepted(): boolean {
+  return Socket.prototype.connect.name !== "";
 }
 
 /**

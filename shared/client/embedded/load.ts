@@ -24,12 +24,22 @@ const ADVICE =
 
 export function attachAfter(load: (options: OpenOptions) => Promise<Stores>): Attach {
   return async (directory, options) => {
+    const meant = absolute(directory);
     const { attach } = await load(options).catch((error: Error) => {
       const [cause] = error.message.split("\n");
       throw new KvError("STORE_FAILED", `the store cannot be loaded: ${cause}. ${ADVICE}`);
     });
-    return await attach(directory, options);
+    // The working directory may have changed meanwhile. Otherwise errors name the path as given.
+    return await attach(absolute(directory) === meant ? directory : meant, options);
   };
+}
+
+function absolute(directory: string): string {
+  try {
+    return path.resolve(directory);
+  } catch {
+    return directory; // the working directory was deleted, which `attach` reports
+  }
 }
 
 /** With Node's own loader, past any bundler or sandbox. Undefined if no package is there. */

@@ -79,7 +79,7 @@ export class LargeReads {
 /** Null if there is none. */
 function valueIn({ version, value, bytesBehind }: Answer): WireValue | null {
   if (isZero(version)) return null;
-  return bytesBehind instanceof Uint8Array ? new RawValue(bytesBehind, false) : (bytesBehind ?? value);
+  return typeof bytesBehind === "object" ? new RawValue(bytesBehind, false) : (bytesBehind ?? value);
 }
 
 function lifetimeIn({ expiresAt = 0, time }: Partial<Answer>): Pick<FoundValue, "expiresAt" | "ttlMs"> {

@@ -18,7 +18,7 @@ import { constants, statSync } from "node:fs";
 import { mkdir, open as openFile, rm, writeFile } from "node:fs/promises";
 import { totalmem } from "node:os";
 import { join } from "node:path";
-import { type Database, open, type RootDatabase } from "lmdb";
+import { asBinary, type Database, open, type RootDatabase } from "lmdb";
 import { KEY_BYTES_MAX, SLOTS } from "../../../shared/limits.ts";
 import type { StoredRecord, Version } from "../../../shared/model/record.ts";
 import { isTimeoutFaked, withRealTimers } from "../../../shared/process/library-timers.ts";
@@ -449,19 +449,22 @@ export class Table {
     const metaBytes = meta && encodeMeta(meta);
     const write = (): void => {
       const owned = new IgnoredRejections();
+      // Without `asBinary`, lmdb-js tests `instanceof Uint8Array`, which no Buffer is under jsdom.
+      const put = (database: Database<unknown, Buffer>, key: Buffer, value: Buffer): void =>
+        owned.take(database.put(key, asBinary(value)));
       for (const { key, value, oldRemovableFrom: before } of changes) {
         const after = value ? removableFrom(value) : NEVER;
         // LMDB merges nearly empty pages after a removal, but not after a value became shorter. So
         // a tombstone removes the old value first.
         if (!value || after === AT_ANY_TIME) owned.take(this.#registers.remove(key));
-        if (value) owned.take(this.#registers.put(key, value));
+        if (value) put(this.#registers, key, value);
         if (before === after) continue;
         if (before !== NEVER) owned.take(this.#removable.remove(indexKey(key, before)));
-        if (after !== NEVER) owned.take(this.#removable.put(indexKey(key, after), NOTHING));
+        if (after !== NEVER) put(this.#removable, indexKey(key, after), NOTHING);
       }
-      for (const key of tombstones) owned.take(this.#removable.put(indexKey(key, AT_ANY_TIME), NOTHING));
-      for (const [slot, summary] of summaries) owned.take(this.#meta.put(summaryKey(slot), encodeSummary(summary)));
-      if (metaBytes) owned.take(this.#meta.put(META_KEY, metaBytes));
+      for (const key of tombstones) put(this.#removable, indexKey(key, AT_ANY_TIME), NOTHING);
+      for (const [slot, summary] of summaries) put(this.#meta, summaryKey(slot), encodeSummary(summary));
+      if (metaBytes) put(this.#meta, META_KEY, metaBytes);
     };
     const operations = changes.length + tombstones.length + summaries.length + 1;
     let bytes = operations * ENTRY_BYTES + (metaBytes?.length ?? 0);
