@@ -93,3 +93,57 @@ test("four busy writers take turns, at half the rate of one or more", async () =
   expect(Math.max(...adds)).toBeLessThan(100);
   for (const own of four) expect(own.length).toBeGreaterThan(adds.length / 8);
 });
+
+/** Whether a distant client's commit to `count` streams ends while each has a busy writer. */
+function endsBesideBusyWriters(count: number, delayMs: number): Promise<unknown> {
+  const cluster = new ScriptedCluster(1, new Set(), { readCache: true });
+  const { timers } = cluster.world;
+  return withClient(cluster, async () => {
+    await using far = clientOf(cluster, "far");
+    await using near = clientOf(cluster, "near");
+    const names = Array.from({ length: count }, (_, index) => `${STREAM} ${index}`);
+    await far.get("connected");
+    cluster.delay(delayMs, ({ to }) => to === "far");
+    const commit = names.reduce((atomic, name) => atomic.add(far.stream(name), "far"), far.atomic());
+    const endMs = timers.now + 60 * delayMs;
+    let hasEnded = false;
+    const isBusy = (): boolean => !hasEnded && timers.now < endMs;
+    const writers = names.map(async (name) => {
+      while (isBusy()) await Promise.all([near.stream(name).add("near"), sleep(delayMs / 2)]);
+    });
+    await commit.commit();
+    const isInTime = isBusy();
+    hasEnded = true;
+    await Promise.all(writers);
+    return isInTime;
+  });
+}
+
+test.each([
+  { what: "to many streams", count: 8, delayMs: 50 },
+  { what: "that takes longer than a lock lasts", count: 1, delayMs: 700 },
+  { what: "to two streams that takes longer than a lock lasts", count: 2, delayMs: 700 },
+])("busy writers do not starve a commit $what", async ({ count, delayMs }) => {
+  expect(await endsBesideBusyWriters(count, delayMs)).toBe(true);
+});
+
+test("commits to overlapping streams never wait for a lock to expire", async () => {
+  const cluster = new ScriptedCluster(1, new Set(), { readCache: true });
+  const { timers, network, disks } = cluster.world;
+  network.faults.delayMsMax = 0.4;
+  disks.syncMsMax = 3;
+  const write = async (names: string): Promise<number> => {
+    await using kv = clientOf(cluster, `writer ${names}`);
+    let longestMs = 0;
+    for (let round = 0; round < 10; round++) {
+      const startMs = timers.now;
+      await Array.from(names)
+        .reduce((atomic, name) => atomic.add(kv.stream(name), round), kv.atomic())
+        .commit();
+      longestMs = Math.max(longestMs, timers.now - startMs);
+    }
+    return longestMs;
+  };
+  const longest = await withClient(cluster, () => Promise.all(["ab", "ba", "bc", "ca", "cba", "c"].map(write)));
+  expect(Math.max(...(longest as number[]))).toBeLessThan(1_000);
+});

@@ -3,7 +3,7 @@
 // It is an optimistic transaction on the head: the messages get the ids after it, and the commit
 // checks its version. Two things go beyond `kv.transaction`:
 //
-// - Contention never fails it. After a conflict it takes the stream's lock, a key that every other
+// - Contention never fails it. After a conflict it takes each stream's lock, a key that every other
 //   commit checks for absence. The writer that this displaces pauses, so busy writers take turns.
 // - An unknown outcome is resolved. A write to the head fences the lost commit off, and the first
 //   message then shows whether it had committed.
@@ -36,6 +36,8 @@ import { lastStoredId, readChunks, type StreamStore } from "./store.ts";
 const YIELD_MS = 40;
 /** How long the other writers wait if the one with the lock dies. */
 const LOCK_MS = 1_000;
+/** The same for a commit that is so slow that its locks keep expiring. */
+const SLOW_LOCK_MS_MAX = 32 * LOCK_MS;
 /** What is left of a lock after the clocks were set back, at most. */
 const LOCK_MS_MAX = 60 * LOCK_MS;
 const COMMIT_ID = /^[\w-]{16}$/;
@@ -96,12 +98,13 @@ export class StreamCommit {
   readonly #locks = new Set<string>();
   /** The heads that the cache had. Only the first run uses them. */
   readonly #cached = new Map<string, Head>();
-  /** The stream whose lock the next run takes. */
-  #contended: string | undefined;
+  /** Whether the next run takes the locks. */
+  #isContended = false;
+  #lockMs = LOCK_MS;
   /** Since when its requests end without a result, as in a failover. */
   #interruptedAtMs: number | undefined;
 
-  /** @param streams Every addition has a message for each of them. */
+  /** @param streams Sorted. Every addition has a message for each of them. */
   constructor(
     store: StreamStore,
     cache: StreamHeadCache,
@@ -158,7 +161,7 @@ export class StreamCommit {
   }
 
   async #prepare(): Promise<Heads> {
-    if (this.#contended !== undefined) await this.#takeLock(this.#contended);
+    if (this.#isContended) await this.#takeLocks();
     return await this.#readHeads();
   }
 
@@ -173,7 +176,7 @@ export class StreamCommit {
     this.#interruptedAtMs = undefined;
     const wasCached = this.#cached.has(stream);
     if (wasCached && key === headKey(stream)) return; // a stale cache is no contention
-    this.#contended = stream;
+    this.#isContended = true;
     // The head is checked before the lock. So if it was cached, this client has had the last turn.
     await sleep(wasCached ? YIELD_MS : Math.random() * Math.min(YIELD_MS, monotonicMs() - startedAtMs));
   }
@@ -188,16 +191,29 @@ export class StreamCommit {
     this.#interruptedAtMs ??= monotonicMs();
     if (monotonicMs() - this.#interruptedAtMs >= this.#options.timeoutMs)
       throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });
-    this.#contended = undefined;
+    this.#isContended = false;
     await sleep(RETRY_MS);
   }
 
-  /** S2. @throws KvError CONDITION_FAILED if another writer has the lock, BAD_REQUEST */
-  async #takeLock(stream: string): Promise<void> {
-    const key = lockKey(stream);
-    if (this.#locks.delete(key)) await this.#store.client.delete(key, this.#options); // it may have expired
+  /**
+   * S2: all writers take them in one order, so two cannot wait for each other.
+   * @throws KvError CONDITION_FAILED if another writer has one, BAD_REQUEST
+   */
+  async #takeLocks(): Promise<void> {
+    if (this.#locks.size === this.#streams.length) {
+      // It has lost a commit with all of them, so one has expired.
+      this.#lockMs = Math.min(2 * this.#lockMs, SLOW_LOCK_MS_MAX);
+      const expired = [...this.#locks];
+      this.#locks.clear();
+      await Promise.all(expired.map((key) => this.#store.client.delete(key, this.#options)));
+    }
+    for (const key of this.#streams.map(lockKey)) if (!this.#locks.has(key)) await this.#takeLock(key);
+  }
+
+  async #takeLock(key: string): Promise<void> {
     const { client } = this.#store;
-    const { error } = await attempt(client.put(key, this.#id, { ...this.#options, ifAbsent: true, ttlMs: LOCK_MS }));
+    const options = { ...this.#options, ifAbsent: true, ttlMs: this.#lockMs };
+    const { error } = await attempt(client.put(key, this.#id, options));
     if (!error) return void this.#locks.add(key);
     const holder = await client.get(key, this.#options);
     if (!holder || isLock(holder)) throw new KvError(error.code, error.message, { key });
@@ -247,8 +263,7 @@ export class StreamCommit {
       const own = messages.filter((message) => message.stream === stream);
       changes.push(...encodeChunks(commitInSeries(this.#id, series), id, own, this.#store.valueBytesMax()));
       checks.push({ key: headKey(stream), version });
-      // A commit with one lock ignores all others. Two that each had one would block each other.
-      if (this.#locks.size === 0) checks.push({ key: lockKey(stream), version: null });
+      if (!this.#locks.has(lockKey(stream))) checks.push({ key: lockKey(stream), version: null });
       changes.push({ op: "put", key: headKey(stream), value: String(lastIds.get(stream)) });
     }
     for (const key of this.#locks) changes.push({ op: "delete", key });

@@ -280,7 +280,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
   "shared/client/streams/commit.ts": [
     ["S1", "this.#store.commit(<<request>>,", "{ ...request, checks: [] }"],
-    ["S2", "this.#takeLock(this.#contended)", "undefined"],
+    ["S2", "await <<this.#takeLocks()>>", "undefined"],
     ["S3", "if (await this.#fence(", "return undefined;"],
     ["S3-fence", "this.#fence(stream, head)", "false"],
   ],
