@@ -9,8 +9,9 @@ import type { Entry } from "../../../shared/client/client.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { type Args, parseDouble } from "../arguments.ts";
 import type { BlockedClients, Waiter } from "../blocked-clients.ts";
-import { type DataCommand, FIRST_TWO } from "./data-command.ts";
+import { type BlocksOn, type DataCommand, FIRST_TWO } from "./data-command.ts";
 import type { RedisTransaction, Target } from "../keyspace/optimistic.ts";
+import { type Item, type Type, typeOf } from "../keyspace/values.ts";
 import type { WriteBatcher } from "../keyspace/write-batcher.ts";
 import { failedRead } from "../replies.ts";
 import { doubleText, isFailure, NULL_ARRAY, RedisError, type Reply } from "../resp.ts";
@@ -22,8 +23,8 @@ const AFTER_FAILOVER_MS = 1_000;
 type Double = Extract<Reply, { readonly double: number }>;
 
 /** @param run Gets all arguments but the last one, which is the timeout. */
-export function blocking(arity: number, blocksOn: "any" | "first", run: DataCommand["run"]): DataCommand {
-  const keys = blocksOn === "any" ? ([1, -2, 1] as const) : FIRST_TWO;
+export function blocking(arity: number, blocksOn: BlocksOn, run: DataCommand["run"]): DataCommand {
+  const keys = blocksOn.keys === "any" ? ([1, -2, 1] as const) : FIRST_TWO;
   return {
     arity,
     keys,
@@ -83,8 +84,9 @@ export interface Pop {
   readonly keys: readonly string[];
   /** The first of `keys`: those that it takes an item from. */
   readonly sources: readonly string[];
-  /** Returns nil if there is no item. */
-  readonly attempt: Change;
+  readonly type: Type;
+  /** Its change returns nil if there is no item. */
+  readonly attempt: (args: Args) => Change;
 }
 
 /**
@@ -94,7 +96,7 @@ export interface Pop {
 export async function block(pop: Pop, client: Client): Promise<Reply> {
   const untilMs = monotonicMs() + parseTimeoutMs(pop.args);
   const { blocked, app } = client.port;
-  const keys = pop.sources.map((key) => (app?.hiddenPrefix ?? "") + key);
+  const keys = pop.sources.map((key) => `${pop.type} ${app?.hiddenPrefix ?? ""}${key}`);
   if (app) app.totals.blocked++;
   try {
     return await blocked.during(keys, (waiter) => waitForItem(pop, client, waiter, untilMs));
@@ -109,19 +111,26 @@ async function waitForItem(pop: Pop, client: Client, waiter: Waiter, untilMs: nu
   const hasFailedOver = (): boolean => port.leaderSession() !== leader;
   /** Set if the last attempt has left an item to this earlier client. There may be enough for both. */
   let ahead: Waiter | undefined;
+  /** As in Redis, a value of another type is only an error before the client blocks. */
+  let isBlocked = false;
   const inTurn: Change = async (tx) => {
     await tx.load(pop.keys);
-    const source = pop.sources.findIndex((key) => tx.workingSet.items.get(key) !== null);
-    ahead = source < 0 ? undefined : waiter.aheadAt(source, tx);
-    if (ahead !== undefined) return NULL_ARRAY;
-    if (source >= 0) waiter.servedIn = tx;
-    return await pop.attempt(tx);
+    const items = pop.sources.map((key) => tx.workingSet.items.get(key));
+    const fits = (item: Item | null | undefined): boolean => !!item && typeOf(item.value) === pop.type;
+    const source = items.findIndex((item) => (isBlocked ? fits(item) : item !== null));
+    const canPop = fits(items[source]);
+    ahead = canPop ? waiter.aheadAt(source, tx) : undefined;
+    if (ahead !== undefined || (isBlocked && !canPop)) return NULL_ARRAY;
+    if (canPop) waiter.servedIn = tx;
+    const args = pop.args.filter((_arg, index) => index >= source || !items[index]);
+    return await pop.attempt(args)(tx);
   };
   const attempt = async (): Promise<Reply> => {
     const popped = await port.changes.submit(inTurn, pop.keys, client.target);
     return hasFailedOver() ? await putBack(pop.name, popped, client) : popped;
   };
   let reply = await attempt();
+  isBlocked = true;
   while (isNil(reply) && (ahead !== undefined || monotonicMs() < untilMs) && !client.isDisconnected()) {
     const turn = ahead === undefined ? [] : [ahead.left.then(() => true)];
     ahead = undefined;

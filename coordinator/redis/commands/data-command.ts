@@ -1,6 +1,7 @@
 // The shape of a data command: one that needs nothing but its keys, such as GET or ZADD. It runs
 // the same way for a client, within EXEC and in a Lua script.
 import type { Args } from "../arguments.ts";
+import type { Type } from "../keyspace/values.ts";
 import type { WorkingSet } from "../keyspace/working-set.ts";
 import type { Reply } from "../resp.ts";
 
@@ -27,6 +28,12 @@ export function countedKeys(at = 0) {
   return (args: Args): Args => args.slice(at + 1, at + 1 + Math.max(0, Number(args[at]) || 0));
 }
 
+/** What a command waits for: a collection of a type, in any of its keys or in the first. */
+export interface BlocksOn {
+  readonly type: Type;
+  readonly keys: "any" | "first";
+}
+
 export interface DataCommand {
   /** As in Redis: includes the command name, and is negative for a minimum. */
   readonly arity: number;
@@ -34,8 +41,8 @@ export interface DataCommand {
   readonly keys?: KeySpec;
   /** Changes keys, so the read token is not enough. */
   readonly writes?: boolean;
-  /** A blocking command: it waits for any of its keys, or for the first (blocking.ts). */
-  readonly blocksOn?: "any" | "first";
+  /** Set for a blocking command (blocking.ts). */
+  readonly blocksOn?: BlocksOn;
   /** @throws RedisError, and has then changed nothing */
   readonly run: (args: Args, data: WorkingSet) => Reply;
 }

@@ -37,17 +37,20 @@ function forClients(name: string, command: DataCommand): Command {
     (args: Args, { database }: RedisSession): Change =>
     async (tx) =>
       await tx.run(command, args, database);
-  const runBlocking: Command["run"] = (args, session) => {
-    const [attempt, names] = [changeOf(args, session), namesOf(args, session)];
-    const sources = blocksOn === "first" ? names.slice(0, 1) : names;
-    return block({ name, args, keys: names, sources, attempt }, session);
-  };
+  const runBlocking: Command["run"] | undefined =
+    blocksOn &&
+    ((args, session) => {
+      const names = namesOf(args, session);
+      const sources = blocksOn.keys === "first" ? names.slice(0, 1) : names;
+      const attempt = (some: Args): Change => changeOf(some, session);
+      return block({ name, args, keys: names, sources, type: blocksOn.type, attempt }, session);
+    });
   return {
     ...command,
     keys,
     excludes: (args) =>
       blocksOn || (hasFastPath(args) && isLong(args)) ? "all" : writes && !hasFastPath(args) && "keys",
-    ...(blocksOn && { runBlocking }),
+    ...(runBlocking && { runBlocking }),
     run: (args, session, tx) => {
       if (tx === undefined && fastPath !== undefined && hasFastPath(args)) return fastPath.run(args, session);
       const { port, level, target } = session;

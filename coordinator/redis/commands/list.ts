@@ -17,16 +17,16 @@ export const LIST_COMMANDS: DataCommands = {
   rpushx: { arity: -3, writes: true, run: push("right", true) },
   lpop: { arity: -2, writes: true, run: pop("left") },
   rpop: { arity: -2, writes: true, run: pop("right") },
-  blpop: blocking(-3, "any", popAny(pop("left"))),
-  brpop: blocking(-3, "any", popAny(pop("right"))),
+  blpop: blocking(-3, { type: "list", keys: "any" }, popAny(pop("left"))),
+  brpop: blocking(-3, { type: "list", keys: "any" }, popAny(pop("right"))),
   lset: { arity: 4, writes: true, run: lset },
   linsert: { arity: 5, writes: true, run: linsert },
   lrem: { arity: 4, writes: true, run: lrem },
   ltrim: { arity: 4, writes: true, run: ltrim },
   lmove: { arity: 5, keys: FIRST_TWO, writes: true, run: (args, data) => move(args, args.slice(2), data) },
   rpoplpush: { arity: 3, keys: FIRST_TWO, writes: true, run: (keys, data) => move(keys, ["right", "left"], data) },
-  blmove: blocking(6, "first", (args, data) => move(args, args.slice(2), data)),
-  brpoplpush: blocking(4, "first", (keys, data) => move(keys, ["right", "left"], data)),
+  blmove: blocking(6, { type: "list", keys: "first" }, (args, data) => move(args, args.slice(2), data)),
+  brpoplpush: blocking(4, { type: "list", keys: "first" }, (keys, data) => move(keys, ["right", "left"], data)),
 };
 
 type Side = "left" | "right";

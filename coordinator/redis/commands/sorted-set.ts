@@ -28,8 +28,8 @@ export const SORTED_SET_COMMANDS: DataCommands = {
   zremrangebyscore: { arity: 4, writes: true, run: removeRange("score") },
   zpopmin: { arity: -2, writes: true, run: pop("asc") },
   zpopmax: { arity: -2, writes: true, run: pop("desc") },
-  bzpopmin: blocking(-3, "any", popAny(pop("asc"))),
-  bzpopmax: blocking(-3, "any", popAny(pop("desc"))),
+  bzpopmin: blocking(-3, { type: "zset", keys: "any" }, popAny(pop("asc"))),
+  bzpopmax: blocking(-3, { type: "zset", keys: "any" }, popAny(pop("desc"))),
 };
 
 type Entry = readonly [member: string, score: number];

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
+import { WRONG_TYPE } from "../../../../coordinator/redis/keyspace/working-set.ts";
 import { NULL_ARRAY, type Reply } from "../../../../coordinator/redis/resp.ts";
 import { RedisServer } from "../../../../coordinator/redis/server.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
@@ -67,6 +68,29 @@ test.each([...pairsOf(LIST_POPS, "RPUSH queue"), ...pairsOf(SET_POPS, "ZADD queu
     expect([await waiting].flat()).toContain("token");
   },
 );
+
+test.each([
+  ...LIST_POPS.flatMap((list) => SET_POPS.map((set) => [list, "RPUSH queue", set, "ZADD queue 1"])),
+  ...SET_POPS.map((set) => [set, "ZADD queue 1", "BLPOP queue", "RPUSH queue"]),
+])("a blocked %s outlasts a value of another type, which a later client gets", async (pop, push, other, otherPush) => {
+  const send = clientsOf();
+  const waiting = send(`${pop} 0`);
+  expect(await send(`${pop} 0.001`)).toBe(NULL_ARRAY);
+  await send(`${otherPush} first`);
+  expect(await send(`${pop} 0`)).toEqual({ error: WRONG_TYPE });
+  expect([await send(`${other} 0`)].flat()).toContain("first");
+  await send(`${push} second`);
+  expect([await waiting].flat()).toContain("second");
+});
+
+test("a blocked client is served from its second key while the first has another type", async () => {
+  const send = clientsOf();
+  const waiting = send("BLPOP high low 0");
+  expect(await send("BLPOP high low 0.001")).toBe(NULL_ARRAY);
+  await send("SET high text");
+  await send("RPUSH low item");
+  expect(await waiting).toEqual(["low", "item"]);
+});
 
 test("later clients get the remaining items in order, even if their timeout is shorter than a poll", async () => {
   const send = clientsOf();
