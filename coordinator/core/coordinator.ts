@@ -58,6 +58,8 @@ export type CoordinatorEvent =
   | { readonly type: "tick" }
   /** Hand over to a standby, if there is one. The effect `retired` follows. */
   | { readonly type: "retire" }
+  /** Refuse further operations on keys. The effect `drained` follows the last write's answer. */
+  | { readonly type: "drain" }
   /** Delete expired keys now. The effect `swept` follows. */
   | { readonly type: "sweep" }
   /** Precedes the lines of a client. Without it, the client is an admin. */
@@ -91,7 +93,7 @@ export type CoordinatorEffect =
   /** `create`: the file must not exist yet (C0). */
   | { readonly type: "saveCluster"; readonly file: ClusterFile; readonly create: boolean }
   | ({ readonly type: "role" } & RoleChange)
-  | { readonly type: "retired" | "swept" }
+  | { readonly type: "retired" | "drained" | "swept" }
   | { readonly type: "notice"; readonly about: NoticeSubject; readonly text: string }
   /** For the log: a client's message made the parser throw. */
   | { readonly type: "fault"; readonly text: string };
@@ -264,6 +266,9 @@ export class Coordinator {
       case "retire":
         run(this.#retire());
         return;
+      case "drain":
+        run(this.#drain());
+        return;
       case "sweep":
         run(this.#sweep());
         return;
@@ -424,6 +429,11 @@ export class Coordinator {
   *#retire(): Coroutine<void> {
     if (this.#leader?.active === true) yield* this.#leader.retire();
     this.#effects.push({ type: "retired" });
+  }
+
+  *#drain(): Coroutine<void> {
+    yield* this.#router.drain();
+    this.#effects.push({ type: "drained" });
   }
 
   *#sweep(): Coroutine<void> {

@@ -1,7 +1,8 @@
 // Lets a store that closes wait for its followers, so that the last writes are in the backup.
 //
-// What was sent is not yet stored. So it waits until `status` has each connected follower up to
-// date, which only the follower's own acknowledgement can bring about (W8).
+// First the writes through its ports have to end, or there would be no last one. And what was sent
+// is not yet stored. So it then waits until `status` has each connected follower up to date, which
+// only the follower's own acknowledgement can bring about (W8).
 
 import { FOLLOWERS_WAIT_MS } from "../../shared/limits.ts";
 import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
@@ -20,7 +21,7 @@ export function followersCaughtUp(leader: CoordinatorServer): Promise<void> {
         poll = setTimeout(ask, POLL_MS);
       else end();
     });
-    ask();
+    void leader.drain().then(ask);
 
     function ask(): void {
       if (!client.send({ id: 1, op: "status" })) end();

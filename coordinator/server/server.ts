@@ -126,6 +126,7 @@ export class CoordinatorServer {
   #wakeAt = Number.POSITIVE_INFINITY;
   #resolveRoleDecided: () => void = () => {};
   #onHandedOver: () => void = () => {};
+  #onDrained: () => void = () => {};
   readonly #onSwept: (() => void)[] = [];
   /** Resolves when the coordinator has its first role: leader, standby, new or waiting. */
   readonly roleDecided = new Promise<void>((resolve) => (this.#resolveRoleDecided = resolve));
@@ -258,6 +259,15 @@ export class CoordinatorServer {
     this.#etcd?.close();
     await this.#listener?.close();
     await this.#files?.close();
+  }
+
+  /**
+   * Refuses further operations on keys, and resolves when the open writes have ended. Stays pending
+   * if it stops meanwhile.
+   */
+  drain(): Promise<void> {
+    this.#enqueue({ type: "drain" });
+    return new Promise((resolve) => (this.#onDrained = resolve));
   }
 
   /** Deletes the keys that have expired, if it leads. Stays pending if it stops meanwhile. */
@@ -408,6 +418,8 @@ export class CoordinatorServer {
       case "retired":
         this.#onHandedOver();
         return;
+      case "drained":
+        return this.#onDrained();
       case "swept":
         return this.#onSwept.shift()?.();
       case "notice":

@@ -69,6 +69,10 @@ export class DataRequests {
   readonly metrics: Metrics;
   /** Size of the values that are being written. */
   writeBytes = 0;
+  /** Writes and transactions that have no answer yet. */
+  openWrites = 0;
+  /** Refuses all further requests. */
+  isDraining = false;
 
   constructor(host: DataRequestsHost) {
     this.#host = host;
@@ -82,6 +86,7 @@ export class DataRequests {
         checkRequest(grant, request);
         scopeOperationId(grant, request);
       }
+      if (this.isDraining) throw new KvError("SHUTTING_DOWN", "the store is closing; nothing was done");
       const leader = this.#host.leader();
       this.metrics.arrived(request, this.#host.timers.now);
       if (request.op === "atomic") return this.#atomic(leader, line, request);
@@ -132,6 +137,7 @@ export class DataRequests {
   readonly #atomicDone = (outcome: WriteOutcome, operation: AtomicOperation, timing?: Timing): void => {
     const { client, id, bytes, slots } = operation;
     this.writeBytes -= bytes;
+    this.openWrites--;
     const [key = ""] = slots.keys();
     this.#count("atomic", { key, ...operation }, outcome, timing);
     if (outcome.type === "error") this.#host.refuse(client, id, outcome.error);
@@ -179,11 +185,13 @@ export class DataRequests {
       throw new KvError("OVERLOADED", `${limit} are already being written; nothing was done: send less at a time`);
     }
     this.writeBytes += bytes;
+    this.openWrites++;
   }
 
   readonly #writeDone = (outcome: WriteOutcome, operation: WriteOperation, timing?: Timing): void => {
     const { client, id, bytes } = operation;
     this.writeBytes -= bytes;
+    this.openWrites--;
     this.#count(operation.op, operation, outcome, timing);
     if (outcome.type === "error") return this.#host.refuse(client, id, outcome.error);
     const { version, replicas, answer } = outcome;

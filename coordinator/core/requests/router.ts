@@ -13,7 +13,7 @@
 
 import { type AppTable, isPrintable } from "../../../shared/model/applications.ts";
 import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
-import { type Coroutine, type Future, run } from "../coroutine.ts";
+import { type Coroutine, type Future, run, sleep, wait } from "../coroutine.ts";
 import { errorAnswer, faultText, KvError, parserRefusal } from "../../../shared/errors.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
 import { checkRequest, idScope } from "../../../shared/protocol/boundary.ts";
@@ -65,6 +65,8 @@ export interface RouterHost extends TopologyRequestsHost, ApplicationRequestsHos
   /** Logs a bug of ours: a request made its parser throw an unexpected error. */
   readonly fault: (text: string) => void;
 }
+
+const DRAIN_POLL_MS = 5;
 
 /** The views that have one answer, which the core makes. */
 type ReportRequest = Exclude<RequestOfKind<"view">, RequestOf<"ping" | "clients" | "scan">>;
@@ -164,6 +166,13 @@ export class Router {
   /** Size of the values that are being written. */
   get writeBytes(): number {
     return this.#data.writeBytes + this.#uncounted.writeBytes;
+  }
+
+  /** Refuses further operations on keys, and waits until the open writes have ended. */
+  *drain(): Coroutine<void> {
+    const all = [this.#data, this.#uncounted];
+    for (const data of all) data.isDraining = true;
+    while (all.some(({ openWrites }) => openWrites > 0)) yield* wait(sleep(this.#host.timers, DRAIN_POLL_MS));
   }
 
   setBacklogged(client: ClientNumber, isBacklogged: boolean): void {

@@ -1,7 +1,8 @@
 // What `close` waits for when a follower backs the store up.
+import { randomUUID } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
 import { Follower, type Sink } from "../../../coordinator/backup/follower.ts";
-import type { KvClient } from "../../../shared/client/client.ts";
+import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { FOLLOWERS_WAIT_MS } from "../../../shared/limits.ts";
@@ -14,6 +15,7 @@ useDataDirectories();
 
 interface Followed {
   readonly kv: KvClient;
+  readonly port: number;
   /** The keys that the follower has made durable. `isBroken` keeps it from acknowledging more. */
   readonly backup: { stored: string[]; isBroken: boolean };
   readonly followers: () => Promise<readonly FollowerStatus[] | undefined>;
@@ -51,7 +53,7 @@ async function followed(): Promise<Followed> {
     return (await session.call({ op: "status" })).followers;
   };
   await soon(async () => expect(await followers()).toEqual([{ name: "backups", behindMs: 0 }]));
-  return { kv, backup, followers, stop };
+  return { kv, port, backup, followers, stop };
 }
 
 /** Whether `close` has waited as long as it may. A timer can fire a millisecond early. */
@@ -66,6 +68,33 @@ test("after close, the follower has stored the last writes, unless the time has 
   for (const key of ["a", "b", "c"]) await kv.put(key, "1");
   const isLate = await closesAtLimit(kv);
   expect(isLate || backup.stored.join()).toBeOneOf(["a,b,c", true]);
+});
+
+test("close refuses further writes at the port, so the follower stores all that were confirmed", async () => {
+  // Repeated, because a busy machine can take that long for any close.
+  await soon(async () => {
+    const { kv, port, backup, stop } = await followed();
+    await using remote = await connect([`127.0.0.1:${port}`], PATIENT);
+    const closed = new AbortController();
+    const confirmed: string[] = [];
+    const write = async (commit: (key: string) => Promise<unknown>): Promise<void> => {
+      for (;;) {
+        const key = randomUUID();
+        await commit(key);
+        confirmed.push(key);
+      }
+    };
+    const { signal } = closed;
+    const writers = Promise.allSettled([
+      write((key) => remote.put(key, "1", { signal })),
+      write((key) => remote.atomic().put(key, "1").delete("other").commit({ signal })),
+    ]);
+    await soon(async () => expect(confirmed.length).toBeGreaterThan(4));
+    const isLate = await closesAtLimit(kv);
+    closed.abort();
+    await Promise.all([writers, stop()]);
+    expect([isLate, confirmed.filter((key) => !backup.stored.includes(key))]).toEqual([false, []]);
+  });
 });
 
 test("close gives up on a follower that receives the writes, but does not store them", async () => {

@@ -161,6 +161,7 @@ export class SimulatedCoordinator {
       case "role":
         return this.#host.role(this, effect.role);
       case "retired":
+      case "drained":
       case "swept":
       case "clients":
       case "audit":
