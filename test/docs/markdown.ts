@@ -14,7 +14,7 @@ export interface CodeBlock {
   readonly line: number;
 }
 
-const FENCED = /^```([^\n]*)\n(.*?)^```$/gms;
+const FENCED = /^ *```([^\n]*)\n(.*?)^ *```$/gms;
 
 export function codeBlocks({ text }: Page): CodeBlock[] {
   return [...text.matchAll(FENCED)].map(({ 1: language = "", 2: code = "", index }) => ({
