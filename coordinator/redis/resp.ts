@@ -205,7 +205,13 @@ function lengthIn(header: string, max: number, name: string): number {
   throw new ProtocolError(`ERR Protocol error: invalid ${name} length`);
 }
 
-const INLINE_ARG = /\s*(?:"([^"\\]*(?:\\.[^"\\]*)*)"(?!\S)|'([^'\\]*(?:\\.[^'\\]*)*)'(?!\S)|([^\s"']\S*))/y;
+/** Not `\s`: that includes the byte 0xA0, which is a part of à, Р and 加 in UTF-8. */
+const BLANK = String.raw` \t\r\v\f`;
+const DOUBLE_QUOTED = String.raw`"([^"\\]*(?:\\.[^"\\]*)*)"(?![^${BLANK}])`;
+const SINGLE_QUOTED = String.raw`'([^'\\]*(?:\\.[^'\\]*)*)'(?![^${BLANK}])`;
+const UNQUOTED = String.raw`([^${BLANK}"'][^ \t\r]*)`;
+/** Has no group at the end of the line. */
+const INLINE_ARG = new RegExp(`[${BLANK}]*(?:${DOUBLE_QUOTED}|${SINGLE_QUOTED}|${UNQUOTED}|$)`, "sy");
 const ESCAPES: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", b: "\b", a: "\u0007" };
 
 /** Splits an inline command. Arguments can be quoted. */
@@ -213,18 +219,18 @@ function parseInline(line: string): string[] {
   // A web page can make a browser send HTTP requests to any port of this machine.
   if (/ HTTP\/[\d.]+$/.test(line)) throw new ProtocolError("ERR Protocol error: this port speaks RESP, not HTTP");
   const args: string[] = [];
-  const end = line.trimEnd().length;
-  for (INLINE_ARG.lastIndex = 0; INLINE_ARG.lastIndex < end;) {
+  for (INLINE_ARG.lastIndex = 0; INLINE_ARG.lastIndex < line.length;) {
     const match = INLINE_ARG.exec(line);
     if (match === null) throw new ProtocolError("ERR Protocol error: unbalanced quotes in request");
     const [, double, single, plain] = match;
-    args.push(plain ?? single?.replaceAll("\\'", "'") ?? unescaped(double ?? ""));
+    const arg = double === undefined ? (plain ?? single?.replaceAll("\\'", "'")) : unescaped(double);
+    if (arg !== undefined) args.push(arg);
   }
   return args;
 }
 
 function unescaped(text: string): string {
-  return text.replace(/\\(?:x([\da-f]{2})|(.))/gi, (_all, hex: string | undefined, char: string) =>
+  return text.replace(/\\(?:x([\da-fA-F]{2})|(.))/gs, (_all, hex: string | undefined, char: string) =>
     hex === undefined ? (ESCAPES[char] ?? char) : String.fromCharCode(Number.parseInt(hex, 16)),
   );
 }

@@ -101,6 +101,18 @@ describe.skipIf(!HAS_REDIS)("like redis-server (skipped if it is not installed)"
     expect(await differences(lines.split(";").map((line) => line.trim().split(/\s+/)))).toEqual([]);
   });
 
+  test("inline commands with any byte in any place", async () => {
+    const bytes = Array.from({ length: 255 }, (_, at) => String.fromCharCode(at + 1));
+    const lines = bytes
+      .filter((byte) => !`\n"'\\`.includes(byte))
+      .flatMap((byte) => [`${byte}a`, `a${byte}b`, `a${byte}`, `"${byte}"`, `'${byte}'`, `"\\${byte}41"`]);
+    const input = lines.map((line) => `ECHO ${line}\r\n`).join("");
+    // Redis drops its unsent replies at a half-close, so they are few enough for one write.
+    const [real, ours] = await Promise.all([servers.realPort, servers.ourPort].map((port) => talk(port, input)));
+    expect(real).toHaveLength(lines.length);
+    expect(ours).toEqual(real);
+  });
+
   test("scripts", async () => {
     const scripts = SCRIPTS.trim().split(/\n\s+/);
     const sent = scripts.map((text) => ["EVAL", text, "2", "a", "b", "1", "x"]);
