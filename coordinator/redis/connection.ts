@@ -5,7 +5,7 @@
 //
 // Reading pauses while a client has too many requests in flight, or does not read its replies. The
 // window starts small and grows with each small reply, because a pipeline of GETs might ask for
-// hundreds of large values.
+// hundreds of large values. read-ahead.ts is for clients that read only after they have sent all.
 //
 // Messages for a subscriber queue up with its replies. They cannot be paused without slowing down
 // other subscribers, so a subscriber that falls too far behind is disconnected.
@@ -18,6 +18,7 @@ import { monotonicMs } from "../../shared/process/clock.ts";
 import { keysIn } from "./commands/data-command.ts";
 import type { RedisMetrics } from "./metrics.ts";
 import type { Frame } from "./pubsub/frames.ts";
+import { ReadAhead } from "./read-ahead.ts";
 import { failureOf, withinBudget } from "./replies.ts";
 import {
   argsBytes,
@@ -49,8 +50,8 @@ const UNREAD_BYTES_MAX = 1024 * 1024;
 const SUBSCRIBER_UNREAD_BYTES_MAX = 32 * 1024 * 1024;
 /** How long a client may take to read the last reply and close the connection. */
 const LINGER_MS_MAX = 1_000;
-/** A client that has closed its side, as `nc` does, may not have begun to read its replies yet. */
-const HALF_CLOSED_MS_MAX = 30_000;
+/** A client that has sent QUIT, or closed its side as `nc` does, may have many replies to read. */
+const LEAVING_MS_MAX = 30_000;
 /** How long the running requests of a revoked token may take to fail. */
 const EXPELLED_MS_MAX = 500;
 /** Idle time before TCP keepalive probes start. */
@@ -60,8 +61,8 @@ export interface ConnectionHost {
   readonly backpressure: Backpressure;
   readonly running: RunningRequests;
   readonly metrics: RedisMetrics;
-  /** The connection is being closed, because it does not read its messages. */
-  fellBehind(): void;
+  /** The connection is being closed, because the client does not read. */
+  fellBehind(reason: string): void;
   closed(): void;
 }
 
@@ -91,6 +92,7 @@ export class RedisConnection implements PausableConnection, Holder {
   readonly session: RedisSession;
   readonly #host: ConnectionHost;
   readonly #reader: RequestReader;
+  readonly #readAhead: ReadAhead;
   /** In the order of the requests. */
   readonly #replies: PendingReply[] = [];
   /**
@@ -130,6 +132,7 @@ export class RedisConnection implements PausableConnection, Holder {
     session.push = (frame) => this.#push(frame);
     this.#host = host;
     this.#reader = new RequestReader(session.isAuthenticated ? REQUEST_LIMITS : UNAUTHENTICATED_LIMITS);
+    this.#readAhead = new ReadAhead(socket, this);
     if (!session.isAuthenticated) this.#timer = setTimeout(() => this.destroy(), AUTH_MS_MAX);
     socket.setNoDelay(true);
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
@@ -168,6 +171,15 @@ export class RedisConnection implements PausableConnection, Holder {
     if (--this.#pauses !== 0) return;
     this.#socket.resume();
     this.#host.backpressure.memory.update(this, true); // the pause was not its fault
+  }
+
+  stuck(): void {
+    this.#fellBehind("it reads no replies, and its pipeline is too long to buffer");
+  }
+
+  #fellBehind(reason: string): void {
+    this.#host.fellBehind(reason);
+    this.destroy();
   }
 
   destroy(): void {
@@ -250,6 +262,9 @@ export class RedisConnection implements PausableConnection, Holder {
   }
 
   #setFull(isFull: boolean): void {
+    const isBlocked = isFull && this.#socket.writableLength >= UNREAD_BYTES_MAX && this.session.isAuthenticated;
+    if (isBlocked) this.#readAhead.blocked(this.#reader.heldBytes);
+    else this.#readAhead.unblocked();
     if (isFull === this.#isFull) return;
     this.#isFull = isFull;
     if (isFull) this.pause();
@@ -363,10 +378,8 @@ export class RedisConnection implements PausableConnection, Holder {
     if (this.#socket.destroyed) return;
     const { data } = frame;
     this.#pushedBytes += data.length;
-    if (this.#pushedBytes + this.#socket.writableLength > SUBSCRIBER_UNREAD_BYTES_MAX) {
-      this.#host.fellBehind();
-      return this.destroy();
-    }
+    if (this.#pushedBytes + this.#socket.writableLength > SUBSCRIBER_UNREAD_BYTES_MAX)
+      return this.#fellBehind("it reads its messages too slowly");
     const push = { text: typeof data === "string" ? data : "", frame };
     const last = this.#replies.at(-1);
     if (last === this.#overtaken && last !== undefined && last.text === undefined) this.#replies.splice(-1, 0, push);
@@ -429,7 +442,9 @@ export class RedisConnection implements PausableConnection, Holder {
   #close(): void {
     this.#state = "ended";
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.destroy(), this.#hasPeerEnded ? HALF_CLOSED_MS_MAX : LINGER_MS_MAX);
+    this.#readAhead.unblocked();
+    const isLeaving = this.#hasPeerEnded || (this.session.hasQuit && this.#socket.writableLength > 0);
+    this.#timer = setTimeout(() => this.destroy(), isLeaving ? LEAVING_MS_MAX : LINGER_MS_MAX);
     this.#socket.resume();
     this.#socket.end();
   }

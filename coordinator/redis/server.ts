@@ -38,7 +38,7 @@ export class RedisServer {
   readonly #connections = new Set<RedisConnection>();
   readonly #log: (text: string) => void;
   #sessions = 0;
-  #slowSubscribers = 0;
+  #slowReaders = 0;
   #whenEmpty: () => void = () => {};
 
   private constructor(options: RedisServerOptions) {
@@ -83,7 +83,7 @@ export class RedisServer {
   }
 
   get clients(): ClientCounts {
-    const dropped = this.#backpressure.dropped + this.#slowSubscribers;
+    const dropped = this.#backpressure.dropped + this.#slowReaders;
     const subscribed = [...this.#connections].filter(({ session }) => session.subscriptions.size > 0).length;
     return { connected: this.#connections.size, subscribed, dropped };
   }
@@ -112,9 +112,9 @@ export class RedisServer {
       backpressure: this.#backpressure,
       running: this.#running,
       metrics: this.#metrics,
-      fellBehind: () => {
-        this.#slowSubscribers++;
-        this.#log(`client ${session.peer} was closed: it reads its messages too slowly`);
+      fellBehind: (reason) => {
+        this.#slowReaders++;
+        this.#log(`client ${session.peer} was closed: ${reason}`);
       },
       closed: () => {
         this.#connections.delete(connection);

@@ -161,6 +161,7 @@ export class RedisSession {
   level: Level = "quorum";
   /** How many replies to suppress. Infinity after `CLIENT REPLY OFF`. */
   skippedReplies = 0;
+  hasQuit = false;
   /** Set by the connection. */
   isDisconnected: () => boolean = () => false;
   /** Closes the connection after the outstanding replies. Set by the connection. */

@@ -102,6 +102,7 @@ function ping(args: Args, { isInSubscribedMode }: RedisSession): Reply {
 }
 
 function quit(_args: Args, session: RedisSession): Reply {
+  session.hasQuit = true;
   session.close();
   return OK;
 }

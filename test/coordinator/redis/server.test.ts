@@ -1,7 +1,8 @@
 // The Redis port of a small cluster in this process.
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { text as readAll } from "node:stream/consumers";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { TokenSet } from "../../../shared/net/auth.ts";
@@ -459,6 +460,31 @@ describe("a pipeline", () => {
     const found = await ask(port, ...Array.from({ length: 100 }, () => "GET large"));
     expect(found).toHaveLength(100);
     expect(found.every((each) => each === value)).toBe(true);
+  });
+
+  test("can be sent as a whole before any reply is read, as redis-py does", async () => {
+    const value = "x".repeat(1_000_000);
+    await talk(port, request("SET", "large", value));
+    const socket = connect({ port, host: "127.0.0.1" }).setEncoding("latin1").pause();
+    // Both directions exceed what the kernel buffers.
+    socket.end("GET large\r\n".repeat(12) + request("ECHO", value).repeat(40));
+    await once(socket, "finish");
+    expect((await readAll(socket)).length).toBe(52 * `$1000000\r\n${value}\r\n`.length);
+  });
+
+  test("gets all replies before QUIT, also if it reads them late", async () => {
+    await talk(port, request("SET", "large", "x".repeat(1_000_000)));
+    const quitting = async (line: string): Promise<Socket> => {
+      const socket = connect({ port, host: "127.0.0.1", allowHalfOpen: true }).setEncoding("latin1");
+      onTestFinished(() => void socket.destroy());
+      socket.write(`${line}\r\nQUIT\r\n`);
+      await once(socket, "readable");
+      return socket;
+    };
+    const late = await quitting(`MGET${" large".repeat(12)}`);
+    await quitting("CLIENT SETNAME lingering"); // its end shows that the time for lingering is over
+    await expect.poll(async () => String(await ask(port, "CLIENT LIST"))).not.toContain("name=lingering");
+    expect((await readAll(late)).slice(-8)).toBe("x\r\n+OK\r\n");
   });
 
   test("can have 5,000 keys in one request", async () => {
