@@ -451,7 +451,7 @@ export function kvErrorOf(thrown: unknown, valueBytesMax: number): KvError {
 
 /** The HTTP answer as text, for a connection whose request could not be parsed. */
 export function rawProblem(error: KvError): string {
-  const { status, headers, body } = problemOf(error, { safe: true });
+  const { status, headers, body } = problemOf(error, { safe: false });
   const text = `${JSON.stringify(body)}\n`;
   const fields = {
     ...headers,

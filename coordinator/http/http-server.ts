@@ -6,9 +6,9 @@
 // Only loaded if REST is used, so that shell commands start faster.
 
 import { randomBytes } from "node:crypto";
-import type { IncomingMessage, RequestListener, ServerOptions, ServerResponse } from "node:http";
+import type { IncomingMessage, RequestListener, ServerOptions } from "node:http";
 import { Server as SecureServer } from "node:https";
-import type { AddressInfo, Socket } from "node:net";
+import type { AddressInfo } from "node:net";
 import { fastify, type FastifyInstance, type FastifyReply, type FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import { lineBytesMax } from "../../shared/limits.ts";
@@ -20,13 +20,14 @@ import { MemoryBudget } from "../../shared/net/memory-budget.ts";
 import { checkUnused, listenError } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
 import { type Address, advertisedAddress, peerOf, tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
-import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
+import { setTimeout } from "../../shared/process/timers.ts";
 import { adminRoutes } from "./admin.ts";
-import { kvErrorOf, PROBLEM_TYPE, problemOf, rawProblem } from "./answers.ts";
+import { kvErrorOf, PROBLEM_TYPE, problemOf } from "./answers.ts";
 import { applicationRoutes } from "./applications.ts";
 import { type Backend, localBackend, type OpenLocal, withoutMetrics } from "./backend.ts";
 import { endWhenRevoked, rememberCaller } from "./callers.ts";
 import { HttpMemory } from "./client-memory.ts";
+import { HttpConnections } from "./connections.ts";
 import { limitPipelining } from "./pipelining.ts";
 import { consoleRoutes } from "./console/page.ts";
 import { isFromPage, leaderOf } from "./console/relay.ts";
@@ -37,7 +38,16 @@ import { healthRoutes } from "./health.ts";
 import { keyAsOnePart, keyRoutes, validatorCompiler } from "./keys.ts";
 import { type ProcessMetrics, metricsRoute } from "./prometheus.ts";
 import { type PlainOptions, type PlainRoute, plainRequests } from "./plain.ts";
-import { isForApps, refuseEncoded, registerRoutes, type Route, takeJson, unroutable } from "./routes.ts";
+import {
+  isForApps,
+  refuseEncoded,
+  refusePartial,
+  refuseUndecodable,
+  registerRoutes,
+  type Route,
+  takeJson,
+  unroutable,
+} from "./routes.ts";
 import { StreamClients } from "./streams/clients.ts";
 import { streamRoutes } from "./streams/routes.ts";
 import { usageRoutes } from "./usage.ts";
@@ -121,8 +131,10 @@ const PARAMETER_CHARS_MAX = 16 * 1024;
 export async function startHttp(options: HttpOptions): Promise<HttpServer> {
   await checkUnused(options);
   const timeouts = options.timeouts ?? HTTP_TIMEOUTS;
-  const { app, routes } = build(options, timeouts);
-  const close = closerOf(app, timeouts.drainMs);
+  const connections = new HttpConnections();
+  const { app, routes } = build(options, timeouts, connections);
+  connections.track(app);
+  const close = (): Promise<void> => connections.close(app, timeouts.drainMs);
   const where = { host: options.host, port: options.port };
   await app.listen(where).catch((error: NodeJS.ErrnoException) => Promise.reject(listenError(error, where)));
   const { address, port } = app.server.address() as AddressInfo;
@@ -134,6 +146,7 @@ export async function startHttp(options: HttpOptions): Promise<HttpServer> {
 function build(
   options: HttpOptions,
   timeouts: HttpTimeouts,
+  connections: HttpConnections,
 ): { readonly app: FastifyInstance; readonly routes: Route[] } {
   const { valueBytesMax } = options;
   const refuse = refusal(options);
@@ -151,7 +164,7 @@ function build(
     return503OnClosing: false, // requests that arrive on an open connection are still answered
     genReqId: idOf,
     frameworkErrors: (error, request: FastifyRequest, reply: FastifyReply) => refuse(error, request, reply),
-    clientErrorHandler: badConnection,
+    clientErrorHandler: (error, socket) => connections.refuse(error, socket),
   });
   app.server.maxConnections = CONNECTIONS_MAX;
   const tls = options.security?.credentials.tls;
@@ -259,10 +272,9 @@ function headerCheck(routes: readonly Route[], authenticator: HttpAuthenticator)
     if (request.is404 === true) throw why(request.method, request.url);
     if (request.headers.host === undefined && request.raw.httpVersion !== "1.0")
       throw new KvError("BAD_REQUEST", "Host: HTTP/1.1 needs this header field");
-    // The query parser would leave it undecoded, so a scan would silently get another bound.
-    if (/^[^?]*\?.*%ED%[AB][\dA-F]/i.test(request.url))
-      throw new KvError("BAD_REQUEST", "query: has an unpaired surrogate, so it is not valid text; send UTF-8");
-    refuseEncoded(request.headers["content-encoding"]);
+    refuseUndecodable(request.url);
+    refuseEncoded(request.headers);
+    refusePartial(request.headers);
     return caller;
   };
 }
@@ -349,58 +361,5 @@ function refusal(options: HttpOptions): PlainOptions["refuse"] {
       .headers(headers)
       .type(PROBLEM_TYPE)
       .send(`${JSON.stringify(body)}\n`);
-  };
-}
-
-/** A connection whose request cannot be parsed, or never comes. */
-function badConnection(error: NodeJS.ErrnoException, socket: Socket): void {
-  if (error.code === "ECONNRESET" || !socket.writable) return void socket.destroy();
-  socket.end(rawProblem(connectionProblem(error)));
-  socket.once("finish", () => socket.destroy());
-}
-
-function connectionProblem({ code = "", message }: NodeJS.ErrnoException): KvError {
-  switch (code) {
-    case "ERR_HTTP_REQUEST_TIMEOUT":
-      return new KvError("SLOW_REQUEST", "the request took too long to arrive");
-    case "HPE_HEADER_OVERFLOW":
-      return new KvError("HEADERS_TOO_LARGE", "the header fields are longer than 16 KiB together");
-    default:
-      return new KvError("BAD_REQUEST", `this is not an HTTP request: ${message}`);
-  }
-}
-
-/**
- * Returns a function for graceful shutdown: it closes the server once all open requests are
- * answered, or after `drainMs`.
- *
- * Node.js alone would wait for unused and keep-alive connections, and for endless event streams.
- */
-function closerOf(app: FastifyInstance, drainMs: number): () => Promise<void> {
-  /** The latest response of each connection. Undefined before its first request. */
-  const connections = new Map<Socket, ServerResponse | undefined>();
-  let isClosing = false;
-  const closeAfter = (response: ServerResponse, socket: Socket): void =>
-    void response.once("close", () => socket.destroySoon());
-  // With TLS, requests belong to the socket that the handshake created.
-  const connected = app.server instanceof SecureServer ? "secureConnection" : "connection";
-  app.server.on(connected, (socket: Socket) => {
-    connections.set(socket, undefined);
-    socket.once("close", () => connections.delete(socket));
-  });
-  app.server.on("request", ({ socket }, response) => {
-    connections.set(socket, response);
-    if (isClosing) closeAfter(response, socket);
-  });
-  return async () => {
-    isClosing = true;
-    const late = setTimeout(() => app.server.closeAllConnections(), drainMs);
-    for (const [socket, response] of connections) {
-      if (response === undefined) socket.destroy();
-      else if (!response.closed) closeAfter(response, socket);
-      if (response?.headersSent === true) response.end();
-    }
-    await app.close();
-    clearTimeout(late);
   };
 }

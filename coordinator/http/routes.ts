@@ -2,6 +2,7 @@
 // validation, the OpenAPI document and the Allow header.
 
 import { isUtf8 } from "node:buffer";
+import type { IncomingHttpHeaders } from "node:http";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import { checkExactIntegers } from "../../shared/model/exact-integers.ts";
@@ -189,11 +190,45 @@ export function jsonOf(body: Buffer): unknown {
   }
 }
 
-/** @throws KvError UNSUPPORTED_MEDIA_TYPE */
-export function refuseEncoded(encoding: string | undefined): void {
-  if (encoding === undefined || encoding.toLowerCase() === "identity") return;
-  throw new KvError(
-    "UNSUPPORTED_MEDIA_TYPE",
-    `Content-Encoding: ${encoding.slice(0, 32)} is not supported; send the body uncompressed`,
-  );
+/** Node.js removes only the coding `chunked`. @throws KvError UNSUPPORTED_MEDIA_TYPE */
+export function refuseEncoded(headers: IncomingHttpHeaders): void {
+  refuseCoding("Content-Encoding", headers["content-encoding"], /^identity$/i);
+  refuseCoding("Transfer-Encoding", headers["transfer-encoding"], /^(?:(?:identity|chunked)[\s,]*)*$/i);
+}
+
+function refuseCoding(field: string, coding: string | undefined, supported: RegExp): void {
+  if (coding === undefined || supported.test(coding)) return;
+  const text = `${field}: ${coding.slice(0, 32)} is not supported; send the body uncompressed`;
+  throw new KvError("UNSUPPORTED_MEDIA_TYPE", text);
+}
+
+/**
+ * A part, as `curl -C` sends it to resume an upload, would replace the whole value (RFC 9110, 14.5).
+ * @throws KvError BAD_REQUEST
+ */
+export function refusePartial({ "content-range": range }: IncomingHttpHeaders): void {
+  if (range === undefined) return;
+  const [, last, length] = /^bytes[ =]0-(-?\d+)\/(\d+)$/i.exec(range) ?? [];
+  if (Number(last) + 1 === Number(length)) return;
+  throw new KvError("BAD_REQUEST", "Content-Range: a body cannot be sent in parts; send all of it");
+}
+
+/**
+ * If one escape of a parameter is malformed, fastify leaves all of them as they are. A scan or a
+ * watch would then silently get another prefix.
+ * @throws KvError BAD_REQUEST
+ */
+export function refuseUndecodable(url: string): void {
+  const queryAt = url.indexOf("?");
+  if (queryAt < 0) return;
+  const escaped = url
+    .slice(queryAt)
+    .split("&")
+    .filter((parameter) => /%[\da-f]{2}/i.test(parameter));
+  try {
+    decodeURIComponent(escaped.join("&"));
+  } catch {
+    const text = "query: is not valid text; send UTF-8 without unpaired surrogates, and write a % as %25";
+    throw new KvError("BAD_REQUEST", text);
+  }
 }

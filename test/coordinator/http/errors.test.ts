@@ -238,4 +238,29 @@ describe("malformed HTTP", () => {
   ])("%s gets an error of the same form, and the connection closes", async (_name, text, status, code) => {
     expect(await raw(api, text)).toMatch(problem(status, code));
   });
+
+  const put = (fields: string, body: string): string =>
+    `PUT /keys/a HTTP/1.1\r\nHost: localhost\r\n${fields}\r\n\r\n${body}`;
+
+  test.each([
+    ["a length that counts characters", put("Content-Length: 5", "Grüße!!")],
+    ["a body without a length", 'POST /keys/a/increment HTTP/1.1\r\nHost: localhost\r\n\r\n{"by":5}'],
+    ["a long header behind it", `${put("Content-Length: 1", "x")}GET / HTTP/1.1\r\nX: ${"y".repeat(17_000)}`],
+    ["a broken chunk behind it", put("Content-Length: 1", "x") + put("Transfer-Encoding: chunked", "zz\r\n")],
+  ])("a write with %s is running, and is not reported as failed", async (name, text) => {
+    const silent = await serveFake(() => ({ send: () => true, close: () => {} }));
+    const expected = name.includes("chunk") ? /^$/ : /^HTTP\/1\.1 504 [^]*"code":"LOST"[^]*"outcome":"unknown"/;
+    expect(await raw(silent, text)).toMatch(expected);
+  });
+
+  test.each([
+    ["Content-Range: bytes 8-9/10\r\nContent-Length: 2", "89", 400],
+    ["Content-Range: bytes 0-1/10\r\nContent-Length: 2", "01", 400],
+    ["Content-Range: bytes 0-1/*\r\nContent-Length: 2", "01", 400],
+    ["Content-Range: bytes 0-1/2\r\nContent-Length: 2", "01", 200],
+    ["Transfer-Encoding: gzip, chunked", "1\r\nx\r\n0\r\n\r\n", 415],
+    ["Transfer-Encoding: Chunked", "1\r\nx\r\n0\r\n\r\n", 200],
+  ])("a body is only stored if it is the value itself: %j", async (fields, body, status) => {
+    expect(await raw(api, put(`Connection: close\r\n${fields}`, body))).toContain(`HTTP/1.1 ${status} `);
+  });
 });

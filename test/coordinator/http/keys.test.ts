@@ -302,19 +302,19 @@ describe("GET /keys", () => {
   );
 });
 
-test("half a surrogate pair in the range of a scan gets 400, and its neighbours in UTF-8 do not", async () => {
+test("a range of a scan that cannot be decoded gets 400, and its neighbours in UTF-8 do not", async () => {
   const queries = ["prefix=a~", "prefix=a~&from=", "prefix=a~&to="];
   const targets = [
     ...queries.flatMap((query) => [`/keys?${query}`, `/count?${query}`]),
     "/keys?prefix=a~&cursor=0.up.a~",
   ];
   for (const target of targets) {
-    for (const half of ["%ED%A0%BD", "%ed%bf%bf"])
+    for (const half of ["%ED%A0%BD", "%ed%bf%bf", "caf%E9", "%C3", "50%:%C3%A9"])
       expect((await api.get(target + half)).json).toMatchObject({
         status: 400,
         detail: expect.stringContaining("surrogate"),
       });
-    for (const text of ["%ED%9F%BF", "%F0%9F%98%80", "%25ED%25A0%25BD"])
+    for (const text of ["%ED%9F%BF", "%F0%9F%98%80", "%25ED%25A0%25BD", "100%"])
       expect((await api.get(target + text)).status).toBe(200);
   }
 });

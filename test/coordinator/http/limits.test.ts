@@ -123,6 +123,27 @@ test("closing ends the streams of clients that watch keys", async () => {
   expect(await watching.text()).toContain("id: 1.1");
 });
 
+test("closing survives a pipelined watch whose changes keep coming", async () => {
+  let changes = 0;
+  const api = await serveFake(
+    (answered) => {
+      let next: NodeJS.Immediate | undefined;
+      const change = (): void => {
+        changes++;
+        next = setImmediate(change);
+        answered({ id: 0, status: "ok", cursor: "1.1" });
+      };
+      return { send: () => Boolean((next = setImmediate(change))), close: () => clearImmediate(next) };
+    },
+    { timeouts: { ...PATIENT, drainMs: 100 } },
+  );
+  const { socket, ended } = dial(api);
+  socket.write("GET /watch HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(2));
+  await expect.poll(() => changes).toBeGreaterThan(10);
+  await api.server.close(); // a write to a response that it has ended would be an uncaught error
+  expect(await ended).toContain("id: 1.1");
+});
+
 test("a port that is in use gives EADDRINUSE", async () => {
   const api = await serveFake(always(ANSWER));
   await expect(serveFake(always(ANSWER), { port: api.server.port })).rejects.toMatchObject({ code: "EADDRINUSE" });

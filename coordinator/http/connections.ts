@@ -1,0 +1,80 @@
+// Ends the connections of the HTTP server: one whose input is malformed, and all of them when the
+// server closes. Both depend on the responses that are still open.
+
+import type { ServerResponse } from "node:http";
+import { Server as SecureServer } from "node:https";
+import type { Socket } from "node:net";
+import type { FastifyInstance } from "fastify";
+import { KvError } from "../../shared/errors.ts";
+import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
+import { rawProblem } from "./answers.ts";
+
+export class HttpConnections {
+  /** The latest response of each connection. Undefined before its first request. */
+  readonly #latest = new Map<Socket, ServerResponse | undefined>();
+  #isClosing = false;
+
+  track({ server }: FastifyInstance): void {
+    // With TLS, requests belong to the socket that the handshake created.
+    server.on(server instanceof SecureServer ? "secureConnection" : "connection", (socket: Socket) => {
+      this.#latest.set(socket, undefined);
+      socket.once("close", () => this.#latest.delete(socket));
+    });
+    server.on("request", ({ socket }, response) => {
+      this.#latest.set(socket, response);
+      if (this.#isClosing) closeAfter(response, socket);
+    });
+  }
+
+  /** For a connection whose request cannot be parsed, or never comes. */
+  refuse(error: NodeJS.ErrnoException, socket: Socket): void {
+    if (error.code === "ECONNRESET" || !socket.writable) return void socket.destroy();
+    socket.end(lastWords(error, this.#latest.get(socket)));
+    socket.once("finish", () => socket.destroy());
+  }
+
+  /**
+   * Graceful shutdown: closes the server once all open requests are answered, or after `drainMs`.
+   *
+   * Node.js alone would wait for unused and keep-alive connections, and for endless event streams.
+   */
+  async close(app: FastifyInstance, drainMs: number): Promise<void> {
+    this.#isClosing = true;
+    const late = setTimeout(() => app.server.closeAllConnections(), drainMs);
+    for (const [socket, response] of this.#latest) {
+      if (response === undefined) socket.destroy();
+      else if (!response.closed) closeAfter(response, socket);
+      if (response?.headersSent === true) response.end();
+    }
+    await app.close();
+    clearTimeout(late);
+  }
+}
+
+function closeAfter(response: ServerResponse, socket: Socket): void {
+  response.once("close", () => socket.destroySoon());
+}
+
+/**
+ * The client takes the error for the answer to its oldest open request. If that was complete, it
+ * is running, and must not be reported as failed.
+ */
+function lastWords(error: NodeJS.ErrnoException, latest: ServerResponse | undefined): string {
+  const problem = connectionProblem(error);
+  if (latest === undefined || latest.writableFinished) return rawProblem(problem);
+  if (latest.headersSent || latest.socket === null) return ""; // it might land inside a response
+  if (!latest.req.complete) return rawProblem(problem);
+  const text = `the request may have been applied, but more bytes followed it, and ${problem.message}`;
+  return rawProblem(new KvError("LOST", `${text}. Content-Length must count bytes, not characters`));
+}
+
+function connectionProblem({ code = "", message }: NodeJS.ErrnoException): KvError {
+  switch (code) {
+    case "ERR_HTTP_REQUEST_TIMEOUT":
+      return new KvError("SLOW_REQUEST", "the request took too long to arrive");
+    case "HPE_HEADER_OVERFLOW":
+      return new KvError("HEADERS_TOO_LARGE", "the header fields are longer than 16 KiB together");
+    default:
+      return new KvError("BAD_REQUEST", `this is not an HTTP request: ${message}`);
+  }
+}
