@@ -135,7 +135,8 @@ export async function startHttp(options: HttpOptions): Promise<HttpServer> {
   const { app, routes } = build(options, timeouts, connections);
   connections.track(app);
   const close = (): Promise<void> => connections.close(app, timeouts.drainMs);
-  const where = { host: options.host, port: options.port };
+  // Otherwise workers of `node:cluster` would share the port, each with its own data.
+  const where = { host: options.host, port: options.port, exclusive: true };
   await app.listen(where).catch((error: NodeJS.ErrnoException) => Promise.reject(listenError(error, where)));
   const { address, port } = app.server.address() as AddressInfo;
   const reachable = advertisedAddress({ host: address, port }, options.advertise && { ...options.advertise, port });

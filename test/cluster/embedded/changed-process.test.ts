@@ -19,7 +19,7 @@ test("a relative path means the working directory at the call", async () => {
   expect(fs.readdirSync(path.join(folder, "data"))).toContain("up");
 });
 
-test.each(["port"])("workers of node:cluster cannot give two stores the same %s", async (option) => {
+test.each(["port", "http"])("workers of node:cluster cannot give two stores the same %s", async (option) => {
   const output = await runApplication(
     `import cluster from "node:cluster";
      import { once } from "node:events";
