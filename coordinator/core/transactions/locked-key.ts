@@ -130,6 +130,7 @@ export class LockedKey implements KeyTask, Ticking {
     if (this.#predecessor) return notSettled();
     const agreed = yield* this.#ask(this.#deadline, (io) => io.quorumRead(this.operation));
     waits?.add(this.#io);
+    this.#io = undefined; // it refers to the value of each replica
     if (!(agreed instanceof Error)) readCache.found(this.key, agreed, this.#slot);
     return agreed;
   }

@@ -20,7 +20,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { JournalRecord, JournalWrite } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
-import { originOf, type Version } from "../../../shared/model/record.ts";
+import { originOf, valueWeight, type Version } from "../../../shared/model/record.ts";
 import { type Content, type Current, isExpired } from "../sequencer/apply-update.ts";
 import type { Epoch } from "../epoch.ts";
 import { isOlder, isRetry } from "../sequencer/first-attempt.ts";
@@ -54,6 +54,8 @@ const DEFERRED_BYTES_MAX = 8 * 1024;
 const CHECKED_SLOTS_MAX = 16;
 /** Admission control counts a transaction as one operation, so it must not flood the nodes. */
 const CONCURRENT_READS_MAX = 128;
+/** No counter is longer, as text or as base64. */
+const COUNTER_WEIGHT_MAX = 64;
 const NOTHING: ReadonlyMap<string, Current> = new Map();
 
 type KeysBySlot = ReadonlyMap<number, readonly string[]>;
@@ -417,12 +419,12 @@ function bySlot(keys: readonly LockedKey[]): KeysBySlot {
   return slots;
 }
 
-/** The value that a quorum agrees on, for each key. */
+/** `readBriefly` for each key. */
 function* readAll(keys: readonly LockedKey[], waits: Waits): Coroutine<Map<string, ReadResult> | KvError> {
   const found = new Map<string, ReadResult>();
   for (let start = 0; start < keys.length; start += CONCURRENT_READS_MAX) {
     const batch = keys.slice(start, start + CONCURRENT_READS_MAX);
-    const results = yield* wait(all(batch.map((key) => run(key.quorumRead(waits)))));
+    const results = yield* wait(all(batch.map((key) => run(readBriefly(key, waits)))));
     for (const [index, { key }] of batch.entries()) {
       const result = results[index] as ReadResult | KvError;
       if (result instanceof KvError) return result;
@@ -430,6 +432,15 @@ function* readAll(keys: readonly LockedKey[], waits: Waits): Coroutine<Map<strin
     }
   }
   return found;
+}
+
+/**
+ * The value that a quorum agrees on. A long one becomes "", which validates in the same way: it is
+ * present, and no counter. Otherwise the checks of one transaction could hold 1,000 large values.
+ */
+function* readBriefly(key: LockedKey, waits: Waits): Coroutine<ReadResult | KvError> {
+  const found = yield* key.quorumRead(waits);
+  return found instanceof KvError || valueWeight(found.value) <= COUNTER_WEIGHT_MAX ? found : { ...found, value: "" };
 }
 
 function firstOf<T>(futures: readonly Future<T>[]): Future<T> {
