@@ -77,6 +77,8 @@ export class Epoch {
   readonly readCache: ReadCache;
   /** Number of read repairs that had to write, for operators. */
   readRepairs = 0;
+  /** Size of the values that updates have read, until a quorum has their results. */
+  updatingBytes = 0;
   /**
    * Called with every write that a quorum has, in the order of each key. Set while keys are
    * watched.

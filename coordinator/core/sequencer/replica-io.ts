@@ -105,17 +105,18 @@ export class ReplicaIo implements Timing {
   /**
    * The newest value of the key. Settles what is in doubt (C5) and reads the replicas. If too few
    * of them agree, read repair writes the newest value again under a new version (C6).
+   * @param hasCapacity See `read`.
    */
-  *quorumRead({
-    type,
-    level,
-  }: Pick<ReadOperation | WriteOperation, "type" | "level">): Coroutine<ReadResult | KvError> {
+  *quorumRead(
+    { type, level }: Pick<ReadOperation | WriteOperation, "type" | "level">,
+    hasCapacity?: () => boolean,
+  ): Coroutine<ReadResult | KvError> {
     if (!(yield* this.settleInDoubt())) return notSettled();
     const epoch = this.#epoch;
     const slot = this.#slot;
     const isAll = type === "read" && level === "all";
     const needed = isAll ? slot.members.length : slot.quorum; // C7
-    const { answered, isAgreed, result } = yield* this.read(needed);
+    const { answered, isAgreed, result } = yield* this.read(needed, hasCapacity);
     if (answered < needed || this.interrupted) return tooFewReplicas({ type }, answered, needed);
     if (!result) return new KvError("NO_QUORUM", "no replica sent the value in time");
     if (isAgreed) return result;

@@ -14,7 +14,7 @@
 import { type Coroutine, run } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
-import { type NodeId, originOf, type Version, ZERO } from "../../../shared/model/record.ts";
+import { type NodeId, originOf, valueWeight, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
 import { firstAttempt, isRetry } from "./first-attempt.ts";
 import type { KeyTask } from "./key-queue.ts";
@@ -152,6 +152,8 @@ class Turn implements ReplicationListener, Timing {
   #isOver = false;
   /** When the first write with `report` had enough acknowledgements. */
   #reportSince: number | undefined;
+  /** Its share of `Epoch.updatingBytes`. */
+  #updatingBytes = 0;
 
   /** @param requests At least one, in the order in which they came */
   constructor(epoch: Epoch, requests: readonly KeyRequest[]) {
@@ -304,7 +306,7 @@ class Turn implements ReplicationListener, Timing {
   *#agree(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
     const { readCache } = this.#epoch;
     const retry = isRetry(next) ? next : undefined;
-    const agreed = yield* io.quorumRead(next);
+    const agreed = yield* io.quorumRead(next, () => this.#epoch.updatingBytes < UPDATING_BYTES_MAX);
     if (agreed instanceof KvError || io.interrupted) return agreed;
     // U2: search for the first attempt before checking the expiry. Its own value may have expired.
     const earlier = retry && firstAttempt(this.#epoch, retry, agreed);
@@ -336,6 +338,8 @@ class Turn implements ReplicationListener, Timing {
     if (mustWrite) {
       if (this.#onlyReads) return this.#takeLock();
       if (found !== NOT_READ) this.#noteBefore(originOf(found));
+      this.#updatingBytes = valueWeight(found.value);
+      this.#epoch.updatingBytes += this.#updatingBytes;
       return this.#send(state);
     }
     for (const request of this.#requests) this.#answer(request);
@@ -469,6 +473,7 @@ class Turn implements ReplicationListener, Timing {
   #end(): void {
     if (this.#isOver) return;
     this.#isOver = true;
+    this.#epoch.updatingBytes -= this.#updatingBytes;
     if (this.#replication) this.#slot.operationEnded();
     this.#epoch.queues.release(this.#first.key, this.#requests);
   }
@@ -476,6 +481,11 @@ class Turn implements ReplicationListener, Timing {
 
 /** If a read has no answer after this time, all replicas are asked. */
 const QUICK_MS = 40;
+/**
+ * Backpressure: beyond it, an update waits before it fetches a large value. A small request such as
+ * `expire` writes the whole value again, so many of them would flood the links to the replicas.
+ */
+const UPDATING_BYTES_MAX = 8 * 1024 * 1024;
 const NOT_READ = { value: null, expiresAt: 0, version: ZERO };
 
 function isOpen({ answered }: KeyRequest): boolean {

@@ -117,7 +117,20 @@ export class KeyBench {
 
   /** These nodes execute and answer what they were sent so far. */
   answer(nodes: string): void {
-    for (const { node, op, listener, wantsLarge } of this.#take(nodes)) {
+    this.#execute(this.#take(nodes));
+  }
+
+  /** All nodes answer every read, also those that follow from their answers, and no write. */
+  answerReads(): void {
+    while (this.reading !== "") {
+      const reads = this.#open.filter(({ op }) => op.op === "read");
+      this.#open = this.#open.filter(({ op }) => op.op !== "read");
+      this.#execute(reads);
+    }
+  }
+
+  #execute(questions: readonly Question[]): void {
+    for (const { node, op, listener, wantsLarge } of questions) {
       if (listener.isWanted?.() === false) listener.settled(node, { status: "error", code: "CANCELLED", message: "" });
       else if (op.op === "read" && this.isLarge && !wantsLarge) listener.leftOut?.(node, { ...this.#read(node, op) });
       else listener.settled(node, op.op === "read" ? this.#read(node, op) : this.#store(node, op));

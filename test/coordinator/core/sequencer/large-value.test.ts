@@ -1,6 +1,7 @@
 // Updates of a key with a large value.
 import { expect, test } from "vitest";
-import { DEADLINE_MS, KeyBench } from "./key-bench.ts";
+import { LINK_UNANSWERED_BYTES_MAX, VALUE_BYTES_MAX_CEILING } from "../../../../shared/limits.ts";
+import { at, DEADLINE_MS, KeyBench } from "./key-bench.ts";
 
 test("an update reads a large value from one replica, once a quorum has reported the same version", () => {
   const bench = new KeyBench();
@@ -23,4 +24,25 @@ test("an update fails if no replica sends the large value in time", () => {
   bench.after(DEADLINE_MS + 20);
   expect(bench.sendingLarge).toBe("AB");
   expect(bench.outcomes[id]).toBe("NO_QUORUM");
+});
+
+test("updates fetch no more large values while the replicas have not stored those before", () => {
+  const bench = new KeyBench(Array.from({ length: 3 }, () => at(0, "v".repeat(VALUE_BYTES_MAX_CEILING))));
+  bench.isLarge = true;
+  const expire = (key: string): number => {
+    const id = bench.update({ op: "expire", ttlMs: 60_000 }, { key });
+    bench.answerReads();
+    return id;
+  };
+  const ids = Array.from({ length: 20 }, (_, index) => expire(`k${index}`));
+  bench.after(50);
+  bench.answerReads();
+  const unansweredBytes = (bench.writing.length / 3) * VALUE_BYTES_MAX_CEILING;
+  expect(unansweredBytes).toBeLessThan(LINK_UNANSWERED_BYTES_MAX / 4);
+
+  for (let round = 0; round < ids.length; round++) {
+    bench.after(10);
+    bench.settle();
+  }
+  expect(ids.filter((id) => bench.results[id]?.type !== "written")).toEqual([]);
 });
