@@ -198,7 +198,7 @@ export async function acquire(kv: Store, name: string, options: LockOptions): Pr
       if (leftMs <= 0) throw isTaken ? lockedError(name) : error;
       claim.failed(error);
       const delayMs = Math.min(leftMs, retryMs * (0.5 + Math.random() / 2));
-      if ((await pause({ deadlineAtMs: until, signal }, delayMs)) === "aborted")
+      if ((await pause({ deadlineAtMs: monotonicMs() + delayMs, signal }, delayMs)) === "aborted")
         throw new KvError("CANCELLED", "waiting for the lock was aborted by the caller", { aborted: true });
     }
   }

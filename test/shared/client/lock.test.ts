@@ -78,3 +78,15 @@ test("U4: after its process was paused, a holder sees at once that its time is o
   vi.setSystemTime(Date.now() + 1_000); // no timer has run
   expect(lock.signal.aborted).toBe(true);
 });
+
+test("a wait that is longer than any timer of Node.js still pauses between its attempts", async () => {
+  const put = vi.fn(() => Promise.reject(new KvError("CONDITION_FAILED", "it is taken")));
+  const stop = new AbortController();
+  const options = { waitMs: Number.MAX_SAFE_INTEGER, signal: stop.signal };
+  const acquiring = acquire({ put, delete: async () => {} }, "job", options);
+  const cancelled = expect(acquiring).rejects.toMatchObject({ code: "CANCELLED" });
+  await vi.advanceTimersByTimeAsync(1_000);
+  stop.abort();
+  await cancelled;
+  expect(put.mock.calls.length).toBeLessThan(20);
+});
