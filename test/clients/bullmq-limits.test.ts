@@ -159,6 +159,25 @@ test("the prefix of the client counts towards the size of a flow's keys", async 
   expect((await prefixed.scanPage({ prefix: "bull:ids~job/" })).keys).toEqual([]);
 });
 
+test("a job whose escaped id is longer than a key has no log and no children, and can be removed", async () => {
+  const { queue } = start("escaped");
+  const node = { name: "job", queueName: "escaped" };
+  const jobId = "日".repeat(200);
+  const { job: parent, children } = await flows.add({ ...node, children: [{ ...node, opts: { jobId } }] });
+  expect(await queue.getJobLogs(jobId)).toEqual({ logs: [], count: 0 });
+  expect(await children?.[0]?.job.getChildrenValues()).toEqual({});
+  await parent.remove();
+  expect(await queue.getJobs()).toEqual([]);
+});
+
+test("a rate limit can last for longer than any key lives", async () => {
+  const { queue, take } = start("once");
+  await queue.setGlobalRateLimit(1, 200_000 * HOUR_MS);
+  await queue.addBulk(["first", "second"].map((name) => ({ name, data: {} })));
+  expect((await take()).name).toBe("first");
+  expect(await take()).toBeUndefined();
+});
+
 test("ids of a deduplication and of a scheduler that are too long are named", async () => {
   const { queue } = start("named");
   const id = "x".repeat(1_100);

@@ -6,6 +6,7 @@
 // delayed jobs, and enforce pause, the rate limit and global concurrency.
 
 import { merged } from "../../../../merged.ts";
+import { wholeTtl } from "../../common.ts";
 import { finishDeduplication } from "./deduplication.ts";
 import { jobError } from "../errors.ts";
 import { childEnded } from "./flows.ts";
@@ -180,7 +181,7 @@ export async function removeRateLimit(tx: Tx, queue: QueueState): Promise<boolea
 }
 
 export function setRateLimit(tx: Tx, queue: QueueState, count: number, durationMs: number): void {
-  tx.put(queue.keyOf("limit"), { count, until: tx.nowMs + durationMs }, Math.max(1, Math.ceil(durationMs)));
+  tx.put(queue.keyOf("limit"), { count, until: tx.nowMs + durationMs }, wholeTtl(durationMs));
 }
 
 /** Checks global concurrency. Each claim writes `gate`, which serializes the claims. */

@@ -4,7 +4,8 @@
 // A watch on the queue's `event/` keys applies the commits of other processes to the caches.
 
 import { randomUUID } from "node:crypto";
-import { RESERVATION_MS } from "../../../../limits.ts";
+import { KEY_BYTES_MAX, RESERVATION_MS } from "../../../../limits.ts";
+import { utf8Bytes } from "../../../../model/record.ts";
 import type { KvClient } from "../../../client.ts";
 import type { Change } from "../../../watch.ts";
 import { Clock } from "./clock.ts";
@@ -286,7 +287,10 @@ export class QueueState {
     const options = { prefix: this.keyOf(prefix), reverse, from, to, limit, pageKeys };
     const prefixLength = keyPrefix(this.key).length;
     try {
-      for await (const key of (await this.registry.kv).scan(options)) yield key.slice(prefixLength);
+      const kv = await this.registry.kv;
+      // A job's id is escaped in the prefix of its log and its children, which can outgrow any key.
+      if (utf8Bytes(this.clientPrefix + options.prefix) > KEY_BYTES_MAX) return;
+      for await (const key of kv.scan(options)) yield key.slice(prefixLength);
     } catch (error) {
       rethrow(error);
     }
