@@ -193,23 +193,20 @@ export interface PendingWrite extends WriteRecord {
 
 /** Estimated size of a record without its key and value. */
 const RECORD_OVERHEAD_BYTES = 64;
-/** The queue is compacted once this many entries at its head are durable. */
-const CONSUMED_MAX = 1024;
 
 export class PendingWrites {
   #newer = new Map<string, PendingWrite>();
   #older = new Map<string, PendingWrite>();
   /** When this position is durable, the older map can be dropped. */
   #olderUntil = 0;
-  /** In the order of the log. Entries before `#head` are durable. */
+  /** In the order of the log. */
   #queue: PendingWrite[] = [];
-  #head = 0;
   #bytes = 0;
   #appended = 0;
   #durable = 0;
 
   get count(): number {
-    return this.#queue.length - this.#head;
+    return this.#queue.length;
   }
 
   /** Approximate. */
@@ -233,15 +230,13 @@ export class PendingWrites {
 
   becameDurable(position: number): void {
     this.#durable = position;
-    let head = this.#queue[this.#head];
-    while (head && head.position <= position) {
-      this.#bytes -= pendingBytesOf(head.key, head.record.value);
-      head = this.#queue[++this.#head];
+    let durableCount = 0;
+    for (const write of this.#queue) {
+      if (write.position > position) break;
+      this.#bytes -= pendingBytesOf(write.key, write.record.value);
+      durableCount++;
     }
-    if (this.#head === this.#queue.length || this.#head > CONSUMED_MAX) {
-      this.#queue = this.#queue.slice(this.#head);
-      this.#head = 0;
-    }
+    if (durableCount > 0) this.#queue = this.#queue.slice(durableCount);
     if (position >= this.#olderUntil) this.#rotate();
   }
 

@@ -1,6 +1,7 @@
 // N4: the writes that are not durable yet can be found by key.
 import { expect, test } from "vitest";
 import { PendingWrites, type PendingWrite, pendingBytesOf } from "../../../storage-node/core/registers.ts";
+import { collectGarbage } from "../../support/collect-garbage.ts";
 import { seededRandom } from "../../support/random.ts";
 
 function write(key: string, position: number, value = "v"): PendingWrite {
@@ -32,6 +33,19 @@ test("the number and size of the writes that wait are known", () => {
   expect(pending).toMatchObject({ count: 1, bytes: pendingBytesOf("b", "v") });
   pending.becameDurable(3);
   expect(pending).toMatchObject({ count: 0, bytes: 0 });
+});
+
+test("durable writes leave memory, even if there is always another one that waits", async () => {
+  const pending = new PendingWrites();
+  const writes = Array.from({ length: 100 }, (_, index) => {
+    const next = write(`key-${index}`, index + 1);
+    pending.add(next);
+    pending.becameDurable(index);
+    return new WeakRef(next);
+  });
+  await collectGarbage();
+  expect(writes.filter((each) => each.deref() !== undefined).length).toBeLessThan(5);
+  expect(pending.count).toBe(1);
 });
 
 test("after random steps, a key gives the same write as a search through the whole log", () => {

@@ -1,7 +1,4 @@
 // What a transaction keeps in the leader's memory while it validates.
-import { setImmediate } from "node:timers/promises";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { resolved } from "../../../../coordinator/core/coroutine.ts";
 import type { OpListener } from "../../../../coordinator/core/replicas/link.ts";
@@ -14,6 +11,7 @@ import type { NodeId, WireValue } from "../../../../shared/model/record.ts";
 import type { AtomicRequest } from "../../../../shared/protocol/atomic.ts";
 import type { DataOp, ReadOp } from "../../../../shared/protocol/node-messages.ts";
 import { Timers } from "../../../../shared/timers.ts";
+import { collectGarbage } from "../../../support/collect-garbage.ts";
 import { oneSlot, SLOT } from "../sequencer/one-slot.ts";
 
 const NODE = "A" as NodeId;
@@ -43,13 +41,10 @@ test.each([
   ["that comes with its version", false],
   ["that is fetched separately", true],
 ])("a transaction does not keep a checked value %s", async (_what, isLeftOut) => {
-  setFlagsFromString("--expose-gc");
-  const collect = runInNewContext("gc") as () => void;
   const { answer, outcomes } = begin({ checks: ["a", "b"].map((key) => ({ key, version: "1.1" })), changes: [] });
   const value = new WeakRef({ base64: "A".repeat(60_000) });
   answer("a", value.deref() as WireValue, isLeftOut);
-  await setImmediate(); // a WeakRef keeps its target until the end of the task
-  collect();
+  await collectGarbage();
   expect(value.deref() === undefined).toBe(true);
   expect(outcomes).toEqual([]);
   answer("b", "small");
