@@ -44,6 +44,7 @@ export class Atomic {
    * @param version From `get`, `put` or an earlier commit. An entry is accepted, too.
    */
   check(key: string, version: string | { readonly version: string } | null): this {
+    this.#checkIsOpen();
     checkKey(key);
     const wanted = typeof version === "object" && version !== null ? version.version : version;
     if (wanted !== null && (typeof wanted !== "string" || wanted === ""))
@@ -53,6 +54,7 @@ export class Atomic {
   }
 
   put(key: string, value: string | Uint8Array, options: Pick<PutOptions, "ttlMs" | "expiresAt"> = NO_OPTIONS): this {
+    this.#checkIsOpen();
     checkKey(key);
     checkOptions("atomicPut", options);
     const { ttlMs, expiresAt } = options;
@@ -73,6 +75,7 @@ export class Atomic {
 
   /** Deletes the key if it exists. */
   delete(key: string): this {
+    this.#checkIsOpen();
     checkKey(key);
     this.#changes.push({ op: "delete", key });
     return this;
@@ -83,6 +86,7 @@ export class Atomic {
    * @param bounds If the counter would pass one, the whole commit fails with OUT_OF_BOUNDS.
    */
   increment(key: string, by: number | bigint = 1, bounds?: Bounds): this {
+    this.#checkIsOpen();
     checkKey(key);
     if (typeof by !== "bigint" && !Number.isSafeInteger(by))
       throw new KvError("BAD_REQUEST", `by must be a whole number, not ${String(by)}; nothing was sent`);
@@ -92,6 +96,7 @@ export class Atomic {
 
   /** Appends a message to a stream, as `stream.add` does. */
   add<Value>(stream: StreamOf<Value>, value: Value): this {
+    this.#checkIsOpen();
     this.#messages.push(this.#host.message(stream, value));
     return this;
   }
@@ -104,10 +109,14 @@ export class Atomic {
    */
   async commit(options: CommitOptions = NO_OPTIONS): Promise<Committed> {
     checkOptions("commit", options);
-    if (this.#isCommitted)
-      throw new KvError("BAD_REQUEST", "commit was called before: begin a new one with kv.atomic(); nothing was sent");
+    this.#checkIsOpen();
     this.#isCommitted = true;
     atomicBytes(this.#checks, this.#changes);
     return await this.#host.commit({ checks: this.#checks, changes: this.#changes }, this.#messages, options);
+  }
+
+  #checkIsOpen(): void {
+    if (this.#isCommitted)
+      throw new KvError("BAD_REQUEST", "commit was called before: begin a new one with kv.atomic(); nothing was sent");
   }
 }

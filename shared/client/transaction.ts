@@ -29,6 +29,7 @@ export class Transaction {
   readonly #read = new Map<string, Promise<Entry | null>>();
   readonly #written = new Set<string>();
   #hasMessages = false;
+  #isCommitted = false;
 
   /** Use `kv.transaction`. */
   constructor(store: Store, options: CommitOptions) {
@@ -49,7 +50,7 @@ export class Transaction {
 
   /** Stores a value at commit. */
   put(key: string, value: string | Uint8Array, options?: Pick<PutOptions, "ttlMs" | "expiresAt">): void {
-    this.#atomic.put(key, value, options);
+    this.#changes.put(key, value, options);
     this.#written.add(key);
   }
 
@@ -60,7 +61,7 @@ export class Transaction {
 
   /** Deletes a key at commit. */
   delete(key: string): void {
-    this.#atomic.delete(key);
+    this.#changes.delete(key);
     this.#written.add(key);
   }
 
@@ -69,13 +70,13 @@ export class Transaction {
    * @param bounds If the counter would pass one, the transaction fails with OUT_OF_BOUNDS.
    */
   increment(key: string, by?: number | bigint, bounds?: Bounds): void {
-    this.#atomic.increment(key, by, bounds);
+    this.#changes.increment(key, by, bounds);
     this.#written.add(key);
   }
 
   /** Appends a message to a stream at commit. Concurrent adds do not conflict with it. */
   add<Value>(stream: StreamOf<Value>, value: Value): void {
-    this.#atomic.add(stream, value);
+    this.#changes.add(stream, value);
     this.#hasMessages = true;
   }
 
@@ -90,6 +91,8 @@ export class Transaction {
     if (hasFailed && (reads.length < 2 || reads.some(({ status }) => status === "rejected"))) return undefined;
     const atomic = hasFailed ? this.#store.atomic() : this.#atomic;
     for (const [key, entry] of this.#read) atomic.check(key, await entry);
+    // After a failure, late writes are discarded like the others.
+    this.#isCommitted = !hasFailed;
     if (this.#read.size === 0 && this.#written.size === 0 && !this.#hasMessages) return undefined;
     try {
       return await atomic.commit(this.#options);
@@ -97,6 +100,12 @@ export class Transaction {
       if (hasFailed && error instanceof KvError && NOT_CHECKABLE.has(error.code)) return undefined;
       throw error;
     }
+  }
+
+  /** @throws KvError BAD_REQUEST if a write could not be part of the commit */
+  get #changes(): Atomic {
+    if (!this.#isCommitted) return this.#atomic;
+    throw new KvError("BAD_REQUEST", "the transaction has ended: await its work inside the function; nothing was sent");
   }
 }
 

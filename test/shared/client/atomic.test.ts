@@ -5,7 +5,7 @@ import type { Atomic } from "../../../shared/client/atomic.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { OperationOptions } from "../../../shared/client/options.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
-import { runTransaction } from "../../../shared/client/transaction.ts";
+import { runTransaction, type Transaction } from "../../../shared/client/transaction.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import { soon } from "../../support/soon.ts";
 
@@ -20,6 +20,14 @@ afterAll(() => cluster.close());
 
 const textOf = async (key: string): Promise<string | undefined> => (await kv.get(key))?.text();
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
+
+const LATE_WRITES: readonly ((changes: Atomic | Transaction) => unknown)[] = [
+  (changes) => changes.put("late", "1"),
+  (changes) => changes.putJson("late", 1),
+  (changes) => changes.delete("late"),
+  (changes) => changes.increment("late"),
+  (changes) => changes.add(kv.stream("late"), 1),
+];
 
 describe("kv.atomic", () => {
   test("updates several keys atomically, in their order, and gives them one version", async () => {
@@ -149,6 +157,24 @@ describe("bad input gets one clear sentence, and nothing changes", () => {
     const second = { code: "BAD_REQUEST", message: sentence("commit was called before") };
     await expect(atomic.commit()).rejects.toMatchObject(second);
     expect(await textOf("commits")).toBe("1");
+  });
+
+  test("a check or change after the commit has begun", async () => {
+    const atomic = kv.atomic().put("in time", "1");
+    const committed = atomic.commit();
+    expect(() => atomic.check("in time", "0.1")).toThrow("commit was called before");
+    for (const write of LATE_WRITES) expect(() => write(atomic)).toThrow("commit was called before");
+    await committed;
+    expect([await textOf("in time"), await textOf("late")]).toEqual(["1", undefined]);
+  });
+
+  test.each<[string, (tx: Transaction) => unknown]>([
+    ["done nothing", () => {}],
+    ["read", (tx) => tx.get("in time")],
+    ["written", (tx) => tx.put("in time", "2")],
+  ])("a write on a transaction that has %s and ended", async (_, work) => {
+    const ended = await kv.transaction(async (tx) => (await work(tx), tx));
+    for (const write of LATE_WRITES) expect(() => write(ended)).toThrow("the transaction has ended");
   });
 
   test("arguments that are refused before anything is sent", () => {
