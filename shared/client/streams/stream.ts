@@ -111,7 +111,8 @@ export class Stream<Input = unknown, Output = Input> {
     };
     const validate = (key: string, message: Message): Output => this.#validated(key, message);
     const reader = new StreamReader({ name: this.name, source, validate, closed }, options);
-    const disown = host.own(reader);
+    // A loop that has an end must not seem to have reached it, so it fails at its next read.
+    const disown = options.wait === false ? (): void => {} : host.own(reader);
     return reader;
   }
 

@@ -229,6 +229,16 @@ test("close waits for running adds, ends the readers, and refuses new ones", asy
   expect(() => stream.read()).toThrow("closed");
 });
 
+test("a reader that does not wait fails if its client closes before it has read everything", async () => {
+  const client = await cluster.connect(PATIENT);
+  const stream = client.stream("two pages");
+  await Promise.all(range(4).map(() => stream.add("x".repeat(200_000))));
+  const reader = stream.read({ after: 0, wait: false });
+  await reader.ready;
+  await client.close();
+  await expect(take(reader)).rejects.toMatchObject({ code: "SHUTTING_DOWN" });
+});
+
 test("an add that is aborted before it was sent is left out", async () => {
   const stream = await filled(0);
   const controller = new AbortController();
