@@ -6,8 +6,9 @@
 
 import { EventEmitter } from "node:events";
 import { monotonicMs } from "../../../process/clock.ts";
-import { sleep } from "../../../process/timers.ts";
+import { nextIteration, sleep } from "../../../process/timers.ts";
 import { onAbort } from "../../requests/abort.ts";
+import { CallOrder } from "./call-order.ts";
 import { Listener } from "./events.ts";
 import { nextClaimAt } from "./operations/claim-and-finish.ts";
 import { resumeFlows } from "./operations/flow-steps.ts";
@@ -18,7 +19,7 @@ import { isOutage, rethrow, unreachable } from "./store/connection.ts";
 import type { QueueState } from "./store/queue-state.ts";
 
 const FAILED_PAUSE_MS = 1_000;
-/** How long `close` waits for its cleanup. What remains is collected later. */
+/** How long `close` waits for running writes, and for a cleanup that can also happen later. */
 const CLOSE_MS = 5_000;
 
 export abstract class BackendLifecycle extends EventEmitter {
@@ -27,6 +28,7 @@ export abstract class BackendLifecycle extends EventEmitter {
   readonly maximumBlockTimeout = 60;
   closing: Promise<void> | undefined;
   protected readonly queue: QueueState;
+  protected readonly calls = new CallOrder();
   readonly #name: string;
   readonly #options: BackendOptions;
   readonly #needs: BackendNeeds;
@@ -91,7 +93,13 @@ export abstract class BackendLifecycle extends EventEmitter {
     this.#listener = undefined;
     if (this.#isHolding) this.queue.subscription.release();
     const unlisted = this.#registered && this.queue.presence.remove(this.#registered.name);
-    await within(Promise.all([unlisted, this.queue.swept()]), CLOSE_MS);
+    await within(Promise.all([unlisted, this.#writesEnded()]), CLOSE_MS);
+  }
+
+  async #writesEnded(): Promise<void> {
+    await nextIteration(); // a call from just before `close` is still on its way through BullMQ
+    await this.calls.ended();
+    await this.queue.swept();
   }
 
   async disconnect(): Promise<void> {

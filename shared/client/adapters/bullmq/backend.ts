@@ -21,8 +21,17 @@ import { type NewJob, storeLarge } from "./operations/jobs.ts";
 import { checkDetails, checkJobId, checkRelatedKeys, failureFields, shortReason } from "./store/limits.ts";
 import { readData, withData } from "./operations/list.ts";
 import { addLog, clearLogs } from "./operations/logs.ts";
-import { type JobJson, type JobOptions, largeKey, type Progress, timePlace, waitPlace } from "./store/schema.ts";
+import {
+  type JobJson,
+  type JobOptions,
+  type JobRecord,
+  largeKey,
+  type Progress,
+  timePlace,
+  waitPlace,
+} from "./store/schema.ts";
 import { type QueueRegistry, type QueueState } from "./store/queue-state.ts";
+import type { Mutation } from "./store/queue-writer.ts";
 import {
   clean,
   drain,
@@ -65,6 +74,11 @@ const ADD_CHUNK_JOBS = 60;
 /** Stands for the id of a job that gets a number. */
 const LONGEST_NUMBER = String(Number.MAX_SAFE_INTEGER);
 
+interface Finished {
+  result: unknown[];
+  finishedOn: number;
+}
+
 export class BullmqBackend extends BackendQueries {
   readonly keys: Record<string, string> = {};
   readonly #registry: QueueRegistry;
@@ -93,8 +107,10 @@ export class BullmqBackend extends BackendQueries {
   // Adding jobs
 
   async addJob(job: JobJson, jobId: string | undefined): Promise<string> {
-    const added = await this.#newJob(this.queue, job, jobId);
-    return await this.queue.run((tx) => add(tx, this.queue, added));
+    return await this.calls.together(jobId ? [jobId] : [], async () => {
+      const added = await this.calls.inTurn(this.#newJob(this.queue, job, jobId));
+      return await this.queue.run((tx) => add(tx, this.queue, added));
+    });
   }
 
   /** @param added Called for each job that is stored, even if others fail. */
@@ -102,17 +118,20 @@ export class BullmqBackend extends BackendQueries {
     entries: readonly { readonly job: JobJson; readonly jobId: string }[],
     added?: (index: number, id: string) => void,
   ): Promise<string[]> {
-    const jobs = await Promise.all(entries.map(({ job, jobId }) => this.#newJob(this.queue, job, jobId)));
-    const ids: string[] = [];
-    for (let at = 0; at < jobs.length; at += ADD_CHUNK_JOBS) {
-      const adding = jobs.slice(at, at + ADD_CHUNK_JOBS).map(async (job, index) => {
-        const id = await this.queue.run((tx) => add(tx, this.queue, job));
-        added?.(at + index, id);
-        return id;
-      });
-      ids.push(...(await Promise.all(adding)));
-    }
-    return ids;
+    return await this.calls.together(givenIds(entries), async () => {
+      const prepared = entries.map(({ job, jobId }) => this.#newJob(this.queue, job, jobId));
+      const jobs = await this.calls.inTurn(Promise.all(prepared));
+      const ids: string[] = [];
+      for (let at = 0; at < jobs.length; at += ADD_CHUNK_JOBS) {
+        const adding = jobs.slice(at, at + ADD_CHUNK_JOBS).map(async (job, index) => {
+          const id = await this.queue.run((tx) => add(tx, this.queue, job));
+          added?.(at + index, id);
+          return id;
+        });
+        ids.push(...(await Promise.all(adding)));
+      }
+      return ids;
+    });
   }
 
   async addFlow(
@@ -124,13 +143,15 @@ export class BullmqBackend extends BackendQueries {
       readonly queueName: string;
     }[],
   ): Promise<[Error | null, string | number][]> {
-    const jobs = entries.map(async ({ jobData, jobId, parentKeyOpts, prefix, queueName }): Promise<FlowJob> => {
-      const queue = this.#registry.queue(`${prefix}:${queueName}`);
-      const job = await this.#newJob(queue, jobData, jobId);
-      return { ...job, queueKey: queue.key, ...(parentKeyOpts.addToWaitingChildren && { hasChildren: true }) };
+    return await this.calls.together([], async () => {
+      const jobs = entries.map(async ({ jobData, jobId, parentKeyOpts, prefix, queueName }): Promise<FlowJob> => {
+        const queue = this.#registry.queue(`${prefix}:${queueName}`);
+        const job = await this.#newJob(queue, jobData, jobId);
+        return { ...job, queueKey: queue.key, ...(parentKeyOpts.addToWaitingChildren && { hasChildren: true }) };
+      });
+      const ids = await addFlow(this.queue, await this.calls.inTurn(Promise.all(jobs)));
+      return ids.map((id) => [null, id]);
     });
-    const ids = await addFlow(this.queue, await Promise.all(jobs));
-    return ids.map((id) => [null, id]);
   }
 
   async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined): Promise<NewJob> {
@@ -185,10 +206,11 @@ export class BullmqBackend extends BackendQueries {
     fetchNext: boolean,
   ): Promise<{ result: void | unknown[]; finishedOn: number }> {
     const value = JSON.stringify(returnValue) ?? "null";
-    return await this.completing(job, async () => {
+    const complete = async (): Promise<Finished> => {
       const ending = { token, state: "completed", value, largeResult: await storeLarge(this.queue, value) } as const;
       return await this.#finish(job, ending, retentionOf(keep ?? this.#options.removeOnComplete), fetchNext);
-    });
+    };
+    return await this.calls.alone(job.id ?? "", () => this.completing(job, complete));
   }
 
   async moveToFailed(
@@ -203,7 +225,8 @@ export class BullmqBackend extends BackendQueries {
     // A processor can throw anything, also a value without a message.
     const value = shortReason(String(failedReason ?? null));
     const ending = { token, state: "failed", value, fields: failureFields(fields) } as const;
-    return await this.#finish(job, ending, retentionOf(keep ?? this.#options.removeOnFail), fetchNext);
+    const retention = retentionOf(keep ?? this.#options.removeOnFail);
+    return await this.calls.alone(job.id ?? "", () => this.#finish(job, ending, retention, fetchNext));
   }
 
   async #finish(
@@ -211,7 +234,7 @@ export class BullmqBackend extends BackendQueries {
     ending: Omit<Finish, "id" | "isKept" | "attempts">,
     keep: KeepJobs,
     fetchNext: boolean,
-  ): Promise<{ result: unknown[]; finishedOn: number }> {
+  ): Promise<Finished> {
     const finish = { id, isKept: keep.count !== 0, attempts: numberOf(opts.attempts), ...ending };
     const claimer = fetchNext && !this.closing ? this.#claimer(ending.token) : undefined;
     const { tx, claimed } = await finishAndClaim(
@@ -234,7 +257,7 @@ export class BullmqBackend extends BackendQueries {
   ): Promise<void | unknown[]> {
     const claimer = options.fetchNext && !this.closing ? this.#claimer(token) : undefined;
     const delayMs = numberOf(delay);
-    const { claimed } = await leaveAndClaim(this.queue, claimer, async (tx) => {
+    const leave: Mutation<JobRecord> = async (tx) => {
       const record = await activeJob(tx, this.queue, id, token, "moveToDelayed");
       const attemptsMade = (record.job.attemptsMade ?? 0) + (options.skipAttempt ? 0 : 1);
       const fields = { ...failureFields(options.fieldsToUpdate), delay: delayMs, attemptsMade };
@@ -247,7 +270,8 @@ export class BullmqBackend extends BackendQueries {
         fields,
       );
       return record;
-    });
+    };
+    const { claimed } = await this.calls.alone(id, () => leaveAndClaim(this.queue, claimer, leave));
     return claimed?.record ? await this.#toNext(claimed) : [];
   }
 
@@ -257,11 +281,11 @@ export class BullmqBackend extends BackendQueries {
     { child }: { readonly child?: { readonly id: string; readonly queue: string } } = {},
   ): Promise<boolean> {
     const node = child && `${child.queue}:${child.id}`;
-    return await this.queue.run((tx) => waitForChildren(tx, this.queue, id, token, node));
+    return await this.#change(id, (tx) => waitForChildren(tx, this.queue, id, token, node));
   }
 
   async moveJobFromActiveToWait(id: string, token = "0"): Promise<number> {
-    return await this.queue.run(async (tx) => {
+    return await this.#change(id, async (tx) => {
       const record = await activeJob(tx, this.queue, id, token, "moveJobFromActiveToWait");
       await moveFromActive(tx, this.queue, id, record, waitPlace(id, record.job.priority, true), {});
       return await rateLimitTtl(tx, this.queue, 0);
@@ -275,7 +299,7 @@ export class BullmqBackend extends BackendQueries {
     { fieldsToUpdate }: { readonly fieldsToUpdate?: Fields } = {},
   ): Promise<void> {
     await promoteBacklog(this.queue); // due jobs go ahead of the retry
-    await this.queue.run(async (tx) => {
+    await this.#change(id, async (tx) => {
       const record = await activeJob(tx, this.queue, id, token, "retryJob");
       const [priority, attemptsMade] = [numberOf(record.job.priority), record.job.attemptsMade ?? 0];
       const fields = { ...failureFields(fieldsToUpdate), attemptsMade: attemptsMade + 1 };
@@ -294,6 +318,10 @@ export class BullmqBackend extends BackendQueries {
 
   // Changing jobs
 
+  #change<Result>(id: string, mutation: Mutation<Result>): Promise<Result> {
+    return this.calls.alone(id, () => this.queue.run(mutation));
+  }
+
   async retryFinishedJob(
     job: MinimalJob,
     state: "failed" | "completed",
@@ -302,7 +330,8 @@ export class BullmqBackend extends BackendQueries {
     const reset: (keyof JobJson)[] = [];
     if (options.resetAttemptsMade) reset.push("attemptsMade");
     if (options.resetAttemptsStarted) reset.push("attemptsStarted");
-    await this.queue.run((tx) => reprocessJob(tx, this.queue, job.id ?? "", state, reset, Boolean(job.opts.lifo)));
+    const { id = "" } = job;
+    await this.#change(id, (tx) => reprocessJob(tx, this.queue, id, state, reset, Boolean(job.opts.lifo)));
   }
 
   /** @param _count The size of a batch on Redis */
@@ -318,7 +347,7 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async promote(id: string): Promise<void> {
-    await this.queue.run((tx) => promote(tx, this.queue, id));
+    await this.#change(id, (tx) => promote(tx, this.queue, id));
   }
 
   async promoteJobs(): Promise<number> {
@@ -327,56 +356,59 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async changeDelay(id: string, delay: number): Promise<void> {
-    await this.queue.run((tx) => changeDelay(tx, this.queue, id, numberOf(delay)));
+    await this.#change(id, (tx) => changeDelay(tx, this.queue, id, numberOf(delay)));
   }
 
   async changePriority(id: string, priority = 0, lifo = false): Promise<void> {
-    await this.queue.run((tx) => changePriority(tx, this.queue, id, numberOf(priority), lifo));
+    await this.#change(id, (tx) => changePriority(tx, this.queue, id, numberOf(priority), lifo));
   }
 
-  async updateData(job: MinimalJob, data: unknown): Promise<void> {
+  async updateData({ id = "" }: MinimalJob, data: unknown): Promise<void> {
     const text = JSON.stringify(data) ?? "{}";
-    const largeData = await storeLarge(this.queue, text);
-    await this.queue.run((tx) =>
-      updateJob(tx, this.queue, job.id ?? "", "updateData", ({ largeData: before, ...record }) => {
-        if (before !== undefined) tx.delete(this.queue.keyOf(largeKey(before)));
-        if (largeData === undefined) return { ...record, job: { ...record.job, data: text } };
-        return { ...record, job: { ...record.job, data: "" }, largeData };
-      }),
-    );
+    await this.calls.alone(id, async () => {
+      const largeData = await storeLarge(this.queue, text);
+      await this.queue.run((tx) =>
+        updateJob(tx, this.queue, id, "updateData", ({ largeData: before, ...record }) => {
+          if (before !== undefined) tx.delete(this.queue.keyOf(largeKey(before)));
+          if (largeData === undefined) return { ...record, job: { ...record.job, data: text } };
+          return { ...record, job: { ...record.job, data: "" }, largeData };
+        }),
+      );
+    });
   }
 
   async updateProgress(id: string, progress: Progress): Promise<void> {
-    await this.queue.run(async (tx) => {
+    const update: Mutation<void> = async (tx) => {
       await updateJob(tx, this.queue, id, "updateProgress", (record) => {
         const job = { ...record.job, progress };
         checkDetails(job);
         return { ...record, job };
       });
       tx.event(this.queue.key, "progress", { jobId: id, data: JSON.stringify(progress) });
-    });
+    };
+    await this.calls.together([id], () => this.queue.run(update));
   }
 
   async addLog(id: string, row: string, keep?: number): Promise<number> {
-    return await addLog(this.queue, id, String(row), numberOf(keep));
+    return await this.calls.together([id], () => addLog(this.queue, id, String(row), numberOf(keep)));
   }
 
   async clearLogs(id: string, keep?: number): Promise<void> {
-    await clearLogs(this.queue, id, numberOf(keep));
+    await this.calls.alone(id, () => clearLogs(this.queue, id, numberOf(keep)));
   }
 
   // Removing jobs
 
   async remove(id: string, removeChildren: boolean): Promise<number> {
-    return (await removeJob(this.queue, id, removeChildren)) ? 1 : 0;
+    return (await this.calls.alone(id, () => removeJob(this.queue, id, removeChildren))) ? 1 : 0;
   }
 
   async removeUnprocessedChildren(id: string): Promise<void> {
-    await removeUnprocessed(this.queue, id);
+    await this.calls.alone(id, () => removeUnprocessed(this.queue, id));
   }
 
   async removeChildDependency(id: string, parentKey: string): Promise<boolean> {
-    return await this.queue.run((tx) => removeDependency(tx, this.queue, id, parentKey));
+    return await this.#change(id, (tx) => removeDependency(tx, this.queue, id, parentKey));
   }
 
   async drain(delayed: boolean): Promise<void> {
@@ -417,7 +449,9 @@ export class BullmqBackend extends BackendQueries {
     options: SchedulerOptions,
     jobOptions: JobOptions,
   ): Promise<[string, number]> {
-    return await upsertScheduler(this.queue, id, nextMillis, options, { data, opts }, jobOptions);
+    return await this.calls.alone(schedulerName(id), () =>
+      upsertScheduler(this.queue, id, nextMillis, options, { data, opts }, jobOptions),
+    );
   }
 
   async updateJobSchedulerNextMillis(
@@ -431,7 +465,7 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async removeJobScheduler(id: string): Promise<number> {
-    return (await this.queue.run((tx) => removeScheduler(tx, this.queue, id))) ? 0 : 1;
+    return (await this.#change(schedulerName(id), (tx) => removeScheduler(tx, this.queue, id))) ? 0 : 1;
   }
 
   // Queue metadata
@@ -485,4 +519,13 @@ export class BullmqBackend extends BackendQueries {
   async trimEvents(maxLength: number): Promise<number> {
     return await trimEvents(this.queue, maxLength);
   }
+}
+
+function givenIds(entries: readonly { readonly jobId: string }[]): string[] {
+  return entries.map(({ jobId }) => jobId).filter(Boolean);
+}
+
+/** Calls on a scheduler keep their order like those on a job. */
+function schedulerName(id: string): string {
+  return `repeat:${id}`;
 }

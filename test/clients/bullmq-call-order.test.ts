@@ -1,0 +1,104 @@
+// Calls that a program starts without awaiting the earlier ones take effect in order, as on Redis.
+import { once } from "node:events";
+import { type Job, withBackend } from "bullmq";
+import fc from "fast-check";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
+import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { LONG } from "../support/long.ts";
+import type { BullMq } from "./bullmq.ts";
+
+const SEED = Number(process.env["SEED"] ?? (LONG ? Date.now() % 2 ** 31 : 1));
+const RUNS = { seed: SEED, numRuns: LONG ? 300 : 8 };
+const OPTIONS = { connection: {} };
+const PATIENT = { timeoutMs: 60_000 };
+/** A large value is stored by a request of its own. */
+const PADDING = fc.constantFrom(0, 20_000);
+
+let cluster: TestCluster;
+let bull: BullMq;
+let queues = 0;
+
+beforeAll(async () => {
+  cluster = await startCluster();
+  bull = withBackend(bullmqBackend(await cluster.connect(PATIENT)));
+});
+afterAll(() => cluster.close());
+
+const textOf = (index: number, padding: number): string => String(index).padEnd(padding);
+
+function newQueue(): InstanceType<BullMq["Queue"]> {
+  const queue = new bull.Queue(`queue ${++queues}`, OPTIONS);
+  onTestFinished(() => queue.close());
+  return queue;
+}
+
+test(`concurrent adds wait in the order of their calls (seed ${SEED})`, async () => {
+  const add = fc.record({ padding: PADDING, hasId: fc.boolean() });
+  const property = fc.asyncProperty(fc.array(add, { minLength: 2, maxLength: 6 }), async (adds) => {
+    const queue = newQueue();
+    await Promise.all(
+      adds.map(({ padding, hasId }, index) =>
+        queue.add(String(index), textOf(index, padding), hasId ? { jobId: `job ${index}` } : {}),
+      ),
+    );
+    const waiting = await queue.getJobs(["waiting"], 0, -1, true);
+    expect(waiting.map(({ name }) => Number(name))).toEqual([...adds.keys()]);
+  });
+  await fc.assert(property, RUNS);
+});
+
+test(`concurrent adds and removes of one id end as if each had been awaited (seed ${SEED})`, async () => {
+  const call = fc.record({ isAdd: fc.boolean(), padding: PADDING });
+  const property = fc.asyncProperty(fc.array(call, { minLength: 2, maxLength: 6 }), async (calls) => {
+    const queue = newQueue();
+    await queue.add("old", "", { jobId: "id" });
+    let expected: string | undefined = "old";
+    const running = calls.map(({ isAdd, padding }, index) => {
+      expected = isAdd ? (expected ?? String(index)) : undefined;
+      return isAdd ? queue.add(String(index), textOf(index, padding), { jobId: "id" }) : queue.remove("id");
+    });
+    await Promise.all(running);
+    expect((await queue.getJob("id"))?.name).toBe(expected);
+  });
+  await fc.assert(property, RUNS);
+});
+
+test(`what a processor has not awaited happens in order, before its job ends (seed ${SEED})`, async () => {
+  const call = fc.record({ kind: fc.constantFrom("log", "clear", "data", "progress"), padding: PADDING });
+  const calls = fc.array(call, { minLength: 1, maxLength: 6 });
+  const property = fc.asyncProperty(calls, fc.boolean(), async (steps, removeOnComplete) => {
+    const queue = newQueue();
+    const expected = { logs: [] as number[], data: -1, progress: 0 };
+    const start = (job: Job, { kind, padding }: (typeof steps)[number], index: number): Promise<unknown> => {
+      if (kind === "log") return (expected.logs.push(index), job.log(textOf(index, padding)));
+      if (kind === "clear") return ((expected.logs = []), job.clearLogs());
+      expected[kind] = index;
+      return kind === "data" ? job.updateData(textOf(index, padding)) : job.updateProgress(index);
+    };
+    let outcomes = Promise.resolve<PromiseSettledResult<unknown>[]>([]);
+    const work = async (job: Job): Promise<void> => {
+      outcomes = Promise.allSettled(steps.map((step, index) => start(job, step, index)));
+    };
+    await queue.add("job", "-1", { jobId: "id", removeOnComplete });
+    const worker = new bull.Worker(queue.name, work, OPTIONS);
+    onTestFinished(() => worker.close());
+    await once(worker, "completed");
+    expect((await outcomes).filter(({ status }) => status === "rejected")).toEqual([]);
+    if (removeOnComplete) return;
+    const [job, { logs }] = [await queue.getJob("id"), await queue.getJobLogs("id")];
+    expect({ logs: logs.map(Number), data: Number(job?.data), progress: job?.progress }).toEqual(expected);
+  });
+  await fc.assert(property, RUNS);
+});
+
+test("closing a queue waits for its adds, so that the client can close next", async () => {
+  const client = await cluster.connect(PATIENT);
+  const queue = new (withBackend(bullmqBackend(client)).Queue)("closing", OPTIONS);
+  await queue.add("first", "");
+  const adds = [0, 20_000, 0].map((padding, index) => queue.add("job", textOf(index, padding)));
+  const outcomes = Promise.allSettled(adds);
+  await queue.close();
+  await client.close();
+  expect((await outcomes).map(({ status }) => status)).toEqual(["fulfilled", "fulfilled", "fulfilled"]);
+});
