@@ -11,7 +11,7 @@
 // C10).
 
 import type { CertificateReport } from "../../shared/model/certificates.ts";
-import type { ClusterState } from "../../shared/model/cluster-state.ts";
+import { type ClusterState, confirmersOf } from "../../shared/model/cluster-state.ts";
 import { LeaderTime, type LeadingTime } from "../../shared/model/cluster-time.ts";
 import { type Coroutine, Future, gather, run, sleep, wait } from "./coroutine.ts";
 import { KvError } from "../../shared/errors.ts";
@@ -257,9 +257,9 @@ export class Leader {
     return this.#host.wallClock();
   }
 
-  /** The addresses of voters and standbys. They also know who leads. */
+  /** Who else knows the leader: the standbys, and the voters, or with an etcd the nodes. */
   get otherAddresses(): readonly string[] {
-    return [...this.state.voters.map(({ address }) => address), ...this.standbys.addresses];
+    return [...confirmersOf(this.state).map(({ address }) => address), ...this.standbys.addresses];
   }
 
   /** Whether all transactions of earlier leaders are decided (T7). */

@@ -101,7 +101,7 @@ export interface ClientHelloAnswer extends Ok {
   /** From a leader: the latest version that it has assigned. */
   readonly latest?: string;
   readonly leader?: string;
-  /** From a leader: voters and standbys, which also know the leader. */
+  /** From a leader: standbys, and voters or else nodes. They also know the leader. */
   readonly others?: readonly string[];
   /** The HTTP port of this coordinator: `host:port`. */
   readonly http?: string;

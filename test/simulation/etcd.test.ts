@@ -2,6 +2,7 @@
 // and answers, besides all other faults.
 import { expect, test } from "vitest";
 import { runSeed } from "./run.ts";
+import { withClient } from "./scripts/client-library.ts";
 import { addMembers } from "./world/members.ts";
 import { World } from "./world/world.ts";
 import { LONG } from "../support/long.ts";
@@ -85,4 +86,15 @@ test("C1: an etcd that has lost its data gets the state back from the leader or 
     rf: 2,
     epoch: Number(before["epoch"]) + 1,
   });
+});
+
+test("a client that knows one coordinator finds a successor that started after it connected", async () => {
+  const world = threeNodes(4);
+  const value = await withClient({ world }, async (kv) => {
+    world.startCoordinator(SECOND);
+    world.crashCoordinator();
+    await kv.put("k", "v");
+    return (await kv.get("k"))?.text();
+  });
+  expect(value).toBe("v");
 });

@@ -14,7 +14,7 @@ const STREAM = "chat";
 
 /** Runs a connected client on the virtual clock. @returns the result of `use` */
 export async function withClient(
-  { world }: ScriptedCluster,
+  { world }: Pick<ScriptedCluster, "world">,
   use: (kv: KvClient) => Promise<unknown>,
 ): Promise<unknown> {
   const restore = installVirtualTime(world.timers, world.stream("Math.random"));
