@@ -1,8 +1,9 @@
 // What a stream costs its readers and writers, with the real client library on the virtual clock.
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { KvClient } from "../../shared/client/client.ts";
+import { KvClient } from "../../shared/client/client.ts";
 import { headKey, messageKey } from "../../shared/client/streams/format.ts";
 import { StreamSource } from "../../shared/client/streams/source.ts";
+import { KvError } from "../../shared/errors.ts";
 import { WATCH_SIBLINGS_BYTES_MAX } from "../../shared/limits.ts";
 import { withClient } from "./scripts/client-library.ts";
 import { FIRST, ScriptedCluster } from "./scripts/script.ts";
@@ -146,4 +147,20 @@ test("commits to overlapping streams never wait for a lock to expire", async () 
   };
   const longest = await withClient(cluster, () => Promise.all(["ab", "ba", "bc", "ca", "cba", "c"].map(write)));
   expect(Math.max(...(longest as number[]))).toBeLessThan(1_000);
+});
+
+test("an add whose response is lost is looked up again if a quorum is briefly missing", async () => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  const fence = vi.spyOn(KvClient.prototype, "put");
+  onTestFinished(() => fence.mockRestore());
+  const added = await withClient(cluster, async (kv) => {
+    await kv.stream(STREAM).add("first");
+    const release = cluster.hold(({ to }) => to === "client");
+    fence.mockImplementationOnce(async () => {
+      release();
+      throw new KvError("NO_QUORUM", "only 0 of 2 required replicas answer");
+    });
+    return await kv.stream(STREAM).add("second", { timeoutMs: 600 });
+  });
+  expect(added).toMatchObject({ id: 2 });
 });

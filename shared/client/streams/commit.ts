@@ -277,11 +277,7 @@ export class StreamCommit {
     } catch (error) {
       if (!isUnknown(error)) throw error;
       const stream = this.#streams[0] as string;
-      const retry = {
-        pauseMs: RETRY_MS,
-        deadlineAtMs: monotonicMs() + this.#options.timeoutMs,
-        shouldRetry: isUnknown,
-      };
+      const retry = { pauseMs: RETRY_MS, deadlineAtMs: monotonicMs() + this.#options.timeoutMs };
       const lookUp = (): Promise<string | undefined> => this.#lookUp(stream, heads.get(stream) as Head);
       return (await retryTransient(lookUp, retry).catch(() => Promise.reject(error))) ?? this.#interrupted(error);
     }
