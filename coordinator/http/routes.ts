@@ -206,29 +206,35 @@ function refuseCoding(field: string, coding: string | undefined, supported: RegE
  * A part, as `curl -C` sends it to resume an upload, would replace the whole value (RFC 9110, 14.5).
  * @throws KvError BAD_REQUEST
  */
-export function refusePartial({ "content-range": range }: IncomingHttpHeaders): void {
-  if (range === undefined) return;
-  const [, last, length] = /^bytes[ =]0-(-?\d+)\/(\d+)$/i.exec(range) ?? [];
+export function refusePartial(headers: IncomingHttpHeaders): void {
+  const { "content-range": range, "content-length": bodyBytes = "0", "transfer-encoding": coding } = headers;
+  if (range === undefined || (bodyBytes === "0" && coding === undefined)) return;
+  const [, last, length] = /^bytes[ =]0-(\d+)\/(\d+)$/i.exec(range) ?? [];
   if (Number(last) + 1 === Number(length)) return;
   throw new KvError("BAD_REQUEST", "Content-Range: a body cannot be sent in parts; send all of it");
 }
 
 /**
- * If one escape of a parameter is malformed, fastify leaves all of them as they are. A scan or a
- * watch would then silently get another prefix.
+ * If one escape of a parameter is malformed, fastify leaves all of them as they are. That suits
+ * `100%effective`. With a real escape in it, a scan or a watch would silently get another prefix.
  * @throws KvError BAD_REQUEST
  */
 export function refuseUndecodable(url: string): void {
   const queryAt = url.indexOf("?");
   if (queryAt < 0) return;
-  const escaped = url
-    .slice(queryAt)
-    .split("&")
-    .filter((parameter) => /%[\da-f]{2}/i.test(parameter));
-  try {
-    decodeURIComponent(escaped.join("&"));
-  } catch {
+  const isEscape = (run: string): boolean => isDecodable(run) || /%ED%[AB]/i.test(run);
+  for (const parameter of url.slice(queryAt).split("&")) {
+    if (isDecodable(parameter) || !parameter.match(/(?:%[\da-f]{2})+/gi)?.some(isEscape)) continue;
     const text = "query: is not valid text; send UTF-8 without unpaired surrogates, and write a % as %25";
     throw new KvError("BAD_REQUEST", text);
+  }
+}
+
+function isDecodable(text: string): boolean {
+  try {
+    decodeURIComponent(text);
+    return true;
+  } catch {
+    return false;
   }
 }

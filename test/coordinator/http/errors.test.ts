@@ -258,6 +258,7 @@ describe("malformed HTTP", () => {
     ["Content-Range: bytes 0-1/10\r\nContent-Length: 2", "01", 400],
     ["Content-Range: bytes 0-1/*\r\nContent-Length: 2", "01", 400],
     ["Content-Range: bytes 0-1/2\r\nContent-Length: 2", "01", 200],
+    ["Content-Range: bytes */0\r\nContent-Type: application/octet-stream\r\nContent-Length: 0", "", 200],
     ["Transfer-Encoding: gzip, chunked", "1\r\nx\r\n0\r\n\r\n", 415],
     ["Transfer-Encoding: Chunked", "1\r\nx\r\n0\r\n\r\n", 200],
   ])("a body is only stored if it is the value itself: %j", async (fields, body, status) => {

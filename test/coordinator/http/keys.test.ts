@@ -309,12 +309,12 @@ test("a range of a scan that cannot be decoded gets 400, and its neighbours in U
     "/keys?prefix=a~&cursor=0.up.a~",
   ];
   for (const target of targets) {
-    for (const half of ["%ED%A0%BD", "%ed%bf%bf", "caf%E9", "%C3", "50%:%C3%A9"])
+    for (const half of ["%ED%A0%BD", "%ed%bf%bf", "50%:%C3%A9", "%20caf%E9"])
       expect((await api.get(target + half)).json).toMatchObject({
         status: 400,
         detail: expect.stringContaining("surrogate"),
       });
-    for (const text of ["%ED%9F%BF", "%F0%9F%98%80", "%25ED%25A0%25BD", "100%"])
+    for (const text of ["%ED%9F%BF", "%F0%9F%98%80", "%25ED%25A0%25BD", "100%", "100%effective"])
       expect((await api.get(target + text)).status).toBe(200);
   }
 });
