@@ -209,7 +209,7 @@ async function lockWithin(directory: string, waitMs: number): Promise<DirectoryL
 function openElsewhere(directory: string, pid: string): KvError {
   const other = pid === "" ? "another process" : `another process (pid ${pid})`;
   const who = pid === String(process.pid) ? "another thread of this process" : other;
-  const byPort = 'open it there with a port, such as { port: 7401 }, and connect() to that port here';
+  const byPort = "open it there with a port, such as { port: 7401 }, and connect() to that port here";
   const advice = `To share the store, ${byPort}. Or ${useCluster(directory)}`;
   return new KvError("LOCKED", `${who} has opened ${directory}. ${advice}`);
 }
