@@ -6,7 +6,7 @@ import { type AddressInfo, createServer } from "node:net";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
-import { freePortLike, freePorts } from "../../coordinator/cli/up/local-ports.ts";
+import { freePorts } from "../../coordinator/cli/up/local-ports.ts";
 import { connect } from "../../shared/client/client.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import type { NodeStatus, StatusAnswer } from "../../shared/protocol/client-messages.ts";
@@ -397,7 +397,8 @@ test("`up` starts a stopped node again, and `down` names the nodes that were sta
     const command = (pid: number): string => fs.readFileSync(`/proc/${pid}/cmdline`, "utf8");
     process.kill(processes().find((pid) => command(pid).includes(`\0data/up/${id}\0`)) ?? 0, "SIGTERM");
   };
-  const usualPort = Number((await node("B"))?.address.split(":")[1]);
+  const portOfB = async (): Promise<number> => Number((await node("B"))?.address.split(":")[1]);
+  const usualPort = await portOfB();
   stop("B");
   await until("node B down", async () => ((await node("B"))?.state === "down" ? true : undefined));
   expect(runtime(["logs", "--lines", "9"]).out).toMatch(/Node B was stopped\. Start it again with: \S*runtime up$/m);
@@ -407,9 +408,10 @@ test("`up` starts a stopped node again, and `down` names the nodes that were sta
     out: expect.stringMatching(/^Not compared.*: B\.$/m) as string,
     status: 1,
   });
-  const port = await freePortLike(usualPort); // another test may have taken the usual one
   const again = runtime(["up", "--detach", "--no-http"]);
   expect(again.err).toBe("Started node B again.\n");
+  const port = await portOfB();
+  expect(port % 100).toBe(usualPort % 100); // another test may have taken the usual one
   expect(again.out).toContain(`B (127.0.0.1:${port})`);
   expect((await node("B"))?.state).toBe("up");
   stop("B");
