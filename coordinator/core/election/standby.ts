@@ -226,9 +226,7 @@ export class StandbyList {
 
   /** The standby that polled last comes first. */
   get addresses(): string[] {
-    const { now } = this.#epoch.timers;
-    const present = [...this.#standbys.values()].filter(({ lastSeenAt }) => now - lastSeenAt < STANDBY_TIMEOUT_MS);
-    return present.sort((a, b) => b.lastSeenAt - a.lastSeenAt).map(({ address }) => address);
+    return this.#present.sort((a, b) => b.lastSeenAt - a.lastSeenAt).map(({ address }) => address);
   }
 
   /** What the standby at an address has reported about its TLS certificate. */
@@ -242,6 +240,7 @@ export class StandbyList {
     const { timers } = this.#epoch;
     const standby = this.#find(owner, address);
     if (!standby) return reply(this.#followAnswer(ballot, false));
+    standby.ballot = ballot;
     standby.certificate = parseReport(certificate);
     standby.answer?.(false);
     const answer = (takeover: boolean): void => {
@@ -264,9 +263,22 @@ export class StandbyList {
     for (const standby of this.#standbys.values()) this.#askToTakeOver(standby);
   }
 
-  /** Sends the standbys the newest state now, instead of with the next heartbeat. */
-  stateChanged(): void {
+  /**
+   * Sends the standbys the newest state now, instead of with the next heartbeat. Returns when each
+   * has it, or is gone.
+   */
+  *sendState(): Coroutine<void> {
+    const { timers, leading, stateLog } = this.#epoch;
+    const { ballot } = stateLog;
     for (const { answer } of this.#standbys.values()) answer?.(false);
+    const isBehind = (standby: StandbyEntry): boolean => compare(standby.ballot, ballot) < 0;
+    const until = timers.now + STANDBY_TIMEOUT_MS;
+    while (leading.active() && timers.now < until && this.#present.some(isBehind)) yield* wait(sleep(timers, POLL_MS));
+  }
+
+  get #present(): StandbyEntry[] {
+    const { now } = this.#epoch.timers;
+    return [...this.#standbys.values()].filter(({ lastSeenAt }) => now - lastSeenAt < STANDBY_TIMEOUT_MS);
   }
 
   #askToTakeOver({ address, answer }: StandbyEntry): void {
@@ -281,7 +293,7 @@ export class StandbyList {
       if (now - lastSeenAt > STANDBY_TIMEOUT_MS) this.#standbys.delete(id);
     const known = this.#standbys.get(owner);
     if (!known && this.#standbys.size >= STANDBYS_MAX) return undefined;
-    const standby: StandbyEntry = known ?? { owner, address, lastSeenAt: now, answer: undefined };
+    const standby: StandbyEntry = known ?? { owner, address, ballot: ZERO, lastSeenAt: now, answer: undefined };
     standby.address = address;
     standby.lastSeenAt = now;
     this.#standbys.set(owner, standby);
@@ -310,6 +322,8 @@ const NO_MAJORITY = new KvError("NO_QUORUM", "this leader does not reach a major
 interface StandbyEntry {
   readonly owner: OwnerId;
   address: string;
+  /** Of the newest state that it has. */
+  ballot: Ballot;
   lastSeenAt: number;
   certificate?: CertificateReport | undefined;
   /** Answers its waiting request. */

@@ -81,7 +81,7 @@ export class ApplicationRequests {
     if (change instanceof KvError) return change;
     this.#host.audit(`${caller}: ${change.what}${isAccepted ? "" : ", with unknown outcome"}`);
     if (!isAccepted) return new KvError("LOST", `the leader changed, so the outcome is unknown; ${wayOn(request)}`);
-    leader.standbys.stateChanged();
+    yield* leader.standbys.sendState();
     return change.answer;
   }
 

@@ -81,6 +81,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
        function* propose(next) { runDetached(epoch.propose(next)); return true; }
        leader = { standbys, epoch: { peers: epoch.peers, timers: epoch.timers, propose } };`,
     ],
+    ["A1-standby", "yield* leader.standbys.sendState()", "undefined"],
     ["A1-wait", "yield* leadsAlone(leader)", "true"],
   ],
   "coordinator/core/requests/stale-connections.ts": [["C14", 'sibling.state = "stale"', "undefined"]],

@@ -114,6 +114,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("S5", "streaming", "a busy reader skips messages of a stream that was deleted and refilled"),
   bug("S6", "refilling", "a watch that lags pushes a message of a deleted stream to a reader of the new one"),
   bug("A1", "revoking", "a change of tokens is acknowledged before a majority of the voters has it"),
+  bug("A1-standby", "revoking", "a new token is handed out before the standbys know it"),
   bug("A1-wait", "revoking", "a new leader adds a token while the old one still calls it unknown"),
   bug("A4", "revoking", "a coordinator keeps the connections of a revoked token"),
   bug("A4-node", "revoking", "a storage node keeps the connections of a revoked token"),

@@ -52,6 +52,18 @@ export const APPLICATION_SCRIPTS: Scripts = {
     withRule: { revoked: "LOST", later: "ok" },
     withoutRule: { revoked: "ok", later: "ok" },
   },
+  /** The new state takes long to reach the standby. */
+  "A1-standby": {
+    run(cluster) {
+      cluster.startStandby();
+      addShop(cluster);
+      cluster.delay(300, ({ message }) => "state" in message && "leader" in message);
+      const { token } = cluster.must({ op: "addtoken", app: "shop" });
+      return resultOf(present(cluster, token, SECOND)[0]);
+    },
+    withRule: "ok",
+    withoutRule: "UNAUTHORIZED",
+  },
   /** A new leader adds a token while its predecessor has not noticed that it is deposed. */
   "A1-wait": {
     run(cluster) {
