@@ -42,6 +42,8 @@ export interface NodeFields {
   readonly time?: number;
   /** The number of the last step that this time has made. */
   readonly timeStep?: Pair;
+  /** The high-water mark of the voter's own log (N11). */
+  readonly mark?: LogPosition;
   /** For voters: the log positions of other nodes (N11), if they have changed. */
   readonly heard?: readonly LogPosition[];
   /**
@@ -247,9 +249,9 @@ export const NODE_REQUESTS = {
   /** V4: asks whether the node would promise this epoch. Changes nothing. */
   prevote: ["cluster", "voter", "epoch"],
   /** V2: asks for a promise. */
-  prepare: ["cluster", "voter", "owner", "epoch"],
+  prepare: ["cluster", "voter", "owner", "epoch", "mark"],
   /** V3: stores a cluster state. */
-  accept: ["cluster", "voter", "owner", "ballot", "state", "initialize"],
+  accept: ["cluster", "voter", "owner", "ballot", "state", "initialize", "mark"],
   /** An indirect probe: whether this node can reach one that the leader cannot. */
   probe: ["address"],
   ping: [],

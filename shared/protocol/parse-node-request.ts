@@ -55,7 +55,8 @@ const READERS: {
     return typeof time === "number" && Number.isFinite(time) ? time : field.malformed(name, "a number");
   }),
   timeStep: optional(pair),
-  heard: optional(logPositions),
+  mark: optional((fields, name) => logPosition(fields[name], name)),
+  heard: optional((fields, name) => field.list(fields, name, LOG_POSITIONS_MAX, (item) => logPosition(item, name))),
   current: optional(pair),
   catchingUp: isTrue,
   key: field.key,
@@ -181,13 +182,11 @@ function stamps(fields: Fields, name: string): readonly Stamp[] {
   return found.length === length ? found : field.malformed(name, `one stamp a slot (${length})`);
 }
 
-function logPositions(fields: Fields, name: string): readonly LogPosition[] {
-  return field.list(fields, name, LOG_POSITIONS_MAX, (item): LogPosition => {
-    const [log, position] = Array.isArray(item) ? (item as readonly unknown[]) : [];
-    if (typeof log !== "string" || log.length > 64 || !field.isInteger(position, 0, Number.MAX_SAFE_INTEGER))
-      return field.malformed(name, "[log, position]");
-    return [log, position];
-  });
+function logPosition(value: unknown, name: string): LogPosition {
+  const [log, position] = Array.isArray(value) ? (value as readonly unknown[]) : [];
+  if (typeof log !== "string" || log.length > 64 || !field.isInteger(position, 0, Number.MAX_SAFE_INTEGER))
+    return field.malformed(name, "[log, position]");
+  return [log, position];
 }
 
 /**

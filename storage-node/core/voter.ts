@@ -7,6 +7,7 @@
 import type { FollowedTime } from "../../shared/model/cluster-time.ts";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
 import { DISK_STALLED_MS } from "../../shared/limits.ts";
+import type { LogPosition } from "../../shared/model/log-positions.ts";
 import type { NodeRequestOf } from "../../shared/protocol/node-messages.ts";
 import { compare, highest, ZERO, type Ballot } from "../../shared/model/record.ts";
 import { accept, LeaderFailureDetector, prepare, prevote, type VoterDecision } from "../../shared/model/voter.ts";
@@ -66,6 +67,7 @@ export class Voter {
    */
   prepare(line: NodeRequestOf<"prepare">): PendingAnswer {
     this.#check(line.cluster, line.voter);
+    this.#refuseIfOldCopy(line.mark);
     return this.#answerVote(() => this.#withNewest(prepare(this.#control.state.voter, line.epoch, line.owner)));
   }
 
@@ -76,6 +78,7 @@ export class Voter {
    */
   accept(line: NodeRequestOf<"accept">): PendingAnswer {
     this.#check(line.cluster, line.voter);
+    this.#refuseIfOldCopy(line.mark);
     const { fence } = this.#control.state;
     const [epoch] = line.ballot;
     return this.#answerVote(() => {
@@ -154,6 +157,16 @@ export class Voter {
       "WRONG_NODE",
       `this is node ${identity.id ?? "(no name yet)"} of cluster ${identity.cluster ?? "(none yet)"}`,
     );
+  }
+
+  /**
+   * N11: a vote is a record, so an old copy that voted would come closer to its mark.
+   * @throws KvError WRONG_NODE
+   */
+  #refuseIfOldCopy(mark: LogPosition | undefined): void {
+    const { log } = this.#control;
+    if (mark?.[0] === log[0] && log[1] < mark[1])
+      throw new KvError("WRONG_NODE", "this node has an old copy of its data", { log });
   }
 
   /**

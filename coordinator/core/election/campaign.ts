@@ -95,7 +95,7 @@ export class VoterAgreement implements Agreement {
     const yes = new Set<string>();
     const enough = (): boolean => isMajority(before.voters, yes) && isMajority(next.voters, yes);
     const ask = (voter: Voter): Future<Answer> => {
-      const answer = this.#voters.accept(before.cluster, voter, vote);
+      const answer = this.#voters.accept(before, voter, vote);
       answer.whenDone((found) => {
         if (succeeded(found)) yes.add(voter.id);
         else refused(found);
@@ -134,7 +134,7 @@ export class VoterAgreement implements Agreement {
       state: encodeState(before),
       initialize: true,
     };
-    const asked = fresh.map((voter) => this.#voters.accept(before.cluster, voter, current));
+    const asked = fresh.map((voter) => this.#voters.accept(before, voter, current));
     const answers = yield* wait(gather(this.#timers, asked, VOTE_TIMEOUT_MS, () => false));
     for (const answer of answers) if (!succeeded(answer)) refused(answer);
     return answers.length === fresh.length && answers.every(succeeded);
@@ -336,7 +336,7 @@ function* collectPromises(candidate: VoterCandidate, known: Discovery): Coroutin
     const state = known.state as ClusterState;
     const open = state.voters.filter(({ id }) => !promised.has(id));
     const vote = { epoch, owner: candidate.owner };
-    const asked = open.map((voter) => candidate.voters.prepare(candidate.cluster, voter, vote));
+    const asked = open.map((voter) => candidate.voters.prepare(state, voter, vote));
     const missing = votesNeeded(state.voters) - state.voters.filter(({ id }) => promised.has(id)).length;
     const found = new Map<string, Answer>();
     asked.forEach((answer, index) => answer.whenDone((result) => void found.set((open[index] as Voter).id, result)));
@@ -374,7 +374,7 @@ function* proposeState(candidate: VoterCandidate, adopted: ClusterState, epoch: 
   };
   const ballot: Ballot = [epoch, 1];
   const text = encodeState(state);
-  const asked = state.voters.map((voter) => voters.accept(candidate.cluster, voter, { ballot, owner, state: text }));
+  const asked = state.voters.map((voter) => voters.accept(state, voter, { ballot, owner, state: text }));
   const enough = (found: readonly Answer[]): boolean => found.filter(succeeded).length >= votesNeeded(state.voters);
   const answers = yield* wait(gather(candidate.timers, asked, VOTE_TIMEOUT_MS, enough));
   if (enough(answers)) return { type: "won", epoch, ballot, state };

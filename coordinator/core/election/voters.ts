@@ -5,7 +5,7 @@
 // An answer counts as a refusal if it comes from an old copy of the voter's data, because that has
 // lost promises (N11).
 
-import { type ClusterState, encodeState, type Voter } from "../../../shared/model/cluster-state.ts";
+import { type ClusterState, encodeState, memberOf, type Voter } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import type { NodeRequestOf } from "../../../shared/protocol/node-messages.ts";
 import type { Ballot, ClusterId } from "../../../shared/model/record.ts";
@@ -61,8 +61,8 @@ export class Voters {
     return answer;
   }
 
-  prepare(cluster: ClusterId, voter: Voter, vote: Pick<NodeRequestOf<"prepare">, "epoch" | "owner">): Future<Answer> {
-    const request = { cluster, voter: voter.id, ...vote };
+  prepare(state: ClusterState, voter: Voter, vote: Pick<NodeRequestOf<"prepare">, "epoch" | "owner">): Future<Answer> {
+    const request = { ...this.#addressee(state, voter), ...vote };
     if (voter.id === this.local.id) return this.local.prepare(request);
     return this.#callWhenConnected(this.addressOf(voter), { op: "prepare", ...request });
   }
@@ -127,13 +127,18 @@ export class Voters {
   }
 
   accept(
-    cluster: ClusterId,
+    state: ClusterState,
     voter: Voter,
     vote: Pick<NodeRequestOf<"accept">, "ballot" | "owner" | "state" | "initialize">,
   ): Future<Answer> {
-    const request = { cluster, voter: voter.id, ...vote };
+    const request = { ...this.#addressee(state, voter), ...vote };
     if (voter.id === this.local.id) return this.local.accept(request);
     return this.#callWhenConnected(this.addressOf(voter), { op: "accept", ...request });
+  }
+
+  #addressee(state: ClusterState, { id }: Voter): Pick<NodeRequestOf<"accept">, "cluster" | "voter" | "mark"> {
+    const log = memberOf(state, id)?.incarnation;
+    return { cluster: state.cluster, voter: id, ...(log !== undefined && { mark: [log, this.logs.of(log)] }) };
   }
 
   #callWhenConnected(

@@ -39,6 +39,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["N3", "stampsUntil > this.#control.durable", "false"],
     ["E5", "clusterTime: (now) => <<this.#clusterTime(now)>>", "this.#time.report(now).wallTime"],
   ],
+  "storage-node/core/voter.ts": [["N11-votes", "log[1] < mark[1]", "false"]],
   "storage-node/core/direct-reads.ts": [["Q3", "this.#node.registers.openJournals.mayChange(slot, key)", "false"]],
   "storage-node/core/registers.ts": [
     ["N4", "order > 0", "order !== 0"],

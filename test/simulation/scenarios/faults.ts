@@ -279,11 +279,11 @@ export class Faults {
     if (!original || !member || !state) return;
     const copy = original.disk.copy(between(random, 1, original.disk.position));
     const { identity, positionOffset } = copy.control;
-    const isNoticed = state.voters.every(({ id, address: at }) => {
-      const heard = new Map(nodes.get(at)?.disk.control.heard);
-      return id === member.id || (heard.get(identity.incarnation) ?? 0) > copy.position + positionOffset;
-    });
-    if (identity.id !== member.id || !isNoticed) return;
+    const marks = state.voters
+      .filter(({ id }) => id !== member.id)
+      .map(({ address: at }) => new Map(nodes.get(at)?.disk.control.heard).get(identity.incarnation) ?? 0);
+    copy.mark = Math.min(...marks);
+    if (identity.id !== member.id || copy.position + positionOffset >= copy.mark) return;
     const isFree = (at: string): boolean => !state.members.some((other) => other.address === at);
     const elsewhere = chance(random, 0.5) ? [...nodes.keys()].find(isFree) : undefined;
     const at = elsewhere ?? address;

@@ -32,6 +32,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("N9-all", "any", "tombstones are purged although a replica is missing or differs"),
   bug("N10", "failing", "a node confirms writes that a failed disk has only in memory"),
   bug("N11", "restored", "a node keeps serving an old copy of its data"),
+  bug("N11-votes", "restored", "an old copy votes, and so reaches its high-water mark"),
   bug("N12", "grouped", "an older client asks the wrong nodes for a key with a sort key", 0.39),
   bug("C3-batch", "hasty", "the writes of a batch share one version", 0.7),
   bug("C3-order", "hasty", "a write overtakes a read of its own connection"),

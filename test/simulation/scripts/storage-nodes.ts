@@ -149,24 +149,39 @@ export const STORAGE_NODE_SCRIPTS: Scripts = {
     withoutRule: { put: "ok", get: "NOT_FOUND" },
   },
 
-  // A is restored from a backup, B has missed the latest write, and C is slow.
   N11: {
-    run(cluster) {
-      const { world } = cluster;
-      cluster.put("old");
-      const backup = cluster.node(A).disk.copy();
-      cluster.drop(writes({ to: [B], value: "new" }));
-      cluster.put("new");
-      world.runFor(3_000); // the voters store A's log position
-      world.crashNode(A);
-      cluster.node(A).disk = backup;
-      cluster.delay(150, sentBy(C));
-      world.startNode(A);
-      const values = new Set<unknown>();
-      for (const until = world.timers.now + 1_000; world.timers.now < until;) values.add(cluster.get());
-      return values.has("old") ? "stale read" : "no stale read";
-    },
+    run: (cluster) => readAfterRestore(cluster, () => cluster.world.startNode(A)),
+    withRule: "no stale read",
+    withoutRule: "stale read",
+  },
+
+  // An election comes before the first leader greets A.
+  "N11-votes": {
+    run: (cluster) =>
+      readAfterRestore(cluster, () => {
+        cluster.world.crashCoordinator(FIRST);
+        cluster.world.startNode(A);
+        cluster.delay(50, ({ to, message }) => to === A && "position" in message);
+        cluster.failOver();
+      }),
     withRule: "no stale read",
     withoutRule: "stale read",
   },
 };
+
+/** A is restored from a backup, B has missed the latest write, and C is slow. */
+function readAfterRestore(cluster: ScriptedCluster, restart: () => void): string {
+  const { world } = cluster;
+  cluster.put("old");
+  const backup = cluster.node(A).disk.copy();
+  cluster.drop(writes({ to: [B], value: "new" }));
+  cluster.put("new");
+  world.runFor(3_000); // the voters store A's log position
+  world.crashNode(A);
+  cluster.node(A).disk = backup;
+  cluster.delay(150, sentBy(C));
+  restart();
+  const values = new Set<unknown>();
+  for (const until = world.timers.now + 1_000; world.timers.now < until;) values.add(cluster.get());
+  return values.has("old") ? "stale read" : "no stale read";
+}

@@ -24,6 +24,8 @@ class CheckedDisk extends MemoryDisk {
   readonly #records: WalRecord[] = [];
   /** Whether it was a copy when it was made. */
   isCopy = false;
+  /** Of an old copy: the high-water mark that all other voters have. It must stay below (N11). */
+  mark = Infinity;
   /** The leader has ordered the node to start empty. */
   isEmptied = false;
 
@@ -67,6 +69,7 @@ class CheckedDisk extends MemoryDisk {
     }
     if (record.type === "fence") assert(record.epoch > this.control.fence, "N2: a fence only rises");
     super.apply(record);
+    assert(this.position + this.control.positionOffset < this.mark, `N11: "${record.type}" hides an old copy`);
     if (this.#faults.canBeCopied === true) this.#records.push(record);
   }
 }
