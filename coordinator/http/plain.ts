@@ -11,7 +11,7 @@ import { LARGE_REQUEST_BYTES } from "../../shared/net/backpressure.ts";
 import type { HttpCaller } from "../../shared/net/http-auth.ts";
 import { rememberCaller } from "./callers.ts";
 import { wantsRelay } from "./console/relay.ts";
-import { jsonOf, type Route } from "./routes.ts";
+import { jsonOf, percentDecoded, type Route } from "./routes.ts";
 import type { Schema } from "./schemas.ts";
 
 /** What the handlers of plain requests use of a request. */
@@ -122,13 +122,7 @@ export function plainRequests(options: PlainOptions): RequestListener {
 /** The key in a path without a query. Undefined if there is none, or if it is malformed. */
 function keyIn(url: string): string | undefined {
   if (!url.startsWith(PATH) || url.length === PATH.length || /[?#]/.test(url)) return undefined;
-  const key = url.slice(PATH.length);
-  if (!key.includes("%")) return key;
-  try {
-    return decodeURIComponent(key);
-  } catch {
-    return undefined;
-  }
+  return percentDecoded(url.slice(PATH.length));
 }
 
 /** A PUT needs a body, and other requests must have none. */

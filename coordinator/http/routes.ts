@@ -222,19 +222,20 @@ export function refusePartial(headers: IncomingHttpHeaders): void {
 export function refuseUndecodable(url: string): void {
   const queryAt = url.indexOf("?");
   if (queryAt < 0) return;
-  const isEscape = (run: string): boolean => isDecodable(run) || /%ED%[AB]/i.test(run);
+  const isEscape = (run: string): boolean => percentDecoded(run) !== undefined || /%ED%[AB]/i.test(run);
   for (const parameter of url.slice(queryAt).split("&")) {
-    if (isDecodable(parameter) || !parameter.match(/(?:%[\da-f]{2})+/gi)?.some(isEscape)) continue;
+    if (percentDecoded(parameter) !== undefined || !parameter.match(/(?:%[\da-f]{2})+/gi)?.some(isEscape)) continue;
     const text = "query: is not valid text; send UTF-8 without unpaired surrogates, and write a % as %25";
     throw new KvError("BAD_REQUEST", text);
   }
 }
 
-function isDecodable(text: string): boolean {
+/** Undefined if an escape is malformed. */
+export function percentDecoded(text: string): string | undefined {
+  if (!text.includes("%")) return text;
   try {
-    decodeURIComponent(text);
-    return true;
+    return decodeURIComponent(text);
   } catch {
-    return false;
+    return undefined;
   }
 }
