@@ -23,7 +23,9 @@ import { refuseOnWindows } from "../shared/process/windows.ts";
 /** Ends the process when the command is done. @param argv Without the program's name. */
 export async function main(argv: readonly string[]): Promise<void> {
   tuneGarbageCollection();
-  const { flags, words } = parseInvocation(argv);
+  const { flags, words, unused } = parseInvocation(argv);
+  if (!flags.background && flags.partner === undefined)
+    for (const name of unused) process.stderr.write(`runtime: warning: --${name} is not an option of this command\n`);
   let outputError: NodeJS.ErrnoException | undefined;
   process.stdout.on("error", (error) => (outputError = error));
   let status: number;

@@ -27,6 +27,7 @@ import {
   addressesOf,
   addressOf,
   asTyped,
+  checkEncoding,
   HEALTH_TEXT,
   wholeNumber,
 } from "../../shared/process/command-line.ts";
@@ -35,6 +36,7 @@ import { commandNamed } from "../shell/command.ts";
 import { COMMANDS } from "../shell/commands/catalogue.ts";
 import { messageOf } from "../shell/failure.ts";
 import { parseDuration } from "../shell/parse.ts";
+import { misplacedOptions } from "./misplaced-options.ts";
 
 export const DEFAULT_HTTP_PORT = 8001;
 export const DEFAULT_REDIS_PORT = 6379;
@@ -111,22 +113,36 @@ export interface Flags extends PlainFlags {
   readonly redis: number | undefined;
 }
 
+export interface Invocation {
+  readonly flags: Flags;
+  /** The command, with the options of shell commands. */
+  readonly words: readonly string[];
+  /** Options that were given, but belong to other commands. Without dashes. */
+  readonly unused: readonly string[];
+}
+
 /**
  * Ends the process on mistakes, and after `--help`.
  * @param argv Without the program's name.
- * @returns `words`: the command, with the options of shell commands.
  */
-export function parseInvocation(argv: readonly string[]): { readonly flags: Flags; readonly words: readonly string[] } {
+export function parseInvocation(argv: readonly string[]): Invocation {
   // Words after `--` are text. The shell command needs the `--`, which commander would remove.
   const end = argv.includes("--") ? argv.indexOf("--") : argv.length;
   const start = isProgramCommand(argv[0]) ? `./runtime ${argv[0]}` : "./runtime";
   const program = buildProgram(start);
+  checkEncoding(program, argv);
   program.parse(argv.slice(0, end), { from: "user" });
   helpIfAsked(program);
   const { to, ...given } = program.opts<ParsedOptions>();
   // A shell command with a `--to` of its own gets it back.
-  const isForShell = commandNamed(program.args[0], COMMANDS)?.options?.some(({ name }) => name === "to") === true;
+  const shellCommand = commandNamed(program.args[0], COMMANDS);
+  const isForShell = shellCommand?.options?.some(({ name }) => name === "to") === true;
   const returned = to !== undefined && isForShell ? ["--to", to] : [];
+  const [command = ""] = program.args;
+  const { options } = PROGRAM_COMMANDS[isProgramCommand(command) ? command : "shell"];
+  const { unused, ...named } = misplacedOptions(program, isForShell ? [...options, "to"] : options);
+  if (unused.includes("to") && shellCommand?.writes === true && given.connect === undefined)
+    program.error(`runtime: ${command} does not take --to; to name a cluster, use --connect`);
   const checked = <Result>(read: () => Result): Result => {
     try {
       return read();
@@ -136,6 +152,7 @@ export function parseInvocation(argv: readonly string[]): { readonly flags: Flag
   };
   const flags = {
     ...given,
+    ...named,
     to: to === undefined || isForShell ? undefined : checked(() => addressesOf(to)),
     security: checked(() => loadSecurity(given, process.env)),
     toCredentials: checked(() => loadSecurity(toFlags(given), {}).credentials),
@@ -149,7 +166,7 @@ export function parseInvocation(argv: readonly string[]): { readonly flags: Flag
     readCacheBytes: given.readCache * MEBIBYTE,
     redis: given.redis === true ? DEFAULT_REDIS_PORT : given.redis,
   };
-  return { flags, words: [...program.args, ...returned, ...argv.slice(end)] };
+  return { flags, words: [...program.args, ...returned, ...argv.slice(end)], unused };
 }
 
 function toFlags({ toTokenFile, toTlsCa, toTlsCert, toTlsKey }: ParsedOptions): SecurityFlags {

@@ -1,6 +1,8 @@
 // Command-line code shared by both programs: `--version`, exit status 2 for usage errors, option
 // parsers, and the programs' names in messages.
 
+import { isUtf8 } from "node:buffer";
+import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { type Command, InvalidArgumentError } from "commander";
 import { type Address, formatAddress, parseAddress } from "../net/sockets.ts";
@@ -17,6 +19,18 @@ export function addCommonBehaviour(command: Command, start: string): Command {
     })
     .showHelpAfterError(`See ${start} --help.`)
     .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : 2));
+}
+
+const RAW_ARGUMENTS = "/proc/self/cmdline";
+
+/**
+ * Node.js turns each byte of an argument that is not UTF-8 into U+FFFD, so different keys would
+ * become one. Only Linux still has the bytes.
+ */
+export function checkEncoding(command: Command, argv: readonly string[]): void {
+  if (!argv.some((word) => word.includes("\ufffd")) || !existsSync(RAW_ARGUMENTS)) return;
+  if (!isUtf8(readFileSync(RAW_ARGUMENTS)))
+    command.error("error: an argument is not UTF-8; convert it with iconv, or store bytes with put --file");
 }
 
 export const HEALTH_TEXT = "port for health checks in plain HTTP, without a certificate: only /livez and /readyz";

@@ -96,6 +96,7 @@ test.each([
   ["get --help", 0, /^get <key> \[one\|quorum\|all\] \[--raw\]\n/],
   ["up foo", 2, /^runtime: up does not take foo; see \.\/runtime up --help\n$/],
   ["up --nodes x", 2, /\nSee \.\/runtime up --help\.\n$/],
+  ["put a --keep 5m", 2, /^runtime: warning: --keep is not an option of this command\nError: /],
   ["dwon", 2, /^runtime: unknown command: dwon; did you mean down\?\n$/],
   ["put a -- --b c", 2, /^Error: c is not a consistency level /],
 ])("`runtime %s` ends with %i and says what fits it", (line, expected, words) => {
@@ -103,6 +104,16 @@ test.each([
   expect(status === 0 ? out : err).toMatch(words);
   for (const text of out.split("\n")) expect(text.length, text).toBeLessThanOrEqual(80);
   expect(status).toBe(expected);
+});
+
+test("an argument that is not UTF-8 is refused, and U+FFFD is not", () => {
+  const run = (bytes: string) =>
+    spawnSync("sh", ["-c", `"$0" "$1" --version "$(printf '${bytes}')"`, process.execPath, RUNTIME], {
+      encoding: "utf8",
+    });
+  const refusal = { status: 2, stderr: expect.stringContaining("an argument is not UTF-8") };
+  expect(run("caf\\351")).toMatchObject(process.platform === "linux" ? refusal : { status: 0 });
+  expect(run("caf\\357\\277\\275").status).toBe(0);
 });
 
 test("the HTTP port serves every request through hand-overs, and applies none twice", async () => {

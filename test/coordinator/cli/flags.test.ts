@@ -1,5 +1,5 @@
 // Options that several commands have.
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { parseInvocation } from "../../../coordinator/cli/flags.ts";
 
 test.each([
@@ -24,3 +24,34 @@ test.each([
 ])("--to is an address in %s", (line, command) => {
   expect(parseInvocation(line.split(" "))).toMatchObject({ words: [command], flags: { to: ["127.0.0.1:7402"] } });
 });
+
+test.each([
+  ["del apple --port 7402", ["127.0.0.1:7402"], []],
+  ["--host db1 del apple", ["db1:7401"], []],
+  ["shell --host ::1 --port 7402", ["[::1]:7402"], []],
+  ["follow backups --join db1:5001 --join db2:5001", ["db1:5001", "db2:5001"], []],
+  ["redis --port 6380 --join db1:5001", ["db1:5001"], []],
+  ["redis --port 6380 --no-http", undefined, []],
+  ["del apple --port 7402 --connect 7403", ["127.0.0.1:7403"], ["port"]],
+  ["del apple --port 7402 --cluster-file cluster.json", undefined, ["port"]],
+  ["serve --port 7402 --redis --nodes 3", undefined, ["nodes", "redis"]],
+  ["down --insecure --json --with-parent", undefined, []],
+  ["scan verbs~ --to follow", undefined, []],
+  ["status --to 7402", undefined, ["to"]],
+])("%s connects to %j, and does not use %j", (line, connect, unused) => {
+  const found = parseInvocation(line.split(" "));
+  expect([found.flags.connect, found.unused]).toEqual([connect, unused]);
+});
+
+test.each(["import backup.ndjson", "restore backups --at now"])(
+  "%s --to does not write to the default cluster",
+  (line) => {
+    onTestFinished(() => void vi.restoreAllMocks());
+    const printed = vi.spyOn(process.stderr, "write").mockReturnValue(true);
+    vi.spyOn(process, "exit").mockImplementation((status) => {
+      throw new Error(`status ${status}`);
+    });
+    expect(() => parseInvocation([...line.split(" "), "--to", "7402"])).toThrow("status 2");
+    expect(printed.mock.calls.join()).toContain("does not take --to; to name a cluster, use --connect");
+  },
+);
