@@ -24,7 +24,7 @@ const NAMES_MAX = 1_000;
 export interface Resolvers {
   /** The system resolver, which also covers /etc/hosts. */
   readonly system: (name: string, options: LookupOptions) => Promise<LookupAddress[]>;
-  /** DNS only, but with a short timeout. */
+  /** Only the hosts file and DNS, but with a short timeout. */
   readonly nameServer: (name: string) => Promise<LookupAddress[]>;
 }
 

@@ -1,23 +1,31 @@
 // Queries the DNS server directly, without blocking a thread as the system resolver does. A lost
 // packet is retried quickly.
 //
-// It applies the search domains of /etc/resolv.conf, because names inside Docker and Kubernetes are
-// short: `db1` means `db1.default.svc.cluster.local`.
+// It must find the machine that the system would. So the hosts file comes first, and it applies the
+// search domains of /etc/resolv.conf, because names inside Docker and Kubernetes are short: `db1`
+// means `db1.default.svc.cluster.local`.
 
 import dns, { type LookupAddress } from "node:dns";
-import { readFile } from "node:fs/promises";
+import fs from "node:fs";
+import { isIP } from "node:net";
 import { clearTimeout, setTimeout } from "../process/timers.ts";
+import { IS_WINDOWS } from "../process/windows.ts";
 
 const TRY_MS = 150;
 const TRIES = 3;
 const ANSWER_MS_MAX = 400;
+const HOSTS_FILE = IS_WINDOWS ? `${process.env["SystemRoot"]}\\System32\\drivers\\etc\\hosts` : "/etc/hosts";
+/** Windows has no such line in its file. */
+const LOCALHOST = "127.0.0.1 localhost";
 
 /** @throws Error if there is no such name, or no answer in time */
 export async function askNameServer(name: string): Promise<LookupAddress[]> {
+  const listed = listedAddresses(name, `${textOf(HOSTS_FILE)}\n${LOCALHOST}`);
+  if (listed.length > 0) return listed;
   const resolver = new dns.promises.Resolver({ timeout: TRY_MS, tries: TRIES });
   const timer = setTimeout(() => resolver.cancel(), ANSWER_MS_MAX);
   try {
-    for (const full of fullNames(name, await readFile("/etc/resolv.conf", "utf8").catch(() => ""))) {
+    for (const full of fullNames(name, textOf("/etc/resolv.conf"))) {
       const found = await addressesOf(full, resolver);
       if (found.length > 0) return found;
     }
@@ -25,6 +33,29 @@ export async function askNameServer(name: string): Promise<LookupAddress[]> {
   } finally {
     clearTimeout(timer);
   }
+}
+
+/** Blocking, because the lookup may be slow for want of a thread. Empty if it cannot be read. */
+function textOf(file: string): string {
+  try {
+    return fs.readFileSync(file, "utf8");
+  } catch {
+    return "";
+  }
+}
+
+/** The addresses that a hosts file has for a name. */
+function listedAddresses(name: string, hosts: string): LookupAddress[] {
+  const wanted = name.toLowerCase();
+  const lines = hosts
+    .toLowerCase()
+    .split("\n")
+    .filter((line) => line.includes(wanted));
+  return lines.flatMap((line) => {
+    const [address = "", ...names] = line.replace(/#.*/, "").trim().split(/\s+/);
+    const family = isIP(address);
+    return family !== 0 && names.includes(wanted) ? [{ address, family }] : [];
+  });
 }
 
 async function addressesOf(name: string, resolver: dns.promises.Resolver): Promise<LookupAddress[]> {
@@ -41,8 +72,14 @@ function noneIfUnknown(error: NodeJS.ErrnoException): string[] {
 
 /** The names that a short one can mean, in the order in which the system tries them. */
 export function fullNames(name: string, resolvConf: string): string[] {
-  const domains = /^search\s+(.+)$/m.exec(resolvConf)?.[1]?.trim().split(/\s+/) ?? [];
+  if (name.endsWith(".")) return [name];
+  const lastLine = [...resolvConf.matchAll(/^(?:search|domain)[ \t]+(.+)$/gm)].at(-1);
+  const domains =
+    lastLine?.[1]
+      ?.trim()
+      .split(/\s+/)
+      .filter((domain) => domain !== ".") ?? [];
   const longer = domains.map((domain) => `${name}.${domain}`);
-  const dotsMin = Number(/\bndots:(\d+)/.exec(resolvConf)?.[1] ?? 1);
+  const dotsMin = Number(/^options\b.*\bndots:(\d+)/m.exec(resolvConf)?.[1] ?? 1);
   return name.split(".").length > dotsMin ? [name, ...longer] : [...longer, name];
 }

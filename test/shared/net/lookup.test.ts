@@ -1,10 +1,11 @@
 // The tests answer every lookup themselves, without a DNS server.
 import dns, { type LookupAddress } from "node:dns";
+import fs from "node:fs";
 import { promisify } from "node:util";
 import { afterEach, expect, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { cachingLookup } from "../../../shared/net/lookup.ts";
-import { fullNames } from "../../../shared/net/name-server.ts";
+import { askNameServer, fullNames } from "../../../shared/net/name-server.ts";
 import { FakeServer } from "../client/fake-server.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
 
@@ -81,9 +82,23 @@ test("if the system's lookup hangs, the DNS server is asked directly", async () 
   expect(await find("db1")).toEqual(at("10.0.0.3"));
 });
 
+test("the hosts file has priority over the DNS server, as for the system", async () => {
+  const hosts = "# 10.0.0.9 db1\r\n10.0.0.1\tDB1.example db1 # db2\r\nfd00::1 db1\n10.0.0.2 db22\n";
+  vi.spyOn(fs, "readFileSync").mockImplementation((file) => (String(file).endsWith("hosts") ? hosts : ""));
+  vi.spyOn(dns.promises.Resolver.prototype, "resolve4").mockResolvedValue(["10.0.0.3"]);
+  expect(await askNameServer("db1.EXAMPLE")).toEqual(at("10.0.0.1"));
+  expect(await askNameServer("db1")).toEqual([...at("10.0.0.1"), { address: "fd00::1", family: 6 }]);
+  expect(await askNameServer("localhost")).toEqual(at("127.0.0.1"));
+  expect(await askNameServer("db2")).toEqual(at("10.0.0.3"));
+});
+
 test("short names are completed as the system does it", () => {
   const kubernetes = "nameserver 10.0.0.10\nsearch a.svc.cluster.local cluster.local\noptions ndots:5\n";
   expect(fullNames("db1.svc", kubernetes)).toEqual(["db1.svc.a.svc.cluster.local", "db1.svc.cluster.local", "db1.svc"]);
   expect(fullNames("db1.example", "search corp.example\n")).toEqual(["db1.example", "db1.example.corp.example"]);
   expect(fullNames("db1", "")).toEqual(["db1"]);
+  expect(fullNames("db1.example.", kubernetes)).toEqual(["db1.example."]);
+  expect(fullNames("db1", "search old.example\ndomain new.example\n")).toEqual(["db1.new.example", "db1"]);
+  expect(fullNames("db1", "search .\n")).toEqual(["db1"]);
+  expect(fullNames("db1.svc", "search a\n# options ndots:5\n")).toEqual(["db1.svc", "db1.svc.a"]);
 });
