@@ -142,7 +142,7 @@ async function* csvTable(first: Line, lines: Lines, reading: Reading): Entries {
     record_delimiter: ["\r\n", "\n", "\r"],
     relax_column_count: true,
     // With a space after each separator of the header, those in the rows do not count either.
-    ltrim: header.text.split(separator).every((name, index) => index === 0 || name.startsWith(" ")),
+    ltrim: headerCells(header.text, separator).every((name, index) => index === 0 || name.startsWith(" ")),
   };
   for await (const rows of rowsIn(lines)) {
     for (const [index, cells] of cellsOf(rows, options).entries()) {
@@ -198,13 +198,18 @@ function cellsOf(rows: readonly Line[], options: object): readonly (readonly str
 /** Finds the separator that gives a header with a key and a value. @throws UsageError */
 function columnsIn(header: string, separators: readonly string[]): [separator: string, names: readonly string[]] {
   for (const separator of separators) {
-    const names = header.split(separator).map((name) => fieldNamed(name.trim().replace(/^"(.*)"$/, "$1")));
+    const names = headerCells(header, separator).map((name) => fieldNamed(name.trim().replace(/^"(.*)"$/, "$1")));
     if (!names.includes("key") || !names.includes("value")) continue;
     const unclear = names.find(isLikeExpiry);
     if (unclear === undefined) return [separator, names];
     throw new UsageError(`${safeText(truncate(unclear, 40))} is not known`, { hint: `name it ${LIFETIMES}` });
   }
   throw new UsageError("this is neither JSON nor a CSV header with the columns key and value", { hint: EXPECTED });
+}
+
+/** Separators within quotes are dropped: none of our names has one. */
+function headerCells(header: string, separator: string): readonly string[] {
+  return header.replace(/"[^"]*"/g, (quoted) => quoted.replaceAll(separator, "")).split(separator);
 }
 
 function rowFields(names: readonly string[], cells: readonly string[], separator: string): Fields {

@@ -252,6 +252,10 @@ describe("import reads files as people save them", () => {
       CSV.replace("key,value", '"Key ",VALUE,,Note').replace("apple,123", "apple,123,,x\r\n,,,\r\n"),
     ],
     ["CSV with another first column", 'ttl;key;value\n;apple;123\n;caf\u00e9;"a ""b"",\r\nc; \u0416 \u4e2d"\n'],
+    [
+      "CSV with a separator in the name of a column",
+      '"Name, full",key,value,note\nx,apple,123,y\nx,caf\u00e9,"a ""b"",\r\nc; \u0416 \u4e2d",y\n',
+    ],
     ["the export of Consul", JSON.stringify(ENTRIES.map(({ key, value }) => ({ key, flags: 0, value: btoa8(value) })))],
     ["etcdctl get -w json", JSON.stringify({ header: ETCD, kvs: ENTRIES.map(etcdEntry), count: 2 })],
     ["CSV with spaces after the separators", CSV.replace(/(?<=key|apple|\u00e9),/g, ", ")],
