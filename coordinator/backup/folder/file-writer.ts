@@ -110,9 +110,13 @@ function temporaryName(stem: string): string {
   return `${stem}-${randomUUID().slice(0, 8)}${PART}`;
 }
 
+/** Other programs, such as browsers and `export`, also end their unfinished files with `.part`. */
+const TEMPORARY_NAME = /^(?:whole|changes|follower\.\w+|applications\.json)-[\da-f]{8}\.part$/;
+
 /** Those of a follower that was killed. */
 export async function removeTemporaryFiles(folder: string): Promise<void> {
-  for (const name of await readdir(folder)) if (name.endsWith(PART)) await rm(path.join(folder, name), { force: true });
+  for (const name of await readdir(folder))
+    if (TEMPORARY_NAME.test(name)) await rm(path.join(folder, name), { force: true });
 }
 
 /** A backup may be on a network file system, and some of them neither need nor allow this sync. */

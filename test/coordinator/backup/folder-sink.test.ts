@@ -261,3 +261,17 @@ describe("the lock", () => {
     await expect(newSink(Infinity, deep).open()).rejects.toThrow("another process writes");
   });
 });
+
+test("a follower removes the unfinished files of another one, and none of the user's", async () => {
+  const users = ["all.ndjson.4242.part", "film-20261222.part", "whole.part"];
+  const stems = ["whole", "changes", "follower.name", "follower.lease", "applications.json"];
+  fs.mkdirSync(folder);
+  for (const name of [...users, ...stems.map((stem) => `${stem}-5f0c2a91.part`)]) fs.writeFileSync(inFolder(name), "x");
+  await newSink().open();
+  expect(
+    fs
+      .readdirSync(folder)
+      .filter((name) => name.endsWith(".part"))
+      .toSorted(),
+  ).toEqual(users);
+});
