@@ -22,12 +22,10 @@ interface TerminalOptions {
 
 type Mode = "busy" | "prompt" | "question" | "search";
 
-/** Limit for type-ahead while a command runs. The user may paste a long script. */
-const TYPED_AHEAD_MAX = 10_000;
-
 export class Terminal {
   readonly #options: TerminalOptions;
   readonly #rl: readline.Interface;
+  /** All that the user has pasted. Pausing the input instead would also hold back Ctrl-C. */
   readonly #typedAhead: string[] = [];
   readonly #interrupts: (() => void)[] = [];
   #mode: Mode = "busy";
@@ -137,7 +135,7 @@ export class Terminal {
   #onLine(line: string): void {
     if (this.#mode === "search") return this.#endSearch(this.#found(line) ?? line);
     if (this.#mode !== "busy") this.#settle(line);
-    else if (this.#typedAhead.length < TYPED_AHEAD_MAX) this.#typedAhead.push(line);
+    else this.#typedAhead.push(line);
   }
 
   #onInterrupt(): void {

@@ -116,6 +116,13 @@ describe("an interactive shell", () => {
     expect(terminal.screen()).toMatch(/apple -> 123\n> get pear\nKey not found: pear\n> exit\n/);
   });
 
+  test("loses no line of a long paste", async () => {
+    const terminal = openTerminal(threeNodes());
+    terminal.type(`get pear\r${"#\r".repeat(10_100)}get apple\r${CTRL_D}`);
+    await terminal.status;
+    expect(terminal.screen().slice(-100)).toContain("apple -> 123");
+  });
+
   test("completes commands and node ids with Tab", async () => {
     const terminal = openTerminal(threeNodes());
     await terminal.shows(/> $/);
