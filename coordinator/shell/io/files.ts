@@ -3,8 +3,8 @@
 // An export is atomic: it is written to a temporary file, and renamed when it is complete. Pipes,
 // devices and standard output are written directly.
 
-import { createReadStream, createWriteStream } from "node:fs";
-import { readdir, realpath, rm, stat } from "node:fs/promises";
+import { createReadStream, createWriteStream, type Stats } from "node:fs";
+import { chmod, chown, readdir, realpath, rm, stat } from "node:fs/promises";
 import { homedir } from "node:os";
 import path from "node:path";
 import type { Readable, Writable } from "node:stream";
@@ -53,10 +53,10 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
       if (found !== undefined && !found.isFile()) return await writeTo(file, createWriteStream(file), texts);
       const target = found === undefined ? file : await realpath(file); // keep a symbolic link
       const temporary = `${target}.${process.pid}.part`;
-      // An export has all values, so a new file is private. A replaced one keeps its mode.
-      const mode = found?.mode ?? 0o600;
       try {
-        await writeTo(file, createWriteStream(temporary, { flags: "wx", mode, flush: true }), texts);
+        // An export has all values, so a new file is private.
+        await writeTo(file, createWriteStream(temporary, { flags: "wx", mode: 0o600, flush: true }), texts);
+        if (found !== undefined) await copyAccess(found, temporary);
         await renameFile(temporary, target);
       } finally {
         await rm(temporary, { force: true });
@@ -80,6 +80,14 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
       return typed !== "-" && found?.isFile() === true;
     },
   };
+}
+
+/** As far as this user and the file system allow it. */
+async function copyAccess({ uid, gid, mode }: Stats, file: string): Promise<void> {
+  await chown(file, uid, gid)
+    .catch(() => chown(file, -1, gid))
+    .catch(() => {});
+  await chmod(file, mode).catch(() => {});
 }
 
 async function openBackup(folder: string, moment: string, onRead: (bytes: number) => void): Promise<OpenBackup> {

@@ -15,8 +15,8 @@ test("only the owner can read an exported file, unless it replaces one that othe
   };
   try {
     expect(await exported(false)).toBe(0o600);
-    chmodSync(file, 0o644);
-    expect(await exported(true)).toBe(0o644);
+    chmodSync(file, 0o666); // more than a umask allows
+    expect(await exported(true)).toBe(0o666);
   } finally {
     rmSync(folder, { recursive: true });
   }
