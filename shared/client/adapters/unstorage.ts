@@ -8,6 +8,7 @@
 //
 // unstorage serializes all values as text, bytes included.
 
+import { queueMicrotask } from "../../process/timers.ts";
 import { connect, type ConnectOptions, KvError, type KvClient } from "../client.ts";
 import { retryTransient } from "../requests/retry-transient.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, deleteAll, wholeTtl } from "./common.ts";
@@ -109,7 +110,8 @@ async function subscribe(
 ): Promise<void> {
   const watch = kv.watch({ prefix, since: "now", signal });
   const consume = async (): Promise<void> => {
-    for await (const { key, entry } of watch) onChange(key, entry === null);
+    // An error of the listener is the application's, and must not end the watch.
+    for await (const { key, entry } of watch) queueMicrotask(() => onChange(key, entry === null));
   };
   consume()
     .catch(async (error: unknown) => {
