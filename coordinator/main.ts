@@ -15,7 +15,7 @@ import { COMMANDS } from "./shell/commands/catalogue.ts";
 import { commandNames } from "./shell/command.ts";
 import { nearest } from "./shell/complete.ts";
 import { exitStatusOf, messageOf, UsageError } from "./shell/failure.ts";
-import { flushed, shownOn } from "./shell/io/output.ts";
+import { failOnShortWrites, flushed, shownOn } from "./shell/io/output.ts";
 import { runOneShot, runShell } from "./shell/io/shell.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
 import { refuseOnWindows } from "../shared/process/windows.ts";
@@ -28,6 +28,7 @@ export async function main(argv: readonly string[]): Promise<void> {
     for (const name of unused) process.stderr.write(`runtime: warning: --${name} is not an option of this command\n`);
   let outputError: NodeJS.ErrnoException | undefined;
   process.stdout.on("error", (error) => (outputError = error));
+  failOnShortWrites(process.stdout);
   let status: number;
   try {
     status = await run(flags, words);

@@ -1,12 +1,12 @@
-// What the commands print into pipes, where programs read it.
+// What the commands print into pipes and files, where programs read it.
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { beforeAll, expect, test } from "vitest";
-import { buildProgram } from "../support/processes/node-process.ts";
+import { expect, test } from "vitest";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
 const RUNTIME = fileURLToPath(new URL("../../runtime", import.meta.url));
 
-beforeAll(() => buildProgram());
+useOwnFolders();
 
 test("a pipe gets no colours, also on a CI server, where many tools print them", () => {
   const { NO_COLOR: _, ...env } = process.env;
@@ -14,4 +14,13 @@ test("a pipe gets no colours, also on a CI server, where many tools print them",
   const { stdout, stderr } = spawnSync(process.execPath, [RUNTIME, "help", "get"], options);
   expect(stdout).toContain("example: get apple");
   expect(stdout + stderr).not.toContain("\u001b");
+});
+
+// A limit on the size of files cuts a write short, as a disk does that fills up.
+test("a command fails if a file takes only a part of its last write", () => {
+  const limited = ["-c", 'ulimit -f 1; exec "$@" > output', "sh", process.execPath, RUNTIME, "help"];
+  const env = { ...process.env, HOLDFAST_SKIP_BUILD: "1" };
+  const { status, stderr } = spawnSync("sh", limited, { env, cwd: folder, encoding: "utf8" });
+  expect(stderr).toContain("the output is incomplete: EFBIG");
+  expect(status).toBe(1);
 });

@@ -1,6 +1,7 @@
 // Helpers for output streams: terminal width, colours, and flushing before the process exits. A
 // pipe only buffers 64 KiB, and the rest would be lost.
 
+import { fstatSync, writeFileSync } from "node:fs";
 import type { Writable } from "node:stream";
 import { asTyped } from "../../../shared/process/command-line.ts";
 import { breakLines } from "../text.ts";
@@ -22,6 +23,22 @@ export function columnsOf(stream: Writable): number {
 /** Wraps lines for a terminal, and uses the program's name as it was installed. */
 export function shownOn(stream: Writable, text: string): string {
   return asTyped(isTty(stream) ? breakLines(text, columnsOf(stream)) : text);
+}
+
+/**
+ * If standard output is a file, Node.js ignores how much a write has stored. So a disk that fills
+ * up during the last write would cut the output without an error.
+ */
+export function failOnShortWrites(stdout: typeof process.stdout): void {
+  if (!fstatSync(stdout.fd).isFile()) return;
+  stdout._write = (chunk: Buffer, _encoding, done) => {
+    try {
+      writeFileSync(stdout.fd, chunk); // repeats until all is stored
+    } catch (error) {
+      return done(error as Error);
+    }
+    done();
+  };
 }
 
 /** Resolves when everything was written, or writing has failed. */
