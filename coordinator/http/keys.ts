@@ -177,6 +177,7 @@ function deleteRoute(backend: Backend): PlainRoute {
     refusals: [400, 404, 412, 429, 503, 504, 507],
     handle: async (request) => {
       const key = keyOf(request);
+      refuseConditionIn(request.body);
       const condition = deleteCondition(request.headers);
       const query = request.query as DataQuery;
       const { version } = await backend
@@ -392,11 +393,22 @@ function deleteCondition(headers: IncomingHttpHeaders): { ifVersion?: string } {
   const match = headers["if-match"]?.trim();
   if (headers["if-none-match"] !== undefined) throw badRequest("If-None-Match: has no meaning for a delete");
   if (match === undefined || match === "*") return {}; // only a key with a value can be deleted
-  // Proxies that compress answers mark their ETags as weak. The version is still the right one.
-  const version = /^(?:W\/)?"([^"]*)"$/.exec(match)?.[1];
+  // Proxies that compress answers mark their ETags as weak (nginx), or append the coding (Apache).
+  // The version is still the right one.
+  const version = /^(?:W\/)?"([^"-]*)(?:-(?:gzip|br|zstd))?"$/.exec(match)?.[1];
   if (version === undefined || parsePair(version) === undefined)
     throw badRequest('If-Match: expected one version in quotes as ETag gave it, such as "3.1042"');
   return { ifVersion: version };
+}
+
+/**
+ * The body of a DELETE has no meaning, but ignoring a condition in it could delete the wrong value.
+ * @throws KvError BAD_REQUEST
+ */
+function refuseConditionIn(body: unknown): void {
+  const name = ["ifValue", "ifVersion"].find((one) => Object.hasOwn(body ?? {}, one));
+  if (name !== undefined)
+    throw badRequest(`body/${name}: a DELETE reads no body; use If-Match, or a delete in POST /batch`);
 }
 
 /**

@@ -3,7 +3,7 @@
 
 import { isUtf8 } from "node:buffer";
 import type { IncomingHttpHeaders } from "node:http";
-import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
+import { errorCodes, type FastifyInstance, type FastifyReply, type FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import { checkExactIntegers } from "../../shared/model/exact-integers.ts";
 import type { AnswerName } from "./answers.ts";
@@ -129,6 +129,10 @@ export function unroutable(routes: readonly Route[]): (method: string, url: stri
 /** Accepts JSON only. */
 export function takeJson(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
+  // axios, Ruby and Java give a POST without a body the type of a form.
+  app.addContentTypeParser("*", ({ headers }, _payload, done) =>
+    done(hasBody(headers) ? new errorCodes.FST_ERR_CTP_INVALID_MEDIA_TYPE() : null),
+  );
   app.addContentTypeParser("application/json", { parseAs: "buffer" }, ({ routeOptions }, body, done) => {
     try {
       const { exact, bytesMax } = routeOptions.config as Pick<BodyForm, "exact" | "bytesMax">;
@@ -140,6 +144,10 @@ export function takeJson(app: FastifyInstance): void {
       done(error as KvError);
     }
   });
+}
+
+function hasBody(headers: IncomingHttpHeaders): boolean {
+  return (headers["content-length"] ?? "0") !== "0" || headers["transfer-encoding"] !== undefined;
 }
 
 /** What a long body may have outside its strings. */
@@ -207,8 +215,8 @@ function refuseCoding(field: string, coding: string | undefined, supported: RegE
  * @throws KvError BAD_REQUEST
  */
 export function refusePartial(headers: IncomingHttpHeaders): void {
-  const { "content-range": range, "content-length": bodyBytes = "0", "transfer-encoding": coding } = headers;
-  if (range === undefined || (bodyBytes === "0" && coding === undefined)) return;
+  const range = headers["content-range"];
+  if (range === undefined || !hasBody(headers)) return;
   const [, last, length] = /^bytes[ =]0-(\d+)\/(\d+)$/i.exec(range) ?? [];
   if (Number(last) + 1 === Number(length)) return;
   throw new KvError("BAD_REQUEST", "Content-Range: a body cannot be sent in parts; send all of it");

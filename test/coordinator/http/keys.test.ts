@@ -166,12 +166,26 @@ describe("C7: conditions", () => {
     expect([absent.status, absent.headers.get("etag")]).toEqual([412, null]);
   });
 
-  test("an ETag that a compressing proxy has marked as weak is still good for If-Match", async () => {
-    const key = fresh();
-    const etag = (await api.put(key, { value: "1" })).headers.get("etag") ?? "";
-    expect((await api.put(key, { value: "2" }, { "if-match": `W/${etag}` })).status).toBe(200);
-    expect((await api.put(key, { value: "3" }, { "if-match": `W/${etag}` })).status).toBe(412);
-  });
+  test.each(['W/"V"', '"V-gzip"', '"V-br"', '"V-zstd"'])(
+    "an ETag that a compressing proxy has changed to %s is still good for If-Match",
+    async (form) => {
+      const key = fresh();
+      const etag = form.replace("V", String((await api.put(key, { value: "1" })).json["version"]));
+      expect((await api.put(key, { value: "2" }, { "if-match": etag })).status).toBe(200);
+      expect((await api.put(key, { value: "3" }, { "if-match": etag })).status).toBe(412);
+    },
+  );
+
+  test.each([{ ifValue: "another" }, { ifVersion: "1.1" }])(
+    "a delete refuses the condition %j in its body, and keeps the key",
+    async (body) => {
+      const key = fresh();
+      await api.put(key, { value: "1" });
+      const { json } = await api.ask("DELETE", key, { body });
+      expect(json).toMatchObject({ status: 400, detail: expect.stringContaining("If-Match") as string });
+      expect((await api.ask("DELETE", key, { body: { reason: "any other body is ignored" } })).status).toBe(200);
+    },
+  );
 
   test("If-Match: * only writes if the key has a value", async () => {
     const key = fresh();
@@ -230,6 +244,17 @@ describe("C7: conditions", () => {
     expect((await api.get(key, { "if-none-match": etag })).status).toBe(200);
   });
 });
+
+test.each(["application/x-www-form-urlencoded", "text/plain", "application/json"])(
+  "an empty body is no body, also if the client calls it %s",
+  async (type) => {
+    const key = fresh();
+    const empty = { body: "", headers: { "content-type": type } };
+    expect((await api.ask("POST", `${key}/increment`, empty)).json).toMatchObject({ value: "1" });
+    expect((await api.ask("POST", `${key}/append`, empty)).status).toBe(400);
+    expect((await api.ask("DELETE", key, empty)).status).toBe(200);
+  },
+);
 
 describe("levels", () => {
   test.each(["one", "quorum", "all"])("%s can be set in the query and in the body", async (level) => {
