@@ -45,6 +45,13 @@ export function parseCheckpoint(text: string): Checkpoint {
   return { cursor: cursor === "" ? undefined : cursor, name: name.length === 0 ? undefined : name.join(" ") };
 }
 
+/** False for a user's key that only has the name. */
+export function isCheckpoint({ key, value }: { readonly key: string; readonly value: WireValue }): boolean {
+  if (key !== FOLLOW_KEY || typeof value !== "string") return false;
+  const { cursor } = parseCheckpoint(value);
+  return cursor === undefined || parseCursor(cursor) !== undefined;
+}
+
 export class ClusterSink implements Sink {
   readonly #kv: KvClient;
   readonly #applications: ClusterApplications;

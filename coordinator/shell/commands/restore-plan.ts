@@ -2,8 +2,10 @@
 // here, so a dry run finds every problem that the real restore would.
 import { KvError } from "../../../shared/errors.ts";
 import { KeyTable } from "../../../shared/model/key-hash-table.ts";
+import { cursorCluster, parseCursor } from "../../../shared/protocol/cursor.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
 import { valueBytes } from "../../../shared/model/record.ts";
+import { FOLLOW_KEY, isCheckpoint } from "../../backup/cluster-sink.ts";
 import type { SavedEntry, Snapshot } from "../../backup/snapshot.ts";
 import type { ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";
@@ -47,9 +49,11 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
   ];
   let compared = 0;
   let inBoth = 0;
+  let isCopy = false;
   for await (const page of pagesOf(context, { prefix, values: !ifAbsent })) {
     throwIfCancelled(context);
     for (const entry of page.entries ?? page.keys.map((key) => ({ key, value: "" }))) {
+      isCopy ||= entry.key === FOLLOW_KEY;
       if (state.has(entry.key)) {
         present.set(identityOf(entry), 1);
         inBoth++;
@@ -62,7 +66,10 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
   let unchanged = 0;
   for await (const entry of state.entries()) {
     if (!entry.key.startsWith(prefix)) continue;
-    if (needsWrite(entry)) {
+    // A cluster that was promoted does not get its checkpoint back, or the old follower could resume
+    // and overwrite what has been written here since.
+    if (!isCopy && isCheckpoint(entry) && !(await isOtherCluster(context, state))) present.set(identityOf(entry), 1);
+    else if (needsWrite(entry)) {
       checkFits(entry, valueBytesMax);
       add(writes, entry.key);
     } else unchanged++;
@@ -77,6 +84,11 @@ export async function planRestore(context: ShellContext, state: Snapshot, scope:
       for await (const entry of state.entries()) if (entry.key.startsWith(prefix) && needsWrite(entry)) yield entry;
     },
   };
+}
+
+export async function isOtherCluster(context: ShellContext, { mark }: Snapshot): Promise<boolean> {
+  const { cluster } = await context.call<"status">({ op: "status" });
+  return cluster !== null && parseCursor(mark.cursor)?.cluster !== cursorCluster(cluster);
 }
 
 function add(sample: KeySample, key: string): void {

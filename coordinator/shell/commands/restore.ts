@@ -5,7 +5,6 @@
 // halfway has destroyed as little as possible. Only the applications follow them
 // (restore-applications.ts).
 import { KvError } from "../../../shared/errors.ts";
-import { cursorCluster, parseCursor } from "../../../shared/protocol/cursor.ts";
 import { batchesOf, type Snapshot } from "../../backup/snapshot.ts";
 import type { CommandSpec, Reply, ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";
@@ -13,7 +12,7 @@ import { storeEntry } from "../import/store-entry.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { required } from "../parse.ts";
 import { applicationsLines, installApplications, planApplications } from "./restore-applications.ts";
-import { planRestore, type RestorePlan, type RestoreScope, type KeySample } from "./restore-plan.ts";
+import { isOtherCluster, planRestore, type RestorePlan, type RestoreScope, type KeySample } from "./restore-plan.ts";
 import { countOf, durationText, safeText, sizeText } from "../text.ts";
 
 /** Limits for the entries that are written concurrently. */
@@ -82,11 +81,6 @@ export const RESTORE: CommandSpec = {
     }
   },
 };
-
-async function isOtherCluster(context: ShellContext, { mark }: Snapshot): Promise<boolean> {
-  const { cluster } = await context.call<"status">({ op: "status" });
-  return cluster !== null && parseCursor(mark.cursor)?.cluster !== cursorCluster(cluster);
-}
 
 /** Filling an empty cluster destroys nothing, and neither does a rerun after an interruption. */
 async function confirmOtherCluster(context: ShellContext, plan: RestorePlan, isDryRun: boolean): Promise<void> {

@@ -4,12 +4,15 @@ import os from "node:os";
 import path from "node:path";
 import { PassThrough } from "node:stream";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { FOLLOW_KEY } from "../../../../coordinator/backup/cluster-sink.ts";
 import { FolderSink } from "../../../../coordinator/backup/folder-sink.ts";
 import { runOneShot } from "../../../../coordinator/shell/io/shell.ts";
 import { soon } from "../../../support/soon.ts";
 import { backupNames, put } from "../../backup/backup-folders.ts";
 import { FakeCluster } from "../fake-cluster.ts";
 import { runWords, TextSink } from "../run-shell.ts";
+
+const CHECKPOINT = "1.22-b9702db6 follower";
 
 let folder = "";
 let cluster: FakeCluster;
@@ -80,6 +83,23 @@ test("--if-absent undoes deletes only, also if a key is written meanwhile", asyn
   cluster.override = ({ op }) => void (op === "put" && fill({ raced: "2" }));
   expect((await restore("--if-absent")).output).toBe("Restored 1 key and deleted 0. 2 did not change.\n");
   expect(values()).toEqual({ changed: "2", since: "1", gone: "1", raced: "2" });
+});
+
+test.each([[[]], [["--if-absent"]]])("a promoted cluster does not become a copy again %j", async (more) => {
+  await backUp({ apple: "1", [FOLLOW_KEY]: CHECKPOINT });
+  expect((await restore(...more)).output).toBe("Restored 1 key and deleted 0. 0 did not change.\n");
+  expect(values()).toEqual({ apple: "1" });
+});
+
+test.each([
+  ["a cluster that is still a copy", CHECKPOINT, "7d3c", { [FOLLOW_KEY]: "1.99-b9702db6 follower" }],
+  ["the replacement of a copy", CHECKPOINT, "ffff", {}],
+  ["a user who has a key of that name", "mine", "7d3c", {}],
+])("the key of the checkpoint is restored for %s", async (_who, value, origin, before) => {
+  await backUp({ [FOLLOW_KEY]: value }, origin);
+  fill(before);
+  await restore();
+  expect(values()).toEqual({ [FOLLOW_KEY]: value });
 });
 
 test.each([[[]], [["--dry-run"]]])("a value above the limit is refused before any write %j", async (more) => {
