@@ -12,7 +12,7 @@ import { KvError } from "../../shared/errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import { formatAddress } from "../../shared/net/sockets.ts";
 import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
-import type { NodeId } from "../../shared/model/record.ts";
+import { isNodeId } from "../../shared/model/record.ts";
 import { removeDirectory } from "../../shared/process/file-system.ts";
 import { sleep } from "../../shared/process/timers.ts";
 import { NodeServer } from "../../storage-node/server.ts";
@@ -98,10 +98,12 @@ export class TestCluster implements AsyncDisposable {
 
   /** Starts another node and adds it. Resolves when the rebalance is done. */
   async addNode(id: string): Promise<void> {
+    if (!isNodeId(id))
+      throw new KvError("BAD_REQUEST", `addNode needs an id of letters, digits, '.', '_' or '-', such as "D"`);
     if (this.#nodes.has(id)) throw new KvError("NODE_EXISTS", `there is already a node ${id}`);
     const server = await this.#serveNode(id, 0);
     this.#nodes.set(id, { server, port: server.address.port });
-    await this.#change({ op: "addnode", node: id as NodeId, address: formatAddress(server.address) });
+    await this.#change({ op: "addnode", node: id, address: formatAddress(server.address) });
     this.#clock.cluster ??= server.cluster;
   }
 

@@ -42,5 +42,8 @@ test("two clusters can run side by side, and wrong arguments are errors", async 
   expect(await second.get("who")).toBeNull();
   await expect(second.put("long", "12345678901")).rejects.toMatchObject({ code: "TOO_LARGE" });
   await expect(one.stopNode("Z")).rejects.toMatchObject({ code: "NO_SUCH_NODE" });
+  for (const id of [undefined, "", "../A"])
+    await expect(one.addNode(id as string)).rejects.toMatchObject({ code: "BAD_REQUEST" });
+  expect(one.nodeIds).toEqual(["A"]);
   await expect(startCluster({ nodes: 0 })).rejects.toMatchObject({ code: "BAD_REQUEST" });
 });
