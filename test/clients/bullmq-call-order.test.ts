@@ -5,6 +5,7 @@ import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
+import { nextIteration } from "../../shared/process/timers.ts";
 import { LONG } from "../support/long.ts";
 import type { BullMq } from "./bullmq.ts";
 
@@ -90,6 +91,65 @@ test(`what a processor has not awaited happens in order, before its job ends (se
     expect({ logs: logs.map(Number), data: Number(job?.data), progress: job?.progress }).toEqual(expected);
   });
   await fc.assert(property, RUNS);
+});
+
+type Queue = ReturnType<typeof newQueue>;
+type QueueCall = (queue: Queue, index: number, padding: number) => Promise<unknown>;
+
+const nameOf = async (adding: Promise<Job>): Promise<string> => (await adding).name;
+/** Writes whose order matters, whichever two of them meet. */
+const WRITES = {
+  add: (queue, index, padding) => nameOf(queue.add(String(index), textOf(index, padding))),
+  addWithId: (queue, index, padding) => nameOf(queue.add(String(index), textOf(index, padding), { jobId: "id" })),
+  addDelayed: (queue, index, padding) => nameOf(queue.add(String(index), textOf(index, padding), { delay: 1e9 })),
+  remove: (queue) => queue.remove("id"),
+  progress: (queue, index) => queue.updateJobProgress("id", index),
+  log: (queue, index, padding) => queue.addJobLog("id", textOf(index, padding)).then(() => "logged"),
+  drain: (queue) => queue.drain(),
+  clean: async (queue) => (await queue.clean(-1e9, 0, "wait")).length,
+  promoteAll: (queue) => queue.promoteJobs(),
+  pause: (queue) => queue.pause(),
+  resume: (queue) => queue.resume(),
+  limit: (queue, index) => queue.setGlobalConcurrency(index + 1),
+} satisfies Record<string, QueueCall>;
+type Step = readonly [keyof typeof WRITES, number];
+
+/** The outcomes of the steps, and what getters see right behind them. */
+async function observe(steps: readonly Step[], awaitsEach: boolean): Promise<unknown> {
+  const queue = newQueue();
+  await queue.add("old", "");
+  const outcomes: Promise<unknown>[] = [];
+  for (const [index, [name, padding]] of steps.entries()) {
+    outcomes.push(WRITES[name](queue, index, padding).catch(() => "rejected"));
+    // On Redis, too, the order is that in which the calls have made their way through BullMQ.
+    await (awaitsEach ? outcomes.at(-1) : nextIteration());
+  }
+  return await Promise.all([
+    ...outcomes,
+    queue.getJobs(["waiting"], 0, -1, true).then((jobs) => jobs.map(({ name }) => name)),
+    queue.getDelayedCount(),
+    queue.getJob("id").then((job) => [job?.name, job?.progress]),
+    queue.getJobLogs("id").then(({ logs }) => logs.map(Number)),
+    queue.isPaused(),
+    queue.getGlobalConcurrency(),
+  ]);
+}
+
+test(`concurrent calls on a queue end as if each had been awaited (seed ${SEED})`, async () => {
+  const step = fc.tuple(fc.constantFrom(...(Object.keys(WRITES) as Step[0][])), PADDING);
+  const property = fc.asyncProperty(fc.array(step, { minLength: 2, maxLength: 6 }), async (steps) => {
+    expect(await observe(steps, false)).toEqual(await observe(steps, true));
+  });
+  const example = (...names: Step[0][]): [[Step[0], 0 | 20_000][]] => [
+    names.map((name, index) => [name, index === 0 ? 20_000 : 0]),
+  ];
+  const examples = [
+    example("addWithId", "progress", "log"),
+    example("addWithId", "remove", "addWithId", "add"),
+    example("add", "drain", "add"),
+    example("addDelayed", "promoteAll", "addDelayed"),
+  ];
+  await fc.assert(property, { ...RUNS, examples });
 });
 
 test("closing a queue waits for its adds, so that the client can close next", async () => {

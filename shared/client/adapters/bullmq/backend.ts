@@ -7,6 +7,7 @@ import {
   changeDelay,
   changeMeta,
   changePriority,
+  type MetaChange,
   promote,
   promoteAll,
   reprocessAll,
@@ -107,10 +108,11 @@ export class BullmqBackend extends BackendQueries {
   // Adding jobs
 
   async addJob(job: JobJson, jobId: string | undefined): Promise<string> {
-    return await this.calls.together(jobId ? [jobId] : [], async () => {
-      const added = await this.calls.inTurn(this.#newJob(this.queue, job, jobId));
-      return await this.queue.run((tx) => add(tx, this.queue, added));
-    });
+    return await this.calls.inTurn(
+      jobId ? [jobId] : [],
+      () => this.#newJob(this.queue, job, jobId),
+      (added) => this.queue.run((tx) => add(tx, this.queue, added)),
+    );
   }
 
   /** @param added Called for each job that is stored, even if others fail. */
@@ -118,9 +120,9 @@ export class BullmqBackend extends BackendQueries {
     entries: readonly { readonly job: JobJson; readonly jobId: string }[],
     added?: (index: number, id: string) => void,
   ): Promise<string[]> {
-    return await this.calls.together(givenIds(entries), async () => {
-      const prepared = entries.map(({ job, jobId }) => this.#newJob(this.queue, job, jobId));
-      const jobs = await this.calls.inTurn(Promise.all(prepared));
+    const prepare = (): Promise<NewJob[]> =>
+      Promise.all(entries.map(({ job, jobId }) => this.#newJob(this.queue, job, jobId)));
+    return await this.calls.inTurn(givenIds(entries), prepare, async (jobs) => {
       const ids: string[] = [];
       for (let at = 0; at < jobs.length; at += ADD_CHUNK_JOBS) {
         const adding = jobs.slice(at, at + ADD_CHUNK_JOBS).map(async (job, index) => {
@@ -143,15 +145,16 @@ export class BullmqBackend extends BackendQueries {
       readonly queueName: string;
     }[],
   ): Promise<[Error | null, string | number][]> {
-    return await this.calls.together([], async () => {
+    const prepare = (): Promise<FlowJob[]> => {
       const jobs = entries.map(async ({ jobData, jobId, parentKeyOpts, prefix, queueName }): Promise<FlowJob> => {
         const queue = this.#registry.queue(`${prefix}:${queueName}`);
         const job = await this.#newJob(queue, jobData, jobId);
         return { ...job, queueKey: queue.key, ...(parentKeyOpts.addToWaitingChildren && { hasChildren: true }) };
       });
-      const ids = await addFlow(this.queue, await this.calls.inTurn(Promise.all(jobs)));
-      return ids.map((id) => [null, id]);
-    });
+      return Promise.all(jobs);
+    };
+    const ids = await this.calls.inTurn([], prepare, (jobs) => addFlow(this.queue, jobs));
+    return ids.map((id) => [null, id]);
   }
 
   async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined): Promise<NewJob> {
@@ -322,6 +325,11 @@ export class BullmqBackend extends BackendQueries {
     return this.calls.alone(id, () => this.queue.run(mutation));
   }
 
+  /** For a write of one mutation that later adds must not overtake, nor it the earlier ones. */
+  #setting<Result>(write: () => Promise<Result>): Promise<Result> {
+    return this.calls.inTurn([], async () => {}, write);
+  }
+
   async retryFinishedJob(
     job: MinimalJob,
     state: "failed" | "completed",
@@ -340,6 +348,7 @@ export class BullmqBackend extends BackendQueries {
     _count?: number,
     timestamp?: number,
   ): Promise<number> {
+    await this.earlierWrites();
     await this.queue.syncClock();
     const { clock } = this.queue;
     await reprocessAll(this.queue, state, clock.fromLocal(numberOf(timestamp, clock.toLocal(clock.nowMs()))));
@@ -351,7 +360,7 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async promoteJobs(): Promise<number> {
-    await promoteAll(this.queue);
+    await this.calls.exclusive(() => promoteAll(this.queue));
     return 0; // the cursor: no jobs remain
   }
 
@@ -386,11 +395,11 @@ export class BullmqBackend extends BackendQueries {
       });
       tx.event(this.queue.key, "progress", { jobId: id, data: JSON.stringify(progress) });
     };
-    await this.calls.together([id], () => this.queue.run(update));
+    await this.calls.together(id, () => this.queue.run(update));
   }
 
   async addLog(id: string, row: string, keep?: number): Promise<number> {
-    return await this.calls.together([id], () => addLog(this.queue, id, String(row), numberOf(keep)));
+    return await this.calls.together(id, () => addLog(this.queue, id, String(row), numberOf(keep)));
   }
 
   async clearLogs(id: string, keep?: number): Promise<void> {
@@ -412,16 +421,22 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async drain(delayed: boolean): Promise<void> {
-    await drain(this.queue, delayed);
+    await this.calls.exclusive(() => drain(this.queue, delayed));
   }
 
   async cleanJobsByState(state: string, timestamp: number, limit = 0): Promise<string[]> {
-    await this.queue.syncClock();
-    return await clean(this.queue, state, this.queue.clock.fromLocal(timestamp), numberOf(limit));
+    const cleanState = async (): Promise<string[]> => {
+      await this.queue.syncClock();
+      return await clean(this.queue, state, this.queue.clock.fromLocal(timestamp), numberOf(limit));
+    };
+    if (state !== "completed" && state !== "failed") return await this.calls.exclusive(cleanState);
+    // This is routine, can take long, and meets no new job. So it holds up no producer.
+    await this.earlierWrites();
+    return await cleanState();
   }
 
   async obliterate({ force = false }: { readonly force?: boolean } = {}): Promise<number> {
-    await obliterate(this.queue, force);
+    await this.calls.exclusive(() => obliterate(this.queue, force));
     return 0;
   }
 
@@ -432,11 +447,11 @@ export class BullmqBackend extends BackendQueries {
   // Deduplication
 
   async removeDeduplicationKey(name: string, jobId: string): Promise<number> {
-    return Number(await this.queue.run((tx) => removeHolder(tx, this.queue, name, jobId)));
+    return Number(await this.#setting(() => this.queue.run((tx) => removeHolder(tx, this.queue, name, jobId))));
   }
 
   async deleteDeduplicationKey(name: string): Promise<number> {
-    return Number(await this.queue.run((tx) => removeHolder(tx, this.queue, name)));
+    return Number(await this.#setting(() => this.queue.run((tx) => removeHolder(tx, this.queue, name))));
   }
 
   // Job schedulers
@@ -470,8 +485,12 @@ export class BullmqBackend extends BackendQueries {
 
   // Queue metadata
 
+  #changeMeta(change: MetaChange): Promise<void> {
+    return this.#setting(() => changeMeta(this.queue, change));
+  }
+
   async pause(isPaused: boolean): Promise<void> {
-    await changeMeta(this.queue, (meta) => {
+    await this.#changeMeta((meta) => {
       if (isPaused) meta["paused"] = 1;
       else delete meta["paused"];
       return isPaused ? "paused" : "resumed";
@@ -480,17 +499,19 @@ export class BullmqBackend extends BackendQueries {
 
   async setQueueMeta(values: Record<string, string | number>): Promise<number> {
     let count = 0;
-    await changeMeta(this.queue, (meta) => {
+    const change: MetaChange = (meta) => {
       count = Object.keys(values).filter((field) => !(field in meta)).length;
       Object.assign(meta, values);
       return undefined;
-    });
+    };
+    // Each new `Queue` stores BullMQ's version by itself. Neither `close` nor a getter waits for that.
+    await ("version" in values ? changeMeta(this.queue, change) : this.#changeMeta(change));
     return count;
   }
 
   async removeQueueMetaFields(fields: string[]): Promise<number> {
     let count = 0;
-    await changeMeta(this.queue, (meta) => {
+    await this.#changeMeta((meta) => {
       count = fields.filter((field) => field in meta).length;
       for (const field of fields) delete meta[field];
       return undefined;
@@ -499,11 +520,13 @@ export class BullmqBackend extends BackendQueries {
   }
 
   async setRateLimit(expireTimeMs: number): Promise<void> {
-    await this.queue.run(async (tx) => setRateLimit(tx, this.queue, Number.MAX_SAFE_INTEGER, numberOf(expireTimeMs)));
+    const limit: Mutation<void> = async (tx) =>
+      setRateLimit(tx, this.queue, Number.MAX_SAFE_INTEGER, numberOf(expireTimeMs));
+    await this.#setting(() => this.queue.run(limit));
   }
 
   async removeRateLimitKey(): Promise<number> {
-    return Number(await this.queue.run((tx) => removeRateLimit(tx, this.queue)));
+    return Number(await this.#setting(() => this.queue.run((tx) => removeRateLimit(tx, this.queue))));
   }
 
   async removeDeprecatedPriorityKey(): Promise<number> {

@@ -3,59 +3,104 @@
 // On Redis each is one command on one connection, so programs need not await it: a processor logs a
 // line and returns, or a producer starts many adds at once. Here a write can take several requests,
 // such as one for a large value, and a shorter write would overtake it. So a call waits for the
-// earlier ones on its jobs, and adds reach the queue's writer in order.
+// earlier ones on its jobs, adds reach the queue's writer in order, and a change of many jobs runs
+// by itself.
 
-/** The calls on a job that have not ended. Neither promise rejects. */
+/** Consecutive calls of one kind keep their own order, and can share a commit. Not so "alone". */
+type Kind = "alone" | "together" | "inTurn";
+
+/** It never rejects. Undefined if there is nothing to wait for. */
+type Wait = Promise<void> | undefined;
+
+/** The calls on a job that have not ended. */
 interface Running {
   readonly all: Promise<void>;
-  /** The last one that runs alone */
-  readonly alone: Promise<void> | undefined;
+  /** Of the last call */
+  readonly kind: Kind;
+  /** What the last call waits for before it starts */
+  readonly earlier: Wait;
 }
 
 export class CallOrder {
   readonly #byJob = new Map<string, Running>();
-  readonly #running = new Set<Promise<void>>();
-  #lastTurn: Promise<void> | undefined;
+  #all: Wait;
+  #lastExclusive: Wait;
+  #lastTurn: Wait;
 
   /** Runs the call after all earlier ones on the job. */
   alone<Result>(id: string, call: () => Promise<Result>): Promise<Result> {
-    return this.#run([id], true, call);
+    return this.#onJobs([id], "alone", (earlier) => after(earlier, call));
   }
 
-  /** For adds, logs and progress, which keep their own order, and can share a commit. */
-  together<Result>(ids: readonly string[], call: () => Promise<Result>): Promise<Result> {
-    return this.#run(ids, false, call);
+  /** For logs and progress. */
+  together<Result>(id: string, call: () => Promise<Result>): Promise<Result> {
+    return this.#onJobs([id], "together", (earlier) => after(earlier, call));
   }
 
-  /** Resolves after all earlier calls of it, so that `prepared` may take any time. */
-  async inTurn<Prepared>(prepared: Promise<Prepared>): Promise<Prepared> {
-    this.#lastTurn = settled([this.#lastTurn, prepared]);
-    await this.#lastTurn;
-    return await prepared;
+  /**
+   * For adds and for the queue's settings. They prepare concurrently, which may take any time, and
+   * then start to write in the order of their calls.
+   */
+  inTurn<Prepared, Result>(
+    ids: readonly string[],
+    prepare: () => Promise<Prepared>,
+    write: (prepared: Prepared) => Promise<Result>,
+  ): Promise<Result> {
+    return this.#onJobs(ids, "inTurn", (earlier) => {
+      const prepared = after(earlier, prepare);
+      this.#lastTurn = settled([this.#lastTurn, prepared]);
+      return this.#lastTurn.then(() => prepared).then(write);
+    });
   }
 
-  /** Waits for the calls that have been made. */
-  async ended(): Promise<void> {
-    await Promise.all(this.#running);
-  }
-
-  #run<Result>(ids: readonly string[], isAlone: boolean, call: () => Promise<Result>): Promise<Result> {
-    const jobs = ids.map(String); // BullMQ passes on a number that it is given
-    const earlier = jobs.flatMap((id) => this.#byJob.get(id)?.[isAlone ? "all" : "alone"] ?? []);
-    const result = earlier.length === 0 ? call() : Promise.all(earlier).then(call);
-    const ended = settled([result]);
-    this.#running.add(ended);
-    void ended.then(() => this.#running.delete(ended));
-    for (const id of jobs) this.#note(id, ended, isAlone);
+  /** Runs the call after all earlier ones, and before all later ones. */
+  exclusive<Result>(call: () => Promise<Result>): Promise<Result> {
+    const result = after(this.#all, call);
+    const ended = this.#track(result);
+    this.#lastExclusive = ended;
+    void ended.then(() => this.#lastExclusive === ended && (this.#lastExclusive = undefined));
     return result;
   }
 
-  #note(id: string, ended: Promise<void>, isAlone: boolean): void {
-    const before = this.#byJob.get(id);
-    const running = { all: before ? settled([before.all, ended]) : ended, alone: isAlone ? ended : before?.alone };
-    this.#byJob.set(id, running);
-    void running.all.then(() => this.#byJob.get(id) === running && this.#byJob.delete(id));
+  /** Ends with the calls that have been made, or with those that can change this job. */
+  running(id?: string): Wait {
+    return id === undefined ? this.#all : allOf([this.#lastExclusive, this.#byJob.get(String(id))?.all]);
   }
+
+  #onJobs<Result>(ids: readonly string[], kind: Kind, start: (earlier: Wait) => Promise<Result>): Promise<Result> {
+    const jobs = ids.map(String); // BullMQ passes on a number that it is given
+    const waits = jobs.map((id) => {
+      const running = this.#byJob.get(id);
+      return kind !== "alone" && kind === running?.kind ? running.earlier : running?.all;
+    });
+    const earlier = allOf([this.#lastExclusive, ...waits]);
+    const result = start(earlier);
+    const ended = this.#track(result);
+    for (const id of jobs) {
+      const before = this.#byJob.get(id);
+      const running = { all: before ? settled([before.all, ended]) : ended, kind, earlier };
+      this.#byJob.set(id, running);
+      void running.all.then(() => this.#byJob.get(id) === running && this.#byJob.delete(id));
+    }
+    return result;
+  }
+
+  /** @returns the end of this call */
+  #track(result: Promise<unknown>): Promise<void> {
+    const ended = settled([result]);
+    const all = settled([this.#all, ended]);
+    this.#all = all;
+    void all.then(() => this.#all === all && (this.#all = undefined));
+    return ended;
+  }
+}
+
+function after<Result>(earlier: Wait, call: () => Promise<Result>): Promise<Result> {
+  return earlier ? earlier.then(call) : call();
+}
+
+function allOf(waits: readonly Wait[]): Wait {
+  return waits.some((wait) => wait !== undefined) ? settled(waits) : undefined;
 }
 
 /** It keeps no result alive. */

@@ -140,10 +140,9 @@ export async function updateJob(
   tx.put(jobKey(queue, id), change(record));
 }
 
-export async function changeMeta(
-  queue: QueueState,
-  change: (meta: Record<string, string | number>) => string | undefined,
-): Promise<void> {
+export type MetaChange = (meta: Record<string, string | number>) => string | undefined;
+
+export async function changeMeta(queue: QueueState, change: MetaChange): Promise<void> {
   await queue.run(async (tx) => {
     const meta = { ...(await tx.get<Meta>(queue.keyOf("meta"))) };
     const event = change(meta);
