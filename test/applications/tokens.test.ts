@@ -86,6 +86,18 @@ describe("a program with an application's token", () => {
     expect([await first!.queue.getCounts(["waiting"]), await second!.queue.getCounts(["waiting"])]).toEqual([[1], [0]]);
   });
 
+  test("listens to a queue's events with a read-only token", async () => {
+    const producer = bullmqBackend(await cluster.connect(await cluster.addApp("events")))("mail", {});
+    const { token } = await cluster.call({ op: "addtoken", app: "events", readOnly: true });
+    const listener = bullmqBackend(await cluster.connect(token))("mail", {}, { blocking: true });
+    onTestFinished(() => listener.close());
+    await listener.waitUntilReady();
+    await listener.setName("dashboard"); // `QueueEvents` begins with this
+    const events = listener.readEvents("$", PATIENT.timeoutMs);
+    await producer.addJob({ name: "welcome", data: "{}", opts: {}, timestamp: 0 }, "a");
+    expect(JSON.stringify(await events)).toContain("welcome");
+  });
+
   test("keeps a prefix that it adds itself, which is only checked", async () => {
     await admin.put("old:apple", "3");
     const kv = await cluster.connect(await cluster.addApp("old", "old:"));

@@ -15,7 +15,7 @@ import { resumeFlows } from "./operations/flow-steps.ts";
 import { scrub } from "./operations/scrub.ts";
 import { recoverStalled } from "./operations/stalled.ts";
 import type { BackendNeeds, BackendOptions } from "./options.ts";
-import { isOutage, rethrow, unreachable } from "./store/connection.ts";
+import { isOutage, rethrow, undefinedIfForbidden, unreachable } from "./store/connection.ts";
 import type { QueueState } from "./store/queue-state.ts";
 
 const FAILED_PAUSE_MS = 1_000;
@@ -127,7 +127,9 @@ export abstract class BackendLifecycle extends EventEmitter {
     if (this.closing) return;
     if (this.#registered?.name === name) return await this.#registered.done.catch(() => {});
     if (this.#registered) void this.queue.presence.remove(this.#registered.name);
-    this.#registered = { name, done: this.queue.presence.add(name) };
+    const listed = this.queue.presence.add(name);
+    // A listener needs no other write, so it works with a read-only token, unlisted.
+    this.#registered = { name, done: this.#needs.blocking ? listed.catch(undefinedIfForbidden) : listed };
     await this.#registered.done;
   }
 
