@@ -55,6 +55,10 @@ export class LockClaim {
     return this.#mayBeOurs ? { ifValue: this.secret } : { ifAbsent: true };
   }
 
+  get mayBeOurs(): boolean {
+    return this.#mayBeOurs;
+  }
+
   /** @param askedAt When the put was sent. The TTL counts from then, not from the reply (U4). */
   succeeded(askedAt: number): void {
     this.#mayBeOurs = true;
@@ -110,7 +114,7 @@ export class Lock {
   async release(): Promise<void> {
     this.#stop();
     try {
-      await this.#kv.delete(this.name, { ifValue: this.#claim.secret, consistency: "quorum" });
+      await deleteLease(this.#kv, this.name, this.#claim);
     } catch (error) {
       if (error instanceof KvError && error.code === "CONDITION_FAILED") throw this.#lostError();
       throw error;
@@ -180,9 +184,19 @@ export async function acquire(kv: Store, name: string, options: LockOptions): Pr
     throw new KvError("BAD_REQUEST", `ttlMs of a lock must be at least ${TTL_MS_MIN}, not ${ttlMs}; nothing was sent`);
   if (!(Number.isFinite(waitMs) && waitMs >= 0))
     throw new KvError("BAD_REQUEST", `waitMs must be a number of ms, not ${String(waitMs)}; nothing was sent`);
-  const until = monotonicMs() + waitMs;
   const claim = new LockClaim(randomUUID(), ttlMs);
-  const put = { ttlMs, consistency: "quorum", ...(signal && { signal }) } as const;
+  try {
+    return await contend(kv, name, claim, waitMs, signal);
+  } catch (error) {
+    // The caller has no lock to release, so others would wait for the whole TTL.
+    if (claim.mayBeOurs) deleteLease(kv, name, claim).catch(() => {});
+    throw error;
+  }
+}
+
+async function contend(kv: Store, name: string, claim: LockClaim, waitMs: number, signal?: AbortSignal): Promise<Lock> {
+  const until = monotonicMs() + waitMs;
+  const put = { ttlMs: claim.ttlMs, consistency: "quorum", ...(signal && { signal }) } as const;
   for (let retryMs = RETRY_MS_MIN; ; retryMs = Math.min(retryMs * 2, RETRY_MS_MAX)) {
     const askedAt = monotonicMs();
     try {
@@ -191,17 +205,23 @@ export async function acquire(kv: Store, name: string, options: LockOptions): Pr
       if (claim.isHeld(monotonicMs())) return new Lock(kv, name, claim, version);
       throw new KvError("TIMEOUT", `the reply took longer than ttlMs, so the lock "${name}" may have expired`);
     } catch (error) {
-      if (!(error instanceof KvError) || signal?.aborted === true) throw error;
+      if (!(error instanceof KvError)) throw error;
+      claim.failed(error);
+      if (signal?.aborted === true) throw error;
       const isTaken = error.code === "CONDITION_FAILED";
       if (!isTaken && (!error.retryable || error.details["final"] === true)) throw error;
       const leftMs = until - monotonicMs();
       if (leftMs <= 0) throw isTaken ? lockedError(name) : error;
-      claim.failed(error);
       const delayMs = Math.min(leftMs, retryMs * (0.5 + Math.random() / 2));
       if ((await pause({ deadlineAtMs: monotonicMs() + delayMs, signal }, delayMs)) === "aborted")
         throw new KvError("CANCELLED", "waiting for the lock was aborted by the caller", { aborted: true });
     }
   }
+}
+
+/** @throws KvError CONDITION_FAILED if the lease is not that of this claim */
+function deleteLease(kv: Store, name: string, { secret }: LockClaim): Promise<unknown> {
+  return kv.delete(name, { ifValue: secret, consistency: "quorum" });
 }
 
 function lockedError(name: string): KvError {

@@ -90,3 +90,22 @@ test("a wait that is longer than any timer of Node.js still pauses between its a
   await cancelled;
   expect(put.mock.calls.length).toBeLessThan(20);
 });
+
+test.each([
+  ["times out", ["TIMEOUT"], {}, true],
+  ["is aborted", ["TIMEOUT"], { waitMs: 1_000, signal: AbortSignal.abort() }, true],
+  ["is lost, and then finds no leader", ["LOST", "NO_LEADER"], { waitMs: 1_000 }, true],
+  ["is lost, and then finds another holder", ["LOST", "CONDITION_FAILED"], { waitMs: 1_000 }, false],
+  ["finds no leader", ["NO_LEADER"], {}, false],
+] as const)("an attempt that %s deletes its own lease, if it may have one", async (_name, codes, options, mayHold) => {
+  let attempts = 0;
+  const put = vi.fn((_key: string, _secret: string) =>
+    Promise.reject(new KvError(codes[Math.min(attempts++, codes.length - 1)] ?? "INTERNAL", "no lock")),
+  );
+  const remove = vi.fn(() => Promise.reject(new KvError("NO_LEADER", "this error is not the caller's")));
+  const refused = expect(acquire({ put, delete: remove }, "job", options)).rejects.not.toThrow("not the caller's");
+  await vi.advanceTimersByTimeAsync(2_000);
+  await refused;
+  const own = ["job", { ifValue: put.mock.calls[0]?.[1], consistency: "quorum" }];
+  expect(remove.mock.calls).toEqual(mayHold ? [own] : []);
+});
