@@ -317,8 +317,11 @@ export class KvClient implements AsyncDisposable {
   ): Promise<PromiseSettledResult<Written>[]> {
     return this.#runner.many.run({
       items: entries,
-      start: ([key, value]) => this.put(key, value, options),
-      unitsOf: ([, value]) => sizeOf(value),
+      start: (pair) =>
+        Array.isArray(pair)
+          ? this.put(pair[0], pair[1], options)
+          : rejected(new KvError("BAD_REQUEST", "putMany needs pairs of [key, value]; nothing was sent")),
+      unitsOf: (pair) => (Array.isArray(pair) ? sizeOf(pair[1]) : 0),
     });
   }
 

@@ -2,6 +2,8 @@
 //
 // All bulk calls of a client share the limits, which leave capacity for its other operations.
 
+import { KvError } from "../../errors.ts";
+
 const OPERATIONS_MAX = 4_096;
 /** Size of the values that are being written, in bytes or UTF-16 units. */
 const VALUE_UNITS_MAX = 4 * 1024 * 1024;
@@ -76,7 +78,13 @@ export class BulkRunner {
   }
 }
 
-/** Copies a collection. An iterator, such as a generator, stays lazy. */
+/**
+ * Copies a collection. An iterator, such as a generator, stays lazy.
+ * @throws KvError BAD_REQUEST
+ */
 function snapshotOf<Item>(items: Iterable<Item>): Iterable<Item> {
+  // A string is iterable, too, but its characters are not meant as keys.
+  if (typeof items !== "object" || items === null || !(Symbol.iterator in items))
+    throw new KvError("BAD_REQUEST", "a call for many keys needs an array or another collection; nothing was sent");
   return Object.is(items[Symbol.iterator](), items) ? items : [...items];
 }

@@ -260,3 +260,22 @@ describe("locks", () => {
     expect(lock.signal.aborted).toBe(false);
   });
 });
+
+test("a call for many keys refuses text, which it would take apart into characters", async () => {
+  const own = kv.prefix("letters:");
+  await own.put("x", "1");
+  const refusal = { code: "BAD_REQUEST", outcome: "failed" };
+  for (const wrong of ["xy", undefined, { x: "2" }, own.scan()] as never[]) {
+    await expect(own.deleteMany(wrong)).rejects.toMatchObject(refusal);
+    await expect(own.getMany(wrong)).rejects.toMatchObject(refusal);
+    await expect(own.putMany(wrong)).rejects.toMatchObject(refusal);
+  }
+  const results = await own.putMany(["xy", null, { key: "x", value: "2" }, ["z", "3"]] as never);
+  expect(results).toMatchObject([
+    { reason: refusal },
+    { reason: refusal },
+    { reason: refusal },
+    { status: "fulfilled" },
+  ]);
+  expect((await own.get("x"))?.text()).toBe("1");
+});
