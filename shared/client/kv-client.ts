@@ -17,7 +17,7 @@ import type { LeaderFinder } from "./connection/leader-finder.ts";
 import { LiveMap } from "./live.ts";
 import { acquire, type Lock } from "./lock.ts";
 import { OperationIds } from "./requests/operation-ids.ts";
-import { OperationRunner, type TimeLimits, type ToResult } from "./requests/operation.ts";
+import { OperationRunner, type RunOptions, type ToResult } from "./requests/operation.ts";
 import {
   checkKey,
   checkLive,
@@ -231,7 +231,7 @@ export class KvClient implements AsyncDisposable {
     });
   }
 
-  #commit(request: AtomicRequest, options: CommitOptions): Promise<Committed> {
+  #commit(request: AtomicRequest, options: RunOptions): Promise<Committed> {
     const operation = request.changes.length === 0 ? undefined : this.#ids.next();
     return this.#run({ op: "atomic", ...request, operation }, options, toWritten);
   }
@@ -465,7 +465,8 @@ export class KvClient implements AsyncDisposable {
       client: this,
       timeoutMs: this.#timeoutMs,
       valueBytesMax: () => this.#finder.valueBytesMax,
-      commit: (request, options) => this.#commit(request, options),
+      reserve: (request) => this.#runner.reserve(request, this.#prefix),
+      commit: (request, options) => this.#commit(request, { ...options, isReserved: true }),
       feed: (prefix, listener) =>
         new ChangeFeed(this.#finder, { prefix, clientPrefix: this.#prefix, siblings: true }, listener),
     };
@@ -553,10 +554,10 @@ export class KvClient implements AsyncDisposable {
   /** Every operation goes through here, so that its keys get the client's prefix. */
   #run<Message extends ClientMessage, Result>(
     message: Message,
-    limits: TimeLimits,
+    options: RunOptions,
     toResult: ToResult<Message, Result>,
   ): Promise<Result> {
-    return this.#runner.run(message, limits, toResult, this.#prefix);
+    return this.#runner.run(message, options, toResult, this.#prefix);
   }
 }
 

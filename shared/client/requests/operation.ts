@@ -11,6 +11,7 @@
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
 import { monotonicMs, wallClockMs } from "../../process/clock.ts";
+import type { AtomicRequest } from "../../protocol/atomic.ts";
 import type { GetAnswer, PlainAnswer, ScanAnswer, StatsAnswer, WriteAnswer } from "../../protocol/client-messages.ts";
 import type { UsageAnswer } from "../../protocol/usage-messages.ts";
 import { valueWeight } from "../../model/record.ts";
@@ -58,6 +59,11 @@ type AnyToResult = (answer: object | null, message: ClientMessage) => unknown;
 
 export type TimeLimits = Pick<OperationOptions, "timeoutMs" | "signal">;
 
+export interface RunOptions extends TimeLimits {
+  /** It takes no place in the order of its keys, because its caller has one from `reserve`. */
+  readonly isReserved?: boolean;
+}
+
 export class OperationRunner {
   readonly many = new BulkRunner();
   readonly #finder: LeaderFinder;
@@ -92,36 +98,41 @@ export class OperationRunner {
    */
   run<Message extends ClientMessage, Result>(
     asked: Message,
-    limits: TimeLimits,
+    options: RunOptions,
     toResult: ToResult<Message, Result>,
     prefix = "",
   ): Promise<Result> {
     const message = prefix === "" ? asked : withPrefix(asked, prefix);
-    if (!operations.hasSubscribers) return this.#run(message, limits, toResult, asked, prefix);
+    if (!operations.hasSubscribers) return this.#run(message, options, toResult, asked, prefix);
     // An error that is thrown at once would have no `asyncEnd`.
-    const run = async (): Promise<Result> => await this.#run(message, limits, toResult, asked, prefix);
+    const run = async (): Promise<Result> => await this.#run(message, options, toResult, asked, prefix);
     const { store, session } = this.#finder;
     return operations.tracePromise(run, traced(message, store ? undefined : session?.address));
   }
 
   #run<Message extends ClientMessage, Result>(
     message: ClientMessage,
-    limits: TimeLimits,
+    options: RunOptions,
     toResult: ToResult<Message, Result>,
     asked: Message,
     prefix: string,
   ): Promise<Result> {
     const local = this.#localReads;
-    if (local && message.op === "get" && this.#mayReadLocally(message, limits)) {
+    if (local && message.op === "get" && this.#mayReadLocally(message, options)) {
       const found = local.read(message.key);
       if (found !== undefined) return local.deliver((toResult as AnyToResult)(found, asked) as Result);
     }
-    const operation = this.#start(message, limits, toResult as AnyToResult); // the protocol says which answer it gets
+    const operation = this.#start(message, options, toResult as AnyToResult); // the protocol says which answer it gets
     operation.asked = asked;
     operation.prefix = prefix;
     if (message.op !== "get") this.#send(operation);
     else if (!this.#readFromNodes(operation, message)) this.#readElsewhere(operation);
     return operation.promise as Promise<Result>;
+  }
+
+  /** Takes the place of a transaction that is sent later. The caller must `leave` it. */
+  reserve(request: AtomicRequest, prefix: string): Place {
+    return this.#keyOrder.enterAll(request, prefix);
   }
 
   /** Not if an earlier operation on the key is running: the get has to follow it (C3). */
@@ -189,7 +200,7 @@ export class OperationRunner {
     if (session !== null) void this.#retry(operation, { session, after, error });
   }
 
-  #start(message: ClientMessage, limits: TimeLimits, toResult: AnyToResult): Operation {
+  #start(message: ClientMessage, options: RunOptions, toResult: AnyToResult): Operation {
     const valueUnits = valueUnitsOf(message);
     if (this.#closed && !this.many.isContinuing)
       throw new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent", { final: true });
@@ -202,8 +213,8 @@ export class OperationRunner {
     this.#running++;
     this.#valueUnits += valueUnits;
     this.#retryContext.budget.earn();
-    const place = this.#placeOf(message);
-    const { timeoutMs = this.#timeoutMs, signal } = limits;
+    const place = options.isReserved === true ? null : this.#placeOf(message);
+    const { timeoutMs = this.#timeoutMs, signal } = options;
     return new Operation(this, { message, deadlineAtMs: monotonicMs() + timeoutMs, signal, toResult, place });
   }
 
@@ -277,7 +288,7 @@ class Operation implements Call, QuorumReader, RetriedOperation {
   /** On the wall clock. */
   readonly startedAtMs = wallClockMs();
   readonly signal: AbortSignal | undefined;
-  /** Null if it has no key. */
+  /** Null if it has no key, or its caller has the place. */
   readonly place: Place | null;
   readonly promise: Promise<unknown>;
   /** Where the first attempt was sent. Null before. */

@@ -24,8 +24,8 @@ export class KeyOrder {
   }
 
   /** The same for a transaction. If it changes anything, it counts as a write of all its keys. */
-  enterAll({ checks, changes }: AtomicRequest): Place {
-    const keys = new Set([...checks, ...changes].map(({ key }) => key));
+  enterAll({ checks, changes }: AtomicRequest, prefix = ""): Place {
+    const keys = new Set([...checks, ...changes].map(({ key }) => prefix + key));
     return new JointPlace([...keys].map((key) => this.enter(key, changes.length > 0, keys.size > 1)));
   }
 

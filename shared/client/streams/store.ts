@@ -4,6 +4,7 @@ import type { AtomicRequest } from "../../protocol/atomic.ts";
 import type { ChangeFeed, FeedListener } from "../change-feed.ts";
 import type { Entry } from "../entry.ts";
 import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPageOptions } from "../options.ts";
+import type { Place } from "../requests/per-key-ordering.ts";
 import type { Committed, ScanPage } from "../results.ts";
 import { lastIdOf, messagePrefix, sortKey } from "./format.ts";
 
@@ -19,6 +20,9 @@ export interface StreamStore {
   /** The client's default. */
   readonly timeoutMs: number;
   valueBytesMax(): number;
+  /** A place among the client's operations on these keys. The caller must `leave` it. */
+  reserve(request: AtomicRequest): Place;
+  /** It does not wait for other operations on its keys: that is what `reserve` is for. */
   commit(request: AtomicRequest, options: CommitOptions): Promise<Committed>;
   /** Its changes come with their siblings (W11). */
   feed(prefix: string, listener: FeedListener): ChangeFeed;

@@ -2,6 +2,9 @@
 //
 // There is one queue for each stream, or combination of streams, and it commits in order. Atomic
 // commits share a commit, too, as long as none names a key that an earlier one changes.
+//
+// An atomic commit takes its place among the client's operations on its keys when it is queued.
+// There, the queue counts as its connection, because it keeps the order just as one does.
 import { KvError } from "../../errors.ts";
 import {
   ATOMIC_BATCH_BYTES,
@@ -16,6 +19,7 @@ import { atomicBytes, type AtomicRequest } from "../../protocol/atomic.ts";
 import type { CommitOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
 import { Batcher, rejected } from "../requests/batcher.ts";
+import type { Place } from "../requests/per-key-ordering.ts";
 import { isTransient } from "../requests/retry-transient.ts";
 import { type Added, type Addition, StreamHeadCache, StreamCommit } from "./commit.ts";
 import { headKey, type NewMessage, lockKey } from "./format.ts";
@@ -35,6 +39,8 @@ interface Queued extends Addition {
   readonly size: Size;
   readonly timeoutMs: number;
   readonly queuedAtMs: number;
+  /** Set while it waits for earlier operations on its keys. */
+  blocked?: Promise<void> | undefined;
 }
 
 export class StreamWriters {
@@ -70,9 +76,13 @@ export class StreamWriters {
     this.#admit(size.bytes);
     const queuedAtMs = monotonicMs();
     const queued = { checks, changes, messages, size, timeoutMs, queuedAtMs, isInDoubt: false, isAborted: false };
-    const added = this.#queueOf(streams)
-      .submit(queued)
-      .finally(() => this.#release(size.bytes));
+    const queue = this.#queueOf(streams);
+    const place = this.#store.reserve(queued);
+    takeTurn(queued, place, queue);
+    const added = queue.submit(queued).finally(() => {
+      place.leave("none"); // it has overtaken no operation, so its outcome matters to none
+      this.#release(size.bytes);
+    });
     return await (signal ? unlessAborted(added, queued, signal) : added);
   }
 
@@ -129,8 +139,13 @@ export class StreamWriters {
       // Otherwise each batch of a long queue would wait for its whole timeout.
       const overdue = outage ? leading(waiting, isOverdue) : [];
       if (overdue.length > 0) return overdue.map(() => rejected(neverSent(outage as KvError)));
-      const batch = leading(waiting, fitsInto(room));
-      const { timeoutMs } = batch[0] as Queued;
+      const first = waiting[0] as Queued;
+      while (first.blocked) await first.blocked;
+      const batch = leading(
+        leading(waiting, ({ blocked }) => !blocked),
+        fitsInto(room),
+      );
+      const { timeoutMs } = first;
       outage = undefined;
       try {
         const added = await new StreamCommit(this.#store, this.#heads, streams, batch, timeoutMs).run();
@@ -142,6 +157,19 @@ export class StreamWriters {
       }
     };
   }
+}
+
+/** Keeps the add blocked until the earlier operations on its keys have ended, or are in its queue. */
+function takeTurn(queued: Queued, place: Place, queue: object): void {
+  queued.blocked = undefined;
+  if (place.maySend(queue)) return place.sent(queue);
+  const changed = new Promise<void>((resolve) => {
+    const unsubscribe = place.onChange(() => {
+      unsubscribe();
+      resolve();
+    });
+  });
+  queued.blocked = changed.then(() => takeTurn(queued, place, queue));
 }
 
 function outcomeOf(added: Added | undefined): PromiseSettledResult<Added> {

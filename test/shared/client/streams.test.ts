@@ -3,7 +3,7 @@
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
-import type { KvClient, Message, ReadOptions, Stream } from "../../../shared/client/client.ts";
+import { attempt, type KvClient, type Message, type ReadOptions, type Stream } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import type { StandardSchema } from "../../../shared/client/schema.ts";
 import { messageKey } from "../../../shared/client/streams/format.ts";
@@ -139,6 +139,43 @@ test("concurrent commits share a version, unless one names a key that another ch
     "ok",
   ]);
   expect(await existing(stream)).toEqual(["a", "b", "a", 1, 2, 4]);
+});
+
+test("commits with messages keep their place among the client's operations on their keys", async () => {
+  const step = fc.record({
+    kind: fc.constantFrom("get", "put", "commit", "commit", "check"),
+    keys: fc.uniqueArray(fc.constantFrom("a", "b", "c"), { minLength: 1 }),
+    streams: fc.subarray(["x", "y"]),
+  });
+  const property = fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
+    const client = kv.prefix(`order ${++names}:`);
+    const model = new Map<string, string>();
+    const read = async (key: string): Promise<void> => {
+      const expected = model.get(key);
+      expect((await client.get(key))?.text()).toBe(expected);
+    };
+    // Each step runs until its first await before the next one begins.
+    const running = steps.map(async ({ kind, keys, streams }, index) => {
+      const [first, value] = [keys[0] as string, String(index)];
+      if (kind === "get") return await read(first);
+      if (kind === "put") {
+        model.set(first, value);
+        return await client.put(first, value);
+      }
+      const holds = kind === "commit" || keys.every((key) => !model.has(key));
+      const atomic = client.atomic();
+      for (const name of streams) atomic.add(client.stream(name), index);
+      for (const key of keys) {
+        if (kind === "check") atomic.check(key, null);
+        else atomic.put(key, value);
+        if (kind === "commit") model.set(key, value);
+      }
+      expect((await attempt(atomic.commit())).ok).toBe(holds);
+    });
+    await Promise.all(running);
+    await Promise.all(["a", "b", "c"].map(read));
+  });
+  await fc.assert(property, { numRuns: LONG ? 2_000 : 40 });
 });
 
 test("another writer does not rerun a transaction, and an aborted one adds nothing", async () => {
