@@ -4,7 +4,7 @@
 // operations. A feed is cheap: it has no timer, and caches no keys.
 import type { KvError } from "../errors.ts";
 import type { WatchAnswer, WatchedChange } from "../protocol/client-messages.ts";
-import { resumeFields } from "../protocol/cursor.ts";
+import { resumeFields, withTimeline } from "../protocol/cursor.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
 import { hubOf, type WatchHub } from "./connection/watch-hub.ts";
 import type { ReachedCursor, Subscription } from "./connection/watch-link.ts";
@@ -18,6 +18,8 @@ export interface FeedListener {
    * @param isRewound A known version may come again with another value (W7).
    */
   reset(isRewound: boolean): void;
+  /** The cursor that `since: "now"` stands for. An older leader does not name it. */
+  started?(cursor: string): void;
   /** The keys have no client prefix. */
   changed(changes: readonly WatchedChange[]): void;
   /**
@@ -130,7 +132,11 @@ class FeedSubscription implements Subscription {
     };
   }
 
-  received({ reset, rewound, changes = [] }: WatchAnswer): void {
+  received({ start, timeline, reset, rewound, changes = [] }: WatchAnswer): void {
+    if (start !== undefined) {
+      this.since = withTimeline(start, timeline);
+      this.#listener.started?.(this.since);
+    }
     if (reset === true) {
       this.since = undefined; // the listener drops the state that it belongs to
       this.#listener.reset(rewound === true);

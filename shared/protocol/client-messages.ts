@@ -141,13 +141,15 @@ export interface Sibling {
   readonly expiresAt?: number;
 }
 
-/** One message of a change stream. It has `changes`, `cursor` or `reset`, or none of them. */
+/** One message of a change stream. It has `changes`, `cursor`, `start` or `reset`, or none. */
 export interface WatchAnswer extends Ok {
   readonly done: false;
   readonly changes?: readonly WatchedChange[];
   /** The watcher has received every change up to here. Pass it as `since` to resume. */
   readonly cursor?: string;
-  /** With a cursor: its timeline (cursor.ts). */
+  /** The cursor that `since: "now"` stands for. It comes before the first change (W2). */
+  readonly start?: string;
+  /** With a cursor or a start: its timeline (cursor.ts). */
   readonly timeline?: string;
   /** With a cursor: it was current at this time of the client's monotonic clock, or later. */
   readonly asOf?: number;
@@ -161,7 +163,7 @@ export interface WatchAnswer extends Ok {
 
 /** An answer to `watches`. Watches are named by their numbers. */
 export interface WatchesAnswer extends WatchAnswer {
-  /** With `changes` or `reset`: the watches that they are for. */
+  /** With `changes`, `start` or `reset`: the watches that they are for. */
   readonly watches?: readonly number[];
   /** With a cursor: this one and later ones hold for these watches (W9). */
   readonly live?: readonly number[];

@@ -43,7 +43,7 @@ const CURSOR_MS = 1_000;
 /** A leader that no majority has confirmed for this long may have been replaced. */
 const UNCONFIRMED_MS_MAX = 2_000;
 
-type Start = Pick<Watcher, "state" | "since" | "isRewound">;
+type Start = Pick<Watcher, "state" | "since" | "isRewound"> & { readonly isNow?: true };
 /** The unsent changes of one prefix, by key. */
 type Pending = Map<string, KeyState & { readonly commit: PublishedCommit | undefined }>;
 
@@ -193,7 +193,8 @@ export class Watches {
     this.#add(outlet, request, start);
   }
 
-  #add(outlet: Outlet, watched: Omit<RequestOf<"addwatch">, "id" | "op">, { state, since, isRewound }: Start): void {
+  #add(outlet: Outlet, watched: Omit<RequestOf<"addwatch">, "id" | "op">, start: Start): void {
+    const { state, since, isRewound, isNow } = start;
     const { watch: number, prefix = "", siblings: wantsSiblings = false } = watched;
     const watcher: Watcher = {
       outlet,
@@ -212,9 +213,18 @@ export class Watches {
     };
     outlet.watchers.set(number, watcher);
     this.#watchers.add(prefix, watcher);
+    if (isNow && since) this.#sendStart(watcher, since);
     if (state === "live") return this.#goLive(watcher);
     this.#arrivals.add(watcher);
     this.#wake.resolve();
+  }
+
+  /** W2: until its first cursor, its client has nothing else to resume from. */
+  #sendStart(watcher: Watcher, version: Version): void {
+    const { state, epoch } = this.leader;
+    const timeline = timelineOf(state, epoch.number);
+    const start = formatCursor(version, cursorCluster(state.cluster));
+    watcher.outlet.send([watcher], { start, ...(timeline !== undefined && { timeline }) });
   }
 
   #remove(watcher: Watcher): void {
@@ -249,7 +259,7 @@ export class Watches {
       // W3: what a recovery suppresses takes a catch-up.
       const hasPublishedAll = this.leader.hasRecovered && equal(settled, epoch.latest) && !this.#pending.has(prefix);
       const missesNothing = hasPublishedAll && canResume(this.leader, settled);
-      return { state: missesNothing ? "live" : "new", since: settled, isRewound: false };
+      return { state: missesNothing ? "live" : "new", since: settled, isRewound: false, isNow: true };
     }
     const cursor = parseCursor(withTimeline(since, timeline));
     if (!cursor) throw new KvError("BAD_REQUEST", "since: must be the cursor of an earlier change");

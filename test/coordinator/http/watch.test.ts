@@ -39,6 +39,19 @@ test("the stream begins with the existing keys, and a client that reconnects res
   expect(again).toContain('{"key":"app:1","value":null');
 });
 
+test("a stream from now on has a position before its first change", async () => {
+  let isWriting = true;
+  const write = async (): Promise<void> => {
+    while (isWriting) await cluster.api.put("/keys/busy:1", { value: "one" });
+  };
+  const writers = Promise.all([write(), write()]);
+  const texts: string[] = [];
+  for (let run = 0; run < 5; run++) texts.push(await eventsUntil('"busy:1"', "/watch?prefix=busy:&since=now"));
+  isWriting = false;
+  await writers;
+  for (const text of texts) expect(text).toMatch(/^retry: \d+\n\nid: \S+\nevent: position/);
+});
+
 // After an error, EventSource never connects again.
 test.each(["", "&since=now"])(
   "a browser whose last event is from another cluster gets the present keys %s",

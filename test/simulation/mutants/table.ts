@@ -276,6 +276,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
 
   // The client library.
   "shared/client/requests/per-key-ordering.ts": [["C3-retry", "this.queue?.hasOvertaken(this)", "false"]],
+  "shared/client/change-feed.ts": [["W2-start", "start !== undefined", "false"]],
   "shared/client/lock.ts": [
     ["U4", "<<askedAt>> + this.ttlMs", "monotonicMs()"],
     ["U4-late", "now < this.heldUntil", "true"],

@@ -92,6 +92,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("Q2-stamp", "lagging", "a client reads from nodes that have lost the slot"),
   bug("Q3", "transacting", "a node answers although a transaction may have changed the key", 0.22),
   bug("W2", "narrow", "a watcher's cursor passes writes that are in flight or in doubt"),
+  bug("W2-start", "any", "a watch that began at now misses the changes before its first cursor"),
   bug("W3", "any", "a catch-up read ends after a newer change was published", 0.005),
   bug("W3-recovery", "transacting", "a slot that moves before it is recovered publishes an old value"),
   bug("W3-now", "transacting", "a watch that begins during a recovery misses what a move writes again"),

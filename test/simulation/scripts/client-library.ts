@@ -64,6 +64,26 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withoutRule: "new",
   },
 
+  // A watch has begun at "now". Its leader dies before a change or a cursor has arrived.
+  "W2-start": {
+    run(cluster) {
+      cluster.startStandby();
+      return withClient(cluster, async (kv) => {
+        cluster.drop(({ from, message }) => from === FIRST && ("changes" in message || "cursor" in message));
+        using watch = kv.watch({ prefix: KEY, since: "now" });
+        await sleep(50);
+        await kv.put(KEY, "new");
+        cluster.world.crashCoordinator(FIRST);
+        await watch.ready;
+        await kv.put(`${KEY}:later`, "later");
+        for await (const { value } of watch) return value;
+        return "ended";
+      });
+    },
+    withRule: "new",
+    withoutRule: "later",
+  },
+
   // The response that grants the lock arrives after the lease has expired.
   "U4-late": {
     run(cluster) {
