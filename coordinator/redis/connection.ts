@@ -17,7 +17,7 @@ import { COUNTED_BYTES_MIN, type Holder, type Reservation } from "../../shared/n
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { keysIn } from "./commands/data-command.ts";
 import type { RedisMetrics } from "./metrics.ts";
-import type { Frame } from "./pubsub/frames.ts";
+import { type Frame, frameBytes, type SharedBuffer } from "./pubsub/frames.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { failureOf, withinBudget } from "./replies.ts";
 import {
@@ -69,7 +69,7 @@ export interface ConnectionHost {
 interface PendingReply {
   /** The encoded reply, or undefined while the request runs. */
   text: string | undefined;
-  /** Set for a message or another push. If its data is a buffer, `text` is empty. */
+  /** Set for a message or another push. `text` is then that of the frame. */
   readonly frame?: Frame;
 }
 
@@ -376,11 +376,10 @@ export class RedisConnection implements PausableConnection, Holder {
 
   #push(frame: Frame): void {
     if (this.#socket.destroyed) return;
-    const { data } = frame;
-    this.#pushedBytes += data.length;
+    this.#pushedBytes += frameBytes(frame);
     if (this.#pushedBytes + this.#socket.writableLength > SUBSCRIBER_UNREAD_BYTES_MAX)
       return this.#fellBehind("it reads its messages too slowly");
-    const push = { text: typeof data === "string" ? data : "", frame };
+    const push = { text: frame.text, frame };
     const last = this.#replies.at(-1);
     if (last === this.#overtaken && last !== undefined && last.text === undefined) this.#replies.splice(-1, 0, push);
     else this.#replies.push(push);
@@ -419,17 +418,17 @@ export class RedisConnection implements PausableConnection, Holder {
         this.#repliedBytes -= text.length;
         continue;
       }
-      this.#pushedBytes -= frame.data.length;
-      if (typeof frame.data === "string") continue;
-      if (output !== "") this.#socket.write(output, "latin1");
+      this.#pushedBytes -= frameBytes(frame);
+      if (frame.shared === undefined) continue;
+      this.#socket.write(output, "latin1");
       output = "";
-      this.#writeShared(frame.data, frame.receivers);
+      this.#writeShared(frame.shared);
     }
     if (output !== "") this.#socket.write(output, "latin1");
   }
 
   /** The port's memory budget counts a shared buffer once, not once for each receiver. */
-  #writeShared(buffer: Buffer, receivers: number): void {
+  #writeShared({ buffer, receivers }: SharedBuffer): void {
     const othersBytes = buffer.length - Math.ceil(buffer.length / receivers);
     this.#sharedBytes += othersBytes;
     this.#socket.write(buffer, () => (this.#sharedBytes -= othersBytes));

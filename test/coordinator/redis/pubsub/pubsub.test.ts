@@ -221,14 +221,29 @@ describe("limits", () => {
     await expect.poll(() => writer.ask("PUBLISH flood m")).toEqual([1]);
   });
 
-  test("the receivers of a message share its frame", () => {
+  test("the receivers of a message share its payload, whatever their patterns and versions are", () => {
     const frames = new MessageFrames();
     const payload = "x".repeat(MEBIBYTE);
-    const all = new Set(numbers(1_000).map((_, index) => frames.get("c", payload, undefined, index % 2 === 0 ? 2 : 3)));
-    expect([...all].map(({ data, receivers }) => [Buffer.isBuffer(data), receivers])).toEqual([
-      [true, 500],
-      [true, 500],
-    ]);
+    const all = numbers(1_000).map((_, index) =>
+      frames.get("c", payload, index % 3 === 0 ? undefined : `[c${index}]`, index % 2 === 0 ? 2 : 3),
+    );
+    expect([...new Set(all.map(({ shared }) => shared))].map((shared) => shared?.receivers)).toEqual([1_000]);
+    expect(Math.max(...all.map(({ text }) => text.length))).toBeLessThan(100);
+  });
+
+  test("a large message arrives whole for its channel and for each pattern", async () => {
+    const [reader, writer] = [await subscriber(first, "wide"), await first.open()];
+    await reader.change("PSUBSCRIBE", "wid?", "w?de");
+    const payload = "x".repeat(MEBIBYTE / 8);
+    await writer.ask(["PUBLISH", "wide", payload]);
+    await reader.until(() => reader.payloads.length === 3);
+    expect(new Set(reader.pushes.slice(-3))).toEqual(
+      new Set([
+        ["message", "wide", payload],
+        ["pmessage", "wid?", "wide", payload],
+        ["pmessage", "w?de", "wide", payload],
+      ]),
+    );
   });
 });
 
