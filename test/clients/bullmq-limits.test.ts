@@ -1,7 +1,7 @@
 // BullMQ at the size limits, and with options on which Redis's scripts fail. The comparison with
 // Redis (bullmq-differential.test.ts) stays within both.
 import { type FlowJob, type FlowProducer, type Job, type Queue, withBackend, type Worker } from "bullmq";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
@@ -273,4 +273,14 @@ test("a child with continueParentOnFailure releases its parent early only if it 
   expect(await job.getState()).toBe("waiting-children");
   await (await take()).moveToFailed(new Error("no"), TOKEN);
   expect(await job.getState()).toBe("waiting");
+});
+
+test("lines that are logged at once beyond keepLogs are each deleted once", async () => {
+  const { queue } = start("chatty");
+  const job = await queue.add("job", {}, { keepLogs: 2 });
+  const lines = Array.from({ length: 100 }, (_, index) => `line ${index}`);
+  using deleteMany = vi.spyOn(kv, "deleteMany");
+  await Promise.all(lines.map((line) => job.log(line)));
+  expect(await queue.getJobLogs(job.id as string)).toEqual({ logs: lines.slice(-2), count: 2 });
+  expect(deleteMany.mock.calls.flatMap(([keys]) => [...keys])).toHaveLength(lines.length - 2);
 });

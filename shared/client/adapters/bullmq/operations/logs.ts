@@ -1,5 +1,6 @@
 // Appends to and trims job logs. Each line is one key, `log/ID/NUMBER`.
 
+import { Batcher } from "../../../requests/batcher.ts";
 import { jobError } from "../errors.ts";
 import { type JobRecord, logPrefix, nextOrder } from "../store/schema.ts";
 import { findJob, jobKey } from "../store/job-state.ts";
@@ -41,6 +42,31 @@ export async function clearLogs(queue: QueueState, id: string, keep: number): Pr
   });
 }
 
+interface Trim {
+  readonly id: string;
+  readonly keep: number;
+}
+
+const TRIMS = new WeakMap<QueueState, Batcher<Trim, void>>();
+
+/** Lines that are logged together share a trim. Otherwise each of them would delete all others. */
 async function deleteOlder(queue: QueueState, id: string, keep: number): Promise<void> {
+  const batcher = TRIMS.get(queue) ?? new Batcher((trims: readonly Trim[]) => trimAll(queue, trims));
+  TRIMS.set(queue, batcher);
+  await batcher.submit({ id, keep });
+}
+
+async function trimAll(queue: QueueState, trims: readonly Trim[]): Promise<PromiseSettledResult<void>[]> {
+  const running = new Map<string, Promise<void>>();
+  const share = (trim: Trim): Promise<void> => {
+    const name = `${trim.keep} ${trim.id}`;
+    const done = running.get(name) ?? trimOne(queue, trim);
+    running.set(name, done);
+    return done;
+  };
+  return await Promise.allSettled(trims.map(share));
+}
+
+async function trimOne(queue: QueueState, { id, keep }: Trim): Promise<void> {
   await queue.deleteAll((await queue.keys(logPrefix(id), { reverse: true })).slice(keep));
 }
