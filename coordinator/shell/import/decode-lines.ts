@@ -54,7 +54,8 @@ export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerato
     }
   };
   for await (const text of textsOf(chunks, () => number + 1)) {
-    const end = text.lastIndexOf("\n") + 1;
+    // A carriage return at the very end may be the first half of a line end.
+    const end = Math.max(text.lastIndexOf("\n"), text.slice(0, -1).lastIndexOf("\r")) + 1;
     if (end > 0) {
       yield* split(rest + text.slice(0, end));
       rest = "";
