@@ -50,11 +50,8 @@ function delex([key = "", ...args]: Args, data: WorkingSet): Reply {
 }
 
 function rename([from, to]: Args, data: WorkingSet): Reply {
-  const item = data.get(from);
-  if (item === undefined) throw new RedisError("ERR no such key");
-  if (from === to) return OK;
-  data.put(to, item);
-  data.put(from, undefined);
+  if (data.get(from) === undefined) throw new RedisError("ERR no such key");
+  if (from !== to) data.move(from, to);
   return OK;
 }
 
@@ -71,7 +68,7 @@ function copy([from, to, ...args]: Args, data: WorkingSet): Reply {
   if (from === to) throw new RedisError("ERR source and destination objects are the same");
   const item = data.get(from);
   if (item === undefined || (!replace && data.get(to) !== undefined)) return 0;
-  data.put(to, structuredClone(item)); // later commands may change one of the two
+  data.putDerived(to, structuredClone(item)); // later commands may change one of the two
   return 1;
 }
 

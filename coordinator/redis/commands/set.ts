@@ -102,7 +102,7 @@ function combined(combine: Combine) {
 function stored(combine: Combine): DataCommand["run"] {
   return ([to, ...keys], data) => {
     const members = combined(combine)(keys, data);
-    data.put(to, { value: members });
+    data.putDerived(to, { value: members });
     return members.size;
   };
 }

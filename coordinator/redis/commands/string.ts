@@ -121,7 +121,7 @@ function setrange([key, from, part = ""]: Args, data: WorkingSet): Reply {
   if (offset + part.length > VALUE_BYTES_MAX_CEILING)
     throw new RedisError("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
   const value = before.slice(0, offset).padEnd(offset, "\0") + part + before.slice(offset + part.length);
-  data.replace(key, value);
+  data.putDerived(key, { ...data.get(key), value });
   return value.length;
 }
 

@@ -39,12 +39,13 @@ const LOADED_BYTES_MAX = 128 * 1024 * 1024;
 
 export class RedisTransaction {
   readonly workingSet = new WorkingSet(new Map(), 0);
-  /** Counts the values that it has loaded, and the replies of its commands. */
+  /** Counts the values that it has loaded or derived, and the replies of its commands. */
   readonly reservation: Reservation;
   readonly #target: Target;
   readonly #versions = new Map<string, string | null>();
   #loadedBytes = 0;
-  /** The first failed read. It prevents the commit. */
+  #reservedDerivedBytes = 0;
+  /** The first failed read, or exceeded limit. It prevents the commit. */
   #failure: unknown;
 
   constructor(target: Target, reservation: Reservation) {
@@ -84,18 +85,37 @@ export class RedisTransaction {
   }
 
   /** Runs a command on the working set, loading its keys on demand. @throws RedisError, KvError */
-  async run({ run, keys }: DataCommand, args: Args, database: number): Promise<Reply> {
+  async run(command: DataCommand, args: Args, database: number): Promise<Reply> {
     this.workingSet.database = database;
     try {
-      return run(args, this.workingSet);
+      return this.#runLoaded(command, args);
     } catch (error) {
       if (!(error instanceof KeyNotLoaded)) throw error;
     }
-    await this.load(keysIn(args, keys).map((arg) => this.workingSet.keyOf(arg)));
-    return run(args, this.workingSet);
+    await this.load(keysIn(args, command.keys).map((arg) => this.workingSet.keyOf(arg)));
+    return this.#runLoaded(command, args);
   }
 
-  /** @throws KvError if a read has failed, even if a command caught the error */
+  #runLoaded({ run }: DataCommand, args: Args): Reply {
+    const reply = run(args, this.workingSet);
+    this.reserveDerived();
+    return reply;
+  }
+
+  /** Call it after changes of the working set. @throws KvError TOO_LARGE, OVERLOADED */
+  reserveDerived(): void {
+    try {
+      const added = this.workingSet.checkDerived() - this.#reservedDerivedBytes;
+      if (added <= 0) return;
+      this.reservation.add(added);
+      this.#reservedDerivedBytes += added;
+    } catch (error) {
+      this.#failure ??= error;
+      throw error;
+    }
+  }
+
+  /** @throws KvError if a read or a limit has failed, even if a command caught the error */
   check(): void {
     if (this.#failure !== undefined) throw nothingChanged(this.#failure);
   }

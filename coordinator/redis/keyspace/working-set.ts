@@ -4,17 +4,21 @@
 // a whole script, can commit atomically (optimistic.ts). The values are plain data, because scripts
 // run in another thread.
 import { checkKey } from "../../../shared/client/options.ts";
+import { KvError } from "../../../shared/errors.ts";
 import type { Arg, Args } from "../arguments.ts";
 import { keyIn } from "./databases.ts";
 import { legacyCollection } from "./legacy-encodings.ts";
 import { Outbox } from "../pubsub/outbox.ts";
-import { RedisError } from "../resp.ts";
+import { RedisError, replyBytes } from "../resp.ts";
 import { type Expiry, type Item, type Type, typeOf, type Types, type Value } from "./values.ts";
 
 /** A command has read a key that is not in the working set yet. */
 export class KeyNotLoaded extends Error {}
 
 export const WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+/** A few bytes of COPY make megabytes, long before the commit refuses them. */
+const DERIVED_BYTES_MAX = 64 * 1024 * 1024;
 
 /** By key of the cluster. Null if the key is absent. */
 export type Items = Map<string, Item | null>;
@@ -27,6 +31,9 @@ export class WorkingSet {
   readonly read = new Set<string>();
   readonly outbox = new Outbox();
   readonly #changed = new Set<string>();
+  /** The sizes of the derived values, by key: those that are neither loaded nor arguments. */
+  readonly #derived = new Map<string, number>();
+  #derivedBytes = 0;
 
   constructor(items: Items, database: number) {
     this.items = items;
@@ -62,6 +69,36 @@ export class WorkingSet {
     const isGone = item === undefined || isEmpty(item.value) || remainingMs(item) <= 0;
     this.items.set(key, isGone ? null : item);
     this.#changed.add(key);
+    if (isGone) this.#setDerived(key, 0);
+  }
+
+  /** The same for a value that can be far larger than the arguments of its command. */
+  putDerived(arg: Arg, item: Item): void {
+    this.#setDerived(this.keyOf(arg), replyBytes(item.value));
+    this.put(arg, item);
+  }
+
+  /** Moves a key's item to another key. */
+  move(from: Arg, to: Arg): void {
+    this.#setDerived(this.keyOf(to), this.#derived.get(this.keyOf(from)) ?? 0);
+    this.put(to, this.get(from));
+    this.put(from, undefined);
+  }
+
+  /**
+   * Call it after each command.
+   * @returns the size of the derived values
+   * @throws KvError TOO_LARGE. The working set must be discarded then
+   */
+  checkDerived(): number {
+    if (this.#derivedBytes <= DERIVED_BYTES_MAX) return this.#derivedBytes;
+    throw new KvError("TOO_LARGE", "the values that it writes exceed a transaction; nothing was done");
+  }
+
+  #setDerived(key: string, bytes: number): void {
+    this.#derivedBytes += bytes - (this.#derived.get(key) ?? 0);
+    if (bytes === 0) this.#derived.delete(key);
+    else this.#derived.set(key, bytes);
   }
 
   /** Replaces the value, and keeps the expiry. */
@@ -82,6 +119,7 @@ export class WorkingSet {
     for (const [key, item] of changes) {
       this.items.set(key, item);
       this.#changed.add(key);
+      this.#setDerived(key, item === null ? 0 : replyBytes(item.value));
     }
   }
 

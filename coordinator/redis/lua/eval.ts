@@ -100,6 +100,7 @@ export async function runScripts(
   if (answer.replies.length < scripts.length) throw new RedisError("TOO_LARGE the scripts do not fit into one batch");
   for (const [index, { stage }] of jobs.entries()) stage(answer.messages[index] ?? []);
   tx.workingSet.add(answer);
+  tx.reserveDerived();
   return answer.replies;
 }
 

@@ -58,7 +58,7 @@ export class ScriptCommands {
     this.#options = options;
   }
 
-  /** Returns the reply, which may be an error. @throws RedisError to stop the script */
+  /** Returns the reply, which may be an error. @throws RedisError, KvError to stop the script */
   call([word, ...args]: Args): Reply {
     if (word === undefined) return { error: "ERR Please specify at least one argument for this redis lib call" };
     const name = word.toLowerCase();
@@ -71,6 +71,7 @@ export class ScriptCommands {
 
     const reply = this.#runLoading(command, args);
     const { items, read } = this.workingSet;
+    this.workingSet.checkDerived();
     if (read.size > ATOMIC_CHECKED_KEYS_MAX) throw new RedisError(TOO_MANY_KEYS);
     if (command.writes === true && items.size > ATOMIC_KEYS_MAX && this.workingSet.changes().size > ATOMIC_KEYS_MAX)
       throw new RedisError(TOO_MANY_KEYS);

@@ -6,11 +6,13 @@
 // Each application has a VM of its own. A VM keeps compiled scripts by their SHA-1, and an
 // application can store any text under a SHA-1. Its heap also has the garbage of earlier scripts.
 import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
+import { KvError } from "../../../shared/errors.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
 import type { Args } from "../arguments.ts";
 import type { Item } from "../keyspace/values.ts";
 import { type Items, WorkingSet } from "../keyspace/working-set.ts";
 import type { Message } from "../pubsub/outbox.ts";
+import { failureOf } from "../replies.ts";
 import { RedisError, type Reply, replyBytes } from "../resp.ts";
 import { type BatchKeys, type CommandOptions, ScriptCommands } from "./script-commands.ts";
 import { PASSED_BYTES_MAX, ScriptHost } from "./script-host.ts";
@@ -114,7 +116,7 @@ function bytesOf(item: Item | null): number {
   return replyBytes(item?.value ?? null);
 }
 
-/** A few bytes of SETRANGE or COPY make megabytes. @throws RedisError before they leave the thread */
+/** A few bytes of APPEND change a value of megabytes. @throws RedisError before they leave the thread */
 function checkChanges(changes: Items): Items {
   if (changes.size <= 1) return changes;
   let bytes = 0;
@@ -167,8 +169,8 @@ function run(script: Script, keys: BatchKeys, owner: string): Outcome {
     return { reply, bytes, read: workingSet.read, changes, messages: workingSet.outbox.messages };
   } catch (error) {
     // Other errors come from the VM, such as a pattern that overflows the stack.
-    const text = error instanceof RedisError ? error.message : `ERR the script has crashed: ${String(error)}`;
-    return { ...failed, reply: { error: text } };
+    const isOurs = error instanceof RedisError || error instanceof KvError;
+    return { ...failed, reply: isOurs ? failureOf(error) : { error: `ERR the script has crashed: ${String(error)}` } };
   } finally {
     vms.set(owner, vm.isReusable ? vm : new LuaVm());
   }

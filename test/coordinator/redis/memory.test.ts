@@ -5,7 +5,7 @@ import { createContext } from "../../../coordinator/redis/context.ts";
 import { encode, RequestReader } from "../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../coordinator/redis/session.ts";
 import { MemoryBudget } from "../../../shared/net/memory-budget.ts";
-import { memoryStore } from "./memory-store.ts";
+import { clientOf, memoryStore } from "./memory-store.ts";
 import { request } from "./talk.ts";
 
 const BUDGET_BYTES = 1_000_000;
@@ -43,6 +43,42 @@ test.each<[string, string[][]]>([
   expect(await send("GET", "a")).toBe("$-1\r\n");
   expect(await send("MGET", ...KEYS.slice(0, 5))).toMatch(/^\*5/);
   expect(isEmpty()).toBe(true);
+});
+
+test.each<[string, (key: string) => string[][]]>([
+  ["COPY", (key) => [["COPY", "set", key]]],
+  ["SUNIONSTORE", (key) => [["SUNIONSTORE", key, "set"]]],
+  ["SETRANGE", (key) => [["SETRANGE", key, String(VALUE.length), "x"]]],
+  ["a script", (key) => [["EVAL", "return redis.call('copy', KEYS[1], KEYS[2])", "2", "set", key]]],
+  [
+    "COPY and RENAME",
+    (key) => [
+      ["COPY", "set", "temporary"],
+      ["RENAME", "temporary", key],
+    ],
+  ],
+])("the values that %s makes count against the budget until they are deleted", async (_name, commandsFor) => {
+  const { open, isEmpty } = portWithSmallBudget();
+  const { send } = open();
+  const exec = async (commands: readonly string[][]): Promise<string> => {
+    for (const words of [["MULTI"], ...commands]) await send(...words);
+    return await send("EXEC");
+  };
+  await send("SADD", "set", VALUE);
+  expect(await exec(KEYS.flatMap(commandsFor))).toMatch(REFUSED);
+  expect(await send("EXISTS", ...KEYS)).toBe(":0\r\n");
+  expect(await exec(KEYS.flatMap((key) => [...commandsFor(key), ["DEL", key]]))).toMatch(/^\*[46]0\r\n[^-]*$/);
+  expect(isEmpty()).toBe(true);
+});
+
+test("a MULTI whose copies exceed 64 MiB stops making them, and runs as a batch", async () => {
+  let commits = 0;
+  const send = clientOf(memoryStore((call) => void (commits += Number(call === "commit"))));
+  const keys = Array.from({ length: 70 }, (_, index) => `copy:${index}`);
+  await send(`SET large ${"v".repeat(1_000_000)}`);
+  for (const line of ["MULTI", ...keys.map((key) => `COPY large ${key}`)]) await send(line);
+  expect(await send("EXEC")).toBe(`*70${" :1".repeat(70)}`);
+  expect(commits).toBe(70);
 });
 
 test("the oldest WATCH is evicted, and its transaction cannot commit", async () => {

@@ -88,6 +88,13 @@ test("large values from small arguments do not leave the thread", async () => {
 
 const LARGE_SET: Items = new Map([["s", { value: new Set(["x".repeat(MIB)]) }]]);
 
+test.each(["'copy', 's', i", "'sunionstore', i, 's'"])("a script is stopped at 64 MiB of copies: %s", async (args) => {
+  const copy = (count: number) =>
+    `for i = 1, ${count} do redis.pcall(${args}) end for i = 1, ${count} do redis.call('del', i) end return 1`;
+  const { replies } = await run([copy(64), copy(65)], LARGE_SET);
+  expect(replies).toEqual([1, refusal(/^TOO_LARGE the values /)]);
+});
+
 test("a command with a reply above 64 MiB fails", async () => {
   const { replies } = await run(["return redis.call('srandmember', 's', -65)"], LARGE_SET);
   expect(replies).toEqual([refusal(/^TOO_LARGE a reply /)]);
