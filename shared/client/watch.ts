@@ -13,6 +13,7 @@ import { closable } from "./closable.ts";
 import { Entry } from "./entry.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
 import type { WatchOptions } from "./options.ts";
+import { budgetOf, type WatchBudget } from "./watch-budget.ts";
 
 /** One change of a key. */
 export interface Change {
@@ -29,6 +30,8 @@ export interface Change {
 /** The high-water marks of buffered changes. Above either, the watch is paused. */
 const WAITING_MAX = 10_000;
 const WAITING_BYTES_MAX = 16 * 1024 * 1024;
+/** The memory of a change, besides its key and value. */
+const CHANGE_BYTES = 256;
 
 interface Waiting {
   readonly key: string;
@@ -50,11 +53,12 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   /** The same, or when they wait for a loop that has not begun. */
   readonly #handledOrWaiting: Promise<void>;
   readonly #feed: ChangeFeed;
+  readonly #budget: WatchBudget;
   readonly #closed: () => void;
   /** What is being delivered. */
   #batch = emptyBatch();
   #next: Batch | undefined;
-  /** The values in both. */
+  /** The changes in both. */
   #waitingBytes = 0;
   #hasLoop = false;
   /** False while the loop handles a change. */
@@ -86,6 +90,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     clientPrefix: string,
     closed: () => void,
   ) {
+    this.#budget = budgetOf(finder);
     this.#closed = closed;
     this.#cursor = since;
     this.#present = since === undefined ? new Map() : undefined;
@@ -178,8 +183,8 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     if (!next) return undefined;
     const { key, entry, version, bytes } = next;
     this.#batch.changes.delete(key);
-    this.#waitingBytes -= bytes;
-    if (this.#waitingCount < WAITING_MAX / 2 && this.#waitingBytes < WAITING_BYTES_MAX / 2) this.#feed.resume();
+    this.#countBytes(-bytes);
+    if (!this.#isAbove(1 / 2) && !this.#budget.isExceededBy(this, 1 / 2)) this.#feed.resume();
     const value = entry === null ? null : entry.isText ? entry.text() : entry.bytes;
     return { key, value, entry, version, cursor: this.#cursor };
   }
@@ -192,9 +197,20 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     return this.#batch.changes.size + (this.#next?.changes.size ?? 0);
   }
 
+  /** @param part Of the high-water marks. */
+  #isAbove(part: number): boolean {
+    return this.#waitingCount > WAITING_MAX * part || this.#waitingBytes > WAITING_BYTES_MAX * part;
+  }
+
+  #countBytes(added: number): void {
+    this.#waitingBytes += added;
+    if (!this.#ended) this.#budget.update(this, this.#waitingBytes);
+  }
+
   #end(error: KvError | undefined): void {
     if (this.#ended) return;
     this.#ended = true;
+    this.#budget.update(this, 0);
     this.#error = error;
     this.#rejectReady(error ?? new KvError("CANCELLED", "the watch was closed"));
     this.#feed.close();
@@ -218,7 +234,8 @@ export class Watch implements AsyncIterable<Change>, Disposable {
 
   #changed(changes: readonly WatchedChange[]): void {
     for (const change of changes) this.#add(change);
-    if (this.#waitingCount > WAITING_MAX || this.#waitingBytes > WAITING_BYTES_MAX) {
+    const keepsUp = this.#hasLoop && this.#isIdle; // so the slow loops do not pause it
+    if (this.#isAbove(1) || (!keepsUp && this.#budget.isExceededBy(this))) {
       this.#feed.pause();
       if (!this.#hasLoop) this.#resolveWaiting(); // no cursor comes until a loop makes room
     }
@@ -247,8 +264,8 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     const entry = value === null ? null : new Entry({ key, value, version, expiresAt, ttlMs });
     const batch = this.#batch.cursor === undefined ? this.#batch : (this.#next ??= emptyBatch());
     batch.cursor = undefined;
-    const bytes = valueWeight(value);
-    this.#waitingBytes += bytes - (batch.changes.get(key)?.bytes ?? 0);
+    const bytes = CHANGE_BYTES + key.length + valueWeight(value);
+    this.#countBytes(bytes - (batch.changes.get(key)?.bytes ?? 0));
     batch.changes.set(key, { key, entry, version, bytes });
   }
 }

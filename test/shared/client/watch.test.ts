@@ -1,6 +1,7 @@
 // How a watch ends, and what it does to others, with a real cluster in this process.
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
+import { ChangeFeed } from "../../../shared/client/change-feed.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { soon } from "../../support/soon.ts";
 
@@ -74,6 +75,28 @@ test.each([false, true])("once a loop runs, `ready` waits for it (it begins late
   expect(handled).toBe(20);
   watch.close();
   await loop;
+});
+
+test("slow watches pause at 64 MiB in all, delay no other, and miss nothing", async () => {
+  await using client = await cluster.connect({ timeoutMs: 30_000 });
+  using pause = vi.spyOn(ChangeFeed.prototype, "pause");
+  const start = () => client.watch({ prefix: "shared~", since: "now" });
+  const [quick, slow] = [start(), Array.from({ length: 200 }, start)];
+  await Promise.all([quick, ...slow].map(({ ready }) => ready));
+  const changes = quick[Symbol.asyncIterator]();
+  const keys = ["shared~1", "shared~2", "shared~3", "shared~4", "shared~5"];
+  for (const key of keys) {
+    if (key === "shared~4") expect(pause).not.toHaveBeenCalled(); // they hold 60 MB
+    const next = changes.next();
+    await kv.put(key, "x".repeat(100_000));
+    expect((await next).value).toMatchObject({ key });
+  }
+  await soon(() => expect(new Set(pause.mock.contexts).size).toBe(slow.length));
+  for (const watch of slow.slice(0, 2)) {
+    const seen = new Set<string>();
+    for await (const { key } of watch) if (seen.add(key).size === keys.length) break;
+    expect(seen).toEqual(new Set(keys));
+  }
 });
 
 test("a closed client refuses to watch", async () => {
