@@ -72,7 +72,8 @@ function evaluate({ bySha, isReadOnly }: { readonly bySha: boolean; readonly isR
       const sha = bySha ? script.toLowerCase() : port.scriptCache.add(script);
       const keys = keysOf(args);
       const argv = args.slice(keys.length + 1);
-      const call = { sha, keys, argv, isReadOnly, database, database0For: port.database0For };
+      const text = bySha ? undefined : script; // the cache may evict it before it runs
+      const call = { sha, text, keys, argv, isReadOnly, database, database0For: port.database0For };
       const names = session.keysOf(keys);
       const submit = (stage: Stage): Promise<Reply> => port.scripts.submit({ call, stage }, names, target, tx);
       return session.publisher.afterCommit(submit, tx?.workingSet.outbox);
@@ -93,7 +94,9 @@ export async function runScripts(
   tx: RedisTransaction,
   cache: ScriptCache,
 ): Promise<readonly Reply[]> {
-  const scripts = await Promise.all(jobs.map(async ({ call }) => ({ ...call, text: await cache.textOf(call.sha) })));
+  const scripts = await Promise.all(
+    jobs.map(async ({ call }) => ({ ...call, text: call.text ?? (await cache.textOf(call.sha)) })),
+  );
   await tx.load(scripts.flatMap(({ keys, database }) => validKeys(database, keys)));
   const answer = await runLoading(scripts, cache.owner, tx);
   // The batcher then runs each script alone.

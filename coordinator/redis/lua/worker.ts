@@ -24,14 +24,13 @@ export interface ScriptCall extends CommandOptions {
   readonly sha: string;
   readonly keys: Args;
   readonly argv: Args;
+  /** Undefined for EVALSHA until it runs, and then if no script has this SHA-1. */
+  readonly text: string | undefined;
 }
-
-/** `text` is undefined if no script has this SHA-1. */
-type Script = ScriptCall & { readonly text: string | undefined };
 
 export interface ScriptRequest {
   /** They run in order. */
-  readonly scripts: readonly Script[];
+  readonly scripts: readonly ScriptCall[];
   /** The keys loaded so far. */
   readonly items: Items;
   /** Whether to wait for other keys. Default: guess that they are absent. */
@@ -152,7 +151,7 @@ function takeVm(owner: string): LuaVm {
 }
 
 /** The reads of a script that fails still count, because its error may depend on them. */
-function run(script: Script, keys: BatchKeys, owner: string): Outcome {
+function run(script: ScriptCall, keys: BatchKeys, owner: string): Outcome {
   const vm = takeVm(owner);
   const failed = { bytes: 0, read: new Set<string>(), changes: new Map(), messages: [] };
   try {

@@ -1,4 +1,5 @@
 // Lua scripts, with a store in memory. differential.test.ts compares what they answer with Redis.
+import { createHash } from "node:crypto";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
 import { LuaThread } from "../../../../coordinator/redis/lua/thread.ts";
@@ -34,6 +35,17 @@ test("concurrent scripts on the same key are batched, and each counts once", asy
   const replies = await Promise.all(hundred.map((id) => port(id)("EVAL", LIMITER, "1", "hits", "60000")));
   expect(replies).toEqual(hundred.map((index) => `*2 :${index + 1} :1`));
   expect(writes).toBe(1);
+});
+
+test("EVAL runs although the cache has evicted its script meanwhile", async () => {
+  const port = portOf();
+  const comment = "x".repeat(6 * 1024 * 1024);
+  const first = port(0)("EVAL", "return 1", "0");
+  const others = [1, 2, 3].map((id) => port(id)("SCRIPT", "LOAD", `--${id}${comment}`));
+  expect(await first).toBe(":1");
+  await Promise.all(others);
+  const sha = createHash("sha1").update("return 1").digest("hex");
+  expect(await port(0)("EVALSHA", sha, "0")).toMatch(/^-NOSCRIPT /);
 });
 
 test("a script that fails is rolled back, and the others commit", async () => {
