@@ -1,6 +1,8 @@
-// WATCH and MULTI at the limits of a transaction, on a real cluster.
+// WATCH and MULTI at the limits of a transaction.
 import { expect, test } from "vitest";
+import type { Store } from "../../../../coordinator/redis/store.ts";
 import { startPort } from "../../../clients/port.ts";
+import { clientOf } from "../memory-store.ts";
 import { ask } from "../talk.ts";
 
 const keys = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, at) => `${prefix}${at}`);
@@ -19,4 +21,15 @@ test("a transaction can watch 1,000 keys and change 128, and past that changes n
   const reads = `EXISTS ${keys("read", 1_000).join(" ")}`;
   expect(await last("MULTI", "SET b0 1", reads, 'SET "" 1', "EXEC")).toMatch(/^-EXECABORT/);
   expect(await last("EXISTS a127 b0")).toBe(1);
+});
+
+test("FLUSHDB in a transaction stops listing keys once it has too many", async () => {
+  let pages = 0;
+  const scanPage = () =>
+    Promise.resolve({ keys: keys(`~db1:${++pages}:`, 1_000), ...(pages < 50 && { cursor: "1.1" }) });
+  const send = clientOf({ get: () => Promise.resolve(null), scanPage } as unknown as Store);
+  for (const line of ["SELECT 1", "WATCH a", "MULTI", "FLUSHDB"]) await send(line);
+  pages = 0; // SELECT has read one
+  expect(await send("EXEC")).toMatch(/^-TOO_LARGE /);
+  expect(pages).toBe(1);
 });
