@@ -1,6 +1,14 @@
 // BullMQ at the size limits, and with options on which Redis's scripts fail. The comparison with
 // Redis (bullmq-differential.test.ts) stays within both.
-import { type FlowJob, type FlowProducer, type Job, type Queue, withBackend, type Worker } from "bullmq";
+import {
+  type FlowJob,
+  type FlowProducer,
+  type Job,
+  type Queue,
+  type QueueEvents,
+  withBackend,
+  type Worker,
+} from "bullmq";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
@@ -283,4 +291,45 @@ test("lines that are logged at once beyond keepLogs are each deleted once", asyn
   await Promise.all(lines.map((line) => job.log(line)));
   expect(await queue.getJobLogs(job.id as string)).toEqual({ logs: lines.slice(-2), count: 2 });
   expect(deleteMany.mock.calls.flatMap(([keys]) => [...keys])).toHaveLength(lines.length - 2);
+});
+
+/** Counts how many gets of such keys run at once, at most. */
+function spyOnGets(part: string): Disposable & { most: number } {
+  const get = kv.get.bind(kv);
+  let running = 0;
+  const spy = vi.spyOn(kv, "get").mockImplementation(async (key, options) => {
+    const weight = Number(key.includes(part));
+    counter.most = Math.max(counter.most, (running += weight));
+    return await get(key, options).finally(() => (running -= weight));
+  });
+  const counter = { most: 0, [Symbol.dispose]: () => spy.mockRestore() };
+  return counter;
+}
+
+test("a listener that catches up fetches a few large results at a time, and gets all in order", async () => {
+  const { queue, take } = start("results");
+  const results = Array.from({ length: 20 }, (_, index) => String(index).padEnd(20 * KIB));
+  for (const result of results) {
+    await queue.add("job", {});
+    await (await take()).moveToCompleted(result, TOKEN, false);
+  }
+  using gets = spyOnGets("results~large/");
+  const events = new bull.QueueEvents("results", { ...OPTIONS, lastEventId: "0" }) as QueueEvents;
+  open.push(events);
+  const received: string[] = [];
+  await new Promise<void>((resolve) =>
+    events.on("completed", ({ returnvalue }) => received.push(returnvalue) === results.length && resolve()),
+  );
+  expect(received).toEqual(results);
+  expect(gets.most).toBe(8);
+});
+
+test("getMetrics reads its minutes concurrently", async () => {
+  const { queue } = start("busy");
+  const minutes = Array.from({ length: 100 }, (_, minute) => minute);
+  await kv.putJson("bull:busy~metrics/completed/since", { minute: 0, pointsMax: 100 });
+  await kv.putMany(minutes.map((at) => [`bull:busy~metrics/completed/${String(at).padStart(10, "0")}`, String(at)]));
+  using gets = spyOnGets("busy~metrics/");
+  expect((await queue.getMetrics("completed", 0, 2)).data).toEqual([98, 97, 96]);
+  expect(gets.most).toBe(minutes.length);
 });

@@ -14,6 +14,8 @@ import { EVENT_TTL_MS, type EventRecord, type Fields } from "./store/schema.ts";
 const BUFFER_CHARS_MAX = 4_000_000;
 /** A scan, and a watch that resumes, may repeat records. This many of their ids are kept. */
 const SEEN_MAX = 10_000;
+/** The large results that one read fetches. Each can have a mebibyte. */
+const LARGE_RESULTS_MAX = 8;
 
 /** An event, with the id from which a listener can resume: `ORDER/PROCESS/INDEX`. */
 export interface QueueEvent {
@@ -26,7 +28,7 @@ export class Listener implements EventSink {
   /** Live events, by `ORDER/PROCESS`. */
   readonly #buffer = new Map<string, readonly Fields[]>();
   #bufferedChars = 0;
-  /** Events for the next result. They stay here if a large result cannot be read. */
+  /** Events for the next results. They stay here if a large result cannot be read. */
   #taken: QueueEvent[] = [];
   /** The id of the last event delivered. */
   #last: string | undefined;
@@ -71,10 +73,13 @@ export class Listener implements EventSink {
       else if (monotonicMs() >= endAtMs) break;
       else await this.#queue.waitForChange(endAtMs - monotonicMs(), signal);
     }
+    let large = 0;
+    const end = this.#taken.findIndex(({ fields }) => fields["large"] !== undefined && ++large > LARGE_RESULTS_MAX);
+    const next = end < 0 ? this.#taken : this.#taken.slice(0, end);
     const events = await Promise.all(
-      this.#taken.map(async ({ id, fields }) => ({ id, fields: await this.#withResult(fields) })),
+      next.map(async ({ id, fields }) => ({ id, fields: await this.#withResult(fields) })),
     );
-    this.#taken = [];
+    this.#taken = this.#taken.slice(events.length);
     this.#last = events.at(-1)?.id ?? this.#last;
     return events;
   }

@@ -4,6 +4,7 @@
 //   metrics/STATE/total    jobs finished overall
 
 import { rangeOf } from "../options.ts";
+import { mapInChunks } from "./remove.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
 
@@ -42,9 +43,8 @@ export async function readMetrics(
 ): Promise<[string[], string[], number]> {
   const total = (await queue.get<number>(`metrics/${state}/total`)) ?? 0;
   const since = await queue.get<Since>(`metrics/${state}/since`);
-  const counts = new Map<number, number>();
-  for (const key of await queue.keys(`metrics/${state}/`, { to: "a" }))
-    counts.set(Number(key.slice(-DIGITS)), (await queue.get<number>(key)) ?? 0);
+  const countOf = async (key: string) => [Number(key.slice(-DIGITS)), (await queue.get<number>(key)) ?? 0] as const;
+  const counts = new Map(await mapInChunks(await queue.keys(`metrics/${state}/`, { to: "a" }), countOf));
   const last = [...counts.keys()].at(-1);
   if (!since || last === undefined) return [[String(total), "0", "0"], [], 0];
   const points: string[] = [];
