@@ -12,6 +12,7 @@ import type { NewMessage } from "./streams/format.ts";
 import type { StreamOf } from "./streams/stream.ts";
 
 export interface AtomicHost {
+  readonly client?: object;
   /** @throws KvError BAD_REQUEST, TOO_LARGE */
   readonly wireValue: (value: unknown) => WireValue;
   /** @throws KvError BAD_REQUEST, INVALID_VALUE, TOO_LARGE */
@@ -37,6 +38,11 @@ export class Atomic {
   /** Use `kv.atomic()`. */
   constructor(host: AtomicHost) {
     this.#host = host;
+  }
+
+  /** For adapters: the client that commits the changes, if they are an `Atomic`. */
+  static clientOf(changes: object): object | undefined {
+    return #host in changes ? changes.#host.client : undefined;
   }
 
   /**

@@ -222,6 +222,7 @@ export class KvClient implements AsyncDisposable {
    */
   atomic(): Atomic {
     return new Atomic({
+      client: this,
       wireValue: (value) => wireValue(value, this.#finder.valueBytesMax),
       message: (stream, value) => Stream.messageFor(this.#streams, stream, value),
       commit: (request, messages, options) =>

@@ -38,6 +38,11 @@ export class Transaction {
     this.#atomic = store.atomic();
   }
 
+  /** For adapters: the client that commits the changes, if they are a `Transaction`. */
+  static clientOf(changes: object): object | undefined {
+    return #store in changes ? changes.#store : undefined;
+  }
+
   /** Reads a value. If another client changes it before the commit, the transaction runs again. */
   async get(key: string): Promise<Entry | null> {
     if (this.#written.has(key))

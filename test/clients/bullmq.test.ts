@@ -1,6 +1,6 @@
 // BullMQ on our backend. BullMQ's own test suite runs outside the project: see docs/adapters.md.
 import { withBackend } from "bullmq";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { attempt, type KvClient } from "../../shared/client/client.ts";
@@ -68,6 +68,33 @@ describe("holdfast/bullmq", () => {
     const done: (string | undefined)[] = [];
     await start(new bull.Worker("orders", async (job) => done.push(job.id), OPTIONS));
     await expect.poll(() => done, { timeout: FINISH_MS }).toEqual([id]);
+  });
+
+  test("a job is refused unless its transaction stores it where the queue is", async () => {
+    const otherCluster = await startCluster();
+    onTestFinished(() => otherCluster.close());
+    const clients: [place: string, KvClient][] = [
+      ["root", kv],
+      ["root", await cluster.connect(PATIENT)],
+      ["a:b:", kv.prefix("a:b:")],
+      ["a:b:", kv.prefix("a:").prefix("b:")],
+      ["other", await otherCluster.connect(PATIENT)],
+    ];
+    for (const [index, [place, client]] of clients.entries()) {
+      const queue = await start(new (withBackend(bullmqBackend(client)).Queue)(`placed ${index}`, OPTIONS));
+      let added = 0;
+      for (const [ownPlace, committing] of clients) {
+        const atomic = async (changes = committing.atomic()) => (addJob(changes, queue, "job", {}), changes.commit());
+        const transaction = () => committing.transaction((tx) => addJob(tx, queue, "job", {}));
+        for (const commit of [atomic, transaction])
+          if (ownPlace === place) await commit().then(() => added++);
+          else await expect(commit()).rejects.toMatchObject({ code: "BAD_REQUEST" });
+      }
+      expect(await queue.count()).toBe(added);
+      await queue.close();
+    }
+    const onRedis = { qualifiedName: "bull:mail", backend: {} };
+    expect(() => addJob(kv.atomic(), onRedis, "job", {})).toThrow("a queue that uses bullmqBackend");
   });
 
   test("a parent starts when its children are finished, and gets their results", async () => {

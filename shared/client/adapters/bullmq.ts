@@ -7,12 +7,13 @@
 // layout.
 
 import { randomUUID } from "node:crypto";
-import { KvError } from "../../errors.ts";
+import { badRequest, KvError } from "../../errors.ts";
 import { utf8Bytes } from "../../model/record.ts";
-import type { Atomic } from "../atomic.ts";
+import { Atomic } from "../atomic.ts";
 import type { KvClient } from "../client.ts";
+import { CLIENT_INTERNALS } from "../connection/client-internals.ts";
 import { toLenientJson } from "../json.ts";
-import type { Transaction } from "../transaction.ts";
+import { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";
 import { newJobKeys } from "./bullmq/operations/jobs.ts";
 import { advancedMsOf, processNowMs } from "./bullmq/store/clock.ts";
@@ -22,8 +23,13 @@ import { QueueRegistry } from "./bullmq/store/queue-state.ts";
 import { checkAdapter } from "./common.ts";
 
 const registries = new WeakMap<object, QueueRegistry>();
-/** By backend: its client, once that is known. */
-const clients = new WeakMap<object, () => KvClient | undefined>();
+/** Marks our backends, also for another copy of this module, such as the CommonJS one. */
+const CLIENT = Symbol.for("holdfast.bullmq.client");
+
+interface Marked {
+  /** The backend's client, once that is known */
+  readonly [CLIENT]?: () => KvClient | undefined;
+}
 
 /**
  * Returns the factory for BullMQ's `setDefaultBackendFactory` and `withBackend`. All queues share
@@ -40,9 +46,8 @@ export function bullmqBackend(
     const registry =
       registries.get(client) ?? new QueueRegistry(typeof client === "function" ? client : Promise.resolve(client));
     registries.set(client, registry);
-    const backend = new BullmqBackend(registry, name, options, needs);
-    clients.set(backend, () => (typeof client === "function" ? registry.connection.client : client));
-    return backend;
+    const mark: Marked = { [CLIENT]: () => (typeof client === "function" ? registry.connection.client : client) };
+    return Object.assign(new BullmqBackend(registry, name, options, needs), mark);
   };
 }
 
@@ -58,6 +63,7 @@ const REFUSED = ["jobId", "deduplication", "parent", "repeat"] as const;
 
 /**
  * Adds a job to `kv.atomic()` or to a transaction, so that it commits with the other changes.
+ * @param changes Of a client with the same cluster and prefix as the queue's
  * @param options BullMQ's job options, except for `jobId`, `deduplication`, `parent` and `repeat`
  * @returns the id of the job
  * @throws KvError BAD_REQUEST, or TOO_LARGE beyond `sizeLimit`
@@ -77,8 +83,9 @@ export function addJob(
       `addJob does not take ${refused}: add such a job with queue.add; nothing was sent`,
     );
   const id = randomUUID();
-  const { backend = queue } = queue as { readonly backend?: object };
-  const timestamp = processNowMs() + advancedMsOf(clients.get(backend)?.());
+  const client = clientOf(queue);
+  checkSameKeys(Atomic.clientOf(changes) ?? Transaction.clientOf(changes), client);
+  const timestamp = processNowMs() + advancedMsOf(client);
   const job = { name, data: toLenientJson(name, data ?? {}), opts, timestamp };
   const { sizeLimit } = opts as { readonly sizeLimit?: number };
   // With BullMQ's own message, which programs may match.
@@ -86,4 +93,28 @@ export function addJob(
     throw new KvError("TOO_LARGE", `The size of job ${name} exceeds the limit ${sizeLimit} bytes`);
   for (const [key, value, ttlMs] of newJobKeys(queue.qualifiedName, id, job)) changes.putJson(key, value, { ttlMs });
   return id;
+}
+
+/**
+ * Undefined while the backend connects, and for a plain object that only names a queue.
+ * @throws KvError BAD_REQUEST
+ */
+function clientOf(queue: JobQueue): KvClient | undefined {
+  const { backend } = queue as { readonly backend?: Marked };
+  if (backend && !backend[CLIENT])
+    throw badRequest(
+      "addJob needs a queue that uses bullmqBackend: set the backend before you make the queue; nothing was sent",
+    );
+  return (backend ?? (queue as Marked))[CLIENT]?.();
+}
+
+/** @throws KvError BAD_REQUEST if the job would be stored where no worker of its queue looks */
+function checkSameKeys(committing: object | undefined, ofQueue: KvClient | undefined): void {
+  const [one, other] = [committing, ofQueue].map((client) => client && CLIENT_INTERNALS.get(client));
+  if (!one || !other) return;
+  const advice = "begin the transaction on the client that bullmqBackend got; nothing was sent";
+  const [cluster, otherCluster] = [one.finder.cluster, other.finder.cluster];
+  if (cluster && otherCluster && cluster !== otherCluster)
+    throw badRequest(`the queue is in another cluster: ${advice}`);
+  if (one.prefix !== other.prefix) throw badRequest(`the queue's client has another prefix: ${advice}`);
 }
