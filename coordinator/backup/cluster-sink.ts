@@ -13,22 +13,14 @@ import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import { type Cursor, parseCursor } from "../../shared/protocol/cursor.ts";
 import type { WireValue } from "../../shared/model/record.ts";
 import { ClusterApplications } from "./applications.ts";
+import { FOLLOW_KEY, parseCheckpoint } from "./checkpoint.ts";
 import type { Sink } from "./follower.ts";
 
-/** Has the cursor of the last mark, a space, and the follower's name. */
-export const FOLLOW_KEY = "holdfast:follow";
 /** In 0.4.0, `switchover` and the follower use this key for the request to end. */
 export const OLD_REQUEST_KEY = "holdfast:switchover";
 const RETRY_MS = 1_000;
 /** A large value may have to cross a slow link. */
 const WRITE = { timeoutMs: 60_000 } as const;
-
-export interface Checkpoint {
-  /** Undefined during a full sync. */
-  readonly cursor: string | undefined;
-  /** Older followers did not store it. */
-  readonly name: string | undefined;
-}
 
 /**
  * While this key exists, `switchover` asks the follower to delete `FOLLOW_KEY` and to end.
@@ -37,19 +29,6 @@ export interface Checkpoint {
  */
 export function switchoverKey(cursor: Cursor | undefined): string {
   return `holdfast:switchover:${cursor?.cluster}`;
-}
-
-/** @param text The value of `FOLLOW_KEY`. */
-export function parseCheckpoint(text: string): Checkpoint {
-  const [cursor = "", ...name] = text.split(" ");
-  return { cursor: cursor === "" ? undefined : cursor, name: name.length === 0 ? undefined : name.join(" ") };
-}
-
-/** False for a user's key that only has the name. */
-export function isCheckpoint({ key, value }: { readonly key: string; readonly value: WireValue }): boolean {
-  if (key !== FOLLOW_KEY || typeof value !== "string") return false;
-  const { cursor } = parseCheckpoint(value);
-  return cursor === undefined || parseCursor(cursor) !== undefined;
 }
 
 export class ClusterSink implements Sink {

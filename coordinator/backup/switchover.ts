@@ -19,7 +19,8 @@ import { type Cursor, parseCursor } from "../../shared/protocol/cursor.ts";
 import { compare, format, highest, parsePair, type Version, ZERO } from "../../shared/model/record.ts";
 import { safeText, truncate } from "../../shared/text.ts";
 import { ClusterApplications } from "./applications.ts";
-import { FOLLOW_KEY, OLD_REQUEST_KEY, parseCheckpoint, switchoverKey } from "./cluster-sink.ts";
+import { FOLLOW_KEY, parseCheckpoint } from "./checkpoint.ts";
+import { OLD_REQUEST_KEY, switchoverKey } from "./cluster-sink.ts";
 
 const POLL_MS = 200;
 /** A running follower reads the request within two seconds. */

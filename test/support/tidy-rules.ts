@@ -18,7 +18,7 @@ const LINES_MAX = 600;
 const PURE = [
   /^shared\/(?!(?:net|process|client|bootstrap)\/)/,
   /^storage-node\/(?:core\/|engine\/(?:engine|control-state|slot-summary)\.ts$)/,
-  /^coordinator\/(?:core\/|shell\/(?!io\/)|backup\/snapshot\.ts$)/,
+  /^coordinator\/(?:core\/|shell\/(?!io\/)|backup\/(?:checkpoint|snapshot)\.ts$)/,
 ];
 
 /** The packages that pure files may import, because they are pure themselves. */

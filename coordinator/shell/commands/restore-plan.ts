@@ -5,7 +5,7 @@ import { KeyTable } from "../../../shared/model/key-hash-table.ts";
 import { cursorCluster, parseCursor } from "../../../shared/protocol/cursor.ts";
 import { parseCoordinatorRequest } from "../../../shared/protocol/parse-client-request.ts";
 import { valueBytes } from "../../../shared/model/record.ts";
-import { FOLLOW_KEY, isCheckpoint } from "../../backup/cluster-sink.ts";
+import { FOLLOW_KEY, isCheckpoint } from "../../backup/checkpoint.ts";
 import type { SavedEntry, Snapshot } from "../../backup/snapshot.ts";
 import type { ShellContext } from "../command.ts";
 import { pagesOf } from "./data.ts";

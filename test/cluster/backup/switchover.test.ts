@@ -4,7 +4,7 @@ import { once } from "node:events";
 import os from "node:os";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { FOLLOW_KEY } from "../../../coordinator/backup/cluster-sink.ts";
+import { FOLLOW_KEY } from "../../../coordinator/backup/checkpoint.ts";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";

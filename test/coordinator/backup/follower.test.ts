@@ -3,7 +3,8 @@ import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "
 import os from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { ClusterSink, FOLLOW_KEY } from "../../../coordinator/backup/cluster-sink.ts";
+import { FOLLOW_KEY } from "../../../coordinator/backup/checkpoint.ts";
+import { ClusterSink } from "../../../coordinator/backup/cluster-sink.ts";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { type Sink, Follower } from "../../../coordinator/backup/follower.ts";
 import { backupFiles, stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";

@@ -4,7 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { PassThrough } from "node:stream";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { FOLLOW_KEY } from "../../../../coordinator/backup/cluster-sink.ts";
+import { FOLLOW_KEY } from "../../../../coordinator/backup/checkpoint.ts";
 import { FolderSink } from "../../../../coordinator/backup/folder-sink.ts";
 import { runOneShot } from "../../../../coordinator/shell/io/shell.ts";
 import { soon } from "../../../support/soon.ts";
