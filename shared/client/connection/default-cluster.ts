@@ -69,14 +69,18 @@ function isUsable(file: string, isHere: boolean): boolean {
 
 /**
  * @param choice The hint on how to select this cluster explicitly.
- * @throws KvError if the cluster belongs to another directory
+ * @throws KvError if the cluster belongs to another directory, or is still being created
  */
 export function checkOwner(
-  { directory }: ClientHelloAnswer,
+  { directory, cluster }: ClientHelloAnswer,
   address: string,
   choice: string = `--connect ${address}`,
 ): void {
   if (directory === undefined) return;
+  // The first `up` of this project may have written its file since the seeds were chosen.
+  if (clusterFiles(process.cwd()).some((file) => readClusterFile(file)?.cluster === cluster)) return;
+  if (directory === process.cwd())
+    throw new KvError("NODE_UNREACHABLE", `the cluster of this directory is still starting, at ${address}`);
   const text = `there is no cluster in this directory, and the one at ${address} belongs to ${directory}`;
   throw new KvError("BAD_REQUEST", `${text}; start your own with ./runtime up, or use that one with ${choice}`);
 }

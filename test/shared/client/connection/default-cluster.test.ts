@@ -4,7 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { connect } from "../../../../shared/client/client.ts";
-import { checkOwner, findDefaultSeeds } from "../../../../shared/client/connection/default-cluster.ts";
+import { checkOwner, defaultCluster, findDefaultSeeds } from "../../../../shared/client/connection/default-cluster.ts";
 import type { ClientHelloAnswer } from "../../../../shared/protocol/client-messages.ts";
 import { CLUSTER, FakeServer } from "../fake-server.ts";
 
@@ -71,6 +71,17 @@ describe("connect without an address", () => {
     await expect(connect(SHORT)).rejects.toThrow("it does not belong to the cluster in data/up/cluster.json");
     write("data/cluster.json", { format: 1, cluster: "another", addresses: [] });
     await expect(connect()).rejects.toThrow("there are two clusters, in data/cluster.json and data/up/cluster.json");
+  });
+
+  test("waits for the first start of the directory's own cluster", () => {
+    vi.stubEnv("HOLDFAST_CONNECT", "");
+    const { check } = defaultCluster();
+    const hello = { role: "leader", cluster: CLUSTER, directory: process.cwd() } as ClientHelloAnswer;
+    expect(() => check(hello, server.address)).toThrow("is still starting");
+    write("data/up/cluster.json", { format: 1, cluster: CLUSTER, addresses: [server.address] });
+    expect(() => check(hello, server.address)).not.toThrow();
+    const foreign = { ...hello, cluster: "another", directory: "/srv/shop" } as ClientHelloAnswer;
+    expect(() => check(foreign, server.address)).toThrow("belongs to /srv/shop");
   });
 
   test("uses HOLDFAST_CONNECT elsewhere", async () => {
