@@ -92,7 +92,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
   ) {
     this.#budget = budgetOf(finder);
     this.#closed = closed;
-    this.#cursor = since;
+    this.#cursor = since === "now" ? undefined : since;
     this.#present = since === undefined ? new Map() : undefined;
     this.#handled = new Promise((resolve, reject) => {
       this.#resolveReady = resolve;
@@ -107,6 +107,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
       finder,
       { prefix, clientPrefix, since },
       {
+        started: (cursor) => void (this.#cursor = cursor),
         reset: (isRewound) => this.#reset(isRewound),
         changed: (changes) => this.#changed(changes),
         reached: ({ cursor }) => this.#reached(cursor),

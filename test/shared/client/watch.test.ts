@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { ChangeFeed } from "../../../shared/client/change-feed.ts";
-import type { KvClient } from "../../../shared/client/client.ts";
+import type { Change, KvClient } from "../../../shared/client/client.ts";
 import { soon } from "../../support/soon.ts";
 
 let cluster: TestCluster;
@@ -125,4 +125,22 @@ test("closing a client also ends its wait for a lock", async () => {
   const ended = expect(client.lock("held", { waitMs: 600_000 })).rejects.toMatchObject({ code: "SHUTTING_DOWN" });
   await client.close();
   await ended;
+});
+
+test("a watch from now on has no cursor before it begins, and its first change can be resumed", async () => {
+  for (let run = 0; run < 5; run++) {
+    const prefix = `resumed:${run}:`;
+    using watch = kv.watch({ prefix, since: "now" });
+    expect(watch.cursor).toBeUndefined();
+    let [written, isWriting] = [0, true];
+    const write = async (): Promise<void> => {
+      while (isWriting) await kv.put(prefix + written++, "1");
+    };
+    const writers = Promise.all([write(), write()]);
+    const first = (await watch[Symbol.asyncIterator]().next()).value as Change;
+    isWriting = false;
+    await writers;
+    expect(first.cursor).toMatch(/^\d/);
+    for await (const { key } of kv.watch({ prefix, since: first.cursor })) if (key === first.key) break;
+  }
 });
