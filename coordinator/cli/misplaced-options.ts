@@ -7,11 +7,10 @@
 
 import type { Command } from "commander";
 import { DEFAULT_PORT } from "../../shared/client/connection/default-cluster.ts";
-import { formatAddress } from "../../shared/net/sockets.ts";
+import { advertisedAddress } from "../../shared/net/sockets.ts";
 
 /** Scripts pass the same of these to every command. */
 const SHARED = /^(?:tls-.*|.*token-file|insecure|cluster-file|json)$/;
-const PLACES = ["host", "port", "join"];
 
 interface Places {
   readonly connect?: readonly string[];
@@ -40,6 +39,12 @@ export function misplacedOptions(program: Command, own: readonly string[]): Misp
     .filter((name) => !own.includes(name) && !SHARED.test(name));
   const { connect, clusterFile, join, host, port = DEFAULT_PORT } = program.opts<Places>();
   const isUndecided = own.includes("connect") && connect === undefined && clusterFile === undefined;
-  if (!isUndecided || !unused.some((name) => PLACES.includes(name))) return { unused };
-  return { connect: join ?? [formatAddress({ host, port })], unused: unused.filter((name) => !PLACES.includes(name)) };
+  // All interfaces are somewhere to listen, and name no cluster.
+  const isWildcard = ["0.0.0.0", "::"].includes(host);
+  const isPlace = (name: string): boolean => (name === "host" ? !isWildcard : name === "port" || name === "join");
+  if (!isUndecided || !unused.some(isPlace)) return { unused };
+  return {
+    connect: join ?? [advertisedAddress({ host, port }, undefined)],
+    unused: unused.filter((name) => !isPlace(name)),
+  };
 }

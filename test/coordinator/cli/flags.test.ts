@@ -28,6 +28,8 @@ test.each([
 test.each([
   ["del apple --port 7402", ["127.0.0.1:7402"], []],
   ["--host db1 del apple", ["db1:7401"], []],
+  ["del apple --host 0.0.0.0", undefined, ["host"]],
+  ["del apple --host 0.0.0.0 --port 7402", ["127.0.0.1:7402"], ["host"]],
   ["shell --host ::1 --port 7402", ["[::1]:7402"], []],
   ["follow backups --join db1:5001 --join db2:5001", ["db1:5001", "db2:5001"], []],
   ["redis --port 6380 --join db1:5001", ["db1:5001"], []],
