@@ -177,8 +177,8 @@ function deleteRoute(backend: Backend): PlainRoute {
     refusals: [400, 404, 412, 429, 503, 504, 507],
     handle: async (request) => {
       const key = keyOf(request);
-      refuseConditionIn(request.body);
-      const condition = deleteCondition(request.headers);
+      const matched = deleteCondition(request.headers);
+      const condition = matched.ifVersion === undefined ? conditionIn(request.body) : matched;
       const query = request.query as DataQuery;
       const { version } = await backend
         .for(request)
@@ -403,12 +403,12 @@ function deleteCondition(headers: IncomingHttpHeaders): { ifVersion?: string } {
 
 /**
  * The body of a DELETE has no meaning, but ignoring a condition in it could delete the wrong value.
- * @throws KvError BAD_REQUEST
+ * The coordinator checks its form.
  */
-function refuseConditionIn(body: unknown): void {
-  const name = ["ifValue", "ifVersion"].find((one) => Object.hasOwn(body ?? {}, one));
-  if (name !== undefined)
-    throw badRequest(`body/${name}: a DELETE reads no body; use If-Match, or a delete in POST /batch`);
+function conditionIn(body: unknown): object {
+  const { ifVersion = null, ifValue = null } = (body ?? {}) as Readonly<Record<string, unknown>>;
+  if (ifVersion !== null) return { ifVersion };
+  return ifValue === null ? {} : { ifValue };
 }
 
 /**

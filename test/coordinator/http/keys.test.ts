@@ -176,16 +176,19 @@ describe("C7: conditions", () => {
     },
   );
 
-  test.each([{ ifValue: "another" }, { ifVersion: "1.1" }])(
-    "a delete refuses the condition %j in its body, and keeps the key",
-    async (body) => {
-      const key = fresh();
+  test("a delete heeds a condition in its body", async () => {
+    const key = fresh();
+    const statusWith = async (body: object): Promise<number> => (await api.ask("DELETE", key, { body })).status;
+    const { version } = (await api.put(key, { value: "1" })).json;
+    expect(await statusWith({ ifValue: "another" })).toBe(412);
+    expect(await statusWith({ ifVersion: "1.1000000" })).toBe(412);
+    expect(await statusWith({ ifValue: 1 })).toBe(400);
+    expect(await statusWith({ ifVersion: version })).toBe(200);
+    for (const body of [{ ifValue: "1" }, { ifVersion: null }, { reason: "any other field is ignored" }]) {
       await api.put(key, { value: "1" });
-      const { json } = await api.ask("DELETE", key, { body });
-      expect(json).toMatchObject({ status: 400, detail: expect.stringContaining("If-Match") as string });
-      expect((await api.ask("DELETE", key, { body: { reason: "any other body is ignored" } })).status).toBe(200);
-    },
-  );
+      expect(await statusWith(body)).toBe(200);
+    }
+  });
 
   test("If-Match: * only writes if the key has a value", async () => {
     const key = fresh();
