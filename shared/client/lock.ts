@@ -28,6 +28,8 @@ const TTL_MS_MIN = 1_000;
 const CLOCK_TOLERANCE = 0.01;
 /** Renewals per TTL. */
 const RENEWALS = 3;
+/** For deleting the lease of a failed attempt. `close` waits for that. */
+const GIVE_UP_MS = 1_000;
 const RETRY_MS_MIN = 10;
 const RETRY_MS_MAX = 250;
 /** Node.js takes a longer delay for 1 ms. */
@@ -189,7 +191,7 @@ export async function acquire(kv: Store, name: string, options: LockOptions): Pr
     return await contend(kv, name, claim, waitMs, signal);
   } catch (error) {
     // The caller has no lock to release, so others would wait for the whole TTL.
-    if (claim.mayBeOurs) deleteLease(kv, name, claim).catch(() => {});
+    if (claim.mayBeOurs) deleteLease(kv, name, claim, { timeoutMs: GIVE_UP_MS }).catch(() => {});
     throw error;
   }
 }
@@ -220,8 +222,8 @@ async function contend(kv: Store, name: string, claim: LockClaim, waitMs: number
 }
 
 /** @throws KvError CONDITION_FAILED if the lease is not that of this claim */
-function deleteLease(kv: Store, name: string, { secret }: LockClaim): Promise<unknown> {
-  return kv.delete(name, { ifValue: secret, consistency: "quorum" });
+function deleteLease(kv: Store, name: string, { secret }: LockClaim, options?: DeleteOptions): Promise<unknown> {
+  return kv.delete(name, { ...options, ifValue: secret, consistency: "quorum" });
 }
 
 function lockedError(name: string): KvError {

@@ -56,3 +56,13 @@ export function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
 export function nextIteration(): Promise<void> {
   return new Promise((resolve) => void setImmediate(resolve));
 }
+
+/** Waits for the work, or for the timeout. The work continues. */
+export async function within(work: Promise<unknown>, timeoutMs: number): Promise<void> {
+  const timer = new AbortController();
+  try {
+    await Promise.race([work, sleep(timeoutMs, timer.signal)]);
+  } finally {
+    timer.abort();
+  }
+}

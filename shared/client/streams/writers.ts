@@ -15,6 +15,7 @@ import {
 } from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";
 import { monotonicMs } from "../../process/clock.ts";
+import { within } from "../../process/timers.ts";
 import { atomicBytes, type AtomicRequest } from "../../protocol/atomic.ts";
 import type { CommitOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
@@ -140,7 +141,8 @@ export class StreamWriters {
       const overdue = outage ? leading(waiting, isOverdue) : [];
       if (overdue.length > 0) return overdue.map(() => rejected(neverSent(outage as KvError)));
       const first = waiting[0] as Queued;
-      while (first.blocked) await first.blocked;
+      while (first.blocked && !isOverdue(first)) await within(first.blocked, remainingMs(first));
+      if (first.blocked) return [rejected(neverUnblocked())];
       const batch = leading(
         leading(waiting, ({ blocked }) => !blocked),
         fitsInto(room),
@@ -181,8 +183,12 @@ function leading(waiting: readonly Queued[], isTaken: (queued: Queued) => boolea
   return end === -1 ? waiting : waiting.slice(0, end);
 }
 
-function isOverdue({ queuedAtMs, timeoutMs }: Queued): boolean {
-  return monotonicMs() - queuedAtMs >= timeoutMs;
+function remainingMs({ queuedAtMs, timeoutMs }: Queued): number {
+  return queuedAtMs + timeoutMs - monotonicMs();
+}
+
+function isOverdue(queued: Queued): boolean {
+  return remainingMs(queued) <= 0;
 }
 
 /** Returns a function that is asked for each add in turn, and says whether it joins the batch. */
@@ -236,4 +242,8 @@ function aborted(isInDoubt: boolean): KvError {
 function neverSent({ code, outcome }: KvError): KvError {
   const text = `earlier adds to this stream have failed with ${code} for the whole timeout; nothing was sent`;
   return new KvError(outcome === "failed" ? code : "NO_QUORUM", text);
+}
+
+function neverUnblocked(): KvError {
+  return new KvError("OVERLOADED", "earlier operations on its keys have taken the whole timeout; nothing was sent");
 }

@@ -106,6 +106,6 @@ test.each([
   const refused = expect(acquire({ put, delete: remove }, "job", options)).rejects.not.toThrow("not the caller's");
   await vi.advanceTimersByTimeAsync(2_000);
   await refused;
-  const own = ["job", { ifValue: put.mock.calls[0]?.[1], consistency: "quorum" }];
+  const own = ["job", { ifValue: put.mock.calls[0]?.[1], consistency: "quorum", timeoutMs: 1_000 }];
   expect(remove.mock.calls).toEqual(mayHold ? [own] : []);
 });

@@ -337,3 +337,14 @@ test("during an outage, a long queue of adds fails within a few timeouts, and no
   expect(new Set(reasons.map(({ outcome }) => outcome))).toEqual(new Set(["failed"]));
   expect(reasons.at(-1).message).toContain("earlier adds to this stream have failed");
 });
+
+test("a commit that waits for an earlier operation on its key keeps its own timeout", async () => {
+  await using small = await startCluster({ nodes: 1 });
+  const client = await small.connect(PATIENT);
+  await small.stopNode("A");
+  const earlier = attempt(client.put("key", "earlier", { timeoutMs: 60_000 }));
+  const commit = client.atomic().put("key", "later").add(client.stream("events"), 1).commit({ timeoutMs: 20 });
+  await expect(commit).rejects.toMatchObject({ code: "OVERLOADED", outcome: "failed" });
+  await small.startNode("A");
+  await earlier;
+});

@@ -6,7 +6,7 @@
 
 import { EventEmitter } from "node:events";
 import { monotonicMs } from "../../../process/clock.ts";
-import { nextIteration, sleep } from "../../../process/timers.ts";
+import { nextIteration, within } from "../../../process/timers.ts";
 import { onAbort } from "../../requests/abort.ts";
 import { CallOrder } from "./call-order.ts";
 import { Listener } from "./events.ts";
@@ -231,15 +231,5 @@ async function unlessAborted(work: Promise<unknown>, signal: AbortSignal): Promi
     await Promise.race([work, new Promise<void>((resolve) => (forget = onAbort(signal, resolve)))]);
   } finally {
     forget?.();
-  }
-}
-
-/** Waits for the work, or for the timeout. The work continues. */
-async function within(work: Promise<unknown>, timeoutMs: number): Promise<void> {
-  const timer = new AbortController();
-  try {
-    await Promise.race([work, sleep(timeoutMs, timer.signal)]);
-  } finally {
-    timer.abort();
   }
 }
