@@ -3,9 +3,13 @@
 //
 // Each checkpoint first reads that key back. So the follower notices a cluster that is down,
 // emptied or rolled back, and a switchover (switchover.ts).
+//
+// Changes of different keys come in no order. A reader of a stream takes a message that is missing
+// below the head for expired, so heads are held back until the next cursor.
 import type { KvClient } from "../../shared/client/client.ts";
 import { Entry } from "../../shared/client/entry.ts";
 import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
+import { isHead } from "../../shared/client/streams/format.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Application } from "../../shared/model/applications.ts";
 import { KeyTable } from "../../shared/model/key-hash-table.ts";
@@ -21,6 +25,9 @@ export const OLD_REQUEST_KEY = "holdfast:switchover";
 const RETRY_MS = 1_000;
 /** A large value may have to cross a slow link. */
 const WRITE = { timeoutMs: 60_000 } as const;
+/** Bounds the memory of a full sync. The heads of further streams are not held back. */
+const HELD_HEADS_MAX = 100_000;
+const HEADS_AT_ONCE = 1_000;
 
 /**
  * While this key exists, `switchover` asks the follower to delete `FOLLOW_KEY` and to end.
@@ -39,6 +46,8 @@ export class ClusterSink implements Sink {
   readonly #closing = new AbortController();
   /** The keys received during a full sync. All others are deleted at its end. */
   #seen: KeyTable | undefined;
+  /** By key: the heads of streams whose messages may still be on their way. */
+  readonly #heads = new Map<string, WatchedChange>();
   /** The value of `FOLLOW_KEY`, unless another process has changed it. */
   #checkpoint = "";
   #name = "";
@@ -60,6 +69,7 @@ export class ClusterSink implements Sink {
   /** @throws KvError BAD_REQUEST if the cluster has other data */
   async open(): Promise<string | undefined> {
     this.#seen = undefined;
+    this.#heads.clear();
     this.#copiedOldKey = (await this.#kv.get(OLD_REQUEST_KEY))?.version;
     const text = (await this.#kv.get(FOLLOW_KEY))?.text();
     this.#checkpoint = text ?? "";
@@ -81,11 +91,25 @@ export class ClusterSink implements Sink {
     if (this.released.aborted) return;
     await this.#saveCheckpoint("");
     this.#seen = new KeyTable();
+    this.#heads.clear();
   }
 
   async write(changes: readonly WatchedChange[]): Promise<void> {
-    for (const { key } of changes) this.#seen?.set(key, 1);
-    await Promise.all(changes.map((change) => this.#store(change)));
+    const others: WatchedChange[] = [];
+    for (const change of changes) {
+      const { key, value } = change;
+      this.#seen?.set(key, 1);
+      this.#heads.delete(key);
+      if (isHead(key, value) && this.#heads.size < HELD_HEADS_MAX) this.#heads.set(key, change);
+      else others.push(change);
+    }
+    await this.#storeAll(others);
+  }
+
+  async settle(): Promise<void> {
+    const heads = [...this.#heads.values()];
+    this.#heads.clear();
+    for (let at = 0; at < heads.length; at += HEADS_AT_ONCE) await this.#storeAll(heads.slice(at, at + HEADS_AT_ONCE));
   }
 
   async mark(cursor: string, _ageMs?: number, applications?: readonly Application[]): Promise<boolean> {
@@ -135,6 +159,10 @@ export class ClusterSink implements Sink {
       this.#report(`cannot copy the applications: ${error.message}`);
       return false;
     }
+  }
+
+  async #storeAll(changes: readonly WatchedChange[]): Promise<void> {
+    await Promise.all(changes.map((change) => this.#store(change)));
   }
 
   /** Retries until it is stored: the changes of a key have to stay in order. */

@@ -38,6 +38,8 @@ export interface Sink {
   /** Starts a full sync: its content is out of date, and all current entries follow. */
   begin(): Promise<void>;
   write(changes: readonly WatchedChange[]): Promise<void>;
+  /** Called at every cursor, also at those that get no mark: no transaction is incomplete now. */
+  settle?(): Promise<void>;
   /**
    * What was written so far is a consistent snapshot (W6). Resolves when that is durable, and the
    * sink is intact.
@@ -155,6 +157,7 @@ export class Follower {
   }
 
   async #reached(reached: ReachedCursor): Promise<void> {
+    await this.#sink.settle?.();
     this.#unmarked = reached;
     if (!this.#isSynced || monotonicMs() - this.#markedAtMs >= MARK_MS) await this.#mark();
   }

@@ -21,6 +21,7 @@ const CHUNK_BYTES = 16 * 1024;
 const ENVELOPE_BYTES = 41;
 /** Half of the id of a commit. */
 const SERIES_CHARS = 8;
+const HEAD = /^\d{1,15}$/;
 
 export interface NewMessage {
   /** The stream's name at the root client. */
@@ -53,6 +54,11 @@ export function checkStreamName(name: unknown, prefix: string): void {
 
 export function headKey(stream: string): string {
   return `${stream}~head`;
+}
+
+/** Whether a key and its value have the form of a head. */
+export function isHead(key: string, value: unknown): boolean {
+  return key.endsWith(headKey("")) && typeof value === "string" && HEAD.test(value);
 }
 
 export function lockKey(stream: string): string {
@@ -96,7 +102,7 @@ export function messageKey(stream: string, id: number): string {
  */
 export function parseHead(stream: string, value: unknown): number {
   if (value === null) return 0;
-  if (typeof value === "string" && /^\d{1,15}$/.test(value)) return Number(value);
+  if (typeof value === "string" && HEAD.test(value)) return Number(value);
   const text = `${JSON.stringify(headKey(stream))} is not the head of a stream: give the stream another name`;
   throw new KvError("NOT_A_NUMBER", text, { key: headKey(stream) });
 }

@@ -11,6 +11,7 @@ import { backupFiles, stateAt } from "../../../coordinator/backup/folder/point-i
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
+import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
 import { commitPairs, digestOf, largestPairs } from "../../support/large-transactions.ts";
 import { longTest } from "../../support/long.ts";
 import { soon } from "../../support/soon.ts";
@@ -125,6 +126,33 @@ test("another cluster gets every change, and one with other data is refused", as
   expect(await other.get("bytes")).toBeNull();
   await other.delete(FOLLOW_KEY);
   await expect(followUntil(await sink(), () => expect(true).toBe(false))).rejects.toThrow("has data of its own");
+});
+
+test("another cluster never has the head of a stream before its messages", async () => {
+  await using second = await startCluster();
+  const other = await second.connect({ timeoutMs: 60_000 });
+  const missing: number[] = [];
+  /** Passes on one change at a time, heads first, and reads the stream after each. */
+  class ReadingSink extends ClusterSink {
+    override async write(changes: readonly WatchedChange[]): Promise<void> {
+      for (const change of changes.toSorted((one, next) => one.key.localeCompare(next.key))) {
+        await super.write([change]);
+        const head = Number((await other.get("chat~head"))?.text() ?? 0);
+        const { count } = await other.count({ prefix: "chat~msg:" });
+        if (count < head) missing.push(count + 1);
+      }
+    }
+  }
+  // A full sync, and then a catch-up.
+  for (const last of [3, 6]) {
+    for (let id = last - 2; id <= last; id++) await kv.stream("chat").add(id);
+    const sink = new ReadingSink(await second.connect({ timeoutMs: 60_000 }), () => {});
+    await followUntil(sink, async () => {
+      expect((await other.get("chat~head"))?.text()).toBe(String(last));
+      expect((await other.get(FOLLOW_KEY))?.text()).toMatch(/^\d/);
+    });
+    expect(missing).toEqual([]);
+  }
 });
 
 test("files that are older than --keep become one full backup, and later points in time stay restorable", async () => {
