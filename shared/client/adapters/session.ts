@@ -10,6 +10,7 @@ import { EventEmitter } from "node:events";
 import { callbackify } from "node:util";
 import { applicationClockMs } from "../../process/clock.ts";
 import type { KvClient } from "../client.ts";
+import type { Entry } from "../entry.ts";
 import { toLenientJson } from "../json.ts";
 import { checkOptions } from "../options.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, deleteAll, wholeTtl } from "./common.ts";
@@ -32,6 +33,8 @@ interface SessionRequest {
 type Callback<Result = void> = (error: unknown, result?: Result) => void;
 
 const DAY_MS = 24 * 3_600_000;
+/** A cookie's expiry has whole seconds. A smaller difference is the latency of a request. */
+const EXTENSION_MS_MIN = 1_000;
 const NOOP = (): void => {};
 
 export class SessionStore extends EventEmitter {
@@ -52,7 +55,10 @@ export class SessionStore extends EventEmitter {
   }
 
   get<Session extends SessionData>(id: string, callback: Callback<Session | null>): void {
-    callbackify(async () => (await this.#kv.get(this.#prefix + id))?.json<Session>() ?? null)(callback);
+    callbackify(async () => {
+      const entry = await this.#kv.get(this.#prefix + id);
+      return entry && sessionIn<Session>(entry);
+    })(callback);
   }
 
   set(id: string, session: SessionData, callback: Callback = NOOP): void {
@@ -77,7 +83,7 @@ export class SessionStore extends EventEmitter {
     callbackify(async () => {
       const sessions: Session[] = [];
       for await (const entry of this.#kv.scan({ prefix: this.#prefix, values: true }))
-        sessions.push({ ...entry.json<Session>(), id: entry.key.slice(this.#prefix.length) });
+        sessions.push({ ...sessionIn<Session>(entry), id: entry.key.slice(this.#prefix.length) });
       return sessions;
     })(callback);
   }
@@ -144,4 +150,17 @@ export class SessionStore extends EventEmitter {
   #ttlOf({ cookie: { expires } }: SessionData): number {
     return expires ? wholeTtl(new Date(expires).getTime() - applicationClockMs()) : this.#ttlMs;
   }
+}
+
+/**
+ * `touch` extends only the TTL, so the stored expiry of the cookie may have passed. Saving the
+ * session with that expiry would end it.
+ */
+function sessionIn<Session extends SessionData>(entry: Entry): Session {
+  const session = entry.json<Session>();
+  const expires = session?.cookie?.expires; // another program may have written the key
+  if (!expires || entry.ttlMs === undefined) return session;
+  const end = new Date(applicationClockMs() + entry.ttlMs);
+  if (end.getTime() - new Date(expires).getTime() >= EXTENSION_MS_MIN) session.cookie.expires = end.toISOString();
+  return session;
 }
