@@ -3,13 +3,14 @@
 // or refuse, the result is `silent`: the outcome is unknown.
 //
 // With authentication, a password is exchanged for a token. etcd invalidates tokens on a restart,
-// when users change, and after some idle minutes. The gateway then logs in again.
+// when users change, and after some idle minutes. The gateway then logs in again. Some releases of
+// etcd close the connection instead of reporting that, so a reset also counts as an invalid token.
 
 import { Buffer } from "node:buffer";
 import type { TlsMaterial } from "../../../shared/net/sockets.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import type { Entry, EtcdAnswer, EtcdRequest } from "../../core/election/etcd-calls.ts";
-import { type Json, JsonClient } from "./json-client.ts";
+import { ConnectionReset, type Json, JsonClient } from "./json-client.ts";
 import type { EtcdLocation, EtcdLogin } from "./location.ts";
 
 /**
@@ -72,12 +73,21 @@ export class EtcdGateway {
     const [path, body] = encode(request);
     for (;;) {
       const token = this.#login && (this.#token ??= await this.#logIn(endpoint, this.#login, endsAt));
-      const { ok, answer } = await this.#post(endpoint, path, { body, token, endsAt });
+      const { ok, answer } = await this.#post(endpoint, path, { body, token, endsAt }).catch((error: unknown) => {
+        // The request is not repeated, because it may have been executed.
+        if (error instanceof ConnectionReset) this.#forget(token);
+        throw error;
+      });
       if (ok || answer["code"] === NOT_FOUND) return answer;
       const refusal = String(answer["message"] ?? answer["error"]);
       if (token === undefined || !OLD_TOKEN.test(refusal)) throw new Error(this.#explain(refusal));
-      if (this.#token === token) this.#token = undefined;
+      this.#forget(token);
     }
+  }
+
+  /** A concurrent request may have logged in again already. */
+  #forget(token: string | undefined): void {
+    if (this.#token === token) this.#token = undefined;
   }
 
   async #logIn(endpoint: string, login: EtcdLogin, endsAt: number): Promise<string> {

@@ -23,6 +23,9 @@ export interface JsonRequest {
   readonly timeoutMs: number;
 }
 
+/** The server has closed the connection without an answer. */
+export class ConnectionReset extends Error {}
+
 export class JsonClient {
   readonly #tls: boolean;
   readonly #material: TlsMaterial | undefined;
@@ -52,7 +55,7 @@ export class JsonClient {
         request.destroy();
       };
       const timer = setTimeout(() => fail(new Error("no answer")), timeoutMs);
-      request.on("error", (error) => fail(new Error(this.#problemOf(error))));
+      request.on("error", (error) => fail(this.#explained(error)));
       request.on("response", (response) => {
         readText(response)
           .then((text) => {
@@ -70,11 +73,12 @@ export class JsonClient {
     this.#agent.destroy();
   }
 
-  #problemOf({ code = "", message }: NodeJS.ErrnoException): string {
+  #explained({ code = "", message }: NodeJS.ErrnoException): Error {
     // etcd resets the connection if only one side uses TLS.
-    if (code === "ECONNRESET" || code === "EPROTO")
-      return this.#tls ? `${code}; if it has no TLS, use etcd://` : `${code}; if it needs TLS, use etcds://`;
-    return /^E[A-Z]+$/.test(code) ? code : message;
+    const advice = this.#tls ? "if it has no TLS, use etcd://" : "if it needs TLS, use etcds://";
+    if (code === "ECONNRESET") return new ConnectionReset(`${code}; ${advice}`);
+    if (code === "EPROTO") return new Error(`${code}; ${advice}`);
+    return new Error(/^E[A-Z]+$/.test(code) ? code : message);
   }
 }
 

@@ -96,3 +96,22 @@ test("an unusable answer never throws: the next member is asked, and then the re
   expect(await gateway.call({ op: "read", keys: ["k"] })).toMatchObject({ type: "silent" });
   stranger.close();
 });
+
+test("the gateway logs in again if etcd answers an old token by closing the connection", async () => {
+  let valid = "first";
+  const server = createServer(({ url, headers, socket }, response) => {
+    if (url === "/v3/auth/authenticate") response.end(JSON.stringify({ token: valid }));
+    else if (headers.authorization === valid) response.end("{}");
+    else socket.destroy();
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const { port } = server.address() as AddressInfo;
+  const login = { name: "me", password: "a secret" };
+  const gateway = new EtcdGateway({ endpoints: [`127.0.0.1:${port}`], tls: false, login });
+  const read = async (): Promise<string> => (await gateway.call({ op: "read", keys: ["k"] })).type;
+  expect(await read()).toBe("entries");
+  valid = "second";
+  expect([await read(), await read()]).toEqual(["silent", "entries"]);
+  gateway.close();
+  server.close();
+});
