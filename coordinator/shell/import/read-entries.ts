@@ -207,9 +207,14 @@ function columnsIn(header: string, separators: readonly string[]): [separator: s
   throw new UsageError("this is neither JSON nor a CSV header with the columns key and value", { hint: EXPECTED });
 }
 
-/** Separators within quotes are dropped: none of our names has one. */
+/**
+ * Separators within quotes are dropped: none of our names has one. A quote behind a letter or a
+ * digit, as in `width 5"`, opens nothing.
+ */
 function headerCells(header: string, separator: string): readonly string[] {
-  return header.replace(/"[^"]*"/g, (quoted) => quoted.replaceAll(separator, "")).split(separator);
+  return header
+    .replace(/(?<![\p{L}\p{N}])(?:"[^"]*")+/gu, (quoted) => quoted.replaceAll(separator, ""))
+    .split(separator);
 }
 
 function rowFields(names: readonly string[], cells: readonly string[], separator: string): Fields {

@@ -256,6 +256,10 @@ describe("import reads files as people save them", () => {
       "CSV with a separator in the name of a column",
       '"Name, full",key,value,note\nx,apple,123,y\nx,caf\u00e9,"a ""b"",\r\nc; \u0416 \u4e2d",y\n',
     ],
+    [
+      "CSV with inches in the names of columns",
+      'width 5",height 3",key,value\n1,2,apple,123\n1,2,caf\u00e9,"a ""b"",\r\nc; \u0416 \u4e2d"\n',
+    ],
     ["the export of Consul", JSON.stringify(ENTRIES.map(({ key, value }) => ({ key, flags: 0, value: btoa8(value) })))],
     ["etcdctl get -w json", JSON.stringify({ header: ETCD, kvs: ENTRIES.map(etcdEntry), count: 2 })],
     ["CSV with spaces after the separators", CSV.replace(/(?<=key|apple|\u00e9),/g, ", ")],
