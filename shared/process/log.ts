@@ -55,13 +55,24 @@ export function announce(text: string): void {
 
 function destination({ name, file }: LogOptions): DestinationStream {
   if (file !== undefined) return new RotatedFile(file, { failed: (error) => complain(name, file, error) });
-  if (!process.stderr.isTTY) {
-    const stream = pino.destination({ dest: 2, sync: true, maxLength: UNWRITTEN_BYTES_MAX });
-    // A full disk must not end the process. The line is written later, together with the next one.
-    stream.on("error", () => {});
-    return stream;
-  }
+  if (!process.stderr.isTTY) return standardError();
   return { write: (line) => void process.stderr.write(`${readableLine(line)}\n`) };
+}
+
+/** A full disk must not end the process. A line that fails is written later, before the next one. */
+function standardError(): DestinationStream {
+  const stream = pino.destination({ dest: 2, sync: true, maxLength: UNWRITTEN_BYTES_MAX });
+  let isBehind = false;
+  stream.on("error", () => (isBehind = true));
+  return {
+    write: (line) => {
+      if (isBehind) {
+        isBehind = false;
+        stream.write(""); // with a full buffer, it drops any other text without trying to write
+      }
+      stream.write(line);
+    },
+  };
 }
 
 /** Reports on standard error that the log cannot be written. */
@@ -109,18 +120,21 @@ function errorText(error: unknown): string {
 const ROTATED_BYTES_MAX = 4 * 1024 * 1024;
 /** Files that are kept, including the current one. */
 export const ROTATED_FILES_MAX = 5;
+/** Names for an open descriptor. They look like a regular file if the output is redirected to one. */
+const DESCRIPTOR = /^\/(?:dev\/std(?:out|err)|(?:dev|proc\/[^/]+)\/fd\/\d+)$/;
 
 /**
  * A log file with a limited size: `node.log`, then `node.log.1` (newer) to `node.log.4` (older).
  *
  * Several processes may write to the same file, for example two shells. Before one rotates it, it
- * checks whether another has just done so.
+ * checks whether another has just done so. Devices, pipes and descriptors are never rotated: as
+ * root, that would rename `/dev/null`.
  */
 export class RotatedFile {
   readonly #path: string;
   readonly #bytesMax: number;
   #handle: number | undefined;
-  #bytes = 0;
+  #bytesLeft = 0;
   readonly #failed: (error: Error) => void;
   #isFailing = false;
 
@@ -138,8 +152,8 @@ export class RotatedFile {
   write(line: string): void {
     try {
       if (this.#handle === undefined) this.#open();
-      else if (this.#bytes + Buffer.byteLength(line) > this.#bytesMax) this.#rotate();
-      if (this.#handle !== undefined) this.#bytes += writeSync(this.#handle, line);
+      else if (Buffer.byteLength(line) > this.#bytesLeft) this.#rotate();
+      if (this.#handle !== undefined) this.#bytesLeft -= writeSync(this.#handle, line);
       this.#isFailing = false;
     } catch (error) {
       this.#close(); // perhaps the disk is full: try again with the next line
@@ -151,7 +165,8 @@ export class RotatedFile {
   #open(): void {
     mkdirSync(path.dirname(this.#path), { recursive: true });
     this.#handle = openSync(this.#path, "a", 0o600);
-    this.#bytes = fstatSync(this.#handle).size;
+    const found = fstatSync(this.#handle);
+    this.#bytesLeft = found.isFile() && !DESCRIPTOR.test(this.#path) ? this.#bytesMax - found.size : Infinity;
   }
 
   #close(): void {

@@ -1,8 +1,9 @@
 // Log files: rotation, reading the last lines, and the form that people read.
+import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { lastLines, openLog, readableLine, ROTATED_FILES_MAX, RotatedFile } from "../../../shared/process/log.ts";
 
 let folder = "";
@@ -55,6 +56,26 @@ describe("a rotated log file", () => {
     expect(said).toEqual([expect.stringContaining(path.join(folder, "logs"))]);
   });
 
+  test("is not rotated if it is a pipe or a device, such as /dev/null", () => {
+    const pipe = path.join(folder, "pipe");
+    execFileSync("mkfifo", [pipe]);
+    const reader = fs.openSync(pipe, fs.constants.O_RDONLY | fs.constants.O_NONBLOCK);
+    onTestFinished(() => fs.closeSync(reader));
+    const rotated = new RotatedFile(pipe, { bytesMax: LINE_BYTES });
+    for (const number of [0, 1, 2]) rotated.write(line(number));
+    expect(fs.readdirSync(folder)).toEqual(["pipe"]);
+    expect(fs.readSync(reader, Buffer.alloc(100))).toBe(3 * LINE_BYTES);
+  });
+
+  test("is not rotated if its name stands for a descriptor, such as /dev/stdout", () => {
+    const output = path.join(folder, "output");
+    const descriptor = fs.openSync(output, "a");
+    onTestFinished(() => fs.closeSync(descriptor));
+    const rotated = new RotatedFile(`/dev/fd/${descriptor}`, { bytesMax: LINE_BYTES });
+    for (const number of [0, 1, 2]) rotated.write(line(number));
+    expect(fs.readFileSync(output, "utf8")).toBe(line(0) + line(1) + line(2));
+  });
+
   test("has no last lines if it does not exist", () => {
     expect(lastLines(file, 10)).toBeUndefined();
   });
@@ -84,4 +105,20 @@ test("a crash is in the log file with its reason, in case standard error is disc
   crashed?.(new Error("a rule was broken"), "uncaughtException");
   const [crash] = lastLines(file, 1) ?? [];
   expect(JSON.parse(crash ?? "")).toMatchObject({ level: "fatal", err: { message: "a rule was broken" } });
+});
+
+test("the log on standard error continues when a disk that was full for long has space again", () => {
+  const write = vi.spyOn(fs, "writeSync").mockImplementation(() => {
+    throw Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
+  });
+  onTestFinished(() => write.mockRestore());
+  const log = openLog({ name: "runtime" });
+  for (let count = 0; count < 150; count++) log.info("x".repeat(10_000));
+  let written = "";
+  write.mockImplementation((_descriptor, text) => {
+    written += text;
+    return text.length;
+  });
+  log.info("later".repeat(2_000));
+  expect(written.slice(-100)).toContain("later");
 });
