@@ -6,9 +6,10 @@
 // Only loaded if REST is used, so that shell commands start faster.
 
 import { randomBytes } from "node:crypto";
-import type { IncomingMessage, RequestListener, ServerOptions } from "node:http";
+import type { IncomingMessage, RequestListener, ServerOptions, ServerResponse } from "node:http";
 import { Server as SecureServer } from "node:https";
 import type { AddressInfo } from "node:net";
+import { finished } from "node:stream";
 import { fastify, type FastifyInstance, type FastifyReply, type FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import { lineBytesMax } from "../../shared/limits.ts";
@@ -332,9 +333,15 @@ function requestIds(): (request: IncomingMessage) => string {
   };
 }
 
-/** Some bodies never end. */
-function closeUnlessComplete(request: IncomingMessage): void {
+/** Keeps the connection open for the rest of a refused body, but not for one that never ends. */
+function awaitRestOfBody(request: IncomingMessage, response: ServerResponse): void {
   setTimeout(() => void (request.complete || request.destroy()), REFUSED_BODY_MS_MAX).unref();
+  if (response.shouldKeepAlive) return;
+  // After `Connection: close` or HTTP/1.0, Node.js would close as soon as the answer is sent.
+  response.shouldKeepAlive = true;
+  response.removeHeader("connection"); // or it would promise keep-alive
+  const { socket } = request;
+  response.once("finish", () => finished(request, () => socket.destroySoon()));
 }
 
 function refusal(options: HttpOptions): PlainOptions["refuse"] {
@@ -349,7 +356,7 @@ function refusal(options: HttpOptions): PlainOptions["refuse"] {
     // Fastify would close the connection if a body is refused. Clients that still send it would
     // then see a broken connection and no answer. Node.js reads and drops the rest of the body.
     void reply.removeHeader("connection");
-    if (!request.raw.complete) closeUnlessComplete(request.raw);
+    if (!request.raw.complete) awaitRestOfBody(request.raw, reply.raw);
     if (leaderHttp !== undefined)
       return void reply
         .code(307)

@@ -25,6 +25,7 @@ type Request = { -readonly [Field in keyof PlainRequest]: PlainRequest[Field] };
 
 /** What they use of a reply. */
 export interface PlainReply {
+  readonly raw: ServerResponse;
   code(status: number): PlainReply;
   header(name: string, value: string): PlainReply;
   headers(fields: Readonly<Record<string, string>>): PlainReply;
@@ -141,12 +142,12 @@ function readBody(request: IncomingMessage, done: (bytes: Buffer) => void): void
 }
 
 class Reply implements PlainReply {
-  readonly #response: ServerResponse;
+  readonly raw: ServerResponse;
   readonly #fields: OutgoingHttpHeaders = {};
   #status = 200;
 
   constructor(response: ServerResponse) {
-    this.#response = response;
+    this.raw = response;
   }
 
   code(status: number): this {
@@ -175,7 +176,7 @@ class Reply implements PlainReply {
 
   send(body: string | Buffer = ""): this {
     if (this.#status !== 304) this.#fields["content-length"] = Buffer.byteLength(body);
-    this.#response.writeHead(this.#status, this.#fields).end(body);
+    this.raw.writeHead(this.#status, this.#fields).end(body);
     return this;
   }
 }

@@ -74,6 +74,19 @@ test("a client that sends a large body to the end gets the refusal, and its conn
   expect(await ended).toMatch(/^HTTP\/1\.1 413 [\s\S]*HTTP\/1\.1 200 /);
 });
 
+test.each([
+  ["with Connection: close, as Python's urllib sends it", "HTTP/1.1\r\nConnection: close"],
+  ["in HTTP/1.0, as nginx sends it", "HTTP/1.0"],
+])("a large body %s is read to its end before the connection closes", async (_name, protocol) => {
+  const api = await serveFake(always(ANSWER), { timeouts: PATIENT });
+  const { socket, ended } = dial(api);
+  const bytes = 30_000_000;
+  socket.write(`PUT /keys/a ${protocol}\r\nHost: localhost\r\nContent-Length: ${bytes}\r\n\r\n`);
+  expect(await new Promise((resolve) => socket.write(Buffer.alloc(bytes), resolve))).toBeFalsy();
+  expect(await ended).toMatch(/^HTTP\/1\.1 413 /);
+  expect(socket.errored).toBeNull();
+});
+
 /** A fake coordinator that answers when the test calls `release`. */
 function held(): { readonly open: OpenLocal; readonly arrived: Promise<void>; readonly release: () => void } {
   let answer: (() => void) | undefined;
