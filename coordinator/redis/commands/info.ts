@@ -28,8 +28,8 @@ export class Info {
   readonly #kv: Store;
   readonly #stats: () => PortStats;
   readonly #subscriptions: SubscriptionCounts;
-  #keyspace: Promise<Section> | undefined;
-  #freshUntilMs = 0;
+  #keyspace: Promise<Section | undefined> = Promise.resolve(undefined);
+  #freshUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(kv: Store, stats: () => PortStats, subscriptions: SubscriptionCounts) {
     this.#kv = kv;
@@ -43,7 +43,8 @@ export class Info {
     const isWanted = (name: string): boolean =>
       wanted.size === 0 || [name.toLowerCase(), "default", "all", "everything"].some((each) => wanted.has(each));
     const sections: [string, Section][] = Object.entries(this.#sections()).filter(([name]) => isWanted(name));
-    if (isWanted("Keyspace")) sections.push(["Keyspace", await this.#countedKeys()]);
+    const keyspace = isWanted("Keyspace") ? await this.#countedKeys() : undefined;
+    if (keyspace !== undefined) sections.push(["Keyspace", keyspace]);
     const texts = sections.map(([name, fields]) => {
       const lines = Object.entries(fields).map(([field, value]) => `${field}:${value}\r\n`);
       return `# ${name}\r\n${lines.join("")}`;
@@ -94,13 +95,17 @@ export class Info {
     };
   }
 
-  /** Cached, because monitoring tools poll INFO. */
-  #countedKeys(): Promise<Section> {
+  /**
+   * Cached, because monitoring tools poll INFO. If counting fails, these are the last counts, or
+   * undefined: an empty section would say that there are no keys.
+   */
+  #countedKeys(): Promise<Section | undefined> {
     const begunAtMs = monotonicMs();
-    if (this.#keyspace !== undefined && begunAtMs < this.#freshUntilMs) return this.#keyspace;
+    if (begunAtMs < this.#freshUntilMs) return this.#keyspace;
     this.#freshUntilMs = Number.POSITIVE_INFINITY;
+    const previous = this.#keyspace;
     this.#keyspace = keyspaceOf(this.#kv)
-      .catch(() => ({}))
+      .catch(() => previous)
       .finally(() => {
         const nowMs = monotonicMs();
         this.#freshUntilMs = nowMs + (nowMs - begunAtMs) / COUNTING_SHARE;

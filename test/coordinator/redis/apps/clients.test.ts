@@ -67,7 +67,7 @@ describe("keys", () => {
     expect(await peer.ask("DBSIZE", "KEYS b~*", "INFO keyspace")).toEqual([
       2,
       ["b~c"],
-      expect.stringMatching(/^# Keyspace\r\n(?:db0:keys=\d.*\r\n)?(?:db1:keys=\d.*\r\n)?$/),
+      expect.stringMatching(/^(?:# Keyspace\r\n(?:db0:keys=\d.*\r\n)?(?:db1:keys=\d.*\r\n)?)?$/),
     ]);
     await peer.ask("FLUSHDB");
     expect(await keysOf(`${app}/`)).toEqual(["~db1:a", `~lua:${sha}`]);
