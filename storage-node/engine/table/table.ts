@@ -170,6 +170,7 @@ function readAheadFor(directory: string): { readonly noReadAhead: boolean } {
  */
 export async function checkFiles(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true });
+  await removeSharedLock(join(directory, LOCK_FILE));
   for (const name of [TABLE_FILE, LOCK_FILE]) {
     const file = await openFile(join(directory, name), constants.O_RDWR | constants.O_CREAT, 0o600);
     try {
@@ -178,6 +179,15 @@ export async function checkFiles(directory: string): Promise<void> {
       await file.close();
     }
   }
+}
+
+/**
+ * The lock files of closed tables are often equal, so deduplicators such as rdfind replace them with
+ * hard links. Tables that share one mix up their transactions. It has nothing that outlives a close.
+ */
+async function removeSharedLock(path: string): Promise<void> {
+  const stats = statSync(path, { throwIfNoEntry: false });
+  if (stats?.isFile() === true && stats.nlink > 1) await rm(path, { force: true });
 }
 
 /** Uses a file of its own, because a crash leaves it behind. The next start then probes again. */

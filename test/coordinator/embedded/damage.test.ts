@@ -107,3 +107,17 @@ test("a missing node is refused, and one that was rebuilt may have a shorter log
   await (await openDiskEngine({ directory: inStore("A"), events })).close();
   await putAndClose("b");
 });
+
+test("stores whose equal files a deduplicator has linked stay apart", async () => {
+  const stores = ["ann", "bob"].map((name) => path.join(folder, name));
+  for (const store of stores) {
+    await using kv = await opened(store);
+    await kv.put("owner", store);
+  }
+  const [first = "", second = ""] = stores.map((store) => inStore("A/table/lock.mdb", store));
+  fs.rmSync(second);
+  fs.linkSync(first, second);
+  const clients = await Promise.all(stores.map((store) => opened(store)));
+  expect(fs.statSync(first).ino).not.toBe(fs.statSync(second).ino);
+  expect(await Promise.all(clients.map((kv) => textOf(kv, "owner")))).toEqual(stores);
+});
