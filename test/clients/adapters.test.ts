@@ -139,9 +139,18 @@ describe("holdfast/rate-limit", () => {
     expect(await store.get("a")).toMatchObject({ totalHits: 1 });
     await store.resetKey("a");
     await store.decrement("a");
-    expect(await store.get("a")).toMatchObject({ totalHits: 0 });
+    expect(await store.get("a")).toBeUndefined();
+    await store.increment("a");
     await store.resetAll();
     expect(await store.get("a")).toBeUndefined();
+  });
+
+  test("requests of an earlier window that end beside new ones admit none of them", async () => {
+    const store = new RateLimitStore(kv, { prefix: "late:" });
+    const ended = Array.from({ length: 3 }, () => store.decrement("a"));
+    const hits = await Promise.all(Array.from({ length: 3 }, () => store.increment("a")));
+    await Promise.all(ended);
+    expect(hits.map(({ totalHits }) => totalHits)).toEqual([1, 2, 3]);
   });
 });
 

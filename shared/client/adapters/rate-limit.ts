@@ -50,9 +50,8 @@ export class RateLimitStore {
   }
 
   async decrement(key: string): Promise<void> {
-    const { value } = await this.#add(-1, key);
-    // That request's window has ended. A negative count would let an extra request pass.
-    if (value < 0) await this.increment(key);
+    // That request's window may have ended. A negative count would let an extra request pass.
+    await this.#add(-1, key, { min: 0 });
   }
 
   async resetKey(key: string): Promise<void> {
@@ -63,9 +62,9 @@ export class RateLimitStore {
     await deleteAll(this.#kv, this.prefix);
   }
 
-  async #add(by: number, key: string): Promise<Counter<number>> {
+  async #add(by: number, key: string, bounds: { readonly min?: number } = {}): Promise<Counter<number>> {
     checkReachable(this.#kv);
-    return await this.#kv.increment(this.prefix + key, by, { ttlMs: this.#windowMs, consistency: "quorum" });
+    return await this.#kv.increment(this.prefix + key, by, { ...bounds, ttlMs: this.#windowMs, consistency: "quorum" });
   }
 
   #hits(totalHits: number, ttlMs = this.#windowMs): Hits {
