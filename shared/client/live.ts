@@ -123,7 +123,10 @@ export class LiveMap<Value = Entry> implements ReadonlyMap<string, Value>, Dispo
    * @returns a function that unsubscribes
    */
   onChange(listener: (key: string) => void): () => void {
-    const own = (key: string): void => listener(key); // the same function may be passed twice
+    // The same function may be passed twice, and may unsubscribe while calls of it are queued.
+    const own = (key: string): void => {
+      if (this.#listeners.has(own)) listener(key);
+    };
     this.#listeners.add(own);
     return () => void this.#listeners.delete(own);
   }

@@ -43,6 +43,19 @@ test("a live copy is a typed Map of the present entries, and follows every chang
   expect(flags.get("flag:beta")?.on).toBe(true);
 });
 
+test("a listener that unsubscribes is not called for the other keys of the transaction", async () => {
+  using map = await kv.live({ prefix: "once:" });
+  const calls = { once: 0, always: 0 };
+  const stop = map.onChange(() => {
+    calls.once++;
+    stop();
+  });
+  map.onChange(() => calls.always++);
+  await kv.atomic().put("once:1", "").put("once:2", "").commit();
+  await soon(() => expect(calls.always).toBe(2));
+  expect(calls.once).toBe(1);
+});
+
 test("without `parse`, it has entries, and a client with a prefix names them without it", async () => {
   await kv.put("app:colour", "green");
   using config = await kv.prefix("app:").live();
