@@ -41,6 +41,7 @@ export async function main(argv: string[]): Promise<void> {
   const security = await orRefuse(async () => {
     const loaded = loadSecurity(config, process.env);
     checkBind(config.host, loaded);
+    loaded.tlsFiles?.serveAs(config.advertise?.host ?? config.host);
     return loaded;
   });
   if (security.warning !== undefined) log.warn(security.warning);

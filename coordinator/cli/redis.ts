@@ -15,6 +15,7 @@ export async function redis(flags: Flags): Promise<number> {
   const { host, port = DEFAULT_REDIS_PORT, http, security, devCommands = false, database0For } = flags;
   const { token, tls } = security.credentials;
   checkBind(host, security);
+  security.tlsFiles?.serveAs(host);
   const log = openLog({ name: "redis", file: flags.withParent ? logFileOf(UP_DIRECTORY, "redis") : undefined });
   const seeds = flags.connect ?? [await leaderOf(flags)];
   const kv = await connect(seeds, { token, tls, timeoutMs: TIMEOUT_MS });

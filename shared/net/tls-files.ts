@@ -5,7 +5,8 @@
 //
 // The files are polled by name and compared by content. That works the same for a write in place, a
 // rename, the symlink swap of Kubernetes and a network file system, where `fs.watch` does not. New
-// files are used once two polls have seen the same, and only if they are valid together.
+// files are used once two polls have seen the same, and only if they are valid together, and
+// peers would accept them.
 
 import { statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
@@ -19,6 +20,7 @@ import { wallClockMs } from "../process/clock.ts";
 import { setTimeout } from "../process/timers.ts";
 import { type Chain, inspectChain } from "./certificate-chain.ts";
 import type { TlsMaterial } from "./sockets.ts";
+import { newRejection } from "./trial-handshake.ts";
 import { secretText } from "../model/secret-file.ts";
 
 const POLL_MS = 1_000;
@@ -61,6 +63,9 @@ export class TlsFiles implements TlsMaterial {
   #seen: TlsMaterial | Error;
   /** Its parsed chain. Parsing a large CA file in every poll would block the process. */
   #seenChain: Chain | Error | undefined;
+  /** Why peers would reject it. */
+  #seenRejection: Promise<string | undefined> | undefined;
+  #host: string | undefined;
   #reloadError: string | undefined;
   #reminded: { readonly at: number; readonly hadExpired: boolean } | undefined;
 
@@ -91,6 +96,11 @@ export class TlsFiles implements TlsMaterial {
     return { name: "certificate", ok: problem === undefined, detail };
   }
 
+  /** Says that the process has a port, so that a renewal must work for a server of this host. */
+  serveAs(host: string): void {
+    this.#host = host;
+  }
+
   /** Polls until the process exits, without keeping it alive. */
   watch(): void {
     setTimeout(() => void this.poll(wallClockMs(), processLog).then(() => this.watch()), POLL_MS).unref();
@@ -102,9 +112,9 @@ export class TlsFiles implements TlsMaterial {
     const found = await this.#read().catch((error: Error) => error);
     this.#seen = found;
     const isSettled = isSame(found, before);
-    if (!isSettled) this.#seenChain = undefined;
+    if (!isSettled) this.#seenChain = this.#seenRejection = undefined;
     if (isSame(found, this)) this.#reloadError = undefined;
-    else if (isSettled) this.#reload(found, now, log);
+    else if (isSettled) await this.#reload(found, now, log);
     if (log) this.#remind(now, log);
   }
 
@@ -114,12 +124,14 @@ export class TlsFiles implements TlsMaterial {
     return { ca: await read("ca"), cert: await read("cert"), key: await read("key") };
   }
 
-  #reload(found: TlsMaterial | Error, now: number, log: TlsLog | undefined): void {
+  async #reload(found: TlsMaterial | Error, now: number, log: TlsLog | undefined): Promise<void> {
     try {
       if (found instanceof Error) throw found;
       this.#seenChain ??= chainOrError(found);
       if (this.#seenChain instanceof Error) throw this.#seenChain;
       checkReplacement(this.#chain, this.#seenChain, now);
+      const rejection = await (this.#seenRejection ??= newRejection(this, found, this.#host));
+      if (rejection !== undefined) throw new Error(rejection);
       this.#chain = this.#seenChain;
       ({ ca: this.ca, cert: this.cert, key: this.key } = found);
       this.#reloadError = undefined;

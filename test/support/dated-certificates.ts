@@ -47,6 +47,10 @@ interface Wish {
   readonly renews?: Signed;
   /** Its only name, instead of those of loopback. */
   readonly host?: string;
+  /** A name in addition to those of loopback. */
+  readonly alias?: string;
+  /** The only extended key usage of a leaf. Default: it has no such restriction. */
+  readonly usage?: "serverAuth" | "clientAuth";
 }
 
 export function sign(kind: "authority" | "leaf", wish: Wish = {}): Signed {
@@ -56,7 +60,7 @@ export function sign(kind: "authority" | "leaf", wish: Wish = {}): Signed {
   const cwd = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-sign-"));
   try {
     const serial = `01${randomBytes(8).toString("hex")}`;
-    const config = wish.host === undefined ? CONFIG : CONFIG.replace(/IP:.*/, `DNS:${wish.host}`);
+    const config = configFor(wish);
     const files = { config, index: "", serial, key, issuer: issuer ? issuer.cert + issuer.key : key };
     for (const [file, text] of Object.entries(files)) fs.writeFileSync(path.join(cwd, file), text);
     const openssl = (line: string): string =>
@@ -69,6 +73,13 @@ export function sign(kind: "authority" | "leaf", wish: Wish = {}): Signed {
   } finally {
     fs.rmSync(cwd, { recursive: true, force: true });
   }
+}
+
+function configFor({ host, alias, usage }: Wish): string {
+  let config = CONFIG;
+  if (host !== undefined) config = config.replace(/IP:.*/, `DNS:${host}`);
+  if (alias !== undefined) config = config.replace("IP:", `DNS:${alias},IP:`);
+  return usage === undefined ? config : `${config}extendedKeyUsage = ${usage}\n`;
 }
 
 function newKey(): string {

@@ -210,3 +210,61 @@ test("the pair of another host is refused, and the old one stays in use", async 
   await poll();
   expect(inUse()).toEqual(renewed);
 });
+
+describe("files that peers would reject", () => {
+  const own = materialFor(sign("leaf", { issuer: ca, alias: "db1.example" }), ca);
+  const renewal = (wish: Parameters<typeof sign>[1]): TlsMaterial =>
+    materialFor(sign("leaf", { issuer: ca, alias: "db1.example", ...wish }), ca);
+  const withChain = (issuer: typeof ca, anchor: typeof ca): TlsMaterial => {
+    const { cert, key } = renewal({ issuer });
+    return { ca: anchor.cert, cert: cert + issuer.cert, key };
+  };
+
+  test.each<[string, () => TlsMaterial, string]>([
+    ["only for servers", () => renewal({ usage: "serverAuth" }), "as a client (INVALID_PURPOSE"],
+    ["only for clients", () => renewal({ usage: "clientAuth" }), "as a server (INVALID_PURPOSE"],
+    ["of another host that also names localhost", () => renewal({ alias: "db2.example" }), "for db1.example"],
+    ["signed by a leaf", () => withChain(first, ca), "peers would reject"],
+    [
+      "whose CA file lacks the root",
+      () => {
+        const middle = sign("authority", { issuer: ca });
+        return withChain(middle, middle);
+      },
+      "UNABLE_TO_GET_ISSUER_CERT",
+    ],
+  ])("a server keeps its certificate instead of one %s", async (_what, next, why) => {
+    const { secret, files, warnings, poll, inUse } = mounted(own);
+    files.serveAs("db1.example");
+    secret.swap(next());
+    await poll(4);
+    expect([inUse(), warnings]).toEqual([own, [expect.stringContaining(why)]]);
+  });
+
+  test("a server takes a certificate of an intermediate CA, and one without a name that it does not use", async () => {
+    const { secret, files, poll, inUse } = mounted(own);
+    files.serveAs("127.0.0.1");
+    for (const next of [withChain(sign("authority", { issuer: ca }), ca), materialFor(first, ca)]) {
+      secret.swap(next);
+      await poll();
+      expect(inUse()).toEqual(next);
+    }
+  });
+
+  test("a process without a port takes a certificate that is only for clients", async () => {
+    const { secret, poll, inUse } = mounted(own);
+    const next = renewal({ usage: "clientAuth" });
+    secret.swap(next);
+    await poll();
+    expect(inUse()).toEqual(next);
+  });
+
+  test("a renewal need not do more than the certificate in use, even if that has expired", async () => {
+    const { secret, files, poll, inUse } = mounted(renewal({ usage: "serverAuth", expiresInMs: -DAY_MS }));
+    files.serveAs("db1.example");
+    const next = renewal({ usage: "serverAuth" });
+    secret.swap(next);
+    await poll();
+    expect(inUse()).toEqual(next);
+  });
+});
