@@ -90,6 +90,47 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/session (test/clients/install brings th
     expect(await alice.open("/user")).toBeNull();
   });
 
+  describe("with options that are functions of the request", () => {
+    interface Loaded extends SessionData {
+      readonly user?: string;
+      readonly save?: unknown;
+    }
+    const request = { get: (): string => "shop.example" };
+    const stored = { cookie: { originalMaxAge: null, expires: null, httpOnly: true, path: "/" }, user: "Alice" };
+
+    async function storeWithSession(): Promise<{ readonly store: SessionStore; readonly ids: readonly string[] }> {
+      const store = new SessionStore(kv, { prefix: "functions:" });
+      const ids: string[] = [];
+      const genid = ({ get }: typeof request): string => String(ids.push(get()));
+      const cookie = ({ get }: typeof request): object => ({ domain: get() });
+      const options = { store, genid, cookie, secret: "secret", resave: false, saveUninitialized: false };
+      load<(options: object) => Handler>("express-session")(options);
+      await promisify(store.set.bind(store))("a", stored);
+      return { store, ids };
+    }
+
+    test("later requests generate no id, and a session keeps the cookie that it was stored with", async () => {
+      const { store, ids } = await storeWithSession();
+      const sessions = [1, 2, 3].map(() => store.createSession({ ...request, sessionID: "a" }, stored));
+      expect(ids).toHaveLength(1);
+      expect(JSON.parse(JSON.stringify(sessions))).toEqual([stored, stored, stored]);
+    });
+
+    test("load works without a request, also before the first one", async () => {
+      const { store } = await storeWithSession();
+      const loadSession = promisify(store.load.bind(store)<Loaded>);
+      expect(await loadSession("a")).toMatchObject({ user: "Alice" });
+      store.createSession({ ...request, sessionID: "a" }, stored);
+      expect(await loadSession("a")).toMatchObject({ user: "Alice", save: expect.any(Function) });
+    });
+  });
+
+  test("load works in a store that no middleware has", async () => {
+    const store = new SessionStore(kv, { prefix: "alone:" });
+    await promisify(store.set.bind(store))("a", { cookie: {}, user: "Alice" } as SessionData);
+    expect(await promisify(store.load.bind(store))("a")).toMatchObject({ user: "Alice" });
+  });
+
   test("it works with @fastify/session", async () => {
     const app = fastify();
     await app.register(load<FastifyPluginCallback>("@fastify/cookie"));

@@ -30,11 +30,18 @@ interface SessionRequest {
   session: SessionData;
 }
 
+/** Those of express-session. */
+interface SessionClasses {
+  readonly constructor: new (request: object, data: SessionData) => SessionData;
+  readonly cookiePrototype: object;
+}
+
 type Callback<Result = void> = (error: unknown, result?: Result) => void;
 
 const DAY_MS = 24 * 3_600_000;
 /** A cookie's expiry has whole seconds. A smaller difference is the latency of a request. */
 const EXTENSION_MS_MIN = 1_000;
+const COOKIE_DEFAULTS = { path: "/", httpOnly: true };
 const NOOP = (): void => {};
 
 export class SessionStore extends EventEmitter {
@@ -43,6 +50,7 @@ export class SessionStore extends EventEmitter {
   readonly #kv: KvClient;
   readonly #prefix: string;
   readonly #ttlMs: number;
+  #classes: SessionClasses | undefined;
 
   /** @param options `prefix`: default `session:`. @throws KvError BAD_REQUEST */
   constructor(kv: KvClient, options: SessionStoreOptions = {}) {
@@ -110,27 +118,42 @@ export class SessionStore extends EventEmitter {
 
   /** Reads a session without a request, for example for a WebSocket. */
   load<Session extends SessionData>(id: string, callback: Callback<Session>): void {
-    this.get(id, (error, data) => {
-      if (error || !data) callback(error);
-      else callback(null, this.createSession<Session>({ sessionID: id, sessionStore: this, headers: {} }, data));
+    this.get<Session>(id, (error, data) => {
+      if (error || !data) return callback(error);
+      let session = data;
+      try {
+        session = this.createSession<Session>({ sessionID: id, sessionStore: this, headers: {} }, data);
+      } catch {
+        // The classes are not known yet, and `generate` needs a real request. The data has to do.
+      }
+      callback(null, session);
     });
   }
 
   /** Attaches a stored session to a request. */
   createSession<Session extends SessionData>(request: object, data: SessionData): Session {
-    // Generate a session to get its classes. Use a copy, so that the request keeps its id.
+    const { cookiePrototype, constructor } = (this.#classes ??= this.#findClasses(request));
+    const cookie = Object.create(cookiePrototype) as SessionData["cookie"];
+    const { expires, originalMaxAge } = data.cookie;
+    Object.assign(cookie, COOKIE_DEFAULTS, data.cookie, { expires: expires ? new Date(expires) : null });
+    cookie.originalMaxAge = originalMaxAge; // setting `expires` has changed it
+    const session = new constructor(request, { ...data, cookie });
+    (request as SessionRequest).session = session;
+    return session as Session;
+  }
+
+  /**
+   * Generates a session on a copy of the request, which keeps its id.
+   * @throws what the application's options `genid` and `cookie` throw
+   */
+  #findClasses(request: object): SessionClasses {
     const copy = Object.create(request) as SessionRequest;
     this.generate(copy);
     const { cookie, constructor } = copy.session;
-    const { expires, originalMaxAge } = data.cookie;
-    Object.assign(cookie, data.cookie, { expires: expires && new Date(expires) });
-    cookie.originalMaxAge = originalMaxAge; // setting `expires` has changed it
-    const session = new (constructor as new (request: object, data: SessionData) => Session)(request, {
-      ...data,
-      cookie,
-    });
-    (request as SessionRequest).session = session;
-    return session;
+    return {
+      constructor: constructor as SessionClasses["constructor"],
+      cookiePrototype: Object.getPrototypeOf(cookie) as object,
+    };
   }
 
   async #ids(): Promise<string[]> {
