@@ -20,7 +20,7 @@ export function parseCheckpoint(text: string): Checkpoint {
 }
 
 /** False for a user's key that only has the name. */
-export function isCheckpoint({ key, value }: { readonly key: string; readonly value: WireValue }): boolean {
+export function isCheckpoint({ key, value }: { readonly key: string; readonly value: WireValue | null }): boolean {
   if (key !== FOLLOW_KEY || typeof value !== "string") return false;
   const { cursor } = parseCheckpoint(value);
   return cursor === undefined || parseCursor(cursor) !== undefined;

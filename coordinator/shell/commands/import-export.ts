@@ -8,6 +8,7 @@
 // An export is not a snapshot: each value is as of the time when it was read. A key that exists
 // throughout appears exactly once. An import is idempotent, so an interrupted one can be rerun.
 
+import { isCheckpoint } from "../../backup/checkpoint.ts";
 import { type CommandSpec, type ShellContext, PREFIX } from "../command.ts";
 import { pagesOf } from "./data.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
@@ -134,6 +135,8 @@ async function readAll(
   const read = (): AsyncIterable<readonly PlacedEntry[]> =>
     groupsOf(readEntries(context.files.chunks(file), { file: name, grant, valueBytesMax, ignored }));
   const store = async ({ entry }: PlacedEntry): Promise<boolean> => {
+    // It would turn this cluster into a copy, which a follower may overwrite.
+    if (isCheckpoint(entry)) return false;
     const isStored = await storeEntry(context, entry, ifAbsent);
     if (isStored) context.countStored();
     return isStored;

@@ -6,6 +6,7 @@ import path from "node:path";
 import { Readable } from "node:stream";
 import { gzipSync } from "node:zlib";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { FOLLOW_KEY } from "../../../../coordinator/backup/checkpoint.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import type { WireValue } from "../../../../shared/model/record.ts";
 import { runLines, runWords } from "../run-shell.ts";
@@ -30,6 +31,16 @@ function clusterOf(entries: Readonly<Record<string, WireValue>>): FakeCluster {
 const run = (cluster: FakeCluster, ...words: string[]): ReturnType<typeof runWords> => runWords(words, { cluster });
 
 describe("export and import", () => {
+  test.each([
+    ["a follower's checkpoint is not imported, so a promoted cluster stays one", "1.22-b9702db6 follower", undefined],
+    ["a user's key with the name of the checkpoint is imported", "mine", "mine"],
+  ])("%s", async (_what, value, imported) => {
+    await run(clusterOf({ apple: "1", [FOLLOW_KEY]: value }), "export", file);
+    const target = clusterOf({});
+    await run(target, "import", file);
+    expect([target.values.get("apple"), target.values.get(FOLLOW_KEY)]).toEqual(["1", imported]);
+  });
+
   test("exported values come back unchanged: any text, bytes, the empty value", async () => {
     const odd = { "a b": 'say "x"\n\u2028\u2029\r', "ключ 🔑": "", bytes: { base64: "AP8=" }, "user:1": "Alice" };
     const many = Object.fromEntries(Array.from({ length: 300 }, (_, index) => [`key ${index}`, `value ${index}`]));
