@@ -3,8 +3,9 @@
 // An export is atomic: it is written to a temporary file, and renamed when it is complete. Pipes,
 // devices and standard output are written directly.
 
+import { randomUUID } from "node:crypto";
 import { createReadStream, createWriteStream, type Stats } from "node:fs";
-import { chmod, chown, readdir, realpath, rm, stat } from "node:fs/promises";
+import { chmod, chown, readdir, readlink, realpath, rm, stat } from "node:fs/promises";
 import { homedir } from "node:os";
 import path from "node:path";
 import type { Readable, Writable } from "node:stream";
@@ -51,8 +52,8 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
       const found = await stat(file).catch(() => undefined); // opening it reports the error
       if (found?.isFile() && !replace) throw new UsageError(`${file} exists`, { hint: "use --force to replace it" });
       if (found !== undefined && !found.isFile()) return await writeTo(file, createWriteStream(file), texts);
-      const target = found === undefined ? file : await realpath(file); // keep a symbolic link
-      const temporary = `${target}.${process.pid}.part`;
+      const target = await behindLinks(file);
+      const temporary = `${target}.${randomUUID().slice(0, 8)}.part`; // containers share their pids
       try {
         // An export has all values, so a new file is private.
         await writeTo(file, createWriteStream(temporary, { flags: "wx", mode: 0o600, flush: true }), texts);
@@ -80,6 +81,20 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
       return typed !== "-" && found?.isFile() === true;
     },
   };
+}
+
+/** The file that a name stands for, even if it does not exist yet. A rename would replace a link. */
+async function behindLinks(file: string): Promise<string> {
+  // Only `stat` heeds the kernel's refusal to follow the link of another user, as in /tmp.
+  const problem = await stat(file).then(
+    () => undefined,
+    ({ code }: NodeJS.ErrnoException) => code,
+  );
+  if (problem === undefined) return await realpath(file);
+  const link = problem === "ENOENT" ? await readlink(file).catch(() => undefined) : undefined;
+  if (link === undefined) return file;
+  // Not `path.join`, which would resolve `..` before the links in front of it.
+  return await behindLinks(path.isAbsolute(link) ? link : `${path.dirname(file)}${path.sep}${link}`);
 }
 
 /** As far as this user and the file system allow it. */
