@@ -97,6 +97,16 @@ describe("holdfast/bullmq", () => {
     expect(() => addJob(kv.atomic(), onRedis, "job", {})).toThrow("a queue that uses bullmqBackend");
   });
 
+  test("a queue that was still connecting reports a job that was stored out of its reach", async () => {
+    const queue = new (withBackend(bullmqBackend(async () => kv.prefix("late:"))).Queue)("late", OPTIONS);
+    const errors: string[] = [];
+    queue.on("error", ({ message }) => errors.push(message));
+    addJob(kv.prefix("late:").atomic(), queue, "reachable", {});
+    const id = addJob(kv.atomic(), queue, "lost", {});
+    await start(queue);
+    await expect.poll(() => errors).toEqual([expect.stringMatching(`${id} .* another prefix`)]);
+  });
+
   test("a parent starts when its children are finished, and gets their results", async () => {
     const flows = await start(new bull.FlowProducer(OPTIONS));
     const events = await start(new bull.QueueEvents("reports", OPTIONS));

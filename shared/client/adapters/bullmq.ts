@@ -25,10 +25,12 @@ import { checkAdapter } from "./common.ts";
 const registries = new WeakMap<object, QueueRegistry>();
 /** Marks our backends, also for another copy of this module, such as the CommonJS one. */
 const CLIENT = Symbol.for("holdfast.bullmq.client");
+const CONNECT = Symbol.for("holdfast.bullmq.connect");
 
 interface Marked {
   /** The backend's client, once that is known */
   readonly [CLIENT]?: () => KvClient | undefined;
+  readonly [CONNECT]?: () => Promise<KvClient>;
 }
 
 /**
@@ -46,7 +48,10 @@ export function bullmqBackend(
     const registry =
       registries.get(client) ?? new QueueRegistry(typeof client === "function" ? client : Promise.resolve(client));
     registries.set(client, registry);
-    const mark: Marked = { [CLIENT]: () => (typeof client === "function" ? registry.connection.client : client) };
+    const mark: Marked = {
+      [CLIENT]: () => (typeof client === "function" ? registry.connection.client : client),
+      [CONNECT]: () => registry.connection.connectOnce(),
+    };
     return Object.assign(new BullmqBackend(registry, name, options, needs), mark);
   };
 }
@@ -84,7 +89,9 @@ export function addJob(
     );
   const id = randomUUID();
   const client = clientOf(queue);
-  checkSameKeys(Atomic.clientOf(changes) ?? Transaction.clientOf(changes), client);
+  const committing = Atomic.clientOf(changes) ?? Transaction.clientOf(changes);
+  const mismatch = mismatchOf(committing, client);
+  if (mismatch) throw badRequest(`${mismatch}; nothing was sent`);
   const timestamp = processNowMs() + advancedMsOf(client);
   const job = { name, data: toLenientJson(name, data ?? {}), opts, timestamp };
   const { sizeLimit } = opts as { readonly sizeLimit?: number };
@@ -92,6 +99,7 @@ export function addJob(
   if (sizeLimit && utf8Bytes(job.data) > sizeLimit)
     throw new KvError("TOO_LARGE", `The size of job ${name} exceeds the limit ${sizeLimit} bytes`);
   for (const [key, value, ttlMs] of newJobKeys(queue.qualifiedName, id, job)) changes.putJson(key, value, { ttlMs });
+  if (!client) void reportMismatchLater(committing, queue, id);
   return id;
 }
 
@@ -108,13 +116,23 @@ function clientOf(queue: JobQueue): KvClient | undefined {
   return (backend ?? (queue as Marked))[CLIENT]?.();
 }
 
-/** @throws KvError BAD_REQUEST if the job would be stored where no worker of its queue looks */
-function checkSameKeys(committing: object | undefined, ofQueue: KvClient | undefined): void {
+/** Why the job would be stored where no worker of its queue looks, if so. */
+function mismatchOf(committing: object | undefined, ofQueue: KvClient | undefined): string | undefined {
   const [one, other] = [committing, ofQueue].map((client) => client && CLIENT_INTERNALS.get(client));
-  if (!one || !other) return;
-  const advice = "begin the transaction on the client that bullmqBackend got; nothing was sent";
+  if (!one || !other) return undefined;
+  const advice = "begin the transaction on the client that bullmqBackend got";
   const [cluster, otherCluster] = [one.finder.cluster, other.finder.cluster];
-  if (cluster && otherCluster && cluster !== otherCluster)
-    throw badRequest(`the queue is in another cluster: ${advice}`);
-  if (one.prefix !== other.prefix) throw badRequest(`the queue's client has another prefix: ${advice}`);
+  if (cluster && otherCluster && cluster !== otherCluster) return `the queue is in another cluster: ${advice}`;
+  return one.prefix === other.prefix ? undefined : `the queue's client has another prefix: ${advice}`;
+}
+
+/**
+ * For a backend that is still connecting. The commit does not wait for that, so all that is left is
+ * an `error` event of the queue. If the attempt fails, the queue reports that instead.
+ */
+async function reportMismatchLater(committing: object | undefined, queue: JobQueue, id: string): Promise<void> {
+  const source = queue as { readonly backend?: Marked; emit?(event: "error", error: Error): unknown };
+  const client = await source.backend?.[CONNECT]?.().catch(() => undefined);
+  const mismatch = mismatchOf(committing, client);
+  if (mismatch) source.emit?.("error", new Error(`no worker will get the job ${id} of addJob, because ${mismatch}`));
 }
