@@ -76,6 +76,13 @@ export class KeyState {
     return this.#write(operation.slot, { key, value, operation: id }, until, change.answer);
   }
 
+  /** E7: if the last request has set a time in the past, its result is a tombstone. */
+  finish(): void {
+    if (!this.#changed || !isExpired({ expiresAt: this.expiresAt }, this.#time)) return;
+    this.#changed = { key: this.#key, value: null, operation: this.#changed.operation };
+    this.expiresAt = 0;
+  }
+
   #write(slot: number, content: WriteContent, expiresAt: number, answer?: object): Applied {
     if (this.#epoch.fullDisks.refuses(slot, content)) return { outcome: failed(tooLittleSpace()), writes: false };
     this.#changed = content;

@@ -326,6 +326,7 @@ class Turn implements ReplicationListener, Timing {
   #apply(found: Omit<ReadResult, "status">): KeyState {
     const state = new KeyState(this.#epoch, this.#first.key, found);
     for (const request of this.#requests) if (!request.answered) request.applied = state.apply(request.operation);
+    state.finish();
     return state;
   }
 

@@ -6,7 +6,14 @@ import { KvError } from "../../../shared/errors.ts";
 import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import { format } from "../../../shared/model/record.ts";
 import { textOf } from "../../../shared/model/value.ts";
-import { applyUpdate, type Content, type Current, expiryOf, type UpdateContext } from "../sequencer/apply-update.ts";
+import {
+  applyUpdate,
+  type Content,
+  type Current,
+  expiryOf,
+  isExpired,
+  type UpdateContext,
+} from "../sequencer/apply-update.ts";
 
 /**
  * @param before The value of each key that is checked or incremented
@@ -25,8 +32,10 @@ export function changesOf(
   const after = new Map<string, Content>();
   for (const change of changes) {
     const { key } = change;
-    if (change.op === "put") after.set(key, { value: change.value, expiresAt: expiryOf(change, now.time) });
-    else if (change.op === "delete") after.set(key, ABSENT);
+    if (change.op === "put") {
+      const content = { value: change.value, expiresAt: expiryOf(change, now.time) };
+      after.set(key, isExpired(content, now.time) ? ABSENT : content); // E7
+    } else if (change.op === "delete") after.set(key, ABSENT);
     else {
       const current = { ...(before.get(key) ?? ABSENT), ...after.get(key) };
       const counted = applyUpdate(current, { id: 0, ...change }, now);

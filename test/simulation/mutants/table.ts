@@ -110,7 +110,9 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["E3", "<<this.isChanged = true>>; // E3", "undefined"],
     ["E4", "isExpired(this, this.#time)", "this.#changed && isExpired(this, this.#time)"],
     ["E4-batch", "isExpired(this, this.#time)", "!this.#changed && isExpired(this, this.#time)"],
+    ["E7", "isExpired({ expiresAt: this.expiresAt }, this.#time)", "false"],
   ],
+  "coordinator/core/transactions/changes.ts": [["E7-atomic", "isExpired(content, now.time)", "false"]],
   "coordinator/core/sequencer/replica-io.ts": [
     ["C5", "!doubtful", "true"],
     ["C7-refusal", "slot.members.length : <<slot.quorum>>", 'type === "write" ? 1 : slot.quorum'],

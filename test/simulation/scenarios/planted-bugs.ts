@@ -69,6 +69,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("E4-batch", "interrupted", "an update finds a value that an earlier one of its batch has let expire"),
   bug("E5", "expiring", "a node hides expired values by its own clock", 0.01),
   bug("E6", "sweeping", "an expired key is deleted although it was written again"),
+  bug("E7", "expiring", "watchers get a value that was written with a time in the past"),
+  bug("E7-atomic", "expiring", "watchers get a value that a transaction wrote with a time in the past"),
   bug("E6-in-flight", "sweeping", "an expired key is deleted although it was being written again"),
   bug("M2", "any", "operations continue while a slot is being sealed"),
   bug("M3", "lagging", "a slot moves without being reconciled"),

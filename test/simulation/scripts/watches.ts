@@ -1,9 +1,22 @@
-// Scripted scenarios for watches (W).
+// Scripted scenarios for watches (W), and for what they see of expiry (E7).
 import { JOURNAL_PREFIX } from "../../../shared/model/journal.ts";
 import type { WatchesAnswer } from "../../../shared/protocol/client-messages.ts";
 import { Watchers } from "../workloads/watchers.ts";
+import type { Message } from "../world/network.ts";
 import { Process } from "../world/process.ts";
-import { A, B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND, step, writes } from "./script.ts";
+import {
+  A,
+  B,
+  C,
+  expirySweep,
+  FIRST,
+  KEY,
+  type ScriptedCluster,
+  type Scripts,
+  SECOND,
+  step,
+  writes,
+} from "./script.ts";
 
 function watch({ world }: ScriptedCluster): Watchers {
   const watchers = new Watchers(world, [""]);
@@ -11,7 +24,7 @@ function watch({ world }: ScriptedCluster): Watchers {
   return watchers;
 }
 
-function judge(watchers: Watchers, value: string): string {
+function judge(watchers: Watchers, value: string | null): string {
   return (watchers.violation ?? watchers.wrongAbout(KEY, value)) === undefined ? "up to date" : "stale";
 }
 
@@ -36,7 +49,39 @@ function moveBeforeRecovery(cluster: ScriptedCluster, beforeMove: () => void, at
   cluster.world.runFor(5_000);
 }
 
+/** What a watcher has after the requests, each on a key with a value, while no sweep helps. */
+function watchedAfter(cluster: ScriptedCluster, requests: readonly Message[]): string[] {
+  cluster.drop(expirySweep);
+  const watchers = watch(cluster);
+  return requests.map((request) => {
+    cluster.put("old");
+    cluster.send(request)();
+    cluster.world.runFor(200);
+    return judge(watchers, null);
+  });
+}
+
 export const WATCH_SCRIPTS: Scripts = {
+  E7: {
+    run: (cluster) =>
+      watchedAfter(cluster, [
+        { op: "expire", key: KEY, expiresAt: 1 },
+        { op: "put", key: KEY, value: "new", expiresAt: 1 },
+        { op: "put", key: KEY, value: "new", expiresAt: 1, ifPresent: true },
+      ]),
+    withRule: ["up to date", "up to date", "up to date"],
+    withoutRule: ["stale", "stale", "stale"],
+  },
+
+  "E7-atomic": {
+    run: (cluster) =>
+      watchedAfter(cluster, [
+        { op: "atomic", checks: [], changes: [{ op: "put", key: KEY, value: "new", expiresAt: 1 }] },
+      ]),
+    withRule: ["up to date"],
+    withoutRule: ["stale"],
+  },
+
   // The watcher gets a cursor while a write is in flight. The write lands after its leader's death.
   W2: {
     run(cluster) {
