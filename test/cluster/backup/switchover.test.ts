@@ -61,9 +61,11 @@ test("a switchover over a slow link ends with every key in the second cluster, a
   await source.put("bytes", new Uint8Array([0, 255]), { ttlMs: 3_600_000 });
   for (const key of ["holdfast:switchover", "holdfast:switchover:1", "holdfast:applications:2999"])
     await source.put(key, "", { ttlMs: 3_600_000 });
+  await source.stream("chat").add("before");
   using link = await slowLink(first.addresses.join(), 250);
   const follow = start("follow", link.address);
   await expect.poll(() => target.get(FOLLOW_KEY)).not.toBeNull();
+  await source.stream("chat").add("meanwhile");
   await source.delete("page:0");
   await source.put("page:1", "changed");
   const switchover = start("switchover", link.address, "--json");
