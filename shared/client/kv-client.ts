@@ -61,6 +61,7 @@ import {
 } from "./results.ts";
 import { scanAll } from "./scan.ts";
 import { checkStreamName } from "./streams/format.ts";
+import { Pacer } from "./streams/pacer.ts";
 import type { StreamStore } from "./streams/store.ts";
 import { commitWithMessages, Stream, type StreamHost } from "./streams/stream.ts";
 import { Streams } from "./streams/streams.ts";
@@ -464,6 +465,7 @@ export class KvClient implements AsyncDisposable {
   #streamStore(): StreamStore {
     return {
       client: this,
+      pacer: new Pacer(),
       timeoutMs: this.#timeoutMs,
       valueBytesMax: () => this.#finder.valueBytesMax,
       reserve: (request) => this.#runner.reserve(request, this.#prefix),

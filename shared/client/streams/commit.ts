@@ -128,7 +128,9 @@ export class StreamCommit {
     try {
       for (;;) {
         const startedAtMs = monotonicMs();
-        const added = await this.#runOnce().catch((error: unknown) => this.#conflicted(error, startedAtMs));
+        const added = await this.#store.pacer
+          .run(this.#streams.length, () => this.#runOnce())
+          .catch((error: unknown) => this.#conflicted(error, startedAtMs));
         if (added) return added;
         this.#cached.clear();
       }
@@ -188,6 +190,7 @@ export class StreamCommit {
    */
   async #interrupted(error: unknown): Promise<undefined> {
     if (!isUnknown(error)) throw error;
+    this.#store.pacer.startAll();
     this.#interruptedAtMs ??= monotonicMs();
     if (monotonicMs() - this.#interruptedAtMs >= this.#options.timeoutMs)
       throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });

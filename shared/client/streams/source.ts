@@ -75,8 +75,10 @@ export class StreamSource {
   }
 
   async #read(after: number, head: number): Promise<readonly Entry[]> {
-    if (head > after + 1)
-      return this.#view(await readChunks(this.#store, this.#stream, { after, upTo: head, pageKeys: SCAN_LIMIT_MAX }));
+    if (head > after + 1) {
+      const range = { after, upTo: head, pageKeys: SCAN_LIMIT_MAX };
+      return this.#view(await this.#store.pacer.run(1, () => readChunks(this.#store, this.#stream, range)));
+    }
     const entry = await this.#store.client.get(messageKey(this.#stream, head), QUORUM);
     return entry ? this.#view([entry]) : [];
   }

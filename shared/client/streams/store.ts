@@ -7,6 +7,7 @@ import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPa
 import type { Place } from "../requests/per-key-ordering.ts";
 import type { Committed, ScanPage } from "../results.ts";
 import { lastIdOf, messagePrefix, sortKey } from "./format.ts";
+import type { Pacer } from "./pacer.ts";
 
 export interface StreamClient {
   get(key: string, options: OperationOptions): Promise<Entry | null>;
@@ -17,6 +18,8 @@ export interface StreamClient {
 
 export interface StreamStore {
   readonly client: StreamClient;
+  /** For commits and for the pages of readers. */
+  readonly pacer: Pacer;
   /** The client's default. */
   readonly timeoutMs: number;
   valueBytesMax(): number;

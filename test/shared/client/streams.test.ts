@@ -9,6 +9,7 @@ import type { StandardSchema } from "../../../shared/client/schema.ts";
 import { messageKey } from "../../../shared/client/streams/format.ts";
 import {
   ATOMIC_KEYS_MAX,
+  SCANS_WAITING_MAX,
   STREAM_MESSAGE_BYTES_MAX,
   STREAM_NAME_BYTES_MAX,
   STREAM_WAITING_ADDS_MAX,
@@ -326,6 +327,15 @@ test("bad arguments and excess are refused before anything is sent", async () =>
   controller.abort();
   await Promise.all([adds, excess]);
   expect(await existing(stream)).toEqual(range(ATOMIC_KEYS_MAX - 2));
+});
+
+test("a client adds to and reads more streams at once than scans may wait at the leader", async () => {
+  await using small = await startCluster();
+  const client = await small.connect(PATIENT);
+  const streams = range(2.5 * SCANS_WAITING_MAX).map((number) => client.stream(`inbox ${number}`));
+  const addTwo = (stream: Stream): Promise<unknown> => client.atomic().add(stream, 1).add(stream, 2).commit();
+  await Promise.all(streams.map(addTwo));
+  expect(await Promise.all(streams.map((stream) => existing(stream)))).toEqual(streams.map(() => [1, 2]));
 });
 
 test("during an outage, a long queue of adds fails within a few timeouts, and not as unknown", async () => {

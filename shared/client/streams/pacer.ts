@@ -1,0 +1,37 @@
+// Limits how many streams a client works on at a time. Work on a stream often needs a scan, and the
+// leader refuses scans when too many wait.
+import { SetQueue } from "../../set-queue.ts";
+import { isTransient } from "../requests/retry-transient.ts";
+
+const STREAMS_MAX = 256;
+
+export class Pacer {
+  readonly #waiting = new SetQueue<() => void>();
+  #streams = 0;
+
+  /** Runs work on so many streams when it is its turn. It must not wait for other paced work. */
+  async run<Result>(streams: number, work: () => Promise<Result>): Promise<Result> {
+    if (this.#streams < STREAMS_MAX) this.#streams += streams;
+    else
+      await new Promise<void>((resolve) =>
+        this.#waiting.add(() => {
+          this.#streams += streams;
+          resolve();
+        }),
+      );
+    try {
+      return await work();
+    } catch (error) {
+      if (isTransient(error)) this.startAll();
+      throw error;
+    } finally {
+      this.#streams -= streams;
+      while (this.#streams < STREAMS_MAX && this.#waiting.size > 0) this.#waiting.shift()?.();
+    }
+  }
+
+  /** For an outage. Otherwise each turn would wait for a whole timeout. */
+  startAll(): void {
+    while (this.#waiting.size > 0) this.#waiting.shift()?.();
+  }
+}
