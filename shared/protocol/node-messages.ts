@@ -59,7 +59,7 @@ export interface NodeFields {
    */
   readonly raw?: boolean;
   readonly reads: readonly ReadOp[];
-  /** Whether the answer should have `sizes`, a list of SlotSizeRow. */
+  /** Whether the answer should have `sizes`: a list of SlotSizeRow, or those of listed values. */
   readonly sizes?: boolean;
   /** Folders that are not measured. */
   readonly skipped: readonly string[];
@@ -180,7 +180,7 @@ export const SLOT_OPS = {
   purge: ["slots", "stamp", "upTo"],
   digest: ["slots", "stamps", "parts", "after"],
   /** Lists keys, slot by slot. */
-  list: ["slots", "stamps", "after", "limit", "prefix", "values", "expiredBy", "since", "range"],
+  list: ["slots", "stamps", "after", "limit", "prefix", "values", "sizes", "expiredBy", "since", "range"],
   /** The node's role in each of its slots. */
   roles: [],
 } as const satisfies FieldLists;
@@ -338,6 +338,8 @@ export type CountedRow = readonly [count: number, lane0: number, lane1: number, 
 export interface ListResult {
   readonly status: "ok";
   readonly entries: readonly ListedRow[];
+  /** Only with `sizes`, and not from older releases: the bytes of each entry's value. */
+  readonly sizes?: readonly number[];
   /** If there is more: the next page begins after this key. */
   readonly next?: Cursor;
   /** Only with `expiredBy`: none of the values in these slots ever expires. */

@@ -18,7 +18,7 @@ import type {
   WriteOp,
 } from "../../shared/protocol/node-messages.ts";
 import { JOURNAL_PREFIX, journalNames } from "../../shared/model/journal.ts";
-import { compare, equal, nextKey, ZERO } from "../../shared/model/record.ts";
+import { compare, equal, nextKey, valueBytes, ZERO } from "../../shared/model/record.ts";
 import type { CountedPart, Engine, ListedEntry, ScanRange } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
 import { notOwner, recordBytes } from "./registers.ts";
@@ -101,7 +101,8 @@ function addKey(engine: Engine, slot: number, key: string, page: ListingPage): b
   const record = engine.read(slot, key);
   if (!record) return true;
   const { version, value, expiresAt } = record;
-  return page.add(slot, { key, version, tombstone: value === null, expiresAt, record });
+  const size = value === null ? 0 : valueBytes(value);
+  return page.add(slot, { key, version, tombstone: value === null, expiresAt, valueBytes: size, record });
 }
 
 /** Adds the entries of a slot. Returns false when the page is full. */
@@ -162,6 +163,7 @@ function listRange(
 class ListingPage {
   readonly #op: DataOpOf<"list">;
   readonly #entries: ListedRow[] = [];
+  readonly #sizes: number[] = [];
   #bytes = 0;
   #visited = 0;
   /** The last entry visited. */
@@ -190,6 +192,7 @@ class ListingPage {
     this.#bytes += bytes;
     const row = [slot, key, version, tombstone ? 1 : 0, entry.expiresAt] as const;
     this.#entries.push(record ? [...row, record.origin, record.value, record.operation] : row);
+    if (this.#op.sizes === true) this.#sizes.push(entry.valueBytes);
     return true;
   }
 
@@ -198,7 +201,8 @@ class ListingPage {
   }
 
   result(): ListResult {
-    return { status: "ok", entries: this.#entries, ...(this.#next && { next: this.#next }) };
+    const sizes = this.#op.sizes === true && { sizes: this.#sizes };
+    return { status: "ok", entries: this.#entries, ...sizes, ...(this.#next && { next: this.#next }) };
   }
 }
 

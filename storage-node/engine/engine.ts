@@ -194,6 +194,8 @@ export interface ListedEntry {
   readonly version: Version;
   readonly tombstone: boolean;
   readonly expiresAt: number;
+  /** 0 for a tombstone. */
+  readonly valueBytes: number;
   /** Decoded on each access, so read it once and only if you need it. */
   readonly record: StoredRecord;
 }
@@ -221,10 +223,7 @@ export interface ScannedPage {
 export type WalkRange = Omit<KeyRange, "reverse">;
 
 /** A register without its value. */
-export interface RegisterHead extends Pick<ListedEntry, "version" | "tombstone" | "expiresAt"> {
-  /** 0 for a tombstone. */
-  readonly valueBytes: number;
-}
+export type RegisterHead = Omit<ListedEntry, "key" | "record">;
 
 /** Must neither use the engine nor keep `head`. Returns whether the walk continues. */
 export type Visit = (key: string, head: RegisterHead) => boolean;

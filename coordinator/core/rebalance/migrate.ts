@@ -20,6 +20,7 @@ import type { Epoch } from "../epoch.ts";
 import { checkKeptMembers, type CopyObserver, precopy, refreshChangedDigests } from "./precopy.ts";
 import { PendingDigests } from "./digests.ts";
 import { reconcile } from "./reconcile.ts";
+import { RewriteBudget } from "./rewrite-budget.ts";
 import { checkHoldTime, holdSlots, quiesce, seal } from "./seal.ts";
 import {
   Abort,
@@ -106,7 +107,7 @@ function* sealAndReconcile(part: Migration): Coroutine<number> {
   // everything.
   const copied = sendStep(part, "copied", added);
   const sealed = yield* seal(part, digests);
-  yield* reconcile(part, sealed, digests);
+  yield* reconcile(part, sealed, digests, new RewriteBudget(part.epoch, heldSince));
   yield* checkTaken(part, added, copied);
   checkHoldTime(part, heldSince);
   return heldSince;

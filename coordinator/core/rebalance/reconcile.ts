@@ -15,8 +15,10 @@ import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { equal, isZero, type NodeId, originOf, type Version, ZERO } from "../../../shared/model/record.ts";
 import { type Compared, type ComparedKey, Listing, newestOf } from "../replicas/listing.ts";
 import { type Differences, findDifferences } from "../replicas/range-digests.ts";
+import { newestBytes, valueGroups } from "../replicas/value-groups.ts";
 import { buildWrite } from "../sequencer/replicate.ts";
 import { digestsAgree, keyCountOf, PendingDigests, type SlotDigest } from "./digests.ts";
+import type { RewriteBudget } from "./rewrite-budget.ts";
 import type { SealedMembers } from "./seal.ts";
 import {
   Abort,
@@ -34,13 +36,18 @@ import {
  * @param asked Digests of all old and new members.
  * @throws Abort
  */
-export function* reconcile(migration: Migration, sealed: SealedMembers, asked: PendingDigests): Coroutine<void> {
+export function* reconcile(
+  migration: Migration,
+  sealed: SealedMembers,
+  asked: PendingDigests,
+  budget: RewriteBudget,
+): Coroutine<void> {
   const sealedOf = ({ slot }: SlotChange): readonly NodeId[] => sealed.get(slot) ?? [];
   const digests = yield* asked.results(participants(migration, sealedOf));
   const heldIn = ({ slot }: SlotChange): readonly SlotDigest[] => digests.get(slot) ?? [];
   const different = migration.changes.filter((change) => !digestsAgree(heldIn(change)));
   const work = different.map((change) =>
-    run(reconcileSlot(migration, change, { sealed: sealedOf(change), keyCount: keyCountOf(heldIn(change)) })),
+    run(reconcileSlot(migration, change, { sealed: sealedOf(change), keyCount: keyCountOf(heldIn(change)) }, budget)),
   );
   const failures = (yield* wait(all(work))).filter((text) => text !== undefined);
   if (failures[0] !== undefined) throw new Abort(failures[0]);
@@ -62,6 +69,7 @@ function* reconcileSlot(
   migration: Migration,
   change: SlotChange,
   { sealed, keyCount }: { readonly sealed: readonly NodeId[]; readonly keyCount: number },
+  budget: RewriteBudget,
 ): Coroutine<string | undefined> {
   const { epoch, stamp } = migration;
   const members = [...sealed, ...change.added];
@@ -72,7 +80,7 @@ function* reconcileSlot(
     const { refusal } = found;
     if (refusal)
       throw new Abort(`node ${refusal.member} could not list slot ${change.slot}: ${refusal.answer.message}`);
-    yield* reconcileKeys(migration, change, sealed.length, found);
+    yield* reconcileKeys(migration, change, sealed.length, found, budget);
     return undefined;
   } catch (error) {
     if (error instanceof Abort) return error.message;
@@ -86,14 +94,33 @@ function* reconcileKeys(
   change: SlotChange,
   sealed: number,
   { keys, agreed }: Differences<Compared>,
+  budget: RewriteBudget,
 ): Coroutine<void> {
   const isExtra = (key: ComparedKey): boolean => key.rows.slice(0, sealed).every((row) => row === undefined);
   const different = keys.filter((key) => !isExtra(key));
-  const written = yield* wait(all(different.map((key) => run(rewrite(migration, change, key)))));
-  if (written.some(isZero)) throw new Abort(`a key of slot ${change.slot} could not be copied to enough new members`);
+  const written = yield* rewriteAll(migration, change, different, budget);
   yield* removeExtra(migration, change, keys.filter(isExtra)); // M3
   const added = different.map(({ key }, index) => entryDigest(key, written[index] as Version));
   yield* verifyAddedMembers(migration, change, added.reduce(toggle, agreed));
+}
+
+/** Returns the new versions. @throws Abort */
+function* rewriteAll(
+  migration: Migration,
+  change: SlotChange,
+  different: readonly ComparedKey[],
+  budget: RewriteBudget,
+): Coroutine<readonly Version[]> {
+  const groups = [...valueGroups(different, (key) => newestBytes(key) ?? 0)];
+  for (const { bytes } of groups) budget.need(bytes);
+  const written: Version[][] = [];
+  for (const { keys, bytes } of groups) {
+    const versions = yield* budget.spend(bytes, () => all(keys.map((key) => run(rewrite(migration, change, key)))));
+    if (versions.some(isZero))
+      throw new Abort(`a key of slot ${change.slot} could not be copied to enough new members`);
+    written.push(versions);
+  }
+  return written.flat();
 }
 
 /**

@@ -12,13 +12,13 @@ import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD } from "../../../shared/limits.ts";
 import type { DataOp, OpResult, ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { compare, equal, type NodeId, type Version } from "../../../shared/model/record.ts";
 import { askAll, type NodeRequest } from "../rebalance/steps.ts";
-import type { Throttle } from "../sequencer/throttle.ts";
 import { repairRead } from "../sequencer/repair-read.ts";
 import { ownRead } from "../sequencer/operation.ts";
 import { buildWrite } from "../sequencer/replicate.ts";
 import { keyCountOf } from "../rebalance/digests.ts";
 import { type ComparedKey, differs, Listing, newestOf } from "../replicas/listing.ts";
 import { findDifferences, hasParts } from "../replicas/range-digests.ts";
+import { newestBytes, valueGroups } from "../replicas/value-groups.ts";
 import type { Epoch } from "../epoch.ts";
 import { type ComparedSlot, isCurrent } from "./compare.ts";
 
@@ -28,11 +28,6 @@ const ANSWERS_TIMEOUT_MS = 2_000;
 /** Keys repaired in parallel. */
 const KEYS_AT_ONCE = 1_024;
 const KEYS_AT_ONCE_UNDER_LOAD = 256;
-/**
- * Bytes of values in flight, estimated from the average size of a value in each slot. On a slow
- * network, more would all be late, and late again the next time.
- */
-const BYTES_AT_ONCE = 2 * 1024 * 1024;
 /** Few, so that large values on a slow network arrive in time instead of all being late. */
 const FIXES_AT_ONCE = 4;
 
@@ -53,9 +48,9 @@ export function* repairSlots(epoch: Epoch, slots: readonly ComparedSlot[]): Coro
   const differing = new Set(differences.map(({ compared }) => compared));
   let keys = 0;
   const equalSlots = slots.filter((compared) => !differing.has(compared) && !unrepaired.has(compared));
-  for (let start = 0; start < differences.length && epoch.active();) {
-    const group = differences.slice(start, start + keysAtOnce(throttle, slots));
-    start += group.length;
+  const keysAtOnce = (): number => (throttle.clientsActive ? KEYS_AT_ONCE_UNDER_LOAD : KEYS_AT_ONCE);
+  for (const { keys: group } of valueGroups(differences, bytesOf, keysAtOnce)) {
+    if (!epoch.active()) break;
     const done = yield* throttle.run(() => repairKeys(epoch, group));
     keys += done.size;
     for (const difference of group) if (!done.has(difference)) unrepaired.add(difference.compared);
@@ -71,7 +66,7 @@ function* listAll(
 ): Coroutine<readonly Difference[]> {
   const { throttle } = epoch;
   const since = slots[0]?.firstMissedVersion;
-  const listing = new Listing(slots, since && { since });
+  const listing = new Listing(slots, { sizes: true, ...(since && { since }) });
   do {
     const limit = throttle.clientsActive ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
     yield* throttle.run(() => listing.nextPage(epoch.peers, limit, LIST_TIMEOUT_MS));
@@ -93,13 +88,10 @@ function* differencesIn(
   return [];
 }
 
-function keysAtOnce({ clientsActive }: Throttle, slots: readonly ComparedSlot[]): number {
-  const averages = slots.flatMap(({ digests }) =>
-    [...digests.values()].map(({ keys, bytes }) => bytes / Math.max(1, keys)),
-  );
-  const heaviest = Math.max(1, ...averages);
-  const most = clientsActive ? KEYS_AT_ONCE_UNDER_LOAD : KEYS_AT_ONCE;
-  return Math.max(1, Math.min(most, Math.floor(BYTES_AT_ONCE / heaviest)));
+/** Where nodes of an older release list no size, it is that of the slot's average value. */
+function bytesOf(difference: Difference): number {
+  const held = difference.compared.digests.values();
+  return newestBytes(difference) ?? Math.max(0, ...Array.from(held, ({ keys, bytes }) => bytes / Math.max(1, keys)));
 }
 
 /** A key that differs between the members of its slot. */

@@ -40,6 +40,8 @@ export interface ComparedKey<C extends Compared = Compared> {
   readonly compared: C;
   /** In the order of `members`. Undefined if a member has nothing. */
   readonly rows: (ListedRow | undefined)[];
+  /** The bytes of their values, in the same order, if the filter wants `sizes`. */
+  readonly sizes: (number | undefined)[];
 }
 
 /** After this key, or at the start of the slot if there is no key. */
@@ -58,7 +60,7 @@ interface Rest<C> {
 }
 
 /** Which keys to list. By default all, tombstones included. */
-type Filter = Pick<DataOpOf<"list">, "since" | "expiredBy" | "prefix" | "values" | "range">;
+type Filter = Pick<DataOpOf<"list">, "since" | "expiredBy" | "prefix" | "values" | "sizes" | "range">;
 
 export class Listing<C extends Compared> {
   readonly #filter: Filter;
@@ -133,20 +135,22 @@ export class Listing<C extends Compared> {
       this.refusals.push({ member, slots, answer });
       return [];
     }
-    const { entries, next, lasting = false } = answer as ListResult;
+    const { entries, sizes, next, lasting = false } = answer as ListResult;
     this.#isLasting &&= lasting;
-    for (const row of entries) this.#record(member, row);
+    for (const [index, row] of entries.entries()) this.#record(member, row, sizes?.[index]);
     if (!next) return [];
     const first = slots.findIndex(({ slot }) => slot.slot === next.slot); // those before are done
     return [{ member, slots: slots.slice(first), after: next }];
   }
 
-  #record(member: NodeId, row: ListedRow): void {
+  #record(member: NodeId, row: ListedRow, size: number | undefined): void {
     const [slot, key] = row;
     const compared = this.#slots.get(slot);
     if (!compared) return;
-    const known = this.#keys.get(key) ?? { key, compared, rows: compared.members.map(() => undefined) };
-    known.rows[compared.members.indexOf(member)] = row;
+    const known = this.#keys.get(key) ?? { key, compared, rows: compared.members.map(() => undefined), sizes: [] };
+    const place = compared.members.indexOf(member);
+    known.rows[place] = row;
+    if (size !== undefined) known.sizes[place] = size;
     this.#keys.set(key, known);
   }
 }

@@ -136,7 +136,7 @@ export function* findDifferences<C extends Compared>(
   let agreed = before;
   const keys: ComparedKey<C>[] = [];
   for (const range of ranges) {
-    const listing = new Listing([compared], {}, { slot: slot.slot, key: range.after });
+    const listing = new Listing([compared], { sizes: true }, { slot: slot.slot, key: range.after });
     const end = range.end === undefined ? undefined : { slot: slot.slot, key: range.end };
     do {
       const limit = throttle?.clientsActive === true ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;

@@ -32,6 +32,8 @@ interface Setup {
   readonly collectAfterMs?: number;
   /** Average number of keys in a part of a slot (C13). */
   readonly partKeys?: number;
+  /** The bandwidth of each connection. Default: unlimited. */
+  readonly bytesPerMs?: number;
 }
 
 export interface Script extends Setup {
@@ -68,6 +70,7 @@ export class ScriptedCluster {
     const maintenance = collectAfterMs === undefined ? {} : { collectAfterMs };
     this.world = new World(seed, { disabledRules, readCache, maintenance, alone });
     this.world.disks.canBeCopied = true;
+    this.world.network.bytesPerMs = () => setup.bytesPerMs ?? Infinity;
     this.world.network.intercept = (passing) =>
       [...this.#interferences].find(({ matches }) => matches(passing))?.fate(passing);
     for (const address of [A, B, C]) this.world.addNode(address);

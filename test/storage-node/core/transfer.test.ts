@@ -97,6 +97,20 @@ test("tombstones are listed, because moving a slot needs them", () => {
   ]);
 });
 
+test("a listing has the sizes of its values if they are asked for", () => {
+  const node = NodeBench.adopted();
+  node.ask([{ op: "install", slots: SLOTS, stamp: FIRST, committed: FIRST, first: true }]);
+  const write = { op: "write", slot: SPARSE, stamp: FIRST, version: [1, 5] };
+  const [first, second] = FEW.toSorted();
+  node.ask([
+    { ...write, key: first, value: "grüße" },
+    { ...write, key: second, value: null },
+  ]);
+  expect(node.ask([{ op: "list", slots: SLOTS, stamps: STAMPS, limit: 5, sizes: true }])).toMatchObject([
+    { sizes: [7, 0] },
+  ]);
+});
+
 test("a sorted page has its limit of values, and also the tombstones between them", () => {
   const node = filled();
   const sorted = MANY.filter((key) => key.startsWith("b:"));

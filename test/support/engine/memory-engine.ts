@@ -55,6 +55,7 @@ const LOOKS_MAX = 64;
 interface Held {
   readonly record: StoredRecord;
   readonly counted: Contribution;
+  readonly size: number;
 }
 
 /** The registers of one slot. */
@@ -76,7 +77,8 @@ class MemorySlot {
     if (old) addContribution(this.summary, old.counted, -1);
     else this.#sorted = undefined;
     if (record.expiresAt !== 0) this.#expiring = true;
-    const held = { record, counted: contributionOf(key, record, purged) };
+    const size = record.value === null ? 0 : valueBytes(record.value);
+    const held = { record, counted: contributionOf(key, record, purged), size };
     this.#registers.set(key, held);
     addContribution(this.summary, held.counted, 1);
     this.#parts?.changed(key, old?.counted.digest, held.counted.digest);
@@ -103,9 +105,11 @@ class MemorySlot {
   page(range: KeyRange, limit: number): ListedEntry[] {
     this.#sorted ??= [...this.#registers.keys()].sort(compareKeys);
     return pageOf(this.#sorted, (key) => key, range, limit).map((key) => {
-      const record = this.read(key);
-      assert(record !== undefined, "a listed key has a register");
-      return { key, version: record.version, tombstone: record.value === null, expiresAt: record.expiresAt, record };
+      const held = this.#registers.get(key);
+      assert(held !== undefined, "a listed key has a register");
+      const { record, size } = held;
+      const { version, value, expiresAt } = record;
+      return { key, version, tombstone: value === null, expiresAt, valueBytes: size, record };
     });
   }
 
@@ -121,8 +125,7 @@ class MemorySlot {
     for (let { from } = range; ;) {
       const page = this.page({ ...range, from }, LOOKS_MAX);
       for (const entry of page) {
-        const { value } = entry.record;
-        if (!visit(entry.key, { ...entry, valueBytes: value === null ? 0 : valueBytes(value) })) return entry.key;
+        if (!visit(entry.key, entry)) return entry.key;
         from = nextKey(entry.key);
       }
       if (page.length < LOOKS_MAX) return undefined;
