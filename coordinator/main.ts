@@ -19,10 +19,12 @@ import { failOnShortWrites, flushed, shownOn } from "./shell/io/output.ts";
 import { runOneShot, runShell } from "./shell/io/shell.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
 import { refuseOnWindows } from "../shared/process/windows.ts";
+import { heedNohup } from "../shared/process/signals.ts";
 
 /** Ends the process when the command is done. @param argv Without the program's name. */
 export async function main(argv: readonly string[]): Promise<void> {
   tuneGarbageCollection();
+  heedNohup();
   const { flags, words, unused } = parseInvocation(argv);
   if (!flags.background && flags.partner === undefined)
     for (const name of unused) process.stderr.write(`runtime: warning: --${name} is not an option of this command\n`);

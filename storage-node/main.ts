@@ -4,7 +4,7 @@
 //
 // The log goes to standard error, or to a file. If the node cannot start, it prints the reason and
 // exits with status 1. SIGTERM and SIGINT stop it after it has answered the requests that it has
-// accepted. A second signal stops it at once, which loses nothing that was acknowledged.
+// accepted. A later signal stops it at once, which loses nothing that was acknowledged.
 //
 // If the leader finds that the data is a stale copy, the node restarts as if it had been given
 // `--restored`.
@@ -19,6 +19,7 @@ import { formatAddress, advertisedAddress } from "../shared/net/sockets.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
 import { announce, openLog } from "../shared/process/log.ts";
 import { refuseOnWindows } from "../shared/process/windows.ts";
+import { heedNohup, onStopSignal } from "../shared/process/signals.ts";
 import type { NodeId } from "../shared/model/record.ts";
 import { type NodeConfig, parseConfig } from "./config.ts";
 import { moveToCluster } from "./engine/directory/copied-data.ts";
@@ -35,6 +36,7 @@ import { NodeServer } from "./server.ts";
  */
 export async function main(argv: string[]): Promise<void> {
   tuneGarbageCollection();
+  heedNohup();
   const config = parseConfig(argv);
   await orRefuse(async () => refuseOnWindows("a storage node"));
   const log = openLog({ name: "node_server", file: config.logFile });
@@ -49,7 +51,8 @@ export async function main(argv: string[]): Promise<void> {
 }
 
 function stopOnSignals({ withParent }: NodeConfig, running: Running): void {
-  for (const signal of ["SIGTERM", "SIGINT"] as const) process.on(signal, () => stop(running, signal));
+  const received = (signal: NodeJS.Signals): void => stop(running, signal);
+  onStopSignal(received, received);
   if (!withParent) return;
   // The parent may send SIGTERM and exit. Then the end of standard input is not a second signal.
   const gone = (): void => void (running.ending.signal.aborted || stop(running, "the parent process has ended"));

@@ -10,6 +10,7 @@ import { openSession } from "../../shared/client/connection/session.ts";
 import { isAppToken } from "../../shared/model/applications.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
+import { onStopSignal } from "../../shared/process/signals.ts";
 import { FOLLOW_KEY } from "../backup/checkpoint.ts";
 import { ClusterSink } from "../backup/cluster-sink.ts";
 import { FolderSink } from "../backup/folder-sink.ts";
@@ -46,7 +47,7 @@ export async function follow(flags: Flags, words: readonly string[]): Promise<nu
   const name = to ? `${hostname()} to ${to.join()}` : `${hostname()}:${folder}`;
   const startLine = `following the cluster; ${to ? `copying to ${to.join()}` : `writing to ${folder}`}`;
   const follower = new Follower(finder, announcing(sink, startLine), name.slice(0, NAME_CHARS_MAX), warn);
-  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.once(signal, () => stopping.abort(signal));
+  onStopSignal((signal) => stopping.abort(signal));
   let isWhole = false;
   const progress = setInterval(() => {
     if (!isWhole) log.info(follower.progress, follower.progress.isWhole ? "the copy is whole" : "copying all keys");

@@ -3,6 +3,7 @@ import { connect } from "../../shared/client/client.ts";
 import { checkBind } from "../../shared/net/security.ts";
 import { ownVersion } from "../../shared/process/command-line.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
+import { onStopSignal } from "../../shared/process/signals.ts";
 import { serveMetrics } from "../redis/http.ts";
 import { RedisServer } from "../redis/server.ts";
 import { logFileOf, shellOptions } from "./connect.ts";
@@ -35,7 +36,7 @@ export async function redis(flags: Flags): Promise<number> {
   log.info({ address: server.address }, "listening");
   announce(`redis listening on ${server.address} http=${http === undefined || http === false ? "off" : http}`);
   await new Promise((resolve) => {
-    for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.once(signal, resolve);
+    onStopSignal(resolve);
     if (flags.withParent) process.stdin.on("end", resolve).on("error", resolve).resume();
   });
   log.info("stopping");

@@ -14,6 +14,7 @@ import { KvError } from "../../shared/errors.ts";
 import { openHealthPort } from "../../shared/net/health-port.ts";
 import { checkBind } from "../../shared/net/security.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
+import { onStopSignal } from "../../shared/process/signals.ts";
 import { readClusterFile } from "../../shared/client/connection/cluster-file.ts";
 import type { ClusterFile } from "../../shared/model/cluster-state.ts";
 import { checkWritable } from "../server/state-files.ts";
@@ -284,10 +285,9 @@ export async function interactive(flags: Flags): Promise<number> {
 /** Resolves when a signal has stopped the coordinator. */
 function stopOnSignals(started: StartedCoordinator, begin: () => void): Promise<void> {
   return new Promise((resolve) => {
-    const stop = (): void => {
+    onStopSignal(() => {
       begin();
       void started.stop().then(resolve);
-    };
-    for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.once(signal, stop);
+    });
   });
 }

@@ -17,6 +17,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { parseAddress } from "../../../shared/net/sockets.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { asTyped } from "../../../shared/process/command-line.ts";
+import { onStopSignal } from "../../../shared/process/signals.ts";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { hasColors } from "../../shell/io/output.ts";
@@ -48,7 +49,7 @@ const COLUMNS = 66;
 
 /** Its clients and its cluster end with this process. */
 export async function demo(): Promise<number> {
-  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.once(signal, () => process.exit(130));
+  onStopSignal(() => process.exit(130));
   return await new Demo().run();
 }
 

@@ -12,6 +12,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { ownVersion } from "../../../shared/process/command-line.ts";
 import { createDataDirectory } from "../../../shared/process/data-directory.ts";
 import { announce } from "../../../shared/process/log.ts";
+import { onStopSignal } from "../../../shared/process/signals.ts";
 import { shownOn } from "../../shell/io/output.ts";
 import { runShell } from "../../shell/io/shell.ts";
 import { COMMAND_COLUMNS, commandLines, readyOrProblem, shellText } from "./child-process.ts";
@@ -176,8 +177,7 @@ async function detach(flags: Flags): Promise<number> {
   const args = [process.argv[1] ?? "", ...sameCommand(), ...options];
   const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "pipe"], detached: true });
   // If the user stops this command before the cluster is ready, the cluster ends, too.
-  const stop = (): void => void child.kill("SIGTERM");
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, stop);
+  onStopSignal(() => child.kill("SIGTERM"));
   const starting = readyOrProblem(child);
   // Its control socket reports the progress, as soon as it is there.
   while (isEmbedded(UP_DIRECTORY) && !(await waitForCluster()))
@@ -229,7 +229,7 @@ function metricsLine({ http }: StartedCoordinator, nodes: readonly LocalNode[]):
 /** In the foreground: starts everything, runs the shell, and stops everything. */
 async function run(flags: Flags): Promise<number> {
   const cluster = new LocalCluster(flags);
-  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.on(signal, cluster.leave);
+  onStopSignal(cluster.leave, cluster.leave);
   if (flags.withParent) whenOrphaned(cluster.leave);
   if (flags.background) process.stderr.on("error", () => {}); // the command that reads it may be killed
   const { show, hide } = progressOutput();
@@ -272,7 +272,7 @@ async function serveOn(coordinator: StartedCoordinator): Promise<void> {
 async function runPartner(flags: Flags): Promise<number> {
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {}); // the first process reads them
   const cluster = new LocalCluster(flags);
-  for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) process.on(signal, cluster.leave);
+  onStopSignal(cluster.leave, cluster.leave);
   const leftBehind = nodesLeftBehind();
   const coordinator = await cluster.standBy();
   announce(listeningLine(coordinator));

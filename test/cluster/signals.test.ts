@@ -1,0 +1,41 @@
+// Signals as real hosts send them: a hang-up under `nohup`, and a Ctrl-C that npm passes on again.
+import fs from "node:fs";
+import path from "node:path";
+import { expect, test } from "vitest";
+import { freePort } from "../support/processes/cluster-process.ts";
+import { killProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
+import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
+import { soon } from "../support/soon.ts";
+
+useOwnFolders();
+
+const NOHUP = ["sh", "-c", 'exec nohup "$@" >>nohup.out 2>&1', "sh"];
+
+test.each([
+  ["node_server", []],
+  ["runtime", ["serve", "--no-http", "--port"]],
+] as const)("under nohup, %s outlives a hang-up", async (program, args) => {
+  const port = await freePort();
+  const started = startProgram(program, [...args, String(port)], folder, NOHUP);
+  const output = (): string => fs.readFileSync(path.join(folder, "nohup.out"), "utf8");
+  await soon(() => expect(output()).toContain(" listening on "));
+  started.child.kill("SIGHUP");
+  const link = new RawLink(port);
+  expect(await link.ask({ id: 1, op: "hello", versions: [2, 2] })).toMatchObject({ id: 1 });
+  link.close();
+  expect(output()).not.toContain("stopping");
+  expect(await killProcess(started, "SIGTERM")).toMatchObject({ code: 0 });
+});
+
+test("a hang-up stops a program whose output another one reads", async () => {
+  const node = startNode(["0", "--data-dir", "here"], folder);
+  await node.ready;
+  expect(await killProcess(node, "SIGHUP")).toMatchObject({ code: 0 });
+});
+
+test("two signals that arrive together are one request to stop", async () => {
+  const node = startNode(["0", "--data-dir", "here"], folder);
+  await node.ready;
+  for (const signal of ["SIGSTOP", "SIGINT", "SIGTERM"] as const) node.child.kill(signal);
+  expect(await killProcess(node, "SIGCONT")).toMatchObject({ code: 0 });
+});
