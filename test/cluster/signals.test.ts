@@ -1,7 +1,8 @@
 // Signals as real hosts send them: a hang-up under `nohup`, and a Ctrl-C that npm passes on again.
 import fs from "node:fs";
 import path from "node:path";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { runLines } from "../coordinator/shell/run-shell.ts";
 import { freePort } from "../support/processes/cluster-process.ts";
 import { killProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
@@ -25,6 +26,14 @@ test.each([
   link.close();
   expect(output()).not.toContain("stopping");
   expect(await killProcess(started, "SIGTERM")).toMatchObject({ code: 0 });
+});
+
+test("the unreadable input of nohup is an empty script for `up`, and an error for a shell", async () => {
+  const unreadable = (): fs.ReadStream => fs.createReadStream("", { fd: fs.openSync("/dev/null", "w") });
+  const scriptEnded = vi.fn<() => Promise<void>>(async () => {});
+  expect(await runLines([], { input: unreadable(), scriptEnded })).toMatchObject({ status: 0, errors: "" });
+  expect(scriptEnded).toHaveBeenCalledOnce();
+  await expect(runLines([], { input: unreadable() })).rejects.toThrow("EBADF");
 });
 
 test("a hang-up stops a program whose output another one reads", async () => {

@@ -44,9 +44,15 @@ export async function runOneShot(words: readonly string[], options: ShellOptions
 /** Runs one command per line. Continues after an error, unless --stop-on-error was given. */
 async function runScript(options: ShellOptions): Promise<ExitStatus> {
   const { runner, streams, close } = openShell(options, "script");
+  const nextLine = (): Promise<string | undefined> =>
+    streams.readLine().catch((error: NodeJS.ErrnoException) => {
+      // `nohup` makes the input unreadable. A program that runs on after its script needs none.
+      if (error.code === "EBADF" && options.scriptEnded !== undefined) return undefined;
+      throw error;
+    });
   let firstFailure: ExitStatus = 0;
   try {
-    for (let line = await streams.readLine(); line !== undefined; line = await streams.readLine()) {
+    for (let line = await nextLine(); line !== undefined; line = await nextLine()) {
       const status = await runner.runLine(line);
       firstFailure ||= status;
       await flushed(options.output); // backpressure from a slow reader
