@@ -70,6 +70,8 @@ export class WorkingSet {
     this.items.set(key, isGone ? null : item);
     this.#changed.add(key);
     if (isGone) this.#setDerived(key, 0);
+    // A string may have replaced the value. Measuring a collection would read all its members.
+    else if (typeof item.value === "string" && this.#derived.has(key)) this.#setDerived(key, replyBytes(item.value));
   }
 
   /** The same for a value that can be far larger than the arguments of its command. */

@@ -95,6 +95,11 @@ test.each(["'copy', 's', i", "'sunionstore', i, 's'"])("a script is stopped at 6
   expect(replies).toEqual([1, refusal(/^TOO_LARGE the values /)]);
 });
 
+test("a copy that a string has replaced does not count any more", async () => {
+  const script = "for i = 1, 70 do redis.call('copy', 's', i) redis.call('set', i, 'x') end return 1";
+  expect((await run([script], LARGE_SET)).replies).toEqual([1]);
+});
+
 test("a command with a reply above 64 MiB fails", async () => {
   const { replies } = await run(["return redis.call('srandmember', 's', -65)"], LARGE_SET);
   expect(replies).toEqual([refusal(/^TOO_LARGE a reply /)]);
