@@ -133,6 +133,7 @@ class FeedSubscription implements Subscription {
   }
 
   received({ start, timeline, reset, rewound, changes = [] }: WatchAnswer): void {
+    // W2: a watch from "now" resumes at this cursor, even if no change has come yet.
     if (start !== undefined) {
       this.since = withTimeline(start, timeline);
       this.#listener.started?.(this.since);
