@@ -107,6 +107,11 @@ export class FolderSink implements Sink {
     });
   }
 
+  /** Nothing is held back: a restore ignores what follows the last mark. */
+  settle(): Promise<void> {
+    return Promise.resolve();
+  }
+
   mark(cursor: string, ageMs = 0, applications?: readonly Application[]): Promise<boolean> {
     const stateAt = Math.floor(Date.now() - ageMs);
     return this.#enqueue(async () => {

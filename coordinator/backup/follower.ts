@@ -39,7 +39,7 @@ export interface Sink {
   begin(): Promise<void>;
   write(changes: readonly WatchedChange[]): Promise<void>;
   /** Called at every cursor, also at those that get no mark: no transaction is incomplete now. */
-  settle?(): Promise<void>;
+  settle(): Promise<void>;
   /**
    * What was written so far is a consistent snapshot (W6). Resolves when that is durable, and the
    * sink is intact.
@@ -157,7 +157,7 @@ export class Follower {
   }
 
   async #reached(reached: ReachedCursor): Promise<void> {
-    await this.#sink.settle?.();
+    await this.#sink.settle();
     this.#unmarked = reached;
     if (!this.#isSynced || monotonicMs() - this.#markedAtMs >= MARK_MS) await this.#mark();
   }

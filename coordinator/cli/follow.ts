@@ -77,6 +77,7 @@ function announcing(sink: Sink, line: string): Sink {
     followerName: (suggestion) => sink.followerName(suggestion),
     begin: () => announced().begin(),
     write: (changes) => announced().write(changes),
+    settle: () => sink.settle(),
     mark: (cursor, ageMs, applications) => announced().mark(cursor, ageMs, applications),
     close: () => sink.close(),
   };

@@ -33,6 +33,7 @@ async function followed(): Promise<Followed> {
     followerName: async (name) => name,
     begin: async () => {},
     write: async (changes) => void received.push(...changes.map(({ key }) => key)),
+    settle: async () => {},
     mark: async () => {
       if (!backup.isBroken) backup.stored = [...received];
       return !backup.isBroken;
