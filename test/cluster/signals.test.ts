@@ -10,15 +10,15 @@ import { soon } from "../support/soon.ts";
 
 useOwnFolders();
 
-const NOHUP = ["sh", "-c", 'exec nohup "$@" >>nohup.out 2>&1', "sh"];
+const inShell = (command: string): string[] => ["sh", "-c", `exec ${command} "$@" >>nohup.out 2>&1`, "sh"];
+const output = (): string => fs.readFileSync(path.join(folder, "nohup.out"), "utf8");
 
 test.each([
-  ["node_server", []],
-  ["runtime", ["serve", "--no-http", "--port"]],
-] as const)("under nohup, %s outlives a hang-up", async (program, args) => {
+  ["node_server", "in a terminal", "nohup 0>/dev/null", []],
+  ["runtime", "from bash", "env _=/usr/bin/nohup nohup", ["serve", "--no-http", "--port"]],
+] as const)("under nohup, %s outlives a hang-up, if it was started %s", async (program, _how, command, args) => {
   const port = await freePort();
-  const started = startProgram(program, [...args, String(port)], folder, NOHUP);
-  const output = (): string => fs.readFileSync(path.join(folder, "nohup.out"), "utf8");
+  const started = startProgram(program, [...args, String(port)], folder, inShell(command));
   await soon(() => expect(output()).toContain(" listening on "));
   started.child.kill("SIGHUP");
   const link = new RawLink(port);
@@ -34,6 +34,12 @@ test("the unreadable input of nohup is an empty script for `up`, and an error fo
   expect(await runLines([], { input: unreadable(), scriptEnded })).toMatchObject({ status: 0, errors: "" });
   expect(scriptEnded).toHaveBeenCalledOnce();
   await expect(runLines([], { input: unreadable() })).rejects.toThrow("EBADF");
+});
+
+test("without nohup, a hang-up stops a program that writes to a file", async () => {
+  const started = startProgram("node_server", ["0", "--data-dir", "here"], folder, inShell("env -u _ </dev/null"));
+  await soon(() => expect(output()).toContain(" listening on "));
+  expect(await killProcess(started, "SIGHUP")).toMatchObject({ code: 0 });
 });
 
 test("a hang-up stops a program whose output another one reads", async () => {
