@@ -129,7 +129,7 @@ export class StreamCommit {
       for (;;) {
         const startedAtMs = monotonicMs();
         const added = await this.#store.pacer
-          .run(this.#streams.length, () => this.#runOnce())
+          .run(this.#streams.length, this.#options.timeoutMs, () => this.#runOnce())
           .catch((error: unknown) => this.#conflicted(error, startedAtMs));
         if (added) return added;
         this.#cached.clear();

@@ -77,7 +77,8 @@ export class StreamSource {
   async #read(after: number, head: number): Promise<readonly Entry[]> {
     if (head > after + 1) {
       const range = { after, upTo: head, pageKeys: SCAN_LIMIT_MAX };
-      return this.#view(await this.#store.pacer.run(1, () => readChunks(this.#store, this.#stream, range)));
+      const { pacer, timeoutMs } = this.#store;
+      return this.#view(await pacer.run(1, timeoutMs, () => readChunks(this.#store, this.#stream, range)));
     }
     const entry = await this.#store.client.get(messageKey(this.#stream, head), QUORUM);
     return entry ? this.#view([entry]) : [];

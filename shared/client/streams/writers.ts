@@ -52,6 +52,7 @@ export class StreamWriters {
   /** Only those with waiting adds. */
   readonly #queues = new Map<string, Batcher<Queued, Added>>();
   readonly #waiting = { adds: 0, bytes: 0 };
+  #committedAtMs = 0;
   #onIdle: (() => void) | undefined;
 
   constructor(store: StreamStore, prefix: string) {
@@ -141,7 +142,7 @@ export class StreamWriters {
       const overdue = outage ? leading(waiting, isOverdue) : [];
       if (overdue.length > 0) return overdue.map(() => rejected(neverSent(outage as KvError)));
       const first = waiting[0] as Queued;
-      while (first.blocked && !isOverdue(first)) await within(first.blocked, remainingMs(first));
+      while (first.blocked && this.#patienceMs(first) > 0) await within(first.blocked, this.#patienceMs(first));
       if (first.blocked) return [rejected(neverUnblocked())];
       const batch = leading(
         leading(waiting, ({ blocked }) => !blocked),
@@ -151,6 +152,7 @@ export class StreamWriters {
       outage = undefined;
       try {
         const added = await new StreamCommit(this.#store, this.#heads, streams, batch, timeoutMs).run();
+        this.#committedAtMs = monotonicMs();
         return batch.map((queued) => outcomeOf(added.get(queued)));
       } catch (error) {
         if (isTransient(error)) outage = error;
@@ -158,6 +160,11 @@ export class StreamWriters {
         return batch.map(() => rejected(error));
       }
     };
+  }
+
+  /** How long a blocked add still waits. It may be behind a long queue that is making progress. */
+  #patienceMs({ queuedAtMs, timeoutMs }: Queued): number {
+    return Math.max(queuedAtMs, this.#committedAtMs) + timeoutMs - monotonicMs();
   }
 }
 
@@ -183,12 +190,8 @@ function leading(waiting: readonly Queued[], isTaken: (queued: Queued) => boolea
   return end === -1 ? waiting : waiting.slice(0, end);
 }
 
-function remainingMs({ queuedAtMs, timeoutMs }: Queued): number {
-  return queuedAtMs + timeoutMs - monotonicMs();
-}
-
-function isOverdue(queued: Queued): boolean {
-  return remainingMs(queued) <= 0;
+function isOverdue({ queuedAtMs, timeoutMs }: Queued): boolean {
+  return monotonicMs() - queuedAtMs >= timeoutMs;
 }
 
 /** Returns a function that is asked for each add in turn, and says whether it joins the batch. */
