@@ -137,13 +137,21 @@ export function takeJson(app: FastifyInstance): void {
     try {
       const { exact, bytesMax } = routeOptions.config as Pick<BodyForm, "exact" | "bytesMax">;
       if (bytesMax !== undefined) checkMostlyText(body as Buffer);
-      const value = jsonOf(body as Buffer);
+      const value = jsonOf(body as Buffer, exact === true ? undefined : withCountersAsText);
       if (exact === true) checkExactIntegers(body.toString());
       done(null, value);
     } catch (error) {
       done(error as KvError);
     }
   });
+}
+
+/** It cannot match inside a string, where quotes are escaped. */
+const LONG_COUNTER_FIELD = /("(?:by|min|max)"\s*:\s*)(-?[1-9]\d{15,})(?=\s*[,}])/g;
+
+/** Other languages send 64-bit integers as JSON numbers, and JSON.parse would round them. */
+function withCountersAsText(json: string): string {
+  return json.replace(LONG_COUNTER_FIELD, '$1"$2"');
 }
 
 function hasBody(headers: IncomingHttpHeaders): boolean {
@@ -183,14 +191,16 @@ export function textIn(bytes: Buffer): string | undefined {
 
 /**
  * Undefined if there is no body: some clients always send a Content-Type.
+ * @param prepare Changes the text before it is parsed.
  * @throws KvError BAD_REQUEST
  */
-export function jsonOf(body: Buffer): unknown {
+export function jsonOf(body: Buffer, prepare = (json: string): string => json): unknown {
   if (body.length === 0) return undefined;
   const text = textIn(body);
   if (text === undefined) throw new KvError("BAD_REQUEST", 'the body is not UTF-8; send other bytes as {"base64": …}');
   try {
-    return JSON.parse(text.startsWith("\uFEFF") ? text.slice(1) : text); // editors on Windows begin files with this mark
+    // Editors on Windows begin files with this mark.
+    return JSON.parse(prepare(text.startsWith("\uFEFF") ? text.slice(1) : text));
   } catch (error) {
     // Only the position, because the message can quote the value.
     const where = / at position \d+(?: \(line \d+ column \d+\))?$/.exec((error as Error).message)?.[0] ?? "";

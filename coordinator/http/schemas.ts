@@ -106,7 +106,7 @@ export const STREAM_ADD_QUERY: Properties = {
 };
 export const MESSAGE_BODY: Schema = { description: "the message: any JSON value", examples: [{ item: "tea" }] };
 
-/** 64-bit integers. A JSON number is exact up to 2^53, so larger ones are sent as text. */
+/** 64-bit integers. Long numbers become text before they are parsed (routes.ts). */
 const DECIMAL: Schema = { anyOf: [{ type: "integer" }, { type: "string" }] };
 
 function schemaOf({ type, min, max, about }: FieldSpec): Schema {

@@ -24,6 +24,23 @@ test("increment takes numbers or text, has a maximum, and needs no body", async 
   expect((await post("/keys/word/increment")).json).toMatchObject({ code: "NOT_A_NUMBER", outcome: "failed" });
 });
 
+test.each(["9007199254740993", "-1234567890123456789", "9223372036854775807"])(
+  "a counter gets every digit of the JSON number %s",
+  async (number) => {
+    const send = (target: string, body: string): ReturnType<Api["ask"]> =>
+      api.ask("POST", target, { body, headers: { "content-type": "application/json" } });
+    const fields = `"by":${number}, "min" : ${number},"max":\n${number}`;
+    const change = (key: string): string => `{"op":"increment","key":"${key}${number}",${fields}}`;
+    const text = JSON.stringify(`{${fields}}`);
+    await send(`/keys/alone${number}/increment`, `{${fields}}`);
+    await send("/batch", `{"operations":[${change("batch")},{"op":"put","key":"text${number}","value":${text}}]}`);
+    await send("/atomic", `{"changes":[${change("atomic")}]}`);
+    for (const key of ["alone", "batch", "atomic"])
+      expect((await api.get(`/keys/${key}${number}`)).json["value"], key).toBe(number);
+    expect((await api.get(`/keys/text${number}`)).json["value"]).toBe(`{${fields}}`);
+  },
+);
+
 test("the key of an update can be as long as any other, and have slashes", async () => {
   const key = `a/b//c${"é".repeat((KEY_BYTES_MAX - 6) / 2)}`;
   const encoded = encodeURIComponent(key);
