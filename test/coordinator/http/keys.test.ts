@@ -25,8 +25,17 @@ describe("values", () => {
     const got = await api.get(key);
     expect(got.json).toEqual({ key: key.slice(6), value: "Alice", version: put.json["version"] });
     expect(got.headers.get("etag")).toBe(put.headers.get("etag"));
-    expect(got.headers.get("cache-control")).toBe("private, no-cache");
   });
+
+  test.each(["", "?timeoutMs=30000"])(
+    "caches keep no value, because its ETag does not identify the body",
+    async (query) => {
+      const key = fresh();
+      const etag = (await api.put(key, { value: "Alice" })).headers.get("etag") ?? "";
+      for (const headers of [{}, { accept: BYTES }, { "if-none-match": etag }])
+        expect((await api.get(key + query, headers)).headers.get("cache-control")).toBe("private, no-store");
+    },
+  );
 
   test("raw bytes come back unchanged", async () => {
     const key = fresh();
