@@ -3,6 +3,7 @@
 // JSON.stringify silently loses data: a Map becomes {}, and NaN or an invalid Date becomes null.
 // Such values are rejected, because a later reader could not detect the loss.
 
+import { types } from "node:util";
 import { KvError } from "../errors.ts";
 
 /** @throws KvError BAD_REQUEST if JSON cannot hold the value */
@@ -58,8 +59,16 @@ function lossOf(value: unknown, original: unknown, isUndefinedLost: boolean): st
   if (typeof value !== "object") return `a ${typeof value}`;
   if (ArrayBuffer.isView(original)) return `of the class ${original.constructor.name}, which put stores as it is`;
   const { name } = (value.constructor as { readonly name?: string } | undefined) ?? {};
-  const isPlain = name === undefined || name === "Object" || Array.isArray(value);
-  return isPlain || Object.keys(value).length > 0 ? undefined : `of the class ${name}`;
+  if (Array.isArray(value)) return undefined;
+  // In Node.js 20, the class of `map.keys()` is Object.
+  if (Symbol.iterator in value && "next" in value && !hasFields(value)) return "an iterator";
+  if (name === undefined || name === "Object") return undefined;
+  const hasEntries = (types.isMap(value) || types.isSet(value)) && value.size > 0;
+  return hasFields(value) && !hasEntries ? undefined : `of the class ${name}`;
+}
+
+function hasFields(value: object): boolean {
+  return Object.keys(value).length > 0;
 }
 
 /** Not by its class: the dates of Day.js, Luxon and Moment also become null, with NaN as value. */

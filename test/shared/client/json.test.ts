@@ -38,6 +38,16 @@ test("a value comes back as it was, with its version, also from atomic and trans
 const circle: { self?: unknown } = {};
 circle.self = circle;
 
+class Cache extends Map<string, number> {
+  readonly limit = 5;
+}
+
+test("an iterable whose items are in its fields is stored", async () => {
+  const list = { items: [1], [Symbol.iterator]: () => [1].values() };
+  await kv.putJson("iterables", [list, new Cache()]);
+  expect((await kv.get("iterables"))?.json()).toEqual([{ items: [1] }, { limit: 5 }]);
+});
+
 test.each([
   [undefined, "it is undefined"],
   [() => 1, "it is a function"],
@@ -51,6 +61,11 @@ test.each([
   [[runInNewContext("new Date(NaN)")], '"0" is an invalid Date'],
   [{ due: { toJSON: () => null, valueOf: () => Number.NaN } }, '"due" is an invalid Date'],
   [{ tags: new Set(["a"]) }, '"tags" is of the class Set'],
+  [{ ids: new Map([["a", 1]]).keys() }, '"ids" is an iterator'],
+  ["aa".matchAll(/a/g), "it is an iterator"],
+  [{ names: new Headers({ a: "1" }).keys() }, '"names" is an iterator'],
+  [new Cache([["a", 1]]), "it is of the class Cache"],
+  [runInNewContext("Object.assign(new Set([1]), { limit: 5 })"), "it is of the class Set"],
   [Promise.resolve(1), "it is of the class Promise"],
   [Buffer.from("photo"), "it is of the class Buffer, which put stores as it is"],
   [circle, "TypeError: Converting circular structure to JSON"],
