@@ -76,6 +76,9 @@ const ZONES: readonly (readonly [hours: number, names: string])[] = [
   [13, "nzdt"],
 ];
 
+/** POSIX rules that `date` follows and Node.js ignores: `CET-1CEST,M3…`, `<+03>-3`, `IST-5:30`. */
+const UNREAD_ZONE_RULE = /[,<]|\d:\d/;
+
 /** A time without a zone is local time. @throws UsageError */
 export function parseRestoreTime(typed: string, now: number): RestoreTime {
   const text = typed.length > TEXT_CHARS_MAX ? "?" : typed.trim().replaceAll(/\s+/g, " ").toLowerCase();
@@ -136,6 +139,11 @@ function localMoment(wall: number, shown: string): RestoreTime {
     throw new UsageError(`${shown} does not exist in this time zone: the clocks were set forward`, {
       hint: "add an offset, such as +01:00",
     });
+  if (UNREAD_ZONE_RULE.test(process.env["TZ"] ?? ""))
+    return {
+      at: wall - first,
+      note: `Node.js cannot read the rule in TZ. Using ${shown} ${offsetText(first)}. If that is wrong, add the offset to the time.`,
+    };
   if (second === undefined) return { at: wall - first };
   const note =
     `${shown} occurred twice, because the clocks were set back.\n` +
