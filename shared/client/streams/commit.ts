@@ -190,7 +190,6 @@ export class StreamCommit {
    */
   async #interrupted(error: unknown): Promise<undefined> {
     if (!isUnknown(error)) throw error;
-    this.#store.pacer.startAll();
     this.#interruptedAtMs ??= monotonicMs();
     if (monotonicMs() - this.#interruptedAtMs >= this.#options.timeoutMs)
       throw new KvError("NO_QUORUM", "the cluster did not answer in time; nothing was changed", { last: error.code });

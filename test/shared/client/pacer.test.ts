@@ -1,6 +1,8 @@
 // The limit on the streams that one client works on at a time.
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { Pacer } from "../../../shared/client/streams/pacer.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { sleep } from "../../../shared/process/timers.ts";
 
 test("work waits for its turn, but no longer than its caller would", async () => {
   const pacer = new Pacer();
@@ -13,4 +15,43 @@ test("work waits for its turn, but no longer than its caller would", async () =>
   release();
   await Promise.all([running, patient]);
   expect(started).toEqual(["hasty", "patient"]);
+});
+
+/** One turn ends with `outcome` and the next one hangs. @returns the work behind both */
+function afterOneTurn(outcome: () => Promise<unknown>, waitMsMax: number) {
+  const pacer = new Pacer();
+  let release = (): void => {};
+  const released = new Promise<void>((resolve) => (release = resolve));
+  const work = vi.fn<() => Promise<void>>(async () => {});
+  const turns = Promise.allSettled([
+    pacer.run(1_000, 600_000, outcome),
+    pacer.run(1_000, 600_000, () => released),
+    pacer.run(1, waitMsMax, work),
+  ]);
+  const finish = async (): Promise<void> => {
+    release();
+    await turns;
+  };
+  return { work, [Symbol.asyncDispose]: finish };
+}
+
+const unavailable = (): Promise<never> => Promise.reject(new KvError("NO_QUORUM", "one slot is down"));
+
+test("one unavailable stream does not start all that wait", async () => {
+  await using last = afterOneTurn(unavailable, 600_000);
+  await sleep(1);
+  expect(last.work).not.toHaveBeenCalled();
+});
+
+// Timers of one duration fire in the order in which they were set.
+test.each([
+  ["a result", async () => "added", 0],
+  ["a conflict", () => Promise.reject(new KvError("CONDITION_FAILED", "the head has changed")), 0],
+  ["an outage", unavailable, 1],
+  ["an interruption", async () => undefined, 1],
+])("work only starts out of turn if no turn is answered: %s", async (_name, outcome, starts) => {
+  await using last = afterOneTurn(outcome, 5);
+  await sleep(5);
+  expect(last.work).toHaveBeenCalledTimes(starts);
+  await vi.waitFor(() => expect(last.work).toHaveBeenCalledOnce(), 60_000);
 });
