@@ -7,6 +7,9 @@
 // window starts small and grows with each small reply, because a pipeline of GETs might ask for
 // hundreds of large values. read-ahead.ts is for clients that read only after they have sent all.
 //
+// Reading continues behind a blocking command, because a disconnect only shows after all input. As
+// in Redis, a client that leaves while it is blocked pops nothing, and its later requests do not run.
+//
 // Messages for a subscriber queue up with its replies. They cannot be paused without slowing down
 // other subscribers, so a subscriber that falls too far behind is disconnected.
 //
@@ -25,6 +28,7 @@ import {
   detached,
   encode,
   isFailure,
+  NULL_ARRAY,
   ProtocolError,
   RedisError,
   type Reply,
@@ -46,6 +50,8 @@ const WINDOW_AFTER_LARGE = 8;
 const LARGE_REPLY_BYTES = 64 * 1024;
 /** No further request starts while the client has this much output to read. */
 const UNREAD_BYTES_MAX = 1024 * 1024;
+/** How much input is buffered behind a blocking command. */
+const BEHIND_BLOCKING_BYTES_MAX = 8 * 1024 * 1024;
 /** A subscriber with more output to read is disconnected. The same as in Redis. */
 const SUBSCRIBER_UNREAD_BYTES_MAX = 32 * 1024 * 1024;
 /** How long a client may take to read the last reply and close the connection. */
@@ -110,11 +116,13 @@ export class RedisConnection implements PausableConnection, Holder {
   #window = WINDOW_INITIAL;
   /** Whether the request in flight excludes all others. */
   #isExclusive = false;
+  #isBlocking = false;
   readonly #keyLocks = new Set<KeyLock>();
   /** The next request, if it has to wait for conflicting ones. */
   #waiting: readonly string[] | undefined;
   #isFlushScheduled = false;
   #isFull = false;
+  #isPausedAsFull = false;
   #pauses = 0;
   #hasPeerEnded = false;
   /** `ending`: accepts no more requests, and closes after the last reply. */
@@ -265,9 +273,12 @@ export class RedisConnection implements PausableConnection, Holder {
     const isBlocked = isFull && this.#socket.writableLength >= UNREAD_BYTES_MAX && this.session.isAuthenticated;
     if (isBlocked) this.#readAhead.blocked(this.#reader.heldBytes);
     else this.#readAhead.unblocked();
-    if (isFull === this.#isFull) return;
     this.#isFull = isFull;
-    if (isFull) this.pause();
+    const readsOn = this.#isBlocking && !isBlocked && this.#reader.heldBytes < BEHIND_BLOCKING_BYTES_MAX;
+    const pauses = isFull && !readsOn;
+    if (pauses === this.#isPausedAsFull) return;
+    this.#isPausedAsFull = pauses;
+    if (pauses) this.pause();
     else this.resume();
   }
 
@@ -358,12 +369,15 @@ export class RedisConnection implements PausableConnection, Holder {
     this.#running++;
     this.#host.running.began(cost);
     this.#isExclusive = isExclusive;
+    this.#isBlocking = cost.kind === "blocking";
     if (lock) this.#keyLocks.add(lock);
     void reply.then((result) => {
       ended(result);
       this.#running--;
       this.#host.running.ended(cost);
       this.#isExclusive = false;
+      if (this.#isBlocking && this.#hasPeerEnded && result === NULL_ARRAY) this.end();
+      this.#isBlocking = false;
       if (lock) this.#keyLocks.delete(lock);
       if (cost.kind === "large") this.#host.backpressure.resumeWaiting();
     });

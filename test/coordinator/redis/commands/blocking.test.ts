@@ -110,9 +110,10 @@ test("concurrent pops of a long queue share one write", async () => {
   expect([popped, writes]).toEqual([["a", "b", "c"].map((item) => ["queue", item]), 2]);
 });
 
+const blocked = (count: number): Promise<void> =>
+  soon(async () => expect(String(await ask(portOf(0), "INFO clients"))).toContain(`blocked_clients:${count}\r`));
+
 test("INFO counts a blocked client once, until it is served or disconnects", async () => {
-  const blocked = (count: number): Promise<void> =>
-    soon(async () => expect(String(await ask(portOf(0), "INFO clients"))).toContain(`blocked_clients:${count}\r`));
   const [served, leaving] = [await waitingClient("BLPOP counted too counted 0"), await waitingClient("BLPOP too 0")];
   await blocked(2);
   leaving.reply.catch(() => {});
@@ -173,6 +174,53 @@ test("a disconnected client pops nothing", async () => {
   await once(socket, "close");
   while ((servers[0]?.clients.connected ?? 0) >= before) await new Promise((resolve) => setTimeout(resolve, 5));
   expect(await ask(portOf(0), "RPUSH left a", "LLEN left")).toEqual([1, 1]);
+});
+
+/** Sends the requests one by one, so that the port reads them separately. */
+async function sendWhileBlocked(socket: Socket, requests: readonly string[]): Promise<void> {
+  for (const request of requests) {
+    await blocked(1);
+    socket.write(request);
+  }
+  await blocked(1);
+}
+
+const PIPELINES: [string, string[]][] = [
+  ["nothing else", []],
+  ["pings", Array.from({ length: 3 }, () => "PING\r\n")],
+  ["a long pipeline", [`ECHO ${"x".repeat(1_000)}\r\n`.repeat(500)]],
+];
+
+test.each(
+  (["end", "resetAndDestroy"] as const).flatMap((leave) =>
+    PIPELINES.map(([name, requests]) => [leave, name, requests] as const),
+  ),
+)("a client that leaves with %s, after %s, runs nothing behind its pop", async (leave, _name, requests) => {
+  await ask(portOf(0), "DEL behind:empty behind:full behind:written", "RPUSH behind:full job");
+  const socket = connect({ port: portOf(0), host: "127.0.0.1", noDelay: true }).resume();
+  socket.write("BLPOP behind:empty 0\r\n");
+  await sendWhileBlocked(socket, ["BLPOP behind:full 0\r\nSET behind:written 1\r\n", ...requests]);
+  socket[leave]();
+  await once(socket, "close");
+  await blocked(0);
+  const lines = ["RPUSH behind:empty job", "LLEN behind:empty", "LLEN behind:full", "EXISTS behind:written"];
+  expect(await ask(portOf(0), ...lines)).toEqual([1, 1, 1, 0]);
+});
+
+test("what a client sends while it is blocked runs after its pop", async () => {
+  const socket = connect({ port: portOf(0), host: "127.0.0.1" }).setEncoding("latin1");
+  socket.write("BLPOP resumed 0\r\n");
+  await sendWhileBlocked(socket, ["ECHO a\r\n", "ECHO b\r\n", "ECHO c\r\n"]);
+  await ask(portOf(0), "RPUSH resumed job");
+  expect(await replies(socket, 4)).toEqual([["resumed", "job"], "a", "b", "c"]);
+  socket.destroy();
+});
+
+test("a client that has closed its side gets the items that are there", async () => {
+  await ask(portOf(0), "RPUSH there a b");
+  const socket = connect({ port: portOf(0), host: "127.0.0.1" }).setEncoding("latin1");
+  socket.end("BLPOP there 0\r\nBLPOP there 0\r\n");
+  expect(await replies(socket, 2)).toEqual(["a", "b"].map((item) => ["there", item]));
 });
 
 test("the client's later requests wait until the timeout", async () => {
