@@ -30,6 +30,8 @@ const PAGE_KEYS_MAX = 10_000;
 const KEYS_MAX = 50_000;
 /** A reply of SCAN ends after this time, even if it has fewer keys than COUNT says. */
 const PAGE_MS = 500;
+/** The first bytes of a character of UTF-8, at the end of a binary string. */
+const CUT_CHARACTER = /(?:[\xC2-\xDF]|[\xE0-\xEF][\x80-\xBF]?|[\xF0-\xF4][\x80-\xBF]{0,2})$/;
 
 /** A command that collects keys, which count against the port's memory until it ends. */
 function listing(
@@ -80,7 +82,9 @@ async function ofType(type: string, keys: readonly string[], session: RedisSessi
 
 /** The literal prefix of a pattern. Undefined if it is not UTF-8, so that no key can match. */
 function prefixIn(pattern: string): string | undefined {
-  return textOf(literalPrefix(pattern));
+  const literal = literalPrefix(pattern);
+  // Patterns match bytes, so the rest of the pattern may complete a character.
+  return textOf(literal === pattern ? literal : literal.replace(CUT_CHARACTER, ""));
 }
 
 /** Refuses to read more keys than `KEYS_MAX`, because it would keep the cluster busy for long. */

@@ -390,6 +390,17 @@ describe("commands", () => {
     ]);
   });
 
+  test("KEYS and SCAN find a key, whichever of its bytes the first wildcard replaces", async () => {
+    const key = Buffer.from("é€😀").toString("latin1");
+    await talk(port, request("SET", `cut~${key}`, "1"));
+    for (let at = 0; at < key.length; at++) {
+      const pattern = `cut~${key.slice(0, at)}?${key.slice(at + 1)}`;
+      const found = await talk(port, request("KEYS", pattern) + request("SCAN", "0", "MATCH", pattern));
+      expect(found).toEqual([[`cut~${key}`], ["0", [`cut~${key}`]]]);
+    }
+    await talk(port, request("DEL", `cut~${key}`));
+  });
+
   test("values can have any bytes, and keys must be UTF-8", async () => {
     const everyByte = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte)).toString("latin1");
     const key = Buffer.from("schlüssel 😀").toString("latin1");
