@@ -5,6 +5,7 @@ import { KvError } from "../errors.ts";
 import { type AtomicChange, atomicBytes, type AtomicCheck, type AtomicRequest } from "../protocol/atomic.ts";
 import type { WireValue } from "../model/record.ts";
 import { atomicBounds } from "./bounds.ts";
+import { warnIfIgnored } from "./ignored-options.ts";
 import { toJson } from "./json.ts";
 import { type Bounds, checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
 import type { Committed } from "./results.ts";
@@ -80,9 +81,11 @@ export class Atomic {
   }
 
   /** Deletes the key if it exists. */
-  delete(key: string): this {
+  delete(key: string): this;
+  delete(key: string, options?: unknown): this {
     this.#checkIsOpen();
     checkKey(key);
+    warnIfIgnored("atomic.delete", options, "it has no options. For a condition, use check");
     this.#changes.push({ op: "delete", key });
     return this;
   }

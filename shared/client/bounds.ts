@@ -2,6 +2,7 @@
 
 import { KvError } from "../errors.ts";
 import { isDecimal } from "../protocol/fields.ts";
+import { warnIfIgnored } from "./ignored-options.ts";
 import type { Bounds } from "./options.ts";
 
 /** As decimal text. */
@@ -26,19 +27,10 @@ export function wireBounds({ min, max }: Bounds): WireBounds {
   return { ...(lower !== undefined && { min: lower }), ...(upper !== undefined && { max: upper }) };
 }
 
-let hasWarned = false;
-
-/**
- * Like `wireBounds`. Other options only cause a warning, once per process: released programs pass
- * those of `kv.increment`, and must keep working.
- */
+/** Like `wireBounds`. Other options only cause a warning. */
 export function atomicBounds(options: Bounds | undefined): WireBounds {
   if (typeof options !== "object" || options === null) return NO_BOUNDS;
-  const other = hasWarned ? undefined : Object.keys(options).find((name) => name !== "min" && name !== "max");
-  if (other !== undefined) {
-    hasWarned = true;
-    process.emitWarning(`holdfast: increment in a transaction ignores ${other}: it has only the options min and max`);
-  }
+  warnIfIgnored("increment in a transaction", options, "it has only the options min and max", ["min", "max"]);
   return wireBounds(options);
 }
 

@@ -8,6 +8,7 @@ import { type ErrorCode, KvError } from "../errors.ts";
 import type { Atomic } from "./atomic.ts";
 import type { Committed } from "./results.ts";
 import type { Entry } from "./entry.ts";
+import { warnIfIgnored } from "./ignored-options.ts";
 import { toJson } from "./json.ts";
 import { type Bounds, type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
 import { retryConflicts, CONCURRENT } from "./requests/retry-conflicts.ts";
@@ -65,7 +66,9 @@ export class Transaction {
   }
 
   /** Deletes a key at commit. */
-  delete(key: string): void {
+  delete(key: string): void;
+  delete(key: string, options?: unknown): void {
+    warnIfIgnored("tx.delete", options, "it has no options. For a condition, read the key with tx.get");
     this.#changes.delete(key);
     this.#written.add(key);
   }

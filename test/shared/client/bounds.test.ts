@@ -127,6 +127,21 @@ test("a program that passes other options in a transaction keeps working, with o
   expect(warn.mock.calls).toEqual([[expect.stringContaining("ignores ttlMs")]]);
 });
 
+test("a delete in a transaction warns that it ignores a condition", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const deleteFromJavaScript = (changes: { delete(key: string, options: unknown): unknown }): void => {
+    changes.delete("unconditional", 0); // as `forEach` passes an index
+    changes.delete("unconditional", { ifVersion: "1.1" });
+  };
+  deleteFromJavaScript(kv.atomic());
+  await kv.transaction(deleteFromJavaScript);
+  expect(warn.mock.calls).toEqual([
+    [expect.stringContaining("atomic.delete ignores ifVersion")],
+    [expect.stringContaining("tx.delete ignores ifVersion")],
+  ]);
+});
+
 async function withLeader(script: Script): Promise<{ server: FakeServer; client: KvClient }> {
   const server = await FakeServer.start(script);
   const client = await connect(server.address, { timeoutMs: 30_000 });
