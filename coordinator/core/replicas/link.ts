@@ -90,7 +90,10 @@ export class Link {
   /** The waiter of each unanswered line, by its id. */
   readonly #waiters = new GenerationalMap<number, Waiter>(WAITERS_PER_GENERATION);
   #nextId = 1;
+  /** Size of the unanswered reads and writes. */
   #unansweredBytes = 0;
+  /** Unanswered operations on whole slots. They are small, but their answers can fill a line. */
+  #unansweredSlotOps = 0;
   /**
    * When the oldest unanswered line was sent, or when the node last sent anything, if that was
    * later.
@@ -123,9 +126,9 @@ export class Link {
     return this.#up[channel];
   }
 
-  /** Size of the writes that the node has not answered. */
+  /** The memory that the unanswered operations take, or will take with their answers. */
   get unansweredBytes(): number {
-    return this.#unansweredBytes;
+    return this.#unansweredBytes + this.#unansweredSlotOps * BATCH_LINE_BYTES;
   }
 
   get awaitsAnswer(): boolean {
@@ -282,7 +285,13 @@ export class Link {
     const channel = this.#channels[waiter.channel];
     if (channel.unanswered++ === 0) channel.waitingSince = this.#host.timers.now;
     this.#waiters.set(id, waiter);
-    if (waiter.type === "ops") this.#unansweredBytes += waiter.bytes;
+    this.#countUnanswered(waiter, 1);
+  }
+
+  #countUnanswered(waiter: Waiter, sign: 1 | -1): void {
+    if (waiter.type !== "ops") return;
+    if (isOnSlots(waiter.operations.ops[0] as DataOp)) this.#unansweredSlotOps += sign;
+    else this.#unansweredBytes += sign * waiter.bytes;
   }
 
   // Receiving.
@@ -310,7 +319,7 @@ export class Link {
   #removeWaiter(id: number, waiter: Waiter): void {
     this.#waiters.delete(id);
     this.#channels[waiter.channel].unanswered--;
-    if (waiter.type === "ops") this.#unansweredBytes -= waiter.bytes;
+    this.#countUnanswered(waiter, -1);
   }
 
   // Connections.
@@ -438,6 +447,11 @@ function expires(op: DataOp): boolean {
 
 function isBulk(op: DataOp): boolean {
   return (op.op === "write" || op.op === "copy") && weightOf(op) >= BULK_BYTES_MIN;
+}
+
+/** Such an operation has a line of its own. */
+function isOnSlots({ op }: DataOp): boolean {
+  return op !== "read" && op !== "write" && op !== "copy";
 }
 
 /** Estimated size of an operation in a line. Operations on whole slots count as a full line. */

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { type Answer, Link } from "../../../../coordinator/core/replicas/link.ts";
+import { BATCH_LINE_BYTES, LINK_UNANSWERED_BYTES_MAX } from "../../../../shared/limits.ts";
 import type { ClusterId, Incarnation, NodeId } from "../../../../shared/model/record.ts";
 import type { DataOp, OpResult } from "../../../../shared/protocol/node-messages.ts";
 import { Timers } from "../../../../shared/timers.ts";
@@ -99,6 +100,23 @@ test("one ok, or one refusal, counts for every operation of the line", () => {
   ask("a", "b");
   link.received({ id: sent[1]?.id, status: "error", code: "FENCED", message: "over" });
   expect([...results.values()]).toMatchObject([{ code: "FENCED" }, { code: "FENCED" }]);
+});
+
+test("unanswered writes make a node unreachable, and as many listings do not", () => {
+  const { link, sent } = connected();
+  const lines = LINK_UNANSWERED_BYTES_MAX / BATCH_LINE_BYTES;
+  for (let slot = 0; slot < lines; slot++) link.ask({ op: "list", slots: [slot], stamps: [[1, 1]], limit: 1 }, 1_000);
+  expect(link.up).toBe(true);
+  expect(link.unansweredBytes).toBe(LINK_UNANSWERED_BYTES_MAX);
+
+  const large = "v".repeat(BATCH_LINE_BYTES);
+  const write: DataOp = { op: "write", slot: 0, stamp: [1, 1], key: "a", version: [1, 1], value: large, expiresAt: 0 };
+  for (let line = 0; line < lines; line++) link.ask(write, 1_000);
+  expect(link.up).toBe(false);
+
+  for (const { id } of sent) link.received({ id, status: "ok" });
+  expect(link.up).toBe(true);
+  expect(link.unansweredBytes).toBe(0);
 });
 
 test("large values use a connection of their own in both directions", () => {
