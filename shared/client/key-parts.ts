@@ -88,7 +88,8 @@ const YEAR_OFFSET = 1_000_000;
 
 /** ISO 8601 in UTC, without its colons, which are separators. @param date Is valid. */
 export function encodeDate(date: Date): string {
-  const iso = date.toISOString().replace("T", "=").replaceAll(":", ".");
+  // A subclass, such as TZDate of date-fns, can print its own time zone.
+  const iso = new Date(date.getTime()).toISOString().replace("T", "=").replaceAll(":", ".");
   // Years outside 0 to 9999 have a sign and six digits. `-` sorts before digits, and `Y` after.
   return iso.replace(/^\+/, "Y").replace(/^-\d+/, (year) => `-${YEAR_OFFSET + Number(year)}`);
 }

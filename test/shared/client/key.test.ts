@@ -93,6 +93,15 @@ test.for<[KeyPart, string]>([
   expect(key`${value}`).toBe(encoded);
 });
 
+test("a subclass of Date that prints its time zone has the key of its instant", () => {
+  class TokyoDate extends Date {
+    override toISOString(): string {
+      return new Date(this.getTime() + 9 * 3_600_000).toISOString().replace("Z", "+09:00");
+    }
+  }
+  expect(key`${new TokyoDate("2026-12-22T10:30:00Z")}`).toBe("2026-12-22=10.30.00.000Z");
+});
+
 test(`a part cannot reach the partition or the prefix of another (seed ${seed})`, () => {
   const before = fc.constantFrom("", "room:", "room/", "room-", "/");
   const property = fc.property(before, rivals, separator, part, (start, [first, second], end, rest) => {
