@@ -4,6 +4,7 @@
 import { stat } from "node:fs/promises";
 import path from "node:path";
 import { performance } from "node:perf_hooks";
+import { allSettled } from "../shared/all-settled.ts";
 import { ownExpiryFamily, parseReport } from "../shared/model/certificates.ts";
 import { type NodeDelays, slownessText, STALLED } from "../shared/metrics/node-stalls.ts";
 import { monotonicMs } from "../shared/process/clock.ts";
@@ -70,7 +71,7 @@ function engineFamilies({ syncs, checkpoints, records, bytes }: EngineCounters):
 
 /** Leaves out what cannot be measured. */
 async function diskFamilies(directory: string): Promise<Family[]> {
-  const measured = await Promise.allSettled([
+  const measured = await allSettled([
     stat(path.join(directory, "table", "data.mdb")).then(({ size }) =>
       gauge("kv_table_bytes", "Size of the LMDB table on disk", { value: size }),
     ),

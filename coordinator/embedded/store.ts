@@ -4,6 +4,7 @@
 // nothing untrue is acknowledged, and releases the directory. A failed store never runs again.
 // Opening the directory starts a new one, which recovers as after a crash.
 
+import { allSettled } from "../../shared/all-settled.ts";
 import { KvError } from "../../shared/errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT, WRITE_STUCK_MS } from "../../shared/limits.ts";
 import { OwnTime } from "../../shared/model/cluster-time.ts";
@@ -233,7 +234,7 @@ export class Store {
     const ports = await this.#ports;
     if (ports?.address !== undefined && this.#leader && !this.#failure) await followersCaughtUp(this.#leader);
     // The leader answers the open requests of tools, which lets their ports drain.
-    await Promise.allSettled([ports?.close(), this.#leader?.stop()]);
+    await allSettled([ports?.close(), this.#leader?.stop()]);
     this.#network.cut("the store was closed");
     // Otherwise a process that never lives long would never finish one, and its log would only
     // grow.

@@ -5,6 +5,7 @@
 // outdated, and a process that starts later has the same time. Timeouts use the monotonic clock,
 // which does not move.
 
+import { allSettled } from "../../shared/all-settled.ts";
 import { TEST_CLOCK_LOOKUPS, type TestClock, type TestClockLookup } from "../../shared/client/test-clock.ts";
 import { KvError } from "../../shared/errors.ts";
 import { CLOCK_ADVANCE_MS_MAX } from "../../shared/limits.ts";
@@ -36,7 +37,7 @@ export class AdvancingClock implements TestClock {
 
   /** Resolves when the clients in this process have acted on the new time. */
   async notifyClients(): Promise<void> {
-    await Promise.allSettled([...this.listeners].map(async (listener) => await listener()));
+    await allSettled([...this.listeners].map(async (listener) => await listener()));
   }
 
   close(): void {

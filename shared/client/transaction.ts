@@ -4,6 +4,7 @@
 //
 // Reads are not from a snapshot. So the function's result or exception only counts once its read
 // set has been validated.
+import { allSettled } from "../all-settled.ts";
 import { type ErrorCode, KvError } from "../errors.ts";
 import type { Atomic } from "./atomic.ts";
 import type { Committed } from "./results.ts";
@@ -94,7 +95,7 @@ export class Transaction {
    * @throws KvError CONDITION_FAILED if a key that was read has changed
    */
   async commit(hasFailed = false): Promise<Committed | undefined> {
-    const reads = await Promise.allSettled(this.#read.values());
+    const reads = await allSettled(this.#read.values());
     // A single read is always consistent. And if a read has failed, so has the function.
     if (hasFailed && (reads.length < 2 || reads.some(({ status }) => status === "rejected"))) return undefined;
     const atomic = hasFailed ? this.#store.atomic() : this.#atomic;
@@ -125,7 +126,7 @@ export async function runTransaction<Result>(
 ): Promise<Result> {
   const run = async (): Promise<PromiseSettledResult<Result>> => {
     const transaction = new Transaction(store, options);
-    const [ended] = await Promise.allSettled([(async () => await work(transaction))()]);
+    const [ended] = await allSettled([(async () => await work(transaction))()]);
     await transaction.commit(ended.status === "rejected");
     return ended;
   };

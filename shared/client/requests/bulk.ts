@@ -2,6 +2,7 @@
 //
 // All bulk calls of a client share the limits, which leave capacity for its other operations.
 
+import { allSettled } from "../../all-settled.ts";
 import { KvError } from "../../errors.ts";
 
 const OPERATIONS_MAX = 4_096;
@@ -70,7 +71,7 @@ export class BulkRunner {
   async #settle<Result>(started: Promise<Result>, units: number): Promise<PromiseSettledResult<Result>> {
     this.#running++;
     this.#valueUnits += units;
-    const [result] = await Promise.allSettled([started]);
+    const [result] = await allSettled([started]);
     this.#running--;
     this.#valueUnits -= units;
     if (!this.#isFull) this.#blocked.shift()?.();

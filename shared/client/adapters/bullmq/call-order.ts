@@ -6,6 +6,8 @@
 // earlier ones on its jobs, adds reach the queue's writer in order, and a change of many jobs runs
 // by itself.
 
+import { allSettled } from "../../../all-settled.ts";
+
 /** Consecutive calls of one kind keep their own order, and can share a commit. Not so "alone". */
 type Kind = "alone" | "together" | "inTurn";
 
@@ -105,5 +107,5 @@ function allOf(waits: readonly Wait[]): Wait {
 
 /** It keeps no result alive. */
 async function settled(promises: readonly (Promise<unknown> | undefined)[]): Promise<void> {
-  await Promise.allSettled(promises.filter((promise) => promise !== undefined));
+  await allSettled(promises.filter((promise) => promise !== undefined));
 }

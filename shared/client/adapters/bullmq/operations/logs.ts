@@ -1,5 +1,6 @@
 // Appends to and trims job logs. Each line is one key, `log/ID/NUMBER`.
 
+import { allSettled } from "../../../../all-settled.ts";
 import { Batcher } from "../../../requests/batcher.ts";
 import { jobError } from "../errors.ts";
 import { type JobRecord, logPrefix, nextOrder } from "../store/schema.ts";
@@ -64,7 +65,7 @@ async function trimAll(queue: QueueState, trims: readonly Trim[]): Promise<Promi
     running.set(name, done);
     return done;
   };
-  return await Promise.allSettled(trims.map(share));
+  return await allSettled(trims.map(share));
 }
 
 async function trimOne(queue: QueueState, { id, keep }: Trim): Promise<void> {

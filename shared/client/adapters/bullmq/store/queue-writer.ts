@@ -9,6 +9,7 @@
 // Each transaction also writes a unique event key, which notifies other processes. If the reply is
 // lost, that key shows whether the transaction committed (fences.ts).
 
+import { allSettled } from "../../../../all-settled.ts";
 import { KvError } from "../../../../errors.ts";
 import { ATOMIC_BATCH_BYTES, ATOMIC_KEYS_MAX } from "../../../../limits.ts";
 import { monotonicMs } from "../../../../process/clock.ts";
@@ -329,7 +330,7 @@ async function applyAll(mutations: readonly Pending[], tx: Tx): Promise<Outcomes
   const outcomes: PromiseSettledResult<unknown>[] = [];
   for (const { mutation } of mutations) {
     tx.savepoint();
-    const [outcome] = await Promise.allSettled([mutation(tx)]);
+    const [outcome] = await allSettled([mutation(tx)]);
     if (outcome.status === "rejected") {
       if (outcome.reason instanceof KvError) throw outcome.reason;
       tx.rollback(false);
