@@ -86,10 +86,22 @@ export function decodeNumber(part: string): number | undefined {
 /** Added to a year before 0, so that earlier years have lower digits. */
 const YEAR_OFFSET = 1_000_000;
 
+let hasWarned = false;
+
+/**
+ * A subclass of Date, such as TZDate of date-fns, can print its own time zone. Converting it would
+ * hide the values that programs have stored under such keys.
+ */
+function warnAboutTimeZone(): void {
+  if (hasWarned) return;
+  hasWarned = true;
+  process.emitWarning("holdfast: a date in a key has a time zone, so it does not sort or parse: pass new Date(+date)");
+}
+
 /** ISO 8601 in UTC, without its colons, which are separators. @param date Is valid. */
 export function encodeDate(date: Date): string {
-  // A subclass, such as TZDate of date-fns, can print its own time zone.
-  const iso = new Date(date.getTime()).toISOString().replace("T", "=").replaceAll(":", ".");
+  const iso = date.toISOString().replace("T", "=").replaceAll(":", ".");
+  if (!iso.endsWith("Z")) warnAboutTimeZone();
   // Years outside 0 to 9999 have a sign and six digits. `-` sorts before digits, and `Y` after.
   return iso.replace(/^\+/, "Y").replace(/^-\d+/, (year) => `-${YEAR_OFFSET + Number(year)}`);
 }
