@@ -5,7 +5,7 @@ import { KvError } from "../errors.ts";
 import { type AtomicChange, atomicBytes, type AtomicCheck, type AtomicRequest } from "../protocol/atomic.ts";
 import type { WireValue } from "../model/record.ts";
 import { atomicBounds } from "./bounds.ts";
-import { warnIfIgnored } from "./ignored-options.ts";
+import { warnIfIgnored } from "./warnings.ts";
 import { toJson } from "./json.ts";
 import { type Bounds, checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
 import type { Committed } from "./results.ts";

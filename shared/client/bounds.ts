@@ -2,7 +2,7 @@
 
 import { KvError } from "../errors.ts";
 import { isDecimal } from "../protocol/fields.ts";
-import { warnIfIgnored } from "./ignored-options.ts";
+import { warnIfIgnored } from "./warnings.ts";
 import type { Bounds } from "./options.ts";
 
 /** As decimal text. */

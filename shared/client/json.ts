@@ -5,6 +5,7 @@
 
 import { types } from "node:util";
 import { KvError } from "../errors.ts";
+import { warnOnce } from "./warnings.ts";
 
 /** @throws KvError BAD_REQUEST if JSON cannot hold the value */
 export function toJson(key: string, value: unknown): string {
@@ -63,8 +64,11 @@ function lossOf(value: unknown, original: unknown, isUndefinedLost: boolean): st
   // In Node.js 20, the class of `map.keys()` is Object.
   if (Symbol.iterator in value && "next" in value && !hasFields(value)) return "an iterator";
   if (name === undefined || name === "Object") return undefined;
-  const hasEntries = (types.isMap(value) || types.isSet(value)) && value.size > 0;
-  return hasFields(value) && !hasEntries ? undefined : `of the class ${name}`;
+  if (!hasFields(value)) return `of the class ${name}`;
+  // Its fields may hold all of its data.
+  if ((types.isMap(value) || types.isSet(value)) && value.size > 0)
+    warnOnce(`JSON of the class ${name}`, "has its fields, but not its entries: give the class a toJSON");
+  return undefined;
 }
 
 function hasFields(value: object): boolean {

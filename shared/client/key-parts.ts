@@ -9,6 +9,8 @@
 // parts of different types differ. And two numbers or dates compare the same, whatever separator
 // follows them.
 
+import { warnOnce } from "./warnings.ts";
+
 /** Matches the characters of a part from `lastIndex` on. All others are separators. */
 const PART = /[\w.@+%=\u0080-\uffff-]*/y;
 const ESCAPED = /[^\w.@+\u0080-\uffff-]/g;
@@ -86,22 +88,11 @@ export function decodeNumber(part: string): number | undefined {
 /** Added to a year before 0, so that earlier years have lower digits. */
 const YEAR_OFFSET = 1_000_000;
 
-let hasWarned = false;
-
-/**
- * A subclass of Date, such as TZDate of date-fns, can print its own time zone. Converting it would
- * hide the values that programs have stored under such keys.
- */
-function warnAboutTimeZone(): void {
-  if (hasWarned) return;
-  hasWarned = true;
-  process.emitWarning("holdfast: a date in a key has a time zone, so it does not sort or parse: pass new Date(+date)");
-}
-
 /** ISO 8601 in UTC, without its colons, which are separators. @param date Is valid. */
 export function encodeDate(date: Date): string {
   const iso = date.toISOString().replace("T", "=").replaceAll(":", ".");
-  if (!iso.endsWith("Z")) warnAboutTimeZone();
+  // A subclass, such as TZDate of date-fns. Converting it would hide what is stored under such keys.
+  if (!iso.endsWith("Z")) warnOnce("a date in a key", "has a time zone, so it does not sort or parse: pass new Date(+date)");
   // Years outside 0 to 9999 have a sign and six digits. `-` sorts before digits, and `Y` after.
   return iso.replace(/^\+/, "Y").replace(/^-\d+/, (year) => `-${YEAR_OFFSET + Number(year)}`);
 }

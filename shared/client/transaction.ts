@@ -9,7 +9,7 @@ import { type ErrorCode, KvError } from "../errors.ts";
 import type { Atomic } from "./atomic.ts";
 import type { Committed } from "./results.ts";
 import type { Entry } from "./entry.ts";
-import { warnIfIgnored } from "./ignored-options.ts";
+import { warnIfIgnored } from "./warnings.ts";
 import { toJson } from "./json.ts";
 import { type Bounds, type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
 import { retryConflicts, CONCURRENT } from "./requests/retry-conflicts.ts";

@@ -1,7 +1,7 @@
 // Values that are stored as JSON.
 import { promisify } from "node:util";
 import { runInNewContext } from "node:vm";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { addJob } from "../../../shared/client/adapters/bullmq.ts";
 import { SessionStore } from "../../../shared/client/adapters/session.ts";
@@ -42,6 +42,17 @@ class Cache extends Map<string, number> {
   readonly limit = 5;
 }
 
+test.for([new Cache([["a", 1]]), runInNewContext("Object.assign(new Set([1]), { limit: 5 })") as object])(
+  "a collection with fields is stored with a warning about its entries: %o",
+  async (collection) => {
+    const warn = vi.spyOn(process, "emitWarning").mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    await kv.putJson("collection", collection);
+    expect((await kv.get("collection"))?.json()).toEqual({ limit: 5 });
+    expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("but not its entries"));
+  },
+);
+
 test("an iterable whose items are in its fields is stored", async () => {
   const list = { items: [1], [Symbol.iterator]: () => [1].values() };
   await kv.putJson("iterables", [list, new Cache()]);
@@ -64,8 +75,6 @@ test.each([
   [{ ids: new Map([["a", 1]]).keys() }, '"ids" is an iterator'],
   ["aa".matchAll(/a/g), "it is an iterator"],
   [{ names: new Headers({ a: "1" }).keys() }, '"names" is an iterator'],
-  [new Cache([["a", 1]]), "it is of the class Cache"],
-  [runInNewContext("Object.assign(new Set([1]), { limit: 5 })"), "it is of the class Set"],
   [Promise.resolve(1), "it is of the class Promise"],
   [Buffer.from("photo"), "it is of the class Buffer, which put stores as it is"],
   [circle, "TypeError: Converting circular structure to JSON"],
