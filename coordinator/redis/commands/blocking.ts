@@ -135,7 +135,9 @@ async function waitForItem(pop: Pop, client: Client, waiter: Waiter, untilMs: nu
     const turn = ahead === undefined ? [] : [ahead.left.then(() => true)];
     ahead = undefined;
     if (hasFailedOver()) {
-      await sleep(Math.max(0, Math.min(AFTER_FAILOVER_MS, untilMs - monotonicMs() + 1)));
+      const leftMs = Math.max(0, untilMs - monotonicMs());
+      await sleep(Math.min(AFTER_FAILOVER_MS, leftMs));
+      if (leftMs <= AFTER_FAILOVER_MS) break; // a timer can fire a little early
       leader = port.leaderSession();
       continue;
     }
