@@ -127,11 +127,12 @@ function stateDuring(
   change: Exclude<OperationChange, { op: "addnode" | "setreplica" | "zones" }>,
   operations: readonly TopologyOperation[],
 ): Member["state"] {
-  if (change.op === "replace" && change.as !== "up") return change.as;
+  if (change.op === "replace" && change.as === "replaced") return change.as;
   const isRemoval = ({ op, node }: { readonly op: string; readonly node?: string }): boolean =>
     op === "removenode" && node === change.node;
-  // A node that is back resumes draining, if its removal has begun.
-  return isRemoval(change) || operations.some((other) => other.begun && isRemoval(other.change)) ? "draining" : "up";
+  // Once its removal has begun, it drains: a node that is away or back would keep its slots.
+  const isLeaving = operations.some((other) => other.begun && isRemoval(other.change));
+  return change.op === "removenode" || isLeaving ? "draining" : change.as;
 }
 
 export function finishChange(state: ClusterState, change: OperationChange): ClusterState {

@@ -41,3 +41,13 @@ test("a node that dies while it is removed, and comes back, is still removed", (
   expect(stateOf([removal])).toBe("draining");
   expect(stateOf([{ ...removal, begun: false }])).toBe("up");
 });
+
+test("a node whose removal has begun keeps no slots as one that is away (seed 1935189900)", () => {
+  const removal = { id: "1", change: { op: "removenode", node: "A" }, begun: true } as TopologyOperation;
+  const members = [{ id: "A", state: "draining" }] as unknown as ClusterState["members"];
+  const away = { op: "replace", node: "A" as NodeId, as: "away" } as const;
+  const stateOf = (operations: readonly TopologyOperation[]): string | undefined =>
+    beginChange({ members, operations } as ClusterState, "2", away).members[0]?.state;
+  expect(stateOf([removal])).toBe("draining");
+  expect(stateOf([{ ...removal, begun: false }])).toBe("away");
+});
