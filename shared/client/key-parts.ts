@@ -92,7 +92,8 @@ const YEAR_OFFSET = 1_000_000;
 export function encodeDate(date: Date): string {
   const iso = date.toISOString().replace("T", "=").replaceAll(":", ".");
   // A subclass, such as TZDate of date-fns. Converting it would hide what is stored under such keys.
-  if (!iso.endsWith("Z")) warnOnce("a date in a key", "has a time zone, so it does not sort or parse: pass new Date(+date)");
+  if (!iso.endsWith("Z"))
+    warnOnce("a date in a key", "has a time zone, so it does not sort or parse: pass new Date(+date)");
   // Years outside 0 to 9999 have a sign and six digits. `-` sorts before digits, and `Y` after.
   return iso.replace(/^\+/, "Y").replace(/^-\d+/, (year) => `-${YEAR_OFFSET + Number(year)}`);
 }
