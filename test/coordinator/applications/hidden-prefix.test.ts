@@ -40,7 +40,7 @@ function requests(partition: string, name: string, value: string): readonly Aske
   return [
     { method: "PUT", target, body: { value } },
     { method: "PUT", target, body: { value }, headers: { "if-none-match": "*" } },
-    { method: "DELETE", target, headers: { "if-match": '"1.1"' } },
+    { method: "DELETE", target, headers: { "if-match": '"99.1"' } },
     { method: "DELETE", target },
     { target },
     { method: "POST", target: `${target}/increment` },
@@ -75,7 +75,7 @@ function commands(partition: string, name: string, value: string): readonly stri
   return [
     `put ${key} ${value} all`,
     `put ${key} ${value} all --if-absent`,
-    `del ${key} --if-version 1.1`,
+    `del ${key} --if-version 99.1`,
     `append ${key} ${value}`,
     ...["get", "del", "incr", "ttl", "persist", "retype", "count"].map((command) => `${command} ${key}`),
     `atomic\ncheck ${key} absent\nincr ${key}\ncommit`,

@@ -32,7 +32,9 @@ test("a value comes back as it was, with its version, also from atomic and trans
     tx.putJson("names", [bob?.name, null, "", 0, {}, [], Object.create(null)], { ttlMs: 60_000 });
   });
   expect((await kv.get("names"))?.json()).toEqual(["Bob", null, "", 0, {}, [], {}]);
-  await expect(kv.putJson("ann", { name: "Eve" }, { ifVersion: "1.1" })).rejects.toThrow("to be at version 1.1");
+  const replace = () => kv.putJson("ann", { name: "Eve" }, { ifVersion: version });
+  await replace();
+  await expect(replace()).rejects.toThrow(`to be at version ${version}`);
 });
 
 const circle: { self?: unknown } = {};
