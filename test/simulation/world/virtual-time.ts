@@ -53,14 +53,18 @@ export function installVirtualTime(timers: Timers, random: Random): () => void {
       new VirtualTimer(timers, Math.max(1, delayMs), () => callback(...args), repeats);
   const immediate = (callback: Callback, ...args: unknown[]): VirtualTimer =>
     new VirtualTimer(timers, IMMEDIATE_MS, () => callback(...args), false);
-  const clear = (known: VirtualTimer | undefined): void => known?.cancel();
+  // An earlier test of this process may have left a real timer.
+  const clear =
+    <Real>(clearReal: (real: Real) => void) =>
+    (known: VirtualTimer | Real): void =>
+      known instanceof VirtualTimer ? known.cancel() : clearReal(known);
   const virtualTimers = {
     setTimeout: timer(false),
     setInterval: timer(true),
     setImmediate: immediate,
-    clearTimeout: clear,
-    clearInterval: clear,
-    clearImmediate: clear,
+    clearTimeout: clear(clearTimeout),
+    clearInterval: clear(clearInterval),
+    clearImmediate: clear(clearImmediate),
   };
   const monotonicMs = (): number => timers.now;
   const wallClockMs = (): number => Math.floor(WALL_TIME_AT_START + timers.now);
