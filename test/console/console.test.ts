@@ -136,7 +136,9 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   });
 
   test("the page may load everything from this server, and nothing from others", async () => {
-    const policy = (await fetch(leader.http)).headers.get("content-security-policy") ?? "";
+    const answer = await fetch(leader.http);
+    await answer.text(); // otherwise `fetch` aborts it, and keeps an unused connection that gets a 408
+    const policy = answer.headers.get("content-security-policy") ?? "";
     expect(policy).toContain("default-src 'none'");
     expect(policy).not.toMatch(/unsafe|\*|http:|data:/);
   });
