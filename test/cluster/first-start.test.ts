@@ -23,6 +23,7 @@ import {
 } from "../support/processes/kill-points.ts";
 import { killNodes, killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
+import { useUsualPorts } from "../support/processes/usual-ports.ts";
 import { buildRelease, hasReleases, RELEASES } from "../support/processes/release.ts";
 import { seededRandom } from "../support/random.ts";
 import { expectThreeCopies, ROOT, runtime } from "./grow/project.ts";
@@ -38,6 +39,7 @@ const PATIENT = { timeoutMs: 60_000 };
 const LONG_TIMEOUT_MS = 4 * 3_600_000;
 const traceable = spawnSync("strace", ["-f", "-o", "/dev/null", "true"]).status === 0;
 
+useUsualPorts();
 useOwnFolders();
 
 interface Run {

@@ -8,7 +8,9 @@ import { freePort, until } from "../support/processes/cluster-process.ts";
 import { longTest } from "../support/long.ts";
 import { type NodeProcess, startNode, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
+import { useUsualPorts } from "../support/processes/usual-ports.ts";
 
+useUsualPorts();
 useOwnFolders();
 
 interface Serving {

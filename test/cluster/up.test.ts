@@ -14,12 +14,14 @@ import { ask } from "../coordinator/redis/talk.ts";
 import { freePort, until } from "../support/processes/cluster-process.ts";
 import { killNodes, killProcess, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
+import { useUsualPorts } from "../support/processes/usual-ports.ts";
 import { LONG, longTest } from "../support/long.ts";
 
 const RUNTIME = fileURLToPath(new URL("../../runtime", import.meta.url));
 const LIMIT_MS = 60_000;
 const SERVING = /^runtime listening on (127\.0\.0\.1:\d+) http=off role=leader$/;
 
+useUsualPorts();
 useOwnFolders();
 afterEach(async () => {
   await killNodes();
@@ -408,8 +410,7 @@ test("`up` starts a stopped node again, and `down` names the nodes that were sta
     const command = (pid: number): string => fs.readFileSync(`/proc/${pid}/cmdline`, "utf8");
     process.kill(processes().find((pid) => command(pid).includes(`\0data/up/${id}\0`)) ?? 0, "SIGTERM");
   };
-  const portOfB = async (): Promise<number> => Number((await node("B"))?.address.split(":")[1]);
-  const usualPort = await portOfB();
+  const port = Number((await node("B"))?.address.split(":")[1]);
   stop("B");
   await until("node B down", async () => ((await node("B"))?.state === "down" ? true : undefined));
   expect(runtime(["logs", "--lines", "9"]).out).toMatch(/Node B was stopped\. Start it again with: \S*runtime up$/m);
@@ -421,8 +422,6 @@ test("`up` starts a stopped node again, and `down` names the nodes that were sta
   });
   const again = runtime(["up", "--detach", "--no-http"]);
   expect(again.err).toBe("Started node B again.\n");
-  const port = await portOfB();
-  expect(port % 100).toBe(usualPort % 100); // another test may have taken the usual one
   expect(again.out).toContain(`B (127.0.0.1:${port})`);
   expect((await node("B"))?.state).toBe("up");
   stop("B");

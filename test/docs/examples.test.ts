@@ -18,6 +18,7 @@ import { connect, type KvClient } from "../../shared/client/client.ts";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
 import { freePort } from "../support/processes/cluster-process.ts";
 import { buildProgram } from "../support/processes/node-process.ts";
+import { useUsualPorts } from "../support/processes/usual-ports.ts";
 import { type CodeBlock, codeBlocks } from "./markdown.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
@@ -68,6 +69,7 @@ let folder = "";
 /** Other tests run concurrently, so the examples get free ports. */
 const ports = new Map<string, string>();
 
+useUsualPorts();
 beforeAll(async () => {
   buildProgram();
   folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-docs-"));

@@ -11,6 +11,7 @@ import { HAS_PACKAGES, PACKAGES } from "../../clients/packages.ts";
 import { LONG } from "../../support/long.ts";
 import { killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
+import { useUsualPorts } from "../../support/processes/usual-ports.ts";
 import { expectThreeCopies, ROOT, runtime } from "./project.ts";
 
 const SOURCE = fs.readFileSync(new URL("shop.mjs", import.meta.url), "utf8");
@@ -25,6 +26,7 @@ const KILLS = LONG ? 3 : 1;
 
 const shops: ChildProcess[] = [];
 
+useUsualPorts();
 useOwnFolders();
 afterEach(() => {
   for (const shop of shops.splice(0)) shop.kill("SIGKILL");

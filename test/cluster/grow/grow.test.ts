@@ -12,6 +12,7 @@ import { longTest } from "../../support/long.ts";
 import { freePort } from "../../support/processes/cluster-process.ts";
 import { killProcess, startNode, startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
+import { useUsualPorts } from "../../support/processes/usual-ports.ts";
 import { seededRandom } from "../../support/random.ts";
 import { expectThreeCopies, runtime } from "./project.ts";
 
@@ -20,6 +21,7 @@ const ROUNDS = Number(process.env["GROW_ROUNDS"] ?? 3);
 const KILLS = 5;
 const GROW = ["up", "store", "--nodes", "3", "--no-http"];
 
+useUsualPorts();
 useOwnFolders();
 afterEach(() => void runtime(["down"]));
 

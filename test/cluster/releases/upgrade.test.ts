@@ -18,6 +18,7 @@ import type { Load } from "../../support/load/load.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { buildProgram, killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { buildRelease, clientOf, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
+import { useUsualPorts } from "../../support/processes/usual-ports.ts";
 import { soon } from "../../support/soon.ts";
 
 const TODAY = fileURLToPath(new URL("../../../", import.meta.url));
@@ -63,6 +64,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   let folder = "";
   let ports: readonly string[] = [];
 
+  useUsualPorts();
   beforeEach(async () => {
     folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-upgrade-"));
     ports = ["--port", String(await freePort()), "--http", String(await freePort())];

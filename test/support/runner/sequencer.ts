@@ -2,7 +2,9 @@
 //
 // Some files compute, and keep a core busy. Others start real processes, and mostly wait. Both
 // kinds begin at once and are spread over the whole run, the longest files first. So there is
-// always something to compute while others wait, and no long file begins at the end.
+// always something to compute while others wait, and no long file begins at the end. Those that
+// take turns at the usual ports are a third kind, so that they seldom wait for each other.
+import { readFileSync } from "node:fs";
 import path from "node:path";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
@@ -65,12 +67,16 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/cluster/bootstrap.test.ts": 20,
 };
 const SECONDS_OTHERWISE = 3;
+const KINDS = ["takes turns", "waits", "computes"] as const;
+
+function kindOf(file: string): (typeof KINDS)[number] {
+  if (readFileSync(file, "utf8").includes("useUsualPorts()")) return "takes turns";
+  return /\/test\/(?:cluster|console|docs|smoke)\//.test(file) ? "waits" : "computes";
+}
 
 export class LongestFirst extends BaseSequencer {
   override sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const waits = ({ moduleId }: TestSpecification): boolean =>
-      /\/test\/(?:cluster|console|docs|smoke)\//.test(moduleId);
-    const kinds = [files.filter(waits), files.filter((file) => !waits(file))];
+    const kinds = KINDS.map((kind) => files.filter(({ moduleId }) => kindOf(moduleId) === kind));
     const placed = kinds.flatMap((kind) => this.#places(kind));
     return Promise.resolve(placed.toSorted((a, b) => a.at - b.at).map(({ file }) => file));
   }

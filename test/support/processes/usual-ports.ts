@@ -1,0 +1,19 @@
+// `./runtime up` has no option for the ports of its nodes, and moves a process whose port is taken.
+// So the files that use the usual ports (5001, 7401, 8001, …) take turns.
+import type { Server } from "node:net";
+import { afterAll, beforeAll } from "vitest";
+import { listenOn, until } from "./cluster-process.ts";
+
+/** Whoever listens on it has the turn. It is below the ranges of `freePort`. */
+const TURN_PORT = 19_999;
+/** Each file that has its turn earlier has time limits of its own. */
+const NO_LIMIT = Infinity;
+
+/** For a file or a suite, before its other hooks. */
+export function useUsualPorts(): void {
+  let turn: Server | undefined;
+  beforeAll(async () => {
+    turn = await until("the usual ports", () => listenOn(TURN_PORT), NO_LIMIT);
+  }, NO_LIMIT);
+  afterAll(() => void turn?.close());
+}
