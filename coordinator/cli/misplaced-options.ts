@@ -7,7 +7,7 @@
 
 import type { Command } from "commander";
 import { DEFAULT_PORT } from "../../shared/client/connection/default-cluster.ts";
-import { advertisedAddress } from "../../shared/net/sockets.ts";
+import { advertisedAddress, reachableHost } from "../../shared/net/sockets.ts";
 
 /** Scripts pass the same of these to every command. */
 const SHARED = /^(?:tls-.*|.*token-file|insecure|cluster-file|json)$/;
@@ -40,7 +40,7 @@ export function misplacedOptions(program: Command, own: readonly string[]): Misp
   const { connect, clusterFile, join, host, port = DEFAULT_PORT } = program.opts<Places>();
   const isUndecided = own.includes("connect") && connect === undefined && clusterFile === undefined;
   // All interfaces are somewhere to listen, and name no cluster.
-  const isWildcard = ["0.0.0.0", "::"].includes(host);
+  const isWildcard = reachableHost(host) !== host;
   const isPlace = (name: string): boolean => (name === "host" ? !isWildcard : name === "port" || name === "join");
   if (!isUndecided || !unused.some(isPlace)) return { unused };
   return {

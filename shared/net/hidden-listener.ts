@@ -5,7 +5,7 @@
 // to connect shows the other one. Linux refuses the second server itself.
 
 import { connect } from "node:net";
-import type { Address } from "./sockets.ts";
+import { type Address, reachableHost } from "./sockets.ts";
 
 /** A machine answers itself at once, unless the address is not its own. */
 const CONNECT_MS_MAX = 1_000;
@@ -13,7 +13,7 @@ const CONNECT_MS_MAX = 1_000;
 export function hasHiddenListener({ host, port }: Address): Promise<boolean> {
   if (process.platform === "linux" || port === 0) return Promise.resolve(false);
   return new Promise((resolve) => {
-    const socket = connect(port, ["0.0.0.0", "::"].includes(host) ? "127.0.0.1" : host);
+    const socket = connect(port, reachableHost(host));
     const settle = (isTaken: boolean): void => {
       socket.destroy();
       resolve(isTaken);

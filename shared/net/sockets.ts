@@ -52,8 +52,12 @@ export function peerOf({
  */
 export function advertisedAddress(listening: Address, advertise: Address | undefined): string {
   if (advertise) return formatAddress(advertise);
-  const host = ["0.0.0.0", "::"].includes(listening.host) ? "127.0.0.1" : listening.host;
-  return formatAddress({ host, port: listening.port });
+  return formatAddress({ host: reachableHost(listening.host), port: listening.port });
+}
+
+/** Where to connect to a server that listens on `host`, which may stand for all interfaces. */
+export function reachableHost(host: string): string {
+  return host === "0.0.0.0" || host === "::" ? "127.0.0.1" : host;
 }
 
 function badAddress(text: string, problem: string): Error {
