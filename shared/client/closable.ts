@@ -12,13 +12,16 @@ export function closable<Item>(
   close: () => void,
 ): AsyncGenerator<Item, void, undefined> {
   const [finish, fail] = [generator.return.bind(generator), generator.throw.bind(generator)];
-  generator.return = (value) => {
-    close();
-    return finish(value);
+  const methods: Pick<typeof generator, "return" | "throw"> = {
+    return(value) {
+      close();
+      return finish(value);
+    },
+    throw(error: unknown) {
+      close();
+      return fail(error);
+    },
   };
-  generator.throw = (error: unknown) => {
-    close();
-    return fail(error);
-  };
-  return generator;
+  // An assignment would throw where the prototype is frozen, as with `--frozen-intrinsics`.
+  return Object.defineProperties(generator, Object.getOwnPropertyDescriptors(methods));
 }

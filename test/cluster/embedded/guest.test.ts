@@ -181,3 +181,16 @@ test("the workers of node:cluster do not share the lock of a directory", async (
   );
   expect(output).toBe("locked\nrefused");
 });
+
+test("scans, watches and readers work where the built-in prototypes are frozen", async () => {
+  const output = await runApplication(
+    `const kv = await open();
+     await kv.put("a", "1");
+     await kv.stream("feed").add("hi");
+     for await (const key of kv.scan({ prefix: "a" })) console.log(key);
+     for await (const { entry } of kv.watch({ prefix: "a" })) if (entry) break;
+     for await (const { value } of kv.stream("feed").read({ after: 0, wait: false })) console.log(value);`,
+    ["env", "NODE_OPTIONS=--frozen-intrinsics --no-warnings"],
+  );
+  expect(output).toBe("a\nhi");
+});
