@@ -7,6 +7,7 @@ import type { KvClient } from "../../shared/client/client.ts";
 
 /** As in Bluebird 3.7, `allSettled` returns objects with methods, and without a `status`. */
 class ForeignPromise<Value> extends Promise<Value> {}
+const allOf = ForeignPromise.all.bind(ForeignPromise);
 const inspect = (promise: unknown): Promise<object> =>
   ForeignPromise.resolve(promise).then(
     (value) => ({ isFulfilled: () => true, value: () => value }),
@@ -14,6 +15,10 @@ const inspect = (promise: unknown): Promise<object> =>
   );
 Reflect.set(ForeignPromise, "allSettled", (promises: Iterable<unknown>) =>
   ForeignPromise.all([...promises].map(inspect)),
+);
+// As in es6-promise 4, `all` takes no other iterable than an array.
+Reflect.set(ForeignPromise, "all", (promises: unknown) =>
+  Array.isArray(promises) ? allOf(promises) : ForeignPromise.reject(new Error("not an array")),
 );
 
 let cluster: TestCluster;

@@ -4,6 +4,7 @@
 // A watch on the queue's `event/` keys applies the commits of other processes to the caches.
 
 import { randomUUID } from "node:crypto";
+import { allSettled } from "../../../../all-settled.ts";
 import { KEY_BYTES_MAX, RESERVATION_MS } from "../../../../limits.ts";
 import { utf8Bytes } from "../../../../model/record.ts";
 import type { KvClient } from "../../../client.ts";
@@ -357,7 +358,7 @@ export class QueueState {
 
   /** Waits for the running sweeps, and other background work. */
   async swept(): Promise<void> {
-    await Promise.all(this.#background);
+    await allSettled(this.#background);
   }
 
   oncePerMinute(minute: string, work: () => Promise<void>): void {
