@@ -9,6 +9,7 @@
 import { UsageError } from "../failure.ts";
 import { parseDuration } from "../parse.ts";
 import { safeText, truncate } from "../text.ts";
+import { localOffsetAt, parseOffset } from "./time-zone.ts";
 
 export interface RestoreTime {
   /** In ms since 1970. Infinity: the latest mark. */
@@ -76,9 +77,6 @@ const ZONES: readonly (readonly [hours: number, names: string])[] = [
   [13, "nzdt"],
 ];
 
-/** POSIX rules that `date` follows and Node.js ignores: `CET-1CEST,M3…`, `<+03>-3`, `IST-5:30`. */
-const UNREAD_ZONE_RULE = /[,<]|\d:\d/;
-
 /** A time without a zone is local time. @throws UsageError */
 export function parseRestoreTime(typed: string, now: number): RestoreTime {
   const text = typed.length > TEXT_CHARS_MAX ? "?" : typed.trim().replaceAll(/\s+/g, " ").toLowerCase();
@@ -128,9 +126,8 @@ function wallClockOf(fields: Fields, shown: string): number {
 
 /** The offsets that this machine's zone has at a wall-clock time: none, one or two. */
 function localOffsets(wall: number): readonly number[] {
-  const offsetAt = (time: number): number => -new Date(time).getTimezoneOffset() * MINUTE_MS;
-  const nearby = new Set([offsetAt(wall - DAY_MS), offsetAt(wall + DAY_MS)]);
-  return [...nearby].filter((offset) => offsetAt(wall - offset) === offset);
+  const nearby = new Set([localOffsetAt(wall - DAY_MS), localOffsetAt(wall + DAY_MS)]);
+  return [...nearby].filter((offset) => localOffsetAt(wall - offset) === offset);
 }
 
 function localMoment(wall: number, shown: string): RestoreTime {
@@ -139,11 +136,6 @@ function localMoment(wall: number, shown: string): RestoreTime {
     throw new UsageError(`${shown} does not exist in this time zone: the clocks were set forward`, {
       hint: "add an offset, such as +01:00",
     });
-  if (UNREAD_ZONE_RULE.test(process.env["TZ"] ?? ""))
-    return {
-      at: wall - first,
-      note: `Node.js cannot read the rule in TZ. Using ${shown} ${offsetText(first)}. If that is wrong, add the offset to the time.`,
-    };
   if (second === undefined) return { at: wall - first };
   const note =
     `${shown} occurred twice, because the clocks were set back.\n` +
@@ -152,8 +144,8 @@ function localMoment(wall: number, shown: string): RestoreTime {
 }
 
 function offsetOfZone(zone: string, wall: number): number {
-  const [, sign, hours, minutes = "0"] = /^([+-])([01]\d|2[0-3]):?([0-5]\d)?$/.exec(zone) ?? [];
-  if (sign !== undefined) return Number(`${sign}1`) * (Number(hours) * 60 + Number(minutes)) * MINUTE_MS;
+  const written = parseOffset(zone);
+  if (written !== undefined) return written;
   const offsets = ZONES.filter(([, names]) => names.split(" ").includes(zone)).map(([ahead]) => ahead * 60 * MINUTE_MS);
   const offset = offsets.length === 1 ? offsets[0] : offsets.find((each) => localOffsets(wall).includes(each));
   if (offset !== undefined) return offset;

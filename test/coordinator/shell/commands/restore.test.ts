@@ -64,7 +64,7 @@ test("a dry run names the keys, says how old the mark is, and writes nothing", a
 
 test("a time in the future gets a warning, and restores the newest mark", async () => {
   await backUp({ apple: "1" });
-  const { status, errors } = await runWords(["restore", folder, "--at", "2999-01-01 12:00"], { cluster });
+  const { status, errors } = await runWords(["restore", folder, "--at", "2999-01-01 12:00Z"], { cluster });
   expect(errors).toMatch(
     /^That time is .* in the future\. Using the newest mark.*\nThis is .*\nIt is 1\d min \d+ s old\.\n$/,
   );

@@ -37,16 +37,6 @@ test.each([
   expect(utc(text)).toBe("2026-12-22T13:05:30.000Z");
 });
 
-test.each(["CET-1CEST,M3.5.0,M10.5.0/3", "<+03>-3", "IST-5:30"])("a local time has a note if TZ is %s", (rule) => {
-  vi.stubEnv("TZ", rule);
-  try {
-    expect(parseRestoreTime("2026-07-01 12:00", NOW).note).toContain("cannot read the rule in TZ");
-    expect(parseRestoreTime("2026-07-01 12:00+02", NOW)).toEqual({ at: Date.parse("2026-07-01T10:00Z") });
-  } finally {
-    vi.stubEnv("TZ", "Europe/Berlin");
-  }
-});
-
 test("the edges of days, and now", () => {
   expect(utc("Tue Dec  1 12:00:00 AM UTC 2026")).toBe("2026-12-01T00:00:00.000Z");
   expect(utc("Tue Dec  1 12:00:00 PM UTC 2026")).toBe("2026-12-01T12:00:00.000Z");
