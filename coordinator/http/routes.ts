@@ -5,7 +5,7 @@ import { isUtf8 } from "node:buffer";
 import type { IncomingHttpHeaders } from "node:http";
 import { errorCodes, type FastifyInstance, type FastifyReply, type FastifyRequest } from "fastify";
 import { KvError } from "../../shared/errors.ts";
-import { checkExactIntegers } from "../../shared/model/exact-integers.ts";
+import { checkExactIntegers, integerDigits } from "../../shared/model/exact-integers.ts";
 import type { AnswerName } from "./answers.ts";
 import { closed, type Properties, type Schema } from "./schemas.ts";
 
@@ -147,11 +147,13 @@ export function takeJson(app: FastifyInstance): void {
 }
 
 /** It cannot match inside a string, where quotes are escaped. */
-const LONG_COUNTER_FIELD = /("(?:by|min|max)"\s*:\s*)(-?[1-9]\d{15,})(?=\s*[,}])/g;
+const COUNTER_FIELD = /("(?:by|min|max)"\s*:\s*)(-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)(?=\s*[,}])/g;
 
 /** Other languages send 64-bit integers as JSON numbers, and JSON.parse would round them. */
 function withCountersAsText(json: string): string {
-  return json.replace(LONG_COUNTER_FIELD, '$1"$2"');
+  return json.replace(COUNTER_FIELD, (field: string, name: string, number: string) =>
+    Math.abs(Number(number)) <= Number.MAX_SAFE_INTEGER ? field : `${name}"${integerDigits(number) ?? number}"`,
+  );
 }
 
 function hasBody(headers: IncomingHttpHeaders): boolean {

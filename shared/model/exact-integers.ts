@@ -19,3 +19,17 @@ export function checkExactIntegers(json: string): void {
     throw new KvError("BAD_REQUEST", `the integer at position ${index} would be rounded; write it as a string`);
   }
 }
+
+/**
+ * Writes a JSON number such as `12.0` or `1.2E+1`, as decimal types print it, in plain digits.
+ * Undefined if it has a fraction, or is too large for a double.
+ * @param number Is at least 1, or at most -1.
+ */
+export function integerDigits(number: string): string | undefined {
+  if (!Number.isFinite(Number(number))) return undefined;
+  const [mantissa = "", exponent = "0"] = number.split(/e/i);
+  const [whole = "", fraction = ""] = mantissa.split(".");
+  const point = whole.length + Number(exponent);
+  const digits = (whole + fraction).padEnd(point, "0");
+  return /[1-9]/.test(digits.slice(point)) ? undefined : digits.slice(0, point).replace(/^(-?)0+/, "$1");
+}

@@ -41,6 +41,23 @@ test.each(["9007199254740993", "-1234567890123456789", "9223372036854775807"])(
   },
 );
 
+test.each([
+  ["1234567890123456789.0", "1234567890123456789"],
+  ["-1.234567890123456789E+18", "-1234567890123456789"],
+  ["90071992547409930e-1", "9007199254740993"],
+  ["0.9007199254740993e16", "9007199254740993"],
+  ["1e18", "1000000000000000000"],
+  ["2.0", "2"],
+  ["9007199254740993.5", undefined],
+  ["1e999999999", undefined],
+  ["01234567890123456789", undefined],
+])("an increment by the JSON number %s stores %s", async (number, stored) => {
+  const key = `/keys/form${encodeURIComponent(number)}`;
+  const request = { body: `{"by":${number}}`, headers: { "content-type": "application/json" } };
+  expect((await api.ask("POST", `${key}/increment`, request)).status).toBe(stored === undefined ? 400 : 200);
+  expect((await api.get(key)).json["value"]).toBe(stored);
+});
+
 test("the key of an update can be as long as any other, and have slashes", async () => {
   const key = `a/b//c${"é".repeat((KEY_BYTES_MAX - 6) / 2)}`;
   const encoded = encodeURIComponent(key);
