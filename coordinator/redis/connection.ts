@@ -10,6 +10,9 @@
 // Reading continues behind a blocking command, because a disconnect only shows after all input. As
 // in Redis, a client that leaves while it is blocked pops nothing, and its later requests do not run.
 //
+// A client may close its socket without reading the replies. Redis has run its requests by then, so
+// those that have arrived still run here, unless they have waited for too long.
+//
 // Messages for a subscriber queue up with its replies. They cannot be paused without slowing down
 // other subscribers, so a subscriber that falls too far behind is disconnected.
 //
@@ -58,6 +61,11 @@ const SUBSCRIBER_UNREAD_BYTES_MAX = 32 * 1024 * 1024;
 const LINGER_MS_MAX = 1_000;
 /** A client that has sent QUIT, or closed its side as `nc` does, may have many replies to read. */
 const LEAVING_MS_MAX = 30_000;
+/**
+ * How long a request may have waited, and still start without its socket. A client that has timed
+ * out goes on with a new connection, whose writes a late request would overwrite.
+ */
+const ABANDONED_MS_MAX = 1_000;
 /** How long the running requests of a revoked token may take to fail. */
 const EXPELLED_MS_MAX = 500;
 /** Idle time before TCP keepalive probes start. */
@@ -121,10 +129,13 @@ export class RedisConnection implements PausableConnection, Holder {
   /** The next request, if it has to wait for conflicting ones. */
   #waiting: readonly string[] | undefined;
   #isFlushScheduled = false;
-  #isFull = false;
+  /** Since when requests have been waiting to start, without a break. */
+  #fullSinceMs: number | undefined;
   #isPausedAsFull = false;
   #pauses = 0;
   #hasPeerEnded = false;
+  /** Whether the socket has closed, and the connection stays for the requests that have arrived. */
+  #isAbandoned = false;
   /** `ending`: accepts no more requests, and closes after the last reply. */
   #state: "open" | "ending" | "ended" = "open";
   #timer: NodeJS.Timeout | undefined;
@@ -148,7 +159,7 @@ export class RedisConnection implements PausableConnection, Holder {
     socket.on("drain", () => this.#flush(true));
     socket.on("end", () => this.#peerEnded());
     socket.on("error", () => {}); // "close" follows
-    socket.on("close", () => this.#closed());
+    socket.on("close", () => this.#socketClosed());
   }
 
   get token(): string {
@@ -157,7 +168,7 @@ export class RedisConnection implements PausableConnection, Holder {
 
   get heldBytes(): number {
     const socket = this.#socket;
-    if (socket.destroyed) return 0;
+    if (socket.destroyed && this.#state === "ended") return 0;
     const waiting = this.#waiting === undefined ? 0 : argsBytes(this.#waiting);
     const input = this.#reader.heldBytes + socket.readableLength + waiting + this.session.name.length;
     return input + this.#repliedBytes + this.#pushedBytes + Math.max(0, socket.writableLength - this.#sharedBytes);
@@ -194,6 +205,7 @@ export class RedisConnection implements PausableConnection, Holder {
     this.#state = "ended";
     this.#replies.length = 0;
     this.#socket.destroy();
+    if (this.#isAbandoned) this.#closed();
   }
 
   /** Accepts no more requests, sends the outstanding replies, and closes the connection. */
@@ -222,6 +234,7 @@ export class RedisConnection implements PausableConnection, Holder {
 
   /** Starts buffered requests until the window is full. */
   #proceed(): void {
+    if (this.#isAbandoned && this.#isLate) this.end();
     let began = false;
     while (this.#hasCapacity) {
       const request = this.#waiting ?? this.#read();
@@ -238,7 +251,11 @@ export class RedisConnection implements PausableConnection, Holder {
   get #hasCapacity(): boolean {
     if (this.#state !== "open" || this.#isExclusive || this.#replies.length >= this.#window) return false;
     if (this.#running > 0 && this.#host.running.isFull) return false;
-    return this.#socket.writableLength < UNREAD_BYTES_MAX;
+    return this.#isAbandoned || this.#socket.writableLength < UNREAD_BYTES_MAX;
+  }
+
+  get #isLate(): boolean {
+    return this.#fullSinceMs === undefined || monotonicMs() - this.#fullSinceMs > ABANDONED_MS_MAX;
   }
 
   get #unsentBytes(): number {
@@ -273,7 +290,7 @@ export class RedisConnection implements PausableConnection, Holder {
     const isBlocked = isFull && this.#socket.writableLength >= UNREAD_BYTES_MAX && this.session.isAuthenticated;
     if (isBlocked) this.#readAhead.blocked(this.#reader.heldBytes);
     else this.#readAhead.unblocked();
-    this.#isFull = isFull;
+    this.#fullSinceMs = isFull ? (this.#fullSinceMs ?? monotonicMs()) : undefined;
     const readsOn = this.#isBlocking && !isBlocked && this.#reader.heldBytes < BEHIND_BLOCKING_BYTES_MAX;
     const pauses = isFull && !readsOn;
     if (pauses === this.#isPausedAsFull) return;
@@ -420,7 +437,7 @@ export class RedisConnection implements PausableConnection, Holder {
     const hasLarge = replies.some(({ text = "" }) => text.length >= LARGE_REPLY_BYTES);
     this.#window = hasLarge ? WINDOW_AFTER_LARGE : Math.min(this.#window + count, WINDOW_MAX);
     if (this.#state === "ending" && this.#replies.length === 0) this.#close();
-    else if (this.#isFull || this.#hasPeerEnded) this.#proceed();
+    else if (this.#fullSinceMs !== undefined || this.#hasPeerEnded) this.#proceed();
     this.#host.backpressure.memory.update(this, hasDrained);
   }
 
@@ -453,6 +470,7 @@ export class RedisConnection implements PausableConnection, Holder {
    * client would lose the last replies.
    */
   #close(): void {
+    if (this.#isAbandoned) return this.#closed();
     this.#state = "ended";
     clearTimeout(this.#timer);
     this.#readAhead.unblocked();
@@ -462,8 +480,17 @@ export class RedisConnection implements PausableConnection, Holder {
     this.#socket.end();
   }
 
+  #socketClosed(): void {
+    if (this.#state !== "open" || this.#isLate) return this.#closed();
+    this.#isAbandoned = true;
+    // A paused socket keeps what it has read.
+    for (let chunk: unknown; (chunk = this.#socket.read()) instanceof Buffer;) this.#reader.push(chunk);
+    this.#peerEnded();
+  }
+
   #closed(): void {
     this.#state = "ended";
+    this.#isAbandoned = false;
     clearTimeout(this.#timer);
     this.session.closed();
     this.#host.backpressure.closed(this);
