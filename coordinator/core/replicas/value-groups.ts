@@ -1,4 +1,4 @@
-// Splits differing keys into groups whose values can pass through the leader together. The sizes
+// Splits listed keys into groups whose values can pass through the leader together. The sizes
 // come from the listing. An average would not do: a partition may have a few large values among
 // many small ones, and a node may have missed only the large ones.
 
@@ -19,20 +19,21 @@ export function newestBytes(key: ComparedKey): number | undefined {
 }
 
 /**
- * A group has at most `GROUP_BYTES`, or a single key.
+ * A group has at most `bytesMax`, or a single key.
  * @param keysMax Asked at the start of each group.
  */
 export function* valueGroups<Key>(
   all: readonly Key[],
   bytesOf: (key: Key) => number,
   keysMax = (): number => Infinity,
+  bytesMax = GROUP_BYTES,
 ): Generator<Group<Key>> {
   for (let start = 0, end = 0; start < all.length; start = end) {
     const endMax = Math.min(all.length, start + keysMax());
     let bytes = bytesOf(all[end++] as Key);
     for (; end < endMax; end++) {
       const next = bytesOf(all[end] as Key);
-      if (bytes + next > GROUP_BYTES) break;
+      if (bytes + next > bytesMax) break;
       bytes += next;
     }
     yield { keys: all.slice(start, end), bytes };

@@ -16,6 +16,7 @@ import {
 import type { Leader } from "../leader.ts";
 import { type Compared, type ComparedKey, comparePositions, Listing, type Position } from "../replicas/listing.ts";
 import type { Peer } from "../replicas/peers.ts";
+import { newestBytes } from "../replicas/value-groups.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import { isExpired } from "../sequencer/apply-update.ts";
 import type { Waits } from "../sequencer/waits.ts";
@@ -43,6 +44,8 @@ export interface ListedKey {
   readonly hasOlderValue: boolean;
   /** Whether a quorum has exactly this. Then no read would find anything else (Q1). */
   readonly isAgreed: boolean;
+  /** The size of the newest value. 0 if only nodes of an older release have it. */
+  readonly bytes: number;
   /** The value, if it was asked for. */
   readonly content: ListedContent | undefined;
 }
@@ -132,13 +135,19 @@ function listingOf(
   { from, prefix, since, range }: WindowRequest,
   slots: readonly WindowSlot[],
 ): Listing<WindowSlot> {
-  if (!range) return new Listing(slots, { ...(prefix !== "" && { prefix }), ...(since && { since }) }, from);
+  if (!range)
+    return new Listing(slots, { sizes: true, ...(prefix !== "" && { prefix }), ...(since && { since }) }, from);
   const [{ slot, members }] = slots as [WindowSlot];
   // C12: members without a hint have everything that is settled, so they have the same old deletes.
   const mayDiffer = members.some((id) => epoch.hints.has(id, slot.slot));
   const leavesOut = mayDiffer ? undefined : epoch.settledUpTo();
   const { values, ...part } = range;
-  return new Listing(slots, { range: { ...part, ...(leavesOut && { leavesOut }) }, values }, from, members[0]);
+  return new Listing(
+    slots,
+    { range: { ...part, ...(leavesOut && { leavesOut }) }, values, sizes: true },
+    from,
+    members[0],
+  );
 }
 
 /**
@@ -179,7 +188,8 @@ export function readersOf(
   return ordered.slice(0, quorum).map(({ id }) => id);
 }
 
-function merge({ key, rows }: ComparedKey, time: number): ListedKey {
+function merge(compared: ComparedKey, time: number): ListedKey {
+  const { key, rows } = compared;
   const reported = rows.filter((row) => row !== undefined);
   const newest = reported.reduce((best, row) => (compare(row[2], best[2]) > 0 ? row : best));
   const [slot, , version, isTombstone, expiresAt] = newest;
@@ -194,6 +204,7 @@ function merge({ key, rows }: ComparedKey, time: number): ListedKey {
     hasExpired: isExpired({ expiresAt }, time),
     hasOlderValue,
     isAgreed,
+    bytes: newestBytes(compared) ?? 0,
     content: value === undefined ? undefined : { value, origin: origin ?? version, expiresAt },
   };
 }

@@ -31,6 +31,7 @@ import { endOfPrefix, format, type NodeId } from "../../../shared/model/record.t
 import type { Leader } from "../leader.ts";
 import { atEnd, isUnclear, type ListedKey, listWindow, type SortedRange, type WindowResult } from "./list-window.ts";
 import { comparePositions, type Position } from "../replicas/listing.ts";
+import { valueGroups } from "../replicas/value-groups.ts";
 import type { ClientNumber, ReadOutcome } from "../sequencer/operation.ts";
 import { lifetimeOf } from "../sequencer/apply-update.ts";
 import type { Waits } from "../sequencer/waits.ts";
@@ -43,7 +44,7 @@ const NODE_LIMIT_MIN = 64;
 const SPREAD_FACTOR = 4;
 /** A page that has something ends after this part of its time. */
 const TIME_SHARE = 0.5;
-/** Concurrent reads of one scan. */
+/** Concurrent reads of one scan. Their values are also limited to those of one page. */
 const READS_AT_ONCE = 16;
 /** A page with values ends here. A larger value has a page of its own. */
 const VALUES_BYTES = BATCH_LINE_BYTES;
@@ -241,8 +242,9 @@ class Page {
       this.#range
         ? !one.isAgreed || one.hasExpired || (this.#withValues && one.content === undefined)
         : isUnclear(one) || (this.#withValues && !one.tombstone);
-    for (let start = 0; start < taken.length; start += READS_AT_ONCE) {
-      const group = taken.slice(start, start + READS_AT_ONCE);
+    const bytesToRead = (one: ListedKey): number => (mustRead(one) ? one.bytes : 0);
+    for (const { keys: group } of valueGroups(taken, bytesToRead, () => READS_AT_ONCE, VALUES_BYTES)) {
+      if (!this.#hasRoomFor(bytesToRead(group[0] as ListedKey))) return undefined;
       const read = group.filter(mustRead);
       const outcomes = yield* wait(all(read.map(({ key }) => this.#read(key))));
       for (const one of group) {
@@ -269,13 +271,18 @@ class Page {
       const lifetime = lifetimeOf({ expiresAt }, this.#leader.epoch.time());
       const entry = { key, value, version: format(origin), ...lifetime };
       const bytes = JSON.stringify(entry).length;
-      this.#isFull = this.#entries.length > 0 && this.#bytes + bytes > VALUES_BYTES;
-      if (this.#isFull) return false;
+      if (!this.#hasRoomFor(bytes)) return false;
       this.#bytes += bytes;
       this.#entries.push(entry);
     }
     this.#keys.push(key);
     return true;
+  }
+
+  /** If not, the page ends. */
+  #hasRoomFor(bytes: number): boolean {
+    this.#isFull = bytes > 0 && this.#entries.length > 0 && this.#bytes + bytes > VALUES_BYTES;
+    return !this.#isFull;
   }
 
   #read(key: string): Future<ReadOutcome> {

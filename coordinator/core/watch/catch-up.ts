@@ -12,6 +12,7 @@ import { compare, type NodeId, type Version, ZERO } from "../../../shared/model/
 import type { Leader } from "../leader.ts";
 import { type ListedKey, listWindow, SEARCHED_SLOTS_MAX } from "../scan/list-window.ts";
 import { comparePositions, type Position } from "../replicas/listing.ts";
+import { valueGroups } from "../replicas/value-groups.ts";
 import { ownRead, type ReadOutcome } from "../sequencer/operation.ts";
 import type { ChangeLines, KeyState } from "./change-lines.ts";
 import { addTo, type Outlet, type Range, type Rest, sendTo, type Watcher } from "./outlet.ts";
@@ -20,6 +21,8 @@ import { PrefixIndex } from "./prefix-index.ts";
 
 /** Concurrent reads of one catch-up. Each takes a permit, and so does the listing of one slot. */
 const READS_AT_ONCE = 64;
+/** Large values take a permit for so many bytes. */
+const PERMIT_BYTES = 128 * 1024;
 /** For the listing of many slots. */
 const WINDOW_PERMITS = 64;
 
@@ -140,9 +143,14 @@ export class CatchUp {
       return this.#advance({ slot: from.slot + 1 });
     }
     const wanted = window.found.filter((listed) => this.#prefixesFor(listed).length > 0);
-    for (let start = 0; start < wanted.length && this.#isWanted; start += READS_AT_ONCE) {
-      const group = wanted.slice(start, start + READS_AT_ONCE);
-      const send = (): Coroutine<number[]> => this.#send(group);
+    const groups = valueGroups(
+      wanted,
+      ({ bytes }) => bytes,
+      () => READS_AT_ONCE,
+    );
+    for (const { keys: group, bytes } of groups) {
+      if (!this.#isWanted) break;
+      const send = (): Coroutine<number[]> => this.#send(group, bytes);
       const failedSlots = yield* this.#inBackground ? leader.epoch.throttle.run(send) : send();
       // A slot with a failed read is listed again. Sending a state twice is harmless.
       for (const slot of failedSlots) this.#retry(slot === from.slot ? from : { slot });
@@ -178,9 +186,10 @@ export class CatchUp {
   }
 
   /** Reads the keys, and sends them. @returns the slots in which a read has failed */
-  *#send(group: readonly ListedKey[]): Coroutine<number[]> {
+  *#send(group: readonly ListedKey[], bytes: number): Coroutine<number[]> {
     const { leader, permits, lines } = this.#host;
-    yield* permits.acquire(group.length);
+    const weight = Math.max(group.length, Math.ceil(bytes / PERMIT_BYTES));
+    yield* permits.acquire(weight);
     // Before the reads, so that no value is kept here for a slow client.
     this.#dismissSlow(new Set(group.flatMap((listed) => this.#prefixesFor(listed))));
     const needed = group.filter((listed) => this.#prefixesFor(listed).length > 0);
@@ -196,7 +205,7 @@ export class CatchUp {
     });
     for (const [prefix, own] of states) sendTo(this.#index.get(prefix) ?? [], lines.of(own));
     readEnded();
-    permits.release(group.length);
+    permits.release(weight);
     return [...failedSlots];
   }
 
