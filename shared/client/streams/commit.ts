@@ -142,6 +142,7 @@ export class StreamCommit {
 
   /** @returns undefined if it was interrupted, and is known not to have committed */
   async #runOnce(): Promise<ReadonlyMap<Addition, Added> | undefined> {
+    if (this.#additions.every(({ isAborted }) => isAborted)) return new Map();
     const heads = await this.#prepare().catch((error: unknown) => this.#interrupted(error));
     if (!heads) return undefined;
     const additions = this.#additions.filter(({ isAborted }) => !isAborted);

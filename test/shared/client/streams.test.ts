@@ -1,5 +1,6 @@
 // `kv.stream`, with a real cluster in this process. The simulator tests it under faults
 // (test/simulation/workloads/streams.ts).
+import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
@@ -284,6 +285,22 @@ test("an add that is aborted before it was sent is left out", async () => {
   controller.abort();
   expect((await adds)[1]).toMatchObject({ reason: { code: "CANCELLED", outcome: "failed" } });
   expect(await existing(stream)).toEqual([1, 2]);
+});
+
+test("aborted adds give up their places without a request, so also during an outage", async () => {
+  await using small = await startCluster();
+  const client = await small.connect(PATIENT);
+  await small.stopLeader();
+  const controller = new AbortController();
+  const add = (name: string, signal = controller.signal) => client.stream(name).add(1, { signal });
+  const adds = Promise.allSettled(range(STREAM_WAITING_ADDS_MAX).map((number) => add(`s${number % 300}`)));
+  controller.abort();
+  await adds;
+  await setImmediate();
+  const next = new AbortController();
+  const admitted = add("next", next.signal);
+  next.abort();
+  await expect(admitted).rejects.toMatchObject({ code: "CANCELLED" });
 });
 
 test("an application's token and prefixes keep streams apart, and one commit spans prefixes", async () => {
