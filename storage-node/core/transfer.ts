@@ -25,10 +25,15 @@ import { notOwner, recordBytes } from "./registers.ts";
 
 /** Entries per engine call. With a selective prefix, most of them are read in vain. */
 const CHUNK = 256;
-/** With a prefix, read only a few entries first. If none of them matches, that is enough. */
+/** Read only a few entries first: they may be large, or none of them may match the prefix. */
 const CHUNK_FIRST = 16;
 /** The same for sorted pages, which are rarely longer. */
 const CHUNK_SORTED = 64;
+/**
+ * A page with `sizes` ends once the values of its keys have so many bytes. The engine verifies the
+ * checksum of each value that it lists, and the node does nothing else meanwhile.
+ */
+const VISITED_BYTES_MAX = 8 * 1024 * 1024;
 /** Values that expire even later are kept. */
 const LATEST_EXPIRY = TIME_MS_MAX - 1;
 
@@ -116,7 +121,7 @@ function listSlot(
   if (!engine.mayHold(slot)) return true;
   const { prefix } = range;
   let after = range.after;
-  let chunk = prefix === "" ? CHUNK : CHUNK_FIRST;
+  let chunk = page.expectedToFit(CHUNK_FIRST);
   if (prefix !== "" && after === undefined) {
     if (!addKey(engine, slot, prefix, page)) return false;
     after = prefix;
@@ -128,7 +133,7 @@ function listSlot(
       if (!page.add(slot, entry)) return false;
     }
     if (entries.length < chunk) return true;
-    chunk = CHUNK;
+    chunk = page.expectedToFit(CHUNK);
     after = entries.at(-1)?.key;
   }
 }
@@ -149,7 +154,7 @@ function listRange(
   const past = (key: string): Partial<ScanRange> => (reverse === true ? { to: key } : { from: nextKey(key) });
   let range: ScanRange = { ...asked, leavesOut, ...(after?.key !== undefined && past(after.key)) };
   for (let left = limit; ;) {
-    const chunk = Math.min(left, CHUNK_SORTED);
+    const chunk = page.expectedToFit(Math.min(left, CHUNK_SORTED));
     const { entries, next } = engine.scan(slot, range, chunk);
     for (const entry of entries) if (!page.add(slot, entry)) return;
     left -= entries.filter(({ tombstone }) => !tombstone).length;
@@ -166,6 +171,8 @@ class ListingPage {
   readonly #sizes: number[] = [];
   #bytes = 0;
   #visited = 0;
+  /** Of the values of the visited entries. Only counted with `sizes`. */
+  #visitedBytes = 0;
   /** The last entry visited. */
   #last: Cursor | undefined;
   #next: Cursor | undefined;
@@ -177,23 +184,32 @@ class ListingPage {
   /** Returns false if the entry does not fit. The next page then begins with it. */
   add(slot: number, entry: ListedEntry): boolean {
     const { key, version, tombstone } = entry;
-    const { since, limit, values } = this.#op;
+    const { since, limit, values, sizes } = this.#op;
     const wanted = since === undefined || compare(version, since) >= 0;
     const record = wanted && values === true ? entry.record : undefined;
     const bytes = record ? recordBytes(key, record) : wanted ? key.length + 32 : 0;
-    const full = this.#visited >= limit || (this.#entries.length > 0 && this.#bytes + bytes > PAGE_BYTES);
+    const isExhausted = this.#visited >= limit || this.#visitedBytes >= VISITED_BYTES_MAX;
+    const full = isExhausted || (this.#entries.length > 0 && this.#bytes + bytes > PAGE_BYTES);
     if (full) {
       this.#next = this.#last;
       return false;
     }
     if (!tombstone || this.#op.range === undefined) this.#visited++;
+    if (sizes === true) this.#visitedBytes += entry.valueBytes;
     this.#last = { slot, key };
     if (!wanted) return true;
     this.#bytes += bytes;
     const row = [slot, key, version, tombstone ? 1 : 0, entry.expiresAt] as const;
     this.#entries.push(record ? [...row, record.origin, record.value, record.operation] : row);
-    if (this.#op.sizes === true) this.#sizes.push(entry.valueBytes);
+    if (sizes === true) this.#sizes.push(entry.valueBytes);
     return true;
+  }
+
+  /** How many entries to read next, from 1 to `max`, if their values are like those so far. */
+  expectedToFit(max: number): number {
+    if (this.#visitedBytes === 0) return max;
+    const entries = (VISITED_BYTES_MAX / this.#visitedBytes - 1) * this.#visited;
+    return Math.min(max, Math.max(1, Math.ceil(entries)));
   }
 
   endAfter(last: Cursor): void {

@@ -111,6 +111,21 @@ test("a listing has the sizes of its values if they are asked for", () => {
   ]);
 });
 
+test.each([
+  ["of all keys", {}],
+  ["with a prefix", { prefix: "a:" }],
+  ["of a range", { slots: [FULL], stamps: [FIRST], range: { from: "a:", to: "a;" } }],
+])("a listing %s with sizes visits 8 MiB of values per page", (_, filter) => {
+  const node = NodeBench.adopted();
+  node.ask([{ op: "install", slots: SLOTS, stamp: FIRST, committed: FIRST, first: true }]);
+  const keys = MANY.slice(0, 20);
+  const value = "x".repeat(1024 * 1024);
+  for (const key of keys) node.ask([{ op: "write", slot: FULL, stamp: FIRST, key, version: [1, 1], value }]);
+  const op = { limit: 1_000, sizes: true, ...filter };
+  expect(listAll(node, op)).toEqual({ keys, pages: 3 });
+  expect(listAll(node, { ...op, since: [1, 2] })).toEqual({ keys: [], pages: 3 });
+});
+
 test("a sorted page has its limit of values, and also the tombstones between them", () => {
   const node = filled();
   const sorted = MANY.filter((key) => key.startsWith("b:"));
