@@ -121,19 +121,19 @@ function listSlot(
   if (!engine.mayHold(slot)) return true;
   const { prefix } = range;
   let after = range.after;
-  let chunk = page.expectedToFit(CHUNK_FIRST);
   if (prefix !== "" && after === undefined) {
     if (!addKey(engine, slot, prefix, page)) return false;
     after = prefix;
   }
-  for (;;) {
+  for (let chunkMax = CHUNK_FIRST; ; chunkMax = CHUNK) {
+    const chunk = page.nextChunk(chunkMax);
+    if (chunk === 0) return false;
     const entries = engine.list(slot, after, chunk);
     for (const entry of entries) {
       if (!entry.key.startsWith(prefix)) return true;
       if (!page.add(slot, entry)) return false;
     }
     if (entries.length < chunk) return true;
-    chunk = page.expectedToFit(CHUNK);
     after = entries.at(-1)?.key;
   }
 }
@@ -154,7 +154,8 @@ function listRange(
   const past = (key: string): Partial<ScanRange> => (reverse === true ? { to: key } : { from: nextKey(key) });
   let range: ScanRange = { ...asked, leavesOut, ...(after?.key !== undefined && past(after.key)) };
   for (let left = limit; ;) {
-    const chunk = page.expectedToFit(Math.min(left, CHUNK_SORTED));
+    const chunk = page.nextChunk(Math.min(left, CHUNK_SORTED));
+    if (chunk === 0) return;
     const { entries, next } = engine.scan(slot, range, chunk);
     for (const entry of entries) if (!page.add(slot, entry)) return;
     left -= entries.filter(({ tombstone }) => !tombstone).length;
@@ -188,8 +189,7 @@ class ListingPage {
     const wanted = since === undefined || compare(version, since) >= 0;
     const record = wanted && values === true ? entry.record : undefined;
     const bytes = record ? recordBytes(key, record) : wanted ? key.length + 32 : 0;
-    const isExhausted = this.#visited >= limit || this.#visitedBytes >= VISITED_BYTES_MAX;
-    const full = isExhausted || (this.#entries.length > 0 && this.#bytes + bytes > PAGE_BYTES);
+    const full = this.#visited >= limit || (this.#entries.length > 0 && this.#bytes + bytes > PAGE_BYTES);
     if (full) {
       this.#next = this.#last;
       return false;
@@ -205,11 +205,16 @@ class ListingPage {
     return true;
   }
 
-  /** How many entries to read next, from 1 to `max`, if their values are like those so far. */
-  expectedToFit(max: number): number {
+  /**
+   * How many entries to read next, if their values are like those so far. With 0, the page has
+   * ended. It ends only between chunks, or the next page would read the rest of one again.
+   */
+  nextChunk(max: number): number {
     if (this.#visitedBytes === 0) return max;
-    const entries = (VISITED_BYTES_MAX / this.#visitedBytes - 1) * this.#visited;
-    return Math.min(max, Math.max(1, Math.ceil(entries)));
+    const fitting = Math.ceil((VISITED_BYTES_MAX / this.#visitedBytes - 1) * this.#visited);
+    if (fitting > 0) return Math.min(max, fitting);
+    this.#next = this.#last;
+    return 0;
   }
 
   endAfter(last: Cursor): void {

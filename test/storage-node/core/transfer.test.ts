@@ -1,6 +1,7 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { compareKeys } from "../../../shared/model/record.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
+import { MemoryEngine } from "../../support/engine/memory-engine.ts";
 import { FIRST, NodeBench, SEED, type Message } from "../../support/node-bench.ts";
 
 /** The node has a slot with many keys, one without keys, and one with a few. */
@@ -112,18 +113,22 @@ test("a listing has the sizes of its values if they are asked for", () => {
 });
 
 test.each([
-  ["of all keys", {}],
-  ["with a prefix", { prefix: "a:" }],
-  ["of a range", { slots: [FULL], stamps: [FIRST], range: { from: "a:", to: "a;" } }],
-])("a listing %s with sizes visits 8 MiB of values per page", (_, filter) => {
+  ["of all keys", {}, "list", 4],
+  ["with a prefix", { prefix: "a:" }, "list", 4],
+  ["of a range", { slots: [FULL], stamps: [FIRST], range: { from: "a:", to: "a;" } }, "scan", 2],
+] as const)("a listing %s with sizes spreads large values over pages, and reads each once", (_, filter, how, pages) => {
   const node = NodeBench.adopted();
   node.ask([{ op: "install", slots: SLOTS, stamp: FIRST, committed: FIRST, first: true }]);
-  const keys = MANY.slice(0, 20);
-  const value = "x".repeat(1024 * 1024);
+  const keys = keysIn(FULL, "a:", 100).sort(compareKeys);
+  const value = "x".repeat(256 * 1024);
   for (const key of keys) node.ask([{ op: "write", slot: FULL, stamp: FIRST, key, version: [1, 1], value }]);
   const op = { limit: 1_000, sizes: true, ...filter };
-  expect(listAll(node, op)).toEqual({ keys, pages: 3 });
-  expect(listAll(node, { ...op, since: [1, 2] })).toEqual({ keys: [], pages: 3 });
+  const reads = vi.spyOn(MemoryEngine.prototype, how);
+  onTestFinished(() => reads.mockRestore());
+  expect(listAll(node, op)).toEqual({ keys, pages });
+  const read = reads.mock.results.flatMap(({ value: found }) => (Array.isArray(found) ? found : found.entries));
+  expect(read).toHaveLength(keys.length);
+  expect(listAll(node, { ...op, since: [1, 2] })).toEqual({ keys: [], pages });
 });
 
 test("a sorted page has its limit of values, and also the tombstones between them", () => {
