@@ -126,7 +126,7 @@ export class StreamCommit {
       if (head) this.#cached.set(stream, head);
     }
     try {
-      for (;;) {
+      while (!this.#isAborted) {
         const startedAtMs = monotonicMs();
         const added = await this.#store.pacer
           .run(this.#streams.length, this.#options.timeoutMs, () => this.#runOnce())
@@ -134,15 +134,20 @@ export class StreamCommit {
         if (added) return added;
         this.#cached.clear();
       }
+      return new Map();
     } finally {
       // Its TTL releases a lock, too.
       for (const lock of this.#locks) this.#store.client.delete(lock, this.#options).catch(() => {});
     }
   }
 
-  /** @returns undefined if it was interrupted, and is known not to have committed */
+  get #isAborted(): boolean {
+    return this.#additions.every(({ isAborted }) => isAborted);
+  }
+
+  /** @returns undefined if it was aborted or interrupted, and is known not to have committed */
   async #runOnce(): Promise<ReadonlyMap<Addition, Added> | undefined> {
-    if (this.#additions.every(({ isAborted }) => isAborted)) return new Map();
+    if (this.#isAborted) return undefined;
     const heads = await this.#prepare().catch((error: unknown) => this.#interrupted(error));
     if (!heads) return undefined;
     const additions = this.#additions.filter(({ isAborted }) => !isAborted);
