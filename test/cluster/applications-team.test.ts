@@ -63,7 +63,9 @@ async function https(token: string, method: string, target: string): Promise<{ s
       .on("error", reject)
       .end();
   });
-  return { status: answer.statusCode ?? 0, body: await text(answer) };
+  const isEndless = answer.headers["content-type"]?.startsWith("text/event-stream") === true;
+  if (isEndless) answer.destroy();
+  return { status: answer.statusCode ?? 0, body: isEndless ? "" : await text(answer) };
 }
 
 async function redisWith(token: string): Promise<RedisClient> {
@@ -111,6 +113,7 @@ longTest("with the blog's token, no port reaches the keys of the others", async 
   const [cache, blog] = [await redisWith(tokens.cache), await redisWith(tokens.blog)];
   await cache.sendCommand(["SET", "session", "SECRET"]);
   const seen: unknown[] = [];
+  const see = (answer: unknown): void => void seen.push(answer);
 
   const key = "shop/session";
   const fields = {
@@ -126,13 +129,14 @@ longTest("with the blog's token, no port reaches the keys of the others", async 
     await using session = await openSession(address, { credentials: { token: tokens.blog, tls }, timeoutMs: 10_000 });
     for (const op of [...OPERATION_NAMES, "read", "reads"]) {
       const message = { op, ...fields, app: "shop", name: "1" } as SessionMessage;
-      seen.push(await session.call(message).catch((error: Error) => error.message));
+      const called = session.call(message, see).then(see, (error: Error) => see(error.message));
+      if (op !== "watches") await called; // it lasts as long as the connection
     }
   }
 
   const { paths } = JSON.parse((await https(tokens.blog, "GET", "/openapi.json")).body) as { paths: object };
   for (const [pattern, methods] of Object.entries({ ...paths, "/console/events": { get: {} } }))
-    for (const method of pattern === "/watch" ? [] : Object.keys(methods)) {
+    for (const method of Object.keys(methods)) {
       const target = pattern
         .replace("{key}", key)
         .replace("{app}", "shop")
