@@ -49,9 +49,12 @@ class Sum {
     this.sampled += other.sampled + other.inRound;
   }
 
-  /** @param share Of the ordinary slots, which were read. */
+  /**
+   * Not rounded: the errors of many folders with a single key would add up.
+   * @param share Of the ordinary slots, which were read.
+   */
   estimate(share: number): number {
-    return Math.round(this.inOutliers + this.sampled / share);
+    return this.inOutliers + this.sampled / share;
   }
 
   standardError(share: number, rounds: number): number {
@@ -233,7 +236,7 @@ export class Estimate {
     const total = { keys: 0, bytes: 0, exact: this.hasSeenAll && this.#skipped.length === 0 };
     for (const tally of [this.#rest, ...this.#folders.values()])
       for (const unit of UNITS) total[unit] += tally[unit].estimate(tally.share ?? this.#share);
-    return total;
+    return rounded(total);
   }
 
   /** Undefined if it is not known precisely enough. */
@@ -244,7 +247,7 @@ export class Estimate {
     const isPrecise = tally.share !== undefined || share === 1 || this.#isPrecise(tally, LISTED_ERROR_MAX);
     if (!isPrecise || tally.evictedMax > UNSEEN_SHARE_MAX * tally.bytesSeen) return undefined;
     const exact = share === 1 && tally.evictedMax === 0;
-    return { keys: tally.keys.estimate(share), bytes: tally.bytes.estimate(share), exact };
+    return rounded({ keys: tally.keys.estimate(share), bytes: tally.bytes.estimate(share), exact });
   }
 
   /** The largest first. */
@@ -258,6 +261,10 @@ export class Estimate {
       .slice(0, this.#limit)
       .map(([name, keys, bytes]) => ({ name, folder: this.#folders.has(name), keys, bytes }));
   }
+}
+
+function rounded({ keys, bytes, exact }: Measured): Measured {
+  return { keys: Math.round(keys), bytes: Math.round(bytes), exact };
 }
 
 function ordinaryMax(sizes: readonly Size[], unit: keyof Size): number {

@@ -167,6 +167,11 @@ test("of more folders than the limit, the large ones are listed", () => {
   expect([hasSeenAll, entries[0]?.name, total.keys]).toEqual([false, "logs:", data.total.keys]);
 });
 
+test("a sample of folders with one key each gives the right total", () => {
+  const { total } = new DataSet([{ shape: "folders", name: "a", keys: 24_000, valueBytes: 1.5 * MIB }]).check();
+  expect(total.exact).toBe(false);
+});
+
 test("when time runs out, the total comes from a sample, and no uncertain folder is listed", () => {
   const data = new DataSet([LARGE_FOLDER, { shape: "folder", name: "blog", keys: 40, valueBytes: 10 }]);
   const estimate = data.check(true);
