@@ -1,8 +1,9 @@
 // Reads the rounds of one estimate (estimate.ts) from the storage nodes.
 //
 // One replica of each slot is enough, so the nodes share the work. The one that agrees with most
-// others about the slot's size is preferred: it has missed no acknowledged write. A node that
-// fails, or has lost the slot in a rebalance, is replaced by another at the key where it stopped.
+// others about the slot's size is preferred: it has missed no acknowledged write, unless those
+// cancel out. A node that fails, or has lost the slot in a rebalance, is replaced by another at the
+// key where it stopped.
 
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeId } from "../../../shared/model/record.ts";

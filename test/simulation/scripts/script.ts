@@ -181,7 +181,11 @@ export class ScriptedCluster {
 
   /** The record on a node's disk. */
   stored(address: string, key = KEY): StoredRecord | undefined {
-    return this.node(address).disk.register(slotOf(key, this.#state.seed), key);
+    return this.node(address).disk.register(this.slotOf(key), key);
+  }
+
+  slotOf(key: string): number {
+    return slotOf(key, this.#state.seed);
   }
 
   /** A key whose first replica is this node. */

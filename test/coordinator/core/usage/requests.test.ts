@@ -57,14 +57,16 @@ test("random keys: every level is exact, also if one replica has missed writes",
     fc.constantFrom(A, B, C),
     (changes, prefixes, behind) => {
       const cluster = clusterWith([], { slots: 64 });
-      const model = new Map<string, string>();
+      const [model, stale] = [new Map<string, string>(), new Map<string, string>()];
       for (const { key, value, isMissed } of changes) {
         const heal = cluster.drop(writes({ to: isMissed ? [behind] : [] }));
         cluster.must(value === null ? { op: "delete", key } : { op: "put", key, value });
         heal();
-        if (value === null) model.delete(key);
-        else model.set(key, value);
+        for (const copy of isMissed ? [model] : [model, stale])
+          if (value === null) copy.delete(key);
+          else copy.set(key, value);
       }
+      fc.pre(differsInSize(cluster, model, stale));
       for (const prefix of ["", ...prefixes]) {
         const { entries, other, exact, keys } = usage(cluster, { prefix, limit: 1_000 });
         const found = new Map(entries.map(({ name, keys: count, bytes }) => [name, [count, bytes]]));
@@ -76,6 +78,17 @@ test("random keys: every level is exact, also if one replica has missed writes",
   );
   fc.assert(property, LONG ? { numRuns: 200 } : { numRuns: 8, seed: 1 });
 });
+
+/** Until a write has timed out, only the size of a slot shows that a replica has missed it. */
+function differsInSize(cluster: ScriptedCluster, ...copies: ReadonlyMap<string, string>[]): boolean {
+  const slots = new Set(copies.flatMap((copy) => [...copy.keys()]).map((key) => cluster.slotOf(key)));
+  return [...slots].every((slot) => {
+    const contents = copies.map((copy) => [...copy].filter(([key]) => cluster.slotOf(key) === slot));
+    const texts = contents.map((pairs) => JSON.stringify(pairs.map((pair) => JSON.stringify(pair)).sort()));
+    const sizes = contents.map((pairs) => `${pairs.length} ${utf8Bytes(pairs.flat().join(""))}`);
+    return new Set(sizes).size === new Set(texts).size;
+  });
+}
 
 /** The keys and bytes of each name at the next level. */
 function levelOf(model: ReadonlyMap<string, string>, prefix: string): Map<string, number[]> {
