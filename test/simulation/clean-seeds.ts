@@ -5,6 +5,14 @@ import { SHAPES, type Shape } from "./scenarios/shapes.ts";
 
 /** How many seeds of the shape `any` are in `npm test`. */
 export const FIRST_SEEDS = 3;
+/** Seeds per test, so that one sees the progress, and no test reaches its time limit. */
+const AT_ONCE = 10;
+
+export function seedRanges(first: number, last: number): (readonly [from: number, to: number])[] {
+  const ranges: [number, number][] = [];
+  for (let from = first; from <= last; from += AT_ONCE) ranges.push([from, Math.min(from + AT_ONCE - 1, last)]);
+  return ranges;
+}
 
 export async function expectClean(shape: Shape, from: number, to: number): Promise<void> {
   for (let seed = from; seed <= to; seed++) {

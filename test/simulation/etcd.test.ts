@@ -1,6 +1,7 @@
 // Clusters in which an etcd elects the leader. It is down for seconds at a time, and loses calls
 // and answers, besides all other faults.
 import { expect, test } from "vitest";
+import { seedRanges } from "./clean-seeds.ts";
 import { runSeed } from "./run.ts";
 import { withClient } from "./scripts/client-library.ts";
 import { addMembers } from "./world/members.ts";
@@ -11,8 +12,8 @@ import { simulateSlots } from "./mutants/switches.ts";
 const SEEDS = LONG ? 3_000 : 10;
 const SECOND = "127.0.0.1:7402";
 
-test(`seeds 1–${SEEDS} violate nothing with an etcd`, async () => {
-  for (let seed = 1; seed <= SEEDS; seed++) {
+test.each(seedRanges(1, SEEDS))("seeds %i–%i violate nothing with an etcd", async (from, to) => {
+  for (let seed = from; seed <= to; seed++) {
     const { violation } = await runSeed(seed, { etcd: true });
     if (violation === undefined) continue;
     expect.fail(`${violation}\nreplay: npm run simulate -- --seed ${seed} --etcd --trace`);
