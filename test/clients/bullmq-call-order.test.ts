@@ -1,5 +1,5 @@
 // Calls that a program starts without awaiting the earlier ones take effect in order, as on Redis.
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { type Job, withBackend } from "bullmq";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
@@ -161,4 +161,28 @@ test("closing a queue waits for its adds, so that the client can close next", as
   await queue.close();
   await client.close();
   expect((await outcomes).map(({ status }) => status)).toEqual(["fulfilled", "fulfilled", "fulfilled"]);
+});
+
+test(`a worker gets the last job of a rate limit before it learns of the limit (seed ${SEED})`, async () => {
+  const setup = fc.record({
+    concurrency: fc.integer({ min: 2, max: 5 }),
+    max: fc.integer({ min: 1, max: 12 }),
+    padding: PADDING,
+  });
+  const property = fc.asyncProperty(setup, async ({ concurrency, max, padding }) => {
+    const queue = newQueue();
+    await queue.addBulk(Array.from({ length: max + 5 }, (_, index) => ({ name: "job", data: textOf(index, padding) })));
+    const limiter = { max, duration: 3_600_000 };
+    const gate = new EventEmitter().setMaxListeners(0);
+    const opening = setInterval(() => gate.emit("open"), 100); // so that jobs finish in one batch
+    const worker = new bull.Worker(queue.name, () => once(gate, "open"), { ...OPTIONS, concurrency, limiter });
+    try {
+      await expect.poll(() => queue.getJobCounts("completed", "active")).toEqual({ completed: max, active: 0 });
+    } finally {
+      await worker.close();
+      clearInterval(opening);
+    }
+  });
+  const examples = [0, 20_000].map((padding) => [{ concurrency: 4, max: 6, padding }]);
+  await fc.assert(property, { ...RUNS, numRuns: LONG ? 60 : examples.length, examples, endOnFailure: true });
 });

@@ -16,6 +16,7 @@ import {
 } from "./operations/requeue.ts";
 import { removeHolder } from "./operations/deduplication.ts";
 import { publish, trimEvents } from "./events.ts";
+import { Handovers } from "./handovers.ts";
 import { finishAndClaim, leaveAndClaim } from "./operations/fetch-next.ts";
 import { promoteBacklog } from "./operations/promote.ts";
 import { type NewJob, storeLarge } from "./operations/jobs.ts";
@@ -86,6 +87,7 @@ export class BullmqBackend extends BackendQueries {
   readonly #prefix: string;
   readonly #options: BackendOptions;
   readonly #trimmer = new Trimmer(this.queue);
+  readonly #handovers = new Handovers();
 
   /** Use `bullmqBackend`. */
   constructor(registry: QueueRegistry, name: string, options: BackendOptions, needs: BackendNeeds) {
@@ -184,11 +186,20 @@ export class BullmqBackend extends BackendQueries {
     return { token, name, lockMs: numberOf(lockDuration, 30_000), limiter };
   }
 
-  /** What BullMQ calls "next job data" */
-  async #toNext({ id, record, limitMs, nextAtMs }: Claimed): Promise<unknown[]> {
-    // The worker compares these times with its own clock, such as to decide when to extend a lock.
+  /**
+   * What BullMQ calls "next job data". Its times are by the worker's clock, because the worker
+   * compares them with it, such as to decide when to extend a lock.
+   * @param trimmed What else the call waits for.
+   */
+  async #toNext({ id, record, limitMs, nextAtMs }: Claimed, trimmed?: Promise<void>): Promise<unknown[]> {
+    if (id !== undefined && record) return await this.#handovers.track(this.#toJob(id, record, trimmed));
+    if (limitMs > 0) await this.#handovers.ended();
+    return [null, 0, limitMs, nextAtMs && this.queue.clock.toLocal(nextAtMs)];
+  }
+
+  async #toJob(id: string, record: JobRecord, trimmed: Promise<void> | undefined): Promise<unknown[]> {
+    await trimmed;
     const { clock } = this.queue;
-    if (id === undefined || !record) return [null, 0, limitMs, nextAtMs && clock.toLocal(nextAtMs)];
     const data = await readData(this.queue, record);
     const job = await withData(this.queue, id, record, data);
     if (data === undefined && record.largeData !== undefined) {
@@ -246,8 +257,10 @@ export class BullmqBackend extends BackendQueries {
       claimer,
       numberOf(this.#options.metrics?.maxDataPoints),
     );
-    await this.#trimmer.finished(tx, ending.state, keep);
-    return { result: claimed ? await this.#toNext(claimed) : [], finishedOn: this.queue.clock.toLocal(tx.nowMs) };
+    const trimmed = this.#trimmer.finished(tx, ending.state, keep);
+    const result = claimed ? await this.#toNext(claimed, trimmed) : [];
+    await trimmed;
+    return { result, finishedOn: this.queue.clock.toLocal(tx.nowMs) };
   }
 
   /** @param _timestamp The present, by this process's clock */
