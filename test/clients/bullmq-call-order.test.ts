@@ -186,3 +186,25 @@ test(`a worker gets the last job of a rate limit before it learns of the limit (
   const examples = [0, 20_000].map((padding) => [{ concurrency: 4, max: 6, padding }]);
   await fc.assert(property, { ...RUNS, numRuns: LONG ? 60 : examples.length, examples, endOnFailure: true });
 });
+
+test("a worker reports a stalled job before it completes that job", async () => {
+  const queue = newQueue();
+  const rounds = 5;
+  const dying = new bull.Worker(queue.name, null, { ...OPTIONS, lockDuration: 1 });
+  const worker = new bull.Worker(queue.name, async () => {}, { ...OPTIONS, stalledInterval: 50, autorun: false });
+  onTestFinished(() => Promise.all([dying.close(), worker.close()]));
+  const events: string[] = [];
+  worker.on("stalled", (id) => events.push(`stalled ${id}`));
+  worker.on("completed", ({ id }) => events.push(`completed ${id}`));
+  // The scrub that follows a check has more to read than a job needs time.
+  await queue.addBulk(Array.from({ length: 100 }, () => ({ name: "later", data: {}, opts: { delay: 3_600_000 } })));
+  for (let round = 0; round < rounds; round++) {
+    const { id } = await queue.add("job", {});
+    await dying.getNextJob("token");
+    if (round === 0) void worker.run();
+    else worker.resume();
+    await expect.poll(() => events).toHaveLength(2);
+    expect(events.splice(0)).toEqual([`stalled ${id}`, `completed ${id}`]);
+    await worker.pause();
+  }
+});

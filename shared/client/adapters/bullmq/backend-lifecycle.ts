@@ -167,15 +167,16 @@ export abstract class BackendLifecycle extends EventEmitter {
 
   async moveStalledJobsToWait(): Promise<string[]> {
     const { stalledInterval = 30_000, maxStalledCount = 1 } = this.#options;
-    let recovered: string[] = [];
     try {
-      recovered = await recoverStalled(this.queue, stalledInterval, maxStalledCount);
+      const recovered = await recoverStalled(this.queue, stalledInterval, maxStalledCount);
+      // The worker must emit `stalled` before the jobs run again. The next check does the rest.
+      if (recovered.length > 0) return recovered;
       await resumeFlows(this.queue, () => this.closing !== undefined);
       if (!this.closing) await scrub(this.queue);
     } catch (error) {
-      if (recovered.length === 0 && !this.closing) throw error; // otherwise, the next check does
+      if (!this.closing) throw error;
     }
-    return recovered;
+    return [];
   }
 
   /** Blocks until a job may be claimable, or until the timeout. */

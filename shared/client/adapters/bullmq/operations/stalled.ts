@@ -32,14 +32,14 @@ export async function recoverStalled(queue: QueueState, intervalMs: number, stal
   await mapInChunks(await queue.keys("active/"), async (place) => {
     for (const [id, { until }] of Object.entries((await queue.get<Locks>(place)) ?? {})) {
       if (until <= nowMs && until <= (previous?.seen[place] ?? -Infinity)) suspects.push({ id, place });
-      else seen[place] = Math.max(seen[place] ?? 0, until);
+      seen[place] = Math.max(seen[place] ?? 0, until);
     }
   });
+  if (Object.keys(seen).length > 0) await queue.put("stalled", JSON.stringify({ atMs: nowMs, seen } satisfies Check));
+  else if (previous) await queue.deleteAll(["stalled"]);
   const moved = await mapInChunks(suspects, ({ id, place }) =>
     queue.run((tx) => recover(tx, queue, id, place, stalledMax)),
   );
-  if (Object.keys(seen).length > 0) await queue.put("stalled", JSON.stringify({ atMs: nowMs, seen } satisfies Check));
-  else if (previous) await queue.deleteAll(["stalled"]);
   return suspects.filter((_, index) => moved[index]).map(({ id }) => id);
 }
 
