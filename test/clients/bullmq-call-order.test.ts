@@ -192,7 +192,8 @@ test("a worker reports a stalled job before it completes that job", async () => 
   const rounds = 5;
   const dying = new bull.Worker(queue.name, null, { ...OPTIONS, lockDuration: 1 });
   const worker = new bull.Worker(queue.name, async () => {}, { ...OPTIONS, stalledInterval: 50, autorun: false });
-  onTestFinished(() => Promise.all([dying.close(), worker.close()]));
+  onTestFinished(() => dying.close());
+  onTestFinished(() => worker.close());
   const events: string[] = [];
   worker.on("stalled", (id) => events.push(`stalled ${id}`));
   worker.on("completed", ({ id }) => events.push(`completed ${id}`));
