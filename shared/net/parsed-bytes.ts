@@ -6,9 +6,13 @@ const OBJECT_BYTES = 64;
 const FIELD_BYTES = 24;
 
 /** The answers for many watchers or subscribers share their lists. Only the first pays for one. */
-const counted = new WeakSet<object>();
+const ANSWERED_LISTS = new WeakSet<object>();
 
-export function parsedBytes(json: unknown): number {
+/**
+ * @param counted Lists that cost nothing, to which it adds those of `json`. Not for a client's JSON:
+ *   a WeakSet gets very slow at millions of entries.
+ */
+export function parsedBytes(json: unknown, counted?: WeakSet<object>): number {
   let bytes = 0;
   // Not recursive, because a client chooses the depth.
   for (const parts = [json]; parts.length > 0;) {
@@ -16,8 +20,8 @@ export function parsedBytes(json: unknown): number {
     bytes += FIELD_BYTES;
     if (typeof part === "string") bytes += part.length;
     else if (ArrayBuffer.isView(part)) bytes += part.byteLength;
-    else if (typeof part === "object" && part !== null && !counted.has(part)) {
-      if (Array.isArray(part)) counted.add(part);
+    else if (typeof part === "object" && part !== null && !counted?.has(part)) {
+      if (Array.isArray(part)) counted?.add(part);
       bytes += OBJECT_BYTES;
       for (const field of Object.values(part)) parts.push(field);
     }
@@ -30,7 +34,7 @@ export function nextAnswerBytes(previous: object | undefined, answer: object): n
   const { value, version } = answer as Got;
   const before = previous as Got | undefined;
   const isShared = value !== undefined && version === before?.version && value === before?.value;
-  return parsedBytes(isShared ? { ...answer, value: null } : answer);
+  return parsedBytes(isShared ? { ...answer, value: null } : answer, ANSWERED_LISTS);
 }
 
 interface Got {

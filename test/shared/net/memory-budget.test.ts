@@ -105,6 +105,12 @@ test("answers that share a value or a list pay for it once", () => {
   expect(nextAnswerBytes(got, { ...got, id: 2 })).toBeLessThan(1_000);
   expect(nextAnswerBytes(got, { ...got, version: "1.2" })).toBeGreaterThan(MIB);
   const changes = [{ key: "k", value }];
-  expect(parsedBytes({ id: 1, changes })).toBeGreaterThan(MIB);
-  expect(parsedBytes({ id: 2, changes })).toBeLessThan(1_000);
+  expect(nextAnswerBytes(undefined, { id: 1, changes })).toBeGreaterThan(MIB);
+  expect(nextAnswerBytes(undefined, { id: 2, changes })).toBeLessThan(1_000);
+});
+
+test("the lists of a request are not remembered, so it costs the same each time", () => {
+  const body = [["v".repeat(MIB)]];
+  expect(parsedBytes(body)).toBeGreaterThan(MIB);
+  expect(parsedBytes(body)).toBeGreaterThan(MIB);
 });
