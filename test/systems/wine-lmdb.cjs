@@ -8,6 +8,7 @@ const lmdb = require("lmdb-for-windows");
 
 const FILE_BYTES = 256 * 1024 * 1024;
 
+exports.asBinary = lmdb.asBinary;
 exports.open = (given) => {
   const options = { ...given, remapChunks: true, mapSize: FILE_BYTES };
   const file = path.join(options.path, "data.mdb");

@@ -30,7 +30,7 @@ export function shownOn(stream: Writable, text: string): string {
  * up during the last write would cut the output without an error.
  */
 export function failOnShortWrites(stdout: typeof process.stdout): void {
-  if (!fstatSync(stdout.fd).isFile()) return;
+  if (!isFile(stdout.fd)) return;
   stdout._write = (chunk: Buffer, _encoding, done) => {
     try {
       writeFileSync(stdout.fd, chunk); // repeats until all is stored
@@ -39,6 +39,14 @@ export function failOnShortWrites(stdout: typeof process.stdout): void {
     }
     done();
   };
+}
+
+function isFile(handle: number): boolean {
+  try {
+    return fstatSync(handle).isFile();
+  } catch {
+    return false; // under Wine, an inherited handle can be writable and have no status
+  }
 }
 
 /** Resolves when everything was written, or writing has failed. */
