@@ -481,6 +481,9 @@ export class RedisConnection implements PausableConnection, Holder {
   }
 
   #socketClosed(): void {
+    const { peer, session } = this;
+    const hasBacklog = this.#state === "open" && this.#fullSinceMs !== undefined && !this.#isBlocking;
+    if (hasBacklog && session.isAuthenticated) session.port.warnings.abandoned(peer);
     if (this.#state !== "open" || this.#isLate) return this.#closed();
     this.#isAbandoned = true;
     // A paused socket keeps what it has read.

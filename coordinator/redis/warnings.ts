@@ -68,6 +68,12 @@ export class Warnings {
     this.#log(`refused ${command}${where} from ${peer}: ${escaped(shortened(why))}`);
   }
 
+  /** The client has closed its socket while requests were waiting to start. */
+  abandoned(peer: string): void {
+    if (!this.#commands.admits("abandoned")) return;
+    this.#log(`the end of a pipeline from ${peer} may not run: the client must read all replies before it closes`);
+  }
+
   /** Gets each value that a transaction reads or tries to write. */
   measure(key: string, stored: string | Uint8Array): void {
     const ratio = this.#large.ratioOf(stored);

@@ -13,6 +13,7 @@ import { ask } from "./talk.ts";
 let server: RedisServer;
 let port = 0;
 let nowMs = 0;
+let logged: string[] = [];
 /** Ends the running `GET slow`. */
 let release: (() => void) | undefined;
 
@@ -20,13 +21,15 @@ beforeEach(async () => {
   nowMs = timeSource.monotonicMs();
   vi.spyOn(timeSource, "monotonicMs").mockImplementation(() => nowMs);
   release = undefined;
+  logged = [];
   const store = memoryStore();
   const get: Store["get"] = async (key, options) => {
     if (key === "slow") await new Promise<void>((resolve) => (release = resolve));
     return await store.get(key, options);
   };
   const kv = new Proxy(store, { get: (_store, name): unknown => (name === "get" ? get : Reflect.get(store, name)) });
-  server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} });
+  const log = (text: string): void => void logged.push(text);
+  server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log });
   port = Number(server.address.split(":")[1]);
 });
 
@@ -90,4 +93,11 @@ test.each(["before", "after"])("a request that gets late %s the reset overwrites
   if (when === "after") nowMs += 2_000;
   await ask(port, "SET count new");
   expect(await countAtTheEnd()).toBe("new");
+  expect(logged).toEqual([expect.stringMatching(/^the end of a pipeline from 127\.0\.0\.1:\d+ may not run/)]);
+});
+
+test("a client that reads its replies causes no warning", async () => {
+  await ask(port, ...Array.from({ length: 1_000 }, () => "INCR count"));
+  expect(await countAtTheEnd()).toBe("1000");
+  expect(logged).toEqual([]);
 });
