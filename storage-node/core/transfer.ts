@@ -27,8 +27,6 @@ import { notOwner, recordBytes } from "./registers.ts";
 const CHUNK = 256;
 /** Read only a few entries first: they may be large, or none of them may match the prefix. */
 const CHUNK_FIRST = 16;
-/** The same for sorted pages, which are rarely longer. */
-const CHUNK_SORTED = 64;
 /**
  * A page with `sizes` ends once the values of its keys have so many bytes. The engine verifies the
  * checksum of each value that it lists, and the node does nothing else meanwhile.
@@ -153,8 +151,8 @@ function listRange(
   const { reverse, leavesOut = ZERO } = asked;
   const past = (key: string): Partial<ScanRange> => (reverse === true ? { to: key } : { from: nextKey(key) });
   let range: ScanRange = { ...asked, leavesOut, ...(after?.key !== undefined && past(after.key)) };
-  for (let left = limit; ;) {
-    const chunk = page.nextChunk(Math.min(left, CHUNK_SORTED));
+  for (let left = limit, chunkMax = CHUNK_FIRST; ; chunkMax = CHUNK) {
+    const chunk = page.nextChunk(Math.min(left, chunkMax));
     if (chunk === 0) return;
     const { entries, next } = engine.scan(slot, range, chunk);
     for (const entry of entries) if (!page.add(slot, entry)) return;

@@ -113,10 +113,10 @@ test("a listing has the sizes of its values if they are asked for", () => {
 });
 
 test.each([
-  ["of all keys", {}, "list", 4],
-  ["with a prefix", { prefix: "a:" }, "list", 4],
-  ["of a range", { slots: [FULL], stamps: [FIRST], range: { from: "a:", to: "a;" } }, "scan", 2],
-] as const)("a listing %s with sizes spreads large values over pages, and reads each once", (_, filter, how, pages) => {
+  ["of all keys", {}, "list"],
+  ["with a prefix", { prefix: "a:" }, "list"],
+  ["of a range", { slots: [FULL], stamps: [FIRST], range: { from: "a:", to: "a;" } }, "scan"],
+] as const)("a listing %s with sizes spreads large values over pages, and reads each once", (_, filter, how) => {
   const node = NodeBench.adopted();
   node.ask([{ op: "install", slots: SLOTS, stamp: FIRST, committed: FIRST, first: true }]);
   const keys = keysIn(FULL, "a:", 100).sort(compareKeys);
@@ -125,10 +125,10 @@ test.each([
   const op = { limit: 1_000, sizes: true, ...filter };
   const reads = vi.spyOn(MemoryEngine.prototype, how);
   onTestFinished(() => reads.mockRestore());
-  expect(listAll(node, op)).toEqual({ keys, pages });
+  expect(listAll(node, op)).toEqual({ keys, pages: 4 });
   const read = reads.mock.results.flatMap(({ value: found }) => (Array.isArray(found) ? found : found.entries));
   expect(read).toHaveLength(keys.length);
-  expect(listAll(node, { ...op, since: [1, 2] })).toEqual({ keys: [], pages });
+  expect(listAll(node, { ...op, since: [1, 2] })).toEqual({ keys: [], pages: 4 });
 });
 
 test("a sorted page has its limit of values, and also the tombstones between them", () => {
