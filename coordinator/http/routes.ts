@@ -146,14 +146,20 @@ export function takeJson(app: FastifyInstance): void {
   });
 }
 
-/** It cannot match inside a string, where quotes are escaped. */
-const COUNTER_FIELD = /("(?:by|min|max)"\s*:\s*)(-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)(?=\s*[,}])/g;
+/**
+ * A number with a name of two or three letters, which may be escaped. It cannot match inside a
+ * string, where quotes are escaped.
+ */
+const SHORT_FIELD =
+  /("(?:[a-z]|\\u00[\dA-Fa-f]{2}){2,3}")\s*:\s*(-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)(?=\s*[,}])/g;
+const COUNTER_FIELDS = new Set<unknown>(["by", "min", "max"]);
 
 /** Other languages send 64-bit integers as JSON numbers, and JSON.parse would round them. */
 function withCountersAsText(json: string): string {
-  return json.replace(COUNTER_FIELD, (field: string, name: string, number: string) =>
-    Math.abs(Number(number)) <= Number.MAX_SAFE_INTEGER ? field : `${name}"${integerDigits(number) ?? number}"`,
-  );
+  return json.replace(SHORT_FIELD, (field: string, name: string, number: string) => {
+    const isRounded = Math.abs(Number(number)) > Number.MAX_SAFE_INTEGER && COUNTER_FIELDS.has(JSON.parse(name));
+    return isRounded ? `${name}:"${integerDigits(number) ?? number}"` : field;
+  });
 }
 
 function hasBody(headers: IncomingHttpHeaders): boolean {

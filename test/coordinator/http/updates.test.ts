@@ -58,6 +58,12 @@ test.each([
   expect((await api.get(key)).json["value"]).toBe(stored);
 });
 
+test("an increment keeps its digits if the name of the field is escaped", async () => {
+  const request = { body: '{"b\\u0079":1234567890123456789}', headers: { "content-type": "application/json" } };
+  expect((await api.ask("POST", "/keys/escaped/increment", request)).status).toBe(200);
+  expect((await api.get("/keys/escaped")).json["value"]).toBe("1234567890123456789");
+});
+
 test("the key of an update can be as long as any other, and have slashes", async () => {
   const key = `a/b//c${"é".repeat((KEY_BYTES_MAX - 6) / 2)}`;
   const encoded = encodeURIComponent(key);
