@@ -203,7 +203,7 @@ test("a worker reports a stalled job before it completes that job", async () => 
     const { id } = await queue.add("job", {});
     await dying.getNextJob("token");
     if (round === 0) void worker.run();
-    else worker.resume();
+    else await worker.resume();
     await expect.poll(() => events).toHaveLength(2);
     expect(events.splice(0)).toEqual([`stalled ${id}`, `completed ${id}`]);
     await worker.pause();
