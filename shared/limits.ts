@@ -186,6 +186,8 @@ export const WATCH_PREFIX_BYTES_MAX = 32 * 1024 * 1024;
 export const SINGLE_WATCHES_MAX = 2_000;
 /** What comes along with a change, such as the messages with the head of a stream (W11). */
 export const WATCH_SIBLINGS_BYTES_MAX = 16 * 1024;
+/** Waiting keys of one client's bulk calls that later calls cannot overtake. */
+export const BULK_ORDERED_KEYS_MAX = 1_000_000;
 /** Keys and values that a client keeps for each `live`. */
 export const LIVE_BYTES_MAX = 64 * 1024 * 1024;
 /** Issues of a schema that an INVALID_VALUE error keeps, and the length of each of their texts. */

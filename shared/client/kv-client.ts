@@ -305,7 +305,12 @@ export class KvClient implements AsyncDisposable {
     keys: readonly string[],
     options: OperationOptions = NO_OPTIONS,
   ): Promise<PromiseSettledResult<Entry | null>[]> {
-    return this.#runner.many.run({ items: keys, start: (key) => this.get(key, options), unitsOf: () => 0 });
+    return this.#runner.many.run({
+      items: keys,
+      writes: false,
+      keyOf: (key) => this.#bulkKey(key),
+      start: (key) => this.get(key, options),
+    });
   }
 
   /**
@@ -319,6 +324,8 @@ export class KvClient implements AsyncDisposable {
   ): Promise<PromiseSettledResult<Written>[]> {
     return this.#runner.many.run({
       items: entries,
+      writes: true,
+      keyOf: (pair) => this.#bulkKey(pair?.[0]),
       start: (pair) =>
         Array.isArray(pair)
           ? this.put(pair[0], pair[1], options)
@@ -329,7 +336,17 @@ export class KvClient implements AsyncDisposable {
 
   /** Deletes many keys concurrently, with one result per key, like `getMany`. It is not atomic. */
   deleteMany(keys: readonly string[], options: DeleteOptions = NO_OPTIONS): Promise<PromiseSettledResult<Found>[]> {
-    return this.#runner.many.run({ items: keys, start: (key) => this.delete(key, options), unitsOf: () => 0 });
+    return this.#runner.many.run({
+      items: keys,
+      writes: true,
+      keyOf: (key) => this.#bulkKey(key),
+      start: (key) => this.delete(key, options),
+    });
+  }
+
+  /** An invalid key is rejected only when its operation starts. */
+  #bulkKey(key: unknown): string {
+    return typeof key === "string" ? this.#prefix + key : "";
   }
 
   /**

@@ -66,7 +66,7 @@ export function errorWithoutPrefix(error: KvError, message: ClientMessage, prefi
   return new KvError(code, text, details["key"] === undefined ? details : { ...details, key: named });
 }
 
-function keysIn(message: ClientMessage): readonly string[] {
+export function keysIn(message: ClientMessage): readonly string[] {
   if (message.op === "atomic") return [...message.checks, ...message.changes].map(({ key }) => key);
   return "key" in message ? [message.key] : [];
 }

@@ -1,9 +1,13 @@
 // Runs `getMany`, `putMany` and `deleteMany` with bounded concurrency.
 //
-// All bulk calls of a client share the limits, which leave capacity for its other operations.
+// All bulk calls of a client share the limits, which leave capacity for its other operations. The
+// calls take turns, and bulk-backlog.ts keeps the program order of each key.
 
 import { allSettled } from "../../all-settled.ts";
 import { KvError } from "../../errors.ts";
+import { BULK_ORDERED_KEYS_MAX } from "../../limits.ts";
+import { BulkBacklog, type BulkOperation } from "./bulk-backlog.ts";
+import type { KeyOrder, Place } from "./per-key-ordering.ts";
 
 const OPERATIONS_MAX = 4_096;
 /** Size of the values that are being written, in bytes or UTF-16 units. */
@@ -12,49 +16,79 @@ const VALUE_UNITS_MAX = 4 * 1024 * 1024;
 export interface Many<Item, Result> {
   /** An array or a map is copied, so the caller may change it. A generator is read lazily. */
   readonly items: Iterable<Item>;
+  readonly writes: boolean;
+  /** With the client's prefix. Must not throw. */
+  readonly keyOf: (item: Item) => string;
   /** Starts the operation. Must not throw. */
   readonly start: (item: Item) => Promise<Result>;
   /** Size of the value that belongs to an item. */
-  readonly unitsOf: (item: Item) => number;
+  readonly unitsOf?: (item: Item) => number;
 }
 
 export class BulkRunner {
+  readonly #backlog: BulkBacklog;
   #running = 0;
   #valueUnits = 0;
   /** Calls that are waiting for capacity. */
   readonly #blocked: (() => void)[] = [];
+  #starting: BulkOperation | undefined;
   #calls = 0;
   #onIdle: (() => void) | null = null;
   #closed = false;
   /** Whether the operation that is being started belongs to a call that `close` waits for. */
   isContinuing = false;
 
+  constructor(keyOrder: KeyOrder) {
+    this.#backlog = new BulkBacklog(keyOrder);
+  }
+
   /** Resolves with a result for each item, as `Promise.allSettled` does. */
-  async run<Item, Result>({ items, start, unitsOf }: Many<Item, Result>): Promise<PromiseSettledResult<Result>[]> {
+  async run<Item, Result>(many: Many<Item, Result>): Promise<PromiseSettledResult<Result>[]> {
+    const { writes, keyOf, start, unitsOf } = many;
+    const items = snapshotOf(many.items);
     const isEarly = !this.#closed;
     const results: PromiseSettledResult<Result>[] = [];
     let missing = 0;
     let resolveLast: (() => void) | null = null;
-    this.#calls++;
-    try {
-      for (const item of snapshotOf(items)) {
-        while (this.#isFull) await new Promise<void>((resolve) => this.#blocked.push(resolve));
-        const index = results.length++;
-        const units = unitsOf(item);
-        missing++;
+    const enqueue = (item: Item): BulkOperation => {
+      const index = results.length++;
+      missing++;
+      const run = async (): Promise<void> => {
         this.isContinuing = isEarly;
         const started = start(item);
         this.isContinuing = false;
-        void this.#settle(started, units).then((result) => {
-          results[index] = result;
-          if (--missing === 0) resolveLast?.();
-        });
-      }
+        [results[index]] = await allSettled([started]);
+        if (--missing === 0) resolveLast?.();
+      };
+      return this.#backlog.add({ key: keyOf(item), writes, units: unitsOf?.(item) ?? 0, run });
+    };
+    this.#calls++;
+    try {
+      await this.#startAll(items, enqueue);
       if (missing > 0) await new Promise<void>((resolve) => (resolveLast = resolve));
       return results;
     } finally {
       if (--this.#calls === 0) this.#onIdle?.();
     }
+  }
+
+  /** Whether a new operation has to call `expedite` for its keys. */
+  get mayBeOvertaken(): boolean {
+    return this.#backlog.waiting > 0 && this.#starting === undefined;
+  }
+
+  /** Gives the waiting operations on a key their places in its order. */
+  expedite(key: string): void {
+    this.#backlog.expedite(this.#backlog.lastOf(key));
+    this.#startExpedited();
+  }
+
+  /** The place of the operation that is being started, if it was expedited. */
+  takePlace(key: string): Place | undefined {
+    if (this.#starting?.key !== key) return undefined;
+    const { place } = this.#starting;
+    this.#starting.place = undefined;
+    return place;
   }
 
   /** Waits for the running calls. */
@@ -67,15 +101,46 @@ export class BulkRunner {
     return this.#running >= OPERATIONS_MAX || this.#valueUnits >= VALUE_UNITS_MAX;
   }
 
-  /** Counts the operation while it runs. Never rejects. */
-  async #settle<Result>(started: Promise<Result>, units: number): Promise<PromiseSettledResult<Result>> {
-    this.#running++;
-    this.#valueUnits += units;
-    const [result] = await allSettled([started]);
-    this.#running--;
-    this.#valueUnits -= units;
+  async #startAll<Item>(items: Iterable<Item>, enqueue: (item: Item) => BulkOperation): Promise<void> {
+    const capacity = Math.max(0, BULK_ORDERED_KEYS_MAX - this.#backlog.waiting);
+    const enqueued = Array.isArray(items) ? (items as Item[]).slice(0, capacity).map(enqueue).reverse() : [];
+    try {
+      for (const item of items) {
+        const operation = enqueued.pop() ?? enqueue(item);
+        this.#backlog.expedite(operation.earlier);
+        this.#startExpedited();
+        while (operation.isWaiting && this.#isFull) await new Promise<void>((resolve) => this.#blocked.push(resolve));
+        if (!operation.isWaiting) continue;
+        this.#backlog.remove(operation);
+        void this.#start(operation);
+      }
+    } finally {
+      this.#useCapacity(); // this call may have been woken with nothing left to start
+    }
+  }
+
+  #useCapacity(): void {
+    this.#startExpedited();
     if (!this.#isFull) this.#blocked.shift()?.();
-    return result;
+  }
+
+  #startExpedited(): void {
+    const { expedited } = this.#backlog;
+    while (expedited.size > 0 && !this.#isFull) void this.#start(expedited.shift() as BulkOperation);
+  }
+
+  /** Counts the operation while it runs. Never rejects. */
+  async #start(operation: BulkOperation): Promise<void> {
+    this.#running++;
+    this.#valueUnits += operation.units;
+    this.#starting = operation;
+    const ended = operation.run();
+    this.#starting = undefined;
+    operation.place?.leave("none"); // it was refused before it took its place
+    await ended;
+    this.#running--;
+    this.#valueUnits -= operation.units;
+    this.#useCapacity();
   }
 }
 

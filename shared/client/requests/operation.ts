@@ -25,7 +25,7 @@ import type { LeaderFinder } from "../connection/leader-finder.ts";
 import { checkFitsLine } from "../connection/line-fit.ts";
 import { BulkRunner } from "./bulk.ts";
 import { NodeSessions } from "../connection/node-sessions.ts";
-import { errorWithoutPrefix, withoutPrefix, withPrefix } from "../prefix.ts";
+import { errorWithoutPrefix, keysIn, withoutPrefix, withPrefix } from "../prefix.ts";
 import type { OperationOptions } from "../options.ts";
 import { type QuorumReader, QuorumReads } from "../reads/quorum-read.ts";
 import { isAboutKey, mayChange, RetryBudget } from "./retry.ts";
@@ -65,13 +65,13 @@ export interface RunOptions extends TimeLimits {
 }
 
 export class OperationRunner {
-  readonly many = new BulkRunner();
   readonly #finder: LeaderFinder;
   readonly #nodes: NodeSessions;
   readonly #largeReads: LargeReads;
   readonly #quorumReads: QuorumReads;
   readonly #localReads: LocalReads | undefined;
   readonly #keyOrder = new KeyOrder();
+  readonly many = new BulkRunner(this.#keyOrder);
   readonly #retryContext: RetryContext;
   readonly #timeoutMs: number;
   #running = 0;
@@ -117,6 +117,7 @@ export class OperationRunner {
     asked: Message,
     prefix: string,
   ): Promise<Result> {
+    if (this.many.mayBeOvertaken) for (const key of keysIn(message)) this.many.expedite(key);
     const local = this.#localReads;
     if (local && message.op === "get" && this.#mayReadLocally(message, options)) {
       const found = local.read(message.key);
@@ -132,6 +133,8 @@ export class OperationRunner {
 
   /** Takes the place of a transaction that is sent later. The caller must `leave` it. */
   reserve(request: AtomicRequest, prefix: string): Place {
+    if (this.many.mayBeOvertaken)
+      for (const { key } of [...request.checks, ...request.changes]) this.many.expedite(prefix + key);
     return this.#keyOrder.enterAll(request, prefix);
   }
 
@@ -219,7 +222,8 @@ export class OperationRunner {
   }
 
   #placeOf(message: ClientMessage): Place | null {
-    if ("key" in message) return this.#keyOrder.enter(message.key, mayChange(message));
+    if ("key" in message)
+      return this.many.takePlace(message.key) ?? this.#keyOrder.enter(message.key, mayChange(message));
     return message.op === "atomic" ? this.#keyOrder.enterAll(message) : null;
   }
 
