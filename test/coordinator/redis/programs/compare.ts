@@ -125,7 +125,8 @@ class Run {
     const ours = await client.ours.send(...requests.map(({ words }) => words));
     const calls = callsOf([...client.queued, ...requests]);
     for (const words of callsOf(requests)) this.#bytes += storedBytes(words);
-    const usage = { keys: this.#speller.keys, bytes: this.#bytes };
+    const declared = [...client.queued, ...requests].flatMap(declaredKeys);
+    const usage = { keys: new Set([...this.#speller.keys, ...declared]), bytes: this.#bytes };
     const refused = requests.map((request, at) => isRefusal(request, ours[at] ?? "", usage));
     const real = await client.real.send(
       ...requests.map(({ words, onRedis = words }, at) => (refused[at] === true ? insteadOf(words) : onRedis)),
@@ -229,4 +230,9 @@ function difference(words: readonly string[], real: unknown, ours: unknown): Err
   };
   const [request, expected, actual] = [words, real, ours].map((each) => JSON.stringify(each, cut));
   return new Error(`${request}\n  Redis:    ${expected}\n  Holdfast: ${actual}`);
+}
+
+/** A script's number of keys can turn any word into a key. */
+function declaredKeys({ words }: Request): string[] {
+  return nameOf(words).startsWith("eval") ? words.slice(3, 3 + Math.max(0, Number(words[2]))) : [];
 }
