@@ -20,7 +20,7 @@ import { Counter } from "./workloads/counters.ts";
 import { Scanner } from "./workloads/scanners.ts";
 import { type BeginReading, QuorumReader } from "./workloads/quorum-readers.ts";
 import { between, chance, pick, type Random, streamsOf } from "./world/random.ts";
-import { differenceOf, heldForGood, isEqual, isServed, missingCopy } from "./checkers/replicas.ts";
+import { differenceOf, heldForGood, isEqual, isServed, missingCopy, wrongAddress } from "./checkers/replicas.ts";
 import { anyScenario, CLIENT_LATE_MS_WITH_COLLECTION, type Load, type Scenario } from "./scenarios/scenario.ts";
 import { starvedIn } from "./checkers/starvation.ts";
 import { Transactors } from "./workloads/transactors.ts";
@@ -220,6 +220,8 @@ class Run {
     if (missed !== undefined) return missed;
     for (const reader of [...this.#quorumReaders, ...this.#scanners]) reader.stop();
     this.#counter?.stop();
+    const misplaced = wrongAddress(this.#world);
+    if (misplaced !== undefined) return misplaced;
     this.#becomeEqual();
     this.#watchersKnowAll();
     for (const key of this.#keys) this.#readAtTheEnd(key);

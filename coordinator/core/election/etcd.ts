@@ -52,7 +52,7 @@ export interface EtcdHost extends EtcdConfig {
   readonly timers: Timers;
   readonly calls: EtcdCalls;
   /** Queries storage nodes for their epoch and state. */
-  readonly voters: Pick<Voters, "inspect" | "prevote" | "addressOf">;
+  readonly voters: Pick<Voters, "inspect" | "prevote" | "clearAddresses">;
 }
 
 export class EtcdAgreement implements Agreement {
@@ -101,6 +101,7 @@ export class EtcdAgreement implements Agreement {
   }
 
   *campaign(candidate: Candidate, terms: CampaignOptions): Coroutine<CampaignResult> {
+    this.#host.voters.clearAddresses();
     const keys = yield* this.#read();
     if (typeof keys === "string") return waiting(keys);
     if (this.#creatingCluster) return { type: "noCluster" };
@@ -205,7 +206,7 @@ export class EtcdAgreement implements Agreement {
     let [epoch] = kept.ballot;
     const { members } = newest.state;
     const asked = members
-      .map((member) => voters.addressOf({ kind: "node", ...member }))
+      .map(({ address }) => address)
       .filter((address) => address !== own)
       .map((address) => voters.inspect(address));
     const enough = (found: readonly Answer[]): boolean => found.filter(succeeded).length >= majority(members.length);

@@ -44,6 +44,11 @@ export class Voters {
     this.#addresses.set(id, address);
   }
 
+  /** V6: for each campaign, because another leader may have stored newer addresses. */
+  clearAddresses(): void {
+    this.#addresses.clear();
+  }
+
   /** A node reported its address, so the next campaign asks there as well. */
   addKnownAddress(address: string): void {
     const [oldest] = this.#hints;

@@ -11,7 +11,7 @@
 // The coordinator verifies the node's identity itself, so that no request can change the address of
 // another node.
 
-import type { ClusterState, Member } from "../../../shared/model/cluster-state.ts";
+import { type ClusterState, type Member, memberOf } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
@@ -33,8 +33,13 @@ const RETRY_MS = 250;
  */
 export type RejoinResult = "member" | "new" | "lostDisk" | KvError;
 
+interface Host {
+  readonly links: Links;
+  readonly voters: Voters;
+}
+
 export function* rejoin(
-  { links, voters }: { readonly links: Links; readonly voters: Voters },
+  { links, voters }: Host,
   leader: Leader,
   { node, address }: { readonly node: NodeId; readonly address: string },
 ): Coroutine<RejoinResult> {
@@ -58,12 +63,24 @@ export function* rejoin(
   }
   const position = voters.logs.check(found.log, asked);
   if (position !== undefined) return refuseOldCopy(leader, { member: known, address, position });
-  if (known.address === address) return "member";
-  // The next vote is asked for at the new address.
-  voters.recordAddress(node, address);
-  const proposed = yield* leader.epoch.propose((state) => withNewAddress(state, known, address));
-  const moved = leader.state.members.some((member) => member.id === node && member.address === address);
-  return proposed && moved ? "member" : new KvError("NOT_LEADER", "the cluster has changed meanwhile. Ask again");
+  const isStored = yield* storeAddress({ links, voters }, leader, known, address);
+  return isStored ? "member" : new KvError("NOT_LEADER", "the cluster has changed meanwhile. Ask again");
+}
+
+/**
+ * Also for an unchanged address: a proposal of another one may still be pending.
+ * @returns whether the cluster state has this address for the member
+ */
+function* storeAddress({ links, voters }: Host, leader: Leader, member: Member, address: string): Coroutine<boolean> {
+  // V6: the node may have moved again while its old address was probed.
+  const found = yield* handshake(links, address);
+  const hasLeft = found instanceof KvError || found.incarnation !== member.incarnation;
+  if (hasLeft || !leader.active) return false;
+  voters.recordAddress(member.id, address); // the proposal may need its vote
+  if (!(yield* leader.epoch.propose((state) => withNewAddress(state, member, address)))) return false;
+  const stored = memberOf(leader.state, member.id)?.address;
+  if (stored !== undefined) voters.recordAddress(member.id, stored);
+  return stored === address;
 }
 
 /** @returns the refusal. The node asks again, unless an operator has to decide. */
@@ -111,15 +128,16 @@ function checkIdentity(
       `the data directory at ${address} belongs to node ${known.id}, so it cannot join as ${node}`,
     );
   }
+  // V6: the member that had this address may have moved, too. Handshakes tell the two apart.
+  if (known) return undefined;
   const other = members.find((member) => member.id !== node && member.address === address);
-  // Two nodes cannot have the same address.
   if (other) {
     return new KvError(
       "NODE_EXISTS",
       `${address} is the address of node ${other.id}. Let ${other.id} join at another address first`,
     );
   }
-  if (known || !members.some(({ id }) => id === node)) return undefined;
+  if (!members.some(({ id }) => id === node)) return undefined;
   const text = `node ${node} already exists, with other data. Join with another id, or run removenode ${node} first (with --force if it had the only copy of something)`;
   return new KvError("NODE_EXISTS", text);
 }
@@ -131,8 +149,7 @@ function withNewAddress(state: ClusterState, known: Member, address: string): Cl
   const { id, incarnation } = known;
   const same = (member: Member): boolean =>
     member.id === id && member.incarnation === incarnation && member.address === known.address;
-  const taken = state.members.some((member) => !same(member) && member.address === address);
-  if (taken || !state.members.some(same)) return state;
+  if (known.address === address || !state.members.some(same)) return state;
   return {
     ...state,
     members: state.members.map((member) => (same(member) ? { ...member, address } : member)),

@@ -64,3 +64,13 @@ function replicasOf(world: World, key: string): readonly (StoredRecord | undefin
   const members = state.slots[slot]?.members ?? [];
   return members.map((id) => world.nodes.get(memberOf(state, id)?.address ?? "")?.disk.register(slot, key));
 }
+
+/** @returns a description of the first member for which the leader has a wrong address */
+export function wrongAddress({ leader, nodes }: World): string | undefined {
+  for (const { id, address, incarnation } of leader?.core?.state?.members ?? []) {
+    const [actual] =
+      [...nodes].find(([, { disk }]) => !disk.isCopy && disk.control.identity.incarnation === incarnation) ?? [];
+    if (actual !== undefined && actual !== address) return `V6: ${id} is at ${actual}, not at ${address}`;
+  }
+  return undefined;
+}

@@ -260,6 +260,8 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
 
   // Publish and subscribe.
+  "coordinator/core/election/voters.ts": [["V6", "this.#addresses.clear()", "undefined"]],
+  "coordinator/core/requests/rejoin.ts": [["V6-join", "if (<<hasLeft>> ||", "false"]],
   "coordinator/core/election/lease.ts": [
     ["P1", "unconfirmedMs <= LEASE_MS", "true"],
     ["P1-sleep", "unconfirmedMs <= timers.now - this.#time.sleptAt", "true"],

@@ -143,6 +143,8 @@ export class Faults {
         return this.#wipe(address);
       case "old copy":
         return this.#startOldCopy(address);
+      case "move nodes":
+        return this.#moveNodes();
       case "freeze leader":
         return this.#onLeader.freeze();
       case "part leader":
@@ -293,6 +295,25 @@ export class Faults {
     (nodes.get(at) as SimulatedNode).disk = copy;
     world.startNode(at);
     if (elsewhere !== undefined) world.join({ op: "join", node: member.id, address: at });
+  }
+
+  /** Some nodes restart at each other's addresses, or at free ones, as containers do. */
+  #moveNodes(): void {
+    const world = this.#world;
+    const random = this.#random;
+    const moved = [...world.nodes].filter(() => chance(random, 0.6));
+    const disks = moved.map(([, { disk }]) => disk);
+    for (const [address] of moved) world.crashNode(address);
+    for (const [address, node] of moved) {
+      node.disk = disks.splice(between(random, 0, disks.length - 1), 1)[0]!;
+      const { id } = node.disk.control.identity;
+      world.trace(`${address} has the disk of ${id ?? "no member"}`);
+      this.#undo(between(random, 10, 2_000), () => {
+        if (!node.process.up) world.startNode(address);
+      });
+      if (id === undefined) world.rejoining.delete(address);
+      else world.join({ op: "join", node: id, address });
+    }
   }
 
   /**

@@ -34,6 +34,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("N11", "restored", "a node keeps serving an old copy of its data"),
   bug("N11-votes", "restored", "an old copy votes, and so reaches its high-water mark"),
   bug("N12", "grouped", "an older client asks the wrong nodes for a key with a sort key", 0.39),
+  bug("V6", "readdressed", "a new leader restores the old address of a node"),
+  bug("V6-join", "readdressed", "a slow join stores an address that the node has left"),
   bug("C3-batch", "hasty", "the writes of a batch share one version", 0.7),
   bug("C3-order", "hasty", "a write overtakes a read of its own connection"),
   bug("C3-retry", "pipelining", "a client repeats an operation that a later one may have overtaken"),

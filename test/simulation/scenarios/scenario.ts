@@ -111,6 +111,7 @@ export type ShapedFault =
   | "long turns"
   | "restart machine"
   | "old copy"
+  | "move nodes"
   | "fill disks"
   | "power cut"
   | "failed write";

@@ -300,6 +300,18 @@ function restored(random: Random): Scenario {
   };
 }
 
+/** Nodes restart at other addresses, also at those of other members. */
+function readdressed(random: Random): Scenario {
+  return {
+    ...restored(random),
+    nodes: between(random, 2, 5),
+    spareNodes: between(random, 0, 2),
+    zones: false,
+    faults: ["move nodes", "move nodes", "crash node", "crash coordinator", "partition"],
+    faultEveryMs: pick(random, [1_000, 4_000]),
+  };
+}
+
 /**
  * Many transactions, whose slots are on different nodes (T1–T10). So a journal can be missing in
  * one slot alone when a leader dies or is cut off.
@@ -512,6 +524,7 @@ export const SHAPES = {
   failing,
   narrow,
   restored,
+  readdressed,
   transacting,
   queueing,
   full,

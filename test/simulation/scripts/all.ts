@@ -1,4 +1,5 @@
 // All scripted scenarios, by the name of their planted bug.
+import { ADDRESS_SCRIPTS } from "./addresses.ts";
 import { ALONE_SCRIPTS } from "./alone.ts";
 import { APPLICATION_SCRIPTS } from "./applications.ts";
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
@@ -15,6 +16,7 @@ import { WATCH_SCRIPTS } from "./watches.ts";
 
 export const SCRIPTS: Scripts = {
   ...STORAGE_NODE_SCRIPTS,
+  ...ADDRESS_SCRIPTS,
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,
   ...COUNT_SCRIPTS,

@@ -116,14 +116,18 @@ export class World {
     });
   }
 
-  /** A node asks to join until it has an answer that is final. */
+  /** A node asks to join until it has an answer that is final, or has left its address. */
   join(message: Message): void {
     const address = String(message["address"]);
+    const { disk } = this.#node(address);
+    const hasLeft = (): boolean => this.#node(address).disk !== disk;
     this.rejoining.add(address);
     this.timers.after(JOIN_MS, () => {
+      if (hasLeft()) return;
       this.request(
         message,
         ({ status, code, retryable }) => {
+          if (hasLeft()) return;
           if (status !== "ok" && retryable !== false) return this.join(message);
           this.trace(`${String(message["node"])} at ${address}: ${status === "ok" ? "joined" : String(code)}`);
           this.rejoining.delete(address);

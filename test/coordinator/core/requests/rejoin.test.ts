@@ -251,6 +251,21 @@ test("V5: voters that moved while there was no leader are found when they ask to
   expect(world.ask({ op: "get", key: "key 1" })).toMatchObject({ value: "v" });
 });
 
+test("V6: two nodes can swap their addresses, and neither counts twice meanwhile", () => {
+  const world = cluster(67, { A: 5001, B: 5002, C: 5003 });
+  const putAll = (): Message => world.ask({ op: "put", key: "key 1", value: "again", consistency: "all" });
+  move(world, 5001, 5009);
+  move(world, 5002, 5001);
+  move(world, 5009, 5002);
+  expect(world.ask({ op: "join", node: "A", address: address(5002) })).toMatchObject({ done: true });
+  world.runFor(1_000);
+  expect(world.ask({ op: "get", key: "key 1" })).toMatchObject({ value: "v" });
+  expect(putAll()).toMatchObject({ code: "NO_QUORUM" });
+  expect(world.ask({ op: "join", node: "B", address: address(5001) })).toMatchObject({ done: true });
+  world.runFor(1_000);
+  expect(putAll()).toMatchObject({ status: "ok" });
+});
+
 test("joining is refused if the id, the address or the data belongs to another node or cluster", () => {
   const world = cluster(64, { A: 5001, B: 5002 });
   const join = (node: string, port: number): Message => world.ask({ op: "join", node, address: address(port) });
@@ -264,9 +279,8 @@ test("joining is refused if the id, the address or the data belongs to another n
   });
   world.crashNode(address(5003));
   expect(join("C", 5003)).toMatchObject({ code: "NODE_UNREACHABLE", retryable: true });
-  // A's data at B's address: requests for B would reach A.
-  move(world, 5001, 5002);
-  expect(join("A", 5002)).toMatchObject({
+  move(world, 5003, 5002); // a new node at B's address
+  expect(join("C", 5002)).toMatchObject({
     code: "NODE_EXISTS",
     message: expect.stringContaining("the address of node B") as string,
   });

@@ -1,0 +1,48 @@
+// Scripted scenarios for nodes that move to another address (V6).
+import { A, C, FIRST, type ScriptedCluster, type Scripts, sentBy } from "./script.ts";
+
+const ELSEWHERE = "127.0.0.1:5009";
+
+/** Restarts C at another address. @returns a function that waits for the answer to its join */
+function move(cluster: ScriptedCluster, from: string, to: string): () => unknown {
+  const { world } = cluster;
+  if (!world.nodes.has(to)) world.addNode(to);
+  world.crashNode(from);
+  world.crashNode(to);
+  cluster.node(to).disk = cluster.node(from).disk;
+  world.startNode(to);
+  return cluster.send({ op: "join", node: "C", address: to });
+}
+
+function storedAddress({ world }: ScriptedCluster): string | undefined {
+  return world.leader?.core?.state?.members.find(({ id }) => id === "C")?.address;
+}
+
+export const ADDRESS_SCRIPTS: Scripts = {
+  V6: {
+    run(cluster) {
+      const { world } = cluster;
+      const endDelay = cluster.delay(50, sentBy(A)); // so the standby's first campaign finds C
+      cluster.startStandby();
+      endDelay();
+      move(cluster, C, ELSEWHERE)();
+      cluster.delay(50, sentBy(ELSEWHERE)); // and its next one does not
+      world.crashCoordinator(FIRST);
+      world.runUntil(() => world.leader !== undefined);
+      return storedAddress(cluster);
+    },
+    withRule: ELSEWHERE,
+    withoutRule: C,
+  },
+  "V6-join": {
+    run(cluster) {
+      const answer = move(cluster, C, ELSEWHERE);
+      cluster.world.runFor(1_000); // the leader probes the old address
+      cluster.world.crashNode(ELSEWHERE);
+      answer();
+      return storedAddress(cluster);
+    },
+    withRule: C,
+    withoutRule: ELSEWHERE,
+  },
+};
