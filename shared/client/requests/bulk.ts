@@ -145,12 +145,13 @@ export class BulkRunner {
 }
 
 /**
- * Copies a collection. An iterator, such as a generator, stays lazy.
+ * Copies a collection, or a view of one such as `map.keys()`. Any other iterator stays lazy.
  * @throws KvError BAD_REQUEST
  */
 function snapshotOf<Item>(items: Iterable<Item>): Iterable<Item> {
   // A string is iterable, too, but its characters are not meant as keys.
   if (typeof items !== "object" || items === null || !(Symbol.iterator in items))
     throw new KvError("BAD_REQUEST", "a call for many keys needs an array or another collection; nothing was sent");
-  return Object.is(items[Symbol.iterator](), items) ? items : [...items];
+  const isView = /^\[object (?:Array|Map|Set) Iterator\]$/.test(Object.prototype.toString.call(items));
+  return !isView && Object.is(items[Symbol.iterator](), items) ? items : [...items];
 }

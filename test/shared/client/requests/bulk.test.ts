@@ -29,15 +29,17 @@ const CROWDS = {
 
 const STEP = fc.record({
   call: fc.constantFrom("putMany", "getMany", "deleteMany", "refused", "put", "get", "atomic", "with a message"),
+  asIterator: fc.boolean(),
   keys: fc.array(fc.constantFrom(...KEYS), { minLength: 1, maxLength: 4 }),
 });
 type Step = typeof STEP extends fc.Arbitrary<infer Value> ? Value : never;
 
 /** @returns what the call has read or found, or the code of its error, for each key */
-async function run(kv: KvClient, { call, keys }: Step, value: string): Promise<unknown[]> {
+async function run(kv: KvClient, { call, keys, asIterator }: Step, value: string): Promise<unknown[]> {
   const each = <Result>(results: PromiseSettledResult<Result>[], read: (result: Result) => unknown = () => "ok") =>
     results.map((one) => (one.status === "fulfilled" ? read(one.value) : (one.reason as { code: string }).code));
-  if (call === "putMany") return each(await kv.putMany(keys.map((key, at) => [key, value + at])));
+  const pairs = keys.map((key, at) => [key, value + at] as const);
+  if (call === "putMany") return each(await kv.putMany(asIterator ? new Set(pairs).values() : pairs));
   if (call === "refused") return each(await kv.putMany(keys.map((key) => [key, null as never])));
   if (call === "getMany") return each(await kv.getMany(keys), (entry) => entry?.text());
   if (call === "deleteMany") return each(await kv.deleteMany(keys), ({ found }) => found);
