@@ -451,7 +451,7 @@ class Turn implements ReplicationListener, Timing {
 
   #refuse(request: KeyRequest, error: KvError): void {
     // For a retry the outcome is unknown: its first attempt may have happened.
-    const text = `the first attempt's outcome could not be determined: ${error.message}`;
+    const text = `the first attempt's outcome could not be determined. The retry failed: ${error.message}`;
     request.answer(failed(isRetry(request.operation) ? new KvError("TIMEOUT", text) : error));
   }
 

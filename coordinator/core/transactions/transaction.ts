@@ -405,7 +405,9 @@ export class LeaderTransaction implements Ticking {
   /** For a retry the outcome is unknown: its first attempt may have committed. */
   #failure(error: KvError): WriteOutcome {
     if (!isRetry(this.operation)) return failed(error);
-    return failed(new KvError("TIMEOUT", `the first attempt's outcome could not be determined: ${error.message}`));
+    return failed(
+      new KvError("TIMEOUT", `the first attempt's outcome could not be determined. The retry failed: ${error.message}`),
+    );
   }
 }
 
