@@ -6,7 +6,7 @@
 
 import type { Logger } from "pino";
 import { LeaderFinder } from "../shared/client/connection/leader-finder.ts";
-import { openSession } from "../shared/client/connection/session.ts";
+import { openSession, type Session } from "../shared/client/connection/session.ts";
 import { isRetryable, retryTransient } from "../shared/client/requests/retry-transient.ts";
 import { KvError } from "../shared/errors.ts";
 import type { Credentials } from "../shared/net/auth.ts";
@@ -61,9 +61,7 @@ function backoffMs(attempt: number): number {
 /** @throws KvError the refusal, or the reason why no leader answered */
 async function requestJoin({ addresses, node, address, weight, credentials, log, signal }: JoinOptions): Promise<void> {
   const options = { timeoutMs: CONNECT_TIMEOUT_MS, credentials, signal };
-  const found = await LeaderFinder.searchOnce(addresses, (seed) => openSession(seed, options));
-  if (found.session === undefined) throw found.error;
-  const { session } = found;
+  const session = await findCoordinator(addresses, (seed) => openSession(seed, options));
   const asked = session.address;
   const stop = (): void => session.abandon("the node stops");
   signal.addEventListener("abort", stop, { once: true });
@@ -80,4 +78,21 @@ async function requestJoin({ addresses, node, address, weight, credentials, log,
     signal.removeEventListener("abort", stop);
     await session.close();
   }
+}
+
+/**
+ * The leader, or else a coordinator that waits for voters. That one refuses the request, but learns
+ * the address: its election may need this node's vote (V6).
+ */
+async function findCoordinator(
+  seeds: readonly string[],
+  open: (address: string) => Promise<Session>,
+): Promise<Session> {
+  const found = await LeaderFinder.searchOnce(seeds, open);
+  if (found.session !== undefined) return found.session;
+  if (found.reachable === undefined || !found.error.retryable) throw found.error;
+  const session = await open(found.reachable);
+  if (session.hello.role === "waiting" && !session.isNode) return session;
+  await session.close();
+  throw found.error;
 }

@@ -181,6 +181,8 @@ export class Coordinator {
       agreement: this.#agreement,
       cluster: () => this.#cluster,
       knownAddresses: () => this.#knownAddresses,
+      seeds: options.join,
+      addKnownAddress: (address) => this.#voters.addKnownAddress(address),
       stopped: () => this.#stopped,
       following: (leader) => this.#followLeader(leader),
       waiting: (missing, because) => this.#waitForVoters(missing, because),

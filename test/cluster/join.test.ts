@@ -56,6 +56,18 @@ test("a node retries until a coordinator runs, can join through any node, and ke
   expect(found[1]?.address).toBe(await addressOf(second));
 });
 
+test("V6: a voter that moved while there was no leader reports to the waiting coordinator", async () => {
+  const leader = startProgram("runtime", ["serve", "--no-http"], folder);
+  const before = node("A", "--join", await addressOf(leader));
+  await logged(before, "joined the cluster");
+  await killProcess(leader);
+  await killProcess(before);
+  const coordinator = await addressOf(startProgram("runtime", ["serve", "--no-http"], folder));
+  const moved = node("A", "--join", coordinator);
+  await logged(moved, "joined the cluster");
+  expect(await members(coordinator)).toMatchObject([{ id: "A", address: await addressOf(moved) }]);
+});
+
 test("a node that the cluster refuses logs the reason and keeps running", async () => {
   const coordinator = await addressOf(startProgram("runtime", ["serve"], folder));
   await logged(node("A", "--join", coordinator), "joined the cluster");

@@ -70,6 +70,10 @@ export interface StandbyHost {
   readonly cluster: () => ClusterId | undefined;
   /** Addresses at which to discover the cluster. */
   readonly knownAddresses: () => readonly string[];
+  /** From `--join`. */
+  readonly seeds: readonly string[];
+  /** A leader has named an address at which a voter may be. */
+  readonly addKnownAddress: (address: string) => void;
   readonly stopped: () => boolean;
   readonly following: (leader: OtherLeader) => void;
   readonly waiting: (missing: readonly { readonly id: string; readonly address: string }[], because?: string) => void;
@@ -83,6 +87,8 @@ export class Standby {
   /** Increases with every start, and only the latest run continues. */
   #generation = 0;
   #newest: AcceptedState | undefined;
+  /** The address of the leader that it followed last. */
+  #lastLeader: string | undefined;
   /** When it recently gave up on silent leaders. */
   #gaveUpAt: readonly number[] = [];
 
@@ -126,6 +132,7 @@ export class Standby {
         continue;
       }
       this.#reportLoss(result);
+      if (result.type === "waiting") this.#askForAddresses();
       yield* wait(sleep(this.#host.timers, RETRY_MS * (1 + this.#host.random())));
     }
     return undefined;
@@ -140,6 +147,19 @@ export class Standby {
       prevote: reason === "vacant" || reason === "suspect",
       leaderIsSuspect: reason === "suspect",
     });
+  }
+
+  /** V6: the voters may have moved. A leader knows where to, and the next campaign asks there. */
+  #askForAddresses(): void {
+    const { links, seeds, cluster, addKnownAddress } = this.#host;
+    for (const address of new Set([this.#lastLeader, ...seeds])) {
+      if (address === undefined || address === this.#host.address) continue;
+      const hello = links.to(address).call({ op: "hello", versions: PROTOCOL_VERSIONS }, LEADER_SILENT_MS_MIN);
+      hello.whenDone((answer) => {
+        if (answer["cluster"] !== cluster()) return;
+        for (const other of (answer["others"] ?? []) as readonly string[]) addKnownAddress(other);
+      });
+    }
   }
 
   #reportLoss(result: CampaignResult): void {
@@ -160,6 +180,7 @@ export class Standby {
     let lastSeenAt = timers.now;
     let downSince: number | undefined;
     let isGreeted = false;
+    this.#lastLeader = found.address;
     this.sawEpoch(found.epoch);
     this.#host.following(found);
     while (!this.#host.stopped() && timers.now - lastSeenAt < leaderTimeoutMs) {

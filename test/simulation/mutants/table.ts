@@ -260,6 +260,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
 
   // Publish and subscribe.
+  "coordinator/core/election/standby.ts": [["V6-standby", "this.#askForAddresses()", "undefined"]],
   "coordinator/core/election/voters.ts": [["V6", "this.#addresses.clear()", "undefined"]],
   "coordinator/core/requests/rejoin.ts": [["V6-join", "if (<<hasLeft>> ||", "false"]],
   "coordinator/core/election/lease.ts": [

@@ -305,7 +305,7 @@ function readdressed(random: Random): Scenario {
   return {
     ...restored(random),
     nodes: between(random, 2, 5),
-    spareNodes: between(random, 0, 2),
+    spareNodes: between(random, 0, 4),
     zones: false,
     faults: ["move nodes", "move nodes", "crash node", "crash coordinator", "partition"],
     faultEveryMs: pick(random, [1_000, 4_000]),

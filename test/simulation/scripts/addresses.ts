@@ -1,9 +1,9 @@
 // Scripted scenarios for nodes that move to another address (V6).
-import { A, C, FIRST, type ScriptedCluster, type Scripts, sentBy } from "./script.ts";
+import { A, B, C, FIRST, type ScriptedCluster, type Scripts, SECOND, sentBy } from "./script.ts";
 
 const ELSEWHERE = "127.0.0.1:5009";
 
-/** Restarts C at another address. @returns a function that waits for the answer to its join */
+/** Restarts a node at another address. @returns a function that waits for the answer to its join */
 function move(cluster: ScriptedCluster, from: string, to: string): () => unknown {
   const { world } = cluster;
   if (!world.nodes.has(to)) world.addNode(to);
@@ -11,7 +11,7 @@ function move(cluster: ScriptedCluster, from: string, to: string): () => unknown
   world.crashNode(to);
   cluster.node(to).disk = cluster.node(from).disk;
   world.startNode(to);
-  return cluster.send({ op: "join", node: "C", address: to });
+  return cluster.send({ op: "join", node: cluster.node(to).disk.control.identity.id, address: to });
 }
 
 function storedAddress({ world }: ScriptedCluster): string | undefined {
@@ -33,6 +33,23 @@ export const ADDRESS_SCRIPTS: Scripts = {
     },
     withRule: ELSEWHERE,
     withoutRule: C,
+  },
+  "V6-standby": {
+    run(cluster) {
+      const { world } = cluster;
+      const role = () => world.coordinators.get(SECOND)?.core?.role;
+      cluster.startStandby();
+      for (const address of [A, B, C]) world.crashNode(address);
+      world.runUntil(() => role() === "waiting");
+      const answers = [A, B, C].map((address, index) => move(cluster, address, `127.0.0.1:${5007 + index}`));
+      for (const answer of answers) answer();
+      world.runFor(5_000);
+      world.crashCoordinator(FIRST);
+      world.runFor(10_000);
+      return role();
+    },
+    withRule: "leader",
+    withoutRule: "waiting",
   },
   "V6-join": {
     run(cluster) {
