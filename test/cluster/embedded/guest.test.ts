@@ -127,6 +127,7 @@ longTest("many opens and closes leak no descriptors, threads, timers or memory",
        await new Promise((resolve) => setTimeout(resolve, 1_000));
        await new Promise(setImmediate);
        gc();
+       gc(); // waits until the first one has freed its buffers, which it does in the background
        const [descriptors, threads] = ["fd", "task"].map((name) => fs.readdirSync("/proc/self/" + name).length);
        const maps = fs.readFileSync("/proc/self/maps", "utf8").includes(".mdb");
        const { heapUsed, arrayBuffers } = process.memoryUsage();
