@@ -227,7 +227,7 @@ class Run {
     for (const key of this.#keys) this.#readAtTheEnd(key);
     this.#transactors?.readAll();
     if (this.#clients.disorder !== undefined) return this.#clients.disorder;
-    const wrong = this.#applications?.violation((key) => this.#valueOf(key));
+    const wrong = this.#applications?.violation((key) => this.#mustRead(key)?.["value"] ?? null);
     if (wrong !== undefined) return wrong;
     const disorder = this.#transactors?.violation();
     if (disorder !== undefined) return disorder;
@@ -426,18 +426,24 @@ class Run {
     return answer["code"] === "NOT_FOUND" ? null : undefined;
   }
 
-  /** Without faults, every key must soon be readable. */
-  #readAtTheEnd(key: string): void {
-    const handle = this.#clients.history.invoke({ client: 0, op: "get", key });
+  /** Without faults, every key must soon be readable. Null: it is absent. */
+  #mustRead(key: string): Message | null {
     const until = this.#world.timers.now + READ_MS_MAX;
     for (;;) {
       const answer = this.#get(key);
-      if (answer["status"] === "ok")
-        return handle.ok({ result: { value: labelOf(String(answer["value"])), version: String(answer["version"]) } });
-      if (answer["code"] === "NOT_FOUND") return handle.ok({ result: { value: null } });
+      if (answer["status"] === "ok") return answer;
+      if (answer["code"] === "NOT_FOUND") return null;
+      this.#world.trace(`the final get of ${key} fails: ${String(answer["code"])}`);
       if (this.#world.timers.now > until)
         throw new Error(`get ${key} still failed long after the last fault: ${JSON.stringify(answer)}`);
       this.#world.runFor(100);
     }
+  }
+
+  #readAtTheEnd(key: string): void {
+    const handle = this.#clients.history.invoke({ client: 0, op: "get", key });
+    const answer = this.#mustRead(key);
+    if (answer === null) return handle.ok({ result: { value: null } });
+    handle.ok({ result: { value: labelOf(String(answer["value"])), version: String(answer["version"]) } });
   }
 }
