@@ -79,7 +79,9 @@ function* storeAddress({ links, voters }: Host, leader: Leader, member: Member, 
   voters.recordAddress(member.id, address); // the proposal may need its vote
   if (!(yield* leader.epoch.propose((state) => withNewAddress(state, member, address)))) return false;
   const stored = memberOf(leader.state, member.id)?.address;
-  if (stored !== undefined) voters.recordAddress(member.id, stored);
+  // If another join came first, the votes go to that address. But a later one needs its own.
+  const isLatest = voters.addressOf({ kind: "node", ...member }) === address;
+  if (stored !== undefined && isLatest) voters.recordAddress(member.id, stored);
   return stored === address;
 }
 
