@@ -266,6 +266,26 @@ test("V6: two nodes can swap their addresses, and neither counts twice meanwhile
   expect(putAll()).toMatchObject({ status: "ok" });
 });
 
+test("V6: the only voter can move again while its first move is being proposed", () => {
+  const world = cluster(68, { A: 5001 });
+  const answers: Message[] = [];
+  const send = (message: Message): void => world.request(message, (answer) => answers.push(answer));
+  world.network.intercept = ({ message }) => (message["op"] === "accept" ? "lost" : undefined);
+  move(world, 5001, 5002);
+  send({ op: "join", node: "A", address: address(5002) });
+  world.runFor(5_000);
+  for (const rf of [1, 2]) send({ op: "setreplica", rf });
+  send({ op: "addapp", app: "shop" });
+  move(world, 5002, 5003);
+  send({ op: "join", node: "A", address: address(5003) });
+  world.runFor(5_000);
+  world.network.intercept = undefined;
+  world.runFor(5_000);
+  expect(answers).toContainEqual(expect.objectContaining({ message: expect.stringContaining("Ask again") }));
+  expect(world.ask({ op: "join", node: "A", address: address(5003) })).toMatchObject({ done: true });
+  expect(membersOf(world)).toMatchObject([{ address: address(5003) }]);
+});
+
 test("joining is refused if the id, the address or the data belongs to another node or cluster", () => {
   const world = cluster(64, { A: 5001, B: 5002 });
   const join = (node: string, port: number): Message => world.ask({ op: "join", node, address: address(port) });
