@@ -144,7 +144,9 @@ describe("single commands", () => {
 
   test("C8: end with status 4 if the outcome is unknown", async () => {
     const mute = createServer((socket) => {
-      createInterface({ input: socket }).on("line", (line) => {
+      const lines = createInterface({ input: socket });
+      lines.on("error", () => {}); // readline emits the socket's errors again
+      lines.on("line", (line) => {
         const { id, op } = JSON.parse(line) as { id: number; op: string };
         const hello = {
           id,
