@@ -11,6 +11,8 @@ import path from "node:path";
 import { describe, expect, test } from "vitest";
 import { open } from "../../coordinator/embedded/embedded.ts";
 import { connect } from "../../shared/client/client.ts";
+import { openSession } from "../../shared/client/connection/session.ts";
+import type { NodeId } from "../../shared/model/record.ts";
 import { LONG } from "../support/long.ts";
 import { freePort, until } from "../support/processes/cluster-process.ts";
 import {
@@ -201,7 +203,8 @@ async function killAndRestart(scenario: Scenario, build: string): Promise<void> 
     if (kills >= wanted) break;
     const trace = await traceOf(scenario, build, (file) => killingAt(point, fs.realpathSync(folder), file));
     if (wasKilled(trace)) kills++;
-    await expect.soft(scenario.next(), `after a kill at ${textOf(point)}`).resolves.toBeUndefined();
+    const failure = await scenario.next().catch((error: unknown) => error);
+    expect.soft(failure, `after a kill at ${textOf(point)}`).toBeUndefined();
   }
   console.log(`killed at ${kills} of ${points.length} calls`);
   expect(kills).toBeGreaterThanOrEqual(Math.max(1, Math.min(wanted, points.length / 2)));
@@ -211,6 +214,18 @@ test.runIf(traceable)("`up` resumes if only its first node knows the new cluster
   const beforeClusterFile = (trace: string): string[] => killingAtFirst(["link", "linkat"], trace);
   expect(wasKilled(await traceOf(FIRST_UP, ROOT, beforeClusterFile))).toBe(true);
   expect(fs.existsSync(path.join(folder, "data/up/cluster.json"))).toBe(false);
+  await FIRST_UP.next();
+});
+
+test("`up` finishes adding a node that has the cluster's id, but is no member yet", async () => {
+  const first = await startUp(UNTRACED);
+  expect(runtime(["removenode", "C"]).status).toBe(0);
+  await killProcess(first, "SIGTERM");
+  const withoutC = await startUp(UNTRACED);
+  await using session = await openSession(COORDINATOR);
+  const addition = { op: "addnode", node: "C" as NodeId, address: "127.0.0.1:5003" } as const;
+  await new Promise((queued, failed) => void session.call(addition, queued).catch(failed));
+  await killProcess(withoutC);
   await FIRST_UP.next();
 });
 

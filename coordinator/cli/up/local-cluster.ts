@@ -29,11 +29,13 @@ import { checkRegrowth, forgetEmbedded, grow, ONE_COPY_LINES } from "./growth.ts
 import { type SupervisedNode, type LocalNode, LocalNodes, nodesInUse } from "./local-nodes.ts";
 import { knownPorts, rememberPorts, usualPorts } from "./local-ports.ts";
 import { LocalRedis, portCommand } from "./local-redis.ts";
+import { waitForAdditions } from "./resumed-additions.ts";
 import { Partner } from "./co-supervisor.ts";
 import { preloadHttp, startCoordinator, type StartedCoordinator, waitForRole } from "../start.ts";
 
 const RETRY_MS = 100;
 const RETRIES_MAX = 50;
+const RETRIES = { pauseMs: RETRY_MS, attemptsMax: RETRIES_MAX + 1 };
 const TAKEOVER_ATTEMPTS_MAX = 20;
 const ADD_TIMEOUT_MS = 10_000;
 const DECISION_MS_MAX = 10_000;
@@ -93,7 +95,8 @@ export class LocalCluster {
     if (!(await this.#openControlSocket()))
       throw new KvError("NODE_UNREACHABLE", `another ./runtime up is starting in ${UP_DIRECTORY}`);
     if (asCopy) await beginOwnCluster(UP_DIRECTORY, clusterFile);
-    else await refuseCopy(this.#flags);
+    // The processes of a killed run answer for a moment longer, without a leader.
+    else await retryTransient(() => refuseCopy(this.#flags), RETRIES);
     const known = readClusterFile(clusterFile); // if it is damaged, fail before anything is started
     if (known?.copied) this.#nodes.newClusterId = known.cluster;
     const embedded = isEmbedded(UP_DIRECTORY);
@@ -259,6 +262,8 @@ export class LocalCluster {
    * removed from the cluster, and returns the others.
    */
   async #addMissing(nodes: readonly LocalNode[]): Promise<readonly LocalNode[]> {
+    const unfinished = await waitForAdditions(() => this.#openLeader());
+    for (const id of unfinished) this.#warn(`Node ${id} is still being added; see \`ops\`.`);
     const members = await this.#members(nodes);
     if (members === undefined) return nodes;
     const removed = new Set<LocalNode>();
@@ -268,7 +273,7 @@ export class LocalCluster {
       const blank = session.hello.cluster === null;
       const moved = member !== undefined && member.address !== node.address;
       if (blank || moved) await this.#join(node, { lostData: blank && member !== undefined });
-      else if (!member) removed.add(node);
+      else if (!member && !unfinished.includes(node.id)) removed.add(node);
       void this.#startPartner(); // the cluster has to exist before it can have a standby
     }
     for (const { id } of removed) {
@@ -402,7 +407,7 @@ export class LocalCluster {
     };
     try {
       // On a busy machine the leader may change meanwhile. The new one resumes the join.
-      await retryTransient(request, { pauseMs: RETRY_MS, attemptsMax: RETRIES_MAX + 1 });
+      await retryTransient(request, RETRIES);
       if (lostData) this.#warn(`Node ${id} has lost its data. It is copied from the other nodes; see \`ops\`.`);
     } catch (error) {
       if (!(error instanceof KvError) || error.code !== "NODE_EXISTS") throw error;
