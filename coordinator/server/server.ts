@@ -43,6 +43,8 @@ import type { Gauges } from "../core/requests/status.ts";
 const CONNECTIONS_MAX = 10_000;
 /** A stopping leader waits this long for a standby to take over. */
 const HAND_OVER_MS_MAX = 2_000;
+/** It then refuses the requests that were on their way. A close would leave their outcome unknown. */
+const LAME_DUCK_MS = 250;
 const OUTPUT_BYTES_MAX = 256 * 1024 * 1024;
 /** Memory for the large requests of all clients. */
 const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
@@ -250,11 +252,11 @@ export class CoordinatorServer {
 
   /** Hands over the leadership, answers open requests, then closes everything. */
   async stop(): Promise<void> {
-    await this.#handOver();
+    const hasSuccessor = await this.#handOver();
+    for (const effect of this.#core?.stop() ?? []) this.#execute(effect);
+    if (hasSuccessor) await new Promise<void>((resolve) => void setTimeout(resolve, LAME_DUCK_MS));
     clearTimeout(this.#timer);
-    const effects = this.#core?.stop() ?? [];
     this.#core = undefined;
-    for (const effect of effects) this.#execute(effect);
     for (const address of this.#dialers.keys()) this.#hangUp(address);
     this.#etcd?.close();
     await this.#listener?.close();
@@ -276,9 +278,9 @@ export class CoordinatorServer {
     return new Promise((resolve) => void this.#onSwept.push(resolve));
   }
 
-  /** Waits until a standby leads, if there is one. */
-  async #handOver(): Promise<void> {
-    if (this.#core?.role !== "leader") return;
+  /** Waits until a standby leads, if there is one. @returns whether it has taken over */
+  async #handOver(): Promise<boolean> {
+    if (this.role !== "leader") return false;
     await new Promise<void>((resolve) => {
       const timer = setTimeout(resolve, HAND_OVER_MS_MAX);
       this.#onHandedOver = () => {
@@ -287,6 +289,7 @@ export class CoordinatorServer {
       };
       this.#enqueue({ type: "retire" });
     });
+    return this.#core !== undefined && this.#core.role !== "leader";
   }
 
   /**

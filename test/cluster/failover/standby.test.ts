@@ -2,7 +2,9 @@
 // dies during a rebalance. The standby must take over, no acknowledged write may be lost, and every
 // key must be linearizable. The bounds for pauses are loose, because other tests run at the same
 // time.
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
+import { openSession } from "../../../shared/client/connection/session.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import {
   closeEverything,
@@ -154,6 +156,26 @@ describe("a planned change of leader under load", () => {
     expect(await cluster.leader()).not.toBe(leader);
     expectAllServed(await load.stop());
     await expectKept(load);
+  });
+
+  test("C10: a leader that has handed over refuses the requests that were on their way", async () => {
+    const cluster = await idleCluster();
+    const leader = await cluster.leader();
+    await using session = await openSession(cluster.addressOfCoordinator(leader));
+    const codes = new Set();
+    const stopped = cluster.killCoordinator(leader, "SIGTERM");
+    const calls = [];
+    // As the client library does, it sends until the first refusal.
+    while (codes.size === 0) {
+      calls.push(
+        session
+          .call({ op: "get", key: "apple", timeoutMs: 30_000 })
+          .catch(({ code }) => code === "NOT_FOUND" || codes.add(code)),
+      );
+      await sleep(1);
+    }
+    await Promise.all([stopped, ...calls]);
+    expect(codes).not.toContain("LOST");
   });
 });
 
