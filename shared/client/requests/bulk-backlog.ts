@@ -15,7 +15,9 @@ export interface BulkOperation {
   readonly units: number;
   /** Never throws or rejects. Resolves when the operation has ended. */
   readonly run: () => Promise<void>;
-  /** False once it is expedited or started. */
+  /** Whether its call was made before the client's `close`. */
+  readonly isBeforeClose: boolean;
+  /** From `add` until it is expedited or started. */
   isWaiting: boolean;
   /** The previous one on its key, while this one is waiting. */
   earlier: BulkOperation | undefined;
@@ -37,11 +39,11 @@ export class BulkBacklog {
     return this.#waiting;
   }
 
-  add({ key, writes, units, run }: Pick<BulkOperation, "key" | "writes" | "units" | "run">): BulkOperation {
-    const operation = { key, writes, units, run, isWaiting: true, earlier: this.lastOf(key), place: undefined };
-    this.#lastOfKey.set(key, operation);
+  add(operation: BulkOperation): void {
+    operation.isWaiting = true;
+    operation.earlier = this.lastOf(operation.key);
+    this.#lastOfKey.set(operation.key, operation);
     this.#waiting++;
-    return operation;
   }
 
   /** @param operation The first waiting one of its key. */

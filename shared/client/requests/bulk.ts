@@ -35,8 +35,6 @@ export class BulkRunner {
   #calls = 0;
   #onIdle: (() => void) | null = null;
   #closed = false;
-  /** Whether the operation that is being started belongs to a call that `close` waits for. */
-  isContinuing = false;
 
   constructor(keyOrder: KeyOrder) {
     this.#backlog = new BulkBacklog(keyOrder);
@@ -46,7 +44,7 @@ export class BulkRunner {
   async run<Item, Result>(many: Many<Item, Result>): Promise<PromiseSettledResult<Result>[]> {
     const { writes, keyOf, start, unitsOf } = many;
     const items = snapshotOf(many.items);
-    const isEarly = !this.#closed;
+    const isBeforeClose = !this.#closed;
     const results: PromiseSettledResult<Result>[] = [];
     let missing = 0;
     let resolveLast: (() => void) | null = null;
@@ -54,13 +52,23 @@ export class BulkRunner {
       const index = results.length++;
       missing++;
       const run = async (): Promise<void> => {
-        this.isContinuing = isEarly;
-        const started = start(item);
-        this.isContinuing = false;
-        [results[index]] = await allSettled([started]);
+        [results[index]] = await allSettled([start(item)]);
         if (--missing === 0) resolveLast?.();
       };
-      return this.#backlog.add({ key: keyOf(item), writes, units: unitsOf?.(item) ?? 0, run });
+      const units = unitsOf?.(item) ?? 0;
+      const operation = {
+        key: keyOf(item),
+        writes,
+        units,
+        run,
+        isBeforeClose,
+        isWaiting: false,
+        earlier: undefined,
+        place: undefined,
+      };
+      if (this.#backlog.waiting === 0 && !this.#isFull) void this.#start(operation);
+      else this.#backlog.add(operation);
+      return operation;
     };
     this.#calls++;
     try {
@@ -70,6 +78,11 @@ export class BulkRunner {
     } finally {
       if (--this.#calls === 0) this.#onIdle?.();
     }
+  }
+
+  /** Whether the operation that is being started belongs to a call that `close` waits for. */
+  get isContinuing(): boolean {
+    return this.#starting?.isBeforeClose === true;
   }
 
   /** Whether a new operation has to call `expedite` for its keys. */
