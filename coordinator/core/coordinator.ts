@@ -182,7 +182,7 @@ export class Coordinator {
       cluster: () => this.#cluster,
       knownAddresses: () => this.#knownAddresses,
       seeds: options.join,
-      addKnownAddress: (address) => this.#voters.addKnownAddress(address),
+      voters: this.#voters,
       stopped: () => this.#stopped,
       following: (leader) => this.#followLeader(leader),
       waiting: (missing, because) => this.#waitForVoters(missing, because),

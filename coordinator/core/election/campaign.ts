@@ -68,7 +68,6 @@ export class VoterAgreement implements Agreement {
   *campaign(candidate: Candidate, terms: CampaignOptions): Coroutine<CampaignResult> {
     const { cluster } = candidate;
     if (cluster === undefined) return { type: "noCluster" };
-    this.#voters.clearAddresses();
     return yield* campaign({ ...candidate, cluster, timers: this.#timers, voters: this.#voters }, terms);
   }
 

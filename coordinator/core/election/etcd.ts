@@ -52,7 +52,7 @@ export interface EtcdHost extends EtcdConfig {
   readonly timers: Timers;
   readonly calls: EtcdCalls;
   /** Queries storage nodes for their epoch and state. */
-  readonly voters: Pick<Voters, "inspect" | "prevote" | "clearAddresses">;
+  readonly voters: Pick<Voters, "inspect" | "prevote">;
 }
 
 export class EtcdAgreement implements Agreement {
@@ -101,7 +101,6 @@ export class EtcdAgreement implements Agreement {
   }
 
   *campaign(candidate: Candidate, terms: CampaignOptions): Coroutine<CampaignResult> {
-    this.#host.voters.clearAddresses();
     const keys = yield* this.#read();
     if (typeof keys === "string") return waiting(keys);
     if (this.#creatingCluster) return { type: "noCluster" };

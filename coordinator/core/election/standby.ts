@@ -20,6 +20,7 @@ import type { Timers } from "../../../shared/timers.ts";
 import type { Links } from "../replicas/links.ts";
 import type { Epoch } from "../epoch.ts";
 import type { AcceptedState, Agreement, CampaignResult, WonEpoch } from "./agreement.ts";
+import type { Voters } from "./voters.ts";
 
 const RETRY_MS = 150;
 /** Randomized election timeout, between this and twice as much, so that one standby is first. */
@@ -72,8 +73,7 @@ export interface StandbyHost {
   readonly knownAddresses: () => readonly string[];
   /** From `--join`. */
   readonly seeds: readonly string[];
-  /** A leader has named an address at which a voter may be. */
-  readonly addKnownAddress: (address: string) => void;
+  readonly voters: Voters;
   readonly stopped: () => boolean;
   readonly following: (leader: OtherLeader) => void;
   readonly waiting: (missing: readonly { readonly id: string; readonly address: string }[], because?: string) => void;
@@ -140,6 +140,7 @@ export class Standby {
 
   *#campaign(reason: CampaignReason): Coroutine<CampaignResult> {
     const { agreement, cluster, owner, address, knownAddresses } = this.#host;
+    this.#host.voters.clearAddresses();
     const candidate = { owner, address, cluster: cluster(), knownAddresses: knownAddresses() };
     return yield* agreement.campaign(candidate, {
       minEpoch: this.#epochSeen,
@@ -151,13 +152,13 @@ export class Standby {
 
   /** V6: the voters may have moved. A leader knows where to, and the next campaign asks there. */
   #askForAddresses(): void {
-    const { links, seeds, cluster, addKnownAddress } = this.#host;
+    const { links, seeds, cluster, voters } = this.#host;
     for (const address of new Set([this.#lastLeader, ...seeds])) {
       if (address === undefined || address === this.#host.address) continue;
       const hello = links.to(address).call({ op: "hello", versions: PROTOCOL_VERSIONS }, LEADER_SILENT_MS_MIN);
       hello.whenDone((answer) => {
         if (answer["cluster"] !== cluster()) return;
-        for (const other of (answer["others"] ?? []) as readonly string[]) addKnownAddress(other);
+        for (const other of (answer["others"] ?? []) as readonly string[]) voters.addKnownAddress(other);
       });
     }
   }
