@@ -16,6 +16,7 @@ interface JoinOptions {
   /** Seeds, as `host:port`, in the order in which they are tried. At least one. */
   readonly addresses: readonly string[];
   readonly node: NodeId;
+  readonly incarnation: string;
   /** The advertised address of this node. */
   readonly address: string;
   readonly weight: number | undefined;
@@ -59,7 +60,8 @@ function backoffMs(attempt: number): number {
 }
 
 /** @throws KvError the refusal, or the reason why no leader answered */
-async function requestJoin({ addresses, node, address, weight, credentials, log, signal }: JoinOptions): Promise<void> {
+async function requestJoin(join: JoinOptions): Promise<void> {
+  const { addresses, node, incarnation, address, weight, credentials, log, signal } = join;
   const options = { timeoutMs: CONNECT_TIMEOUT_MS, credentials, signal };
   const session = await findCoordinator(addresses, (seed) => openSession(seed, options));
   const asked = session.address;
@@ -67,7 +69,7 @@ async function requestJoin({ addresses, node, address, weight, credentials, log,
   signal.addEventListener("abort", stop, { once: true });
   let begun = false;
   try {
-    const message = { op: "join" as const, node, address, ...(weight !== undefined && { weight }) };
+    const message = { op: "join" as const, node, incarnation, address, ...(weight !== undefined && { weight }) };
     const progress = ({ operation }: { readonly operation: string }): void => {
       if (!begun) log.info({ asked, operation }, "joining the cluster");
       begun = true;

@@ -104,6 +104,7 @@ async function run(config: NodeConfig, running: Running): Promise<void> {
   void joinCluster({
     addresses: join,
     node,
+    incarnation: server.incarnation,
     address: advertisedAddress(server.address, config.advertise),
     weight,
     credentials: security.credentials,

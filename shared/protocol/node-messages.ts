@@ -252,7 +252,7 @@ export const NODE_REQUESTS = {
   prepare: ["cluster", "voter", "owner", "epoch", "mark"],
   /** V3: stores a cluster state. */
   accept: ["cluster", "voter", "owner", "ballot", "state", "initialize", "mark"],
-  /** An indirect probe: whether this node can reach one that the leader cannot. */
+  /** An indirect probe: whether this node reaches an address, and which incarnation answers. */
   probe: ["address"],
   ping: [],
   /** Asks for the state of the node, and how much it holds. */

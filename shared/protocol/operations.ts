@@ -469,7 +469,16 @@ export const OPERATIONS = {
   repair: { kind: "topology", access: "admin", fields: { node: { ...NODE, optional: true } } },
   stepdown: { kind: "topology", access: "admin", fields: {} },
   /** `node_server --join`: a node asks to be added. Answered like `addnode`. */
-  join: { kind: "peer", access: "admin", fields: { node: NODE, address: ADDRESS, weight: WEIGHT } },
+  join: {
+    kind: "peer",
+    access: "admin",
+    fields: {
+      node: NODE,
+      address: ADDRESS,
+      weight: WEIGHT,
+      incarnation: { type: "text", optional: true, charsMax: 64 },
+    },
+  },
   /** A standby polls the leader with this. */
   follow: {
     kind: "peer",

@@ -32,6 +32,7 @@ import type {
   SlotSizeRow,
 } from "../../shared/protocol/node-messages.ts";
 import { parseNodeRequest } from "../../shared/protocol/parse-node-request.ts";
+import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import type { Engine } from "../engine/engine.ts";
 import { AppTokens } from "./app-tokens.ts";
 import { Control } from "./control.ts";
@@ -402,13 +403,14 @@ export class StorageNode {
     const probe = this.#probes.get(call);
     if (!probe) return this.#pulled(call, answer);
     this.#probes.delete(call);
-    this.#answer(probe.peer, probe.id, { status: "ok", reachable: answer?.["status"] === "ok" }, 0);
+    const found = { reachable: answer?.["status"] === "ok", incarnation: answer?.["incarnation"] };
+    this.#answer(probe.peer, probe.id, { status: "ok", ...found }, 0);
   }
 
   #probe(peer: PeerNumber, { id, address }: NodeRequestOf<"probe">): void {
     const call = ++this.#calls;
     this.#probes.set(call, { peer, id });
-    this.#effects.push({ type: "call", call, address, request: { op: "ping" } });
+    this.#effects.push({ type: "call", call, address, request: { op: "hello", versions: PROTOCOL_VERSIONS } });
   }
 
   #pull(peer: PeerNumber, line: BatchRequest, op: DataOpOf<"pull">): void {

@@ -50,9 +50,11 @@ export function* detectFailures(epoch: Epoch, notice: Notice): Coroutine<void> {
 function askWitnesses({ timers, peers }: Epoch, suspect: Peer): void {
   const witnesses = peers.all().filter((peer) => peer !== suspect && peer.state(timers.now) === "up");
   for (const { link } of witnesses.slice(0, WITNESSES)) {
-    const { address } = suspect.member;
+    const { address, incarnation } = suspect.member;
     link.call({ op: "probe", address }, PROBE_TIMEOUT_MS).whenDone((answer) => {
-      if (answer["reachable"] === true) suspect.reachedByWitnessAt = timers.now;
+      // V6: another node may have taken the address. Witnesses of earlier releases cannot tell.
+      const isSameNode = (answer["incarnation"] ?? incarnation) === incarnation;
+      if (answer["reachable"] === true && isSameNode) suspect.reachedByWitnessAt = timers.now;
     });
   }
 }

@@ -14,6 +14,7 @@
 import { type ClusterState, type Member, memberOf } from "../../../shared/model/cluster-state.ts";
 import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
+import type { RequestOf } from "../../../shared/protocol/operations.ts";
 import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { belongsToOtherCluster, handshake } from "../election/bootstrap.ts";
@@ -41,7 +42,7 @@ interface Host {
 export function* rejoin(
   { links, voters }: Host,
   leader: Leader,
-  { node, address }: { readonly node: NodeId; readonly address: string },
+  { node, address, incarnation: sender }: RequestOf<"join">,
 ): Coroutine<RejoinResult> {
   const { changes: asked } = voters.logs;
   const found = yield* handshake(links, address);
@@ -49,6 +50,11 @@ export function* rejoin(
   const { cluster, members } = leader.state;
   if (found.cluster !== null && found.cluster !== cluster) return belongsToOtherCluster(address, found.cluster);
   const known = members.find(({ incarnation }) => incarnation === found.incarnation);
+  // V6: a blank node that has taken the sender's address would replace it.
+  const isSender = (sender ?? found.incarnation) === found.incarnation;
+  if (!known && !isSender) {
+    return new KvError("NODE_UNREACHABLE", `the node at ${address} is not ${node}; check the --advertise of ${node}`);
+  }
   // Before a member that has lost its disk is removed.
   const withoutZone = known ? undefined : checkZone(leader.state, node, found.zone);
   if (withoutZone) return withoutZone;

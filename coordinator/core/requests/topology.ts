@@ -61,11 +61,7 @@ export class TopologyRequests {
     requester: Requester,
     request: RequestOfKind<"topology"> | RequestOf<"join">,
   ): Coroutine<KvError | undefined> {
-    if (request.op === "join") {
-      // A node asks to join by itself (`node_server --join`).
-      const { node, address, weight } = request;
-      return yield* this.#join(requester, { op: "addnode", node, address, ...(weight !== undefined && { weight }) });
-    }
+    if (request.op === "join") return yield* this.#join(requester, request);
     if (request.op === "addnode" || request.op === "removenode" || request.op === "setreplica") {
       const { id: _id, ...change } = request;
       return yield* this.#request(requester, change);
@@ -116,7 +112,10 @@ export class TopologyRequests {
     return result instanceof KvError ? result : undefined;
   }
 
-  *#join(requester: Requester, change: AddNode): Coroutine<KvError | undefined> {
+  /** A node asks to join by itself (`node_server --join`). */
+  *#join(requester: Requester, request: RequestOf<"join">): Coroutine<KvError | undefined> {
+    const { node, address, weight } = request;
+    const change: AddNode = { op: "addnode", node, address, ...(weight !== undefined && { weight }) };
     const leader = this.#host.leader();
     if (!leader?.active) {
       // It may be a voter that has moved. Without its vote, there may be no majority.
@@ -131,7 +130,7 @@ export class TopologyRequests {
       if (status) listener(status, { done: false });
       return undefined;
     }
-    const found = yield* rejoin(this.#host, leader, change);
+    const found = yield* rejoin(this.#host, leader, request);
     if (found instanceof KvError) return found;
     if (found === "new") return yield* this.#request(requester, change);
     if (found === "lostDisk") return yield* this.#replace(requester, leader, change);

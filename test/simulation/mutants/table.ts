@@ -262,7 +262,11 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   // Publish and subscribe.
   "coordinator/core/election/standby.ts": [["V6-standby", "this.#askForAddresses()", "undefined"]],
   "coordinator/core/election/voters.ts": [["V6", "this.#addresses.clear()", "undefined"]],
-  "coordinator/core/requests/rejoin.ts": [["V6-join", "if (<<hasLeft>> ||", "false"]],
+  "coordinator/core/requests/rejoin.ts": [
+    ["V6-join", "if (<<hasLeft>> ||", "false"],
+    ["V6-sender", "if (!known && <<!isSender>>)", "false"],
+  ],
+  "coordinator/core/replicas/failure-detector.ts": [["V6-witness", "=== true && <<isSameNode>>", "true"]],
   "coordinator/core/election/lease.ts": [
     ["P1", "unconfirmedMs <= LEASE_MS", "true"],
     ["P1-sleep", "unconfirmedMs <= timers.now - this.#time.sleptAt", "true"],

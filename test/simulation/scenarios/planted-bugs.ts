@@ -36,6 +36,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("N12", "grouped", "an older client asks the wrong nodes for a key with a sort key", 0.39),
   bug("V6", "readdressed", "a new leader restores the old address of a node"),
   bug("V6-join", "readdressed", "a slow join stores an address that the node has left"),
+  bug("V6-sender", "readdressed", "a late join replaces its sender with the blank node that has taken its address"),
+  bug("V6-witness", "readdressed", "a node that has moved is refused as a copy of the one at its old address"),
   bug("V6-standby", "readdressed", "a standby waits for ever at the old addresses of the voters"),
   bug("C3-batch", "hasty", "the writes of a batch share one version", 0.7),
   bug("C3-order", "hasty", "a write overtakes a read of its own connection"),

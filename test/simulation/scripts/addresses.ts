@@ -1,10 +1,10 @@
 // Scripted scenarios for nodes that move to another address (V6).
-import { A, B, C, FIRST, type ScriptedCluster, type Scripts, SECOND, sentBy } from "./script.ts";
+import { A, B, C, FIRST, resultOf, type ScriptedCluster, type Scripts, SECOND, sentBy } from "./script.ts";
 
 const ELSEWHERE = "127.0.0.1:5009";
 
 /** Restarts a node at another address. @returns a function that waits for the answer to its join */
-function move(cluster: ScriptedCluster, from: string, to: string): () => unknown {
+function move(cluster: ScriptedCluster, from: string, to: string): ReturnType<ScriptedCluster["send"]> {
   const { world } = cluster;
   if (!world.nodes.has(to)) world.addNode(to);
   world.crashNode(from);
@@ -50,6 +50,33 @@ export const ADDRESS_SCRIPTS: Scripts = {
     },
     withRule: "leader",
     withoutRule: "waiting",
+  },
+  "V6-sender": {
+    run(cluster) {
+      const { world } = cluster;
+      const { incarnation } = cluster.node(C).disk.control.identity;
+      world.crashNode(C);
+      world.addNode(ELSEWHERE);
+      world.runFor(100);
+      cluster.ask({ op: "join", node: "C", incarnation, address: ELSEWHERE });
+      return storedAddress(cluster);
+    },
+    withRule: C,
+    withoutRule: ELSEWHERE,
+  },
+  "V6-witness": {
+    run(cluster) {
+      const { world } = cluster;
+      world.addNode(ELSEWHERE);
+      const blank = cluster.node(ELSEWHERE).disk;
+      cluster.drop(({ from, to }) => from === FIRST && to === C);
+      const answer = move(cluster, C, ELSEWHERE);
+      cluster.node(C).disk = blank;
+      world.startNode(C);
+      return resultOf(answer());
+    },
+    withRule: "ok",
+    withoutRule: "NODE_EXISTS",
   },
   "V6-join": {
     run(cluster) {

@@ -125,7 +125,7 @@ export class World {
     this.timers.after(JOIN_MS, () => {
       if (hasLeft()) return;
       this.request(
-        message,
+        { ...message, incarnation: disk.control.identity.incarnation },
         ({ status, code, retryable }) => {
           if (hasLeft()) return;
           if (status !== "ok" && retryable !== false) return this.join(message);
