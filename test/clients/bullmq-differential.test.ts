@@ -93,7 +93,8 @@ describe.skipIf(!HAS_PACKAGES || !HAS_REDIS)("BullMQ (needs redis-server, and te
     const property = fc.asyncProperty(programs, (program) => run(program, [one, other]));
     for (let seed = first; seed <= last; seed++) {
       const options = { seed, numRuns: 1, unbiased: true, interruptAfterTimeLimit: SHRINK_MS };
-      await expect(fc.assert(property, { ...options, includeErrorInReport: true })).resolves.toBeUndefined();
+      const details = await fc.check(property, { ...options, includeErrorInReport: true });
+      expect(details.failed, await fc.asyncDefaultReportMessage(details)).toBe(false);
     }
   });
 });

@@ -213,7 +213,8 @@ export const CALLS = {
         asSet(items.map((item) => `${item.id} ${String(item.v).length}`)),
         total,
       ]),
-      flow: treeOf(await side.flows(client).getFlow({ id, queueName: queue.name })),
+      // By default it returns any 20 of a set.
+      flow: treeOf(await side.flows(client).getFlow({ id, queueName: queue.name, maxChildren: 10_000 })),
     };
   }),
 
