@@ -222,6 +222,7 @@ test("`up` finishes adding a node that has the cluster's id, but is no member ye
   expect(runtime(["removenode", "C"]).status).toBe(0);
   await killProcess(first, "SIGTERM");
   const withoutC = await startUp(UNTRACED);
+  await expect.poll(() => withoutC.said()).toContain("Node C was removed from the cluster");
   await using session = await openSession(COORDINATOR);
   const addition = { op: "addnode", node: "C" as NodeId, address: "127.0.0.1:5003" } as const;
   await new Promise((queued, failed) => void session.call(addition, queued).catch(failed));

@@ -277,7 +277,9 @@ export class LocalCluster {
       void this.#startPartner(); // the cluster has to exist before it can have a standby
     }
     for (const { id } of removed) {
-      this.#log.warn({ id }, "the node was removed from the cluster: stopped");
+      this.#warn(
+        `Node ${id} was removed from the cluster, so it does not run. You can delete ${path.join(UP_DIRECTORY, id)}.`,
+      );
       await this.#nodes.stop(id);
     }
     for (const { id } of members) {
