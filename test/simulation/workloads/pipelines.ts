@@ -12,7 +12,7 @@ import { between, chance, pick, type Random } from "../world/random.ts";
 
 const LENGTH_MAX = 5;
 
-type Sent = Answered<OperationMessage>;
+type Sent = Answered<OperationMessage> & { readonly value: unknown };
 type Asked =
   | { readonly op: "get"; readonly key: string }
   | { readonly op: "put"; readonly key: string; readonly value: string };
@@ -35,7 +35,8 @@ export class Pipelines implements Application {
       const sent = Array.from({ length }, () =>
         chance(random, 0.5) ? this.#get(kv, number, key) : this.#put(kv, number, key),
       );
-      this.violation ??= disorderIn(await Promise.all(sent));
+      const answered = await Promise.all(sent); // `??=` would test before it, and erase a violation
+      this.violation ??= disorderIn(withVersionsRead(answered));
     };
   }
 
@@ -56,12 +57,18 @@ export class Pipelines implements Application {
     try {
       const result = await found;
       handle.ok({ result: result ?? { value: null } });
-      return { message, version: result ? parsePair(result.version) : undefined };
+      return { message, value: result?.value, version: result ? parsePair(result.version) : undefined };
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       if (message.op === "get" || error.outcome === "failed") handle.failed();
       else handle.unknown();
-      return { message, version: undefined };
+      return { message, value: message.op === "put" ? message.value : undefined, version: undefined };
     }
   }
+}
+
+/** Values are unique, so a get reveals the version of a put whose outcome is unknown. */
+function withVersionsRead(pipeline: readonly Sent[]): Sent[] {
+  const versions = new Map(pipeline.filter(({ version }) => version).map(({ value, version }) => [value, version]));
+  return pipeline.map((sent) => ({ ...sent, version: sent.version ?? versions.get(sent.value) }));
 }
