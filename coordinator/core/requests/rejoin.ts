@@ -50,10 +50,10 @@ export function* rejoin(
   const { cluster, members } = leader.state;
   if (found.cluster !== null && found.cluster !== cluster) return belongsToOtherCluster(address, found.cluster);
   const known = members.find(({ incarnation }) => incarnation === found.incarnation);
-  // V6: a blank node that has taken the sender's address would replace it.
+  // V6: another node may have taken the sender's address. A blank one would replace it.
   const isSender = (sender ?? found.incarnation) === found.incarnation;
-  if (!known && !isSender) {
-    return new KvError("NODE_UNREACHABLE", `the node at ${address} is not ${node}; check the --advertise of ${node}`);
+  if (!isSender) {
+    return new KvError("NODE_UNREACHABLE", `another node answers at ${address}; check --advertise`);
   }
   // Before a member that has lost its disk is removed.
   const withoutZone = known ? undefined : checkZone(leader.state, node, found.zone);

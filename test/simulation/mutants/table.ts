@@ -264,7 +264,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   "coordinator/core/election/voters.ts": [["V6", "this.#addresses.clear()", "undefined"]],
   "coordinator/core/requests/rejoin.ts": [
     ["V6-join", "if (<<hasLeft>> ||", "false"],
-    ["V6-sender", "if (!known && <<!isSender>>)", "false"],
+    ["V6-sender", "if (<<!isSender>>)", "false"],
   ],
   "coordinator/core/replicas/failure-detector.ts": [["V6-witness", "=== true && <<isSameNode>>", "true"]],
   "coordinator/core/election/lease.ts": [
