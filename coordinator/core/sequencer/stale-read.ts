@@ -43,6 +43,6 @@ export class StaleRead implements Ticking {
   }
 
   abandon(reason: EndReason): void {
-    this.#answer(failed(reason(false)));
+    this.#answer(failed(reason(true))); // C3: a later write may have been sent
   }
 }

@@ -130,7 +130,8 @@ export class KeyRequest implements KeyTask, Ticking {
 
   /** Also stops the turn. It may have released the key and still wait for the last replica. */
   abandon(reason: EndReason): void {
-    this.answer(failed(reason(this.operation.type === "write" && this.#turn?.hasSent === true)));
+    // C3: also for a read. NOT_LEADER would tell its client that no later write had an effect.
+    this.answer(failed(reason(this.#turn?.hasSent === true)));
     this.#turn?.stop();
   }
 }

@@ -126,6 +126,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["Q2", 'mayRead = <<this.#state === "open">>', "true"],
   ],
   "coordinator/core/sequencer/turn.ts": [
+    ["C3-deposed", "this.#turn?.hasSent === true", 'this.operation.type === "write" && this.#turn?.hasSent === true'],
     ["C6", 'next.level === "all" ? members.length : quorum', "1"],
     [
       "U1",

@@ -1,6 +1,6 @@
 // Scenarios with applications on top of the client library. The others are in shapes.ts.
 import type { ApplicationPlan } from "../workloads/applications.ts";
-import { between, pick, type Random } from "../world/random.ts";
+import { between, chance, pick, type Random } from "../world/random.ts";
 import { type Fault, quiet, type Scenario, SERVED_MIN } from "./scenario.ts";
 
 /** The base of these shapes. Other clients are nearly idle. */
@@ -58,15 +58,18 @@ function transferring(random: Random): Scenario {
 }
 
 /**
- * Clients send several operations on one key without waiting, and the leader dies before its
- * answers arrive.
+ * Clients send several operations on one key without waiting, and the leader dies or stops before
+ * its answers arrive.
  */
 function pipelining(random: Random): Scenario {
   const keys = between(random, 1, 3);
+  const { fault, faultEveryMs, ...pace } = chance(random, 0.5)
+    ? ({ fault: "lose answers", faultEveryMs: 500, turns: 12, pauseMsMax: 100 } as const)
+    : ({ fault: "stop leader", faultEveryMs: 150, turns: 25, pauseMsMax: 5 } as const);
   return {
-    ...only(random, keys, { does: "pipelines", clients: 4, turns: 12, pauseMsMax: 100, timeoutMs: 5_000 }),
-    faults: ["lose answers"],
-    faultEveryMs: 500,
+    ...only(random, keys, { does: "pipelines", clients: 4, timeoutMs: 5_000, ...pace }),
+    faults: [fault],
+    faultEveryMs,
     delayMsMax: pick(random, [3, 20]),
   };
 }

@@ -147,6 +147,8 @@ export class Faults {
         return this.#moveNodes();
       case "freeze leader":
         return this.#onLeader.freeze();
+      case "stop leader":
+        return this.#onLeader.stop();
       case "part leader":
         return this.#onLeader.part(this.#anyMember());
       case "strand leader":

@@ -126,6 +126,21 @@ export class LeaderFaults {
     });
   }
 
+  /** The leader restarts without a hand-over. Its last answers arrive. */
+  stop(): void {
+    const world = this.#world;
+    const { leader } = world;
+    if (!leader) return;
+    const { name } = leader.process;
+    world.trace(`coordinator ${name} stops`);
+    leader.stop();
+    // Also after the faults have ended: a stopped coordinator never leads again.
+    leader.process.after(between(this.#random, 50, 250), () => {
+      world.crashCoordinator(name);
+      world.startCoordinator(name);
+    });
+  }
+
   /** Answers of the leader arrive late at most of its clients. */
   delayAnswers(): void {
     const { leader, network } = this.#world;

@@ -41,6 +41,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("V6-standby", "readdressed", "a standby waits for ever at the old addresses of the voters"),
   bug("C3-batch", "hasty", "the writes of a batch share one version", 0.7),
   bug("C3-order", "hasty", "a write overtakes a read of its own connection"),
+  bug("C3-deposed", "pipelining", "a deposed leader redirects a read, although it has sent a later write"),
   bug("C3-retry", "pipelining", "a client repeats an operation that a later one may have overtaken"),
   bug("C5", "doubtful", "an update ignores an earlier write that is in doubt", 0.17),
   bug("C6", "doubtful", "a read returns a value that no quorum agrees on", 0.37),

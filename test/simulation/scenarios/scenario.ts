@@ -95,6 +95,7 @@ export const FAULTS = [
 export type ShapedFault =
   | "freeze leader"
   | "stall disk"
+  | "stop leader"
   | "part leader"
   | "strand leader"
   | "orphan writes"

@@ -7,7 +7,7 @@ import { sleep } from "../workloads/application.ts";
 import { libraryClient } from "../workloads/library-client.ts";
 import { Process } from "../world/process.ts";
 import { installVirtualTime } from "../world/virtual-time.ts";
-import { FIRST, KEY, type ScriptedCluster, type Scripts, writes } from "./script.ts";
+import { B, C, FIRST, KEY, type ScriptedCluster, type Scripts, SECOND, writes } from "./script.ts";
 
 const CLIENT = "client";
 const STREAM = "chat";
@@ -62,6 +62,26 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     },
     withRule: "failed",
     withoutRule: "new",
+  },
+
+  // A get shares its turn with the put behind it. The leader is deposed before it learns the result.
+  "C3-deposed": {
+    run(cluster) {
+      cluster.startStandby();
+      return withClient(cluster, async (kv) => {
+        cluster.drop(writes({ from: FIRST, to: [B, C], value: "new" }));
+        cluster.drop(({ from, to }) => from === SECOND && to === C);
+        const earlier = [kv.put(KEY, "older"), kv.put(KEY, "old").catch(failure)];
+        const read = kv.get(KEY).then((entry) => entry?.text(), failure);
+        const written = kv.put(KEY, "new").catch(failure);
+        await sleep(50);
+        cluster.send({ op: "stepdown" });
+        await Promise.all([...earlier, written]);
+        return (await read) === "new" ? "overtaken" : "in order";
+      });
+    },
+    withRule: "in order",
+    withoutRule: "overtaken",
   },
 
   // A watch has begun at "now". Its leader dies before a change or a cursor has arrived.

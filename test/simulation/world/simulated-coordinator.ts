@@ -104,6 +104,11 @@ export class SimulatedCoordinator {
     this.#handle({ type: "start" });
   }
 
+  /** Ends its open requests, as on SIGTERM. It keeps answering until `crash`. */
+  stop(): void {
+    for (const effect of this.core?.stop() ?? []) this.#execute(effect);
+  }
+
   crash(): void {
     if (!this.process.up) return;
     this.process.die();
