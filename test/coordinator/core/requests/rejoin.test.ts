@@ -417,3 +417,12 @@ test("if empty nodes run in place of the voters, the coordinator says so and wha
   expect(waitsFor([5001, 5002])).toMatch(/5001, 127\.0\.0\.1:5002 have no data\. .* recover --unsafe/);
   expect(waitsFor([5003])).toMatch(/5003 have no data\. .* start over .* delete data\/cluster\.json/);
 });
+
+test("V6: a node that advertises the address of the member with its id has not joined", () => {
+  const world = cluster(61, { A: 5001, B: 5002 });
+  const { incarnation } = nodeAt(world, 5009).disk.control.identity;
+  expect(world.ask({ op: "join", node: "B", incarnation, address: address(5002) })).toMatchObject({
+    code: "NODE_UNREACHABLE",
+    message: expect.stringContaining("check --advertise"),
+  });
+});
