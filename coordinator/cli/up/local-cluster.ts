@@ -277,9 +277,7 @@ export class LocalCluster {
       void this.#startPartner(); // the cluster has to exist before it can have a standby
     }
     for (const { id } of removed) {
-      this.#warn(
-        `Node ${id} was removed from the cluster, so it does not run. You can delete ${path.join(UP_DIRECTORY, id)}.`,
-      );
+      this.#warn(`Node ${id} was removed from the cluster, so it does not run.`);
       await this.#nodes.stop(id);
     }
     for (const { id } of members) {
