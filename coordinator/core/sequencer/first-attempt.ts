@@ -3,7 +3,7 @@
 import { KvError } from "../../../shared/errors.ts";
 import type { AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
-import { compare, format, highest, originOf, parsePair, type Version } from "../../../shared/model/record.ts";
+import { compare, format, highest, originOf, parsePair, type Version, ZERO } from "../../../shared/model/record.ts";
 import { answerAgain } from "./apply-update.ts";
 import type { Epoch } from "../epoch.ts";
 import { failed, type WriteOperation, type WriteOutcome } from "./operation.ts";
@@ -13,6 +13,14 @@ type Retry = WriteOperation & { readonly earliest: Version };
 /** @param operation The first attempt has the same operation id. */
 export function isRetry(operation: object): operation is Retry {
   return (operation as Partial<Retry>).earliest !== undefined;
+}
+
+/**
+ * A first attempt that arrives after its retry must not be applied: the client may know that a
+ * condition has failed. With version zero, it only searches its keys for the retry.
+ */
+export function asRetry<Operation extends object>(operation: Operation): Operation {
+  return isRetry(operation) ? operation : { ...operation, earliest: ZERO };
 }
 
 /** What a request says about its first attempt. */

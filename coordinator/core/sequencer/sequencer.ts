@@ -12,11 +12,10 @@
 import { Future, resolved } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { IN_FLIGHT_MAX, QUEUED_MAX } from "../../../shared/limits.ts";
-import { ZERO } from "../../../shared/model/record.ts";
 import type { Journals } from "../transactions/journals.ts";
 import { LeaderTransaction } from "../transactions/transaction.ts";
 import type { Epoch } from "../epoch.ts";
-import { isRetry } from "./first-attempt.ts";
+import { asRetry, isRetry } from "./first-attempt.ts";
 import {
   type AtomicOperation,
   type EndReason,
@@ -165,8 +164,7 @@ export class Sequencer {
     if (id !== "") {
       const attempt = this.epoch.dedup.begin(id, this.epoch.timers.now, isRetry(operation));
       if (attempt === "known") return this.#joinAttempt(operation, reply);
-      // The client does not say when the first attempt was. 1 is the lowest epoch.
-      if (attempt === "retry" && !isRetry(operation)) asked = { ...operation, earliest: [1, 0] };
+      if (attempt === "retry") asked = asRetry(operation);
     }
     new KeyRequest(this.epoch, asked, reply, this.#ended).enter();
   };
@@ -205,14 +203,10 @@ export class Sequencer {
     const { client, operation: id } = operation;
     const attempt = id === "" ? "first" : this.epoch.dedup.begin(id, this.epoch.timers.now, isRetry(operation));
     if (attempt === "known") return this.#joinAttempt(operation, reply);
-    // A first attempt that arrives after its retry must not commit: the client may know that a
-    // check has failed. With version zero it only searches its keys for the retry, and never
-    // begins.
-    const isLate = attempt === "retry" && !isRetry(operation);
     new LeaderTransaction(
       this.epoch,
       this.#journals,
-      isLate ? { ...operation, earliest: ZERO } : operation,
+      attempt === "retry" ? asRetry(operation) : operation,
       (outcome, timing) => {
         reply(outcome, operation, timing);
         this.#operationEnded(client);

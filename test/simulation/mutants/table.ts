@@ -97,6 +97,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
   "coordinator/core/sequencer/first-attempt.ts": [
     ["C8", "isOlder(epoch, retry.key, found, earliest)", "true"],
+    ["C8-late", "earliest: <<ZERO>>", "[1, 0]"],
     ["C8-after", "const text =", "if (origin[0] === earliest[0]) return undefined;"],
     [
       "U2",

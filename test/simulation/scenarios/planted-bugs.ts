@@ -49,6 +49,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("C7-origin", "any", "conditions compare versions and not origins"),
   bug("C7-refusal", "interrupted", "a condition fails because of a value that no quorum agrees on"),
   bug("C8", "any", "a retry is applied without checking for its first attempt"),
+  bug("C8-late", "late", "a first attempt is applied after its retry was refused"),
   bug("C8-after", "any", "a retry believes that a value of the same leader came before its first attempt"),
   bug("C9", "orphaned", "repair copies a version that only one replica holds"),
   bug("C10-follow", "secluded", "a standby waits for a leader that reaches no majority", 0.56),

@@ -157,6 +157,19 @@ export const LEADER_SCRIPTS: Scripts = {
     withoutRule: "keys missing",
   },
 
+  // The client has no id, so C14 does not fence its first attempt.
+  "C8-late": {
+    run(cluster) {
+      const first = { op: "delete", key: KEY, ifValue: "new", operation: "a:1" };
+      cluster.ask({ ...first, firstEpoch: 1 });
+      cluster.put("new", { ifAbsent: true, operation: "b:1" });
+      cluster.ask(first);
+      return cluster.get();
+    },
+    withRule: "new",
+    withoutRule: "NOT_FOUND",
+  },
+
   C14: {
     run(cluster) {
       const release = cluster.hold(({ message }) => message["value"] === "old");
