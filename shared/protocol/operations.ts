@@ -476,7 +476,8 @@ export const OPERATIONS = {
       node: NODE,
       address: ADDRESS,
       weight: WEIGHT,
-      incarnation: { type: "text", optional: true, charsMax: 64 },
+      /** Of the sender (V6). An older leader ignores it. */
+      incarnation: { type: "text", optional: true, charsMax: 64, since: { revision: 2, when: () => false } },
     },
   },
   /** A standby polls the leader with this. */
