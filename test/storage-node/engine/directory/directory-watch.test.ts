@@ -38,7 +38,8 @@ beforeEach(async () => {
 afterEach(() => harness.dispose());
 
 async function replaceDirectory(directory: string): Promise<void> {
-  await cp(directory, `${directory}-copy`, { recursive: true, filter: (path) => !path.endsWith(".sock") });
+  // The engine may rename the next file of its log meanwhile.
+  await cp(directory, `${directory}-copy`, { recursive: true, filter: (path) => !/\.sock$|preparing-/.test(path) });
   await rm(directory, DELETE);
   await rename(`${directory}-copy`, directory);
 }
