@@ -11,7 +11,7 @@ import { randomUUID } from "node:crypto";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
 import type { AppIdentity, Grant } from "../../shared/model/applications.ts";
 import { newAppToken } from "../../shared/net/auth.ts";
-import { clearTimeout, setImmediate, setTimeout } from "../../shared/process/timers.ts";
+import { clearTimeout, setImmediate, setTimeout, sleep } from "../../shared/process/timers.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
 import { lineBytesMax, requestBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
 import { Backpressure } from "../../shared/net/backpressure.ts";
@@ -254,7 +254,7 @@ export class CoordinatorServer {
   async stop(): Promise<void> {
     const hasSuccessor = await this.#handOver();
     for (const effect of this.#core?.stop() ?? []) this.#execute(effect);
-    if (hasSuccessor) await new Promise<void>((resolve) => void setTimeout(resolve, LAME_DUCK_MS));
+    if (hasSuccessor) await sleep(LAME_DUCK_MS);
     clearTimeout(this.#timer);
     this.#core = undefined;
     for (const address of this.#dialers.keys()) this.#hangUp(address);
