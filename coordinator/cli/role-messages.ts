@@ -21,8 +21,7 @@ export function roleLines(change: RoleChange, own: string, startCommand: StartCo
 }
 
 function standbyLines({ leader, epoch }: RoleChange): string[] {
-  if (leader === undefined)
-    return [`Another coordinator has taken over (epoch ${epoch}). Restart this one to find it.`];
+  if (leader === undefined) return [`Another coordinator has taken over (epoch ${epoch}). This one is a standby now.`];
   return [
     `The leader is ${leader}. Commands that you type here are sent to it.`,
     `To connect to it directly: ./runtime shell --connect ${leader}`,

@@ -452,6 +452,25 @@ test("no node outlives an `up` that is killed, and the next one starts at once",
   expect(processes()).toEqual([]);
 });
 
+test("a standby that is still starting when its `up` is killed takes no part in elections", async () => {
+  const up = startProgram("runtime", ["up", "--no-http", "--nodes", "1"], folder);
+  const isStandby = (pid: number): boolean => fs.readFileSync(`/proc/${pid}/cmdline`, "utf8").includes("--partner");
+  await up.ready;
+  const standby = await until("the standby", () => Promise.resolve(processes().find(isStandby)));
+  process.kill(standby, "SIGSTOP");
+  await killProcess(up, "SIGKILL");
+  await expect.poll(processes).toEqual([standby]);
+  // The next `up` has started its node, but not yet its coordinator.
+  const [address] = JSON.parse(fs.readFileSync(path.join(folder, "data/up/cluster.json"), "utf8")).addresses;
+  const node = startProgram("node_server", [address.split(":")[1], "--data-dir", "data/up/A"], folder);
+  await node.ready;
+  const log = (): string => fs.readFileSync(path.join(folder, "data/up/logs/coordinator.log"), "utf8");
+  const { length } = log();
+  process.kill(standby, "SIGCONT");
+  await expect.poll(processes).toEqual([node.child.pid]);
+  expect(log().slice(length)).not.toContain('"role":"leader"');
+});
+
 test("`npm start` leaves nothing behind when npm is killed", async () => {
   const { scripts } = JSON.parse(fs.readFileSync(path.join(path.dirname(RUNTIME), "package.json"), "utf8")) as {
     readonly scripts: { readonly start: string };

@@ -124,13 +124,13 @@ export class LocalCluster {
   }
 
   /**
-   * Adopts the nodes of a first process that was killed.
+   * Adopts the nodes of a first process that was killed in the background.
    * @returns whether the cluster keeps running. Otherwise call `end`.
    */
   async takeOver(nodes: readonly SupervisedNode[]): Promise<boolean> {
     this.#nodes.takeOver(nodes);
     const present = nodesWithData(UP_DIRECTORY);
-    if (!this.#flags.background || present.length === 0) return false;
+    if (present.length === 0) return false;
     // The old process may still be exiting. If not, another `up` has just started here.
     for (let attempt = 1; !(await this.#openControlSocket()); attempt++) {
       if (attempt >= TAKEOVER_ATTEMPTS_MAX) return false;

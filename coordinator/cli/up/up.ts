@@ -274,6 +274,9 @@ async function runPartner(flags: Flags): Promise<number> {
   const cluster = new LocalCluster(flags);
   onStopSignal(cluster.leave, cluster.leave);
   const leftBehind = nodesLeftBehind();
+  // In the foreground, the nodes end with the first process. An orphan that kept starting would
+  // find those of the next `up`, and could depose its leader.
+  if (!flags.background) void leftBehind.then(() => process.exit(0));
   const coordinator = await cluster.standBy();
   announce(listeningLine(coordinator));
   if (await cluster.takeOver(await leftBehind)) await new Promise(() => {}); // a signal ends the process
