@@ -4,8 +4,9 @@ import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
+import { BULK_ORDERED_KEYS_MAX } from "../../../../shared/limits.ts";
 import { opened, PATIENT, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
-import { LONG } from "../../../support/long.ts";
+import { LONG, longTest } from "../../../support/long.ts";
 
 useDataDirectories();
 
@@ -95,4 +96,14 @@ test("a call can follow more operations on its key than a client may run at once
   const puts = kv.putMany(numbers(20_000).map((at) => ["same", String(at)]));
   expect((await kv.get("same"))?.text()).toBe("19999");
   expect((await puts).filter(({ status }) => status === "rejected")).toEqual([]);
+});
+
+longTest("the order holds for a million waiting keys, and those past the limit still run", async () => {
+  await using kv = await cluster.connect(PATIENT);
+  const keys = numbers(BULK_ORDERED_KEYS_MAX + 10).map((at) => `million${at}`);
+  const lastOrdered = keys[BULK_ORDERED_KEYS_MAX - 1] as string;
+  await kv.putMany([lastOrdered, keys.at(-1) as string].map((key) => [key, "old"]));
+  const [results] = await Promise.all([kv.getMany(keys), kv.put(lastOrdered, "new")]);
+  const found = results.map((result) => (result.status === "fulfilled" ? result.value?.text() : "rejected"));
+  expect(found.filter((text) => text !== undefined)).toEqual(["old", "old"]);
 });
