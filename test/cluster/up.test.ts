@@ -223,6 +223,7 @@ test("`up --redis` serves Redis clients, with the same token, until the cluster 
   });
   const victim = processes().find((pid) => fs.readFileSync(`/proc/${pid}/cmdline`, "utf8").includes("\0redis\0"));
   process.kill(victim ?? 0, "SIGKILL");
+  expect(runtime([...words, String(port)])).toMatchObject({ err: "", status: 0 }); // during the port's restart
   const asked = (at: number): Promise<unknown> => ask(at, "AUTH token-0123456789abcdef", "GET a");
   expect(await until("the port again", () => asked(port).catch(() => undefined))).toEqual(["+OK", "1"]);
   const [other = 0] = await freePorts(port + 1, 1);

@@ -67,6 +67,8 @@ export class LocalCluster {
   #controlSocket: ControlSocket | undefined;
   #coordinator: StartedCoordinator | undefined;
   #redis: LocalRedis | undefined;
+  /** The latest attempt to restart it. */
+  #redisRestart: Promise<void> | undefined;
   /** Until then, the control socket has no address, even if a node dies and is restarted. */
   #isReady = false;
   #ended: Promise<readonly RunningNode[]> | undefined;
@@ -142,7 +144,7 @@ export class LocalCluster {
     void this.#startPartner();
     // It was just starting.
     for (const id of present as NodeId[]) if (!nodes.some((node) => node.id === id)) void this.#restartNode(id, 0);
-    if (this.#flags.redis !== undefined) void this.#restartRedis();
+    if (this.#flags.redis !== undefined) this.#redisRestart = this.#restartRedis();
     return true;
   }
 
@@ -390,6 +392,7 @@ export class LocalCluster {
     });
     const lines = await Promise.all(restarted);
     if (lines.length > 0) await this.#members(this.#nodes.running);
+    await this.#redisRestart; // otherwise the cluster seems to have no Redis port
     this.#publish();
     return lines;
   }
@@ -441,7 +444,7 @@ export class LocalCluster {
     await this.#redis.ready(() => {
       this.#report("The Redis port died. Restarting it.");
       this.#publish({ redis: undefined });
-      void this.#restartRedis();
+      this.#redisRestart = this.#restartRedis();
     });
     return port;
   }
@@ -453,7 +456,7 @@ export class LocalCluster {
       this.#publish({ redis: await this.#startRedis() });
     } catch (error) {
       this.#report((error as Error).message);
-      void this.#restartRedis();
+      this.#redisRestart = this.#restartRedis();
     }
   }
 }
