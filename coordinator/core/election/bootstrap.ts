@@ -109,7 +109,7 @@ export function* handshake(links: Links, address: string): Coroutine<NodeIdentit
     const port = address.slice(address.lastIndexOf(":") + 1);
     return new KvError(
       "NODE_UNREACHABLE",
-      `no storage node answers at ${address}; start one with ./node_server ${port}`,
+      `no storage node answers at ${address}; start one with ./node_server ${port}, or check its --host and --advertise`,
     );
   }
   if (answer["role"] !== "node") return new KvError("BAD_REQUEST", `${address} is a coordinator, not a storage node`);

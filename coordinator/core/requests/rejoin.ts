@@ -63,7 +63,7 @@ export function* rejoin(
   if (refusal) return refusal;
   if (!known) return "new";
   if (known.address !== address && (yield* isAlive(known, leader, links))) {
-    const text = `node ${node} runs at ${known.address}, so the node at ${address} is a copy of it and was refused. Start the copy with an empty --data-dir and another --id. If the node has moved, stop the process at ${known.address} first`;
+    const text = `node ${node} answered at ${known.address}, so the node at ${address} is a copy of it and was refused. Start the copy with an empty --data-dir and another --id. If the node has moved, stop the process at ${known.address} first`;
     leader.epoch.peers.refusedCopy(node, text);
     return new KvError("NODE_EXISTS", text);
   }

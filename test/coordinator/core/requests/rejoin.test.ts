@@ -101,7 +101,9 @@ test("N11: a copy of a node that still runs is refused, status says so, and the 
   copyNode(world, 5001, 5009);
   const joined = world.ask({ op: "join", node: "A", address: address(5009) });
   expect(joined).toMatchObject({ code: "NODE_EXISTS", retryable: false });
-  expect(joined["message"]).toMatch(/A runs at 127\.0\.0\.1:5001, .* 127\.0\.0\.1:5009 .* empty --data-dir .* --id/);
+  expect(joined["message"]).toMatch(
+    /A answered at 127\.0\.0\.1:5001, .* 127\.0\.0\.1:5009 .* empty --data-dir .* --id/,
+  );
   expect((world.ask({ op: "status" })["nodes"] as Message[])[0]).toMatchObject({
     state: "up",
     address: address(5001),
