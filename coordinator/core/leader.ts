@@ -31,7 +31,7 @@ import {
   type NodeIdentity,
 } from "./election/bootstrap.ts";
 import { Heartbeats, LOST_AFTER_MS } from "./election/heartbeats.ts";
-import { StandbyList } from "./election/standby.ts";
+import { StandbyList } from "./election/standby-list.ts";
 import type { Voters } from "./election/voters.ts";
 import { RelayLease } from "./election/lease.ts";
 import type { NewNode } from "./rebalance/change.ts";
@@ -205,7 +205,12 @@ export class Leader {
       doubts,
       time: () => this.time.at(timers.realNow) + (host.advancedMs?.() ?? 0),
     });
-    this.standbys = new StandbyList(this.epoch, http, () => this.heartbeats.hasMajority);
+    this.standbys = new StandbyList(this.epoch, {
+      links,
+      http,
+      hasMajority: () => this.heartbeats.hasMajority,
+      notice: (text) => host.notice("coordinator", text),
+    });
     const catchingUp = new CatchingUp(this.epoch);
     this.heartbeats = new Heartbeats({
       timers,
@@ -366,7 +371,7 @@ export class Leader {
    */
   *stepDown(): Coroutine<string | KvError> {
     const { timers } = this.#host;
-    if (this.#handingOver || this.standbys.addresses.length === 0)
+    if (this.#handingOver || this.standbys.isEmpty)
       return new KvError("NO_STANDBY", "there is no standby. Start one with ./runtime serve --join …");
     this.#handingOver = true;
     yield* wait(gather(timers, [this.sequencer.idle], DRAIN_MS, () => false));

@@ -1,5 +1,4 @@
-// Runs a coordinator as a standby, ready for failover (`Standby`), and tracks a leader's standbys
-// (`StandbyList`).
+// Runs a coordinator as a standby, ready for failover. The leader's side is standby-list.ts.
 //
 // A standby discovers the cluster and tries to win an epoch. If a leader is alive, it stands by: it
 // long-polls that leader with `follow`, and the answer comes with the next heartbeat, or at once if
@@ -7,19 +6,16 @@
 // over, or has lost its majority (C10), the standby tries to win again. It needs no data for that,
 // only addresses, because voters or etcd keep the cluster state.
 
-import { type CertificateReport, parseReport } from "../../../shared/model/certificates.ts";
-import { type ClusterState, decodeState, encodeState, STATE_FORMAT } from "../../../shared/model/cluster-state.ts";
-import { type Coroutine, type Future, sleep, wait } from "../coroutine.ts";
-import { errorAnswer, KvError } from "../../../shared/errors.ts";
-import { HEARTBEAT_MS } from "../../../shared/limits.ts";
+import type { CertificateReport } from "../../../shared/model/certificates.ts";
+import { type ClusterState, decodeState, STATE_FORMAT } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, sleep, wait } from "../coroutine.ts";
 import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
-import type { RequestOf } from "../../../shared/protocol/operations.ts";
-import { type Ballot, type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
+import { type ClusterId, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
 import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import type { Links } from "../replicas/links.ts";
-import type { Epoch } from "../epoch.ts";
 import type { AcceptedState, Agreement, CampaignResult, WonEpoch } from "./agreement.ts";
+import { NO_MAJORITY } from "./standby-list.ts";
 import type { Voters } from "./voters.ts";
 
 const RETRY_MS = 150;
@@ -39,9 +35,8 @@ const LATE_MS = 100;
  */
 const DISCONNECTED_MS = 120;
 const POLL_MS = 20;
-/** A standby that has not polled for this long is gone. */
-const STANDBY_TIMEOUT_MS = 2_000;
-const STANDBYS_MAX = 64;
+/** After a restart, voters or etcd name this address as the leader's for a few seconds at most. */
+const PREDECESSOR_MS_MAX = 10_000;
 
 /** Another coordinator that leads. */
 export interface OtherLeader {
@@ -119,7 +114,9 @@ export class Standby {
 
   /** Returns when this coordinator has won an epoch, or was stopped. */
   *runUntilElected(first: CampaignReason): Coroutine<WonEpoch | undefined> {
+    const { timers, address } = this.#host;
     let reason = first;
+    let addressTakenSince: number | undefined;
     const generation = ++this.#generation;
     const over = (): boolean => this.#host.stopped() || generation !== this.#generation;
     while (!over()) {
@@ -127,13 +124,17 @@ export class Standby {
       if (over()) return undefined;
       if (result.type === "won") return result;
       if (reason !== "suspect") reason = "vacant";
-      if (result.type === "leaderAlive" && result.address !== this.#host.address) {
+      const isAddressTaken = result.type === "leaderAlive" && result.address === address;
+      addressTakenSince = isAddressTaken ? (addressTakenSince ?? timers.now) : undefined;
+      if (addressTakenSince !== undefined && timers.now - addressTakenSince > PREDECESSOR_MS_MAX)
+        this.#host.waiting([], `the leader advertises ${address}, too. Give each coordinator its own --advertise`);
+      if (result.type === "leaderAlive" && !isAddressTaken) {
         reason = yield* this.#follow(result);
         continue;
       }
       this.#reportLoss(result);
       if (result.type === "waiting") this.#askForAddresses();
-      yield* wait(sleep(this.#host.timers, RETRY_MS * (1 + this.#host.random())));
+      yield* wait(sleep(timers, RETRY_MS * (1 + this.#host.random())));
     }
     return undefined;
   }
@@ -225,129 +226,4 @@ export class Standby {
     }
     return takeover === true;
   }
-}
-
-/** The standbys of this leader. Each of them has one long poll pending here. */
-export class StandbyList {
-  readonly #epoch: Epoch;
-  readonly #http: () => string | undefined;
-  readonly #hasMajority: () => boolean;
-  readonly #standbys = new Map<OwnerId, StandbyEntry>();
-  /** Gets the address of the standby that was asked to take over. */
-  #successor: Future<string | undefined> | undefined;
-
-  /**
-   * @param http Where this leader serves REST.
-   * @param hasMajority Whether enough voters or nodes answer this leader (C10).
-   */
-  constructor(epoch: Epoch, http: () => string | undefined, hasMajority: () => boolean) {
-    this.#epoch = epoch;
-    this.#http = http;
-    this.#hasMajority = hasMajority;
-  }
-
-  /** The standby that polled last comes first. */
-  get addresses(): string[] {
-    return this.#present.sort((a, b) => b.lastSeenAt - a.lastSeenAt).map(({ address }) => address);
-  }
-
-  /** What the standby at an address has reported about its TLS certificate. */
-  certificateOf(address: string): CertificateReport | undefined {
-    return [...this.#standbys.values()].findLast((standby) => standby.address === address)?.certificate;
-  }
-
-  /** Handles a standby's request. `reply` is called once. */
-  follow(request: RequestOf<"follow">, reply: (answer: object) => void): void {
-    const { owner, address, ballot, certificate } = request;
-    const { timers } = this.#epoch;
-    const standby = this.#find(owner, address);
-    if (!standby) return reply(this.#followAnswer(ballot, false));
-    standby.ballot = ballot;
-    standby.certificate = parseReport(certificate);
-    standby.answer?.(false);
-    const answer = (takeover: boolean): void => {
-      timer.cancel();
-      standby.answer = undefined;
-      reply(takeover || this.#hasMajority() ? this.#followAnswer(ballot, takeover) : errorAnswer(NO_MAJORITY));
-    };
-    const behind = compare(ballot, this.#epoch.stateLog.ballot) < 0;
-    const timer = timers.after(behind ? 0 : timers.untilBeat(HEARTBEAT_MS), () => answer(false));
-    standby.answer = answer;
-    this.#askToTakeOver(standby);
-  }
-
-  /**
-   * Asks one standby to take over: now, or when the next one polls.
-   * @param successor Resolves to its address. If it is resolved before that, no standby is asked.
-   */
-  handOver(successor: Future<string | undefined>): void {
-    this.#successor = successor;
-    for (const standby of this.#standbys.values()) this.#askToTakeOver(standby);
-  }
-
-  /**
-   * Sends the standbys the newest state now, instead of with the next heartbeat. Returns when each
-   * has it, or is gone.
-   */
-  *sendState(): Coroutine<void> {
-    const { timers, leading, stateLog } = this.#epoch;
-    const { ballot } = stateLog;
-    for (const { answer } of this.#standbys.values()) answer?.(false);
-    const isBehind = (standby: StandbyEntry): boolean => compare(standby.ballot, ballot) < 0;
-    const until = timers.now + STANDBY_TIMEOUT_MS;
-    while (leading.active() && timers.now < until && this.#present.some(isBehind)) yield* wait(sleep(timers, POLL_MS));
-  }
-
-  get #present(): StandbyEntry[] {
-    const { now } = this.#epoch.timers;
-    return [...this.#standbys.values()].filter(({ lastSeenAt }) => now - lastSeenAt < STANDBY_TIMEOUT_MS);
-  }
-
-  #askToTakeOver({ address, answer }: StandbyEntry): void {
-    if (!answer || this.#successor?.done !== false) return;
-    this.#successor.resolve(address);
-    answer(true);
-  }
-
-  #find(owner: OwnerId, address: string): StandbyEntry | undefined {
-    const { now } = this.#epoch.timers;
-    for (const [id, { lastSeenAt }] of this.#standbys)
-      if (now - lastSeenAt > STANDBY_TIMEOUT_MS) this.#standbys.delete(id);
-    const known = this.#standbys.get(owner);
-    if (!known && this.#standbys.size >= STANDBYS_MAX) return undefined;
-    const standby: StandbyEntry = known ?? { owner, address, ballot: ZERO, lastSeenAt: now, answer: undefined };
-    standby.address = address;
-    standby.lastSeenAt = now;
-    this.#standbys.set(owner, standby);
-    return standby;
-  }
-
-  #followAnswer(known: Ballot, takeover: boolean): Omit<FollowAnswer, "id"> {
-    const { epoch, owner, address } = this.#epoch.leading;
-    const { ballot, state } = this.#epoch.stateLog;
-    const http = this.#http();
-    return {
-      status: "ok",
-      leader: address,
-      owner,
-      epoch,
-      ballot,
-      ...(compare(known, ballot) < 0 && { state: encodeState(state) }),
-      ...(http !== undefined && { http }),
-      ...(takeover && { takeover }),
-    };
-  }
-}
-
-const NO_MAJORITY = new KvError("NO_QUORUM", "this leader does not reach a majority. Perhaps another coordinator does");
-
-interface StandbyEntry {
-  readonly owner: OwnerId;
-  address: string;
-  /** Of the newest state that it has. */
-  ballot: Ballot;
-  lastSeenAt: number;
-  certificate?: CertificateReport | undefined;
-  /** Answers its waiting request. */
-  answer: ((takeover: boolean) => void) | undefined;
 }

@@ -46,6 +46,11 @@ export class Links {
   /** The link to an address. Connects if there is none. */
   to(address: string): Link {
     this.#askedForAt.set(address, this.timers.now);
+    return this.borrow(address);
+  }
+
+  /** Like `to`, for a probe that ends with `release`. */
+  borrow(address: string): Link {
     const known = this.#links.get(address);
     if (known) return known;
     const link = new Link(address, this);
@@ -53,6 +58,12 @@ export class Links {
     this.#emit({ type: "dial", address });
     if (this.#canBreak && !this.#checking) this.#checkLater();
     return link;
+  }
+
+  /** Closes a link that was only borrowed. */
+  release(address: string): void {
+    const link = this.#links.get(address);
+    if (link && !this.#askedForAt.has(address)) this.#close(address, link);
   }
 
   /** Size of the writes that the slowest node has not answered. */
@@ -70,12 +81,18 @@ export class Links {
 
   closeAllExcept(addresses: ReadonlySet<string>): void {
     for (const [address, link] of this.#links) {
-      if (addresses.has(address) || this.timers.now - (this.#askedForAt.get(address) ?? 0) < JOINING_MS_MAX) continue;
-      this.#askedForAt.delete(address);
-      this.#links.delete(address);
-      this.#emit({ type: "hangUp", address });
-      for (const channel of CHANNELS) link.disconnected(channel);
+      const askedForAt = this.#askedForAt.get(address);
+      if (askedForAt === undefined) continue; // borrowed
+      if (addresses.has(address) || this.timers.now - askedForAt < JOINING_MS_MAX) continue;
+      this.#close(address, link);
     }
+  }
+
+  #close(address: string, link: Link): void {
+    this.#askedForAt.delete(address);
+    this.#links.delete(address);
+    this.#emit({ type: "hangUp", address });
+    for (const channel of CHANNELS) link.disconnected(channel);
   }
 
   /**

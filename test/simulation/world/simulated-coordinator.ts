@@ -42,6 +42,8 @@ export class SimulatedCoordinator {
   clusterFile: ClusterFile | undefined;
   /** Whether writes to its files fail. */
   diskFull = false;
+  /** `--advertise`, from its next start on. */
+  advertise: string | undefined;
   core: Coordinator | undefined;
   owner = "" as OwnerId;
   readonly #host: CoordinatorHost;
@@ -83,7 +85,7 @@ export class SimulatedCoordinator {
     this.core = new Coordinator(
       {
         owner: this.owner,
-        address: this.process.name,
+        address: this.advertise ?? this.process.name,
         clusterFile: this.clusterFile,
         join: [],
         voterFile: this.#voterFile,

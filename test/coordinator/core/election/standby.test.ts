@@ -9,6 +9,7 @@ import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 const FIRST = "127.0.0.1:7401";
 const SECOND = "127.0.0.1:7402";
+const THIRD = "127.0.0.1:7403";
 
 function cluster(seed: number, nodes = 3, options: WorldOptions = {}): World {
   simulateSlots(64);
@@ -159,6 +160,43 @@ test("stepdown without a standby is refused, and the leader continues", () => {
   world.runFor(3_000);
   expect(world.ask({ op: "stepdown" })).toMatchObject({ code: "NO_STANDBY" });
   expect(world.ask({ op: "put", key: "k", value: "v" })).toMatchObject({ status: "ok" });
+});
+
+function readvertise(world: World, address: string, advertise: string): void {
+  world.crashCoordinator(address);
+  Object.assign(world.coordinators.get(address) ?? {}, { advertise });
+  world.startCoordinator(address);
+  world.runFor(5_000);
+}
+
+test.each([
+  ["an unused address", "127.0.0.1:7999"],
+  ["the address of a node", "127.0.0.1:5001"],
+  ["the address of another standby", THIRD],
+])("a standby that advertises %s is reported once, and stepdown avoids it", (_, advertise) => {
+  const lines: string[] = [];
+  const world = cluster(17, 3, { trace: (line) => void lines.push(line) });
+  readvertise(world, SECOND, advertise);
+  expect(world.ask({ op: "status" })).toMatchObject({ standbys: [] });
+  expect(world.ask({ op: "stepdown" })).toMatchObject({
+    code: "NO_STANDBY",
+    message: expect.stringContaining("Check its --advertise"),
+  });
+  world.startCoordinator(THIRD);
+  world.runFor(5_000);
+  expect(lines.filter((line) => line.includes(`${FIRST}: a standby advertises`))).toHaveLength(1);
+  expect(world.ask({ op: "status" })).toMatchObject({ standbys: [THIRD] });
+  expect(world.ask({ op: "stepdown" })).toMatchObject({ status: "ok" });
+  world.runUntil(() => roleOf(world, THIRD) === "leader", 1_000);
+});
+
+test("a coordinator that advertises the leader's address says so", () => {
+  const world = cluster(18);
+  readvertise(world, SECOND, FIRST);
+  world.runFor(6_000);
+  expect(world.ask({ op: "get", key: "k" }, 5_000, SECOND)).toMatchObject({
+    message: expect.stringContaining("--advertise"),
+  });
 });
 
 test("all of ten nodes know the new leader within a second, even if every tenth message breaks its connection", () => {

@@ -25,3 +25,16 @@ test.each([
     expect(events).toHaveLength(2);
   },
 );
+
+test("a borrowed link is closed by its release, unless it is in use", () => {
+  const closed: string[] = [];
+  const links = new Links(new Timers(60_000), ({ type, address }) => void (type === "hangUp" && closed.push(address)));
+  links.borrow("probed:1");
+  links.borrow("used:1");
+  links.to("used:1");
+  links.closeAllExcept(new Set());
+  expect(closed).toEqual([]);
+  links.release("probed:1");
+  links.release("used:1");
+  expect(closed).toEqual(["probed:1"]);
+});

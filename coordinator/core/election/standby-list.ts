@@ -1,0 +1,197 @@
+// Tracks a leader's standbys (standby.ts), and asks one of them to take over.
+//
+// A standby connects to the leader, so its polls do not prove that its advertised address works.
+// The leader therefore connects to that address once. After a failover, all clients are sent there.
+
+import { type CertificateReport, parseReport } from "../../../shared/model/certificates.ts";
+import { encodeState } from "../../../shared/model/cluster-state.ts";
+import { type Coroutine, type Future, run, sleep, wait } from "../coroutine.ts";
+import { errorAnswer, KvError } from "../../../shared/errors.ts";
+import { HEARTBEAT_MS } from "../../../shared/limits.ts";
+import type { FollowAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { RequestOf } from "../../../shared/protocol/operations.ts";
+import { type Ballot, compare, type OwnerId, ZERO } from "../../../shared/model/record.ts";
+import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import type { Epoch } from "../epoch.ts";
+import { CHANNELS } from "../replicas/link.ts";
+import type { Links } from "../replicas/links.ts";
+
+const POLL_MS = 20;
+/** A standby that has not polled for this long is gone. */
+const STANDBY_TIMEOUT_MS = 2_000;
+const STANDBYS_MAX = 64;
+/** A new standby is unreachable if it still polls after this time, but has answered no probe. */
+const UNREACHABLE_AFTER_MS = 3_000;
+const PROBE_TIMEOUT_MS = 1_000;
+
+interface StandbyListHost {
+  readonly links: Links;
+  /** Where this leader serves REST. */
+  readonly http: () => string | undefined;
+  /** Whether enough voters or nodes answer this leader (C10). */
+  readonly hasMajority: () => boolean;
+  readonly notice: (text: string) => void;
+}
+
+/** The standbys of this leader. Each of them has one long poll pending here. */
+export class StandbyList {
+  readonly #epoch: Epoch;
+  readonly #host: StandbyListHost;
+  readonly #standbys = new Map<OwnerId, StandbyEntry>();
+  /** Gets the address of the standby that was asked to take over. */
+  #successor: Future<string | undefined> | undefined;
+
+  constructor(epoch: Epoch, host: StandbyListHost) {
+    this.#epoch = epoch;
+    this.#host = host;
+  }
+
+  /** Without the unreachable ones. The standby that polled last comes first. */
+  get addresses(): string[] {
+    const reachable = this.#present.filter(({ isUnreachable }) => !isUnreachable);
+    return reachable.sort((a, b) => b.lastSeenAt - a.lastSeenAt).map(({ address }) => address);
+  }
+
+  get isEmpty(): boolean {
+    return this.#present.length === 0;
+  }
+
+  /** Set if there are standbys, but all are unreachable. */
+  get problem(): string | undefined {
+    const [first] = this.#present;
+    return first && this.addresses.length === 0 ? unreachableText(first) : undefined;
+  }
+
+  /** What the standby at an address has reported about its TLS certificate. */
+  certificateOf(address: string): CertificateReport | undefined {
+    return [...this.#standbys.values()].findLast((standby) => standby.address === address)?.certificate;
+  }
+
+  /** Handles a standby's request. `reply` is called once. */
+  follow(request: RequestOf<"follow">, reply: (answer: object) => void): void {
+    const { owner, address, ballot, certificate } = request;
+    const { timers } = this.#epoch;
+    const standby = this.#find(owner, address);
+    if (!standby) return reply(this.#followAnswer(ballot, false));
+    standby.ballot = ballot;
+    standby.certificate = parseReport(certificate);
+    standby.answer?.(false);
+    const answer = (takeover: boolean): void => {
+      timer.cancel();
+      standby.answer = undefined;
+      reply(takeover || this.#host.hasMajority() ? this.#followAnswer(ballot, takeover) : errorAnswer(NO_MAJORITY));
+    };
+    const behind = compare(ballot, this.#epoch.stateLog.ballot) < 0;
+    const timer = timers.after(behind ? 0 : timers.untilBeat(HEARTBEAT_MS), () => answer(false));
+    standby.answer = answer;
+    this.#askToTakeOver(standby);
+  }
+
+  /**
+   * Asks one standby to take over: now, or when the next one polls.
+   * @param successor Resolves to its address. If it is resolved before that, no standby is asked.
+   */
+  handOver(successor: Future<string | undefined>): void {
+    this.#successor = successor;
+    for (const standby of this.#standbys.values()) this.#askToTakeOver(standby);
+  }
+
+  /**
+   * Sends the standbys the newest state now, instead of with the next heartbeat. Returns when each
+   * has it, or is gone.
+   */
+  *sendState(): Coroutine<void> {
+    const { timers, leading, stateLog } = this.#epoch;
+    const { ballot } = stateLog;
+    for (const { answer } of this.#standbys.values()) answer?.(false);
+    const isBehind = (standby: StandbyEntry): boolean => compare(standby.ballot, ballot) < 0;
+    const until = timers.now + STANDBY_TIMEOUT_MS;
+    while (leading.active() && timers.now < until && this.#present.some(isBehind)) yield* wait(sleep(timers, POLL_MS));
+  }
+
+  get #present(): StandbyEntry[] {
+    const { now } = this.#epoch.timers;
+    return [...this.#standbys.values()].filter(({ lastSeenAt }) => now - lastSeenAt < STANDBY_TIMEOUT_MS);
+  }
+
+  #askToTakeOver({ address, answer, isUnreachable }: StandbyEntry): void {
+    if (!answer || this.#successor?.done !== false) return;
+    // As a last resort, a stopping leader asks an unreachable one, which would take over anyway.
+    if (isUnreachable && this.addresses.length > 0) return;
+    this.#successor.resolve(address);
+    answer(true);
+  }
+
+  #find(owner: OwnerId, address: string): StandbyEntry | undefined {
+    const { now } = this.#epoch.timers;
+    for (const [id, { lastSeenAt }] of this.#standbys)
+      if (now - lastSeenAt >= STANDBY_TIMEOUT_MS) this.#standbys.delete(id);
+    const known = this.#standbys.get(owner);
+    if (!known && this.#standbys.size >= STANDBYS_MAX) return undefined;
+    const standby: StandbyEntry = known ?? { owner, address, ballot: ZERO, lastSeenAt: now, answer: undefined };
+    standby.lastSeenAt = now;
+    this.#standbys.set(owner, standby);
+    if (!known) run(this.#verifyAddress(standby));
+    return standby;
+  }
+
+  /** Probes the standby's address until it answers there, or is gone. */
+  *#verifyAddress(standby: StandbyEntry): Coroutine<void> {
+    const { timers, leading } = this.#epoch;
+    const until = timers.now + UNREACHABLE_AFTER_MS;
+    while (leading.active() && this.#present.includes(standby) && !(yield* this.#answersAtAddress(standby))) {
+      if (standby.lastSeenAt > until && !standby.isUnreachable) {
+        standby.isUnreachable = true;
+        this.#host.notice(unreachableText(standby));
+      }
+      yield* wait(sleep(timers, HEARTBEAT_MS));
+    }
+    standby.isUnreachable = false;
+    this.#host.links.release(standby.address);
+  }
+
+  *#answersAtAddress({ owner, address }: StandbyEntry): Coroutine<boolean> {
+    const link = this.#host.links.borrow(address);
+    // The standby would log a connection that is closed during its handshake.
+    if (!CHANNELS.every((channel) => link.isUp(channel))) return false;
+    const answer = yield* wait(link.call({ op: "hello", versions: PROTOCOL_VERSIONS }, PROBE_TIMEOUT_MS));
+    return answer["owner"] === owner;
+  }
+
+  #followAnswer(known: Ballot, takeover: boolean): Omit<FollowAnswer, "id"> {
+    const { epoch, owner, address } = this.#epoch.leading;
+    const { ballot, state } = this.#epoch.stateLog;
+    const http = this.#host.http();
+    return {
+      status: "ok",
+      leader: address,
+      owner,
+      epoch,
+      ballot,
+      ...(compare(known, ballot) < 0 && { state: encodeState(state) }),
+      ...(http !== undefined && { http }),
+      ...(takeover && { takeover }),
+    };
+  }
+}
+
+function unreachableText({ address }: StandbyEntry): string {
+  return `a standby advertises ${address}, but the leader does not reach it there. Check its --advertise and --host`;
+}
+
+export const NO_MAJORITY = new KvError(
+  "NO_QUORUM",
+  "this leader does not reach a majority. Perhaps another coordinator does",
+);
+
+interface StandbyEntry {
+  readonly owner: OwnerId;
+  readonly address: string;
+  isUnreachable?: boolean;
+  /** Of the newest state that it has. */
+  ballot: Ballot;
+  lastSeenAt: number;
+  certificate?: CertificateReport | undefined;
+  /** Answers its waiting request. */
+  answer: ((takeover: boolean) => void) | undefined;
+}
