@@ -3,7 +3,7 @@
 import { Command, InvalidArgumentError, Option } from "commander";
 import { WEIGHT_MAX } from "../shared/limits.ts";
 import { addSecurityOptions, type SecurityFlags } from "../shared/net/security.ts";
-import type { Address } from "../shared/net/sockets.ts";
+import type { Address } from "../shared/model/address.ts";
 import {
   addAddresses,
   addCommonBehaviour,

@@ -12,7 +12,8 @@ import { BROWSER_LIMITS, CHALLENGE, HttpAuthenticator } from "../shared/net/http
 import { openHealthPort } from "../shared/net/health-port.ts";
 import { opened } from "../shared/net/listener.ts";
 import type { Security } from "../shared/net/security.ts";
-import { type Address, formatAddress, tlsServerOptions, withCurrentTls } from "../shared/net/sockets.ts";
+import { type Address, formatAddress } from "../shared/model/address.ts";
+import { tlsServerOptions, withCurrentTls } from "../shared/net/sockets.ts";
 import type { TlsFiles } from "../shared/net/tls-files.ts";
 import { monotonicMs, wallClockMs } from "../shared/process/clock.ts";
 import { openFilesMax } from "../shared/process/system-limits.ts";

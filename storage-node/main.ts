@@ -15,7 +15,8 @@
 import type { Logger } from "pino";
 import { AssertionError } from "../shared/assert.ts";
 import { checkBind, loadSecurity, type Security } from "../shared/net/security.ts";
-import { formatAddress, advertisedAddress } from "../shared/net/sockets.ts";
+import { formatAddress } from "../shared/model/address.ts";
+import { advertisedAddress } from "../shared/net/sockets.ts";
 import { tuneGarbageCollection } from "../shared/process/garbage-collection.ts";
 import { announce, openLog } from "../shared/process/log.ts";
 import { refuseOnWindows } from "../shared/process/windows.ts";

@@ -20,7 +20,7 @@ import {
   type SecurityFlags,
 } from "../../shared/net/security.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
-import type { Address } from "../../shared/net/sockets.ts";
+import type { Address } from "../../shared/model/address.ts";
 import {
   addAddresses,
   addCommonBehaviour,

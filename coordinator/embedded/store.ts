@@ -10,7 +10,8 @@ import { VALUE_BYTES_MAX_DEFAULT, WRITE_STUCK_MS } from "../../shared/limits.ts"
 import { OwnTime } from "../../shared/model/cluster-time.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
 import { EMBEDDED_LEADER, EMBEDDED_NODE, InsideNetwork } from "../../shared/net/inside.ts";
-import { parseAddress, type Transport } from "../../shared/net/sockets.ts";
+import { parseAddress } from "../../shared/model/address.ts";
+import type { Transport } from "../../shared/net/sockets.ts";
 import { monotonicMs, wallClockMs } from "../../shared/process/clock.ts";
 import { DirectoryInUseError } from "../../shared/process/directory-lock.ts";
 import { clearInterval, setInterval } from "../../shared/process/timers.ts";

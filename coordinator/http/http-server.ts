@@ -20,7 +20,8 @@ import { type Backpressure, LARGE_REQUEST_BYTES } from "../../shared/net/backpre
 import { MemoryBudget } from "../../shared/net/memory-budget.ts";
 import { checkUnused, listenError } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
-import { type Address, advertisedAddress, peerOf, tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
+import type { Address } from "../../shared/model/address.ts";
+import { advertisedAddress, peerOf, tlsServerOptions, withCurrentTls } from "../../shared/net/sockets.ts";
 import { setTimeout } from "../../shared/process/timers.ts";
 import { adminRoutes } from "./admin.ts";
 import { kvErrorOf, PROBLEM_TYPE, problemOf } from "./answers.ts";

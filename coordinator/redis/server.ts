@@ -6,7 +6,8 @@
 import type { AddressInfo, Server, Socket } from "node:net";
 import { Backpressure } from "../../shared/net/backpressure.ts";
 import { opened } from "../../shared/net/listener.ts";
-import { formatAddress, peerOf, serve } from "../../shared/net/sockets.ts";
+import { formatAddress } from "../../shared/model/address.ts";
+import { peerOf, serve } from "../../shared/net/sockets.ts";
 import type { Security } from "../../shared/net/security.ts";
 import { type ContextOptions, createContext } from "./context.ts";
 import { RedisConnection, REQUEST_LIMITS } from "./connection.ts";

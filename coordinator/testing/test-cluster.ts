@@ -10,7 +10,7 @@ import type { ConnectOptions } from "../../shared/client/options.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import { KvError } from "../../shared/errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
-import { formatAddress } from "../../shared/net/sockets.ts";
+import { formatAddress } from "../../shared/model/address.ts";
 import type { TopologyChange } from "../../shared/protocol/client-messages.ts";
 import { isNodeId } from "../../shared/model/record.ts";
 import { removeDirectory } from "../../shared/process/file-system.ts";

@@ -4,7 +4,7 @@
 
 import { tracingChannel } from "node:diagnostics_channel";
 import type { KvError } from "../errors.ts";
-import { parseAddress } from "../net/sockets.ts";
+import { parseAddress } from "../model/address.ts";
 import type { ClientMessage } from "./connection/wire.ts";
 
 /** The context that subscribers receive. All events of one operation share the same object. */

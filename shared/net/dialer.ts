@@ -11,7 +11,8 @@ import { type Credentials, tokenHello } from "./auth.ts";
 import { type ConnectionOptions, NdjsonConnection } from "./connection.ts";
 import type { InsideNetwork } from "./inside.ts";
 import { ndjsonParser } from "./ndjson-parser.ts";
-import { type Address, dial, type Dialled, parseAddress, type Transport } from "./sockets.ts";
+import { type Address, parseAddress } from "../model/address.ts";
+import { dial, type Dialled, type Transport } from "./sockets.ts";
 
 export interface DialerOptions {
   readonly connection: ConnectionOptions;

@@ -4,7 +4,7 @@
 import { createServer, type RequestListener } from "node:http";
 import { isProbe } from "./http-auth.ts";
 import { opened } from "./listener.ts";
-import type { Address } from "./sockets.ts";
+import type { Address } from "../model/address.ts";
 
 const CONNECTIONS_MAX = 64;
 const HEADERS_MS_MAX = 5_000;

@@ -5,7 +5,8 @@
 // to connect shows the other one. Linux refuses the second server itself.
 
 import { connect } from "node:net";
-import { type Address, reachableHost } from "./sockets.ts";
+import type { Address } from "../model/address.ts";
+import { reachableHost } from "./sockets.ts";
 
 /** A machine answers itself at once, unless the address is not its own. */
 const CONNECT_MS_MAX = 1_000;

@@ -9,7 +9,8 @@
 
 import { EventEmitter } from "node:events";
 import { EMBEDDED_HOST } from "../model/embedded-address.ts";
-import { type Address, formatAddress, type Transport } from "./sockets.ts";
+import { type Address, formatAddress } from "../model/address.ts";
+import type { Transport } from "./sockets.ts";
 
 /** The addresses that an embedded store has in its cluster state. */
 export const EMBEDDED_NODE = `${EMBEDDED_HOST}:1`;

@@ -11,7 +11,8 @@ import { type ConnectionHandlers, type ConnectionOptions, NdjsonConnection } fro
 import type { InsideNetwork } from "./inside.ts";
 import { ndjsonParser } from "./ndjson-parser.ts";
 import type { Security } from "./security.ts";
-import { type Address, formatAddress, serve, type Transport } from "./sockets.ts";
+import { type Address, formatAddress } from "../model/address.ts";
+import { serve, type Transport } from "./sockets.ts";
 
 export interface ListenOptions {
   /** 127.0.0.1 for this machine only, 0.0.0.0 for all interfaces. */

@@ -1,4 +1,4 @@
-// Creates TCP and TLS sockets, and parses addresses.
+// Creates TCP and TLS sockets.
 //
 // TLS is mutual: both sides need a certificate from the cluster's own CA. The connecting side also
 // verifies the host name.
@@ -11,31 +11,8 @@ import {
   type Server as TlsServer,
   type TlsOptions,
 } from "node:tls";
+import { type Address, formatAddress } from "../model/address.ts";
 import { lookupHost } from "./lookup.ts";
-
-export interface Address {
-  /** A name or an IP address. IPv6 without brackets. */
-  readonly host: string;
-  /** 1 to 65535. */
-  readonly port: number;
-}
-
-const HOST_CHARS_MAX = 253;
-const PORT_MAX = 65_535;
-
-/** Parses `db1:7401`, `7401` (on this machine) or `[::1]:7401`. @throws Error */
-export function parseAddress(text: string): Address {
-  const match = /^(?:(?:\[([\da-fA-F:.]+(?:%[\w.-]+)?)\]|([\w.-]+)):)?(\d{1,5})$/.exec(text.trim());
-  const host = match?.[1] ?? match?.[2] ?? "127.0.0.1";
-  const port = Number(match?.[3]);
-  if (match === null || host.length > HOST_CHARS_MAX) throw badAddress(text, "is not an address");
-  if (port < 1 || port > PORT_MAX) throw badAddress(text, `needs a port from 1 to ${PORT_MAX}`);
-  return { host, port };
-}
-
-export function formatAddress(address: Address): string {
-  return address.host.includes(":") ? `[${address.host}]:${address.port}` : `${address.host}:${address.port}`;
-}
 
 /** The other end of a socket, as `host:port`. */
 export function peerOf({
@@ -58,11 +35,6 @@ export function advertisedAddress(listening: Address, advertise: Address | undef
 /** Where to connect to a server that listens on `host`, which may stand for all interfaces. */
 export function reachableHost(host: string): string {
   return host === "0.0.0.0" || host === "::" ? "127.0.0.1" : host;
-}
-
-function badAddress(text: string, problem: string): Error {
-  const shown = JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}…` : text);
-  return new Error(`${shown} ${problem}; use host:port, port or [ipv6]:port, such as 127.0.0.1:7401`);
 }
 
 /** PEM texts. They are read for each new connection, so their owner may replace them. */

@@ -5,7 +5,7 @@ import { isUtf8 } from "node:buffer";
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { type Command, InvalidArgumentError } from "commander";
-import { type Address, formatAddress, parseAddress } from "../net/sockets.ts";
+import { type Address, formatAddress, parseAddress } from "../model/address.ts";
 import { IS_WINDOWS } from "./windows.ts";
 
 /** @param start How to start the program, for error messages: `./runtime`. */

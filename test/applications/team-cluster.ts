@@ -12,7 +12,7 @@ import { VALUE_BYTES_MAX_DEFAULT } from "../../shared/limits.ts";
 import type { NodeId } from "../../shared/model/record.ts";
 import { TokenSet } from "../../shared/net/auth.ts";
 import type { Security } from "../../shared/net/security.ts";
-import { formatAddress, parseAddress } from "../../shared/net/sockets.ts";
+import { formatAddress, parseAddress } from "../../shared/model/address.ts";
 import { answersIn } from "../../shared/protocol/compact.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import { NodeServer } from "../../storage-node/server.ts";

@@ -14,7 +14,7 @@ import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
 import { isRetryable, retryTransient } from "../../../shared/client/requests/retry-transient.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { parseAddress } from "../../../shared/net/sockets.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { asTyped } from "../../../shared/process/command-line.ts";
 import { onStopSignal } from "../../../shared/process/signals.ts";

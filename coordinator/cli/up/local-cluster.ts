@@ -16,7 +16,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { openLog } from "../../../shared/process/log.ts";
 import type { NodeState, NodeStatus, OperationStatus } from "../../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import { parseAddress } from "../../../shared/net/sockets.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import type { Notices } from "../../shell/io/options.ts";
 import { RestartBackoff } from "./child-process.ts";

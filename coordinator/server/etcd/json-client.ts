@@ -4,7 +4,8 @@
 import { Agent, type IncomingMessage, request as requestPlain } from "node:http";
 import { Agent as TlsAgent, request as requestTls } from "node:https";
 import { lookupHost } from "../../../shared/net/lookup.ts";
-import { parseAddress, type TlsMaterial } from "../../../shared/net/sockets.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
+import type { TlsMaterial } from "../../../shared/net/sockets.ts";
 import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
 
 /** An etcd accepts requests of 1.5 MB, and answers with at most two such values in base64. */

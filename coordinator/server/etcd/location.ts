@@ -1,7 +1,7 @@
 // Parses `--state`: the endpoints, key prefix and credentials of an etcd.
 
 import { readFileSync } from "node:fs";
-import { formatAddress, parseAddress } from "../../../shared/net/sockets.ts";
+import { formatAddress, parseAddress } from "../../../shared/model/address.ts";
 import { secretText } from "../../../shared/model/secret-file.ts";
 
 const PREFIX_DEFAULT = "holdfast";

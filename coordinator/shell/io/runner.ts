@@ -4,7 +4,7 @@
 
 import { isRetryable, retryTransient } from "../../../shared/client/requests/retry-transient.ts";
 import { isErrorCode, KvError } from "../../../shared/errors.ts";
-import { formatAddress, parseAddress } from "../../../shared/net/sockets.ts";
+import { formatAddress, parseAddress } from "../../../shared/model/address.ts";
 import type { CoordinatorMessage, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { Level } from "../../../shared/protocol/operations.ts";
 import { isWireValue, type WireValue } from "../../../shared/model/record.ts";

@@ -7,7 +7,7 @@
 import { statSync } from "node:fs";
 import path from "node:path";
 import { KvError } from "../../errors.ts";
-import { formatAddress, parseAddress } from "../../net/sockets.ts";
+import { formatAddress, parseAddress } from "../../model/address.ts";
 import { userId } from "../../process/user.ts";
 import { IS_WINDOWS } from "../../process/windows.ts";
 import type { ClientHelloAnswer } from "../../protocol/client-messages.ts";

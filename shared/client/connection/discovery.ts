@@ -2,7 +2,7 @@
 // (default-cluster.ts).
 
 import { KvError } from "../../errors.ts";
-import { parseAddress } from "../../net/sockets.ts";
+import { parseAddress } from "../../model/address.ts";
 import { defaultCluster } from "./default-cluster.ts";
 import { LeaderFinder } from "./leader-finder.ts";
 import { type ConnectOptions, credentialsOf } from "../options.ts";

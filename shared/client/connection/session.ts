@@ -22,7 +22,8 @@ import {
 } from "../../limits.ts";
 import type { Credentials } from "../../net/auth.ts";
 import { NdjsonConnection } from "../../net/connection.ts";
-import { type Address, dial, parseAddress, type TlsMaterial } from "../../net/sockets.ts";
+import { type Address, parseAddress } from "../../model/address.ts";
+import { dial, type TlsMaterial } from "../../net/sockets.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import type { AnswerTo, ClientHelloAnswer, PlainAnswer } from "../../protocol/client-messages.ts";
 import { answersIn } from "../../protocol/compact.ts";

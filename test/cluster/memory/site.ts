@@ -5,7 +5,7 @@ import { connect as dial, type Socket } from "node:net";
 import { expect, vi } from "vitest";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { tokenHello } from "../../../shared/net/auth.ts";
-import { parseAddress } from "../../../shared/net/sockets.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
 import { request } from "../../coordinator/redis/talk.ts";
 import { ClusterProcess, freePort } from "../../support/processes/cluster-process.ts";
 import { killProcess, type NodeProcess, startProgram } from "../../support/processes/node-process.ts";

@@ -15,7 +15,7 @@ import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { TokenSet } from "../../../shared/net/auth.ts";
 import { NO_SECURITY, type Security } from "../../../shared/net/security.ts";
-import { formatAddress } from "../../../shared/net/sockets.ts";
+import { formatAddress } from "../../../shared/model/address.ts";
 import { NodeServer } from "../../../storage-node/server.ts";
 import { soon } from "../../support/soon.ts";
 import { noProcessMetrics } from "../http/rest.ts";

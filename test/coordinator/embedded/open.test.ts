@@ -12,7 +12,7 @@ import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { openWith } from "../../../shared/client/embedded/open.ts";
-import { formatAddress } from "../../../shared/net/sockets.ts";
+import { formatAddress } from "../../../shared/model/address.ts";
 import { lockDirectory, lockHolder } from "../../../shared/process/directory-lock.ts";
 import { NodeServer } from "../../../storage-node/server.ts";
 import { LONG, longTest } from "../../support/long.ts";

@@ -1,7 +1,7 @@
 // `GET /watch`: the changes of keys as server-sent events.
 import { connect } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { parseAddress } from "../../../shared/net/sockets.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
 import { always, closeAll, RestCluster, serveFake } from "./rest.ts";
 
 let cluster: RestCluster;

@@ -5,7 +5,8 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { EMBEDDED_NODE, InsideNetwork } from "../../../shared/net/inside.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
-import { parseAddress, type Transport } from "../../../shared/net/sockets.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
+import type { Transport } from "../../../shared/net/sockets.ts";
 import { LONG } from "../../support/long.ts";
 
 const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));

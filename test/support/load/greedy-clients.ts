@@ -1,7 +1,7 @@
 // Clients that use more than their share: they never read their answers, never finish a line, or
 // request many large values at once. They reconnect when their connection is closed.
 import { connect, type Socket } from "node:net";
-import { parseAddress } from "../../../shared/net/sockets.ts";
+import { parseAddress } from "../../../shared/model/address.ts";
 import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
 
 /** The process to attack. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress, parseAddress } from "../../../shared/net/sockets.ts";
+import { formatAddress, parseAddress } from "../../../shared/model/address.ts";
 
 describe("addresses", () => {
   test("an address is host:port, a port alone, or IPv6 in brackets", () => {
