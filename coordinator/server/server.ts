@@ -21,7 +21,7 @@ import { Dialer } from "../../shared/net/dialer.ts";
 import type { InsideNetwork } from "../../shared/net/inside.ts";
 import { listen, type Listener } from "../../shared/net/listener.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
-import { type Address, formatAddress } from "../../shared/model/address.ts";
+import { type Address, formatAddress, isFullAddress } from "../../shared/model/address.ts";
 import { advertisedAddress } from "../../shared/net/sockets.ts";
 import { monotonicMs, wallClockMs } from "../../shared/process/clock.ts";
 import type { CoordinatorRole } from "../../shared/protocol/client-messages.ts";
@@ -455,6 +455,8 @@ export class CoordinatorServer {
   }
 
   #dial(address: string): void {
+    // Releases up to 0.4.0 can have stored an `addnode` with such an address. It is unreachable.
+    if (!isFullAddress(address)) return;
     this.#dialers.set(address, {
       data: this.#dialer(address, "data"),
       bulk: this.#dialer(address, "bulk"),

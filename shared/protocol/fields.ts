@@ -3,6 +3,7 @@
 
 import { KvError } from "../errors.ts";
 import { EPOCH_MAX, KEY_BYTES_MAX, SEQ_MAX, SLOTS } from "../limits.ts";
+import { isFullAddress } from "../model/address.ts";
 import {
   Encoded,
   isNodeId,
@@ -152,8 +153,7 @@ export function nodeId(fields: Fields, name: string): NodeId {
 /** `host:port`, with a port from 1 to 65535. */
 export function address(fields: Fields, name: string): string {
   const value = text(fields, name, 300);
-  const match = /^(?:\[[0-9A-Fa-f:.]+\]|[^\s:[\]]+):(\d{1,5})$/.exec(value);
-  if (!match || Number(match[1]) < 1 || Number(match[1]) > 65_535) malformed(name, "host:port, such as 127.0.0.1:5001");
+  if (!isFullAddress(value)) malformed(name, "host:port, such as 127.0.0.1:5001");
   return value;
 }
 

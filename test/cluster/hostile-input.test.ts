@@ -91,6 +91,27 @@ async function exchange(port: number, pieces: readonly Uint8Array[]): Promise<st
   return answer;
 }
 
+test("every request refuses an address that cannot be dialled", async () => {
+  const requests = [
+    { op: "addnode", node: "B" },
+    { op: "join", node: "B" },
+    { op: "follow", owner: UUID, ballot: [0, 0] },
+  ];
+  const characters = Array.from({ length: 256 }, (_, code) => String.fromCharCode(code));
+  const typos = characters.filter((one) => /[^\w.-]/.test(one)).map((one) => `local${one}host:1`);
+  const coordinator = targetAt(cluster.address, undefined);
+  const link = new RawLink(coordinator.port);
+  let id = 0;
+  for (const address of [...typos, `${"a".repeat(254)}:1`, "1", " localhost:1"]) {
+    for (const request of requests) {
+      const answer = await link.ask({ id: ++id, ...request, address });
+      expect(answer, address).toMatchObject({ code: "BAD_REQUEST", message: expect.stringContaining("host:port") });
+    }
+  }
+  link.close();
+  await expectServed(coordinator);
+});
+
 describe.each(targets)("the port of a %s", (_name, target) => {
   test("random invalid lines get an error or close the connection, and valid requests still succeed", async () => {
     const random = seededRandom(SEED);
