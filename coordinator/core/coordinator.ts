@@ -417,7 +417,7 @@ export class Coordinator {
     this.#leader = undefined;
     this.#otherLeader = successor === undefined ? undefined : { address: successor, epoch };
     this.#setRole("standby");
-    run(this.#campaign("vacant"));
+    run(this.#campaign(successor === undefined ? "deposed" : "vacant"));
   }
 
   /** Too many writes are in doubt. A new epoch settles all of them (C5). */

@@ -49,9 +49,10 @@ export interface OtherLeader {
 /**
  * Why this coordinator wants to lead. `vacant`: there may be no leader. `suspect`: the leader is
  * connected, but silent, or it reports that it has no majority. `handed over`: the leader asked it
- * to take over. `own`: it leads already and needs a new epoch.
+ * to take over. `own`: it leads already and needs a new epoch. `deposed`: it has just lost to a
+ * rival.
  */
-export type CampaignReason = "vacant" | "suspect" | "handed over" | "own";
+export type CampaignReason = "vacant" | "suspect" | "handed over" | "own" | "deposed";
 
 export interface StandbyHost {
   readonly timers: Timers;
@@ -119,6 +120,9 @@ export class Standby {
     let addressTakenSince: number | undefined;
     const generation = ++this.#generation;
     const over = (): boolean => this.#host.stopped() || generation !== this.#generation;
+    const backOff = (): Coroutine<void> => wait(sleep(timers, RETRY_MS * (1 + this.#host.random())));
+    // V4: the pre-vote protects the rival only from its first heartbeat on.
+    if (reason === "deposed") yield* backOff();
     while (!over()) {
       const result = yield* this.#campaign(reason);
       if (over()) return undefined;
@@ -134,7 +138,7 @@ export class Standby {
       }
       this.#reportLoss(result);
       if (result.type === "waiting") this.#askForAddresses();
-      yield* wait(sleep(timers, RETRY_MS * (1 + this.#host.random())));
+      yield* backOff();
     }
     return undefined;
   }
@@ -146,7 +150,7 @@ export class Standby {
     return yield* agreement.campaign(candidate, {
       minEpoch: this.#epochSeen,
       newest: this.#newest,
-      prevote: reason === "vacant" || reason === "suspect",
+      prevote: reason !== "handed over" && reason !== "own",
       leaderIsSuspect: reason === "suspect",
     });
   }

@@ -143,6 +143,19 @@ test("C10: without a majority of the voters operations wait and are then refused
   expect(world.ask({ op: "get", key: "k", consistency: "one" })).toMatchObject({ status: "ok", stale: true });
 });
 
+test("V4: two standbys do not depose each other in turn while the voters' disks are slow", () => {
+  for (let seed = 1; seed <= 20; seed++) {
+    const world = cluster(seed);
+    world.startCoordinator(THIRD);
+    world.runFor(1_000);
+    world.disks.syncMsMax = 50;
+    world.crashCoordinator();
+    world.runFor(3_000);
+    expect(world.leader).toBeDefined();
+    expect(world.epochs.size, `seed ${seed}`).toBeLessThanOrEqual(3); // one for each coordinator
+  }
+});
+
 test("stepdown hands over within 200 ms, and the old leader becomes a standby", () => {
   const world = cluster(16);
   const askedAt = world.timers.now;
