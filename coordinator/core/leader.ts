@@ -371,8 +371,7 @@ export class Leader {
    */
   *stepDown(): Coroutine<string | KvError> {
     const { timers } = this.#host;
-    if (this.#handingOver || this.standbys.isEmpty)
-      return new KvError("NO_STANDBY", "there is no standby. Start one with ./runtime serve --join …");
+    if (this.#handingOver || this.standbys.addresses.length === 0) return this.standbys.noSuccessor();
     this.#handingOver = true;
     yield* wait(gather(timers, [this.sequencer.idle], DRAIN_MS, () => false));
     const successor = new Future<string | undefined>();
@@ -380,11 +379,13 @@ export class Leader {
     this.standbys.handOver(successor);
     yield* wait(gather(timers, [this.#ended], HAND_OVER_MS, () => false));
     successor.resolve(undefined); // no standby is asked from now on
-    if (!this.#active && this.#successor !== undefined) return this.#successor;
+    const asked = this.#successor;
+    if (!this.#active && asked !== undefined) return asked;
     this.#successor = undefined;
     this.#handingOver = false;
     this.sequencer.resume();
-    return new KvError("NO_STANDBY", "the standby did not take over, so this coordinator still leads");
+    if (asked === undefined) return this.standbys.noSuccessor();
+    return new KvError("TIMEOUT", `the standby at ${asked} was asked, and may still take over`);
   }
 
   /** From the first transaction on, every new leader recovers open ones (T7). */
@@ -422,6 +423,9 @@ export class Leader {
     const { cluster, seed } = this.state;
     if (found.cluster !== null && found.cluster !== cluster) return belongsToOtherCluster(address, found.cluster);
     const { incarnation, zone } = found;
+    // The node's own refusal would advise emptying its directory.
+    const same = this.state.members.find((member) => member.incarnation === incarnation);
+    if (same) return new KvError("NODE_TAKEN", `${address} has the data of node ${same.id}, which is a member already`);
     const refusal = checkZone(this.state, node, zone);
     if (refusal) return refusal;
     const message = { op: "adopt", cluster, node, incarnation, seed, epoch: this.epoch.number };

@@ -32,7 +32,7 @@ export function adminRoutes(backend: Backend): Route[] {
       name: "stepDown",
       summary: "Transfer the leadership to a standby",
       answers: { 200: { description: "the new leader", json: "HandedOver" } },
-      refusals: [409, 503],
+      refusals: [409, 503, 504],
     }),
   ];
 }

@@ -48,18 +48,15 @@ export class StandbyList {
 
   /** Without the unreachable ones. The standby that polled last comes first. */
   get addresses(): string[] {
-    const reachable = this.#present.filter(({ isUnreachable }) => !isUnreachable);
+    const reachable = this.#present.filter(({ isReachable }) => isReachable !== false);
     return reachable.sort((a, b) => b.lastSeenAt - a.lastSeenAt).map(({ address }) => address);
   }
 
-  get isEmpty(): boolean {
-    return this.#present.length === 0;
-  }
-
-  /** Set if there are standbys, but all are unreachable. */
-  get problem(): string | undefined {
-    const [first] = this.#present;
-    return first && this.addresses.length === 0 ? unreachableText(first) : undefined;
+  /** The error of a hand-over for which no standby could be asked. */
+  noSuccessor(): KvError {
+    const unverified = this.#present.find(({ isReachable }) => !isReachable);
+    const none = "there is no standby. Start one with ./runtime serve --join …";
+    return new KvError("NO_STANDBY", unverified ? unreachableText(unverified) : none);
   }
 
   /** What the standby at an address has reported about its TLS certificate. */
@@ -88,7 +85,7 @@ export class StandbyList {
   }
 
   /**
-   * Asks one standby to take over: now, or when the next one polls.
+   * Asks one reachable standby to take over: now, or when the next one polls.
    * @param successor Resolves to its address. If it is resolved before that, no standby is asked.
    */
   handOver(successor: Future<string | undefined>): void {
@@ -114,10 +111,8 @@ export class StandbyList {
     return [...this.#standbys.values()].filter(({ lastSeenAt }) => now - lastSeenAt < STANDBY_TIMEOUT_MS);
   }
 
-  #askToTakeOver({ address, answer, isUnreachable }: StandbyEntry): void {
-    if (!answer || this.#successor?.done !== false) return;
-    // As a last resort, a stopping leader asks an unreachable one, which would take over anyway.
-    if (isUnreachable && this.addresses.length > 0) return;
+  #askToTakeOver({ address, answer, isReachable }: StandbyEntry): void {
+    if (!answer || !isReachable || this.#successor?.done !== false) return;
     this.#successor.resolve(address);
     answer(true);
   }
@@ -139,14 +134,18 @@ export class StandbyList {
   *#verifyAddress(standby: StandbyEntry): Coroutine<void> {
     const { timers, leading } = this.#epoch;
     const until = timers.now + UNREACHABLE_AFTER_MS;
-    while (leading.active() && this.#present.includes(standby) && !(yield* this.#answersAtAddress(standby))) {
-      if (standby.lastSeenAt > until && !standby.isUnreachable) {
-        standby.isUnreachable = true;
+    while (leading.active() && this.#present.includes(standby)) {
+      if (yield* this.#answersAtAddress(standby)) {
+        standby.isReachable = true;
+        this.#askToTakeOver(standby);
+        break;
+      }
+      if (standby.lastSeenAt > until && standby.isReachable === undefined) {
+        standby.isReachable = false;
         this.#host.notice(unreachableText(standby));
       }
-      yield* wait(sleep(timers, HEARTBEAT_MS));
+      yield* wait(sleep(timers, standby.isReachable === undefined ? POLL_MS : HEARTBEAT_MS));
     }
-    standby.isUnreachable = false;
     this.#host.links.release(standby.address);
   }
 
@@ -187,7 +186,8 @@ export const NO_MAJORITY = new KvError(
 interface StandbyEntry {
   readonly owner: OwnerId;
   readonly address: string;
-  isUnreachable?: boolean;
+  /** The result of probing its address. Undefined: none yet. */
+  isReachable?: boolean;
   /** Of the newest state that it has. */
   ballot: Ballot;
   lastSeenAt: number;

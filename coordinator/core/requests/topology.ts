@@ -171,8 +171,6 @@ export class TopologyRequests {
 }
 
 function* stepDown(leader: Leader): Coroutine<object | KvError> {
-  const { problem } = leader.standbys;
-  if (problem !== undefined) return new KvError("NO_STANDBY", problem);
   const newLeader = yield* leader.stepDown();
   return newLeader instanceof KvError ? newLeader : { leader: newLeader };
 }

@@ -178,8 +178,8 @@ test("stepdown without a standby is refused, and the leader continues", () => {
 function readvertise(world: World, address: string, advertise: string): void {
   world.crashCoordinator(address);
   Object.assign(world.coordinators.get(address) ?? {}, { advertise });
+  world.runFor(3_000);
   world.startCoordinator(address);
-  world.runFor(5_000);
 }
 
 test.each([
@@ -190,11 +190,14 @@ test.each([
   const lines: string[] = [];
   const world = cluster(17, 3, { trace: (line) => void lines.push(line) });
   readvertise(world, SECOND, advertise);
+  for (const afterMs of [100, 5_000]) {
+    world.runFor(afterMs);
+    expect(world.ask({ op: "stepdown" })).toMatchObject({
+      code: "NO_STANDBY",
+      message: expect.stringContaining("Check its --advertise"),
+    });
+  }
   expect(world.ask({ op: "status" })).toMatchObject({ standbys: [] });
-  expect(world.ask({ op: "stepdown" })).toMatchObject({
-    code: "NO_STANDBY",
-    message: expect.stringContaining("Check its --advertise"),
-  });
   world.startCoordinator(THIRD);
   world.runFor(5_000);
   expect(lines.filter((line) => line.includes(`${FIRST}: a standby advertises`))).toHaveLength(1);
@@ -203,10 +206,30 @@ test.each([
   world.runUntil(() => roleOf(world, THIRD) === "leader", 1_000);
 });
 
+test("a new leader does not hand over to a standby that it has not reached", () => {
+  const world = cluster(19);
+  readvertise(world, SECOND, "127.0.0.1:7999");
+  world.startCoordinator(THIRD);
+  for (let round = 0; round < 10; round++) {
+    const [from, to] = round % 2 === 0 ? [FIRST, THIRD] : [THIRD, FIRST];
+    world.runFor(500);
+    expect(world.ask({ op: "stepdown" }, 5_000, from)).toMatchObject({ leader: to });
+  }
+});
+
+test("the outcome of stepdown is unknown while the standby that was asked is stalled", () => {
+  const world = cluster(20);
+  world.runFor(50);
+  world.network.block(FIRST, SECOND);
+  expect(world.ask({ op: "stepdown" })).toMatchObject({ code: "TIMEOUT", outcome: "unknown" });
+  world.network.heal();
+  world.runUntil(() => roleOf(world, SECOND) === "leader", 1_000);
+});
+
 test("a coordinator that advertises the leader's address says so", () => {
   const world = cluster(18);
   readvertise(world, SECOND, FIRST);
-  world.runFor(6_000);
+  world.runFor(11_000);
   expect(world.ask({ op: "get", key: "k" }, 5_000, SECOND)).toMatchObject({
     message: expect.stringContaining("--advertise"),
   });

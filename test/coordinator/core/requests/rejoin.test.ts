@@ -428,3 +428,12 @@ test("V6: a node that advertises the address of the member with its id has not j
     message: expect.stringContaining("check --advertise"),
   });
 });
+
+test("addnode of a member at another address does not advise deleting its data", () => {
+  const world = cluster(1, { A: 5001, B: 5002, C: 5003 });
+  move(world, 5003, 5009);
+  expect(world.ask({ op: "addnode", node: "D", address: address(5009) })).toMatchObject({
+    code: "NODE_TAKEN",
+    message: expect.stringMatching(/node C, which is a member already$/),
+  });
+});
