@@ -130,8 +130,7 @@ export class Standby {
       if (reason !== "suspect") reason = "vacant";
       const isAddressTaken = result.type === "leaderAlive" && result.address === address;
       addressTakenSince = isAddressTaken ? (addressTakenSince ?? timers.now) : undefined;
-      if (addressTakenSince !== undefined && timers.now - addressTakenSince > PREDECESSOR_MS_MAX)
-        this.#host.waiting([], `the leader advertises ${address}, too. Give each coordinator its own --advertise`);
+      this.#reportSharedAddress(addressTakenSince);
       if (result.type === "leaderAlive" && !isAddressTaken) {
         reason = yield* this.#follow(result);
         continue;
@@ -166,6 +165,13 @@ export class Standby {
         for (const other of (answer["others"] ?? []) as readonly string[]) voters.addKnownAddress(other);
       });
     }
+  }
+
+  /** @param since When voters began to name this coordinator's address as the leader's. */
+  #reportSharedAddress(since: number | undefined): void {
+    const { timers, address } = this.#host;
+    if (since === undefined || timers.now - since <= PREDECESSOR_MS_MAX) return;
+    this.#host.waiting([], `the leader advertises ${address}, too. Give each coordinator its own --advertise`);
   }
 
   #reportLoss(result: CampaignResult): void {
