@@ -13,7 +13,7 @@
 import type { CertificateReport } from "../../shared/model/certificates.ts";
 import { type ClusterState, confirmersOf } from "../../shared/model/cluster-state.ts";
 import { LeaderTime, type LeadingTime } from "../../shared/model/cluster-time.ts";
-import { type Coroutine, Future, gather, run, sleep, wait } from "./coroutine.ts";
+import { type Coroutine, Future, run, sleep, wait } from "./coroutine.ts";
 import { KvError } from "../../shared/errors.ts";
 import { AWAY_AFTER_MS, READ_CACHE_BYTES, REPLACE_AFTER_MS, TOMBSTONE_GC_AFTER_MS } from "../../shared/limits.ts";
 import type { CoordinatorRole, StatusAnswer } from "../../shared/protocol/client-messages.ts";
@@ -30,6 +30,7 @@ import {
   notAdded,
   type NodeIdentity,
 } from "./election/bootstrap.ts";
+import { HandOver } from "./election/hand-over.ts";
 import { Heartbeats, LOST_AFTER_MS } from "./election/heartbeats.ts";
 import { StandbyList } from "./election/standby-list.ts";
 import type { Voters } from "./election/voters.ts";
@@ -55,9 +56,6 @@ import type { ClientNumber } from "./sequencer/operation.ts";
 import { type Paused, Sequencer } from "./sequencer/sequencer.ts";
 import { expireCursors } from "./watch/timelines.ts";
 
-/** For a planned hand-over: time for running operations, and then for the standby. */
-const DRAIN_MS = 200;
-const HAND_OVER_MS = 1_000;
 const POLL_MS = 10;
 /** Background work begins after this time, even if a slot without a quorum cannot be recovered. */
 const CLIENTS_FIRST_MS = 5_000;
@@ -145,6 +143,7 @@ export class Leader {
   readonly heartbeats: Heartbeats;
   readonly relayLease: RelayLease;
   readonly standbys: StandbyList;
+  readonly handOver: HandOver;
   readonly time: LeadingTime;
   readonly antiEntropy: AntiEntropy;
   readonly #maintenance: Maintenance;
@@ -152,10 +151,6 @@ export class Leader {
   #active = true;
   #recovery: Future<void> | undefined;
   readonly #ended = new Future<void>();
-  /** The standby that was asked to take over. */
-  #successor: string | undefined;
-  /** New operations wait while another coordinator takes over (C10). */
-  #handingOver = false;
 
   constructor(host: LeaderHost, won: WonEpoch) {
     this.#host = host;
@@ -232,6 +227,12 @@ export class Leader {
     this.relayLease = new RelayLease(this.epoch, this.heartbeats, this.time);
     this.journals = new Journals(this.epoch, won.state.seed, () => run(this.#announceJournals()));
     this.sequencer = new Sequencer(this.epoch, this.journals, () => this.#paused());
+    this.handOver = new HandOver({
+      epoch: this.epoch,
+      sequencer: this.sequencer,
+      standbys: this.standbys,
+      ended: this.#ended,
+    });
     this.topology = new Topology(this.epoch, {
       adopt: (node, address) => this.#adopt(node, address),
       voterConditions: (leaving) => ({
@@ -315,7 +316,7 @@ export class Leader {
    * For a planned shutdown. Without a standby it resigns, so that the next leader need not wait.
    */
   *retire(): Coroutine<void> {
-    const found = yield* this.stepDown();
+    const found = yield* wait(this.handOver.request());
     if (found instanceof KvError && this.#active) yield* this.#host.agreement.resign();
   }
 
@@ -329,7 +330,7 @@ export class Leader {
   sawHigherEpoch(epoch: number): void {
     if (!this.#active || epoch <= this.epoch.number) return;
     this.#end(`another coordinator leads now (epoch ${epoch})`);
-    this.#host.lostLeadership(epoch, this.#successor);
+    this.#host.lostLeadership(epoch, this.handOver.successor);
     this.#ended.resolve();
   }
 
@@ -360,32 +361,9 @@ export class Leader {
   }
 
   #paused(): Paused {
-    if (this.#handingOver) return "waiting";
+    if (this.handOver.isRunning) return "waiting";
     if (!this.heartbeats.paused) return this.time.known ? false : "waiting";
     return this.heartbeats.unconfirmedMs > LOST_AFTER_MS ? "unavailable" : "waiting";
-  }
-
-  /**
-   * The `stepdown` command. Holds new operations, waits for running ones, and asks a standby to
-   * take over. Returns the address of the new leader.
-   */
-  *stepDown(): Coroutine<string | KvError> {
-    const { timers } = this.#host;
-    if (this.#handingOver || this.standbys.addresses.length === 0) return this.standbys.noSuccessor();
-    this.#handingOver = true;
-    yield* wait(gather(timers, [this.sequencer.idle], DRAIN_MS, () => false));
-    const successor = new Future<string | undefined>();
-    successor.whenDone((address) => (this.#successor = address));
-    this.standbys.handOver(successor);
-    yield* wait(gather(timers, [this.#ended], HAND_OVER_MS, () => false));
-    successor.resolve(undefined); // no standby is asked from now on
-    const asked = this.#successor;
-    if (!this.#active && asked !== undefined) return asked;
-    this.#successor = undefined;
-    this.#handingOver = false;
-    this.sequencer.resume();
-    if (asked === undefined) return this.standbys.noSuccessor();
-    return new KvError("TIMEOUT", `the standby at ${asked} was asked, and may still take over`);
   }
 
   /** From the first transaction on, every new leader recovers open ones (T7). */

@@ -171,7 +171,7 @@ export class TopologyRequests {
 }
 
 function* stepDown(leader: Leader): Coroutine<object | KvError> {
-  const newLeader = yield* leader.stepDown();
+  const newLeader = yield* wait(leader.handOver.request());
   return newLeader instanceof KvError ? newLeader : { leader: newLeader };
 }
 

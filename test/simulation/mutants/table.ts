@@ -261,7 +261,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["W10", "watcher.missed = <<true>>", "false"],
   ],
 
-  // Publish and subscribe.
+  // Addresses and hand-overs.
   "coordinator/core/election/standby.ts": [["V6-standby", "this.#askForAddresses()", "undefined"]],
   "coordinator/core/election/voters.ts": [["V6", "this.#addresses.clear()", "undefined"]],
   "coordinator/core/requests/rejoin.ts": [
@@ -269,6 +269,10 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["V6-sender", "if (<<!isSender>>)", "false"],
   ],
   "coordinator/core/replicas/failure-detector.ts": [["V6-witness", "=== true && <<isSameNode>>", "true"]],
+  "coordinator/core/election/standby-list.ts": [["V7", "!answer || <<!isReachable>>", "false"]],
+  "coordinator/core/election/hand-over.ts": [["V7-once", "this.#attempt && this.isRunning", "false"]],
+
+  // Publish and subscribe.
   "coordinator/core/election/lease.ts": [
     ["P1", "unconfirmedMs <= LEASE_MS", "true"],
     ["P1-sleep", "unconfirmedMs <= timers.now - this.#time.sleptAt", "true"],

@@ -6,6 +6,7 @@ import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
 import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
+import { HAND_OVER_SCRIPTS } from "./hand-over.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
@@ -17,6 +18,7 @@ import { WATCH_SCRIPTS } from "./watches.ts";
 export const SCRIPTS: Scripts = {
   ...STORAGE_NODE_SCRIPTS,
   ...ADDRESS_SCRIPTS,
+  ...HAND_OVER_SCRIPTS,
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,
   ...COUNT_SCRIPTS,

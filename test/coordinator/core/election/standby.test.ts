@@ -226,6 +226,22 @@ test("the outcome of stepdown is unknown while the standby that was asked is sta
   world.runUntil(() => roleOf(world, SECOND) === "leader", 1_000);
 });
 
+test("concurrent stepdowns all name the successor", () => {
+  const world = cluster(21);
+  const answers: Message[] = [];
+  for (let count = 0; count < 3; count++) world.request({ op: "stepdown" }, (answer) => answers.push(answer));
+  world.runUntil(() => answers.length === 3);
+  expect(answers.map((answer) => answer["leader"])).toEqual([SECOND, SECOND, SECOND]);
+});
+
+test("a leader that is deposed during stepdown does not claim that there is no standby", () => {
+  const world = cluster(22);
+  for (const node of world.nodes.keys()) world.network.block(node, FIRST);
+  world.runUntil(() => roleOf(world, SECOND) === "leader");
+  world.timers.after(20, () => world.network.heal());
+  expect(world.ask({ op: "stepdown" }, 5_000, FIRST)).toMatchObject({ code: "NOT_LEADER" });
+});
+
 test("a coordinator that advertises the leader's address says so", () => {
   const world = cluster(18);
   readvertise(world, SECOND, FIRST);
