@@ -7,6 +7,7 @@
 //   retries only reads, and attempts that certainly had no effect.
 // - Otherwise it forwards the requests of web pages, once, because the same-origin policy ties a
 //   page to the coordinator that served it. Other clients get a 307 redirect (http-server.ts).
+//   After a hand-over, both wait until the new leader's HTTP address is known.
 //
 // A request from another coordinator is never forwarded again, which prevents loops.
 
@@ -31,17 +32,21 @@ import type { Route } from "./routes.ts";
 
 /** The wait for a leader, unless the request has a `timeoutMs`. A failover takes 1 to 3 s. */
 const WAIT_MS_DEFAULT = 5_000;
+/** The wait for the HTTP address of a new leader, which may have none. */
+const SUCCESSOR_MS_MAX = 2_000;
 const RETRY_MS = 50;
 /** Memory for the bodies of requests that are being forwarded, or wait for a leader. */
 const HELD_BYTES_MAX = 256 * 1024 * 1024;
 
 export class Forwarder {
+  readonly #backend: Backend;
   readonly #relay: HttpRelay;
   readonly #isUp: boolean;
   #heldBytes = 0;
 
   /** @param isUp Whether this is a coordinator of `./runtime up`. */
   constructor(backend: Backend, credentials: Credentials, isUp: boolean) {
+    this.#backend = backend;
     this.#relay = new HttpRelay(backend, credentials, isUp);
     this.#isUp = isUp;
   }
@@ -54,10 +59,11 @@ export class Forwarder {
       try {
         return await handle(request, reply);
       } catch (error) {
-        if (this.#isUp && needsLeader(error) && !isFromCoordinator(request))
-          return await this.#hold(request, () => this.#retry(handle, request, reply, error));
-        const leader = leaderOf(error);
-        if (leader === undefined || !wantsRelay(request)) throw error;
+        if (!needsLeader(error) || isFromCoordinator(request)) throw error;
+        if (this.#isUp) return await this.#hold(request, () => this.#retry(handle, request, reply, error));
+        const refusal = await this.#withLeaderHttp(error, request);
+        const leader = leaderOf(refusal);
+        if (leader === undefined || !wantsRelay(request)) throw refusal;
         const answer = await this.#hold(request, () => this.#relay.ask(leader, request));
         return sendAnswer(answer, reply as FastifyReply); // fastify serves the requests of pages
       }
@@ -76,6 +82,21 @@ export class Forwarder {
     } finally {
       this.#heldBytes -= bytes;
     }
+  }
+
+  /** @returns a NOT_LEADER that names the leader's HTTP address, or else `refusal` */
+  async #withLeaderHttp(refusal: KvError, request: PlainRequest): Promise<unknown> {
+    if (refusal.code !== "NOT_LEADER" || leaderOf(refusal)) return refusal;
+    const { timeoutMs = Infinity } = request.query as { readonly timeoutMs?: number };
+    const options = {
+      pauseMs: RETRY_MS,
+      deadlineAtMs: monotonicMs() + Math.min(timeoutMs, SUCCESSOR_MS_MAX),
+      shouldRetry: (error: unknown) => needsLeader(error) && !leaderOf(error),
+    };
+    // Any request that needs a leader and has no effect would do.
+    const probe = (): Promise<unknown> => retryTransient(() => this.#backend.call({ op: "ops" }), options);
+    const latest = await this.#hold(request, probe).catch((error: unknown) => error);
+    return leaderOf(latest) ? latest : refusal;
   }
 
   async #retry(handle: PlainRoute["handle"], request: PlainRequest, reply: PlainReply, first: KvError) {

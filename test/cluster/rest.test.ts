@@ -106,7 +106,7 @@ test("C11: a standby redirects clients to the leader, and leads after a stepdown
   expect(((await (await fetchWithRetry(url(leader, "/keys/apple"))).json()) as { value: string }).value).toBe("123");
   const handedOver = await fetchWithRetry(url(standby, "/admin/stepdown"), { method: "POST" });
   expect([handedOver.status, handedOver.url]).toEqual([200, url(leader, "/admin/stepdown")]);
-  const found = await fetchWithRetry(url(leader, "/keys/apple"));
+  const found = await fetch(url(leader, "/keys/apple"));
   expect(found.url).toBe(url(standby, "/keys/apple"));
   for (const { coordinator } of [standby, leader]) {
     coordinator.child.kill("SIGTERM");

@@ -141,7 +141,7 @@ describe("C11: a coordinator that does not lead", () => {
 
   test("answers 503 with the leader's address if it does not know the leader's HTTP address", async () => {
     const api = await serveFake(always(refusal));
-    const answer = await api.get("/keys/a");
+    const answer = await api.get("/keys/a?timeoutMs=100");
     expect(answer.json).toMatchObject({ status: 503, code: "NOT_LEADER", leader: "127.0.0.1:7401", retryable: true });
     expect(answer.headers.get("retry-after")).toBe("1");
   });

@@ -142,6 +142,17 @@ test("a request waits through a failover, whatever the other coordinator says me
   expect((await api.put("/keys/a?timeoutMs=60000", "1")).json).toEqual({ key: "a", version: "2.1" });
 });
 
+test.each([
+  ["PUT", "/keys/a", { value: "1" }],
+  ["POST", "/batch", { operations: [{ op: "get", key: "a" }] }],
+  ["POST", "/admin/stepdown", {}],
+])("without up, %s %s waits through a hand-over for its redirect", async (method, path, body) => {
+  const refusals = [ledBy(), NO_LEADER, ledBy()];
+  const api = await forwarding(() => refusals.shift() ?? ledBy(leader.server.address), { forwards: false });
+  const answer = await api.ask(method, path, { body });
+  expect([answer.status, answer.headers.get("location")]).toEqual([307, leader.server.url + path]);
+});
+
 test("a batch waits for a leader, too, and without one a request fails after its timeoutMs", async () => {
   const answers = [NO_LEADER, WRITTEN];
   const api = await forwarding(() => answers.shift());
