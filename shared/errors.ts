@@ -60,7 +60,7 @@ export const ERRORS = {
   SHUTTING_DOWN: definite(true, 503, "the process is stopping"),
   STORE_FAILED: definite(false, 503, "the embedded store has stopped, as after a disk error: open it again"),
   // The outcome is unknown.
-  TIMEOUT: unknown("too few replicas confirmed it in time"),
+  TIMEOUT: unknown("it was not confirmed in time"),
   LOST: unknown("the connection broke before the answer came"),
   PARTIAL: unknown("level all: a majority of the replicas has the write, but not all of them"),
   // Between coordinators and storage nodes.

@@ -361,7 +361,7 @@ export class Leader {
   }
 
   #paused(): Paused {
-    if (this.handOver.isRunning) return "waiting";
+    if (this.handOver.holdsOperations) return "waiting";
     if (!this.heartbeats.paused) return this.time.known ? false : "waiting";
     return this.heartbeats.unconfirmedMs > LOST_AFTER_MS ? "unavailable" : "waiting";
   }

@@ -43,7 +43,7 @@ import type { Gauges } from "../core/requests/status.ts";
 
 const CONNECTIONS_MAX = 10_000;
 /** A stopping leader waits this long for a standby to take over. */
-const HAND_OVER_MS_MAX = 2_000;
+const HAND_OVER_MS_MAX = 3_000;
 /** It then refuses the requests that were on their way. A close would leave their outcome unknown. */
 const LAME_DUCK_MS = 250;
 const OUTPUT_BYTES_MAX = 256 * 1024 * 1024;

@@ -1,14 +1,20 @@
-// A planned change of leader, for `stepdown` and SIGTERM (V7). The leader holds new operations,
-// drains the running ones, and asks one standby to take over. If none does, it resumes.
+// A planned change of leader, for `stepdown` and SIGTERM (V7). Once a standby has answered a roll
+// call, the leader holds new operations, drains the running ones, and asks one standby to take
+// over. If none does, it resumes.
 
 import { KvError } from "../../../shared/errors.ts";
-import { type Coroutine, Future, gather, run, wait } from "../coroutine.ts";
+import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
+import { type Coroutine, Future, gather, run, sleep, wait } from "../coroutine.ts";
 import type { Epoch } from "../epoch.ts";
+import type { Links } from "../replicas/links.ts";
 import type { Sequencer } from "../sequencer/sequencer.ts";
 import type { StandbyList } from "./standby-list.ts";
 
+const ROLL_CALL_MS = 1_500;
 const DRAIN_MS = 200;
 const TAKE_OVER_MS = 1_000;
+const CONFIRM_MS = 2_000;
+const POLL_MS = 20;
 
 interface HandOverHost {
   readonly epoch: Epoch;
@@ -21,14 +27,15 @@ interface HandOverHost {
 export class HandOver {
   readonly #host: HandOverHost;
   #attempt: Future<string | KvError> | undefined;
+  #holdsOperations = false;
   #successor: string | undefined;
 
   constructor(host: HandOverHost) {
     this.#host = host;
   }
 
-  get isRunning(): boolean {
-    return this.#attempt?.done === false;
+  get holdsOperations(): boolean {
+    return this.#holdsOperations;
   }
 
   /** The standby that the running attempt has asked. */
@@ -36,30 +43,32 @@ export class HandOver {
     return this.#successor;
   }
 
-  /** Starts an attempt, or joins the running one. @returns the address of the new leader */
+  /**
+   * Starts an attempt, or joins the running one.
+   * @returns the standby that was asked, once this leadership has ended
+   */
   request(): Future<string | KvError> {
-    if (this.#attempt && this.isRunning) return this.#attempt;
-    this.#attempt = run(this.#run());
-    this.#attempt.whenDone(() => {
-      this.#successor = undefined;
-      this.#host.sequencer.resume();
-    });
+    if (this.#attempt?.done !== false) this.#attempt = run(this.#run());
     return this.#attempt;
   }
 
   *#run(): Coroutine<string | KvError> {
-    const { epoch, sequencer, standbys } = this.#host;
-    if (standbys.addresses.length === 0) return standbys.noSuccessor();
-    yield* wait(gather(epoch.timers, [sequencer.idle], DRAIN_MS, () => false));
-    const asked = epoch.leading.active() ? yield* this.#askStandby() : undefined;
+    const { epoch, standbys } = this.#host;
+    const hasStandby = yield* standbys.rollCall(ROLL_CALL_MS);
+    const asked = hasStandby ? yield* this.#drainAndAsk() : undefined;
     if (!epoch.leading.active()) return asked ?? new KvError("NOT_LEADER", "this coordinator no longer leads");
-    if (asked === undefined) return standbys.noSuccessor();
-    return new KvError("TIMEOUT", `the standby at ${asked} was asked, and may still take over`);
+    this.#successor = undefined;
+    this.#holdsOperations = false;
+    this.#host.sequencer.resume();
+    return asked === undefined ? standbys.noSuccessor() : unconfirmed(asked);
   }
 
   /** Waits until the leadership has ended, or time is up. @returns the standby that was asked */
-  *#askStandby(): Coroutine<string | undefined> {
-    const { epoch, standbys, ended } = this.#host;
+  *#drainAndAsk(): Coroutine<string | undefined> {
+    const { epoch, sequencer, standbys, ended } = this.#host;
+    this.#holdsOperations = true;
+    yield* wait(gather(epoch.timers, [sequencer.idle], DRAIN_MS, () => false));
+    if (!epoch.leading.active()) return undefined;
     const asked = new Future<string | undefined>();
     asked.whenDone((address) => (this.#successor = address));
     standbys.handOver(asked);
@@ -67,4 +76,20 @@ export class HandOver {
     asked.resolve(undefined); // no standby is asked from now on
     return yield* wait(asked);
   }
+}
+
+/** Waits until the successor leads. Its campaign ends the old leadership before it has won. */
+export function* confirmSuccessor(links: Links, address: string): Coroutine<KvError | undefined> {
+  const { timers } = links;
+  const until = timers.now + CONFIRM_MS;
+  while (timers.now < until) {
+    const hello = links.to(address).call({ op: "hello", versions: PROTOCOL_VERSIONS }, until - timers.now);
+    if ((yield* wait(hello))["role"] === "leader") return undefined;
+    yield* wait(sleep(timers, POLL_MS));
+  }
+  return unconfirmed(address);
+}
+
+function unconfirmed(address: string): KvError {
+  return new KvError("TIMEOUT", `the standby at ${address} was asked, and may still take over`);
 }

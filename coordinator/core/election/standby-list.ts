@@ -15,6 +15,7 @@ import { PROTOCOL_VERSIONS } from "../../../shared/protocol/version.ts";
 import type { Epoch } from "../epoch.ts";
 import { CHANNELS } from "../replicas/link.ts";
 import type { Links } from "../replicas/links.ts";
+import type { ClientNumber } from "../sequencer/operation.ts";
 
 const POLL_MS = 20;
 /** A standby that has not polled for this long is gone. */
@@ -46,16 +47,16 @@ export class StandbyList {
     this.#host = host;
   }
 
-  /** Without the unreachable ones. The standby that polled last comes first. */
+  /** Of those that are connected, and have answered a probe. The one that polled last comes first. */
   get addresses(): string[] {
-    const reachable = this.#present.filter(({ isReachable }) => isReachable !== false);
+    const reachable = this.#connected.filter(({ isReachable }) => isReachable);
     return reachable.sort((a, b) => b.lastSeenAt - a.lastSeenAt).map(({ address }) => address);
   }
 
   /** The error of a hand-over for which no standby could be asked. */
   noSuccessor(): KvError {
-    const unverified = this.#present.find(({ isReachable }) => !isReachable);
-    const none = "there is no standby. Start one with ./runtime serve --join …";
+    const unverified = this.#connected.find(({ isReachable }) => !isReachable);
+    const none = "no standby answers. If none runs, start one with ./runtime serve --join …";
     return new KvError("NO_STANDBY", unverified ? unreachableText(unverified) : none);
   }
 
@@ -65,11 +66,12 @@ export class StandbyList {
   }
 
   /** Handles a standby's request. `reply` is called once. */
-  follow(request: RequestOf<"follow">, reply: (answer: object) => void): void {
+  follow(client: ClientNumber, request: RequestOf<"follow">, reply: (answer: object) => void): void {
     const { owner, address, ballot, certificate } = request;
     const { timers } = this.#epoch;
     const standby = this.#find(owner, address);
     if (!standby) return reply(this.#followAnswer(ballot, false));
+    standby.client = client;
     standby.ballot = ballot;
     standby.certificate = parseReport(certificate);
     standby.answer?.(false);
@@ -82,6 +84,24 @@ export class StandbyList {
     const timer = timers.after(behind ? 0 : timers.untilBeat(HEARTBEAT_MS), () => answer(false));
     standby.answer = answer;
     this.#askToTakeOver(standby);
+  }
+
+  /** Keeps the entry for `sendState`, because the standby may connect again. */
+  disconnected(client: ClientNumber): void {
+    for (const standby of this.#standbys.values()) if (standby.client === client) standby.client = undefined;
+  }
+
+  /** Ends all polls, so that a stalled standby has none. @returns whether one can be asked (V7) */
+  *rollCall(timeoutMs: number): Coroutine<boolean> {
+    const { timers, leading } = this.#epoch;
+    const until = timers.now + timeoutMs;
+    this.#endPolls(); // V7
+    const isPossible = (): boolean => this.#connected.some(({ isReachable }) => isReachable !== false);
+    while (leading.active() && timers.now < until && isPossible()) {
+      yield* wait(sleep(timers, POLL_MS));
+      if (this.#connected.some(canTakeOver)) return true;
+    }
+    return false;
   }
 
   /**
@@ -100,7 +120,7 @@ export class StandbyList {
   *sendState(): Coroutine<void> {
     const { timers, leading, stateLog } = this.#epoch;
     const { ballot } = stateLog;
-    for (const { answer } of this.#standbys.values()) answer?.(false);
+    this.#endPolls();
     const isBehind = (standby: StandbyEntry): boolean => compare(standby.ballot, ballot) < 0;
     const until = timers.now + STANDBY_TIMEOUT_MS;
     while (leading.active() && timers.now < until && this.#present.some(isBehind)) yield* wait(sleep(timers, POLL_MS));
@@ -111,10 +131,18 @@ export class StandbyList {
     return [...this.#standbys.values()].filter(({ lastSeenAt }) => now - lastSeenAt < STANDBY_TIMEOUT_MS);
   }
 
-  #askToTakeOver({ address, answer, isReachable }: StandbyEntry): void {
-    if (!answer || !isReachable || this.#successor?.done !== false) return;
-    this.#successor.resolve(address);
-    answer(true);
+  get #connected(): StandbyEntry[] {
+    return this.#present.filter(({ client }) => client !== undefined);
+  }
+
+  #endPolls(): void {
+    for (const { answer } of this.#standbys.values()) answer?.(false);
+  }
+
+  #askToTakeOver(standby: StandbyEntry): void {
+    if (!canTakeOver(standby) || this.#successor?.done !== false) return;
+    this.#successor.resolve(standby.address);
+    standby.answer?.(true);
   }
 
   #find(owner: OwnerId, address: string): StandbyEntry | undefined {
@@ -137,7 +165,6 @@ export class StandbyList {
     while (leading.active() && this.#present.includes(standby)) {
       if (yield* this.#answersAtAddress(standby)) {
         standby.isReachable = true;
-        this.#askToTakeOver(standby);
         break;
       }
       if (standby.lastSeenAt > until && standby.isReachable === undefined) {
@@ -174,6 +201,10 @@ export class StandbyList {
   }
 }
 
+function canTakeOver({ client, answer, isReachable }: StandbyEntry): boolean {
+  return client !== undefined && answer !== undefined && isReachable === true;
+}
+
 function unreachableText({ address }: StandbyEntry): string {
   return `a standby advertises ${address}, but the leader does not reach it there. Check its --advertise and --host`;
 }
@@ -186,6 +217,8 @@ export const NO_MAJORITY = new KvError(
 interface StandbyEntry {
   readonly owner: OwnerId;
   readonly address: string;
+  /** The connection on which it polls. Undefined: closed. */
+  client?: ClientNumber | undefined;
   /** The result of probing its address. Undefined: none yet. */
   isReachable?: boolean;
   /** Of the newest state that it has. */

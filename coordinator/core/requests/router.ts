@@ -156,6 +156,7 @@ export class Router {
     this.#relay?.disconnected(client);
     this.#host.voters.local.connectionGone(client, this.#host.timers.now);
     this.#topology.disconnected(client);
+    this.#host.leader()?.standbys.disconnected(client);
     this.#compact.disconnected(client);
     this.#staleConnections.disconnected(client);
     this.#transitTimes.delete(client);
@@ -224,7 +225,7 @@ export class Router {
     if (request.op === "hello") return this.#hello(client, request);
     if (request.op === "plan") return this.#answerWith(client, id, plan(this.#leader(), request.change));
     const reply = (answer: object): void => this.#host.send(client, { id, ...answer });
-    if (request.op === "follow") this.#leader().standbys.follow(request, reply);
+    if (request.op === "follow") this.#leader().standbys.follow(client, request, reply);
     else this.#vote(client, request).whenDone(reply);
   }
 

@@ -10,6 +10,7 @@ import type { NodeId } from "../../../shared/model/record.ts";
 import type { OperationChange, RepairProgress, TopologyChange } from "../../../shared/protocol/client-messages.ts";
 import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
 import type { Replies } from "../replies.ts";
+import { confirmSuccessor } from "../election/hand-over.ts";
 import type { Voters } from "../election/voters.ts";
 import type { Leader } from "../leader.ts";
 import { noSuchNode } from "../rebalance/change.ts";
@@ -71,7 +72,7 @@ export class TopologyRequests {
     let result: object | KvError;
     if (request.op === "cancel") result = leader.topology.cancel(request.operation) ?? {};
     else if (request.op === "repair") result = yield* this.#repair(requester, leader, request.node);
-    else result = yield* stepDown(leader);
+    else result = yield* stepDown(leader, this.#host.links);
     if (result instanceof KvError) return result;
     this.#replies.answer(requester.client, requester.id, result);
     return undefined;
@@ -170,9 +171,10 @@ export class TopologyRequests {
   }
 }
 
-function* stepDown(leader: Leader): Coroutine<object | KvError> {
+function* stepDown(leader: Leader, links: Links): Coroutine<object | KvError> {
   const newLeader = yield* wait(leader.handOver.request());
-  return newLeader instanceof KvError ? newLeader : { leader: newLeader };
+  if (newLeader instanceof KvError) return newLeader;
+  return (yield* confirmSuccessor(links, newLeader)) ?? { leader: newLeader };
 }
 
 function isSameNode(change: OperationChange, { node, address }: AddNode): boolean {

@@ -269,8 +269,11 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["V6-sender", "if (<<!isSender>>)", "false"],
   ],
   "coordinator/core/replicas/failure-detector.ts": [["V6-witness", "=== true && <<isSameNode>>", "true"]],
-  "coordinator/core/election/standby-list.ts": [["V7", "!answer || <<!isReachable>>", "false"]],
-  "coordinator/core/election/hand-over.ts": [["V7-once", "this.#attempt && this.isRunning", "false"]],
+  "coordinator/core/election/standby-list.ts": [
+    ["V7", "isReachable === true", "true"],
+    ["V7-stalled", "<<this.#endPolls()>>; // V7", "undefined"],
+  ],
+  "coordinator/core/election/hand-over.ts": [["V7-once", "this.#attempt?.done !== false", "true"]],
 
   // Publish and subscribe.
   "coordinator/core/election/lease.ts": [

@@ -40,6 +40,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   bug("V6-witness", "readdressed", "a node that has moved is refused as a copy of the one at its old address"),
   bug("V6-standby", "readdressed", "a standby waits for ever at the old addresses of the voters"),
   bug("V7", "any", "a leader hands over to a standby that clients cannot reach"),
+  bug("V7-stalled", "any", "a leader holds all operations for a standby that has stalled"),
   bug("V7-once", "any", "two stepdowns ask two standbys, which depose each other"),
   bug("C3-batch", "hasty", "the writes of a batch share one version", 0.7),
   bug("C3-order", "hasty", "a write overtakes a read of its own connection"),

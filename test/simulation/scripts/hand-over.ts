@@ -1,6 +1,6 @@
 // Scripted scenarios for a planned change of leader (V7).
 import { COORDINATORS } from "../scenarios/leader-faults.ts";
-import { resultOf, type Scripts, SECOND } from "./script.ts";
+import { FIRST, resultOf, type Scripts, SECOND } from "./script.ts";
 
 const THIRD = COORDINATORS[2];
 
@@ -13,10 +13,24 @@ export const HAND_OVER_SCRIPTS: Scripts = {
       Object.assign(world.coordinators.get(SECOND) ?? {}, { advertise: "127.0.0.1:7999" });
       cluster.startStandby();
       world.runFor(500);
+      cluster.ask({ op: "stepdown" });
+      return world.leader?.process.name;
+    },
+    withRule: FIRST,
+    withoutRule: SECOND,
+  },
+  "V7-stalled": {
+    run(cluster) {
+      const { world } = cluster;
+      cluster.startStandby();
+      world.runFor(1_000);
+      cluster.runUntilSent(({ message }) => message["op"] === "follow");
+      world.coordinators.get(SECOND)?.process.pause();
+      world.runFor(10);
       return resultOf(cluster.ask({ op: "stepdown" }));
     },
     withRule: "NO_STANDBY",
-    withoutRule: "ok",
+    withoutRule: "TIMEOUT",
   },
   "V7-once": {
     run(cluster) {
@@ -24,9 +38,15 @@ export const HAND_OVER_SCRIPTS: Scripts = {
       world.startCoordinator(SECOND);
       world.startCoordinator(THIRD);
       world.runFor(1_000);
-      cluster.delay(50, ({ message }) => message["takeover"] === true);
+      const asked = new Set<string>();
+      world.network.intercept = ({ to, message }) => {
+        if (message["takeover"] !== true) return undefined;
+        asked.add(to);
+        return 50;
+      };
       const answers = [cluster.send({ op: "stepdown" }), cluster.send({ op: "stepdown" })];
-      return new Set(answers.map((answer) => answer()["leader"])).size;
+      for (const answer of answers) answer();
+      return asked.size;
     },
     withRule: 1,
     withoutRule: 2,

@@ -1,6 +1,6 @@
 // V4, C10: when a standby takes over, and when it does not. Runs on the simulated network.
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { addMembers } from "../../../simulation/world/members.ts";
 import type { Message } from "../../../simulation/world/network.ts";
 import type { Process } from "../../../simulation/world/process.ts";
@@ -192,12 +192,12 @@ test.each([
   readvertise(world, SECOND, advertise);
   for (const afterMs of [100, 5_000]) {
     world.runFor(afterMs);
+    expect(world.ask({ op: "status" })).toMatchObject({ standbys: [] });
     expect(world.ask({ op: "stepdown" })).toMatchObject({
       code: "NO_STANDBY",
       message: expect.stringContaining("Check its --advertise"),
     });
   }
-  expect(world.ask({ op: "status" })).toMatchObject({ standbys: [] });
   world.startCoordinator(THIRD);
   world.runFor(5_000);
   expect(lines.filter((line) => line.includes(`${FIRST}: a standby advertises`))).toHaveLength(1);
@@ -219,11 +219,59 @@ test("a new leader does not hand over to a standby that it has not reached", () 
 
 test("the outcome of stepdown is unknown while the standby that was asked is stalled", () => {
   const world = cluster(20);
-  world.runFor(50);
-  world.network.block(FIRST, SECOND);
+  world.network.intercept = ({ message }) => (message["takeover"] === true ? 1_050 : undefined);
   expect(world.ask({ op: "stepdown" })).toMatchObject({ code: "TIMEOUT", outcome: "unknown" });
-  world.network.heal();
   world.runUntil(() => roleOf(world, SECOND) === "leader", 1_000);
+});
+
+test("status omits a standby as soon as it has exited", () => {
+  const world = cluster(23);
+  world.crashCoordinator(SECOND);
+  world.runFor(50);
+  expect(world.ask({ op: "status" })).toMatchObject({ standbys: [] });
+});
+
+describe.each([
+  ["is killed", (world: World, address: string) => world.crashCoordinator(address)],
+  ["stalls", (world: World, address: string) => world.coordinators.get(address)?.process.pause()],
+])("a standby that %s", (_, fail) => {
+  test("before stepdown does not pause writes", () => {
+    const world = cluster(24);
+    fail(world, SECOND);
+    let answer: Message | undefined;
+    world.request({ op: "stepdown" }, (found) => (answer = found));
+    expect(world.ask({ op: "put", key: "k", value: "v", timeoutMs: 100 })).toMatchObject({ status: "ok" });
+    world.runUntil(() => answer !== undefined);
+    expect(answer).toMatchObject({ code: "NO_STANDBY" });
+  });
+
+  test.each([
+    [SECOND, THIRD],
+    [THIRD, SECOND],
+  ])("at %s is passed over for %s", (failed, healthy) => {
+    const world = cluster(25);
+    world.startCoordinator(THIRD);
+    world.runFor(1_050);
+    fail(world, failed);
+    expect(world.ask({ op: "stepdown" })).toMatchObject({ leader: healthy });
+  });
+
+  test("at any message of a hand-over is named as the leader only if it has led", () => {
+    const outcomes = new Set<unknown>();
+    for (let messages = 1; !outcomes.has("ok"); messages++) {
+      const world = cluster(26);
+      const epochs = world.epochs.size;
+      let sent = 0;
+      world.network.intercept = ({ from }) => {
+        if (from === SECOND && ++sent === messages) world.timers.after(0, () => fail(world, SECOND));
+        return undefined;
+      };
+      const { status, code } = world.ask({ op: "stepdown" });
+      outcomes.add(code ?? status);
+      if (status === "ok") expect(world.epochs.size, `message ${messages}`).toBe(epochs + 1);
+    }
+    expect(outcomes).toContain("TIMEOUT");
+  });
 });
 
 test("concurrent stepdowns all name the successor", () => {
