@@ -13,7 +13,7 @@ import type { AppIdentity, Grant } from "../../shared/model/applications.ts";
 import { newAppToken } from "../../shared/net/auth.ts";
 import { clearTimeout, setImmediate, setTimeout, sleep } from "../../shared/process/timers.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
-import { lineBytesMax, requestBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
+import { HEARTBEAT_MS, lineBytesMax, requestBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
 import { Backpressure } from "../../shared/net/backpressure.ts";
 import type { NdjsonConnection } from "../../shared/net/connection.ts";
 import type { KeepValue } from "../../shared/net/large-values.ts";
@@ -46,6 +46,8 @@ const CONNECTIONS_MAX = 10_000;
 const HAND_OVER_MS_MAX = 3_000;
 /** It then refuses the requests that were on their way. A close would leave their outcome unknown. */
 const LAME_DUCK_MS = 250;
+/** The leader lists a disconnected standby until its poll ends, with the next heartbeat. */
+const UNLISTED_AFTER_MS = HEARTBEAT_MS + 50;
 const OUTPUT_BYTES_MAX = 256 * 1024 * 1024;
 /** Memory for the large requests of all clients. */
 const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
@@ -253,6 +255,7 @@ export class CoordinatorServer {
 
   /** Hands over the leadership, answers open requests, then closes everything. */
   async stop(): Promise<void> {
+    const wasStandby = this.role === "standby";
     const hasSuccessor = await this.#handOver();
     for (const effect of this.#core?.stop() ?? []) this.#execute(effect);
     if (hasSuccessor) await sleep(LAME_DUCK_MS);
@@ -262,6 +265,7 @@ export class CoordinatorServer {
     this.#etcd?.close();
     await this.#listener?.close();
     await this.#files?.close();
+    if (wasStandby) await sleep(UNLISTED_AFTER_MS);
   }
 
   /**

@@ -5,7 +5,7 @@ import { createServer } from "node:net";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { freePort, until } from "../support/processes/cluster-process.ts";
-import { longTest } from "../support/long.ts";
+import { LONG, longTest } from "../support/long.ts";
 import { type NodeProcess, startNode, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 import { useUsualPorts } from "../support/processes/usual-ports.ts";
@@ -108,10 +108,14 @@ test("C11: a standby redirects clients to the leader, and leads after a stepdown
   expect([handedOver.status, handedOver.url]).toEqual([200, url(leader, "/admin/stepdown")]);
   const found = await fetch(url(leader, "/keys/apple"));
   expect(found.url).toBe(url(standby, "/keys/apple"));
-  for (const { coordinator } of [standby, leader]) {
-    coordinator.child.kill("SIGTERM");
-    expect(await coordinator.ended).toMatchObject({ code: 0, signal: null });
-  }
+  const status = async (): Promise<unknown> => (await fetch(url(standby, "/admin/status"))).json();
+  await expect.poll(status).toMatchObject({ standbys: [expect.any(String)] });
+  leader.coordinator.child.kill("SIGTERM");
+  expect(await leader.coordinator.ended).toMatchObject({ code: 0, signal: null });
+  // A rolling restart would otherwise take the old process for the new one.
+  if (LONG) expect(await status()).toMatchObject({ standbys: [] });
+  standby.coordinator.child.kill("SIGTERM");
+  expect(await standby.coordinator.ended).toMatchObject({ code: 0, signal: null });
 });
 
 longTest("only a coordinator that serves HTTP loads the HTTP library", async () => {

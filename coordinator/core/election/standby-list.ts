@@ -47,7 +47,7 @@ export class StandbyList {
     this.#host = host;
   }
 
-  /** Of those that are connected, and have answered a probe. The one that polled last comes first. */
+  /** Of the connected standbys that have answered a probe. The last to poll comes first. */
   get addresses(): string[] {
     const reachable = this.#connected.filter(({ isReachable }) => isReachable);
     return reachable.sort((a, b) => b.lastSeenAt - a.lastSeenAt).map(({ address }) => address);
