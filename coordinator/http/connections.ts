@@ -6,8 +6,10 @@ import { Server as SecureServer } from "node:https";
 import type { Socket } from "node:net";
 import type { FastifyInstance } from "fastify";
 import { KvError } from "../../shared/errors.ts";
-import { clearTimeout, setTimeout } from "../../shared/process/timers.ts";
+import { clearInterval, clearTimeout, setInterval, setTimeout } from "../../shared/process/timers.ts";
 import { rawProblem } from "./answers.ts";
+
+const END_STREAMS_MS = 20;
 
 export class HttpConnections {
   /** The latest response of each connection. Undefined before its first request. */
@@ -44,10 +46,16 @@ export class HttpConnections {
     for (const [socket, response] of this.#latest) {
       if (response === undefined) socket.destroy();
       else if (!response.closed) closeAfter(response, socket);
-      if (response?.headersSent === true) response.end();
     }
+    // Repeated, because an open request can still begin a stream.
+    const ending = setInterval(() => this.#endEventStreams(), END_STREAMS_MS);
     await app.close();
+    clearInterval(ending);
     clearTimeout(late);
+  }
+
+  #endEventStreams(): void {
+    for (const response of this.#latest.values()) if (response?.headersSent === true) response.end();
   }
 }
 

@@ -136,6 +136,17 @@ test("closing ends the streams of clients that watch keys", async () => {
   expect(await watching.text()).toContain("id: 1.1");
 });
 
+test("closing also ends a stream that begins meanwhile", async () => {
+  const { open, arrived, release } = held();
+  const api = await serveFake(open, { timeouts: PATIENT });
+  const watching = fetch(`${api.server.url}/watch`);
+  await arrived;
+  const closed = api.server.close();
+  release();
+  expect(await (await watching).text()).toContain("retry: "); // rejects if the connection is cut
+  await closed;
+});
+
 test("closing survives a pipelined watch whose changes keep coming", async () => {
   let changes = 0;
   const api = await serveFake(
