@@ -55,7 +55,7 @@ export interface StartedCoordinator {
   readonly server: CoordinatorServer;
   /** Undefined with `--no-http`. */
   readonly http: HttpServer | undefined;
-  /** Drains open requests, then closes everything. */
+  /** Hands over, drains open requests, then closes everything. */
   readonly stop: () => Promise<void>;
   /** Aborted when `stop` begins. */
   readonly stopping: AbortSignal;
@@ -89,6 +89,7 @@ export async function startCoordinator(options: StartOptions): Promise<StartedCo
   const stopping = new AbortController();
   const stop = async (): Promise<void> => {
     stopping.abort();
+    await server.prepareStop();
     await http?.close();
     await server.stop();
   };

@@ -253,6 +253,11 @@ export class CoordinatorServer {
     this.#onHandedOver();
   }
 
+  /** Hands over before `stop`, so that no standby redirects to a port that the caller closes. */
+  async prepareStop(): Promise<void> {
+    if (await this.#handOver()) await sleep(LAME_DUCK_MS);
+  }
+
   /** Hands over the leadership, answers open requests, then closes everything. */
   async stop(): Promise<void> {
     const wasStandby = this.role === "standby";

@@ -1,8 +1,10 @@
 // The HTTP API with real processes: its port, redirects from a standby, a clean stop, and which
 // processes load the HTTP library.
+import { once } from "node:events";
 import fs from "node:fs";
-import { createServer } from "node:net";
+import { connect, createServer } from "node:net";
 import path from "node:path";
+import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
 import { freePort, until } from "../support/processes/cluster-process.ts";
 import { LONG, longTest } from "../support/long.ts";
@@ -79,7 +81,7 @@ async function fetchWithRetry(target: string, init: RequestInit = {}): Promise<R
   });
 }
 
-test("C11: a standby redirects clients to the leader, and leads after a stepdown; both end on SIGTERM", async () => {
+async function leaderAndStandby(): Promise<{ readonly leader: Serving; readonly standby: Serving }> {
   const node = startNode(["0", "--data-dir", "node"], folder);
   const address = `127.0.0.1:${(await node.ready).port}`;
   const leader = await serve("leader", "--http", String(await freePort()));
@@ -92,6 +94,12 @@ test("C11: a standby redirects clients to the leader, and leads after a stepdown
   expect(added.status).toBe(200);
   const standby = await serve("standby", "--http", String(await freePort()), "--join", address);
   expect(standby.role).toBe("standby");
+  return { leader, standby };
+}
+
+test("C11: a standby redirects clients to the leader, and leads after a stepdown; both end on SIGTERM", async () => {
+  const { leader, standby } = await leaderAndStandby();
+  const headers = { "content-type": "application/json" };
   const redirected = await fetchWithRetry(url(standby, "/keys/a%2Fb?consistency=all"), { redirect: "manual" });
   expect([redirected.status, redirected.headers.get("location")]).toEqual([
     307,
@@ -116,6 +124,20 @@ test("C11: a standby redirects clients to the leader, and leads after a stepdown
   if (LONG) expect(await status()).toMatchObject({ standbys: [] });
   standby.coordinator.child.kill("SIGTERM");
   expect(await standby.coordinator.ended).toMatchObject({ code: 0, signal: null });
+});
+
+test("on SIGTERM, a leader hands over before it drains its uploads, and then redirects them", async () => {
+  const { leader, standby } = await leaderAndStandby();
+  const status = async (): Promise<unknown> => (await fetch(url(leader, "/admin/status"))).json();
+  await expect.poll(status).toMatchObject({ standbys: [expect.any(String)] });
+  const upload = connect(Number(leader.http), "127.0.0.1");
+  upload.write("PUT /keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n");
+  await once(upload, "readable");
+  leader.coordinator.child.kill("SIGTERM");
+  await expect.poll(() => fetch(url(standby, "/keys/a"), { redirect: "manual" })).toHaveProperty("status", 404);
+  upload.write("1");
+  expect(await text(upload)).toContain(`location: ${url(standby, "/keys/a")}`);
+  expect(await leader.coordinator.ended).toMatchObject({ code: 0, signal: null });
 });
 
 longTest("only a coordinator that serves HTTP loads the HTTP library", async () => {
