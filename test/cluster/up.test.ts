@@ -311,7 +311,7 @@ longTest("in a copied project, a coordinator does not become a standby of the or
   const copy = path.join(folder, "copy");
   const node = await startProgram("node_server", ["0", "--data-dir", "data/A"], folder).ready;
   const { port } = await startProgram("runtime", ["serve", "--no-http"], folder).ready;
-  expect(runtime(["addnode", "A", String(node.port)]).status).toBe(0);
+  expect(runtime(["addnode", "A", String(node.port), "--connect", `127.0.0.1:${port}`]).status).toBe(0);
   fs.mkdirSync(copy);
   spawnSync("cp", ["-r", "data", "copy"], { cwd: folder });
   for (const words of [["serve", "--no-http"], ["--no-http"]]) {
