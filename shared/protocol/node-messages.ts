@@ -354,10 +354,21 @@ export interface SlotsResult {
   readonly refused?: readonly (readonly [slot: number, code: ErrorCode])[];
 }
 
+/** `lane0` and `lane1` are the digest. Nodes of earlier releases send no purged version. */
+type DigestRow = readonly [
+  lane0: number,
+  lane1: number,
+  keys: number,
+  tombstones: number,
+  bytes: number,
+  purged?: Version,
+];
+
+/** A refusal has `purging` instead, if the purges of these slots are the reason (N9). */
 export interface DigestResult {
   readonly status: "ok";
-  /** In the order of the request. `lane0` and `lane1` are the digest. */
-  readonly slots: readonly (readonly [lane0: number, lane1: number, keys: number, tombstones: number, bytes: number])[];
+  /** In the order of the request. */
+  readonly slots: readonly DigestRow[];
   /** Each with its last key, except the one that ends the slot. */
   readonly parts?: readonly (readonly [lane0: number, lane1: number, end?: string])[];
   /** If there are more parts: the next page begins after this key. */

@@ -2,7 +2,8 @@
 // returns entries page by page. With `pull`, this node fetches a page from another node and stores
 // it, so data moves directly between nodes and not through the coordinator.
 //
-// A page is limited in entries and in bytes, because building it blocks other requests.
+// A page is limited in entries, in bytes, and in the removed registers that it passes, because
+// building it blocks other requests.
 
 import { PAGE_BYTES, TIME_MS_MAX } from "../../shared/limits.ts";
 import type {
@@ -18,10 +19,10 @@ import type {
   WriteOp,
 } from "../../shared/protocol/node-messages.ts";
 import { JOURNAL_PREFIX, journalNames } from "../../shared/model/journal.ts";
-import { compare, equal, nextKey, valueBytes, ZERO } from "../../shared/model/record.ts";
-import type { CountedPart, Engine, ListedEntry, ScanRange } from "../engine/engine.ts";
+import { compare, compareKeys, endOfPrefix, equal, nextKey, valueBytes, ZERO } from "../../shared/model/record.ts";
+import { type CountedPart, type Engine, type ListedEntry, PASSED_MAX, type ScanRange } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
-import { notOwner, recordBytes } from "./registers.ts";
+import { notOwner, recordBytes, refuse } from "./registers.ts";
 
 /** Entries per engine call. With a selective prefix, most of them are read in vain. */
 const CHUNK = 256;
@@ -36,11 +37,11 @@ const VISITED_BYTES_MAX = 8 * 1024 * 1024;
 const LATEST_EXPIRY = TIME_MS_MAX - 1;
 
 export function digest(engine: Engine, control: Control, op: DataOpOf<"digest">): DigestResult | Refusal {
-  const refusal = ownsAll(control, op.slots);
+  const refusal = ownsAll(control, op.slots) ?? whilePurging(engine, op.slots);
   if (refusal) return refusal;
   const slots = op.slots.map((slot) => {
     const { digest: lanes, keys, tombstones, bytes } = engine.summary(slot);
-    return [lanes[0], lanes[1], keys, tombstones, bytes] as const;
+    return [lanes[0], lanes[1], keys, tombstones, bytes, control.slot(slot).purged] as const;
   });
   const [slot] = op.slots;
   if (op.parts === undefined || slot === undefined) return { status: "ok", slots };
@@ -48,12 +49,25 @@ export function digest(engine: Engine, control: Control, op: DataOpOf<"digest">)
   const rows = parts.map(({ digest: [lane0, lane1], end }) =>
     end === undefined ? ([lane0, lane1] as const) : ([lane0, lane1, end] as const),
   );
-  return { status: "ok", slots, parts: rows, ...(next !== undefined && { next: { slot, key: next } }) };
+  const cursor = next === "" ? { slot } : next !== undefined && { slot, key: next };
+  return { status: "ok", slots, parts: rows, ...(cursor && { next: cursor }) };
+}
+
+/**
+ * N9: replicas purge at different speeds. A comparison would find differences where there are none,
+ * and a copy would get tombstones that its source is about to remove.
+ */
+function whilePurging(engine: Engine, slots: readonly number[]): Refusal | undefined {
+  const running = new Set(engine.purging);
+  const purging = slots.filter((slot) => running.has(slot));
+  if (purging.length === 0) return undefined;
+  return refuse("OVERLOADED", `the tombstones of slot ${purging[0]} are being purged`, { purging });
 }
 
 /** One page of entries, tombstones included, in the request's order of slots and then by key. */
 export function list(engine: Engine, control: Control, op: DataOpOf<"list">): ListResult | Refusal {
-  const refusal = ownsAll(control, op.slots);
+  const isCopy = op.values === true && op.prefix === undefined && op.range === undefined;
+  const refusal = ownsAll(control, op.slots) ?? (isCopy ? whilePurging(engine, op.slots) : undefined);
   if (refusal) return refusal;
   const page = new ListingPage(op);
   if (op.expiredBy !== undefined) {
@@ -81,6 +95,10 @@ export function list(engine: Engine, control: Control, op: DataOpOf<"list">): Li
   if (start < 0) return notOwner(op.after?.slot ?? 0);
   for (const [index, slot] of op.slots.slice(start).entries()) {
     const after = index === 0 ? op.after?.key : undefined;
+    if (page.hasPassedMany) {
+      page.endAfter({ slot });
+      break;
+    }
     if (!listSlot(engine, slot, { after, prefix: op.prefix ?? "" }, page)) break;
   }
   return page.result();
@@ -117,22 +135,21 @@ function listSlot(
 ): boolean {
   // Most slots of a small cluster are empty. Skipping them here saves a disk read.
   if (!engine.mayHold(slot)) return true;
-  const { prefix } = range;
-  let after = range.after;
-  if (prefix !== "" && after === undefined) {
-    if (!addKey(engine, slot, prefix, page)) return false;
-    after = prefix;
-  }
+  const { prefix, after } = range;
+  const to = endOfPrefix(prefix);
+  let from = after === undefined || compareKeys(after, prefix) < 0 ? prefix : nextKey(after);
   for (let chunkMax = CHUNK_FIRST; ; chunkMax = CHUNK) {
     const chunk = page.nextChunk(chunkMax);
     if (chunk === 0) return false;
-    const entries = engine.list(slot, after, chunk);
-    for (const entry of entries) {
-      if (!entry.key.startsWith(prefix)) return true;
-      if (!page.add(slot, entry)) return false;
+    const { entries, passed, next } = engine.scan(slot, { from, to, leavesOut: ZERO }, chunk);
+    for (const entry of entries) if (!page.add(slot, entry)) return false;
+    page.passed += passed;
+    if (next === undefined) return true;
+    if (page.hasPassedMany) {
+      page.endAfter({ slot, key: next });
+      return false;
     }
-    if (entries.length < chunk) return true;
-    after = entries.at(-1)?.key;
+    from = nextKey(next);
   }
 }
 
@@ -154,17 +171,20 @@ function listRange(
   for (let left = limit, chunkMax = CHUNK_FIRST; ; chunkMax = CHUNK) {
     const chunk = page.nextChunk(Math.min(left, chunkMax));
     if (chunk === 0) return;
-    const { entries, next } = engine.scan(slot, range, chunk);
+    const { entries, passed, next } = engine.scan(slot, range, chunk);
     for (const entry of entries) if (!page.add(slot, entry)) return;
     left -= entries.filter(({ tombstone }) => !tombstone).length;
+    page.passed += passed;
     if (next === undefined) return;
     // A short chunk means that the engine has skipped many tombstones.
-    if (left === 0 || entries.length < chunk) return page.endAfter({ slot, key: next });
+    if (left === 0 || entries.length < chunk || page.hasPassedMany) return page.endAfter({ slot, key: next });
     range = { ...range, ...past(next) };
   }
 }
 
 class ListingPage {
+  /** See `ScannedPage`. */
+  passed = 0;
   readonly #op: DataOpOf<"list">;
   readonly #entries: ListedRow[] = [];
   readonly #sizes: number[] = [];
@@ -178,6 +198,10 @@ class ListingPage {
 
   constructor(op: DataOpOf<"list">) {
     this.#op = op;
+  }
+
+  get hasPassedMany(): boolean {
+    return this.passed >= PASSED_MAX;
   }
 
   /** Returns false if the entry does not fit. The next page then begins with it. */

@@ -15,7 +15,7 @@
 import type { Admission } from "../../shared/protocol/node-messages.ts";
 import type { StoredRecord, Version } from "../../shared/model/record.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
-import { BackgroundCount } from "./background-count.ts";
+import { BackgroundTask } from "./background-task.ts";
 import { Checkpoint, type CheckpointMeta, CheckpointStopped } from "./table/checkpoint.ts";
 import { RecordCursor } from "./codec.ts";
 import { cloneControlState, applyRecord } from "./control-state.ts";
@@ -55,6 +55,13 @@ export async function openDiskEngine(options: DiskEngineOptions): Promise<DiskEn
  * 2 KB, which fill a page badly.
  */
 const TABLE_OVERHEAD = 2.5;
+/**
+ * The share of a memtable that a purge may fill with removal markers. Then it waits for the next
+ * one. This is less than the head start in `accepts`, so a purge alone refuses no write.
+ */
+const MARKERS_SHARE = 1 / 8;
+/** Counting may take a fifth of the time. A purge takes half, or heavy deletes would outrun it. */
+const REST_FACTORS = { count: 4, purge: 1 };
 
 export class DiskEngine implements Engine {
   readonly recovered: ControlState;
@@ -68,7 +75,8 @@ export class DiskEngine implements Engine {
   readonly #wal: Wal;
   readonly #checkpoint: Checkpoint;
   readonly #watch: DirectoryWatch;
-  readonly #count: BackgroundCount;
+  readonly #count: BackgroundTask;
+  readonly #purge: BackgroundTask;
   #position: number;
   #lastSegment: number;
   /** The log's growth since the last checkpoint began. */
@@ -149,7 +157,19 @@ export class DiskEngine implements Engine {
       logFiles: () => this.#segments.neededFiles,
       lost: failed,
     });
-    this.#count = new BackgroundCount(registers, monotonicMs, failed);
+    const count = {
+      isPending: (): boolean => registers.uncounted > 0,
+      work: (isOver: () => boolean): boolean => registers.count(isOver),
+      restFactor: REST_FACTORS.count,
+    };
+    const purge = {
+      isPending: (): boolean => !registers.purges.isEmpty,
+      work: (isOver: () => boolean): boolean => this.#continuePurges(isOver),
+      restFactor: REST_FACTORS.purge,
+    };
+    this.#count = new BackgroundTask(count, monotonicMs, failed);
+    this.#purge = new BackgroundTask(purge, monotonicMs, failed);
+    this.#purge.startSoon();
   }
 
   get position(): number {
@@ -231,6 +251,15 @@ export class DiskEngine implements Engine {
     return this.#count.finished(limitMs);
   }
 
+  get purging(): readonly number[] {
+    return this.#parts.registers.purges.slots;
+  }
+
+  /** Resolves when no slot is in `purging`, or after `limitMs`. */
+  purged(limitMs: number): Promise<void> {
+    return this.#purge.finished(limitMs);
+  }
+
   mayHold(slot: number): boolean {
     return this.#parts.registers.mayHold(slot);
   }
@@ -283,9 +312,9 @@ export class DiskEngine implements Engine {
     return this.#segments.neededFiles.length;
   }
 
-  /** The records that recovery would replay, once a running checkpoint has ended. */
+  /** The records and removals that recovery would repeat, once a running checkpoint has ended. */
   get logRecords(): number {
-    return this.#walRecords;
+    return this.#walRecords + this.#parts.registers.markers.count;
   }
 
   /** Resolves when the checkpoint that is due or running has ended, or the disk is full. */
@@ -319,6 +348,7 @@ export class DiskEngine implements Engine {
 
   async #release(): Promise<LostFilesError | undefined> {
     this.#count.stop();
+    this.#purge.stop();
     const lostFiles = await this.#watch.close();
     this.#space.close();
     this.#checkpoint.stop();
@@ -356,7 +386,21 @@ export class DiskEngine implements Engine {
     this.#position = batch.position;
     if (batch.records.length > 0) this.#events.durable(batch.position);
     this.#count.start();
+    this.#purge.start();
     this.#checkpointIfDue();
+  }
+
+  /** @returns false if it needs another time slice. A new memtable starts it again by itself. */
+  #continuePurges(isOver: () => boolean): boolean {
+    if (this.#isFullOfMarkers) return true;
+    const isDone = this.#parts.registers.purges.work(() => this.#isFullOfMarkers || isOver());
+    this.#checkpointIfDue();
+    return isDone;
+  }
+
+  get #isFullOfMarkers(): boolean {
+    const { registers, limits } = this.#parts;
+    return registers.markers.bytes >= limits.memtableBytesMax * this.#space.checkpointScale * MARKERS_SHARE;
   }
 
   get #alive(): boolean {
@@ -371,7 +415,8 @@ export class DiskEngine implements Engine {
   }
 
   #checkpointIfDue(): void {
-    if (this.#backlog >= 1 && !this.#checkpointing) this.#roll();
+    const isDue = this.#backlog >= 1 || (this.#isFullOfMarkers && !this.#space.stopsLog);
+    if (isDue && !this.#checkpointing) this.#roll();
   }
 
   #roll(): void {
@@ -392,6 +437,7 @@ export class DiskEngine implements Engine {
       batch: batch.number - 1,
       position: this.#position,
       indexed: this.#parts.indexed,
+      purging: this.purging,
     };
     registers.rotate();
     this.#checkpointing = this.#runCheckpoint(meta).catch((error: unknown) => {

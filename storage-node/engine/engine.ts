@@ -71,7 +71,8 @@ export interface Engine {
   readonly lastHandle: number;
   /**
    * Up to `limit` durable entries of a slot with keys after `after`, tombstones included. Sorted by
-   * the UTF-8 bytes of the keys.
+   * the UTF-8 bytes of the keys. It passes any number of removed registers, so a node that serves
+   * requests uses `scan`.
    */
   list(slot: number, after: string | undefined, limit: number): readonly ListedEntry[];
   /**
@@ -96,19 +97,21 @@ export interface Engine {
    * the slot ever expires.
    */
   expired(slot: number, time: number, limit: number): ListedEntry[];
+  /** The slots whose purge is running. Their digests say nothing until it has ended. */
+  readonly purging: readonly number[];
   /** Takes some microseconds for each register that changed since the last call. */
   summary(slot: number): SlotSummary;
   /**
    * One page of the digests of the slot's parts after a key (C13). The first call for a part takes
-   * some microseconds per key.
+   * some microseconds per key. Must not be called while the slot is in `purging`.
    * @param keysMax The page ends after the part in which this many keys have been read.
    */
   parts(slot: number, after: string | undefined, keysMax: number): PartsPage;
   /** A summary without the digest. Costs nothing. Too high by up to `uncounted` keys. */
   counts(slot: number): SlotCounts;
   /**
-   * Writes whose previous value may still be counted too, plus tombstones that a purge may still
-   * have to remove. After a start, this covers the whole replayed log. Later it is almost always 0.
+   * Writes whose previous value may still be counted too. After a start, this covers the whole
+   * replayed log. Later it is almost always 0.
    */
   readonly uncounted: number;
   /** False only if the slot is certainly empty. Costs nothing. */
@@ -157,8 +160,8 @@ export type ControlRecord =
   /** M3: removes keys from an incoming slot that the current members do not have. */
   | { readonly type: "remove"; readonly slot: number; readonly keys: readonly string[] }
   /**
-   * N9: garbage-collects tombstones whose version is at most `upTo`. Reads may find them until
-   * `uncounted` is 0, or until the slot's summary is requested.
+   * N9: garbage-collects tombstones whose version is at most `upTo`. Reads may find them while
+   * the slot is in `purging`. One that is written again meanwhile may be removed, too.
    */
   | { readonly type: "purge"; readonly slot: number; readonly upTo: Version }
   /** Gives slots a new role. `wipe` also deletes their registers. */
@@ -205,20 +208,24 @@ export interface KeyRange {
   readonly from: string;
   /** Undefined: up to the end of the slot. */
   readonly to?: string | undefined;
-  /** Descending order. */
+  /** Descending order. Needs `to`. */
   readonly reverse?: boolean | undefined;
 }
 
 export interface ScanRange extends KeyRange {
-  readonly to: string;
   /** Leaves out tombstones up to this version. */
   readonly leavesOut: Version;
 }
 
 export interface ScannedPage {
   readonly entries: readonly ListedEntry[];
+  /** Registers that it has read in vain, because they are removed or left out. */
+  readonly passed: number;
   readonly next?: string | undefined;
 }
+
+/** About how many registers one request may read in vain. It blocks other requests meanwhile. */
+export const PASSED_MAX = 2_048;
 
 export type WalkRange = Omit<KeyRange, "reverse">;
 

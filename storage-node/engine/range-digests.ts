@@ -3,20 +3,29 @@
 
 import { type Digest, EMPTY_DIGEST, isPartBoundary, entryDigest, toggle } from "../../shared/model/hash.ts";
 import { PAGE_BYTES } from "../../shared/limits.ts";
-import { compare, compareKeys, type Version } from "../../shared/model/record.ts";
-import type { ListedEntry } from "./engine.ts";
+import { compare, compareKeys, nextKey, type Version, ZERO } from "../../shared/model/record.ts";
+import { PASSED_MAX, type ScannedPage, type ScanRange } from "./engine.ts";
 import type { Part, PartsPage } from "./slot-summary.ts";
 import { firstAfter } from "./sorted.ts";
 
 interface PartState {
   /** Undefined until it is first requested. */
   digest: Digest | undefined;
+  /** Set while the digest only covers the keys up to this one. */
+  readUpTo: string | undefined;
   readonly end: string | undefined;
+}
+
+/** What one page has read. */
+interface Effort {
+  keys: number;
+  /** See `ScannedPage`. */
+  passed: number;
 }
 
 /** The registers of the slot. */
 export interface Listed {
-  readonly list: (after: string | undefined, limit: number) => readonly ListedEntry[];
+  readonly scan: (range: ScanRange, limit: number) => ScannedPage;
   /** Tombstones up to this version are in no digest. */
   readonly purged: Version;
 }
@@ -28,7 +37,7 @@ const ROW_BYTES = 32;
 
 export class RangeDigests {
   /** In order. The last one has no end. */
-  readonly #parts: PartState[] = [{ digest: undefined, end: undefined }];
+  readonly #parts: PartState[] = [unread(undefined)];
 
   /** Updates a register's contribution to the digest. Undefined: it contributes nothing. */
   changed(key: string, before: Digest | undefined, after: Digest | undefined): void {
@@ -37,71 +46,75 @@ export class RangeDigests {
     if ((before === undefined) !== (after === undefined) && isPartBoundary(key)) {
       // One part becomes two, or two become one.
       const isKnown = part.end === key;
-      if (after && !isKnown) this.#parts.splice(place, 0, { digest: undefined, end: key });
+      if (after && !isKnown) this.#parts.splice(place, 0, unread(key));
       if (!after && isKnown) this.#parts.splice(place, 1);
-      this.#partAt(after && !isKnown ? place + 1 : place).digest = undefined;
+      const rest = after && !isKnown ? place + 1 : place;
+      this.#parts[rest] = unread(this.#partAt(rest).end);
       return;
     }
-    if (!part.digest) return;
+    if (!part.digest || (part.readUpTo !== undefined && compareKeys(key, part.readUpTo) > 0)) return;
     if (before) part.digest = toggle(part.digest, before);
     if (after) part.digest = toggle(part.digest, after);
   }
 
   /**
    * The parts after a key.
-   * @param keysMax The page ends after the part in which this many keys have been read.
+   * @param keysMax The page ends after the part in which this many keys have been read. Among many
+   *   removed registers it ends within a part, and the next page resumes there.
    */
   page(after: string | undefined, keysMax: number, registers: Listed): PartsPage {
     const parts: Part[] = [];
-    let visited = 0;
+    const effort = { keys: 0, passed: 0 };
     let bytes = 0;
     const isPastCursor = (end: string | undefined): boolean =>
       end === undefined || after === undefined || compareKeys(end, after) > 0;
     const first = firstAfter(this.#parts, ({ end }) => (isPastCursor(end) ? 1 : -1));
-    for (let place = first; parts.length === 0 || (visited < keysMax && bytes < PAGE_BYTES); place++) {
-      if (!this.#partAt(place).digest) visited += this.#digest(place, registers);
+    for (let place = first; parts.length === 0 || (effort.keys < keysMax && bytes < PAGE_BYTES); place++) {
+      if (!this.#complete(place, registers, effort)) break;
       const { digest = EMPTY_DIGEST, end } = this.#partAt(place);
       if (!isPastCursor(end)) continue;
       parts.push({ digest, end });
       if (end === undefined) return { parts, next: undefined };
       bytes += end.length + ROW_BYTES;
     }
-    return { parts, next: parts.at(-1)?.end };
+    return { parts, next: parts.at(-1)?.end ?? after ?? "" };
   }
 
   /**
    * Computes the digest of a part. If it finds a boundary inside, it splits the part there and
    * leaves the rest unknown.
-   * @returns the number of keys read
+   * @returns false if it has stopped early
    */
-  #digest(place: number, { list, purged }: Listed): number {
+  #complete(place: number, { scan, purged }: Listed, effort: Effort): boolean {
     const part = this.#partAt(place);
     const { end } = part;
-    let digest = EMPTY_DIGEST;
-    let visited = 0;
-    for (let after = place === 0 ? undefined : this.#partAt(place - 1).end; ;) {
-      const entries = list(after, LISTED_AT_ONCE);
+    const to = end === undefined ? undefined : nextKey(end);
+    while (!part.digest || part.readUpTo !== undefined) {
+      if (effort.passed >= PASSED_MAX) return false;
+      const after = part.readUpTo ?? this.#parts[place - 1]?.end;
+      const from = after === undefined ? "" : nextKey(after);
+      const { entries, passed, next } = scan({ from, to, leavesOut: ZERO }, LISTED_AT_ONCE);
+      effort.passed += passed;
+      let digest = part.digest ?? EMPTY_DIGEST;
       for (const { key, version, tombstone } of entries) {
-        if (end !== undefined && compareKeys(key, end) > 0) {
-          part.digest = digest;
-          return visited;
-        }
-        visited++;
+        effort.keys++;
         if (tombstone && compare(version, purged) <= 0) continue;
         digest = toggle(digest, entryDigest(key, version));
         if (key === end || !isPartBoundary(key)) continue;
-        this.#parts.splice(place, 0, { digest, end: key });
-        return visited;
+        this.#parts.splice(place, 1, { digest, readUpTo: undefined, end: key }, unread(end));
+        return true;
       }
-      if (entries.length < LISTED_AT_ONCE) {
-        part.digest = digest;
-        return visited;
-      }
-      after = entries.at(-1)?.key;
+      part.digest = digest;
+      part.readUpTo = next;
     }
+    return true;
   }
 
   #partAt(place: number): PartState {
     return this.#parts[place] as PartState;
   }
+}
+
+function unread(end: string | undefined): PartState {
+  return { digest: undefined, readUpTo: undefined, end };
 }

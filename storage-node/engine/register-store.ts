@@ -20,7 +20,7 @@ import {
   type Version,
   ZERO,
 } from "../../shared/model/record.ts";
-import { type Body, expiryAt, versionAt } from "./codec.ts";
+import { type Body, expiryAt } from "./codec.ts";
 import type {
   CountedPart,
   CountRange,
@@ -32,9 +32,10 @@ import type {
   Visit,
   WalkRange,
 } from "./engine.ts";
-import { TombstoneRuns } from "./tombstone-runs.ts";
+import { RUN_MIN, TombstoneRuns } from "./tombstone-runs.ts";
 import { Memtable, type Handle } from "./memtable/memtable.ts";
 import { type Entry, NONE } from "./memtable/register-row.ts";
+import { Purges } from "./purges.ts";
 import { RangeCounts } from "./range-counts.ts";
 import { RangeDigests } from "./range-digests.ts";
 import {
@@ -57,8 +58,6 @@ const COUNTED_AT_ONCE = 16;
  * for the digest after an import would stall the node for half a second.
  */
 const UNDIGESTED_MAX = 1_024;
-/** Tombstones that a purge removes between updates of the gap that they leave. */
-const PURGED_AT_ONCE = 256;
 /** About how many registers one page of a scan may visit. It blocks other requests meanwhile. */
 const VISITED_MAX = 2_048;
 
@@ -81,8 +80,13 @@ export class RegisterStore {
   readonly #gaps = new TombstoneRuns();
   /** Runs that also include old tombstones, for scans that skip those. */
   readonly #deletedGaps = new TombstoneRuns();
-  /** Purges in progress, by slot. Each step visits one register. */
-  readonly #purges = new Map<number, { readonly upTo: Version; readonly steps: Iterator<unknown> }>();
+  readonly purges = new Purges({
+    memtables: (slot) => this.#memtables(slot),
+    tombstonesInTable: (slot) => (this.#isTableHidden(slot) ? [] : this.#table.tombstones(slot)),
+    removeIfPurged: (slot, key) => this.#removeIfPurged(slot, key),
+  });
+  /** The removal markers that purges have added to the active memtable. */
+  #markers = { count: 0, bytes: 0 };
   /** Range digests of the slots for which they were requested. */
   readonly #parts = new Map<number, RangeDigests>();
   /** Cached counts of the slots in which a range was counted. */
@@ -116,6 +120,10 @@ export class RegisterStore {
     return this.#active.bytes;
   }
 
+  get markers(): { readonly count: number; readonly bytes: number } {
+    return this.#markers;
+  }
+
   get immutable(): Memtable | undefined {
     return this.#immutable;
   }
@@ -127,9 +135,6 @@ export class RegisterStore {
     if (expiresAt !== 0 && expiresAt < (this.#nextExpiry[slot] ?? 0)) this.#nextExpiry[slot] = expiresAt;
     this.#gaps.written(slot, key);
     this.#deletedGaps.written(slot, key);
-    const purge = this.#purges.size > 0 ? this.#purges.get(slot) : undefined;
-    // A purge must not remove a tombstone that arrives after it.
-    if (purge && compare(versionAt(body.bytes, body.start), purge.upTo) <= 0) this.#finishPurge(slot);
     this.#set(slot, key, body, handle);
   }
 
@@ -150,7 +155,7 @@ export class RegisterStore {
   }
 
   wipe(slot: number): void {
-    this.#purges.delete(slot);
+    this.purges.cancel(slot);
     this.#parts.delete(slot);
     this.#rangeCounts.delete(slot);
     this.#active.wipe(slot);
@@ -158,67 +163,31 @@ export class RegisterStore {
   }
 
   /**
-   * N9: garbage-collects tombstones up to a version. There may be many, so `count` removes them in
-   * time slices. Until then they are still visible, as at a replica that purges later.
+   * N9: begins to remove the tombstones up to the slot's purged version. They stay visible until
+   * `purges` has come to them, as at a replica that purges later.
    */
-  purge(slot: number, upTo: Version): void {
-    this.#finishPurge(slot);
-    if (this.#summary(slot).tombstones > 0) this.#purges.set(slot, { upTo, steps: this.#purgeSteps(slot, upTo) });
+  purge(slot: number): void {
+    if (this.#summary(slot).tombstones > 0) this.purges.begin(slot);
   }
 
-  *#purgeSteps(slot: number, upTo: Version): Generator<unknown> {
-    let removed = 0;
-    let start: string | undefined;
-    for (const key of this.#tombstones(slot)) {
-      yield;
-      if (key === undefined) continue;
-      const entry = this.#entryOf(slot, key);
-      if (entry?.tombstone !== true || compare(entry.version, upTo) > 0) continue;
-      this.#digest(slot, this.#active, this.#set(slot, key, undefined));
-      if (++removed % PURGED_AT_ONCE !== 0) continue;
-      // A listing records the gap. Run one now, while the gap is still short.
-      const [next] = this.list(slot, start, 1);
-      if (next && compareKeys(next.key, key) < 0) start = key;
-    }
+  #removeIfPurged(slot: number, key: string): void {
+    const entry = this.#entryOf(slot, key);
+    if (entry?.tombstone !== true || compare(entry.version, this.#purged(slot)) > 0) return;
+    const { bytes, size } = this.#active;
+    this.#digest(slot, this.#active, this.#set(slot, key, undefined));
+    this.#markers.count += this.#active.size - size;
+    this.#markers.bytes += this.#active.bytes - bytes;
   }
 
   /**
-   * Keys that may have a tombstone, and undefined for each register without one. If a checkpoint
-   * moves keys to the table meanwhile, they are still found in their memtable.
+   * Registers whose values have expired by a time, at most `limit`. The older layers come first, so
+   * that new expiries neither starve a backlog nor hide how late it is.
    */
-  *#tombstones(slot: number): Generator<string | undefined> {
-    const memtables = this.#memtables(slot).reverse();
-    if (!this.#isTableHidden(slot)) yield* this.#table.tombstones(slot);
-    for (const memtable of memtables) {
-      for (let after = ""; ;) {
-        const page = memtable.order.page(slot, { from: after }, TABLE_PAGE_MAX);
-        for (const entry of page) yield memtable.listed(entry)?.tombstone === true ? memtable.key(entry) : undefined;
-        if (page.length < TABLE_PAGE_MAX) break;
-        after = nextKey(memtable.key(page.at(-1) as Entry));
-      }
-    }
-  }
-
-  #finishPurge(slot: number): void {
-    const steps = this.#purges.get(slot)?.steps;
-    while (steps && steps.next().done !== true);
-    this.#purges.delete(slot);
-  }
-
-  /** Registers whose values have expired by a time, at most `limit`. */
   expired(slot: number, time: number, limit: number): ListedEntry[] {
     if (time < (this.#nextExpiry[slot] ?? 0)) return [];
     const skipsTable = this.#isTableHidden(slot) || !this.#table.hasRemovable(slot);
     let next = skipsTable ? Infinity : this.#table.nextExpiry(slot, time);
     const keys: string[] = [];
-    for (const memtable of this.#memtables(slot)) {
-      const queue = memtable.expiring(slot);
-      if (!queue) continue;
-      const expiryOf = (entry: Entry): number =>
-        this.#holder(slot, memtable.key(entry)) === memtable ? memtable.expiresAt(entry) : 0;
-      for (const entry of queue.expired(time, limit - keys.length, expiryOf)) keys.push(memtable.key(entry));
-      next = Math.min(next, queue.next);
-    }
     let isChanged = true;
     for (const { key, place } of skipsTable ? [] : this.#table.expired(slot, time, this.#expiredFrom.get(slot))) {
       if (keys.length >= limit) break;
@@ -226,6 +195,14 @@ export class RegisterStore {
         keys.push(key);
         isChanged = false;
       } else if (isChanged) this.#expiredFrom.set(slot, place);
+    }
+    for (const memtable of this.#memtables(slot).reverse()) {
+      const queue = memtable.expiring(slot);
+      if (!queue) continue;
+      const expiryOf = (entry: Entry): number =>
+        this.#holder(slot, memtable.key(entry)) === memtable ? memtable.expiresAt(entry) : 0;
+      for (const entry of queue.expired(time, limit - keys.length, expiryOf)) keys.push(memtable.key(entry));
+      next = Math.min(next, queue.next);
     }
     if (keys.length === 0) this.#nextExpiry[slot] = next;
     return keys.map((key) => this.#entryOf(slot, key)).filter((entry) => entry !== undefined);
@@ -244,8 +221,7 @@ export class RegisterStore {
   /** Starts a new memtable. The old one becomes immutable, for a checkpoint. */
   rotate(): Memtable {
     assert(!this.#immutable, "one checkpoint at a time");
-    // After a crash, the log is only replayed from here on.
-    for (const slot of this.#purges.keys()) this.#finishPurge(slot);
+    this.#markers = { count: 0, bytes: 0 };
     this.#immutable = this.#active;
     this.#active = new Memtable(this.#immutable.nextHandle);
     return this.#immutable;
@@ -344,7 +320,7 @@ export class RegisterStore {
 
   #scan(
     slot: number,
-    { from, to, reverse = false, leavesOut }: KeyRange & Pick<ScanRange, "leavesOut">,
+    { from, to, reverse = false, leavesOut }: ScanRange,
     { limit, visitedMax }: { readonly limit: number; readonly visitedMax: number },
   ): ScannedPage {
     const gaps = isZero(leavesOut) ? this.#gaps : this.#deletedGaps;
@@ -353,13 +329,15 @@ export class RegisterStore {
     // The scan's position. Between `start` and there, it has passed over `skipped` registers.
     let at = reverse ? (to as string) : from;
     let [start, skipped, newest] = [at, 0, ZERO];
-    const note = (end: string): void =>
-      gaps.found(slot, { start: reverse ? end : start, end: reverse ? start : end, skipped, newest });
+    let passed = 0;
+    const note = (end: string): void => {
+      if (skipped >= RUN_MIN) gaps.found(slot, { start: reverse ? end : start, end: reverse ? start : end, newest });
+    };
     for (let visited = 0; entries.length < limit;) {
       const gap = gaps.at(slot, at, leavesOut);
       if (gap) {
         if (skipped === 0) start = reverse ? gap.end : gap.start;
-        skipped += gap.skipped;
+        skipped += RUN_MIN;
         newest = highest(newest, gap.newest);
         at = reverse ? gap.start : gap.end;
       }
@@ -371,23 +349,24 @@ export class RegisterStore {
         at = reverse ? key : nextKey(key);
         if (!entry || (entry.tombstone && compare(entry.version, leavesOut) <= 0)) {
           skipped++;
+          passed++;
           if (entry) newest = highest(newest, entry.version);
           continue;
         }
-        if (skipped > 0) note(reverse ? nextKey(key) : key);
+        note(reverse ? nextKey(key) : key);
         [start, skipped, newest] = [at, 0, ZERO];
         entries.push(entry);
-        if (entries.length === limit) return { entries, next: key };
+        if (entries.length === limit) return { entries, passed, next: key };
       }
       if (keys.length < size) break;
       visited += keys.length;
       if (skipped >= size) size = Math.min(TABLE_PAGE_MAX, 4 * size);
       if (visited < visitedMax) continue;
-      if (skipped > 0) note(at);
-      return { entries, next: keys.at(-1) };
+      note(at);
+      return { entries, passed, next: keys.at(-1) };
     }
-    if (skipped > 0) note(at);
-    return { entries };
+    note(at);
+    return { entries, passed };
   }
 
   /** The first keys of a range, including removed ones, and the table's entries among them. */
@@ -421,7 +400,6 @@ export class RegisterStore {
   // Summaries.
 
   summary(slot: number): SlotSummary {
-    this.#finishPurge(slot); // or replicas would seem to differ
     for (const memtable of this.#memtables(slot).reverse())
       for (const entry of memtable.undigested(slot)) this.#digest(slot, memtable, entry);
     return { ...this.#summary(slot) };
@@ -432,8 +410,8 @@ export class RegisterStore {
     this.summary(slot); // now all changes are in the digests
     const parts = this.#parts.get(slot) ?? new RangeDigests();
     this.#parts.set(slot, parts);
-    const list = (last: string | undefined, limit: number): readonly ListedEntry[] => this.list(slot, last, limit);
-    return parts.page(after, keysMax, { list, purged: this.#purged(slot) });
+    const scan = (range: ScanRange, limit: number): ScannedPage => this.scan(slot, range, limit);
+    return parts.page(after, keysMax, { scan, purged: this.#purged(slot) });
   }
 
   /** Too high by up to `uncounted` registers. */
@@ -446,24 +424,18 @@ export class RegisterStore {
     return keys + tombstones > 0;
   }
 
-  /** An upper bound on the registers that are still counted twice, or await a purge. */
+  /** An upper bound on the registers that are still counted twice. */
   get uncounted(): number {
-    let purged = 0;
-    for (const slot of this.#purges.keys()) purged += this.#summary(slot).tombstones;
-    return this.#active.uncounted + (this.#immutable?.uncounted ?? 0) + purged;
+    return this.#active.uncounted + (this.#immutable?.uncounted ?? 0);
   }
 
   /**
-   * Corrects the counts for recently written registers, and continues purges.
+   * Corrects the counts for recently written registers.
    * @param isOver Whether the time slice has ended.
    * @returns true if all counts are exact
    */
   count(isOver: () => boolean): boolean {
     let visited = 0;
-    for (const [slot, { steps }] of this.#purges) {
-      while (steps.next().done !== true) if (++visited % COUNTED_AT_ONCE === 0 && isOver()) return false;
-      this.#purges.delete(slot);
-    }
     for (const memtable of [this.#immutable, this.#active]) {
       if (!memtable) continue;
       for (let entry = memtable.nextUncounted(); entry !== NONE; entry = memtable.nextUncounted()) {

@@ -43,7 +43,7 @@ export interface Part {
 
 export interface PartsPage {
   readonly parts: readonly Part[];
-  /** If there are more: the next page begins after this key. */
+  /** If there are more: the next page begins after this key. A page without parts may have it. */
   readonly next: string | undefined;
 }
 

@@ -92,7 +92,7 @@ export function countContract(context: EngineContext): void {
     for (let look = 0; look < 3; look++) {
       const parts = pagesOf(context.harness.engine, { ...WHOLE, time: 1 }, 256).flat();
       expect(parts.reduce((sum, { count }) => sum + count, 0)).toBe(3);
-      await context.harness.counted();
+      await context.harness.purged();
     }
   });
 }

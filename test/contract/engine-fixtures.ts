@@ -24,6 +24,8 @@ export interface EngineHarness {
   settled(position: number): Promise<void>;
   /** Resolves when `counts` is exact. */
   counted(): Promise<void>;
+  /** Resolves when no purge is running. */
+  purged(): Promise<void>;
   /** Writes a checkpoint, if the engine has such a thing. */
   compact(): Promise<void>;
   close(): Promise<void>;

@@ -112,9 +112,9 @@ class QueueHistory {
         await harness.reopen();
       }
       if (this.#pick(8) === 0) await harness.counted();
-      if (this.#pick(8) === 0) this.#compareAll(harness.engine, where);
+      if (this.#pick(8) === 0) await this.#compareAll(where);
     }
-    this.#compareAll(harness.engine, `seed ${this.#seed}, end`);
+    await this.#compareAll(`seed ${this.#seed}, end`);
   }
 
   #pick(count: number): number {
@@ -176,7 +176,9 @@ class QueueHistory {
     expect(found, `${where}, reverse ${reverse}`).toEqual(reverse ? sorted.toReversed() : sorted);
   }
 
-  #compareAll(engine: Engine, where: string): void {
+  async #compareAll(where: string): Promise<void> {
+    await this.#context.harness.purged();
+    const { engine } = this.#context.harness;
     for (const [key, record] of this.#registers) if (this.#isPurged(record)) this.#registers.delete(key);
     const entries = [...this.#registers].map(([key, record]) => ({ key, record }));
     entries.sort((a, b) => compareKeys(a.key, b.key));

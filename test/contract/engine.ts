@@ -35,17 +35,21 @@ export function engineContract(name: string, open: () => Promise<EngineHarness>)
     }
 
     async function always(check: (engine: Engine) => void): Promise<void> {
-      check(harness.engine);
+      const checkWhenPurged = async (): Promise<void> => {
+        await harness.purged();
+        check(harness.engine);
+      };
+      await checkWhenPurged();
       await harness.compact();
-      check(harness.engine);
+      await checkWhenPurged();
       await harness.close();
       await harness.reopen();
-      check(harness.engine);
+      await checkWhenPurged();
       await harness.crash();
       await harness.reopen();
-      check(harness.engine);
+      await checkWhenPurged();
       await harness.compact();
-      check(harness.engine);
+      await checkWhenPurged();
     }
 
     const context = {
@@ -132,6 +136,7 @@ async function compareModel(
   model: ReadonlyMap<number, ModelSlot>,
   where: string,
 ): Promise<void> {
+  await harness.purged();
   await harness.counted();
   const { engine } = harness;
   expect(engine.uncounted, where).toBe(0);

@@ -81,7 +81,8 @@ function checkContents(engine: DiskEngine, directory: string): void {
       if (page.length < PAGE) break;
     }
     const { digest, keys } = engine.summary(slot);
-    if (counted.keys !== keys || counted.digest.some((part, index) => part !== digest[index]))
+    const differs = !engine.purging.includes(slot) && counted.digest.some((part, index) => part !== digest[index]);
+    if (counted.keys !== keys || differs)
       throw new DataDirectoryError(`the data in ${directory} changed while it was copied`);
   }
 }

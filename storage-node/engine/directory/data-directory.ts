@@ -189,6 +189,7 @@ async function replayLog(
     purged: (slot) => slotState(control, slot).purged,
     newestInTable: newest,
   });
+  for (const slot of meta.purging ?? []) registers.purge(slot);
   const replay = (payload: Buffer): void => {
     for (const cursor = new RecordCursor(payload); cursor.next();) {
       const record = cursor.control;

@@ -183,6 +183,8 @@ export interface TableMeta {
   readonly newest: Version;
   /** Whether the index has all tombstones. Missing in tables of earlier releases. */
   readonly indexed?: boolean;
+  /** The slots whose purge has not ended. Missing in tables of earlier releases. */
+  readonly purging?: readonly number[];
 }
 
 const ROLES: readonly SlotRole[] = ["none", "member", "incoming"];

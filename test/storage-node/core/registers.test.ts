@@ -125,7 +125,9 @@ describe("N5", () => {
     node.line([write([1, 5])]);
     const digest = { op: "digest", slots: [SLOT], stamps: [FIRST] };
     const list = { op: "list", slots: [SLOT], stamps: [FIRST], limit: 10 };
-    expect(node.line([digest, list])).toMatchObject([{ results: [{ slots: [[0, 0, 0, 0, 0]] }, { entries: [] }] }]);
+    expect(node.line([digest, list])).toMatchObject([
+      { results: [{ slots: [[0, 0, 0, 0, 0, [0, 0]]] }, { entries: [] }] },
+    ]);
     node.sync();
     expect(node.ask([list])).toMatchObject([{ entries: [[SLOT, KEY, [1, 5], 0, 0]] }]);
   });

@@ -113,20 +113,20 @@ test("a listing has the sizes of its values if they are asked for", () => {
 });
 
 test.each([
-  ["of all keys", {}, "list"],
-  ["with a prefix", { prefix: "a:" }, "list"],
-  ["of a range", { slots: [FULL], stamps: [FIRST], range: { from: "a:", to: "a;" } }, "scan"],
-] as const)("a listing %s with sizes spreads large values over pages, and reads each once", (_, filter, how) => {
+  ["of all keys", {}],
+  ["with a prefix", { prefix: "a:" }],
+  ["of a range", { slots: [FULL], stamps: [FIRST], range: { from: "a:", to: "a;" } }],
+] as const)("a listing %s with sizes spreads large values over pages, and reads each once", (_, filter) => {
   const node = NodeBench.adopted();
   node.ask([{ op: "install", slots: SLOTS, stamp: FIRST, committed: FIRST, first: true }]);
   const keys = keysIn(FULL, "a:", 100).sort(compareKeys);
   const value = "x".repeat(256 * 1024);
   for (const key of keys) node.ask([{ op: "write", slot: FULL, stamp: FIRST, key, version: [1, 1], value }]);
   const op = { limit: 1_000, sizes: true, ...filter };
-  const reads = vi.spyOn(MemoryEngine.prototype, how);
+  const reads = vi.spyOn(MemoryEngine.prototype, "scan");
   onTestFinished(() => reads.mockRestore());
   expect(listAll(node, op)).toEqual({ keys, pages: 4 });
-  const read = reads.mock.results.flatMap(({ value: found }) => (Array.isArray(found) ? found : found.entries));
+  const read = reads.mock.results.flatMap(({ value: found }) => found.entries);
   expect(read).toHaveLength(keys.length);
   expect(listAll(node, { ...op, since: [1, 2] })).toEqual({ keys: [], pages: 4 });
 });

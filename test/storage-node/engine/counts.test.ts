@@ -2,7 +2,7 @@
 // during checkpoints.
 import { expect, test, vi } from "vitest";
 import { type Incarnation, ZERO } from "../../../shared/model/record.ts";
-import { BackgroundCount } from "../../../storage-node/engine/background-count.ts";
+import { BackgroundTask } from "../../../storage-node/engine/background-task.ts";
 import { Checkpoint, type CheckpointOptions } from "../../../storage-node/engine/table/checkpoint.ts";
 import { RecordWriter, writeBody } from "../../../storage-node/engine/codec.ts";
 import { blankControlState, slotState, applyRecord } from "../../../storage-node/engine/control-state.ts";
@@ -65,7 +65,8 @@ class Subject {
     } else if (roll < 5) {
       applyRecord(this.registers, this.control, { type: "purge", slot, upTo: [1, Math.max(0, n - this.#pick(50))] });
     } else if (roll < 10) applyRecord(this.registers, this.control, { type: "remove", slot, keys: [key, "never"] });
-    else if (roll < 15) this.registers.count(() => true);
+    else if (roll < 13) this.registers.count(() => true);
+    else if (roll < 15) this.registers.purges.work(() => true);
     else if (roll < 17) this.registers.summary(slot);
     else {
       const writer = new RecordWriter(256);
@@ -76,6 +77,7 @@ class Subject {
   }
 
   expectRight(where: string): void {
+    this.registers.purges.work(() => false);
     expect(
       this.registers.count(() => false),
       where,
@@ -137,11 +139,10 @@ test("a large backlog is counted in a fifth of the time, and at once if a caller
   try {
     let left = 10_000;
     let workedMs = 0;
-    const registers = {
-      get uncounted() {
-        return left;
-      },
-      count: (isOver: () => boolean): boolean => {
+    const task = {
+      restFactor: 4,
+      isPending: () => left > 0,
+      work: (isOver: () => boolean): boolean => {
         while (left > 0) {
           left--;
           workedMs += 0.5;
@@ -150,8 +151,8 @@ test("a large backlog is counted in a fifth of the time, and at once if a caller
         return true;
       },
     };
-    const count = new BackgroundCount(
-      registers,
+    const count = new BackgroundTask(
+      task,
       () => Date.now() + workedMs,
       () => undefined,
     );
@@ -172,16 +173,17 @@ test("no caller waits for the counts of an engine that closes, or whose table is
   const failures: Error[] = [];
   const damage = new Error("damaged");
   let isDamaged = false;
-  const registers = {
-    uncounted: 1,
-    count: (): boolean => {
+  const task = {
+    restFactor: 4,
+    isPending: () => true,
+    work: (): boolean => {
       if (isDamaged) throw damage;
       return false;
     },
   };
-  const start = (): BackgroundCount => {
-    const count = new BackgroundCount(
-      registers,
+  const start = (): BackgroundTask => {
+    const count = new BackgroundTask(
+      task,
       () => 0,
       (error) => failures.push(error),
     );

@@ -34,57 +34,66 @@ afterEach(async () => {
 
 const keyOf = (n: number): string => `key ${String(n).padStart(6, "0")}`;
 
-function put(n: number, record: StoredRecord): void {
+function put(n: number, record: StoredRecord, slot = SLOT): void {
   const writer = new RecordWriter(256);
   writeBody(writer, record);
-  registers.write(SLOT, keyOf(n), { bytes: writer.buffer, start: 0, end: writer.length });
+  registers.write(slot, keyOf(n), { bytes: writer.buffer, start: 0, end: writer.length });
 }
 
 function purge(): void {
   purged = [1, KEYS];
-  registers.purge(SLOT, purged);
+  registers.purge(SLOT);
 }
 
-test("a purge runs in steps of a few keys, and the summary never waits for them", () => {
+test("a purge runs in steps of a few keys, and no summary, checkpoint or write waits for it", () => {
   for (let n = 0; n < KEYS; n++) put(n, value(n + 1, null));
   registers.count(() => false);
   purge();
-  expect(registers.uncounted).toBe(KEYS);
-  let steps = 0;
-  while (steps < 10 && !registers.count(() => true)) steps++;
-  expect(steps).toBe(10);
-  expect(registers.counts(SLOT).tombstones).toBeGreaterThan(KEYS - 20 * 16);
-  expect(registers.summary(SLOT)).toMatchObject({ digest: [0, 0], tombstones: 0 });
-  expect(registers.uncounted).toBe(0);
-});
-
-test("a checkpoint begins with whole purges, because the log before it is never replayed", () => {
-  for (let n = 0; n < KEYS; n++) put(n, value(n + 1, null));
-  purge();
-  registers.rotate();
-  expect(registers.list(SLOT, undefined, 10)).toEqual([]);
-  expect(registers.uncounted).toBe(KEYS);
-});
-
-test("an old tombstone that arrives during a purge is kept, as if the purge were done", () => {
-  for (let n = 0; n < KEYS; n++) put(n, value(n + 1, null));
-  purge();
-  expect(registers.count(() => true)).toBe(false);
+  for (let steps = 0; steps < 10; steps++) expect(registers.purges.work(() => true)).toBe(false);
   put(KEYS, value(1, null));
-  expect(registers.count(() => false)).toBe(true);
-  expect(registers.list(SLOT, undefined, 10)).toMatchObject([{ key: keyOf(KEYS), tombstone: true }]);
+  registers.rotate();
+  purge();
+  expect(registers.summary(SLOT).tombstones).toBe(KEYS + 1 - 10 * 16);
+  expect(registers.purges.slots).toEqual([SLOT]);
+  expect(registers.purges.work(() => false)).toBe(true);
+  expect(registers.summary(SLOT)).toMatchObject({ digest: [0, 0], tombstones: 0 });
 });
 
-test("after a purge, the first page visits few keys, and so does the next one", () => {
-  for (let n = 0; n < KEYS; n++) put(n, value(n + 1, n < KEYS - 10 ? null : "job"));
+test("a large purge does not hold up a small one in another slot", () => {
+  for (let n = 0; n < KEYS; n++) put(n, value(n + 1, null));
+  put(0, value(1, null), SLOT + 1);
   purge();
-  registers.count(() => false);
+  registers.purge(SLOT + 1);
+  for (let steps = 0; steps < 2; steps++) registers.purges.work(() => true);
+  expect(registers.purges.slots).toEqual([SLOT]);
+});
+
+test("scans skip each of several runs of deleted keys, also after a write into one of them", () => {
+  const heads = [1_000, 3_000, KEYS];
+  for (let n = 0; n <= KEYS; n++) put(n, value(n + 1, heads.includes(n) ? "job" : null));
+  const headFrom = (n: number): string | undefined => {
+    for (let from = keyOf(n); ;) {
+      const { entries, next } = registers.scan(SLOT, { from, leavesOut: [1, 2 * KEYS] }, 1);
+      if (entries[0] || next === undefined) return entries[0]?.key;
+      from = nextKey(next);
+    }
+  };
+  const firstKeys = (): unknown[] => [0, 1_001, 3_001].map(headFrom);
+  expect(firstKeys()).toEqual(heads.map(keyOf));
+  put(2_000, value(KEYS + 2, "urgent"));
+  expect(headFrom(1_001)).toBe(keyOf(2_000));
+  put(2_000, value(KEYS + 3, null));
   const reads = vi.spyOn(table, "page");
-  expect(registers.list(SLOT, undefined, 1)).toMatchObject([{ key: keyOf(KEYS - 10) }]);
-  expect(reads.mock.calls.length).toBeLessThan(20);
-  reads.mockClear();
-  expect(registers.list(SLOT, undefined, 1)).toMatchObject([{ key: keyOf(KEYS - 10) }]);
-  expect(reads).toHaveBeenCalledOnce();
+  expect(firstKeys()).toEqual(heads.map(keyOf));
+  expect(reads.mock.calls.length).toBeLessThan(6);
+});
+
+test("the oldest layer's expired keys are listed first", async () => {
+  for (let n = 0; n < 10; n++) put(n, { ...value(n + 1), expiresAt: 1_000 });
+  await table.commit({ changes: tableChanges(registers.rotate()) });
+  registers.dropImmutable();
+  for (let n = 10; n < 20; n++) put(n, { ...value(n + 1), expiresAt: 2_000 });
+  expect(registers.expired(SLOT, 10_000, 10).map(({ expiresAt }) => expiresAt)).toEqual(Array(10).fill(1_000));
 });
 
 test("after an import, most of the work for the digest is done", () => {

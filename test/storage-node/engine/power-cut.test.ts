@@ -115,6 +115,7 @@ async function run(seed: number): Promise<{ cuts: number; tailsCut: number; comm
         expect(engine.position, where).toBeLessThanOrEqual(history.length);
         history = history.slice(0, engine.position);
         if (engine.tailCut) totals.tailsCut++;
+        await engine.purged(10_000);
         EngineModel.of(history).matches(engine, where, { recovered: true });
         acknowledged = engine.position;
         if (life === CUTS_PER_SEED) {

@@ -112,7 +112,7 @@ const FIGURES: Readonly<Record<string, (subject: Subject) => Promise<Figures>>> 
     await engine.counted(60_000);
     engine.summary(SLOT);
     const purged = subject.settle([{ type: "purge", slot: SLOT, upTo: [1, subject.n] }]);
-    const purge = await longestStepMs(purged.then(() => engine.counted(60_000)));
+    const purge = await longestStepMs(purged.then(() => engine.purged(60_000)));
     const summary = timedStep(() => engine.summary(SLOT));
     const pages = Array.from({ length: 9 }, () => timedStep(() => engine.list(SLOT, undefined, PAGE)));
     return {

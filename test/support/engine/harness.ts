@@ -94,6 +94,10 @@ export class MemoryHarness implements EngineHarness {
     await this.#reports.settled(position);
   }
 
+  purged(): Promise<void> {
+    return Promise.resolve();
+  }
+
   counted(): Promise<void> {
     return Promise.resolve();
   }
@@ -159,6 +163,10 @@ export class DiskHarness implements EngineHarness {
 
   counted(): Promise<void> {
     return this.engine.counted(10_000);
+  }
+
+  purged(): Promise<void> {
+    return this.engine.purged(60_000);
   }
 
   compact(): Promise<void> {

@@ -114,11 +114,13 @@ class MemorySlot {
   }
 
   scan(range: ScanRange, limit: number): ScannedPage {
-    const page = this.page(range, LOOKS_MAX);
+    const looks = Math.max(LOOKS_MAX, limit);
+    const page = this.page(range, looks);
     const found = page.filter(({ tombstone, version }) => !tombstone || compare(version, range.leavesOut) > 0);
     const entries = found.slice(0, limit);
-    if (found.length > limit) return { entries, next: entries.at(-1)?.key };
-    return { entries, next: page.length < LOOKS_MAX ? undefined : page.at(-1)?.key };
+    const passed = page.length - found.length;
+    if (found.length > limit) return { entries, passed, next: entries.at(-1)?.key };
+    return { entries, passed, next: page.length < looks ? undefined : page.at(-1)?.key };
   }
 
   walk(range: WalkRange, visit: Visit): string | undefined {
@@ -134,9 +136,7 @@ class MemorySlot {
 
   partsPage(after: string | undefined, keysMax: number, purged: Version): PartsPage {
     this.#parts ??= new RangeDigests();
-    const list = (last: string | undefined, limit: number): ListedEntry[] =>
-      this.page({ from: last === undefined ? "" : nextKey(last) }, limit);
-    return this.#parts.page(after, keysMax, { list, purged });
+    return this.#parts.page(after, keysMax, { scan: (range, limit) => this.scan(range, limit), purged });
   }
 
   expired(time: number, limit: number): ListedEntry[] {
@@ -204,6 +204,7 @@ export class MemoryEngine implements Engine {
   readonly tailCut: boolean;
   readonly lastHandle = -1;
   readonly uncounted = 0;
+  readonly purging = [];
   readonly diskFreeBytes = undefined;
   readonly #disk: MemoryDisk;
   readonly #events: EngineEvents;

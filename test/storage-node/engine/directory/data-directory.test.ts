@@ -157,11 +157,13 @@ test.each(RELEASES)("the data of an earlier release opens whole: %s", async (fix
   EngineModel.of(records).matches(engine, "fixture", { recovered: true, slots });
   const purges = slots.map((slot) => ({ type: "purge", slot, upTo: [3, 0] }) as const);
   await harness.settled(engine.append(purges));
+  await harness.purged();
   EngineModel.of([...records, ...purges]).matches(engine, "after a purge", { recovered: false, slots });
   expect(slots.map((slot) => engine.summary(slot).tombstones)).toEqual([0, 0, 0, 0]);
   await engine.checkpoint();
   await harness.close();
   await harness.reopen();
+  await harness.purged();
   EngineModel.of([...records, ...purges]).matches(harness.engine, "reopened", { recovered: true, slots });
   await harness.close();
 });
