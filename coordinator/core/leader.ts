@@ -293,6 +293,7 @@ export class Leader {
       recovery.done && peers.all().every((peer) => peer.up || !peer.upOrRecovering(timers.now));
     while (this.#active && !isReady() && timers.now < until) yield* wait(sleep(timers, POLL_MS));
     run(this.antiEntropy.run());
+    run(this.antiEntropy.tombstoneGc.run(() => this.time.known));
     run(sweepExpired(this.epoch, this.sequencer));
     this.topology.resume();
   }

@@ -84,6 +84,10 @@ export interface ClusterState {
   readonly slots: readonly Placement[];
   /** Tombstones up to this version may have been purged (W4). Undefined: none. */
   readonly purged?: Version;
+  /** The epoch that announced the last purge (C8). Older coordinators pass it on unread. */
+  readonly purgedIn?: number;
+  /** Versions, each with a time of the cluster at which it had been issued (N9). Passed on, too. */
+  readonly marks?: readonly (readonly [version: Version, time: number])[];
   /** Whether there may be open transactions that a new leader has to recover (T7). */
   readonly journals?: true;
   /** The random names of the latest epochs (W7). Older coordinators pass them on unread. */

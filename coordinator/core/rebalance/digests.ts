@@ -8,7 +8,7 @@
 import { all, type Coroutine, type Future, wait } from "../coroutine.ts";
 import { type Digest, digestEqual } from "../../../shared/model/hash.ts";
 import type { DigestResult, OpResult } from "../../../shared/protocol/node-messages.ts";
-import type { NodeId, Stamp } from "../../../shared/model/record.ts";
+import type { NodeId, Stamp, Version } from "../../../shared/model/record.ts";
 import type { Throttle } from "../sequencer/throttle.ts";
 import type { Epoch } from "../epoch.ts";
 import { hasParts, type Holder, readParts } from "../replicas/range-digests.ts";
@@ -28,15 +28,18 @@ export interface SlotDigest {
   readonly keys: number;
   readonly tombstones: number;
   readonly bytes: number;
+  /** Its tombstones up to this version are purged. Undefined at a node of an earlier release. */
+  readonly purged: Version | undefined;
 }
 
 /** In the order of the request. */
 export function slotDigests({ slots }: DigestResult): SlotDigest[] {
-  return slots.map(([lane0, lane1, keys, tombstones, bytes]) => ({
+  return slots.map(([lane0, lane1, keys, tombstones, bytes, purged]) => ({
     digest: [lane0, lane1],
     keys,
     tombstones,
     bytes,
+    purged,
   }));
 }
 

@@ -5,8 +5,9 @@
 //   3. All slots in rotation, a few at a time. This finds differences that have no hint.
 //
 // A slot is compared by its digests (compare.ts) and repaired key by key if they differ
-// (repair.ts). The `repair` command does the same for all slots at once. If all members of a slot
-// are equal, its old tombstones can be removed (tombstones.ts). While clients are active, all of
+// (repair.ts). The `repair` command does the same for all slots at once. In between, slots that are
+// due are compared, and their old tombstones are purged (tombstones.ts). That gives a slot a new
+// stamp, which would end its repair, so the two never overlap. While clients are active, all of
 // this is throttled.
 
 import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
@@ -23,6 +24,7 @@ import {
   type ComparedSlot,
   compareSlots,
   type Comparison,
+  keepHints,
   putBackAsUnchecked,
 } from "./compare.ts";
 import { repairSlots } from "./repair.ts";
@@ -64,9 +66,8 @@ export class AntiEntropy {
   /** Everything repaired during this leadership. */
   #totals = NOTHING_REPAIRED;
   readonly tombstoneGc: TombstoneGc;
-  readonly #quietAfterMs: number;
   #idleNext = 0;
-  #idleAt = 0;
+  #idleAt: number;
   #repairing = false;
   /**
    * Which node's slots come first. The others would starve if many of these failed each time.
@@ -75,11 +76,11 @@ export class AntiEntropy {
 
   /**
    * @param collectAfterMs The age at which tombstones are removed (N9).
-   * @param isAlone With one node, a round only removes tombstones. It slows down with the clients.
+   * @param isAlone A single node has no differences that a rotation could find.
    */
   constructor(epoch: Epoch, journals: Journals, collectAfterMs: number, isAlone = false) {
     this.#epoch = epoch;
-    this.#quietAfterMs = isAlone ? IDLE_EVERY_MS : (SLOTS / IDLE_SLOTS) * IDLE_EVERY_MS;
+    this.#idleAt = isAlone ? Infinity : 0;
     this.tombstoneGc = new TombstoneGc(epoch, journals, collectAfterMs);
   }
 
@@ -90,14 +91,21 @@ export class AntiEntropy {
   /** Runs until the leadership ends. */
   *run(): Coroutine<void> {
     const { timers, active } = this.#epoch;
-    this.#idleAt = timers.now + IDLE_EVERY_MS;
+    this.#idleAt = Math.max(this.#idleAt, timers.now + IDLE_EVERY_MS);
     while (active()) {
-      this.tombstoneGc.tick();
       const due = this.#dueSlots();
       const done = due.length > 0 ? yield* this.#compareAndRepair(due) : NOTHING_REPAIRED;
+      const purgeable = this.#repairing ? [] : this.tombstoneGc.nextSlots(this.#slotsAtOnce);
+      if (purgeable.length > 0) yield* this.#purge(purgeable);
       if (done.slotsLeft > 0) yield* wait(sleep(timers, RETRY_MS));
-      else if (due.length === 0) yield* wait(sleep(timers, timers.untilBeat(CHECK_MS)));
+      else if (due.length + purgeable.length === 0) yield* wait(sleep(timers, timers.untilBeat(CHECK_MS)));
     }
+  }
+
+  *#purge(slots: readonly number[]): Coroutine<void> {
+    const { same, different } = yield* this.#compareOnce(slots);
+    for (const compared of different) keepHints(this.#epoch, compared);
+    yield* this.tombstoneGc.collect([...same, ...different]);
   }
 
   /**
@@ -135,7 +143,7 @@ export class AntiEntropy {
       for (const slot of hints.hintedSlots(id, this.#slotsAtOnce - found.size, own)) found.add(slot);
     }
     if (found.size > 0 || timers.now < this.#idleAt) return [...found];
-    const isQuiet = timers.now - this.#epoch.load.idleSince > this.#quietAfterMs;
+    const isQuiet = timers.now - this.#epoch.load.idleSince > (SLOTS / IDLE_SLOTS) * IDLE_EVERY_MS;
     this.#idleAt = timers.now + (isQuiet ? QUIET_EVERY_MS : IDLE_EVERY_MS);
     return this.#idleSlots().filter(ready);
   }
@@ -155,11 +163,10 @@ export class AntiEntropy {
   *#compareAndRepair(slots: readonly number[]): Coroutine<RepairProgress> {
     const epoch = this.#epoch;
     const { same, different, skipped } = yield* this.#compare(slots);
-    const work: Work = { groups: groupSlots(different), equal: [...same], keysRepaired: 0, slotsLeft: skipped };
+    const work: Work = { groups: groupSlots(different), keysRepaired: 0, slotsLeft: skipped };
     const helpers = Array.from({ length: GROUPS_AT_ONCE - 1 }, () => run(this.#repairGroups(work, "helping")));
     yield* this.#repairGroups(work, "alone");
     yield* wait(all(helpers));
-    yield* this.tombstoneGc.collect(work.equal);
     const { keysRepaired, slotsLeft } = work;
     const slotsCompared = same.length + different.length;
     const done = { slotsTotal: 0, slotsCompared, slotsDifferent: different.length, keysRepaired, slotsLeft };
@@ -203,7 +210,6 @@ export class AntiEntropy {
       const group = work.groups.shift();
       if (!group) return;
       const found = yield* repairSlots(epoch, group);
-      work.equal.push(...found.equal.filter(({ firstMissedVersion }) => firstMissedVersion === undefined));
       work.keysRepaired += found.keys;
       work.slotsLeft += found.unrepaired.size;
       for (const compared of group)
@@ -214,7 +220,6 @@ export class AntiEntropy {
 
 interface Work {
   readonly groups: ComparedSlot[][];
-  readonly equal: ComparedSlot[];
   keysRepaired: number;
   slotsLeft: number;
 }

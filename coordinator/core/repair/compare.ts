@@ -2,11 +2,11 @@
 // mean equal contents. A difference may only be a write that is still in flight, so repair.ts
 // compares the keys before it changes anything.
 //
-// Slots that are being moved, or of which too few members answer, are skipped.
+// Slots that are being moved or purged, or of which too few members answer, are skipped.
 
-import { all, type Coroutine, type Future, wait } from "../coroutine.ts";
-import type { DigestResult, OpResult } from "../../../shared/protocol/node-messages.ts";
-import { compare, equal, type NodeId, type Version } from "../../../shared/model/record.ts";
+import { all, type Coroutine, run, wait } from "../coroutine.ts";
+import type { DigestResult } from "../../../shared/protocol/node-messages.ts";
+import { compare, equal, highest, type NodeId, type Version, ZERO } from "../../../shared/model/record.ts";
 import { digestsAgree, type SlotDigest, slotDigests } from "../rebalance/digests.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import type { Compared } from "../replicas/listing.ts";
@@ -56,28 +56,76 @@ export function* compareSlots(epoch: Epoch, slots: readonly number[]): Coroutine
     const slot = epoch.slots[number] as Slot;
     return [{ slot, stamp: slot.stamp, members, digests: new Map(), firstMissedVersion }];
   });
-  const nodes = [...new Set(asked.flatMap(({ members }) => members))];
-  const slotsOf = (id: NodeId): ComparedSlot[] => asked.filter(({ members }) => members.includes(id));
-  yield* wait(all(nodes.map((id) => askDigests(epoch, id, slotsOf(id)))));
+  const purging = new Set<number>();
+  yield* askMembers(epoch, asked, purging);
+  const behind = asked.filter((compared) => isCurrent(compared) && missedPurge(epoch, compared));
+  if (behind.length > 0) {
+    yield* repeatPurges(epoch, behind);
+    yield* askMembers(epoch, behind, purging);
+  }
   const same: ComparedSlot[] = [];
   const different: ComparedSlot[] = [];
   for (const compared of asked) {
     const digests = [...compared.digests.values()];
-    if (digests.length < compared.members.length || !isCurrent(compared)) putBackAsUnchecked(epoch, compared);
+    if (purging.has(compared.slot.slot)) keepHints(epoch, compared);
+    else if (digests.length < compared.members.length || !isCurrent(compared)) putBackAsUnchecked(epoch, compared);
     else (digestsAgree(digests) ? same : different).push(compared);
   }
   return { same, different, skipped: slots.length - same.length - different.length };
 }
 
+/** @param purging Receives the slots that a member is still purging. */
+function* askMembers(epoch: Epoch, asked: readonly ComparedSlot[], purging: Set<number>): Coroutine<void> {
+  for (const { digests } of asked) digests.clear();
+  const nodes = [...new Set(asked.flatMap(({ members }) => members))];
+  const slotsOf = (id: NodeId): ComparedSlot[] => asked.filter(({ members }) => members.includes(id));
+  yield* wait(all(nodes.map((id) => run(askDigests(epoch, id, slotsOf(id), purging)))));
+}
+
 /** Adds what the node has to its slots. */
-function askDigests(epoch: Epoch, id: NodeId, asked: readonly ComparedSlot[]): Future<OpResult> {
+function* askDigests(epoch: Epoch, id: NodeId, asked: readonly ComparedSlot[], purging: Set<number>): Coroutine<void> {
   const [slots, stamps] = [asked.map(({ slot }) => slot.slot), asked.map(({ stamp }) => stamp)];
-  const answer = epoch.peers.ask(id, { op: "digest", slots, stamps }, DIGEST_TIMEOUT_MS);
-  answer.whenDone((result) => {
-    if (result.status === "error") return;
+  const result = yield* wait(epoch.peers.ask(id, { op: "digest", slots, stamps }, DIGEST_TIMEOUT_MS));
+  if (result.status !== "error") {
     for (const [place, held] of slotDigests(result as DigestResult).entries()) asked[place]?.digests.set(id, held);
+    return;
+  }
+  const refused = (result["purging"] ?? []) as readonly number[];
+  for (const slot of refused) purging.add(slot);
+  const others = asked.filter(({ slot }) => !purging.has(slot.slot));
+  if (refused.length > 0 && others.length > 0) yield* askDigests(epoch, id, others, purging);
+}
+
+/** The highest version up to which a member has purged the slot. */
+function purgedIn({ digests }: ComparedSlot): Version {
+  return [...digests.values()].reduce((found, { purged = ZERO }) => highest(found, purged), ZERO);
+}
+
+/** Whether the members may differ only because some have missed a purge. */
+function missedPurge({ moving }: Epoch, compared: ComparedSlot): boolean {
+  const digests = [...compared.digests.values()];
+  if (digestsAgree(digests) || moving.has(compared.slot.slot)) return false;
+  const upTo = purgedIn(compared);
+  return digests.some(({ purged }) => purged !== undefined && compare(purged, upTo) < 0);
+}
+
+/**
+ * N9: a member's purge proves that all members were equal up to its version, so the others need no
+ * seal to follow. A repair would copy or rewrite each of these tombstones instead.
+ */
+function* repeatPurges({ peers }: Epoch, behind: readonly ComparedSlot[]): Coroutine<void> {
+  const answers = behind.flatMap((compared) => {
+    const upTo = purgedIn(compared);
+    const op = { op: "purge", slots: [compared.slot.slot], stamp: compared.stamp, upTo } as const;
+    const members = [...compared.digests].filter(([, { purged = upTo }]) => compare(purged, upTo) < 0);
+    return members.map(([id]) => peers.ask(id, op, DIGEST_TIMEOUT_MS));
   });
-  return answer;
+  yield* wait(all(answers));
+}
+
+/** The comparison has decided nothing, and is no reason for a new hint. */
+export function keepHints({ hints }: Epoch, { slot, members }: ComparedSlot): void {
+  for (const id of members) if (hints.has(id, slot.slot)) hints.putBack(id, slot.slot);
 }
 
 /** The slot was compared and is in sync. */

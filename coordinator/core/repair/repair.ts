@@ -33,8 +33,6 @@ const FIXES_AT_ONCE = 4;
 
 interface RepairResult {
   readonly keys: number;
-  /** Slots in which no difference was found. */
-  readonly equal: readonly ComparedSlot[];
   /** Slots in which something could not be repaired now. */
   readonly unrepaired: ReadonlySet<ComparedSlot>;
 }
@@ -45,9 +43,7 @@ export function* repairSlots(epoch: Epoch, slots: readonly ComparedSlot[]): Coro
   const [first] = slots;
   const isLarge = slots.length === 1 && first !== undefined && hasParts(keyCountOf(first.digests.values()));
   const differences = yield* isLarge ? differencesIn(epoch, first, unrepaired) : listAll(epoch, slots, unrepaired);
-  const differing = new Set(differences.map(({ compared }) => compared));
   let keys = 0;
-  const equalSlots = slots.filter((compared) => !differing.has(compared) && !unrepaired.has(compared));
   const keysAtOnce = (): number => (throttle.clientsActive ? KEYS_AT_ONCE_UNDER_LOAD : KEYS_AT_ONCE);
   for (const { keys: group } of valueGroups(differences, bytesOf, keysAtOnce)) {
     if (!epoch.active()) break;
@@ -55,7 +51,7 @@ export function* repairSlots(epoch: Epoch, slots: readonly ComparedSlot[]): Coro
     keys += done.size;
     for (const difference of group) if (!done.has(difference)) unrepaired.add(difference.compared);
   }
-  return { keys, equal: equalSlots, unrepaired };
+  return { keys, unrepaired };
 }
 
 /** @param unlisted Receives the slots that could not be listed. */

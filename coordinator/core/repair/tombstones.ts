@@ -3,79 +3,119 @@
 // have anything older (N9):
 //
 //   1. Hold the slot and seal it at all of its members.
-//   2. Compare the members again. They must be equal, no write may be in doubt, and no transaction
-//      may be in the slot's journal.
+//   2. Compare the members. They must be equal, no write may be in doubt, and every transaction in
+//      the slot's journal must be newer than the tombstones.
 //   3. Purge tombstones that are older than the grace period. A node records the version, and
 //      removes them in the background.
 //   4. Reopen the slot under a new stamp, which fences every request that was sent before.
 //
-// If a member misses step 3, it keeps a tombstone too many, which is harmless.
+// A member that misses step 3 follows at the next comparison (compare.ts).
+//
+// All slots become due whenever a mark is old enough (version-marks.ts). Anti-entropy compares them
+// in turn, and hands them to `collect`. A slot stays due until it is purged, or needs no purge.
 
-import { all, type Coroutine, type Future, gather, run, wait } from "../coroutine.ts";
-import { PAGE_KEYS_MAX } from "../../../shared/limits.ts";
+import { all, type Coroutine, type Future, gather, run, sleep, wait } from "../coroutine.ts";
+import { SLOTS } from "../../../shared/limits.ts";
 import type { OpResult } from "../../../shared/protocol/node-messages.ts";
 import { compare, highest, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Journals } from "../transactions/journals.ts";
 import { digestsAgree, PendingDigests } from "../rebalance/digests.ts";
 import { checkHoldTime, operationsEnd, seal, type SealedMembers } from "../rebalance/seal.ts";
-import {
-  Abort,
-  acceptedSlots,
-  byNode,
-  checkActive,
-  type Migration,
-  newMigration,
-  type SlotChange,
-} from "../rebalance/steps.ts";
-import { differs, Listing } from "../replicas/listing.ts";
+import { Abort, acceptedSlots, byNode, checkActive, type Migration, newMigration } from "../rebalance/steps.ts";
 import type { Epoch } from "../epoch.ts";
 import { comparableMembers, type ComparedSlot } from "./compare.ts";
+import { VersionMarks } from "./version-marks.ts";
 
 /** Slots that are held together. */
 const SLOTS_AT_ONCE = 64;
-/**
- * A longer gap between two ticks means that this process was suspended. The rest does not count.
- */
-const TICK_GAP_MS_MAX = 1_000;
+const TICK_MS = 200;
 /** How long to wait for a purge to be announced. Repairs wait, too. */
 const ANNOUNCE_MS_MAX = 500;
-/** Marks within one grace period. */
-const MARKS = 8;
+/** Between two attempts at a slot, because each one delays its clients. */
+const RETRY_MS = 5_000;
+/**
+ * A node of 0.5.0 or earlier purges in quadratic time, and serves no request meanwhile. So a slot
+ * with more tombstones waits for its upgrade.
+ */
+const OLD_NODE_TOMBSTONES_MAX = 20_000;
+
+/** In ms of this leader's running time. */
+interface Due {
+  readonly since: number;
+  nextAttemptAt: number;
+}
 
 export class TombstoneGc {
   readonly #epoch: Epoch;
   readonly #journals: Journals;
-  readonly #graceMs: number;
-  readonly #ages: VersionAges;
-  /** For each slot, the running time before which there is no reason to check again. */
-  readonly #nextCheckAt = new Map<number, number>();
+  readonly #marks: VersionMarks;
+  /** Tombstones up to this version are old enough. */
+  #upTo: Version = ZERO;
+  /** The slots that may have such tombstones. */
+  readonly #due = new Map<number, Due>();
   #announcing: Future<boolean> | undefined;
 
   constructor(epoch: Epoch, journals: Journals, graceMs: number) {
     this.#epoch = epoch;
     this.#journals = journals;
-    this.#graceMs = graceMs;
-    this.#ages = new VersionAges(graceMs);
+    this.#marks = new VersionMarks(epoch, graceMs);
   }
 
-  /** Has to be called often, because it measures time. */
-  tick(): void {
-    this.#ages.tick(this.#epoch.timers.now, () => this.#epoch.nextVersion());
+  /** For how long the slot that has waited longest has been due for a purge. 0 if none is due. */
+  get overdueMs(): number {
+    const [longest] = this.#due.values();
+    return longest ? this.#marks.runMs - longest.since : 0;
+  }
+
+  /** Makes the slots due from time to time, until the leadership ends. */
+  *run(isTimeKnown: () => boolean): Coroutine<void> {
+    const { timers, active } = this.#epoch;
+    while (active()) {
+      if (isTimeKnown()) this.#tick();
+      yield* wait(sleep(timers, timers.untilBeat(TICK_MS)));
+    }
+  }
+
+  #tick(): void {
+    this.#marks.tick();
+    const { expiredUpTo, runMs } = this.#marks;
+    if (compare(expiredUpTo, this.#upTo) <= 0) return;
+    this.#upTo = expiredUpTo;
+    for (let slot = 0; slot < SLOTS; slot++)
+      if (!this.#due.has(slot)) this.#due.set(slot, { since: runMs, nextAttemptAt: runMs });
+  }
+
+  /** Up to `limit` slots for an attempt, which begins with their comparison. */
+  nextSlots(limit: number): number[] {
+    const { runMs } = this.#marks;
+    const slots: number[] = [];
+    for (const [slot, due] of this.#due) {
+      if (slots.length === limit) break;
+      if (runMs < due.nextAttemptAt) continue;
+      due.nextAttemptAt = runMs + RETRY_MS;
+      if (this.#isPossible(slot)) slots.push(slot);
+    }
+    return slots;
   }
 
   /**
-   * Removes old tombstones where that is due and possible.
-   * @param equal Slots whose members were found equal.
+   * Removes old tombstones where that is possible.
+   * @param compared Slots of `nextSlots`. A busy one always differs, until it is held.
    */
-  *collect(equal: readonly ComparedSlot[]): Coroutine<void> {
-    const upTo = this.#ages.expiredUpTo;
-    const due = equal.filter((compared) => this.#isDue(compared));
-    if (!upTo || due.length === 0 || !(yield* this.#announce(upTo))) return;
-    for (let start = 0; start < due.length; start += SLOTS_AT_ONCE) {
-      const group = due.slice(start, start + SLOTS_AT_ONCE).map(({ slot }) => slot.slot);
-      const slots = group.filter((slot) => this.#isPossible(slot));
-      if (slots.length > 0 && this.#epoch.active()) yield* this.#collectIn(slots, upTo);
+  *collect(compared: readonly ComparedSlot[]): Coroutine<void> {
+    const epoch = this.#epoch;
+    const upTo = this.#upTo;
+    const wanted: number[] = [];
+    for (const { slot, digests } of compared) {
+      const held = [...digests.values()];
+      const mayHaveOld = held.some(({ tombstones, purged = ZERO }) => tombstones > 0 && compare(purged, upTo) < 0);
+      const wouldStall = held.some(({ tombstones, purged }) => !purged && tombstones > OLD_NODE_TOMBSTONES_MAX);
+      if (!mayHaveOld && held.length === slot.members.length) this.#due.delete(slot.slot);
+      if (mayHaveOld && !wouldStall) wanted.push(slot.slot);
     }
+    if (wanted.length === 0 || !(yield* this.#announce(upTo))) return;
+    for (let start = 0; start < wanted.length && epoch.active(); start += SLOTS_AT_ONCE)
+      yield* epoch.throttle.run(() => this.#collectIn(wanted.slice(start, start + SLOTS_AT_ONCE), upTo));
   }
 
   /**
@@ -89,15 +129,14 @@ export class TombstoneGc {
     // While etcd is down, this takes until it is back.
     if (this.#announcing?.done !== false)
       this.#announcing = run(
-        epoch.propose((present) => ({ ...present, purged: highest(present.purged ?? ZERO, upTo) })),
+        epoch.propose((present) => ({
+          ...present,
+          purged: highest(present.purged ?? ZERO, upTo),
+          purgedIn: epoch.number,
+        })),
       );
     yield* wait(gather(epoch.timers, [this.#announcing], ANNOUNCE_MS_MAX, () => false));
     return isAnnounced();
-  }
-
-  #isDue({ slot, digests }: ComparedSlot): boolean {
-    const tombstones = [...digests.values()].some((found) => found.tombstones > 0);
-    return tombstones && this.#ages.runMs >= (this.#nextCheckAt.get(slot.slot) ?? 0) && this.#isPossible(slot.slot);
   }
 
   /** N9: all members answer, and the slot is not being moved. */
@@ -106,8 +145,9 @@ export class TombstoneGc {
     return present !== undefined && present.length === this.#epoch.slots[slot]?.members.length;
   }
 
-  *#collectIn(slots: readonly number[], upTo: Version): Coroutine<void> {
+  *#collectIn(group: readonly number[], upTo: Version): Coroutine<void> {
     const epoch = this.#epoch;
+    const slots = epoch.active() ? group.filter((slot) => this.#isPossible(slot)) : [];
     const heldSince = epoch.timers.now;
     for (const slot of slots) epoch.slot(slot).hold();
     const quiet = yield* this.#waitUntilIdle(slots);
@@ -117,7 +157,7 @@ export class TombstoneGc {
     try {
       const digests = new PendingDigests(migration);
       const sealed = yield* seal(migration, digests);
-      const agreeing = yield* verifiedSlots(migration, this.#journals, sealed, digests);
+      const agreeing = yield* this.#verifiedSlots(migration, sealed, digests, upTo);
       checkHoldTime(migration, heldSince);
       yield* this.#purge(migration, agreeing, upTo);
     } catch (error) {
@@ -142,6 +182,23 @@ export class TombstoneGc {
     return quiet;
   }
 
+  /** The slots that are sealed at all members, with equal contents and nothing in doubt. */
+  *#verifiedSlots(
+    migration: Migration,
+    sealed: SealedMembers,
+    asked: PendingDigests,
+    upTo: Version,
+  ): Coroutine<Set<number>> {
+    // T9: an older transaction in a journal may be replayed, and resurrect a deleted key.
+    const isSettled = (slot: number): boolean =>
+      this.#epoch.slot(slot).inDoubt.isEmpty && this.#journals.isAfter(slot, upTo);
+    const complete = migration.changes.filter(
+      ({ slot, old }) => isSettled(slot) && old.every((id) => sealed.get(slot)?.includes(id)),
+    );
+    const digests = yield* asked.results(new Set(complete.flatMap(({ old }) => old)));
+    return new Set(complete.map(({ slot }) => slot).filter((slot) => digestsAgree(digests.get(slot) ?? [])));
+  }
+
   *#purge(migration: Migration, slots: ReadonlySet<number>, upTo: Version): Coroutine<void> {
     const changes = migration.changes.filter(({ slot }) => slots.has(slot));
     const members = [...byNode(changes, ({ old }) => old)];
@@ -154,9 +211,7 @@ export class TombstoneGc {
         const done = acceptedSlots(results[index] as OpResult, list);
         return done.includes(slot) || !list.includes(slot);
       });
-    for (const { slot } of changes) {
-      if (isDone(slot)) this.#nextCheckAt.set(slot, this.#ages.runMs + this.#graceMs);
-    }
+    for (const { slot } of changes) if (isDone(slot) && upTo === this.#upTo) this.#due.delete(slot);
   }
 
   /** Releases the slots under a new stamp. */
@@ -165,76 +220,5 @@ export class TombstoneGc {
     if (!epoch.active()) return;
     const fresh = epoch.nextStamp();
     for (const slot of slots) epoch.slot(slot).reopen(fresh);
-  }
-}
-
-/** The slots that are sealed at all members, with equal contents and nothing in doubt. */
-function* verifiedSlots(
-  migration: Migration,
-  journals: Journals,
-  sealed: SealedMembers,
-  asked: PendingDigests,
-): Coroutine<Set<number>> {
-  const { epoch } = migration;
-  // T9: a transaction that is still in a journal may be replayed, and resurrect a deleted key.
-  const isSettled = (slot: number): boolean => epoch.slot(slot).inDoubt.isEmpty && journals.isEmpty(slot);
-  const complete = migration.changes.filter(
-    ({ slot, old }) => isSettled(slot) && old.every((id) => sealed.get(slot)?.includes(id)),
-  );
-  const digests = yield* asked.results(new Set(complete.flatMap(({ old }) => old)));
-  const equal = new Set<number>();
-  for (const change of complete) {
-    const { slot } = change;
-    if (digestsAgree(digests.get(slot) ?? []) || (yield* hasEqualKeys(migration, change))) equal.add(slot);
-  }
-  return equal;
-}
-
-/**
- * Digests do not include tombstones that were removed. If only some members removed them last time,
- * the digests differ although the contents are equal. So compare the keys, if they fit on one page.
- */
-function* hasEqualKeys({ epoch, stamp }: Migration, { slot, old }: SlotChange): Coroutine<boolean> {
-  const listing = new Listing([{ slot: epoch.slot(slot), stamp, members: old }]);
-  yield* listing.nextPage(epoch.peers, PAGE_KEYS_MAX);
-  return listing.incomplete.length === 0 && !listing.keys.some(differs);
-}
-
-/**
- * Knows which versions are certainly old. From time to time it takes a new version as a mark:
- * everything below the mark was written earlier. It counts only the running time of this leader,
- * because nothing is known about the age of older versions.
- */
-class VersionAges {
-  readonly #graceMs: number;
-  #runMs = 0;
-  #tickedAt: number | undefined;
-  readonly #marks: { readonly atRunMs: number; readonly version: Version }[] = [];
-
-  /** @param graceMs The age at which a tombstone may be removed. */
-  constructor(graceMs: number) {
-    this.#graceMs = graceMs;
-  }
-
-  /** How long this leader has been running. */
-  get runMs(): number {
-    return this.#runMs;
-  }
-
-  /** @param newest Returns a new version. It is called only when a mark is set. */
-  tick(now: number, newest: () => Version): void {
-    if (this.#tickedAt !== undefined) this.#runMs += Math.min(TICK_GAP_MS_MAX, now - this.#tickedAt);
-    this.#tickedAt = now;
-    const last = this.#marks.at(-1);
-    if (last && this.#runMs - last.atRunMs < this.#graceMs / MARKS) return;
-    this.#marks.push({ atRunMs: this.#runMs, version: newest() });
-    // Of the marks that are old enough, only the newest is needed.
-    while (this.#marks[1] && this.#runMs - this.#marks[1].atRunMs >= this.#graceMs) this.#marks.shift();
-  }
-
-  /** Versions up to this one are older than the grace period. Undefined if none certainly is. */
-  get expiredUpTo(): Version | undefined {
-    const [first] = this.#marks;
-    return first && this.#runMs - first.atRunMs >= this.#graceMs ? first.version : undefined;
   }
 }

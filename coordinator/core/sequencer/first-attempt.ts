@@ -1,9 +1,19 @@
 // Decides whether a retry's first attempt was applied, from the value that a quorum agrees on (C8).
 // This keeps retries idempotent when the deduplication table (dedup.ts) has no outcome.
 import { KvError } from "../../../shared/errors.ts";
+import type { ClusterState } from "../../../shared/model/cluster-state.ts";
 import type { AtomicCheck } from "../../../shared/protocol/atomic.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
-import { compare, format, highest, originOf, parsePair, type Version, ZERO } from "../../../shared/model/record.ts";
+import {
+  compare,
+  format,
+  highest,
+  isZero,
+  originOf,
+  parsePair,
+  type Version,
+  ZERO,
+} from "../../../shared/model/record.ts";
 import { answerAgain } from "./apply-update.ts";
 import type { Epoch } from "../epoch.ts";
 import { failed, type WriteOperation, type WriteOutcome } from "./operation.ts";
@@ -54,8 +64,18 @@ export function earliestOf(
  * leader has changed the key, what it had before counts: no earlier leader can have written it
  * since then.
  */
-export function isOlder({ dedup }: Epoch, key: string, found: ReadResult, earliest: Version): boolean {
-  return compare(dedup.before.get(key) ?? originOf(found), earliest) < 0;
+export function isOlder({ dedup, state }: Epoch, key: string, found: ReadResult, earliest: Version): boolean {
+  const before = dedup.before.get(key) ?? originOf(found);
+  return compare(before, earliest) < 0 && !(isZero(before) && mayBePurged(state, earliest));
+}
+
+/**
+ * Whether an absent key may have lost the tombstone that followed the first attempt. The grace
+ * period outlasts every retry, but a later leader knows the age of that tombstone only from the
+ * cluster's time, which can jump.
+ */
+function mayBePurged({ purged = ZERO, purgedIn = 0 }: ClusterState, earliest: Version): boolean {
+  return earliest[0] < purgedIn && compare(earliest, purged) <= 0;
 }
 
 /**
@@ -72,6 +92,7 @@ export function firstAttempt(epoch: Epoch, retry: Retry, found: ReadResult): Wri
     return failed(new KvError("TIMEOUT", "it was written, but the value that was there before is not known any more"));
   }
   if (isOlder(epoch, retry.key, found, earliest)) return undefined;
-  const text = `the key was written since (version ${format(origin)}), so it is unknown whether the first attempt was applied`;
+  const since = isZero(origin) ? "may have been deleted since" : `was written since (version ${format(origin)})`;
+  const text = `the key ${since}, so it is unknown whether the first attempt was applied`;
   return failed(new KvError("TIMEOUT", text));
 }

@@ -7,7 +7,7 @@ import { all, type Coroutine, Future, gather, run, sleep, wait } from "../corout
 import type { KvError } from "../../../shared/errors.ts";
 import { type JournalRecord, journalNames } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
-import { format, valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
+import { compare, format, valueWeight, type Version, type WireValue } from "../../../shared/model/record.ts";
 import type { Timer } from "../../../shared/timers.ts";
 import type { Epoch } from "../epoch.ts";
 import {
@@ -20,7 +20,7 @@ import {
 import { KeyRequest } from "../sequencer/turn.ts";
 import type { Waits } from "../sequencer/waits.ts";
 
-/** An idle journal is deleted after this time, so that tombstones can be purged (T9). */
+/** An idle journal is deleted after this time, so that its ended transactions block no purge (T9). */
 const IDLE_MS = 1_000;
 /** How long a committed transaction may defer its key writes: see `nextFlush`. */
 const FLUSH_DELAY_MS = 5;
@@ -42,6 +42,11 @@ interface Journal {
   bytes: number;
   writtenAt: number;
   hasValue: boolean;
+  /**
+   * No replica can have an older record that a new leader would find. An ended transaction counts
+   * until a quorum has a journal without it.
+   */
+  floor: Version;
 }
 
 export class Journals {
@@ -77,9 +82,10 @@ export class Journals {
     return this.#names[slot] as string;
   }
 
-  /** Whether a quorum is known to have an empty journal. */
-  isEmpty(slot: number): boolean {
-    return this.#epoch.slot(slot).isRecovered && !this.#journals.has(slot);
+  /** T9: whether every transaction that a new leader could find in the slot is newer than this. */
+  isAfter(slot: number, version: Version): boolean {
+    const floor = this.#journals.get(slot)?.floor;
+    return this.#epoch.slot(slot).isRecovered && (floor === undefined || compare(floor, version) > 0);
   }
 
   /** Slots in which the journal counts as a key. */
@@ -175,7 +181,9 @@ export class Journals {
       bytes: 0,
       writtenAt: 0,
       hasValue: true,
+      floor: record.id,
     };
+    if (compare(record.id, journal.floor) < 0) journal.floor = record.id;
     this.#journals.set(slot, journal);
     if (!this.#isSweeping) run(this.#sweepIdle());
     const id = format(record.id);
@@ -207,8 +215,18 @@ export class Journals {
     // Concatenation copies nothing, so a value that a later write of its turn replaces costs
     // little.
     let list = "";
-    for (const { json } of this.#journals.get(slot)?.records.values() ?? []) list += list === "" ? json : `,${json}`;
-    return this.write(slot, list === "" ? null : `[${list}]`, deadline, MAINTENANCE, waits);
+    const journal = this.#journals.get(slot);
+    const [epoch, latest] = this.#epoch.latest;
+    let floor: Version = [epoch, latest + 1];
+    for (const { record, json } of journal?.records.values() ?? []) {
+      list += list === "" ? json : `,${json}`;
+      if (compare(record.id, floor) < 0) floor = record.id;
+    }
+    const stored = this.write(slot, list === "" ? null : `[${list}]`, deadline, MAINTENANCE, waits);
+    stored.whenDone(({ type }) => {
+      if (journal && type === "written") journal.floor = floor;
+    });
+    return stored;
   }
 
   write(

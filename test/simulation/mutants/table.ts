@@ -237,7 +237,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   "coordinator/core/repair/tombstones.ts": [
     ["N9-all", "present.length === this.#epoch.slots[slot]?.members.length", "true"],
     ["N9-all", "const isSettled =", "return new Set(migration.changes.map(({ slot }) => slot));"],
-    ["T9", "journals.isEmpty(slot)", "true"],
+    ["T9", "this.#journals.isAfter(slot, upTo)", "true"],
     ["W4", "const isAnnounced =", "return true;"],
   ],
 
