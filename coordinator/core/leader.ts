@@ -294,7 +294,7 @@ export class Leader {
     while (this.#active && !isReady() && timers.now < until) yield* wait(sleep(timers, POLL_MS));
     run(this.antiEntropy.run());
     run(this.antiEntropy.tombstoneGc.run(() => this.time.known));
-    run(sweepExpired(this.epoch, this.sequencer));
+    sweepExpired(this.epoch, this.sequencer);
     this.topology.resume();
   }
 

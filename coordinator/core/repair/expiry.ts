@@ -3,58 +3,108 @@
 // All replicas list the keys whose values have expired. If a quorum lists the same version, and no
 // write of the slot was under way then or has begun since, the leader deletes the key without
 // reading it. If not, it does a quorum read, which also deletes the key (E3).
-import { all, type Coroutine, sleep, wait } from "../coroutine.ts";
+//
+// The slots are swept in lanes. A lane leaves most of the time to clients, until it falls behind.
+// Then it works without pauses, and in the end writes with a TTL are slowed down (E8).
+import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
 import { pauseAfter } from "../sequencer/throttle.ts";
 import type { Sequencer } from "../sequencer/sequencer.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import { repairRead } from "../sequencer/repair-read.ts";
-import { ownRead, type ReadOperation } from "../sequencer/operation.ts";
+import { type Outcome, ownRead } from "../sequencer/operation.ts";
 import { type ComparedKey, Listing, newestOf } from "../replicas/listing.ts";
 import type { Epoch } from "../epoch.ts";
 
 /** An idle leader sweeps all slots once in this time. */
 const ROUND_MS = 2_000;
-/** Slots that are listed together. */
-const SLOTS_AT_ONCE = 1024;
+/** Slots of a lane, which are listed together. */
+const LANE_SLOTS = 1024;
+/** Lanes begin one after the other, because a new leader's first clients need the CPU. */
+const LANE_DELAY_MS = 100;
+/** A lane that is so late makes no pauses. */
+const HURRY_FROM_MS = 5_000;
 const LIST_TIMEOUT_MS = 2_000;
 
+/** `first` is inclusive, `end` exclusive. */
+interface SlotRange {
+  readonly first: number;
+  readonly end: number;
+}
+
 interface Swept {
-  /** The slot in which the next step begins. */
-  readonly next: number;
-  /** Whether it is known that more keys can be deleted. */
-  readonly more: boolean;
+  /** The slot in which the page was full. Undefined: it had all expired keys. */
+  readonly cutIn: number | undefined;
+  readonly deleted: number;
+  /** How long ago the oldest deleted key had expired. */
+  readonly lateMs: number;
 }
 
 /** Runs for as long as the leadership lasts. */
-export function* sweepExpired(epoch: Epoch, sequencer: Sequencer): Coroutine<void> {
+export function sweepExpired(epoch: Epoch, sequencer: Sequencer): void {
+  const lateness: number[] = [];
+  for (let first = 0; first < SLOTS; first += LANE_SLOTS) {
+    const lane = first / LANE_SLOTS;
+    const report = (deleted: number, lateMs: number): void => {
+      lateness[lane] = lateMs;
+      sequencer.ttlThrottle.swept(deleted, Math.max(...lateness));
+    };
+    lateness.push(0);
+    const range = { first, end: Math.min(SLOTS, first + LANE_SLOTS) };
+    epoch.timers.after(lane * LANE_DELAY_MS, () => run(sweepLane(epoch, sequencer, range, report)));
+  }
+}
+
+/**
+ * Each round takes at most one page from a slot, so that a busy partition starves no other.
+ * @param report Called after each step, with the lateness of the lane's backlog.
+ */
+function* sweepLane(
+  epoch: Epoch,
+  sequencer: Sequencer,
+  lane: SlotRange,
+  report: (deleted: number, lateMs: number) => void,
+): Coroutine<void> {
   const { active, timers, throttle } = epoch;
-  const idleMs = ROUND_MS * Math.min(1, SLOTS_AT_ONCE / SLOTS);
-  for (let slot = 0; active();) {
-    const { now } = timers;
-    const { clientsActive } = throttle; // at the end, our last deletion would still count
-    const { next, more } = yield* sweep(epoch, sequencer, slot);
-    slot = next < SLOTS ? next : 0;
-    const pause = clientsActive ? pauseAfter(timers.now - now) : 0;
-    const isUrgent = epoch.slots.some(({ mayExpire }) => mayExpire); // watchers wait for expiries
-    yield* wait(sleep(timers, more ? pause : timers.untilBeat(idleMs, isUrgent)));
+  for (let lastRoundLateMs = 0; active();) {
+    let backlogLateMs: number | undefined;
+    for (let { first } = lane; first < lane.end && active();) {
+      const { now } = timers;
+      const isBehind = Math.max(lastRoundLateMs, backlogLateMs ?? 0) > HURRY_FROM_MS;
+      const yields = throttle.clientsActive && !isBehind; // at the end, our last deletion would count
+      const limit = yields ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX;
+      const { cutIn, deleted, lateMs } = yield* sweep(epoch, sequencer, { ...lane, first }, limit);
+      first = cutIn === undefined ? lane.end : cutIn + 1;
+      if (cutIn !== undefined && deleted > 0) backlogLateMs = Math.max(backlogLateMs ?? 0, lateMs);
+      const isStuck = cutIn !== undefined && deleted === 0; // slower writes would not help
+      report(deleted, isStuck ? 0 : Math.max(lastRoundLateMs, backlogLateMs ?? 0));
+      const workedMs = (timers.now - now) * Math.ceil(SLOTS / LANE_SLOTS); // as if all lanes had work
+      if (cutIn !== undefined) yield* wait(sleep(timers, yields ? pauseAfter(workedMs) : 0));
+    }
+    lastRoundLateMs = backlogLateMs ?? 0;
+    report(0, lastRoundLateMs);
+    if (backlogLateMs === undefined) yield* wait(sleep(timers, timers.untilBeat(ROUND_MS)));
   }
 }
 
 /** Sweeps all slots once, without pauses. It may run beside `sweepExpired`. */
 export function* sweepOnce(epoch: Epoch, sequencer: Sequencer): Coroutine<void> {
-  for (let slot = 0; slot < SLOTS && epoch.active();) slot = (yield* sweep(epoch, sequencer, slot)).next;
+  for (let first = 0; first < SLOTS && epoch.active();) {
+    const end = first + LANE_SLOTS;
+    const { cutIn, deleted } = yield* sweep(epoch, sequencer, { first, end }, PAGE_KEYS_MAX);
+    // If nothing could be deleted, continue with the other slots.
+    first = cutIn === undefined ? end : cutIn + (deleted > 0 ? 0 : 1);
+  }
 }
 
-function* sweep(epoch: Epoch, sequencer: Sequencer, first: number): Coroutine<Swept> {
-  const { slots, moving, throttle, timers } = epoch;
-  const end = first + SLOTS_AT_ONCE;
+function* sweep(epoch: Epoch, sequencer: Sequencer, { first, end }: SlotRange, limit: number): Coroutine<Swept> {
+  const { slots, moving, timers } = epoch;
   const swept = slots.slice(first, end).filter(({ slot, held, mayExpire }) => mayExpire && !held && !moving.has(slot));
-  if (swept.length === 0) return { next: end, more: false };
+  if (swept.length === 0) return { cutIn: undefined, deleted: 0, lateMs: 0 };
   const quiet = quietSlots(swept);
   const asked = swept.map((slot) => ({ slot, stamp: slot.stamp, members: slot.members }));
   const listing = new Listing(asked, { expiredBy: Math.floor(epoch.time()) });
-  yield* listing.nextPage(epoch.peers, throttle.clientsActive ? PAGE_KEYS_UNDER_LOAD : PAGE_KEYS_MAX, LIST_TIMEOUT_MS);
+  yield* listing.nextPage(epoch.peers, limit, LIST_TIMEOUT_MS);
   if (listing.isLasting) for (const slot of swept) if (slot.issuedCount === quiet.get(slot)) slot.nothingExpires();
   // Not all members have listed the slots after this one. Those are left for next time.
   const cutIn = listing.next?.slot;
@@ -65,16 +115,26 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, first: number): Coroutine<Sw
     const isQuiet = slot.issuedCount === quiet.get(slot) && !epoch.queues.busy(key.key);
     return isQuiet && newestOf(key).holders.length >= slot.quorum; // E6
   };
-  const [sure, unsure] = [found.filter(isSure), found.filter((each) => !isSure(each))];
-  const readOf = ({ key, compared }: ComparedKey): ReadOperation =>
-    ownRead({ key, slot: compared.slot.slot }, timers.now);
-  const writes = all(sure.map((each) => sequencer.deleteNow(readOf(each))));
-  const reads = all(unsure.map((each) => repairRead(epoch, readOf(each))));
-  const written = (yield* wait(writes)).some((outcome) => outcome?.type === "written");
-  const absent = (yield* wait(reads)).some((outcome) => outcome.type === "value" && outcome.value === null);
-  if (cutIn === undefined) return { next: end, more: false };
-  // If nothing could be deleted, continue with the other slots.
-  return written || absent ? { next: cutIn, more: true } : { next: cutIn + 1, more: false };
+  const sure = new Set(found.filter(isSure));
+  const remove = (each: ComparedKey): Future<boolean> => {
+    const read = ownRead({ key: each.key, slot: each.compared.slot.slot }, timers.now);
+    const outcome = (sure.has(each) ? sequencer.deleteNow(read) : undefined) ?? repairRead(epoch, read);
+    const isDeleted = new Future<boolean>();
+    outcome.whenDone((done: Outcome) => isDeleted.resolve(isGone(done)));
+    return isDeleted;
+  };
+  const areDeleted = yield* wait(all(found.map(remove)));
+  const deleted = found.filter((_, place) => areDeleted[place] === true);
+  const oldest = deleted.reduce((time, key) => Math.min(time, expiryOf(key)), Infinity);
+  return { cutIn, deleted: deleted.length, lateMs: Math.max(0, epoch.time() - oldest) };
+}
+
+function isGone(outcome: Outcome): boolean {
+  return outcome.type === "written" || (outcome.type === "value" && outcome.value === null);
+}
+
+function expiryOf({ rows }: ComparedKey): number {
+  return Math.max(...rows.map((row) => row?.[4] ?? 0));
 }
 
 /**

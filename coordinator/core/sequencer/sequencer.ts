@@ -35,6 +35,7 @@ import {
 } from "./operation.ts";
 import type { ClientLoad } from "./throttle.ts";
 import { StaleRead } from "./stale-read.ts";
+import { TtlThrottle } from "./ttl-throttle.ts";
 import { KeyRequest } from "./turn.ts";
 
 /**
@@ -47,6 +48,7 @@ export class Sequencer {
   readonly epoch: Epoch;
   /** Operations refused because too many were waiting. */
   shed = 0;
+  readonly ttlThrottle: TtlThrottle;
   readonly #journals: Journals;
   readonly #paused: () => Paused;
   readonly #load: ClientLoad;
@@ -59,6 +61,7 @@ export class Sequencer {
 
   constructor(epoch: Epoch, journals: Journals, paused: () => Paused) {
     this.epoch = epoch;
+    this.ttlThrottle = new TtlThrottle(epoch.timers, epoch.ticks);
     this.#load = epoch.load;
     this.#journals = journals;
     this.#paused = paused;
@@ -78,7 +81,8 @@ export class Sequencer {
     return this.#queue.length;
   }
 
-  write(operation: WriteOperation, reply: Reply<WriteOperation, WriteOutcome>): void {
+  write(operation: WriteOperation, answer: Reply<WriteOperation, WriteOutcome>): void {
+    const reply = this.ttlThrottle.replyTo(operation, answer);
     if (this.#canStart(operation)) this.#startWrite(operation, reply);
     else this.#enqueue(operation, reply, this.#startWrite);
   }
@@ -89,16 +93,17 @@ export class Sequencer {
   }
 
   /** Runs a transaction. */
-  atomic(operation: AtomicOperation, reply: Reply<AtomicOperation, WriteOutcome>): void {
+  atomic(operation: AtomicOperation, answer: Reply<AtomicOperation, WriteOutcome>): void {
+    const reply = this.ttlThrottle.replyTo(operation, answer);
     if (this.#canStart(operation)) this.#startAtomic(operation, reply);
     else this.#enqueue(operation, reply, this.#startAtomic);
   }
 
-  /** Deletes an expired key, if the write can be sent at once. Undefined: it was not sent. */
-  deleteNow(operation: ReadOperation): Future<WriteOutcome | undefined> {
-    const done = new Future<WriteOutcome | undefined>();
-    if (!this.#canStart(operation)) done.resolve(undefined);
-    else this.#startWrite(ownWrite({ ...operation, value: null }), (outcome) => done.resolve(outcome));
+  /** Deletes an expired key, if the write can be sent at once. Undefined: it cannot. */
+  deleteNow(operation: ReadOperation): Future<WriteOutcome> | undefined {
+    if (!this.#canStart(operation)) return undefined;
+    const done = new Future<WriteOutcome>();
+    this.#startWrite(ownWrite({ ...operation, value: null }), (outcome) => done.resolve(outcome));
     return done;
   }
 
