@@ -71,8 +71,9 @@ export function list(engine: Engine, control: Control, op: DataOpOf<"list">): Li
   if (refusal) return refusal;
   const page = new ListingPage(op);
   if (op.expiredBy !== undefined) {
+    // The key that does not fit shows the leader that the slot has a backlog.
     for (const slot of op.slots)
-      for (const entry of engine.expired(slot, op.expiredBy, op.limit))
+      for (const entry of engine.expired(slot, op.expiredBy, op.limit + 1))
         if (!page.add(slot, entry)) return page.result();
     const expires = op.slots.some((slot) => engine.expired(slot, LATEST_EXPIRY, 1).length > 0);
     return expires ? page.result() : { ...page.result(), lasting: true };

@@ -225,7 +225,7 @@ export interface ScannedPage {
 }
 
 /** About how many registers one request may read in vain. It blocks other requests meanwhile. */
-export const PASSED_MAX = 2_048;
+export const PASSED_MAX = 1_024;
 
 export type WalkRange = Omit<KeyRange, "reverse">;
 

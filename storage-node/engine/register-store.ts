@@ -21,16 +21,17 @@ import {
   ZERO,
 } from "../../shared/model/record.ts";
 import { type Body, expiryAt } from "./codec.ts";
-import type {
-  CountedPart,
-  CountRange,
-  KeyRange,
-  ListedEntry,
-  RegisterKey,
-  ScannedPage,
-  ScanRange,
-  Visit,
-  WalkRange,
+import {
+  type CountedPart,
+  type CountRange,
+  type KeyRange,
+  type ListedEntry,
+  PASSED_MAX,
+  type RegisterKey,
+  type ScannedPage,
+  type ScanRange,
+  type Visit,
+  type WalkRange,
 } from "./engine.ts";
 import { RUN_MIN, TombstoneRuns } from "./tombstone-runs.ts";
 import { Memtable, type Handle } from "./memtable/memtable.ts";
@@ -58,8 +59,6 @@ const COUNTED_AT_ONCE = 16;
  * for the digest after an import would stall the node for half a second.
  */
 const UNDIGESTED_MAX = 1_024;
-/** About how many registers one page of a scan may visit. It blocks other requests meanwhile. */
-const VISITED_MAX = 2_048;
 
 export class RegisterStore {
   readonly #table: Table;
@@ -186,10 +185,11 @@ export class RegisterStore {
   expired(slot: number, time: number, limit: number): ListedEntry[] {
     if (time < (this.#nextExpiry[slot] ?? 0)) return [];
     const skipsTable = this.#isTableHidden(slot) || !this.#table.hasRemovable(slot);
-    let next = skipsTable ? Infinity : this.#table.nextExpiry(slot, time);
+    const first = skipsTable ? Infinity : this.#table.nextExpiry(slot, 0);
+    let next = first > time ? first : this.#table.nextExpiry(slot, time);
     const keys: string[] = [];
     let isChanged = true;
-    for (const { key, place } of skipsTable ? [] : this.#table.expired(slot, time, this.#expiredFrom.get(slot))) {
+    for (const { key, place } of first > time ? [] : this.#table.expired(slot, time, this.#expiredFrom.get(slot))) {
       if (keys.length >= limit) break;
       if (this.#holder(slot, key) === "table") {
         keys.push(key);
@@ -298,7 +298,7 @@ export class RegisterStore {
   }
 
   scan(slot: number, range: ScanRange, limit: number): ScannedPage {
-    return this.#scan(slot, range, { limit, visitedMax: VISITED_MAX });
+    return this.#scan(slot, range, { limit, visitedMax: PASSED_MAX });
   }
 
   /** See `Engine.walk`. */
@@ -306,7 +306,7 @@ export class RegisterStore {
     const layers = {
       memtables: this.#memtables(slot),
       table: this.#isTableHidden(slot) ? undefined : this.#table,
-      first: (rest: WalkRange) => this.#scan(slot, { ...rest, leavesOut: ZERO }, { limit: 1, visitedMax: VISITED_MAX }),
+      first: (rest: WalkRange) => this.#scan(slot, { ...rest, leavesOut: ZERO }, { limit: 1, visitedMax: PASSED_MAX }),
     };
     return walkRegisters(layers, slot, range, visit);
   }

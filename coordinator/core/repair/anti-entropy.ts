@@ -95,7 +95,7 @@ export class AntiEntropy {
     while (active()) {
       const due = this.#dueSlots();
       const done = due.length > 0 ? yield* this.#compareAndRepair(due) : NOTHING_REPAIRED;
-      const purgeable = this.#repairing ? [] : this.tombstoneGc.nextSlots(this.#slotsAtOnce);
+      const purgeable = this.#repairing ? [] : this.tombstoneGc.nextSlots();
       if (purgeable.length > 0) yield* this.#purge(purgeable);
       if (done.slotsLeft > 0) yield* wait(sleep(timers, RETRY_MS));
       else if (due.length + purgeable.length === 0) yield* wait(sleep(timers, timers.untilBeat(CHECK_MS)));

@@ -26,8 +26,8 @@ import type { Epoch } from "../epoch.ts";
 import { comparableMembers, type ComparedSlot } from "./compare.ts";
 import { VersionMarks } from "./version-marks.ts";
 
-/** Slots that are held together. */
-const SLOTS_AT_ONCE = 64;
+/** Slots that are compared and held together. Their digests block the nodes' other requests. */
+const SLOTS_AT_ONCE = 32;
 const TICK_MS = 200;
 /** How long to wait for a purge to be announced. Repairs wait, too. */
 const ANNOUNCE_MS_MAX = 500;
@@ -85,12 +85,12 @@ export class TombstoneGc {
       if (!this.#due.has(slot)) this.#due.set(slot, { since: runMs, nextAttemptAt: runMs });
   }
 
-  /** Up to `limit` slots for an attempt, which begins with their comparison. */
-  nextSlots(limit: number): number[] {
+  /** The slots for the next attempt, which begins with their comparison. */
+  nextSlots(): number[] {
     const { runMs } = this.#marks;
     const slots: number[] = [];
     for (const [slot, due] of this.#due) {
-      if (slots.length === limit) break;
+      if (slots.length === SLOTS_AT_ONCE) break;
       if (runMs < due.nextAttemptAt) continue;
       due.nextAttemptAt = runMs + RETRY_MS;
       if (this.#isPossible(slot)) slots.push(slot);
@@ -113,9 +113,8 @@ export class TombstoneGc {
       if (!mayHaveOld && held.length === slot.members.length) this.#due.delete(slot.slot);
       if (mayHaveOld && !wouldStall) wanted.push(slot.slot);
     }
-    if (wanted.length === 0 || !(yield* this.#announce(upTo))) return;
-    for (let start = 0; start < wanted.length && epoch.active(); start += SLOTS_AT_ONCE)
-      yield* epoch.throttle.run(() => this.#collectIn(wanted.slice(start, start + SLOTS_AT_ONCE), upTo));
+    if (wanted.length > 0 && (yield* this.#announce(upTo)))
+      yield* epoch.throttle.run(() => this.#collectIn(wanted, upTo));
   }
 
   /**

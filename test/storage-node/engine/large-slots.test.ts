@@ -142,7 +142,7 @@ test("a scan visits few deleted keys at a time, and the next one at none, in bot
       const rest = reverse ? { to: next } : { from: nextKey(next) };
       found = registers.scan(SLOT, { ...range, ...rest, leavesOut: [1, KEYS] }, 1);
     }
-    expect(pages).toBe(reverse ? 1 : 3);
+    expect(pages).toBe(reverse ? 1 : 5);
     reads.mockClear();
     const [first] = registers.scan(SLOT, { ...range, leavesOut: [1, KEYS] }, 1).entries;
     expect(first?.key).toBe(keyOf(reverse ? 0 : KEYS - 10));
