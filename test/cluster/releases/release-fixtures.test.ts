@@ -1,6 +1,7 @@
 // The present code opens what a release has written: data directories, a backup and an embedded
 // store. test/fixtures/make.mjs writes them, and records in expected.json how the release read them.
 import { execFileSync } from "node:child_process";
+import { createHash } from "node:crypto";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
@@ -9,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
-import { connect, type KvClient } from "../../../shared/client/client.ts";
+import { connect, type Entry, type KvClient } from "../../../shared/client/client.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
 import { freePort, listenOn, until } from "../../support/processes/cluster-process.ts";
 import { buildProgram, killNodes, startProgram } from "../../support/processes/node-process.ts";
@@ -19,12 +20,16 @@ const RELEASES = fs.readdirSync(FIXTURES).filter((name) => name.startsWith("rele
 /** The ports of a fixture are fixed. A run holds this one while it uses them, so others wait. */
 const CLAIM_PORT = 19_400;
 const CLAIM_MS_MAX = 300_000;
+const MIB = 1024 * 1024;
 const PATIENT = { timeoutMs: 30_000 };
 const OPTIONS = { connection: {} };
 
 interface Stored {
   readonly text?: string;
   readonly base64?: string;
+  /** These two stand for a value of 1 MiB. */
+  readonly sha256?: string;
+  readonly isText?: boolean;
   readonly version?: string | undefined;
   readonly expiresAt?: number | undefined;
 }
@@ -82,18 +87,20 @@ describe.each(RELEASES)("%s", (release) => {
   if (store)
     test("the embedded store is refused without the end of its log, before and after an open", async () => {
       const [whole, damaged] = [path.join(folder, "whole"), path.join(folder, "damaged")];
-      const openDamagedCopy = async (): Promise<unknown> => {
+      const openDamagedCopy = async (firstLost: number): Promise<unknown> => {
         fs.rmSync(damaged, { recursive: true, force: true });
         fs.cpSync(whole, damaged, { recursive: true });
         const node = path.join(damaged, "up/A");
         const logs = fs.readdirSync(node).filter((name) => name.startsWith("log-"));
-        for (const name of logs.sort().slice(-2)) fs.rmSync(path.join(node, name));
+        for (const name of logs.sort().slice(firstLost)) fs.rmSync(path.join(node, name));
         return await open(damaged, PATIENT);
       };
       fs.cpSync(path.join(folder, "store"), whole, { recursive: true });
-      await expect(openDamagedCopy()).rejects.toThrow(/confirmed writes are lost.* delete \S+position\.json$/);
+      // The release was killed, so it recorded the position only when it opened the store.
+      const [file] = fs.readdirSync(path.join(whole, "up")).filter((name) => name.startsWith("position"));
+      await expect(openDamagedCopy(1)).rejects.toThrow(new RegExp(`confirmed writes are lost.* delete \\S+${file}$`));
       await (await open(whole, PATIENT)).close();
-      await expect(openDamagedCopy()).rejects.toThrow(/confirmed writes are lost.* delete \S+position\b/);
+      await expect(openDamagedCopy(-2)).rejects.toThrow(/confirmed writes are lost.* delete \S+position\b/);
     });
 
   if (store)
@@ -261,10 +268,15 @@ async function entriesOf(kv: KvClient): Promise<Entries> {
   const found: Record<string, Stored> = {};
   for await (const entry of kv.scan({ values: true })) {
     const { key, version, expiresAt } = entry;
-    const value = entry.isText ? { text: entry.text() } : { base64: Buffer.from(entry.bytes).toString("base64") };
-    if (!key.startsWith("bull")) found[key] = { ...value, version, expiresAt: expiresAt?.getTime() };
+    if (!key.startsWith("bull")) found[key] = { ...valueOf(entry), version, expiresAt: expiresAt?.getTime() };
   }
   return found;
+}
+
+function valueOf(entry: Entry): Stored {
+  const { isText, bytes } = entry;
+  if (bytes.length >= MIB) return { isText, sha256: createHash("sha256").update(bytes).digest("hex") };
+  return isText ? { text: entry.text() } : { base64: Buffer.from(bytes).toString("base64") };
 }
 
 function unexpired(entries: Entries): Entries {
