@@ -25,7 +25,7 @@ import {
   WEIGHT_MAX,
 } from "../limits.ts";
 import type { Application } from "../model/applications.ts";
-import { type AtomicChange, type AtomicCheck, sizeOf } from "./atomic.ts";
+import type { AtomicChange, AtomicCheck } from "./atomic.ts";
 import type { WireMessage } from "./channels.ts";
 import type { Ballot, NodeId, OwnerId, WireValue } from "../model/record.ts";
 
@@ -276,16 +276,7 @@ export const OPERATIONS = {
     access: "admin",
     fields: {
       checks: { type: "checks", optional: true, about: "keys with the versions that they must have; null: absent" },
-      changes: {
-        type: "changes",
-        optional: true,
-        about: "puts, deletes and increments, applied in order",
-        since: {
-          revision: 2,
-          when: (_changes: unknown, { request, isLong }: Outgoing) => isLong || sizeOf(request) > 256 * 1024,
-          what: "a transaction of this size",
-        },
-      },
+      changes: { type: "changes", optional: true, about: "puts, deletes and increments, applied in order" },
       timeoutMs: TIMEOUT,
       ...ATTEMPT,
     },
@@ -340,8 +331,8 @@ export const OPERATIONS = {
     fields: {
       watch: WATCH,
       ...WATCHED,
-      /** Asks for the `commit` of a change (W11). It is only a hint, and an older leader ignores it. */
-      siblings: { ...FLAG, since: { revision: 2, when: () => false } },
+      /** Asks for the `commit` of a change (W11). It is only a hint. */
+      siblings: FLAG,
     },
     app: ["watch", "prefix", "since", "timeline", "siblings"],
   },
@@ -476,8 +467,8 @@ export const OPERATIONS = {
       node: NODE,
       address: ADDRESS,
       weight: WEIGHT,
-      /** Of the sender (V6). An older leader ignores it. */
-      incarnation: { type: "text", optional: true, charsMax: 64, since: { revision: 2, when: () => false } },
+      /** Of the sender (V6). */
+      incarnation: { type: "text", optional: true, charsMax: 64 },
     },
   },
   /** A standby polls the leader with this. */

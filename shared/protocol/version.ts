@@ -15,7 +15,7 @@ import { isOperation, OPERATIONS, type OperationSpec, type Outgoing, type Since 
 
 type Message = Readonly<Record<string, unknown>>;
 
-export const REVISION = 2;
+export const REVISION = 3;
 const REVISION_OLDEST = REVISION - 1;
 
 /** Clients up to 0.4.0 use a feature only if the `hello` of a coordinator has its flag. */
@@ -31,10 +31,9 @@ export const FEATURE_FLAGS = {
   sharesWatches: true,
 } as const;
 
-/** 0.4.0 is revision 1. It sends no number, but is the first to send these flags. */
-export function revisionOf({ revision, role, knowsApps, sharesWatches }: Message): number {
-  if (typeof revision === "number") return revision;
-  return (role === "node" ? knowsApps : sharesWatches) === true ? 1 : 0;
+/** Releases up to 0.4.0 send no number. */
+export function revisionOf({ revision }: Message): number {
+  return typeof revision === "number" ? revision : 0;
 }
 
 /**

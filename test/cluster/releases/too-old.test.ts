@@ -14,7 +14,7 @@ const REFUSAL = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expe
 const timeoutMs = 60_000;
 const TOO_OLD = Object.values(RELEASES).filter((commit) => commit !== PREVIOUS_RELEASE);
 
-describe.skipIf(!hasReleases()).each(LONG ? TOO_OLD : [RELEASES.first, RELEASES.fourth])("servers of %s", (commit) => {
+describe.skipIf(!hasReleases()).each(LONG ? TOO_OLD : [RELEASES.first, RELEASES.fifth])("servers of %s", (commit) => {
   let cluster: ClusterProcess;
   const started: NodeProcess[] = [];
 

@@ -1,7 +1,7 @@
 // Stands in for a registry. An image is a folder, which its pods see as /app.
 import fs from "node:fs";
 import path from "node:path";
-import { buildRelease, RELEASES } from "../../support/processes/release.ts";
+import { buildRelease, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
 import { copyImage } from "../image.ts";
 import { blockWith } from "./manual.ts";
 import { FOLDER } from "./shell.ts";
@@ -12,9 +12,9 @@ export interface Image {
   readonly command?: readonly string[];
 }
 
-export const OLD_RELEASE = RELEASES.fifth;
+export const OLD_RELEASE = PREVIOUS_RELEASE;
 /** As the manifests of that release name it. */
-export const OLD_IMAGE = "holdfast:0.4.0";
+export const OLD_IMAGE = "holdfast:0.5.0";
 /** Two tags of this version, so that there is something to update. */
 export const NEW_IMAGE = "registry.example/holdfast:new";
 export const NEWER_IMAGE = "registry.example/holdfast:newer";

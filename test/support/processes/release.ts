@@ -21,9 +21,10 @@ export const RELEASES = {
   third: "c3c1da8",
   fourth: "a1b35d9",
   fifth: "3b11b5fd",
+  sixth: "538131d1",
 } as const;
 /** New processes work with its servers, and refuse those of the others. */
-export const PREVIOUS_RELEASE = RELEASES.fifth;
+export const PREVIOUS_RELEASE = RELEASES.sixth;
 
 /** Whether the history has all releases. A shallow clone has not. */
 export function hasReleases(): boolean {
