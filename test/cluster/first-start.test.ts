@@ -26,7 +26,7 @@ import {
 import { killNodes, killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 import { useUsualPorts } from "../support/processes/usual-ports.ts";
-import { buildRelease, hasReleases, RELEASES } from "../support/processes/release.ts";
+import { buildRelease, clientOf, hasReleases, RELEASES } from "../support/processes/release.ts";
 import { seededRandom } from "../support/random.ts";
 import { expectThreeCopies, ROOT, runtime } from "./grow/project.ts";
 
@@ -81,20 +81,21 @@ function startCoordinator({ wrapper, build }: Run, ...words: string[]): NodeProc
   return startProgram("runtime", args, folder, wrapper, build);
 }
 
-async function putAndGet(signal?: AbortSignal): Promise<boolean> {
-  await using kv = await connect([COORDINATOR], { ...PATIENT, signal });
+async function putAndGet(signal?: AbortSignal, build = ROOT): Promise<boolean> {
+  const client = build === ROOT ? { connect } : await clientOf(build); // today's refuses old servers
+  await using kv = await client.connect([COORDINATOR], { ...PATIENT, signal });
   await kv.put("pear", "2", { signal });
   return (await kv.get("pear", { signal }))?.text() === "2";
 }
 
 /** Waits until the program has ended, or has made a cluster with the other one. */
-async function joined(program: NodeProcess, startOther: () => NodeProcess): Promise<NodeProcess> {
+async function joined({ build }: Run, program: NodeProcess, startOther: () => NodeProcess): Promise<NodeProcess> {
   const ending = new AbortController();
   void program.ended.then(() => ending.abort());
   const { signal } = ending;
   await started(program);
   if (program.child.signalCode === null) startOther();
-  await until("a cluster", async () => signal.aborted || (await putAndGet(signal).catch(() => undefined)));
+  await until("a cluster", async () => signal.aborted || (await putAndGet(signal, build).catch(() => undefined)));
   return program;
 }
 
@@ -154,12 +155,12 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   },
   "a storage node": {
     sample: 1,
-    first: (run) => joined(startNode(run), () => startCoordinator({ ...run, wrapper: [] })),
+    first: (run) => joined(run, startNode(run), () => startCoordinator({ ...run, wrapper: [] })),
     next: restartBoth,
   },
   "a coordinator": {
     sample: 1,
-    first: (run) => joined(startCoordinator(run), () => startNode({ ...run, wrapper: [] })),
+    first: (run) => joined(run, startCoordinator(run), () => startNode({ ...run, wrapper: [] })),
     next: restartBoth,
   },
   "up --nodes 3": FIRST_UP,

@@ -1,17 +1,17 @@
 // Servers that answer `hello` as earlier releases do. cluster/releases/ runs the real ones.
 import { expect, test } from "vitest";
+import { REVISION } from "../../shared/protocol/version.ts";
 import { sleep } from "./workloads/application.ts";
 import { withClient } from "./scripts/client-library.ts";
 import { A, FIRST, KEY, ScriptedCluster, SECOND } from "./scripts/script.ts";
 
 const ADVICE = "stop all servers, and start them with the new version";
-/** What the `hello` of each lacks. */
-const PREVIOUS = ["revision"];
-const OLDER = ["revision", "sharesWatches", "knowsApps"];
+const PREVIOUS = REVISION - 1;
+const OLDER = REVISION - 2;
 
-function play(cluster: ScriptedCluster, address: string, lacks: readonly string[]): void {
+function play(cluster: ScriptedCluster, address: string, revision: number): void {
   cluster.drop(({ from, message }) => {
-    if (from === address) for (const field of lacks) Reflect.deleteProperty(message, field);
+    if (from === address && "revision" in message) Object.assign(message, { revision });
     return false;
   });
 }
