@@ -3,9 +3,10 @@
 //
 // The cluster starts without faults. Then clients, topology changes and faults run concurrently. In
 // the end all faults are healed. From then on every open operation must finish in time (liveness),
-// and replicas must converge. Every key is read once more, and the histories are checked.
+// replicas must converge, and a partition that stays busy must lose its garbage. Every key is read once more, and the histories are checked.
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ApplicationClients } from "./workloads/applications.ts";
+import { Churn } from "./workloads/churn.ts";
 import { Clients } from "./workloads/clients.ts";
 import { DirectReads } from "./workloads/direct-reads.ts";
 import { Faults } from "./scenarios/faults.ts";
@@ -16,6 +17,7 @@ import { COORDINATORS } from "./scenarios/leader-faults.ts";
 import type { Message } from "./world/network.ts";
 import { hasPubSub, PubSub } from "./workloads/pubsub.ts";
 import { wrongCountIn } from "./checkers/counts.ts";
+import { garbageIn } from "./checkers/garbage.ts";
 import { Counter } from "./workloads/counters.ts";
 import { Scanner } from "./workloads/scanners.ts";
 import { type BeginReading, QuorumReader } from "./workloads/quorum-readers.ts";
@@ -62,6 +64,9 @@ const CALM_MS_MAX = 120_000;
 const READ_MS_MAX = 20_000;
 /** On the narrowest connection, one large value takes 10 s. */
 const EQUAL_MS_MAX = 60_000;
+/** Several grace periods, and retries of slots that differed. */
+const GARBAGE_MS_MAX = 40_000;
+const PURGE_STEPS_MS = [undefined, 5, 50];
 const WATCH_MS_MAX = 30_000;
 const WATCHER_ACTIONS = 40;
 
@@ -89,6 +94,7 @@ class Run {
   #large: LargeClients | undefined;
   readonly #applications: ApplicationClients | undefined;
   readonly #transactors: Transactors | undefined;
+  readonly #churn: Churn | undefined;
   readonly #pubsub: PubSub | undefined;
   readonly #directReads: DirectReads;
   readonly #watchers: Watchers;
@@ -123,6 +129,9 @@ class Run {
     this.#world = new World(seed, { ...options, maintenance, readCache, ...(alone && { alone, etcd: false }) });
     this.#random = this.#world.stream("topology changes");
     if (collects) this.#world.network.faults.clientLateMsMax = CLIENT_LATE_MS_WITH_COLLECTION;
+    const purgeStepMsMax = pick(this.#world.stream("purges"), PURGE_STEPS_MS);
+    if (purgeStepMsMax !== undefined) this.#world.disks.purgeStepMsMax = purgeStepMsMax;
+    if (this.#scenario.churn === true) this.#churn = new Churn(this.#world);
     this.#clients = new Clients(this.#world, clients);
     const { load, applications, transactors } = this.#scenario;
     if (transactors) this.#transactors = new Transactors(this.#world, transactors);
@@ -199,6 +208,7 @@ class Run {
     this.#large?.start();
     this.#applications?.start();
     this.#transactors?.start();
+    this.#churn?.start();
     this.#watchers.start();
     this.#sharedWatcher.actAtRandom(WATCHER_ACTIONS);
     this.#pubsub?.start();
@@ -216,6 +226,7 @@ class Run {
     await this.#readOnFullDisks();
     this.#faults.freeSpace();
     await this.#calm();
+    if (this.#churn) await this.#keepsUp(this.#churn);
     const missed = await this.#pubsub?.finish();
     if (missed !== undefined) return missed;
     for (const reader of [...this.#quorumReaders, ...this.#scanners]) reader.stop();
@@ -380,6 +391,24 @@ class Run {
     if (world.lost.size === 0) return;
     this.#keys = this.#keys.filter((key) => isServed(world, key));
     this.#allKeys = this.#allKeys.filter((key) => isServed(world, key));
+  }
+
+  /** The garbage of now must disappear while its partition is busy, and no deleted key return. */
+  async #keepsUp(churn: Churn): Promise<void> {
+    const world = this.#world;
+    const until = world.timers.now + GARBAGE_MS_MAX;
+    await this.#runUntil(() => world.leader !== undefined, CALM_MS_MAX);
+    for (let left = [...(garbageIn(world) ?? [])]; left.length > 0;) {
+      if (world.timers.now > until) throw new Error(`${left[0]} after ${GARBAGE_MS_MAX / 1_000} s without a fault`);
+      const next = world.timers.now + 500;
+      await this.#runUntil(() => world.timers.now >= next, CALM_MS_MAX);
+      const present = garbageIn(world);
+      left = left.filter((garbage) => present?.has(garbage) !== false);
+    }
+    churn.stop();
+    await this.#runUntil(() => churn.done, CALM_MS_MAX);
+    const returned = churn.deleted.find((key) => this.#mustRead(key) !== null);
+    if (returned !== undefined) throw new Error(`N9: ${returned} was deleted, and has returned`);
   }
 
   /** Repair must make all replicas of a key equal (C9). */

@@ -246,6 +246,7 @@ describe.each([
   ["T12: many slots are checked, and the record is slow", "T12-intent", slowRecord],
   ["T7: a journal is on a node that one leader did not reach", "T7-settle", foundLater],
   ["T9: a tombstone is purged while a journal has a transaction", "T9", purgedEarly],
+  ["T9: a transaction has ended, but the replicas still have its record", "T9-ended", purgedEarly],
   ["T8: the outcome of a transaction is unknown, and its keys are used again", "T8", storedUnacknowledged],
 ])("%s", (_name, rule, goesWrong) => {
   test("ends well", () => expect(goesWrong([])).toBe(false));

@@ -97,6 +97,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
   "coordinator/core/sequencer/first-attempt.ts": [
     ["C8", "isOlder(epoch, retry.key, found, earliest)", "true"],
+    ["C8-purged", "&& <<mayBePurged(state, earliest)>>", "false"],
     ["C8-late", "earliest: <<ZERO>>", "[1, 0]"],
     ["C8-after", "const text =", "if (origin[0] === earliest[0]) return undefined;"],
     [
@@ -225,6 +226,12 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["N11", "this.#logs.get(log)?.position ?? 0", "0"],
   ],
   "coordinator/core/replicas/range-digests.ts": [["C13", "digests.length === nodes.length", "true"]],
+  "coordinator/core/repair/compare.ts": [["N9-missed", "behind.length > 0", "false"]],
+  "coordinator/core/repair/version-marks.ts": [["N9-marks", "state.marks ?? []", "[]"]],
+  "coordinator/core/transactions/journals.ts": [
+    ["T9-busy", "compare(floor, version) > 0", "false"],
+    ["T9-ended", "journal.records.delete(name)", "journal.floor = [Infinity, 0];"],
+  ],
   "coordinator/core/repair/expiry.ts": [
     ["E6", "isQuiet && newestOf(key).holders.length >= slot.quorum", "true"],
     ["E6-in-flight", "inFlight === 0 && inDoubt.isEmpty", "true"],

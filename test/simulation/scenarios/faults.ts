@@ -5,6 +5,7 @@ import { COORDINATORS, LeaderFaults } from "./leader-faults.ts";
 import type { Message } from "../world/network.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import type { Fault, Scenario } from "./scenario.ts";
+import { step } from "../scripts/script.ts";
 import type { SimulatedNode } from "../world/simulated-node.ts";
 import type { World } from "../world/world.ts";
 
@@ -67,6 +68,7 @@ export class Faults {
     Object.assign(world.network.faults, { breakage: 0, lateHeartbeats: 0, delayMsMax: 2 });
     world.disks.syncMsMax = 2;
     world.network.heal();
+    world.network.intercept = undefined;
     for (const [address, node] of world.nodes) {
       if (world.lost.has(address)) continue;
       if (!node.process.up) world.startNode(address);
@@ -161,6 +163,8 @@ export class Faults {
         return this.#onLeader.loseLast("answers");
       case "lose acknowledgements":
         return this.#onLeader.loseLast("acknowledgements");
+      case "lose purges":
+        return this.#losePurges();
       case "delay answers":
         return this.#onLeader.delayAnswers();
       case "seclude leader":
@@ -198,6 +202,15 @@ export class Faults {
     this.#world.timers.after(delayMs, () => {
       if (this.#on) undo();
     });
+  }
+
+  /** Some nodes get no purges for a while. */
+  #losePurges(): void {
+    const { network, nodes } = this.#world;
+    const missing = [...nodes.keys()].filter(() => chance(this.#random, 0.5));
+    this.#world.trace(`purges for ${missing.join(", ")} are lost`);
+    network.intercept = (passing) => (missing.includes(passing.to) && step("purge")(passing) ? "lost" : undefined);
+    this.#undo(between(this.#random, 500, 5_000), () => (network.intercept = undefined));
   }
 
   /** Most disks fill up within a moment, as equal disks do. Some stay full to the end. */

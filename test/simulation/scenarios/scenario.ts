@@ -48,6 +48,8 @@ export interface Scenario {
   readonly readCache: boolean;
   /** Tombstones are removed at this age. Undefined: not within a run. */
   readonly collectAfterMs: number | undefined;
+  /** Whether a busy partition outlives the faults. It needs `collectAfterMs`. */
+  readonly churn?: boolean;
   /** When slots continue without a dead node, and when it is replaced. Undefined: the defaults. */
   readonly awayAfterMs: number | undefined;
   readonly replaceAfterMs: number | undefined;
@@ -101,6 +103,7 @@ export type ShapedFault =
   | "orphan writes"
   | "lose writes"
   | "lose answers"
+  | "lose purges"
   | "lose acknowledgements"
   | "delay answers"
   | "seclude leader"

@@ -506,6 +506,35 @@ function alone(random: Random): Scenario {
   };
 }
 
+/**
+ * A partition is never idle, while members miss purges, leaders change and slots move. Afterwards
+ * its tombstones and expired values must disappear although it is still busy (N9, T9, E6).
+ */
+function ageing(random: Random): Scenario {
+  const scenario = late(random);
+  const others: readonly Fault[] = [
+    "crash node",
+    "crash coordinator",
+    "hand over",
+    "lose writes",
+    "partition",
+    "power cut",
+  ];
+  return {
+    ...scenario,
+    clients: { ...scenario.clients, clients: 2, operations: between(random, 5, 15) },
+    transactors: undefined,
+    churn: true,
+    standbys: 1,
+    changes: between(random, 0, 2),
+    faults: ["lose purges", ...others.filter(() => chance(random, 0.4))],
+    faultEveryMs: pick(random, [1_000, 3_000]),
+    breakage: pick(random, [0, 0.003]),
+    downMsMax: 3_000,
+    collectAfterMs: pick(random, [1_000, 5_000]),
+  };
+}
+
 export const SHAPES = {
   any: anyScenario,
   hasty,
@@ -534,5 +563,6 @@ export const SHAPES = {
   counted,
   zoned,
   alone,
+  ageing,
   ...APPLICATION_SHAPES,
 } as const;

@@ -10,6 +10,7 @@ import { HAND_OVER_SCRIPTS } from "./hand-over.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
+import { PURGE_SCRIPTS } from "./purges.ts";
 import type { Scripts } from "./script.ts";
 import { STORAGE_NODE_SCRIPTS } from "./storage-nodes.ts";
 import { TRANSACTION_SCRIPTS } from "./transactions.ts";
@@ -26,6 +27,7 @@ export const SCRIPTS: Scripts = {
   ...FULL_DISK_SCRIPTS,
   ...ALONE_SCRIPTS,
   ...MOVE_SCRIPTS,
+  ...PURGE_SCRIPTS,
   ...TRANSACTION_SCRIPTS,
   ...WATCH_SCRIPTS,
   ...PUBSUB_SCRIPTS,

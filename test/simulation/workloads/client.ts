@@ -76,6 +76,11 @@ export class Client<Sent extends ClientMessage> {
     this.#world.timers.after(pauseMs, () => (burst ? this.#beginAll(burst) : this.#begin(message)));
   }
 
+  /** Ends after the operation that it has drawn. */
+  stop(): void {
+    this.#left = 0;
+  }
+
   #begin(message: Sent): void {
     const recorded = this.#host.record(this.#number, message);
     this.#attempt(this.#sendingOf(message), recorded, this.#world.timers.now);

@@ -50,6 +50,10 @@ class CheckedDisk extends MemoryDisk {
     return rest;
   }
 
+  override purgedAtOnce(): number {
+    return this.#faults.purgeStepMsMax === undefined ? Infinity : 1;
+  }
+
   override apply(record: WalRecord): void {
     if (record.type === "write") {
       const old = this.register(record.slot, record.key);
@@ -77,6 +81,8 @@ class CheckedDisk extends MemoryDisk {
 export interface DiskFaults {
   /** Usual time of a sync: 0.1 ms up to this. */
   syncMsMax: number;
+  /** A purge removes one tombstone at a time, with pauses up to this. Default: all at once. */
+  purgeStepMsMax?: number;
   /** Whether copies of the disks can be made. This needs memory for every record. */
   canBeCopied?: boolean;
 }
@@ -96,6 +102,7 @@ export class SimulatedNode {
   ownTime: OwnTime | undefined;
   #core: StorageNode | undefined;
   #syncing = false;
+  #purging = false;
   /** Records that a failed write has left in memory only. A power cut removes them (N10). */
   #notOnDisk: readonly [from: number, to: number] | undefined;
 
@@ -124,6 +131,7 @@ export class SimulatedNode {
     if (!isOff("N10")) this.#notOnDisk = undefined;
     this.#connections.clear();
     this.#syncing = false;
+    this.#purging = false;
     this.#engine = new MemoryEngine(this.disk, {
       durable: (position) => this.#handle({ type: "durable", position }),
       failed: (error) => {
@@ -188,6 +196,17 @@ export class SimulatedNode {
       else if (effect.type === "call") this.#call(effect);
     }
     this.#syncLater();
+    this.#purgeLater();
+  }
+
+  #purgeLater(): void {
+    if (this.#purging || this.disk.purging.size === 0) return;
+    this.#purging = true;
+    this.process.after(this.#random() * (this.disks.purgeStepMsMax ?? 0), () => {
+      this.#purging = false;
+      this.disk.continuePurges();
+      this.#purgeLater();
+    });
   }
 
   #call({ call, address, request }: Extract<NodeEffect, { type: "call" }>): void {

@@ -95,11 +95,13 @@ class MemorySlot {
     this.rangeCounts.changed(key);
   }
 
-  /** Purges tombstones up to a version. */
-  purge(upTo: Version): void {
-    for (const [key, { record }] of this.#registers) {
-      if (record.value === null && compare(record.version, upTo) <= 0) this.remove(key);
-    }
+  /** Purges at most `limit` tombstones up to a version. @returns whether none is left */
+  purge(upTo: Version, limit: number): boolean {
+    const old = [...this.#registers].filter(
+      ([, { record }]) => record.value === null && compare(record.version, upTo) <= 0,
+    );
+    for (const [key] of old.slice(0, limit)) this.remove(key);
+    return old.length <= limit;
   }
 
   page(range: KeyRange, limit: number): ListedEntry[] {
@@ -158,6 +160,8 @@ export class MemoryDisk {
    * write.
    */
   owner: MemoryEngine | undefined;
+  /** The slots in which `continuePurges` has work left. */
+  readonly purging = new Set<number>();
   readonly #slots: (MemorySlot | undefined)[] = [];
   #position = 0;
 
@@ -182,10 +186,21 @@ export class MemoryDisk {
   }
 
   purge(slot: number, upTo: Version): void {
-    this.slot(slot).purge(upTo);
+    if (!this.slot(slot).purge(upTo, this.purgedAtOnce())) this.purging.add(slot);
+  }
+
+  /** Tombstones that one step of a purge removes. */
+  purgedAtOnce(): number {
+    return Infinity;
+  }
+
+  continuePurges(): void {
+    for (const slot of this.purging)
+      if (this.slot(slot).purge(slotState(this.control, slot).purged, this.purgedAtOnce())) this.purging.delete(slot);
   }
 
   wipe(slot: number): void {
+    this.purging.delete(slot);
     this.#slots[slot] = undefined;
   }
 
@@ -204,7 +219,6 @@ export class MemoryEngine implements Engine {
   readonly tailCut: boolean;
   readonly lastHandle = -1;
   readonly uncounted = 0;
-  readonly purging = [];
   readonly diskFreeBytes = undefined;
   readonly #disk: MemoryDisk;
   readonly #events: EngineEvents;
@@ -224,6 +238,10 @@ export class MemoryEngine implements Engine {
 
   get admission(): Admission {
     return this.#disk.admission;
+  }
+
+  get purging(): number[] {
+    return [...this.#disk.purging];
   }
 
   /** Number of records that were appended and are not durable yet. */
