@@ -79,6 +79,8 @@ export interface NodeFields {
   readonly first?: boolean;
   readonly keys: readonly string[];
   readonly upTo: Version;
+  /** Another member has done this purge, so it needs no new seal. */
+  readonly repeated?: boolean;
   readonly after?: Cursor;
   readonly limit: number;
   readonly prefix?: string;
@@ -177,7 +179,7 @@ export const SLOT_OPS = {
   /** M3: deletes keys that no old member has. */
   remove: ["slot", "stamp", "keys"],
   /** N9: removes old tombstones. */
-  purge: ["slots", "stamp", "upTo"],
+  purge: ["slots", "stamp", "upTo", "repeated"],
   digest: ["slots", "stamps", "parts", "after"],
   /** Lists keys, slot by slot. */
   list: ["slots", "stamps", "after", "limit", "prefix", "values", "sizes", "expiredBy", "since", "range"],

@@ -73,6 +73,7 @@ const READERS: {
   first: field.flag,
   keys,
   upTo: pair,
+  repeated: field.flag,
   after: optional(cursor),
   limit: integer(1, PAGE_KEYS_MAX),
   prefix: optional(field.text),

@@ -89,12 +89,13 @@ function remove(control: Control, { slot, stamp, keys }: DataOpOf<"remove">, wai
   return { status: "ok" };
 }
 
-/** N9: tombstones may be removed only while the slot is sealed at exactly this stamp. */
-function purge(control: Control, { slots, stamp, upTo }: DataOpOf<"purge">, wait: WaitPosition): SlotsResult {
+/** N9: a new purge may only begin while the slot is sealed at exactly this stamp. */
+function purge(control: Control, op: DataOpOf<"purge">, wait: WaitPosition): SlotsResult {
+  const { slots, stamp, upTo, repeated = false } = op;
   const judge = (slot: number): Verdict => {
     const state = control.slot(slot);
     if (state.role !== "member") return "NOT_OWNER";
-    return equal(control.minStamp(slot), stamp) && equal(state.stamp, stamp) ? "done" : "NOT_SEALED";
+    return equal(control.minStamp(slot), stamp) && (repeated || equal(state.stamp, stamp)) ? "done" : "NOT_SEALED";
   };
   return changeEach(slots, judge, (sealed) =>
     wait.raiseTo(control.append(sealed.map((slot) => ({ type: "purge", slot, upTo })))),

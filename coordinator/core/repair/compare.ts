@@ -116,7 +116,7 @@ function missedPurge({ moving }: Epoch, compared: ComparedSlot): boolean {
 function* repeatPurges({ peers }: Epoch, behind: readonly ComparedSlot[]): Coroutine<void> {
   const answers = behind.flatMap((compared) => {
     const upTo = purgedIn(compared);
-    const op = { op: "purge", slots: [compared.slot.slot], stamp: compared.stamp, upTo } as const;
+    const op = { op: "purge", slots: [compared.slot.slot], stamp: compared.stamp, upTo, repeated: true } as const;
     const members = [...compared.digests].filter(([, { purged = upTo }]) => compare(purged, upTo) < 0);
     return members.map(([id]) => peers.ask(id, op, DIGEST_TIMEOUT_MS));
   });

@@ -61,6 +61,14 @@ describe("N9", () => {
     expect(node.disk.register(SLOT, KEY)).toBeDefined();
   });
 
+  test("N9: a new leader repeats a missed purge without a seal, but not with an old stamp", () => {
+    const node = withTombstone();
+    node.ask([step("seal", S)]);
+    expect(node.ask([{ ...purge(S, [1, 3]), repeated: true }], 2)).toEqual([refused("NOT_SEALED")]);
+    expect(node.ask([{ ...purge([2, 0], [1, 3]), repeated: true }], 2)).toEqual([OK]);
+    expect(node.disk.register(SLOT, KEY)).toBeUndefined();
+  });
+
   test("N9: a node that is not a member refuses to purge", () => {
     const node = NodeBench.adopted();
     node.ask([step("incoming", S)]);

@@ -5,6 +5,8 @@ import { expect, test } from "vitest";
 import { allSlots } from "../../../../shared/model/hash.ts";
 import { World, type WorldOptions } from "../../../simulation/world/world.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";
+import { step, writes } from "../../../simulation/scripts/script.ts";
+import type { Passing } from "../../../simulation/world/network.ts";
 
 simulateSlots(64);
 
@@ -111,4 +113,62 @@ test("W4: while etcd is down, tombstones stay, and repairs continue", () => {
   world.runUntil(() => at(world, C, "missed") === "new", 10_000);
   if (world.etcd) world.etcd.gone = false;
   world.runUntil(() => everywhere(world, "gone").every((held) => held === "nothing"), ROUND_MS * 2);
+});
+
+/** Deletes keys of one partition, in which a live one lies between them. */
+function deleteMany(world: World, count: number): string[] {
+  const keys = Array.from({ length: count }, (_, index) => `queue~${index}`);
+  for (let start = 0; start < count; start += 100) {
+    const changes = keys.slice(start, start + 100).map((key) => ({ op: "delete", key }));
+    expect(world.ask({ op: "atomic", changes })).toMatchObject({ status: "ok" });
+  }
+  expect(world.ask({ op: "put", key: "queue~5x", value: "live" })).toMatchObject({ status: "ok" });
+  return keys;
+}
+
+function tombstonesAt(world: World, address: string): number {
+  const { disk } = world.nodes.get(address) ?? {};
+  return allSlots().reduce((sum, slot) => sum + (disk?.slot(slot).summary.tombstones ?? 0), 0);
+}
+
+test.each([[[B]], [[B, C]]])("N9: a large slot is purged without a repair after %j missed its purge", (missing) => {
+  const world = cluster(4);
+  const [key = ""] = deleteMany(world, 1_500);
+  const isMissed = (passing: Passing): boolean => step("purge")(passing) && missing.some((node) => node === passing.to);
+  world.network.intercept = (passing) => (isMissed(passing) ? "lost" : undefined);
+  world.runUntil(() => at(world, A, key) === "nothing");
+  world.crashCoordinator();
+  let writesSent = 0;
+  world.network.intercept = (passing) => void (writesSent += Number(writes({ key })(passing)));
+  world.startCoordinator();
+  world.runUntil(() => ADDRESSES.every((address) => tombstonesAt(world, address) === 0), ROUND_MS);
+  expect(writesSent).toBe(0);
+  expect(everywhere(world, "queue~5x")).toEqual(["live", "live", "live"]);
+});
+
+test("N9: a slow purge holds up neither the repair of other slots, nor is it undone by a move", () => {
+  const world = cluster(5);
+  world.disks.purgeStepMsMax = 100;
+  const keys = deleteMany(world, 300);
+  world.runUntil(() => at(world, A, keys[0] ?? "") === "nothing");
+  world.crashNode(C);
+  expect(world.ask({ op: "put", key: "missed", value: "new" })).toMatchObject({ status: "ok" });
+  world.startNode(C);
+  world.runUntil(() => at(world, C, "missed") === "new", 5_000);
+  expect(tombstonesAt(world, A)).toBeGreaterThan(100);
+  const D = "127.0.0.1:5004";
+  world.addNode(D);
+  expect(world.ask({ op: "addnode", node: "D", address: D })).toMatchObject({ phase: "done" });
+  expect(world.ask({ op: "removenode", node: "A" })).toMatchObject({ phase: "done" });
+  expect([B, C, D].flatMap((node) => keys.filter((key) => at(world, node, key) !== "nothing"))).toEqual([]);
+});
+
+test("an idle cluster stops changing its state once its last tombstones are purged", () => {
+  const world = cluster(6);
+  putThenDelete(world, "gone");
+  world.runFor(4 * GRACE_MS);
+  const { state } = world.coordinator ?? {};
+  expect(state?.marks?.length).toBeLessThanOrEqual(4);
+  world.runFor(10 * GRACE_MS);
+  expect(world.coordinator?.state).toBe(state);
 });
