@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import { allSlots } from "../../../../shared/model/hash.ts";
 import { World } from "../../../simulation/world/world.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";
+import { expirySweep } from "../../../simulation/scripts/script.ts";
 
 simulateSlots(64);
 
@@ -64,4 +65,49 @@ test("a key that was written again in time stays, even if one replica missed tha
   world.runFor(20_000);
   expect([stored(world, A, "lease"), stored(world, B, "lease")]).toEqual(["new", "new"]);
   expect(world.ask({ op: "get", key: "lease" })).toMatchObject({ value: "new" });
+});
+
+/** Puts keys that all expire within a moment, in one partition. */
+function fillPartition(world: World, count: number, ttlMs: number): string[] {
+  const keys = Array.from({ length: count }, (_, index) => `feed~${index}`);
+  for (let start = 0; start < count; start += 100) {
+    const changes = keys.slice(start, start + 100).map((key) => ({ op: "put", key, value: "x", ttlMs }));
+    expect(world.ask({ op: "atomic", changes })).toMatchObject({ status: "ok" });
+  }
+  return keys;
+}
+
+test("a partition's backlog of several pages is deleted in one round, and starves no other slot", () => {
+  const world = cluster(4);
+  const keys = fillPartition(world, 3_500, 5_000);
+  const others = Array.from({ length: 10 }, (_, index) => `session:${index}`);
+  for (const key of others) world.ask({ op: "put", key, value: "x", ttlMs: 5_000 });
+  world.runFor(5_000 + 2_000 + 500);
+  expect([...keys, ...others].filter((key) => stored(world, A, key) !== null)).toEqual([]);
+});
+
+test("E8: while the sweep is far behind, a put with a TTL waits for it, but succeeds", () => {
+  const world = cluster(5);
+  const keys = fillPartition(world, 3_500, 5_000);
+  world.network.intercept = (passing) => (expirySweep(passing) ? "lost" : undefined);
+  world.runFor(60_000);
+  world.network.intercept = (passing) => (expirySweep(passing) ? 500 : undefined);
+  world.runUntil(() => stored(world, A, keys[0] as string) === null);
+  world.runFor(100);
+  const durationOf = (fields: object): number => {
+    const { now } = world.timers;
+    const changes = Array.from({ length: 100 }, (_, index) => ({
+      op: "put",
+      key: `k~${index}`,
+      value: "x",
+      ...fields,
+    }));
+    for (let round = 0; round < 3; round++)
+      expect(world.ask({ op: "atomic", changes })).toMatchObject({ status: "ok" });
+    return world.timers.now - now;
+  };
+  expect(durationOf({})).toBeLessThan(100);
+  expect(durationOf({ ttlMs: 3_600_000 })).toBeGreaterThan(200);
+  world.runFor(10_000);
+  expect(durationOf({ ttlMs: 3_600_000 })).toBeLessThan(100);
 });
