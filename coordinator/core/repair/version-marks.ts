@@ -1,5 +1,5 @@
-// Knows which versions are older than the grace period of tombstones. From time to time the leader
-// takes a mark: everything up to its version was written before its time.
+// Knows which versions are older than the grace period of tombstones (N9). From time to time the
+// leader takes a mark: everything up to its version was written before its time.
 //
 // Marks are part of the cluster state. So a store whose leaders are all short-lived, such as an
 // `open` in a cron job, still purges. The cluster's time only gives the age of a mark at the
