@@ -44,6 +44,11 @@ function statusFamilies(status: Readonly<Record<string, unknown>>): Family[] {
     gauge("kv_storage_keys", "Live keys", number("keys")),
     gauge("kv_storage_tombstones", "Deleted keys whose tombstone is still stored", number("tombstones")),
     gauge("kv_storage_bytes", "Size of live keys and their values", number("bytes")),
+    gauge(
+      "kv_table_used_bytes",
+      "Part of kv_table_bytes that is in use. New data reuses the rest",
+      ...(status["tableUsedBytes"] === undefined ? [] : [number("tableUsedBytes")]),
+    ),
     gauge("kv_storage_writes_pending", "Writes that are not on disk yet", number("pendingWrites")),
     gauge("kv_storage_disk_full", "1 while puts are refused because the disk is full", number("diskFull")),
     gauge("kv_storage_event_loop_delay_seconds", "Longest delay of the event loop in the last ten seconds", {

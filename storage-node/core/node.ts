@@ -215,7 +215,7 @@ export class StorageNode {
       totals.slots++;
       if (bytes > largest[2]) largest = [slot, keys, bytes];
     }
-    const { admission, tailCut, uncounted, diskFreeBytes } = this.#engine;
+    const { admission, tailCut, uncounted, diskFreeBytes, tableSize } = this.#engine;
     const pendingWrites = this.#registers.pendingWrites;
     const certificate = this.certificate();
     return {
@@ -228,6 +228,7 @@ export class StorageNode {
       pendingWrites,
       diskFull: admission !== "puts",
       ...(diskFreeBytes !== undefined && { diskFreeBytes }),
+      ...tableSize,
       tailCut,
       ...(certificate && { certificate }),
       ...this.#delays?.(),

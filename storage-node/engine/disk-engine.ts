@@ -184,6 +184,10 @@ export class DiskEngine implements Engine {
     return this.#watch.freeBytes;
   }
 
+  get tableSize(): Engine["tableSize"] {
+    return this.#alive ? this.#reading(() => this.#parts.table.size()) : undefined;
+  }
+
   // Every read and write calls one of these two, so they avoid the closure of `#reading`.
 
   read(slot: number, key: string, handle?: number, rawFrom?: number): StoredRecord | undefined {

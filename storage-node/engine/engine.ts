@@ -45,6 +45,8 @@ export interface Engine {
   readonly admission: Admission;
   /** Free space on the disk, about a second ago. Undefined if that is not known. */
   readonly diskFreeBytes: number | undefined;
+  /** Undefined if the engine has no table, or has stopped. */
+  readonly tableSize: TableSize | undefined;
   /**
    * The durable record under a key. Undefined if there is none: never written, wiped, removed or
    * purged.
@@ -184,6 +186,14 @@ export type ControlRecord =
   | { readonly type: "heard"; readonly positions: readonly LogPosition[] }
   /** N11: the operator has accepted this directory, although it is a stale copy. */
   | { readonly type: "accept old data" };
+
+/** As of the last checkpoint. Later writes are only in the log. */
+export interface TableSize {
+  /** The file, which never shrinks. */
+  readonly tableBytes: number;
+  /** Its pages that are in use. New data reuses the others. */
+  readonly tableUsedBytes: number;
+}
 
 /** Names one register. */
 export interface RegisterKey {

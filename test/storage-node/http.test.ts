@@ -76,8 +76,9 @@ test("a member is ready, shows its status and metrics, and redirects clients to 
   expect(read.value("kv_storage_member")).toBe(1);
   expect(read.value("kv_wal_sync_duration_seconds_count")).toBeGreaterThan(0);
   expect(read.value("kv_wal_records_total")).toBeGreaterThan(0);
-  for (const name of ["kv_disk_free_bytes", "kv_table_bytes", "process_resident_memory_bytes"])
+  for (const name of ["kv_disk_free_bytes", "kv_table_used_bytes", "process_resident_memory_bytes"])
     expect(read.value(name), name).toBeGreaterThan(0);
+  expect(read.value("kv_table_used_bytes")).toBeLessThanOrEqual(read.value("kv_table_bytes") ?? 0);
   const location = await cluster.until(async () => {
     const sent = await ask("/keys/a%2Fb?consistency=all", { method: "PUT", body: "x" });
     return sent.status === 307 && sent.headers.get("location");

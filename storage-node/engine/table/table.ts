@@ -25,7 +25,7 @@ import { isTimeoutFaked, withRealTimers } from "../../../shared/process/library-
 import { sleep } from "../../../shared/process/timers.ts";
 import { type Body, LazyEntry, readBody, RecordWriter, versionAt } from "../codec.ts";
 import type { TableSpace } from "../directory/disk-space.ts";
-import type { KeyRange, ListedEntry, WalkRange } from "../engine.ts";
+import type { KeyRange, ListedEntry, TableSize, WalkRange } from "../engine.ts";
 import { failIfStuck, type FileLayer, systemCode } from "../wal/files.ts";
 import { emptySummary, type MutableSummary } from "../slot-summary.ts";
 import {
@@ -500,6 +500,11 @@ export class Table {
   space(): TableSpace {
     const { size, free, large, mapSize } = this.#sizes();
     return { free, large, growth: reachableBytes(mapSize) - size };
+  }
+
+  size(): TableSize {
+    const { size, free } = this.#sizes();
+    return { tableBytes: size, tableUsedBytes: size - free };
   }
 
   /** In bytes. Takes about 20 µs. */

@@ -220,6 +220,7 @@ export class MemoryEngine implements Engine {
   readonly lastHandle = -1;
   readonly uncounted = 0;
   readonly diskFreeBytes = undefined;
+  readonly tableSize = undefined;
   readonly #disk: MemoryDisk;
   readonly #events: EngineEvents;
   #buffer: WalRecord[] = [];

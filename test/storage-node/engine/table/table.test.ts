@@ -1,5 +1,5 @@
 // The table: its walks, the free space that it reports for its file, and how the system reads it.
-import { readFileSync, truncateSync } from "node:fs";
+import { readFileSync, statSync, truncateSync } from "node:fs";
 import { totalmem } from "node:os";
 import { join } from "node:path";
 import { setImmediate as nextIteration } from "node:timers/promises";
@@ -10,7 +10,7 @@ import { writeTableKey, writeTableValue, NEVER } from "../../../../storage-node/
 import { value } from "../../../contract/engine.ts";
 import { removeDirectory, temporaryDirectory } from "../../../support/engine/harness.ts";
 
-test("deleting most of the small values frees pages", async () => {
+test("deleting most of the small values frees pages, and the file keeps its size", async () => {
   const directory = await temporaryDirectory();
   const table = Table.open(directory, { mapBytes: 2 ** 30, stuckMs: 10_000 });
   const commit = async (text: string | null, keys: readonly number[]): Promise<void> => {
@@ -20,12 +20,15 @@ test("deleting most of the small values frees pages", async () => {
   const keys = Array.from({ length: 2_000 }, (_, key) => key);
   await commit("v".repeat(1_000), keys);
   const before = table.space().free;
+  const usedBefore = table.size().tableUsedBytes;
   await commit(
     null,
     keys.filter((key) => key % 10 > 0),
   );
   await commit(null, []); // LMDB counts pages as free one transaction later
   expect(table.space().free - before).toBeGreaterThan(1_500_000);
+  expect(usedBefore - table.size().tableUsedBytes).toBeGreaterThan(1_500_000);
+  expect(table.size().tableBytes).toBe(statSync(join(directory, "data.mdb")).size);
   await table.close();
   await removeDirectory(directory);
 });
