@@ -55,13 +55,19 @@ const NODE_STATUS = open(
     diskDelayMs: { ...nullable(MS), description: "slowest writes to the disk in the last ten seconds" },
     diskFull: FLAG,
     diskFreeBytes: { ...COUNT, description: "free space on its disk; absent if the node does not report it" },
+    tableBytes: {
+      ...COUNT,
+      description: "size of its table's file, which never shrinks. Recent writes are only in the log",
+    },
+    tableUsedBytes: { ...COUNT, description: "the part of that file that is in use. New data reuses the rest" },
+    tombstones: { ...COUNT, description: "deleted or expired keys that are not purged yet" },
     missed: COUNT,
     unchecked: COUNT,
     behindMs: nullable(MS),
     problem: { ...TEXT, description: "what is wrong with the node, and what to do about it" },
     zone: { ...TEXT, description: "the node's failure domain, such as a data centre or rack" },
   },
-  ["counting", "diskFreeBytes", "problem", "zone"],
+  ["counting", "diskFreeBytes", "tableBytes", "tableUsedBytes", "tombstones", "problem", "zone"],
 );
 
 const OPERATION = open(
@@ -119,6 +125,11 @@ const STATUS = open(
     },
     certificates: { ...list(CERTIFICATE), description: "TLS certificates; the first to expire comes first" },
     certificateProblem: { ...TEXT, description: "which certificates expire within 14 days, or cannot be reloaded" },
+    purgeOverdueMs: {
+      ...MS,
+      description: "longest time that a slot has been due for a purge of its tombstones, under this leader",
+    },
+    purgeProblem: { ...TEXT, description: "a warning that purging has stopped, and what to do about it" },
     waitingFor: list(SEAT),
   },
   [
@@ -132,6 +143,8 @@ const STATUS = open(
     "zoneProblem",
     "certificates",
     "certificateProblem",
+    "purgeOverdueMs",
+    "purgeProblem",
     "waitingFor",
   ],
 );

@@ -187,6 +187,11 @@ function clusterFamilies(status: StatusAnswer): Family[] {
     gauge("kv_copies", "Possible number of copies with the present nodes", { value: copies }),
     gauge("kv_slots_under_replicated", "Slots with fewer copies than configured", { value: underReplicatedSlots }),
     gauge(
+      "kv_purge_overdue_seconds",
+      "Longest time that a slot has been due for a purge of its tombstones, in this leadership",
+      ...(status.purgeOverdueMs === undefined ? [] : [{ value: status.purgeOverdueMs / 1_000 }]),
+    ),
+    gauge(
       "kv_zone_slots_stopped",
       "Slots that could not be written without the zone",
       ...zones.map(({ zone, slotsStopped }) => ({ labels: { zone }, value: slotsStopped })),
@@ -223,6 +228,17 @@ function nodeFamilies(nodes: readonly NodeStatus[], gauges: Gauges): Family[] {
     each("kv_node_slots", "Slots of which the node has a copy", ({ slots }) => slots),
     each("kv_node_keys", "Live keys on the node", ({ keys }) => keys),
     each("kv_node_bytes", "Bytes of live keys and values on the node", ({ bytes }) => bytes),
+    each(
+      "kv_node_tombstones",
+      "Deleted or expired keys that the node has not purged yet",
+      (node) => node.tombstones ?? null,
+    ),
+    each("kv_node_table_bytes", "Size of the file of the node's table", (node) => node.tableBytes ?? null),
+    each(
+      "kv_node_table_used_bytes",
+      "Part of that file that is in use. New data reuses the rest",
+      (node) => node.tableUsedBytes ?? null,
+    ),
     each("kv_node_slots_missed", "Slots in which the node missed a write", ({ missed }) => missed),
     each("kv_node_slots_unchecked", "Slots that this leader has not compared yet", ({ unchecked }) => unchecked),
     each("kv_node_lag_seconds", "How long the node has been behind", (node) => seconds(node.behindMs ?? 0)),

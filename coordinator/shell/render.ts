@@ -56,13 +56,14 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...leadershipLines(answer, style),
     `Copies    ${copiesText(answer, style)}`,
     ...diskLines(answer.nodes),
+    ...(answer.purgeProblem === undefined ? [] : warningLines("Purge", answer.purgeProblem, style)),
     ...(answer.sortsKeys === undefined ? [] : [`Keys      ${answer.sortsKeys ? SORTED : NOT_SORTED}`]),
     ...(answer.followers ?? []).map(
       ({ name, behindMs }) =>
         `Follower  ${safeText(name)} ${behindMs === 0 ? "(up to date)" : style.yellow(`(${durationText(behindMs)} behind)`)}`,
     ),
     ...(answer.clocks === undefined ? [] : [`Clocks    ${style.yellow(answer.clocks)}`]),
-    ...(answer.zoneProblem === undefined ? [] : zoneLines(answer.zoneProblem, style)),
+    ...(answer.zoneProblem === undefined ? [] : warningLines("Zones", answer.zoneProblem, style)),
     ...(answer.balance === undefined ? [] : [`Balance   ${style.yellow(safeText(answer.balance))}`]),
     ...certificateLines(answer, style),
   ];
@@ -83,22 +84,46 @@ function leadershipLines(answer: StatusAnswer, style: Style): readonly string[] 
   ];
 }
 
-/** The node with the least free space is the first to refuse writes. */
+/** Each line names the node that is worst off. The one with the least free space refuses writes first. */
 function diskLines(nodes: readonly NodeStatus[]): readonly string[] {
-  const known = nodes.flatMap(({ id, diskFreeBytes: free }) => (free === undefined ? [] : [{ id, free }]));
-  const [fullest] = known.toSorted((a, b) => a.free - b.free);
-  if (!fullest) return [];
+  const worst = (
+    rankOf: (node: NodeStatus) => number | undefined,
+    fact: (node: NodeStatus) => string,
+    what: string,
+  ): string[] => {
+    const known = nodes.filter((node) => rankOf(node) !== undefined);
+    const [first] = known.toSorted((a, b) => (rankOf(b) ?? 0) - (rankOf(a) ?? 0));
+    return first ? [`${fact(first)} on ${first.id}${known.length > 1 ? `, which has the ${what}` : ""}`] : [];
+  };
   return [
-    `Disk      ${sizeText(fullest.free)} free on ${fullest.id}${known.length > 1 ? ", which has the least" : ""}`,
+    ...worst(
+      ({ diskFreeBytes: free }) => free && -free,
+      ({ diskFreeBytes = 0 }) => `Disk      ${sizeText(diskFreeBytes)} free`,
+      "least",
+    ),
+    ...worst(
+      ({ tableBytes }) => tableBytes,
+      (node) => `Table     ${tableText(node)}`,
+      "largest",
+    ),
+    ...worst(
+      ({ tombstones }) => tombstones,
+      ({ tombstones = 0 }) => `Deleted   ${countOf(tombstones, "tombstone")}`,
+      "most",
+    ),
   ];
+}
+
+function tableText({ tableBytes = 0, tableUsedBytes = 0 }: NodeStatus): string {
+  return `${sizeText(tableUsedBytes)} of ${sizeText(tableBytes)} in use`;
 }
 
 /** What is left of 80 columns beside a label. */
 const FACT_COLUMNS = 70;
 
-function zoneLines(problem: string, style: Style): readonly string[] {
+function warningLines(label: string, problem: string, style: Style): readonly string[] {
   const lines = breakLines(problem, FACT_COLUMNS).split("\n");
-  return lines.map((line, at) => `${at === 0 ? "Zones     " : "          "}${style.yellow(line)}`);
+  return lines.map((line, at) => (at === 0 ? label : "").padEnd(10) + style.yellow(line));
 }
 
 /** The problems, or else the next expiry. */
@@ -233,6 +258,8 @@ export function nodeDetailLines(node: NodeStatus, style: Style): readonly string
     ["Slots", `${node.slots}, ${shareText(node.share)} of all copies`],
     ["Keys", keysText(node)],
     ["Bytes", node.bytes === null ? "?" : sizeText(node.bytes)],
+    ...(node.tombstones === undefined ? [] : [["Tombstones", String(node.tombstones)] as const]),
+    ...(node.tableBytes === undefined ? [] : [["Table", tableText(node)] as const]),
     ["Heartbeat", node.lastHeardMs === null ? "never" : `${durationText(node.lastHeardMs)} ago`],
     ["Event loop", `paused for up to ${orUnknown(node.eventLoopDelayMs)} in the last 10 s`],
     ["Disk", node.diskFull ? style.red("full, so it refuses writes: delete data, or free some space") : "has space"],

@@ -9,7 +9,7 @@ import type { ErrorCode } from "../errors.ts";
 import type { Ballot, ClusterId, Incarnation, NodeId, OwnerId, WireValue } from "../model/record.ts";
 import type { ReadResult } from "./node-messages.ts";
 import type { Level, OperationName, RequestOf, UpdateName } from "./operations.ts";
-import type { AppStatsAnswer, HotKeysAnswer, UsageAnswer } from "./usage-messages.ts";
+import type { AppStatsAnswer, HotKeysAnswer, NodeSpace, PurgeStatus, UsageAnswer } from "./usage-messages.ts";
 
 export type GetRequest = RequestOf<"get">;
 export type ScanRequest = RequestOf<"scan">;
@@ -252,7 +252,7 @@ export interface WhereAnswer extends Ok {
 
 export type NodeState = "up" | "suspect" | "down" | "joining" | "draining";
 
-export interface NodeStatus {
+export interface NodeStatus extends NodeSpace {
   readonly id: NodeId;
   readonly address: string;
   readonly incarnation: Incarnation;
@@ -273,8 +273,6 @@ export interface NodeStatus {
   /** Slowest writes to its disk, over the last ten seconds. */
   readonly diskDelayMs: number | null;
   readonly diskFull: boolean;
-  /** Absent if the node does not answer. */
-  readonly diskFreeBytes?: number;
   /** Slots in which it missed a write. */
   readonly missed: number;
   /** Further slots that this leader has not compared yet. */
@@ -322,7 +320,7 @@ export interface FollowerStatus {
   readonly disconnected?: true;
 }
 
-export interface StatusAnswer extends Ok {
+export interface StatusAnswer extends Ok, PurgeStatus {
   readonly role: CoordinatorRole;
   readonly cluster: ClusterId | null;
   readonly epoch: number;

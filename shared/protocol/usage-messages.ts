@@ -16,6 +16,25 @@ export interface Size {
   readonly bytes: number;
 }
 
+/** Part of a node's status. A figure is absent if the node does not answer, or does not report it. */
+export interface NodeSpace {
+  readonly diskFreeBytes?: number;
+  /** The size of its table's file, which never shrinks. Recent writes are only in the log. */
+  readonly tableBytes?: number;
+  /** The part of that file that is in use. New data reuses the rest. */
+  readonly tableUsedBytes?: number;
+  /** Deleted or expired keys that are not purged yet. */
+  readonly tombstones?: number;
+}
+
+/** Part of the cluster's status. Only a leader reports it, and older ones do not. */
+export interface PurgeStatus {
+  /** The longest time that a slot has been due for a purge of its tombstones, under this leader. */
+  readonly purgeOverdueMs?: number;
+  /** A warning that purging has stopped. */
+  readonly purgeProblem?: string;
+}
+
 /** A name at the next level below a prefix. */
 export interface UsageEntry extends Size {
   /** Whole, so it begins with the prefix of the request. */

@@ -23,6 +23,7 @@ import type {
   WhereAnswer,
 } from "../../../shared/protocol/client-messages.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
+import type { NodeSpace, PurgeStatus } from "../../../shared/protocol/usage-messages.ts";
 import { equal, format, type Incarnation, isZero, type NodeId, ZERO } from "../../../shared/model/record.ts";
 import type { Leader } from "../leader.ts";
 import type { Epoch } from "../epoch.ts";
@@ -40,6 +41,8 @@ import { highestOf } from "../sequencer/replica-io.ts";
 const READ_TIMEOUT_MS = 500;
 /** How long a plan waits for a node that may not run yet. */
 const IDENTIFY_MS = 500;
+/** `status` warns beyond this, and so does the alert HoldfastPurgeStopped in deploy/alerts.yaml. */
+export const PURGE_OVERDUE_WARNING_MS = 15 * 60_000;
 
 type Body<T> = Omit<T, "id">;
 
@@ -74,7 +77,22 @@ export function* status(leader: Leader, followers: readonly FollowerStatus[]): C
     ...(balance !== undefined && { balance }),
     ...(followers.length > 0 && { followers }),
     ...certificateStatus(leader, answers),
+    ...purgeStatus(leader, nodes),
   };
+}
+
+/** N9: a purge needs every replica of its slot, so the usual cause is a node that is down. */
+function purgeStatus({ antiEntropy }: Leader, nodes: readonly NodeStatus[]): PurgeStatus {
+  const purgeOverdueMs = Math.round(antiEntropy.tombstoneGc.overdueMs);
+  if (purgeOverdueMs <= PURGE_OVERDUE_WARNING_MS) return { purgeOverdueMs };
+  const down = nodes.filter(({ state, slots }) => state === "down" && slots > 0).map(({ id }) => id);
+  const advice =
+    down.length > 0
+      ? `A purge needs every replica: start or replace ${down.join(", ")}`
+      : "Finish any upgrade, run repair, and check the logs";
+  // The text is constant, or the console would announce it again every second.
+  const purgeProblem = `more than ${PURGE_OVERDUE_WARNING_MS / 60_000} min overdue, so tombstones accumulate on disk. ${advice}`;
+  return { purgeOverdueMs, purgeProblem };
 }
 
 /** An embedded store wants one copy. The number in its state is for the cluster that it may become. */
@@ -182,13 +200,23 @@ function nodeStatus(
     eventLoopDelayMs: number("eventLoopDelayMs"),
     diskDelayMs: number("diskDelayMs"),
     diskFull: stats["diskFull"] === true,
-    ...(typeof stats["diskFreeBytes"] === "number" && { diskFreeBytes: stats["diskFreeBytes"] }),
+    ...nodeSpace(stats),
     missed: lag.missed,
     unchecked: lag.unchecked,
     behindMs: lag.since === undefined ? null : Math.round(now - lag.since),
     ...(problem !== undefined && { problem }),
     ...(zone !== undefined && { zone }),
   };
+}
+
+function nodeSpace({
+  diskFreeBytes,
+  tableBytes,
+  tableUsedBytes,
+  tombstones,
+}: Readonly<Record<string, unknown>>): NodeSpace {
+  const figures = Object.entries({ diskFreeBytes, tableBytes, tableUsedBytes, tombstones });
+  return Object.fromEntries(figures.filter(([, figure]) => typeof figure === "number"));
 }
 
 export function operations(leader: Leader): Body<OpsAnswer> {

@@ -5,7 +5,9 @@ import { connect } from "../../../shared/client/client.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { EMBEDDED_NODE } from "../../../shared/net/inside.ts";
+import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import { Authority } from "../../support/certificates.ts";
+import { readExposition } from "../../support/exposition-check.ts";
 import { freePort } from "../../support/processes/cluster-process.ts";
 import { data, opened, PATIENT, textOf, useDataDirectories } from "./folders.ts";
 
@@ -60,6 +62,23 @@ test("with its one copy, it is healthy in the status, the readiness and the metr
   expect(await (await get("readyz?verbose")).json()).toMatchObject({ status: "ok", checks });
   const healthy = ["kv_nodes 1", "kv_copies_wanted 1", "kv_copies 1", "kv_slots_under_replicated 0"];
   expect((await (await get("metrics")).text()).split("\n")).toEqual(expect.arrayContaining(healthy));
+});
+
+test("the status and the metrics have its table and its tombstones", async () => {
+  const http = await freePort();
+  const kv = await opened(data, { http });
+  await kv.put("a", "1");
+  await kv.delete("a");
+  const get = (route: string): Promise<Response> => fetch(`http://127.0.0.1:${http}/${route}`);
+  const { nodes, purgeOverdueMs } = (await (await get("admin/status")).json()) as StatusAnswer;
+  const { id = "", tombstones, tableBytes = 0, tableUsedBytes = 0 } = nodes[0] ?? {};
+  expect([tombstones, purgeOverdueMs]).toEqual([1, 0]);
+  expect(tableUsedBytes).toBeGreaterThan(0);
+  expect(tableBytes).toBeGreaterThan(tableUsedBytes);
+  const read = readExposition(await (await get("metrics")).text());
+  const names = ["kv_node_tombstones", "kv_node_table_bytes", "kv_node_table_used_bytes"];
+  expect(names.map((name) => read.value(name, { node: id }))).toEqual([1, tableBytes, tableUsedBytes]);
+  expect([read.value("kv_purge_overdue_seconds"), read.complaints]).toEqual([0, []]);
 });
 
 test("a port speaks TLS, and one that is taken is refused", async () => {

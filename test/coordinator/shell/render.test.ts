@@ -9,7 +9,7 @@ import {
   progressText,
   timeLeftMs,
 } from "../../../coordinator/shell/operations.ts";
-import { ringLines, slowLines, statusLines } from "../../../coordinator/shell/render.ts";
+import { nodeDetailLines, ringLines, slowLines, statusLines } from "../../../coordinator/shell/render.ts";
 import { BANNER, commandHelpLines, helpLines, usageLine } from "../../../coordinator/shell/command.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { OperationStatus } from "../../../shared/protocol/client-messages.ts";
@@ -103,6 +103,27 @@ describe("status", () => {
     expect(lines.slice(-3).map((line) => line.split(" ").at(-1))).toEqual(["zone", "none", "eu-1a"]);
     expect(lines.join(" ").replaceAll(/ +/g, " ")).toContain(`Zones ${zoneProblem}`);
     for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(80);
+  });
+
+  test("the largest table, the most tombstones and a stopped purge fit 80 columns, and older nodes add nothing", () => {
+    const cluster = clusterOf(1);
+    const [old] = cluster.status().nodes;
+    expect([...statusLines(cluster.status(), PLAIN), ...nodeDetailLines(old!, PLAIN)].join()).not.toMatch(
+      /Table|Purge|ombstone/,
+    );
+    cluster.addNode("n2", "127.0.0.1:5002", { tableBytes: 900 * 2 ** 30, tableUsedBytes: 2 ** 29, tombstones: 0 });
+    cluster.addNode("n3", "127.0.0.1:5003", { tableBytes: 2 ** 30, tableUsedBytes: 2 ** 30, tombstones: 12_345_678 });
+    const purgeProblem =
+      "more than 15 min overdue, so tombstones accumulate on disk. A purge needs every replica: start or replace n1";
+    expect(statusLines({ ...cluster.status(), purgeProblem }, PLAIN).slice(5, 9)).toEqual([
+      "Table     512.0 MiB of 900.0 GiB in use on n2, which has the largest",
+      "Deleted   12345678 tombstones on n3, which has the most",
+      "Purge     more than 15 min overdue, so tombstones accumulate on disk. A purge",
+      "          needs every replica: start or replace n1",
+    ]);
+    expect(nodeDetailLines(cluster.status().nodes[1]!, PLAIN)).toEqual(
+      expect.arrayContaining(["Tombstones  0", "Table       512.0 MiB of 900.0 GiB in use"]),
+    );
   });
 
   test("a node with a full disk is marked", () => {
