@@ -123,6 +123,14 @@ groups:
         annotations:
           summary: Less than 10 % of the disk of {{ $labels.instance }} is free.
           action: Delete data, free or add space, or add nodes. A full node refuses puts.
+      - alert: HoldfastPurgeStopped
+        # A healthy cluster stays below a few minutes. Each new leader begins at 0.
+        expr: kv_purge_overdue_seconds > 900
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The purge of tombstones is overdue by {{ $value | humanizeDuration }}, so deleted keys keep taking disk space.
+          action: Run status in a shell. A purge needs every replica, so start or replace the nodes that are down. If all are up, finish any upgrade, run repair, and check the logs.
       - alert: HoldfastCollectionFilling
         # From the HTTP port of `runtime redis`. Several ports can report the same key.
         expr: max by (cluster, namespace, key) (kv_redis_collection_fill_ratio) >= 0.5

@@ -8,6 +8,7 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
+import { PURGE_OVERDUE_WARNING_MS } from "../../coordinator/core/requests/status.ts";
 
 const DEPLOY = fileURLToPath(new URL("../../deploy/", import.meta.url));
 const isInstalled = spawnSync("promtool", ["--version"]).status === 0;
@@ -22,6 +23,10 @@ const bucket = (le: string): string => `kv_operation_duration_seconds_bucket{ope
 const DAY_S = 86_400;
 const expiry = (instance: string): string =>
   `kv_certificate_expiry_timestamp_seconds{holder="node A",part="leaf",instance="${instance}"}`;
+
+const overdue = (instance: string): string => `kv_purge_overdue_seconds{instance="${instance}"}`;
+/** The alert and the warning of `status` have the same threshold. */
+const OVERDUE_S = PURGE_OVERDUE_WARNING_MS / 1_000;
 
 const HEALTHY: Series = {
   [expiry("c1")]: always(14 * DAY_S + 3_600),
@@ -43,6 +48,7 @@ const HEALTHY: Series = {
   'kv_node_event_loop_delay_seconds{node="A"}': always(0.01),
   'kv_node_disk_full{node="A"}': always(0),
   'kv_follower_behind_seconds{follower="backups"}': always(0),
+  [overdue("c1")]: always(0),
   kv_operations_shed_total: always(0),
   kv_clients_paused: always(0),
   kv_clients_dropped_total: always(0),
@@ -96,6 +102,7 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
   HoldfastGreedyClients: [{ kv_clients_paused: always(1) }, { kv_clients_dropped_total: burst }],
   HoldfastUnknownOutcomes: [{ 'kv_operations_total{operation="get",outcome="unknown"}': burst }],
   HoldfastDiskFull: [{ 'kv_node_disk_full{node="A"}': always(1) }],
+  HoldfastPurgeStopped: [{ [overdue("c1")]: "0+15x200" }, { [overdue("c1")]: always(OVERDUE_S + 1) }],
   HoldfastCollectionFilling: [
     {
       'kv_redis_collection_fill_ratio{key="retry",instance="r1"}': always(0.5),
@@ -169,6 +176,16 @@ describe.skipIf(!isInstalled)("promtool (skipped without Debian's package `prome
     const cases = [{}, copying, store].map((series) => ({ series, firing: [] }));
     expect(complaints(cases)).toBe("");
     expect(complaints([{ series: {}, firing: ["HoldfastNoLeader"] }])).toContain("FAILED");
+  });
+
+  test("the alert about purging is silent while slots wait their turn, under a new leader, and once purging resumes", () => {
+    const cases = [
+      { [overdue("c1")]: "0+15x9 ".repeat(20).trim() },
+      { [overdue("c1")]: always(OVERDUE_S) },
+      { [overdue("c1")]: "0+15x105 stale", [overdue("c2")]: "_x106 0+15x94" },
+      { [overdue("c1")]: "0+15x110 0x90" },
+    ];
+    expect(complaints(cases.map((series) => ({ series, firing: [] })))).toBe("");
   });
 
   test("a node that has a pod, or no data, is only down", () => {
