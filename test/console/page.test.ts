@@ -149,6 +149,19 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.locator("#tile-health", { hasText: "Healthy" }).waitFor();
   });
 
+  test("a node shows its table and tombstones if it reports them, and a banner says that purging has stopped", async () => {
+    const { nodes, ...status } = answers["status"]!({}) as { readonly nodes: readonly object[] };
+    const space = { tombstones: 1_204, tableBytes: 159 * 2 ** 20, tableUsedBytes: 12 * 2 ** 20 };
+    const purgeProblem = "more than 15 min overdue";
+    const [first, second, third, ...others] = nodes;
+    const changed = [{ ...first, ...space }, { ...second, tombstones: 1 }, { ...third, state: "down" }, ...others];
+    answers["status"] = () => ({ ...status, purgeProblem, nodes: changed });
+    const page = await opened();
+    await page.getByText(`Purge: ${purgeProblem}. Down: node-3. Start it again with:`).waitFor();
+    const shown = await page.locator("#tables .chip > *").allTextContents();
+    expect(shown).toEqual(["node-1", "12.0 MiB of 159 MiB in use · 1,204 tombstones", "node-2", "1 tombstone"]);
+  });
+
   test("operations that wait say for how many others", async () => {
     const progress = { slotsMoved: 0, slotsTotal: 0, keysMoved: 0, elapsedMs: 0 };
     operations = ["moving", "queued", "queued"].map((phase, index) => {

@@ -115,12 +115,10 @@ function movedPart({ slotsMoved, slotsTotal }) {
 
 function showProblems(state) {
   const { nodes, underReplicatedSlots, rf, copies, voters, stateAt } = state;
-  const { clocks, balance, zoneProblem, certificateProblem } = state;
+  const { clocks, balance, zoneProblem, certificateProblem, purgeProblem } = state;
   const down = nodes.filter(({ state }) => state === "down");
   const silent = voters.filter(({ answers }) => !answers).length;
   const problems = [
-    down.length > 0 &&
-      `Down: ${down.map(({ id }) => id).join(", ")}. Start ${down.length === 1 ? "it" : "them"} again with:`,
     down.length === 0 &&
       underReplicatedSlots > 0 &&
       copies < rf &&
@@ -132,7 +130,11 @@ function showProblems(state) {
     clocks !== undefined && `Clocks: ${clocks}.`,
     zoneProblem !== undefined && `Zones: ${zoneProblem}.`,
     balance !== undefined && `Balance: ${balance}.`,
+    purgeProblem !== undefined && `Purge: ${purgeProblem}.`,
     certificateProblem !== undefined && `TLS: ${certificateProblem}.`,
+    // Last, because the commands follow it.
+    down.length > 0 &&
+      `Down: ${down.map(({ id }) => id).join(", ")}. Start ${down.length === 1 ? "it" : "them"} again with:`,
   ].filter((text) => typeof text === "string");
   const commands = [...new Set(down.map(({ startCommand }) => startCommand))].map((text) => command(text));
   showBanner(problems, down.length > 0 ? "bad" : "warn", ...commands);

@@ -1,7 +1,21 @@
 // The table of nodes, and the list of coordinators below it. Rows are updated in place, so that
 // focus and selection survive. Problems are highlighted, with the reason next to the state.
 
-import { byId, bytes, command, count, duration, el, keyText, latency, put, rate, setText, share } from "../format.js";
+import {
+  byId,
+  bytes,
+  command,
+  count,
+  duration,
+  el,
+  keyText,
+  latency,
+  plural,
+  put,
+  rate,
+  setText,
+  share,
+} from "../format.js";
 import { removeNode } from "./manage.js";
 import { choose, colorOf } from "./ring.js";
 
@@ -45,7 +59,20 @@ export function showNodes({ at, nodes, operations, slowFrom = NO_LIMITS }) {
     if (body.children[index] !== row.element) body.insertBefore(row.element, body.children[index] ?? null);
     fill(row, node, { largest, limits: isSlow(node) ? slowFrom : NO_LIMITS });
   });
+  showStorage(sorted);
   return sorted.filter(isSlow).map(({ id }) => id);
+}
+
+/** Below the table, which has no room for more columns. Older nodes report only their tombstones. */
+function showStorage(nodes) {
+  const chips = nodes.flatMap(({ id, tableBytes, tableUsedBytes, tombstones }) => {
+    if (tombstones === undefined) return [];
+    const table = tableBytes === undefined ? "" : `${bytes(tableUsedBytes)} of ${bytes(tableBytes)} in use · `;
+    return [el("li.chip", el("b", id), el("span.small", table + plural(tombstones, "tombstone")))];
+  });
+  byId("storage").hidden = chips.length === 0;
+  const list = byId("tables");
+  if (list.textContent !== chips.map(({ textContent }) => textContent).join("")) list.replaceChildren(...chips);
 }
 
 /** Whether this operation adds the node now, or did so while its delays were measured. */
