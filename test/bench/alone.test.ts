@@ -1,6 +1,6 @@
 // Tests the parts of the benchmark that need no running store.
+import path from "node:path";
 import { expect, test } from "vitest";
-import { notBuilt, workloadsFor } from "./against.ts";
 import {
   withLimit,
   regressions,
@@ -19,21 +19,17 @@ import { dueMs, dueWithin } from "./load/schedule.ts";
 test("flags: defaults are filled in, and values that make no sense are refused", () => {
   expect(parseFlags([])).toMatchObject({ only: "", rounds: 5, seconds: 3, kills: 20, quick: false });
   expect(parseFlags(["--quick"])).toMatchObject({ rounds: 1, seconds: 2 });
-  expect(parseFlags(["--only", "greedy", "--against", "other"])).toMatchObject({ seconds: 8, against: "other" });
+  expect(parseFlags(["--only", "greedy", "--against", "other"])).toMatchObject({
+    seconds: 8,
+    rounds: 4,
+    against: path.resolve("other"),
+  });
   expect(parseFlags(["--check", "--quick"])).toMatchObject({ check: BASELINE, quick: true });
   expect(parseFlags(["--keys", "10000,100000", "--nodes", "3"])).toMatchObject({
     growth: { keys: [10_000, 100_000], nodes: [3], values: [100, 1_024, 65_536] },
   });
   for (const wrong of [["--keys", "10k"], ["--nodes", ""], ["--kills", "0"], ["--seconds", "-1"], ["--nothing"]])
     expect(parseFlags(wrong), wrong.join(" ")).toBeTypeOf("string");
-});
-
-test("--against: compares small puts and gets, or what --only names, of a finished build", () => {
-  const names = ["put", "get"].flatMap((work) => [1, 64, 256, 1_024].map((count) => `${work}, ${count} in flight`));
-  expect(workloadsFor("").map(({ name }) => name)).toEqual(names);
-  expect(workloadsFor("get 64 KB").map(({ valueBytes }) => valueBytes)).toEqual([65_536]);
-  expect(workloadsFor("greedy")).toEqual([]);
-  expect(notBuilt(import.meta.dirname)).toContain("runtime is missing there. Run `npm run build` in that folder.");
 });
 
 test("schedule: an operation is due at its time and not earlier, at any rate", () => {

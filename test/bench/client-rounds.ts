@@ -6,10 +6,9 @@ import type { Row } from "./report/figures.ts";
 import type { Flags } from "./flags.ts";
 import { type Contestants, fillIn, measureRow, type Plan, warmUp } from "./rounds.ts";
 import type { Store } from "./systems/store.ts";
-import { KEYS, LARGE, MAIN, OURS, VALUE_BYTES, WARM_UP, type Workload } from "./load/workload.ts";
+import { KEYS, LARGE, MAIN, OURS, QUICK_KEYS, VALUE_BYTES, WARM_UP, type Workload } from "./load/workload.ts";
 
 const QUICK = ["put, 64 in flight", "put, 1024 in flight", "get, 64 in flight"];
-const QUICK_KEYS = 20_000;
 const NO_CLIENTS =
   "The clients of Redis and etcd are not installed, so they are only compared over HTTP. Run `test/clients/install <folder>`, and set HOLDFAST_CLIENTS=<folder>.";
 

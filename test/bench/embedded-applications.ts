@@ -5,16 +5,15 @@ import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { pathToFileURL } from "node:url";
 import { KEYS, keyOf, VALUE_BYTES } from "./load/workload.ts";
 import { medianOf } from "./report/average.ts";
 import { type Single, withLimit } from "./report/figures.ts";
 import { orderOfRound, type Plan } from "./rounds.ts";
+import { urlOf } from "./systems/library.ts";
 import { cpuSeconds, residentMiB } from "./systems/process-figures.ts";
 
 /** An idle store has finished its checkpoint by then. */
 export const REST_MS = 15_000;
-const LIBRARY = "coordinator/embedded/embedded.js";
 const START_MS_MAX = 1_000;
 const IDLE_PERCENT_MAX = 1;
 const IDLE_MB_MAX = 40;
@@ -43,6 +42,7 @@ export async function measureStarts(
   await Promise.all(builds.map((build) => build.prepare()));
   const singles: Single[] = [];
   for (const ending of ENDINGS) {
+    for (const build of builds) await build.startMs(ending); // warms the page cache
     const times = new Map(builds.map((build) => [build, [] as number[]]));
     for (let round = 1; round <= rounds; round++)
       for (const build of orderOfRound(builds, round)) times.get(build)?.push(await build.startMs(ending));
@@ -69,11 +69,7 @@ export class EmbeddedApplications implements AsyncDisposable {
 
   /** @param build Folder of another build to run instead of this one. */
   constructor(build?: string) {
-    const url =
-      build === undefined
-        ? new URL(`../../${LIBRARY}`, import.meta.url)
-        : pathToFileURL(path.join(build, "dist", LIBRARY));
-    this.#library = url.href;
+    this.#library = urlOf("./embedded", build);
     process.once("exit", this.#remove); // after Ctrl-C
   }
 

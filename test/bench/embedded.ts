@@ -11,7 +11,7 @@ import type { LoadProcess, RunFigures } from "./load/load-process.ts";
 import { KEYS, VALUE_BYTES, WARM_UP, workload } from "./load/workload.ts";
 import { short } from "./report/figure-text.ts";
 import { OURS, rateOf, type Report, type Row, rowOf, type Single } from "./report/figures.ts";
-import { orderOfRound, type Plan } from "./rounds.ts";
+import { orderOfRound, type Plan, type Turn } from "./rounds.ts";
 import { sqliteVersion } from "./systems/sqlite-driver.ts";
 import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
@@ -35,16 +35,10 @@ const TARGETS = [
 ];
 
 type Contestant = Store & { readonly load: LoadProcess };
-/** The figures of one turn, by the name of their row. */
-type Turn = readonly (readonly [row: string, figures: RunFigures])[];
 
-export async function embedded(systems: Systems, { alone, against }: Flags, given: Plan): Promise<Partial<Report>> {
+export async function embedded(systems: Systems, { alone }: Flags, given: Plan): Promise<Partial<Report>> {
   const plan = { ...given, measureMs: Math.min(given.measureMs, TURN_MS_MAX) };
   await using applications = new EmbeddedApplications();
-  if (against !== undefined) {
-    await using others = new EmbeddedApplications(against);
-    return { singles: await measureStarts([applications, others], plan) };
-  }
   needPackages();
   const starts = await measureStarts([applications], plan);
   const idle = await applications.leaveIdle(); // it settles and is measured while the others run
@@ -131,9 +125,7 @@ async function inRounds(
   for (let round = 1; round <= rounds; round++)
     for (const store of orderOfRound(stores, round))
       for (const [row, figures] of await undisturbed(() => turn(store))) {
-        const { application } = figures.cpu; // it is the load process, which must not count twice
-        const cpu = application === undefined ? figures.cpu : { application };
-        ((runs[row] ??= {})[store.name] ??= []).push({ ...figures, cpu });
+        ((runs[row] ??= {})[store.name] ??= []).push(figures);
         note(`embedded · ${row} · round ${round} · ${store.name}: ${short(rateOf(figures))}/s`);
       }
   return Object.entries(runs).map(([row, byStore]) => rowOf(row, byStore));

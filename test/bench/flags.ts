@@ -1,13 +1,14 @@
 // Parses the flags of `npm run bench`. main.ts describes them.
+import path from "node:path";
 import { parseArgs } from "node:util";
 import type { GrowthAxes } from "./growth-plan.ts";
 
 export const BASELINE = "test/bench/baseline.json";
 export const USAGE = `usage: npm run bench -- [--quick] [--only text] [--alone] [--rounds 5] [--seconds 3] [--json file] [--check [file]]
-       npm run bench -- --against dir [--only text] [--rounds 5] [--seconds 3]
+       npm run bench -- --against dir [--quick] [--only text] [--rounds 4] [--seconds 3]
        npm run bench -- --only growth [--keys 10000,100000,1000000] [--nodes 1,3,5] [--values 100,1024,65536]
        npm run bench -- --only greedy [--against dir] [--seconds 8]
-       npm run bench -- --only jobs | --only embedded | --only redis-benchmark --against dir [--rounds 5] [--seconds 3]
+       npm run bench -- --only redis-benchmark --against dir [--rounds 4] [--seconds 3]
        npm run bench -- --only idle [--against dir] | --only applications | --only streams [--rounds 5] [--seconds 3]
        npm run bench -- --only embedded | --only leader [--rounds 5] [--seconds 3]
        npm run bench -- --only redis-benchmark | --only pubsub | --only jobs | --only backlog [--rounds 5] [--seconds 3]
@@ -33,8 +34,10 @@ export interface Flags {
 export function parseFlags(argv: readonly string[]): Flags | string {
   try {
     const values = valuesOf(argv);
-    const { quick, alone, only = "", against, json, check } = values;
-    const rounds = Number(values.rounds ?? (quick ? 1 : 5));
+    const { quick, alone, only = "", json, check } = values;
+    // Absolute, because the programs of a build run in temporary folders.
+    const against = values.against === undefined ? undefined : path.resolve(values.against);
+    const rounds = Number(values.rounds ?? (against === undefined ? (quick ? 1 : 5) : 4));
     const seconds = Number(values.seconds ?? (only === "greedy" ? 8 : quick ? 2 : 3));
     const kills = Number(values.kills);
     const growth = { keys: list(values.keys), nodes: list(values.nodes), values: list(values.values) };

@@ -4,7 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
-import { OURS, type Single } from "./report/figures.ts";
+import { nameOfBuild, type Single } from "./report/figures.ts";
 import { childrenOf, cpuSeconds } from "./systems/process-figures.ts";
 
 /** The standby starts, and V8 compiles and collects what the start has left. */
@@ -20,7 +20,7 @@ export async function idle(against: string | undefined, note: (line: string) => 
     const folder = mkdtempSync(path.join(os.tmpdir(), "holdfast-idle-"));
     const up = startProgram("runtime", ["up"], folder, [], build);
     await up.ready; // one after the other, because they look for free ports
-    const name = `${build === undefined ? OURS : "other build"}: idle cluster of up`;
+    const name = `${nameOfBuild(build)}: idle cluster of up`;
     started.push(measure(name, up, folder));
   }
   return await Promise.all(started);

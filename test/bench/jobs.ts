@@ -23,16 +23,15 @@ const BACKLOG = 1_000_000;
 
 type Figures = Pick<Report, "rows" | "versions">;
 
-export async function jobs(systems: Systems, { alone, against }: Flags, plan: Plan): Promise<Partial<Report>> {
+export async function jobs(systems: Systems, { alone }: Flags, plan: Plan): Promise<Partial<Report>> {
   needPackages();
-  const builds = [await systems.holdfast(), ...(against === undefined ? [] : [await systems.holdfast(3, against)])];
-  const hasPeers = !alone && against === undefined;
-  const peers = hasPeers ? [await systems.redis(plan.note, 0), await systems.postgres(plan.note)] : [];
+  const ours = await systems.holdfast();
+  const peers = alone ? [] : [await systems.redis(plan.note, 0), await systems.postgres(plan.note)];
   const load = systems.load();
-  const figures = await compare(load, [...builds, ...peers.filter((store) => store !== undefined)], plan);
-  const inNewCluster = await newCluster(systems, { load, warm: builds }, plan);
+  const figures = await compare(load, [ours, ...peers.filter((store) => store !== undefined)], plan);
+  const inNewCluster = await newCluster(systems, { load, warm: ours }, plan);
   const loads = [load, ...Array.from({ length: PROCESSES - 1 }, () => systems.load())];
-  return { ...figures, singles: [...inNewCluster, ...(await workerProcesses(loads, builds, plan))] };
+  return { ...figures, singles: [...inNewCluster, ...(await workerProcesses(loads, ours, plan))] };
 }
 
 /** Two clusters: in one of them a million jobs wait all the time, and in the other a thousand. */

@@ -8,8 +8,9 @@
 //   --alone          without Redis and etcd
 //   --rounds <n>     turns of every store (default 5)
 //   --seconds <n>    measured in each turn (default 3)
-//   --against <dir>  compares with another built checkout instead: small puts and gets, or what
-//                    --only names
+//   --against <dir>  compares with another built checkout instead: puts, gets, REST, streams, jobs
+//                    and `open`, or what --only names. --quick: some puts, gets and jobs. The
+//                    rounds (default 4) are rounded up to an even number
 //   --json <file>    writes the report to a file
 //   --check [file]   compares the ratios with a committed report, and exits with 1 if one fell by
 //                    more than a quarter
@@ -30,10 +31,9 @@
 //   --only greedy    memory, and small puts of others, while greedy clients send large puts, never
 //                    read, never finish a line, or get large values; also with --against
 //   --only jobs      BullMQ on Holdfast, Redis and PostgreSQL, in a new cluster, and with several
-//                    worker processes; also with --against
+//                    worker processes
 //   --only backlog   BullMQ while a million jobs wait, beside a thousand
-//   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost.
-//                    With --against, only its start
+//   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost
 //   --only idle      CPU time of an idle `./runtime up`; also with --against
 //   --only applications  puts and gets with an application's token, beside an admin's
 //   --only watches   10,000 readers of streams: opening them, their idle cost, and a failover; then
@@ -46,7 +46,8 @@ import { readFileSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import { HAS_PACKAGES } from "../clients/packages.ts";
 import { applications } from "./applications.ts";
-import { compareBuilds, notBuilt, workloadsFor } from "./against.ts";
+import { compareBuilds, notBuilt } from "./against/against.ts";
+import { trialsFor } from "./against/trials.ts";
 import { medianOf } from "./report/average.ts";
 import { measureClients } from "./client-rounds.ts";
 import { embedded } from "./embedded.ts";
@@ -71,7 +72,7 @@ import { addedNode, expiredKeys } from "./upkeep.ts";
 import { watches } from "./watches.ts";
 
 /** Measurements of `ALONE` that take `--against`. */
-const COMPARES_BUILDS = ["greedy", "jobs", "idle", "embedded", "redis-benchmark"];
+const COMPARES_BUILDS = ["greedy", "idle", "redis-benchmark"];
 
 const note = (line: string): void => void process.stderr.write(`${line}\n`);
 
@@ -109,7 +110,7 @@ function save(report: Report, { json }: Flags): void {
 function checkedFlags(argv: string[]): Flags | string {
   const flags = parseFlags(argv);
   if (typeof flags === "string" || flags.against === undefined) return flags;
-  if (!COMPARES_BUILDS.includes(flags.only) && workloadsFor(flags.only).length === 0)
+  if (!COMPARES_BUILDS.includes(flags.only) && trialsFor(flags).length === 0)
     return `--against: no workload has "${flags.only}" in its name`;
   return notBuilt(flags.against) ?? flags;
 }
@@ -122,7 +123,7 @@ async function run(flags: Flags, systems: Systems): Promise<Report> {
   const { against, only, quick } = flags;
   const bare: Report = { format: 1, machine: machine(), versions: {}, rows: [], singles: [] };
   if (against !== undefined && !COMPARES_BUILDS.includes(only))
-    return { ...bare, rows: await compareBuilds(against, only, systems, planOf(flags)) };
+    return { ...bare, ...(await compareBuilds(against, flags, systems, planOf(flags))) };
   const alone = ALONE[only];
   return quick || alone === undefined ? await compare(flags, systems) : { ...bare, ...(await alone(flags, systems)) };
 }

@@ -2,44 +2,42 @@
 // processes yet, and with little traffic that takes long. Each round starts a new application, too.
 import { medianOf } from "./report/average.ts";
 import type { Single } from "./report/figures.ts";
-import type { LoadProcess } from "./load/load-process.ts";
-import { orderOfRound, type Plan } from "./rounds.ts";
+import type { LoadProcess, RunFigures } from "./load/load-process.ts";
+import type { Plan } from "./rounds.ts";
 import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
 import { undisturbed } from "./undisturbed.ts";
 
 const JOBS = 300;
 
-/** @param warm Clusters that `load` has warmed up, one of each build. */
+/** @param warm A cluster that `load` has warmed up. */
 export async function newCluster(
   systems: Systems,
-  { load, warm }: { readonly load: LoadProcess; readonly warm: readonly Store[] },
+  { load, warm }: { readonly load: LoadProcess; readonly warm: Store },
   { rounds, note }: Plan,
 ): Promise<Single[]> {
-  const builds = warm.map((store) => ({ store, newMs: [] as number[], warmMs: [] as number[] }));
-  for (let round = 1; round <= rounds; round++)
-    for (const { store, newMs, warmMs } of orderOfRound(builds, round)) {
-      note(`jobs in a new cluster · round ${round} · ${store.name}`);
-      newMs.push(await undisturbed(() => inNewCluster(systems, store)));
-      warmMs.push(await undisturbed(() => addMs(load, store)));
-    }
-  return builds.flatMap(({ store: { name }, newMs, warmMs }) => {
-    const ratios = newMs.map((ms, round) => ms / (warmMs[round] as number));
-    return [
-      { name: `${name}: a lone job in a new cluster`, value: medianOf(newMs), unit: "ms" },
-      { name: `${name}: a lone job in a warm cluster`, value: medianOf(warmMs), unit: "ms" },
-      { name: `${name}: a lone job, new times warm`, value: medianOf(ratios), unit: "×" },
-    ];
-  });
+  const [newMs, warmMs]: [number[], number[]] = [[], []];
+  for (let round = 1; round <= rounds; round++) {
+    note(`jobs in a new cluster · round ${round} · ${warm.name}`);
+    newMs.push((await undisturbed(() => inNewCluster(systems, warm))).p50Ms);
+    warmMs.push((await undisturbed(() => add(load, warm))).p50Ms);
+  }
+  const ratios = newMs.map((ms, round) => ms / (warmMs[round] as number));
+  return [
+    { name: `${warm.name}: a lone job in a new cluster`, value: medianOf(newMs), unit: "ms" },
+    { name: `${warm.name}: a lone job in a warm cluster`, value: medianOf(warmMs), unit: "ms" },
+    { name: `${warm.name}: a lone job, new times warm`, value: medianOf(ratios), unit: "×" },
+  ];
 }
 
-async function inNewCluster(systems: Systems, like: Store): Promise<number> {
+/** @param like A cluster of the build to start. */
+export async function inNewCluster(systems: Systems, like: Store): Promise<RunFigures> {
   const [store, load] = [await systems.holdfast(3, like.target.build), systems.load()];
-  const ms = await addMs(load, store);
+  const figures = await add(load, store);
   await Promise.all([load.stop(), systems.stop(store)]);
-  return ms;
+  return figures;
 }
 
-async function addMs(load: LoadProcess, store: Store): Promise<number> {
-  return (await load.measureJobs({ target: store.target, work: "add", atOnce: 1, jobs: JOBS }, store)).p50Ms;
+function add(load: LoadProcess, store: Store): Promise<RunFigures> {
+  return load.measureJobs({ target: store.target, work: "add", atOnce: 1, jobs: JOBS }, store);
 }

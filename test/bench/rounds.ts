@@ -19,7 +19,11 @@ export interface Plan {
   readonly note: (line: string) => void;
 }
 
-const WARM_SHARE = 0.25;
+/** The figures of one turn, by the name of their row. */
+export type Turn = readonly (readonly [row: string, figures: RunFigures])[];
+
+/** A turn runs for this share of its time before it is measured. */
+export const WARM_SHARE = 0.25;
 
 /** A new process spends its first seconds on compiling JavaScript. */
 export const WARM_UP_MS = 3_000;

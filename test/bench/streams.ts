@@ -3,7 +3,7 @@
 //
 // Each turn has a new stream. Only the old messages are added once, and read in every round.
 import type { Flags } from "./flags.ts";
-import type { LoadProcess, RunFigures, StreamOrder } from "./load/load-process.ts";
+import { type LoadProcess, type RunFigures, type StreamOrder, together } from "./load/load-process.ts";
 import { medianOf } from "./report/average.ts";
 import { short } from "./report/figure-text.ts";
 import { OURS, rateOf, type Report, rowOf, type Single } from "./report/figures.ts";
@@ -11,20 +11,28 @@ import { orderOfRound, type Plan, WARM_UP_MS } from "./rounds.ts";
 import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
 import { undisturbed } from "./undisturbed.ts";
+import { PROCESSES } from "./worker-processes.ts";
 
 const IN_FLIGHT = 64;
-const PROCESSES = 4;
-const OLD_MESSAGES = 100_000;
+const OLD = { name: "old", messages: 100_000 };
 
 const ADDS = `stream: add, ${IN_FLIGHT} in flight`;
 const SHARED_ADDS = `stream: add, ${PROCESSES} processes with ${IN_FLIGHT} each`;
 const DELIVERY = "stream: from add to an idle reader";
-const READS = `stream: read ${OLD_MESSAGES} old messages`;
+export const READS = `stream: read ${OLD.messages} old messages`;
 
 /** @param ms How long to measure, unless the work has an end. */
-type Turn = (store: Store, ms: number) => Promise<RunFigures>;
+type Turn = (loads: readonly LoadProcess[], store: Store, ms: number) => Promise<RunFigures>;
 /** By workload and store, one for each round. */
 type Runs = Record<string, Record<string, RunFigures[]>>;
+
+/** By the name of their row. `READS` needs `addOldMessages` first. */
+export const STREAM_TURNS: Readonly<Record<string, Turn>> = {
+  [ADDS]: (loads, store, ms) => addTogether(loads.slice(0, 1), store, ms),
+  [SHARED_ADDS]: addTogether,
+  [DELIVERY]: ([load], store, ms) => measure(load as LoadProcess, store, { name: newName(), work: "deliver", ms }),
+  [READS]: ([load], store) => measure(load as LoadProcess, store, { ...OLD, work: "read" }),
+};
 
 let streamsUsed = 0;
 
@@ -32,18 +40,8 @@ export async function streams(systems: Systems, { alone }: Flags, plan: Plan): P
   const all = [await systems.holdfast(), alone ? undefined : await systems.redis(plan.note, 0)];
   const stores = all.filter((store) => store !== undefined);
   const loads = Array.from({ length: PROCESSES }, () => systems.load());
-  const first = loads[0] as LoadProcess;
-  const measure = (store: Store, order: Omit<StreamOrder, "target">): Promise<RunFigures> =>
-    first.measureStream({ target: store.target, ...order }, store);
-  const old = { name: "old", messages: OLD_MESSAGES };
-  for (const store of stores) await measure(store, { ...old, work: "add", inFlight: IN_FLIGHT });
-  const turns: Readonly<Record<string, Turn>> = {
-    [ADDS]: (store, ms) => addTogether([first], store, ms),
-    [SHARED_ADDS]: (store, ms) => addTogether(loads, store, ms),
-    [DELIVERY]: (store, ms) => measure(store, { name: newName(), work: "deliver", ms }),
-    [READS]: (store) => measure(store, { ...old, work: "read" }),
-  };
-  const runs = await inRounds(turns, stores, plan);
+  for (const store of stores) await addOldMessages(loads[0] as LoadProcess, store);
+  const runs = await inRounds(loads, stores, plan);
   return {
     rows: Object.entries(runs).map(([name, byStore]) => rowOf(name, byStore)),
     singles: singlesOf(runs),
@@ -51,40 +49,40 @@ export async function streams(systems: Systems, { alone }: Flags, plan: Plan): P
   };
 }
 
+export async function addOldMessages(load: LoadProcess, store: Store): Promise<void> {
+  await measure(load, store, { ...OLD, work: "add", inFlight: IN_FLIGHT });
+}
+
+function measure(load: LoadProcess, store: Store, order: Omit<StreamOrder, "target">): Promise<RunFigures> {
+  return load.measureStream({ target: store.target, ...order }, store);
+}
+
 function newName(): string {
   return `orders:${++streamsUsed}`;
 }
 
 async function inRounds(
-  turns: Readonly<Record<string, Turn>>,
+  loads: readonly LoadProcess[],
   stores: readonly Store[],
   { rounds, measureMs, note }: Plan,
 ): Promise<Runs> {
   const runs: Runs = {};
-  for (const turn of Object.values(turns))
-    for (const store of stores) await turn(store, Math.min(measureMs, WARM_UP_MS));
+  for (const turn of Object.values(STREAM_TURNS))
+    for (const store of stores) await turn(loads, store, Math.min(measureMs, WARM_UP_MS));
   for (let round = 1; round <= rounds; round++)
-    for (const [name, turn] of Object.entries(turns))
+    for (const [name, turn] of Object.entries(STREAM_TURNS))
       for (const store of orderOfRound(stores, round)) {
-        const figures = await undisturbed(() => turn(store, measureMs));
+        const figures = await undisturbed(() => turn(loads, store, measureMs));
         ((runs[name] ??= {})[store.name] ??= []).push(figures);
         note(`${name} · round ${round} · ${store.name}: ${short(rateOf(figures))}/s`);
       }
   return runs;
 }
 
-/** All processes add to one stream. The latencies are those of the slowest process. */
+/** All processes add to one stream. */
 async function addTogether(loads: readonly LoadProcess[], store: Store, ms: number): Promise<RunFigures> {
   const order = { target: store.target, name: newName(), work: "add", inFlight: IN_FLIGHT, ms } as const;
-  const runs = await Promise.all(loads.map((load) => load.measureStream(order, store)));
-  const sum = (pick: (run: RunFigures) => number): number => runs.reduce((total, run) => total + pick(run), 0);
-  const operations = sum((run) => run.operations);
-  const micros = (role: string): number => sum((run) => (run.cpu[role] ?? 0) * run.operations) / operations;
-  const slowest = runs.toSorted((a, b) => b.p99Ms - a.p99Ms)[0] as RunFigures;
-  // Each process has measured its own CPU time, and all that of the servers.
-  const cpu = Object.keys(slowest.cpu).map((role) => [role, micros(role) / (role === "load" ? 1 : runs.length)]);
-  const seconds = Math.max(...runs.map((run) => run.seconds));
-  return { ...slowest, operations, seconds, cpu: Object.fromEntries(cpu) as RunFigures["cpu"] };
+  return together(await Promise.all(loads.map((load) => load.measureStream(order, store))));
 }
 
 /** The ratios that the table of rows does not show. */

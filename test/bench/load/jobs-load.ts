@@ -1,15 +1,13 @@
 // What the load process does with BullMQ: it adds jobs, counts them, or works on them. Jobs do
 // nothing, and stay in the queue when they are finished, as BullMQ's defaults have it.
 import { once } from "node:events";
-import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
 import type * as Package from "bullmq";
-import * as ownBackend from "../../../shared/client/adapters/bullmq.ts";
-import * as ownClient from "../../../shared/client/client.ts";
+import type { KvClient } from "../../../shared/client/client.ts";
 import type { BullMq, Work } from "../../clients/bullmq.ts";
-import { load } from "../../clients/packages.ts";
-import { openEmbedded, type Target } from "../systems/driver.ts";
+import { HAS_PACKAGES, load } from "../../clients/packages.ts";
+import { openClient, type Target } from "../systems/driver.ts";
+import { libraryOf } from "../systems/library.ts";
 import type { JobOrder, Measured } from "./load-process.ts";
 import { Tally } from "./tally.ts";
 
@@ -39,24 +37,17 @@ interface Side {
   readonly bull: BullMq;
   readonly connection: object;
   /** Of Holdfast. */
-  readonly kv?: ownClient.KvClient;
+  readonly kv?: KvClient;
   close(): Promise<void>;
 }
 
-/** The backend runs in the application, so another build is measured with its own library. */
-async function libraryOf(build: string | undefined): Promise<typeof ownBackend & typeof ownClient> {
-  if (build === undefined) return { ...ownBackend, ...ownClient };
-  const urlOf = (file: string): string => pathToFileURL(path.join(build, "dist/shared/client", file)).href;
-  const backend = (await import(urlOf("adapters/bullmq.js"))) as typeof ownBackend;
-  return { ...backend, ...((await import(urlOf("client.js"))) as typeof ownClient) };
-}
-
-async function open({ store, address, build }: Target): Promise<Side> {
-  // This copy is installed beside ioredis and pg, which BullMQ needs for the other stores.
-  const bullmq = load<typeof Package>("bullmq");
+async function open(target: Target): Promise<Side> {
+  const { store, address, build } = target;
+  // That copy is installed beside ioredis and pg, which BullMQ needs for the other stores.
+  const bullmq = HAS_PACKAGES ? load<typeof Package>("bullmq") : await import("bullmq");
   if (store === "holdfast" || store === "embedded") {
-    const { bullmqBackend, connect } = await libraryOf(build);
-    const kv = await (store === "embedded" ? openEmbedded(address) : connect(address, { timeoutMs: 10_000 }));
+    const { bullmqBackend } = await libraryOf("./bullmq", build);
+    const kv = await openClient(target);
     return { bull: bullmq.withBackend(bullmqBackend(kv)), connection: {}, kv, close: () => kv.close() };
   }
   const [host, port] = address.split(":");
@@ -145,7 +136,7 @@ async function share({ bull, connection, kv }: Side, { atOnce, ms }: JobOrder, n
 }
 
 /** Counts the transactions of a client from now on. */
-function countCommits(kv: ownClient.KvClient): NonNullable<Measured["commits"]> {
+function countCommits(kv: KvClient): NonNullable<Measured["commits"]> {
   const commits = { all: 0, refused: 0 };
   const begin = kv.atomic.bind(kv);
   kv.atomic = () => {

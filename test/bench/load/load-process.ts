@@ -3,6 +3,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
+import { type Counters, type Counts, perOperation } from "../systems/counters.ts";
 import { cpuByRole, cpuMicros, type Roles } from "../systems/process-figures.ts";
 import type { Target } from "../systems/driver.ts";
 import type { Store } from "../systems/store.ts";
@@ -85,15 +86,39 @@ export interface Measured {
 /** Figures of one run. `cpu` is in microseconds per operation, by role, including the load. */
 export interface RunFigures extends Measured {
   readonly cpu: Readonly<Record<string, number>>;
+  /** Per operation, of the store and its clients. Only in a comparison of two builds. */
+  readonly counts?: Counts;
+}
+
+/** Merges the runs of concurrent load processes. The latencies are those of the slowest. */
+export function together(runs: readonly RunFigures[]): RunFigures {
+  const operations = runs.reduce((sum, run) => sum + run.operations, 0);
+  const total = (pick: (run: RunFigures) => number | undefined): number =>
+    runs.reduce((sum, run) => sum + (pick(run) ?? 0) * run.operations, 0) / Math.max(1, operations);
+  const slowest = runs.reduce((worst, run) => (run.p99Ms > worst.p99Ms ? run : worst));
+  // Each process has measured its own CPU time, all that of the servers, and the counts of all.
+  const shared = (pick: (run: RunFigures) => number | undefined): number => total(pick) / runs.length;
+  const micros = (role: string): number => (role === "load" ? total : shared)(({ cpu }) => cpu[role]);
+  const counts = { messages: shared((run) => run.counts?.messages), syncs: shared((run) => run.counts?.syncs) };
+  return {
+    ...slowest,
+    operations,
+    seconds: Math.max(...runs.map((run) => run.seconds)),
+    cpu: Object.fromEntries(Object.keys(slowest.cpu).map((role) => [role, micros(role)])),
+    ...(slowest.counts && { counts }),
+  };
 }
 
 export class LoadProcess {
+  readonly #counters: Counters | undefined;
   readonly #child: ChildProcess;
   /** Received, but not yet read by `#answer`: two messages can arrive at once. */
   readonly #messages: FromLoad[] = [];
   #taker: ((message: FromLoad) => void) | undefined;
 
-  constructor() {
+  /** @param counters Are read at both ends of each measurement. */
+  constructor(counters?: Counters) {
+    this.#counters = counters;
     this.#child = fork(fileURLToPath(new URL("load-main.js", import.meta.url)), { stdio: ["ignore", 2, 2, "ipc"] });
     this.#child.on("message", (message) => this.#received(message as FromLoad));
     this.#child.on("exit", () => this.#received({ type: "failed", message: "the load process ended" }));
@@ -126,14 +151,17 @@ export class LoadProcess {
 
   /** @param store Is asked twice, because PostgreSQL starts a process for each connection. */
   async #measure(order: ToLoad, store: Pick<Store, "roles">): Promise<RunFigures> {
-    const cpu = () => cpuByRole([...store.roles, { role: "load", pid: this.pid }]);
+    // A store that runs inside the load process must not count twice.
+    const own = store.roles.some(({ pid }) => pid === this.pid) ? [] : [{ role: "load", pid: this.pid }];
+    const read = async () => ({ cpu: cpuByRole([...store.roles, ...own]), counts: await this.#counters?.read() });
     this.#order(order);
     await this.#answer("measuring");
-    const before = cpu();
+    const before = await read();
     await this.#answer("measuredUntil");
-    const after = cpu();
+    const after = await read();
     const { type: _, ...measured } = await this.#answer("measured");
-    return { ...measured, cpu: cpuMicros(before, after, measured.operations) };
+    const counts = before.counts && after.counts && perOperation(before.counts, after.counts, measured.operations);
+    return { ...measured, cpu: cpuMicros(before.cpu, after.cpu, measured.operations), ...(counts && { counts }) };
   }
 
   async stop(): Promise<void> {

@@ -3,8 +3,8 @@
 // Both stores get the same JSON messages, and their readers parse them. Redis is driven with
 // node-redis, which pipelines concurrent commands, and its streams are never trimmed.
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../../shared/client/client.ts";
 import { load } from "../../clients/packages.ts";
+import { openClient } from "../systems/driver.ts";
 import type { Measured, StreamOrder } from "./load-process.ts";
 import { Tally } from "./tally.ts";
 
@@ -104,7 +104,7 @@ async function deliver(writer: Side, reader: Side, { ms = 0 }: StreamOrder, noti
 }
 
 async function openHoldfast({ target, name }: StreamOrder): Promise<Side> {
-  const kv = await connect(target.address, { timeoutMs: 10_000 });
+  const kv = await openClient(target);
   const stream = kv.stream(name);
   return {
     add: () => stream.add(MESSAGE),

@@ -27,6 +27,7 @@ export interface Workload {
 }
 
 export const KEYS = 100_000;
+export const QUICK_KEYS = 20_000;
 export const VALUE_BYTES = 100;
 /** Zipf exponent, the same as in YCSB. */
 const SKEW = 0.99;
@@ -55,7 +56,7 @@ export const MAIN: readonly Workload[] = [
   workload("put 1 KB, 256 in flight", "put", 256, { valueBytes: 1_024 }),
 ];
 
-/** Single small puts and gets: the default of `--against`. */
+/** Single small puts and gets. */
 export const SMALL: readonly Workload[] = MAIN.filter(
   ({ work, valueBytes }) => (work === "put" || work === "get") && valueBytes === VALUE_BYTES,
 );

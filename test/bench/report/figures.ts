@@ -1,8 +1,9 @@
 // The report of a benchmark run, and how it is computed from the single rounds. `--json` writes
 // exactly this.
-import { medianOf } from "./average.ts";
+import { meanOf, medianOf } from "./average.ts";
 import type { GrowthStep } from "../growth-plan.ts";
 import type { RunFigures } from "../load/load-process.ts";
+import type { Counts } from "../systems/counters.ts";
 
 /** Medians over all rounds of one store. */
 export interface StoreFigures {
@@ -13,6 +14,8 @@ export interface StoreFigures {
   readonly maxMs: number;
   /** Microseconds per operation, by role. */
   readonly cpuMicros: Readonly<Record<string, number>>;
+  /** Per operation. Means, because a median would hide work that only some rounds meet. */
+  readonly counts?: Counts;
   /** Sums over all rounds. */
   readonly errors: Readonly<Record<string, number>>;
   /** Operations per second of each round. */
@@ -76,6 +79,11 @@ export interface Report {
 
 export const OURS = "holdfast";
 
+/** @param build Folder of another build, or undefined for this one. */
+export function nameOfBuild(build: string | undefined): string {
+  return build === undefined ? OURS : "other build";
+}
+
 /** @param share Above 0 and up to 1: 0.99 gives the 99th percentile. */
 export function quantileOf(values: readonly number[], share: number): number {
   return values.toSorted((a, b) => a - b)[Math.ceil(values.length * share) - 1] ?? 0;
@@ -84,6 +92,7 @@ export function quantileOf(values: readonly number[], share: number): number {
 /** @param runs One per round, at least one. */
 export function summarize(runs: readonly RunFigures[]): StoreFigures {
   const median = (pick: (run: RunFigures) => number): number => medianOf(runs.map(pick));
+  const mean = (name: keyof Counts): number => meanOf(runs.map(({ counts }) => counts?.[name] ?? 0));
   const roles = Object.keys(runs[0]?.cpu ?? {});
   const errors: Record<string, number> = {};
   for (const run of runs)
@@ -95,6 +104,7 @@ export function summarize(runs: readonly RunFigures[]): StoreFigures {
     p999Ms: median(({ p999Ms }) => p999Ms),
     maxMs: median(({ maxMs }) => maxMs),
     cpuMicros: Object.fromEntries(roles.map((role) => [role, median(({ cpu }) => cpu[role] ?? 0)])),
+    ...(runs[0]?.counts && { counts: { messages: mean("messages"), syncs: mean("syncs") } }),
     errors,
     rounds: runs.map(rateOf),
   };

@@ -1,4 +1,5 @@
 // Prints the report as tables for the terminal.
+import { countsTableOf } from "./counts-text.ts";
 import { cpuText, errorsText, inColumns, short } from "./figure-text.ts";
 import type { Report, Row } from "./figures.ts";
 import { serverMicros } from "./figures.ts";
@@ -26,6 +27,7 @@ export function tableOf(report: Report): string[] {
   );
   const blocks = [
     report.rows.length > 0 ? rows : [],
+    countsTableOf(report.rows),
     growthTableOf(report.growth ?? []),
     greedyTableOf(report.greedy ?? []),
     singles,

@@ -1,20 +1,21 @@
 // Opens the driver of a store: the client library that an application in TypeScript would use.
-import { open } from "../../../coordinator/embedded/embedded.ts";
-import { connect, KvError, type KvClient } from "../../../shared/client/client.ts";
+import type { KvClient, KvError } from "../../../shared/client/client.ts";
 import type { Caller, Driver } from "../load/caller.ts";
 import { openEtcd } from "./etcd-driver.ts";
+import { libraryOf } from "./library.ts";
 import { openRedis } from "./redis-driver.ts";
+import { openRest } from "./rest-driver.ts";
 import { openSqlite } from "./sqlite-driver.ts";
 import type { Workload } from "../load/workload.ts";
 
 export interface Target {
-  readonly store: "holdfast" | "redis" | "etcd" | "postgres" | "embedded" | "sqlite";
+  readonly store: "holdfast" | "rest" | "redis" | "etcd" | "postgres" | "embedded" | "sqlite";
   /**
    * `host:port` of coordinators, with commas, of the Redis primary or of PostgreSQL; the URL of an
-   * etcd member; the directory of an embedded store; the file of SQLite.
+   * etcd member or of the REST API; the directory of an embedded store; the file of SQLite.
    */
   readonly address: string;
-  /** Folder of another build of Holdfast. Its BullMQ backend is measured instead of this one. */
+  /** Folder of another build of Holdfast. Its client library is measured instead of this one. */
   readonly build?: string | undefined;
   /**
    * The application sends what its callers want in one turn of the event loop as one command. The
@@ -28,18 +29,15 @@ export interface Target {
 /** Long, so that a slow store shows up in the latencies and not as errors. */
 const TIMEOUT_MS = 10_000;
 
-export async function openDriver(
-  { store, address, batched = false, token }: Target,
-  workload: Workload,
-): Promise<Driver> {
+export async function openDriver(target: Target, workload: Workload): Promise<Driver> {
+  const { store, address, batched = false } = target;
+  if (store === "rest") return await openRest(address, workload.inFlight);
   if (store === "redis") return await openRedis(address, workload.inFlight, batched);
   if (store === "etcd") return openEtcd(address, batched);
   if (store === "sqlite") return openSqlite(address, batched);
   const { connections = 1, timeoutMs = TIMEOUT_MS, level } = workload;
   const clients = await Promise.all(
-    Array.from({ length: connections }, () =>
-      store === "embedded" ? openEmbedded(address) : connect(address, { timeoutMs, consistency: level, token }),
-    ),
+    Array.from({ length: connections }, () => openClient(target, { timeoutMs, consistency: level })),
   );
   const callers = clients.map((client) => new HoldfastCaller(client));
   return {
@@ -50,10 +48,19 @@ export async function openDriver(
 
 const keptOpen = new Map<string, KvClient>();
 
-/** The store stays open between turns, as in an application. */
-export async function openEmbedded(directory: string): Promise<KvClient> {
-  if (!keptOpen.has(directory)) keptOpen.set(directory, await open(directory));
-  return await open(directory, { timeoutMs: TIMEOUT_MS });
+/** Of a cluster or an embedded store, with the library of the target's build. */
+export async function openClient(
+  { store, address, build, token }: Target,
+  options: { readonly timeoutMs?: number; readonly consistency?: Workload["level"] } = {},
+): Promise<KvClient> {
+  if (store !== "embedded") {
+    const { connect } = await libraryOf(".", build);
+    return await connect(address, { timeoutMs: TIMEOUT_MS, ...options, token });
+  }
+  const { open } = await libraryOf("./embedded", build);
+  // The store stays open between turns, as in an application.
+  if (!keptOpen.has(address)) keptOpen.set(address, await open(address));
+  return await open(address, { timeoutMs: TIMEOUT_MS });
 }
 
 /** One client for many callers, as in an application. */
@@ -81,7 +88,7 @@ class HoldfastCaller implements Caller {
     try {
       await this.#client.put(key, value, entry === null ? { ifAbsent: true } : { ifVersion: entry.version });
     } catch (error) {
-      if (!(error instanceof KvError && error.code === "CONDITION_FAILED")) throw error;
+      if ((error as KvError).code !== "CONDITION_FAILED") throw error;
     }
   }
 }

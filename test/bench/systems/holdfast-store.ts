@@ -1,6 +1,6 @@
 // Starts a Holdfast cluster as users do: storage nodes, and one coordinator that also serves HTTP.
 import { ClusterProcess, freePort } from "../../support/processes/cluster-process.ts";
-import { OURS } from "../report/figures.ts";
+import { nameOfBuild } from "../report/figures.ts";
 import { residentMiB, type Roles } from "./process-figures.ts";
 import type { Store } from "./store.ts";
 
@@ -20,7 +20,7 @@ export async function startHoldfast(nodes: number, build?: string): Promise<Hold
     ...cluster.nodeIds.map((id) => ({ role: "nodes", pid: cluster.node(id).child.pid ?? 0 })),
   ];
   return {
-    name: build === undefined ? OURS : "other build",
+    name: nameOfBuild(build),
     version: `${nodes} nodes, ${Math.min(3, nodes)} copies, level quorum: on disk at a majority`,
     target: { store: "holdfast", address: cluster.address, build },
     http: `http://127.0.0.1:${http}`,

@@ -1,6 +1,7 @@
 // Starts the stores of a run, and makes sure that no process and no directory is left over.
 import path from "node:path";
 import { closeClusters } from "../../support/processes/cluster-process.ts";
+import type { Counters } from "./counters.ts";
 import { startEtcd } from "./etcd-store.ts";
 import { type HoldfastStore, startHoldfast } from "./holdfast-store.ts";
 import { LoadProcess } from "../load/load-process.ts";
@@ -41,10 +42,14 @@ export class Systems {
   }
 
   /** A store that runs inside a load process of its own, with its files in a temporary folder. */
-  inProcess(store: "embedded" | "sqlite", about: Pick<Store, "name" | "version">): Store & { load: LoadProcess } {
+  inProcess(
+    store: "embedded" | "sqlite",
+    about: Pick<Store, "name" | "version">,
+    { build, counters }: { readonly build?: string | undefined; readonly counters?: Counters } = {},
+  ): Store & { load: LoadProcess } {
     const files = new PeerProcesses(store);
-    const load = this.load();
-    const target = { store, address: path.join(files.folder, "data") };
+    const load = this.load(counters);
+    const target = { store, address: path.join(files.folder, "data"), build };
     const roles = [{ role: "application", pid: load.pid }];
     const stop = async (): Promise<void> => {
       await load.stop();
@@ -53,8 +58,8 @@ export class Systems {
     return this.#kept({ ...about, target, http: null, roles, load, stop });
   }
 
-  load(): LoadProcess {
-    const load = new LoadProcess();
+  load(counters?: Counters): LoadProcess {
+    const load = new LoadProcess(counters);
     this.#loads.push(load);
     return load;
   }
