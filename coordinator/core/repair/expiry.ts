@@ -6,14 +6,15 @@
 //
 // The slots are swept in lanes. A lane leaves most of the time to clients, until it falls behind.
 // Then it works without pauses, and in the end writes with a TTL are slowed down (E8).
-import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
+import { all, type Coroutine, type Future, run, sleep, wait } from "../coroutine.ts";
 import { PAGE_KEYS_MAX, PAGE_KEYS_UNDER_LOAD, SLOTS } from "../../../shared/limits.ts";
 import { pauseAfter } from "../sequencer/throttle.ts";
 import type { Sequencer } from "../sequencer/sequencer.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import { repairRead } from "../sequencer/repair-read.ts";
-import { type Outcome, ownRead } from "../sequencer/operation.ts";
+import { ownRead, type ReadOperation, type WriteOutcome } from "../sequencer/operation.ts";
 import { type ComparedKey, Listing, newestOf } from "../replicas/listing.ts";
+import { newestBytes, valueGroups } from "../replicas/value-groups.ts";
 import type { Epoch } from "../epoch.ts";
 
 /** An idle leader sweeps all slots once in this time. */
@@ -103,7 +104,7 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, { first, end }: SlotRange, l
   if (swept.length === 0) return { cutIn: undefined, deleted: 0, lateMs: 0 };
   const quiet = quietSlots(swept);
   const asked = swept.map((slot) => ({ slot, stamp: slot.stamp, members: slot.members }));
-  const listing = new Listing(asked, { expiredBy: Math.floor(epoch.time()) });
+  const listing = new Listing(asked, { expiredBy: Math.floor(epoch.time()), sizes: true });
   yield* listing.nextPage(epoch.peers, limit, LIST_TIMEOUT_MS);
   if (listing.isLasting) for (const slot of swept) if (slot.issuedCount === quiet.get(slot)) slot.nothingExpires();
   // Not all members have listed the slots after this one. Those are left for next time.
@@ -115,22 +116,39 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, { first, end }: SlotRange, l
     const isQuiet = slot.issuedCount === quiet.get(slot) && !epoch.queues.busy(key.key);
     return isQuiet && newestOf(key).holders.length >= slot.quorum; // E6
   };
-  const sure = new Set(found.filter(isSure));
-  const remove = (each: ComparedKey): Future<boolean> => {
-    const read = ownRead({ key: each.key, slot: each.compared.slot.slot }, timers.now);
-    const outcome = (sure.has(each) ? sequencer.deleteNow(read) : undefined) ?? repairRead(epoch, read);
-    const isDeleted = new Future<boolean>();
-    outcome.whenDone((done: Outcome) => isDeleted.resolve(isGone(done)));
-    return isDeleted;
-  };
-  const areDeleted = yield* wait(all(found.map(remove)));
-  const deleted = found.filter((_, place) => areDeleted[place] === true);
+  const deleted = yield* deleteExpired(epoch, sequencer, found, new Set(found.filter(isSure)));
   const oldest = deleted.reduce((time, key) => Math.min(time, expiryOf(key)), Infinity);
   return { cutIn, deleted: deleted.length, lateMs: Math.max(0, epoch.time() - oldest) };
 }
 
-function isGone(outcome: Outcome): boolean {
-  return outcome.type === "written" || (outcome.type === "value" && outcome.value === null);
+/**
+ * @param sure The keys that need no read. The values of the others pass through the leader, so
+ *   they are read in groups of limited size.
+ * @returns the keys that are gone
+ */
+function* deleteExpired(
+  epoch: Epoch,
+  sequencer: Sequencer,
+  found: readonly ComparedKey[],
+  sure: ReadonlySet<ComparedKey>,
+): Coroutine<ComparedKey[]> {
+  const readOf = ({ key, compared }: ComparedKey): ReadOperation =>
+    ownRead({ key, slot: compared.slot.slot }, epoch.timers.now);
+  const writes = new Map<ComparedKey, Future<WriteOutcome>>();
+  for (const each of sure) {
+    const write = sequencer.deleteNow(readOf(each));
+    if (write) writes.set(each, write);
+  }
+  const deleted: ComparedKey[] = [];
+  const unsure = found.filter((each) => !writes.has(each));
+  for (const { keys } of valueGroups(unsure, (each) => newestBytes(each) ?? 0)) {
+    if (!epoch.active()) break;
+    const outcomes = yield* wait(all(keys.map((each) => repairRead(epoch, readOf(each)))));
+    deleted.push(...keys.filter((_, place) => outcomes[place]?.type === "value" && outcomes[place].value === null));
+    if (outcomes.every(({ type }) => type === "error")) break; // each further group would time out, too
+  }
+  for (const [each, write] of writes) if ((yield* wait(write)).type === "written") deleted.push(each);
+  return deleted;
 }
 
 function expiryOf({ rows }: ComparedKey): number {
