@@ -29,6 +29,8 @@ import { VersionMarks } from "./version-marks.ts";
 /** Slots that are compared and held together. Their digests block the nodes' other requests. */
 const SLOTS_AT_ONCE = 32;
 const TICK_MS = 200;
+/** Its multiples spread evenly over the slots. */
+const GOLDEN_RATIO = 0.618;
 /** How long to wait for a purge to be announced. Repairs wait, too. */
 const ANNOUNCE_MS_MAX = 500;
 /** Between two attempts at a slot, because each one delays its clients. */
@@ -81,8 +83,12 @@ export class TombstoneGc {
     const { expiredUpTo, runMs } = this.#marks;
     if (compare(expiredUpTo, this.#upTo) <= 0) return;
     this.#upTo = expiredUpTo;
-    for (let slot = 0; slot < SLOTS; slot++)
+    // Each leader begins at another slot, or short-lived ones would never reach the last.
+    const first = Math.floor(this.#epoch.number * GOLDEN_RATIO * SLOTS);
+    for (let place = 0; place < SLOTS; place++) {
+      const slot = (first + place) % SLOTS;
       if (!this.#due.has(slot)) this.#due.set(slot, { since: runMs, nextAttemptAt: runMs });
+    }
   }
 
   /** The slots for the next attempt, which begins with their comparison. */
