@@ -8,6 +8,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../shared/errors.ts";
 import type { Application } from "../../shared/model/applications.ts";
+import { within } from "../../shared/process/timers.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
 import type { Mark } from "./snapshot.ts";
 import { durationText } from "../../shared/text.ts";
@@ -30,8 +31,17 @@ const HOUR_MS = 3_600_000;
 const CLOCK_TOLERANCE_MS = 2_000;
 /** A mount that hangs must not keep the process alive. */
 const CLOSE_MS_MAX = 1_500;
+/** With the rest of a stop, it stays below the 30 s after which the systemd unit kills. */
+const FINISH_MS_MAX = 20_000;
 /** Waiting does not help with these, so a follower that starts with one of them ends. */
 const UNUSABLE = ["EACCES", "EPERM", "EROFS", "EEXIST", "ENOTDIR", "EISDIR", "ENAMETOOLONG", "ELOOP", "ENOTSUP"];
+
+interface Merge {
+  readonly stop: AbortController;
+  readonly ended: Promise<void>;
+  /** It began with the first mark since `open()`, so it was due before this follower ran. */
+  readonly isFirst: boolean;
+}
 
 export class FolderSink implements Sink {
   readonly #folder: string;
@@ -54,8 +64,9 @@ export class FolderSink implements Sink {
   #lastAt = 0;
   #cursor: string | undefined;
   #isClockBehind = false;
-  #isMergeDue = true;
-  #merge: { readonly stop: AbortController; readonly ended: Promise<void> } | undefined;
+  /** The hour in which retention last began. Undefined: not since `open()`. */
+  #mergeHour: number | undefined;
+  #merge: Merge | undefined;
 
   /** @param keepMs Older files are merged into one full backup. Infinity: never */
   constructor(folder: string, keepMs: number, report: (text: string) => void) {
@@ -70,6 +81,7 @@ export class FolderSink implements Sink {
   open(): Promise<string | undefined> {
     return this.#enqueue(async () => {
       await this.#stopWriting();
+      this.#mergeHour = undefined;
       // The last reference may be cut off, with all that follows the last mark.
       this.#applications = new ApplicationsWriter(this.#folder);
       const lock = await this.#lockFolder();
@@ -127,22 +139,20 @@ export class FolderSink implements Sink {
       if (applications && (await this.#applications.save(applications, mark.at)))
         await writer.write([applicationsReference(mark.at)]);
       const isIdle = !isFull && !writer.hasUnmarkedChanges && cursor === this.#cursor;
-      if (isIdle && at - this.#lastAt < IDLE_MARK_MS) return true;
-      this.#lastAt = at;
-      await writer.mark(mark);
-      this.#cursor = cursor;
-      if (isFull) this.#startChain();
-      if (isFull || Math.floor(at / HOUR_MS) !== Math.floor(this.#fileBeganAt / HOUR_MS)) {
-        await writer.close();
-        await this.#beginFile(mark);
-        await appendFile(path.join(this.#folder, writer.name), TRAILER, {
-          flag: constants.O_WRONLY | constants.O_APPEND,
-        });
-        await this.#guard.add(writer.name);
-      }
-      this.#startMerge(lock, at - this.#keepMs);
+      if (!isIdle || at - this.#lastAt >= IDLE_MARK_MS) await this.#writeMark(writer, mark);
+      this.#startMerge(lock, stateAt);
       return true;
     });
+  }
+
+  /**
+   * Waits for the merge that was due at the start. Otherwise a follower whose runs are all shorter
+   * than a merge would never delete a file.
+   */
+  async finishMerge(): Promise<void> {
+    if (this.#merge?.isFirst !== true) return;
+    await within(this.#merge.ended, FINISH_MS_MAX);
+    if (this.#merge) this.#report("stopping before the old files are merged, so they are kept; let follow run longer");
   }
 
   async close(): Promise<void> {
@@ -248,7 +258,19 @@ export class FolderSink implements Sink {
     this.#writer = await FileWriter.resume(this.#folder, end);
     await syncFolder(this.#folder); // the last follower may have died right after a rename
     this.#fileBeganAt = end.file.from;
-    this.#isMergeDue = true;
+  }
+
+  async #writeMark(writer: FileWriter, mark: Mark): Promise<void> {
+    const isFull = writer.kind === "whole";
+    this.#lastAt = Date.parse(mark.at);
+    await writer.mark(mark);
+    this.#cursor = mark.cursor;
+    if (isFull) this.#startChain();
+    else if (hourOf(this.#lastAt) === hourOf(this.#fileBeganAt)) return;
+    await writer.close();
+    await this.#beginFile(mark);
+    await appendFile(path.join(this.#folder, writer.name), TRAILER, { flag: constants.O_WRONLY | constants.O_APPEND });
+    await this.#guard.add(writer.name);
   }
 
   #startChain(): void {
@@ -260,7 +282,6 @@ export class FolderSink implements Sink {
     this.#writer = await FileWriter.create(this.#folder, "changes");
     await this.#writer.mark(mark);
     this.#fileBeganAt = Date.parse(mark.at);
-    this.#isMergeDue = true;
   }
 
   #checkClock(): void {
@@ -274,17 +295,24 @@ export class FolderSink implements Sink {
     );
   }
 
-  #startMerge(lock: FolderLock, before: number): void {
-    if (!this.#isMergeDue || this.#merge || before === -Infinity) return;
-    this.#isMergeDue = false;
+  /** @param now By the clock, and not by the marks: those stay ahead after it was set back. */
+  #startMerge(lock: FolderLock, now: number): void {
+    if (this.#keepMs === Infinity || this.#merge || hourOf(now) === this.#mergeHour) return;
+    const isFirst = this.#mergeHour === undefined;
+    this.#mergeHour = hourOf(now);
+    const before = now - this.#keepMs;
     const stop = new AbortController();
     const ended = mergeOldFiles({ folder: this.#folder, lock, guard: this.#guard, signal: stop.signal }, before)
       .catch((error: Error) => {
         if (!stop.signal.aborted) this.#report(`cannot merge old files, so they are kept: ${error.message}`);
       })
       .finally(() => (this.#merge = undefined));
-    this.#merge = { stop, ended };
+    this.#merge = { stop, ended, isFirst };
   }
+}
+
+function hourOf(time: number): number {
+  return Math.floor(time / HOUR_MS);
 }
 
 /** Makes a new folder durable. @param created The topmost directory that `mkdir` has created. */

@@ -56,6 +56,7 @@ export async function follow(flags: Flags, words: readonly string[]): Promise<nu
   const overdue = once(stopping.signal, "abort").then(() => sleep(STOP_MS));
   try {
     await Promise.race([follower.run(stopping.signal), overdue]);
+    if (sink instanceof FolderSink) await sink.finishMerge();
   } finally {
     clearInterval(progress);
     await Promise.race([Promise.all([sink.close(), finder.close()]), sleep(STOP_MS / 2)]);

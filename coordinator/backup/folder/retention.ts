@@ -1,5 +1,9 @@
 // Retention: merges the files older than `--keep` into one full backup, and deletes them.
 //
+// It goes by the times in the files' names. A follower that runs now and then writes few files, but
+// each of its runs may add a full backup. What a later full backup replaces needs no merge, and is
+// deleted first.
+//
 // Nothing is deleted until the old chain and the new full backup have both passed the check of a
 // restore. The process may die at any step: until the old files are gone, both can be restored.
 import { rm } from "node:fs/promises";
@@ -13,8 +17,8 @@ import type { FolderLock } from "./lock.ts";
 import { FolderReader } from "./reader.ts";
 import { contentOf } from "./point-in-time.ts";
 
-/** Merging waits for this many files, because each merge rewrites all entries. */
-const MERGED_FILES_MIN = 24;
+/** A merge waits until the full backup is so much too old, because it rewrites all entries. */
+const MERGE_AFTER_MS = 24 * 3_600_000;
 const BATCH_KEYS = 10_000;
 const BATCH_BYTES = 1024 * 1024;
 
@@ -27,15 +31,24 @@ export interface Retention {
 }
 
 /** @param before In ms since 1970. Every later point in time stays restorable. */
-export async function mergeOldFiles({ folder, lock, guard, signal }: Retention, before: number): Promise<void> {
-  const reader = new FolderReader(folder, { onRead: () => signal.throwIfAborted() });
-  const files = await reader.files();
+export async function mergeOldFiles(retention: Retention, before: number): Promise<void> {
+  const { folder, guard } = retention;
+  const files = await new FolderReader(folder).files();
   const chainStart = files.find(({ name }) => guard.has(name))?.from ?? -Infinity;
   // A file that was copied in from another folder must not decide what the current chain loses.
-  const isOwn = ({ name, from }: BackupFile): boolean => from < chainStart || guard.has(name);
-  const next = files.findLast((file) => file.kind === "changes" && file.from <= before && isOwn(file));
-  const old = files.filter(({ from, isCompressed }) => from < (next?.from ?? -Infinity) && !isCompressed);
-  if (!next || old.length <= MERGED_FILES_MIN) return;
+  const due = files.filter(({ name, from }) => from <= before && (from < chainStart || guard.has(name)));
+  const full = due.findLast(({ kind }) => kind === "whole");
+  if (!full) return;
+  await beginAt(retention, full);
+  if (before - full.from >= MERGE_AFTER_MS) await beginAt(retention, due.at(-1) as BackupFile);
+}
+
+/** Deletes the files before this one, once there is an intact full backup of its time. */
+async function beginAt({ folder, lock, guard, signal }: Retention, next: BackupFile): Promise<void> {
+  const reader = new FolderReader(folder, { onRead: () => signal.throwIfAborted() });
+  const files = await reader.files();
+  const old = files.filter(({ from, isCompressed }) => from < next.from && !isCompressed);
+  if (old.length === 0) return;
   const chain = await verifyChain(reader, files, next.from);
   if (timeOf(chain.end) !== next.from) throw new Error(`${next.name} does not continue the file before it`);
   const full = fileName(chain.end.mark.at, "whole");

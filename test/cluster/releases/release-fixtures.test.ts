@@ -7,10 +7,12 @@ import os from "node:os";
 import path from "node:path";
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect, type Entry, type KvClient } from "../../../shared/client/client.ts";
+import { backupNames, restored } from "../../coordinator/backup/backup-folders.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
 import { freePort, listenOn, until } from "../../support/processes/cluster-process.ts";
 import { buildProgram, killNodes, startProgram } from "../../support/processes/node-process.ts";
@@ -72,6 +74,19 @@ describe.each(RELEASES)("%s", (release) => {
       expect(JSON.parse(stdout)).toMatchObject({ status: "ok", at });
       expect(withoutVersions(await entriesOf(kv))).toEqual(withoutVersions(unexpired(entries)));
     }
+  });
+
+  test("a follower with --keep resumes the backup, and merges its old files into the same state", async () => {
+    const copy = path.join(folder, "merged");
+    fs.cpSync(path.join(folder, "backup"), copy, { recursive: true });
+    const { at: last = 0, state, cursor } = await restored(copy, Infinity);
+    const sink = new FolderSink(copy, 3_600_000, expect.unreachable);
+    await sink.mark((await sink.open()) ?? "");
+    await sink.finishMerge();
+    await sink.close();
+    expect(backupNames(copy)).toHaveLength(3);
+    expect(await restored(copy, last)).toMatchObject({ state, cursor });
+    expect(state?.size).toBeGreaterThan(0);
   });
 
   if (tokens)
