@@ -134,7 +134,7 @@ export class RotatedFile {
   readonly #path: string;
   readonly #bytesMax: number;
   #handle: number | undefined;
-  #bytesLeft = 0;
+  #isRotated = false;
   readonly #failed: (error: Error) => void;
   #isFailing = false;
 
@@ -151,9 +151,10 @@ export class RotatedFile {
   /** Appends a line, which must end in a newline. Never throws. */
   write(line: string): void {
     try {
-      if (this.#handle === undefined) this.#open();
-      else if (Buffer.byteLength(line) > this.#bytesLeft) this.#rotate();
-      if (this.#handle !== undefined) this.#bytesLeft -= writeSync(this.#handle, line);
+      const handle = this.#handle ?? this.#open();
+      // The size of the file, because other processes and earlier runs have added to it, too.
+      const isFull = this.#isRotated && fstatSync(handle).size + Buffer.byteLength(line) > this.#bytesMax;
+      writeSync(isFull ? this.#rotate(handle) : handle, line);
       this.#isFailing = false;
     } catch (error) {
       this.#close(); // perhaps the disk is full: try again with the next line
@@ -162,11 +163,11 @@ export class RotatedFile {
     }
   }
 
-  #open(): void {
+  #open(): number {
     mkdirSync(path.dirname(this.#path), { recursive: true });
     this.#handle = openSync(this.#path, "a", 0o600);
-    const found = fstatSync(this.#handle);
-    this.#bytesLeft = found.isFile() && !DESCRIPTOR.test(this.#path) ? this.#bytesMax - found.size : Infinity;
+    this.#isRotated = fstatSync(this.#handle).isFile() && !DESCRIPTOR.test(this.#path);
+    return this.#handle;
   }
 
   #close(): void {
@@ -175,8 +176,8 @@ export class RotatedFile {
     if (handle !== undefined) closeSync(handle);
   }
 
-  #rotate(): void {
-    const inode = this.#handle === undefined ? undefined : fstatSync(this.#handle).ino;
+  #rotate(handle: number): number {
+    const inode = fstatSync(handle).ino;
     this.#close();
     if (existsSync(this.#path) && statSync(this.#path).ino === inode) {
       for (let age = ROTATED_FILES_MAX - 1; age >= 1; age--) {
@@ -184,7 +185,7 @@ export class RotatedFile {
         if (existsSync(younger)) renameSync(younger, `${this.#path}.${age}`);
       }
     }
-    this.#open();
+    return this.#open();
   }
 }
 

@@ -38,6 +38,18 @@ describe("a rotated log file", () => {
     expect(lastLines(file, 1_000)?.toSorted()).toEqual(Array.from({ length: 30 }, (_, index) => line(index).trim()));
   });
 
+  test.each([
+    ["each write one line, as in a crash loop", 200],
+    ["share it, as a leader and its standby", 2],
+  ])("keeps its maximum size with processes that %s", (_how, processes) => {
+    const bytesMax = 10 * LINE_BYTES;
+    const writers = Array.from({ length: processes }, () => new RotatedFile(file, { bytesMax }));
+    for (let number = 0; number < 200; number++) writers[number % processes]?.write(line(number));
+    const sizes = fs.readdirSync(path.dirname(file)).map((name) => fs.statSync(path.join(folder, "logs", name)).size);
+    expect(sizes).toEqual(Array(ROTATED_FILES_MAX).fill(bytesMax));
+    expect(lastLines(file, 50)).toEqual(Array.from({ length: 50 }, (_, index) => line(150 + index).trim()));
+  });
+
   test("causes no error if it cannot be written, and is tried again with the next line", () => {
     fs.writeFileSync(path.join(folder, "logs"), "in the way");
     const rotated = new RotatedFile(file);
