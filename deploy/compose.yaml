@@ -18,6 +18,10 @@ x-holdfast: &holdfast
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   networks: [cluster]
+  # By default, Docker keeps all output of a container.
+  logging: &logging
+    driver: json-file
+    options: { max-size: 4m, max-file: "5" }
 
 services:
   # Builds the image for all of them: Docker refuses to make the same one several times at once.
@@ -86,6 +90,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     networks: [cluster]
+    logging: *logging
     ports: ["127.0.0.1:9090:9090"]
     volumes:
       - ./prometheus.yaml:/etc/prometheus/prometheus.yaml:ro

@@ -51,6 +51,7 @@ interface ComposeService {
   readonly build?: { readonly context: string; readonly dockerfile: string };
   readonly command: string;
   readonly entrypoint?: readonly string[];
+  readonly logging?: object;
   readonly tmpfs?: readonly string[];
   readonly volumes: readonly string[];
 }
@@ -75,6 +76,12 @@ describe("deploy/compose.yaml", () => {
     expect(file).toMatch(/^\/dev\/shm\/\w+$/);
     expect(prometheus?.entrypoint?.join(" ")).toContain(`> ${file} &&`);
     expect(prometheus?.tmpfs).toBeUndefined();
+  });
+
+  test("limits the log of every container, which Docker by default does not", () => {
+    const logging = { driver: "json-file", options: { "max-size": "4m", "max-file": "5" } };
+    for (const [name, service] of Object.entries(compose.services))
+      expect([name, service.logging]).toEqual([name, logging]);
   });
 
   test("matches the Compose schema, which refuses a misspelt field", () => {
