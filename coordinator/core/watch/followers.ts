@@ -33,7 +33,7 @@ export class Followers {
   connected(client: ClientNumber, follower: Pick<Feed, "name" | "acknowledges">, now: number): void {
     const { name } = follower;
     if (!this.#currentAt.has(name)) {
-      if (this.#currentAt.size >= FOLLOWERS_MAX) return;
+      if (this.#currentAt.size >= FOLLOWERS_MAX && !this.#evict()) return;
       this.#currentAt.set(name, now);
     }
     this.#feeds.set(client, {
@@ -76,12 +76,26 @@ export class Followers {
   status(isServed: (client: ClientNumber) => boolean, now: number): FollowerStatus[] {
     const current = [...this.#feeds].filter(([client, feed]) => isServed(client) && keepsUp(feed, now));
     const names = new Set(current.map(([, { name }]) => name));
-    const connected = new Set([...this.#feeds.values()].map(({ name }) => name));
+    const connected = this.#connectedNames();
     return [...this.#currentAt].map(([name, at]) => ({
       name,
       behindMs: names.has(name) ? 0 : Math.max(1, Math.round(now - at)),
       ...(!connected.has(name) && { disconnected: true }),
     }));
+  }
+
+  #connectedNames(): ReadonlySet<string> {
+    return new Set([...this.#feeds.values()].map(({ name }) => name));
+  }
+
+  /**
+   * Each run into a new folder leaves a name, and these must not hide a follower that is running.
+   * @returns false if all are connected
+   */
+  #evict(): boolean {
+    const connected = this.#connectedNames();
+    const [oldest] = [...this.#currentAt].filter(([name]) => !connected.has(name)).sort(([, a], [, b]) => a - b);
+    return oldest !== undefined && this.#currentAt.delete(oldest[0]);
   }
 }
 

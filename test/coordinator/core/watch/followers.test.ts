@@ -15,3 +15,16 @@ test("W8: an acknowledgement does not cover changes that followed its cursor wit
   followers.disconnected(1);
   expect(status(140)).toEqual([{ name: "backups", behindMs: 20, disconnected: true }]);
 });
+
+test("beyond 100 names, a new follower replaces the disconnected one that is furthest behind", () => {
+  const followers = new Followers();
+  const names = (): string[] => followers.status(() => true, 1_000).map(({ name }) => name);
+  for (let client = 0; client < 300; client++) {
+    followers.connected(client, { name: `run ${client}`, acknowledges: true }, client);
+    if (client > 0) followers.disconnected(client);
+  }
+  expect(names()).toEqual(["run 0", ...Array.from({ length: 99 }, (_, index) => `run ${201 + index}`)]);
+  for (let client = 300; client < 400; client++)
+    followers.connected(client, { name: `run ${client}`, acknowledges: true }, client);
+  expect(names()).toEqual(["run 0", ...Array.from({ length: 99 }, (_, index) => `run ${300 + index}`)]);
+});
