@@ -19,7 +19,7 @@ import { publish, trimEvents } from "./events.ts";
 import { Handovers } from "./handovers.ts";
 import { finishAndClaim, leaveAndClaim } from "./operations/fetch-next.ts";
 import { promoteBacklog } from "./operations/promote.ts";
-import { type NewJob, storeLarge } from "./operations/jobs.ts";
+import { type NewJob, storeLarge, withLarge } from "./operations/jobs.ts";
 import { checkDetails, checkJobId, checkRelatedKeys, failureFields, shortReason } from "./store/limits.ts";
 import { readData, withData } from "./operations/list.ts";
 import { addLog, clearLogs } from "./operations/logs.ts";
@@ -113,7 +113,7 @@ export class BullmqBackend extends BackendQueries {
     return await this.calls.inTurn(
       jobId ? [jobId] : [],
       () => this.#newJob(this.queue, job, jobId),
-      (added) => this.queue.run((tx) => add(tx, this.queue, added)),
+      (added) => this.#add(added),
     );
   }
 
@@ -128,7 +128,7 @@ export class BullmqBackend extends BackendQueries {
       const ids: string[] = [];
       for (let at = 0; at < jobs.length; at += ADD_CHUNK_JOBS) {
         const adding = jobs.slice(at, at + ADD_CHUNK_JOBS).map(async (job, index) => {
-          const id = await this.queue.run((tx) => add(tx, this.queue, job));
+          const id = await this.#add(job);
           added?.(at + index, id);
           return id;
         });
@@ -157,6 +157,11 @@ export class BullmqBackend extends BackendQueries {
     };
     const ids = await this.calls.inTurn([], prepare, (jobs) => addFlow(this.queue, jobs));
     return ids.map((id) => [null, id]);
+  }
+
+  #add(job: NewJob): Promise<string> {
+    const added = this.queue.run((tx) => add(tx, this.queue, job));
+    return withLarge(this.queue, job.largeData, added);
   }
 
   async #newJob(queue: QueueState, job: JobJson, jobId: string | undefined): Promise<NewJob> {
@@ -251,12 +256,8 @@ export class BullmqBackend extends BackendQueries {
   ): Promise<Finished> {
     const finish = { id, isKept: keep.count !== 0, attempts: numberOf(opts.attempts), ...ending };
     const claimer = fetchNext && !this.closing ? this.#claimer(ending.token) : undefined;
-    const { tx, claimed } = await finishAndClaim(
-      this.queue,
-      finish,
-      claimer,
-      numberOf(this.#options.metrics?.maxDataPoints),
-    );
+    const finishing = finishAndClaim(this.queue, finish, claimer, numberOf(this.#options.metrics?.maxDataPoints));
+    const { tx, claimed } = await withLarge(this.queue, ending.largeResult, finishing);
     const trimmed = this.#trimmer.finished(tx, ending.state, keep);
     const result = claimed ? await this.#toNext(claimed, trimmed) : [];
     await trimmed;
@@ -389,13 +390,14 @@ export class BullmqBackend extends BackendQueries {
     const text = JSON.stringify(data) ?? "{}";
     await this.calls.alone(id, async () => {
       const largeData = await storeLarge(this.queue, text);
-      await this.queue.run((tx) =>
+      const updated = this.queue.run((tx) =>
         updateJob(tx, this.queue, id, "updateData", ({ largeData: before, ...record }) => {
           if (before !== undefined) tx.delete(this.queue.keyOf(largeKey(before)));
           if (largeData === undefined) return { ...record, job: { ...record.job, data: text } };
           return { ...record, job: { ...record.job, data: "" }, largeData };
         }),
       );
+      await withLarge(this.queue, largeData, updated);
     });
   }
 

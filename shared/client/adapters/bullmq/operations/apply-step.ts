@@ -50,6 +50,7 @@ export async function applyStep(tx: Tx, queue: QueueState, step: Step): Promise<
       } catch (error) {
         if (!isJobError(error)) throw error;
         ids.push(error.code);
+        tx.afterCommit(() => queue.registry.queue(queueKey).sweep(job.id, { largeData: job.largeData }));
       }
     }
   else for (const name of step.release) await releaseIfReady(tx, ...parseParent(queue, name));

@@ -1,6 +1,7 @@
 // Creates and deletes job records within a transaction, for the other operations.
 
 import { merged } from "../../../../merged.ts";
+import { isJobError } from "../errors.ts";
 import { attachToParent, detachFromParent, type Ready, wakeParent } from "./flows.ts";
 import { numberOf, withoutNulls } from "../options.ts";
 import { checkDetails, isLarge, storedBytes } from "../store/limits.ts";
@@ -43,6 +44,22 @@ export async function storeLarge(queue: QueueState, text: string): Promise<strin
   const name = largeName(queue.registry.process);
   await queue.putLarge(name, text);
   return name;
+}
+
+/**
+ * Deletes the value from `storeLarge` if BullMQ's rules refuse its change, such as the result of a
+ * job that has lost its lock. After any other error, a record may refer to it.
+ */
+export function withLarge<Result>(
+  queue: QueueState,
+  name: string | undefined,
+  change: Promise<Result>,
+): Promise<Result> {
+  if (name === undefined) return change;
+  return change.catch((error: unknown) => {
+    if (isJobError(error)) queue.inBackground(queue.deleteAll([largeKey(name)]));
+    throw error;
+  });
 }
 
 /** The caller has checked that the id is free. @param isDelayed Default: by the job's options */

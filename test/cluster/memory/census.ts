@@ -1,0 +1,64 @@
+// Counts what a process holds, for tests that nothing grows. Counts are exact after a few hundred
+// operations, while the size of the heap needs millions to rise above its noise.
+import { Session } from "node:inspector/promises";
+import { inspect, types } from "node:util";
+import { collectGarbage } from "../../support/collect-garbage.ts";
+
+type Collection = Map<unknown, unknown> | Set<unknown> | unknown[];
+
+const RECEIVER = "holdfastCensus";
+
+/** All live objects that have this prototype in their chain. */
+async function instancesOf<Instance>(type: string): Promise<Instance[]> {
+  const session = new Session();
+  session.connect();
+  try {
+    const { result } = await session.post("Runtime.evaluate", { expression: `${type}.prototype` });
+    const { objects } = await session.post("Runtime.queryObjects", { prototypeObjectId: result.objectId ?? "" });
+    const functionDeclaration = `function () { globalThis.${RECEIVER} = this; }`;
+    await session.post("Runtime.callFunctionOn", { objectId: objects.objectId, functionDeclaration });
+    return Reflect.get(globalThis, RECEIVER) as Instance[];
+  } finally {
+    Reflect.deleteProperty(globalThis, RECEIVER);
+    session.disconnect();
+  }
+}
+
+/**
+ * Runs the work, and describes what has grown by `least` or more: the number of objects of a type,
+ * or the entries of one collection, with its last entry.
+ */
+export async function grownBy(least: number, work: () => Promise<void>): Promise<string[]> {
+  const [counts, sizes] = [new Map<string, number>(), new WeakMap<Collection, number>()];
+  await census(least, counts, sizes);
+  await work();
+  return await census(least, counts, sizes);
+}
+
+async function census(least: number, counts: Map<string, number>, sizes: WeakMap<Collection, number>) {
+  const grown: string[] = [];
+  await collectGarbage();
+  await collectGarbage(); // after the callbacks of finalization registries
+  for (const type of ["Function", "Promise", "Map", "Set", "Array"]) {
+    const instances = await instancesOf<Collection>(type);
+    const added = instances.length - (counts.get(type) ?? 0);
+    counts.set(type, instances.length);
+    if (added >= least) grown.push(`${added} objects of ${type}`);
+    if (type !== "Function" && type !== "Promise")
+      for (const each of instances) {
+        const size = sizeOf(each);
+        if (size - (sizes.get(each) ?? 0) >= least)
+          grown.push(`${size} entries, up to ${inspect([...each].at(-1), { depth: 1, breakLength: Infinity })}`);
+        sizes.set(each, size);
+      }
+    instances.length = 0;
+  }
+  return grown;
+}
+
+/** A subclass may compute its own size, and its prototype has none. */
+function sizeOf(collection: Collection): number {
+  if (Array.isArray(collection)) return collection.length;
+  if (types.isMap(collection)) return Reflect.get(Map.prototype, "size", collection) as number;
+  return types.isSet(collection) ? (Reflect.get(Set.prototype, "size", collection) as number) : 0;
+}
