@@ -48,7 +48,7 @@ function cluster(seed: number): World {
   world.startCoordinator();
   for (const id of "ABC")
     expect(world.ask({ op: "addnode", node: id, address: at(id) })).toMatchObject({ status: "ok" });
-  const record = { version: [1, 1], origin: [1, 1], value: "x", operation: "", expiresAt: 0 } as const;
+  const record = { version: [0, 1], origin: [0, 1], value: "x", operation: "", expiresAt: 0 } as const;
   for (const id of "ABC")
     for (let n = 0; n < KEYS; n++)
       world.nodes.get(at(id))?.disk.apply({ type: "write", slot: 0, key: keyOf(n), record });
