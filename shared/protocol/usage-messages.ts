@@ -23,7 +23,7 @@ export interface NodeSpace {
   readonly tableBytes?: number;
   /** The part of that file that is in use. New data reuses the rest. */
   readonly tableUsedBytes?: number;
-  /** Deleted or expired keys that are not purged yet. */
+  /** Deleted or expired keys that are not purged yet. Absent while the node still counts them. */
   readonly tombstones?: number;
 }
 

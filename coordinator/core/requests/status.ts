@@ -209,12 +209,10 @@ function nodeStatus(
   };
 }
 
-function nodeSpace({
-  diskFreeBytes,
-  tableBytes,
-  tableUsedBytes,
-  tombstones,
-}: Readonly<Record<string, unknown>>): NodeSpace {
+function nodeSpace(answer: Readonly<Record<string, unknown>>): NodeSpace {
+  const { diskFreeBytes, tableBytes, tableUsedBytes } = answer;
+  // After a start, a tombstone that is both in the log and in the table counts twice for a while.
+  const tombstones = isCounting(answer) ? undefined : answer["tombstones"];
   const figures = Object.entries({ diskFreeBytes, tableBytes, tableUsedBytes, tombstones });
   return Object.fromEntries(figures.filter(([, figure]) => typeof figure === "number"));
 }

@@ -106,3 +106,12 @@ test("no purge is overdue for long in a healthy cluster: empty, busy, under a ne
   expect(tombstones(world)).toEqual([0, 0, 0, 0]);
   expect(overdueMs(world)).toBeLessThan(HEALTHY_MS);
 });
+
+test("status has no count of tombstones from a node that may still count some twice", () => {
+  const world = cluster(65, PURGING);
+  world.network.intercept = ({ from, message }) => {
+    if (from === address(5001) && "uncounted" in message) Object.assign(message, { uncounted: 1_000 });
+    return undefined;
+  };
+  expect(tombstones(world)).toEqual([undefined, 0, 0, 0]);
+});
