@@ -99,7 +99,7 @@ export function* sweepOnce(epoch: Epoch, sequencer: Sequencer): Coroutine<void> 
 }
 
 function* sweep(epoch: Epoch, sequencer: Sequencer, { first, end }: SlotRange, limit: number): Coroutine<Swept> {
-  const { slots, moving, timers } = epoch;
+  const { slots, moving } = epoch;
   const swept = slots.slice(first, end).filter(({ slot, held, mayExpire }) => mayExpire && !held && !moving.has(slot));
   if (swept.length === 0) return { cutIn: undefined, deleted: 0, lateMs: 0 };
   const quiet = quietSlots(swept);
