@@ -22,6 +22,7 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/cluster/text.test.ts": 114,
   "test/console/console.test.ts": 109,
   "test/docs/examples.test.ts": 90,
+  "test/ageing/ageing.test.ts": 90,
   "test/clients/tools/tools.test.ts": 84,
   "test/clients/tools/next.test.ts": 79,
   "test/console/page.test.ts": 78,

@@ -1,0 +1,60 @@
+// Ages real stores under a load that never pauses, and checks that nothing grows.
+//
+// life.mjs runs each store in a process of its own, so that heap and CPU time are only its own.
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
+import { longTest } from "../support/long.ts";
+import { freePort } from "../support/processes/cluster-process.ts";
+import { buildProgram, killNodes, startProgram } from "../support/processes/node-process.ts";
+import { byQuarter, type Plan, type Sample, signsOfAge } from "./oracle.ts";
+
+const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+/** It only computes, so a busy machine slows it down more than other tests. */
+const TIMEOUT_MS = 900_000;
+const DAY_MS = 24 * 3_600_000;
+const MONTH_MS = 30 * DAY_MS;
+const SMALL_LIMITS = new URL("small-limits.mjs", import.meta.url);
+const MEMORY_DISK = "/dev/shm";
+const FREE_BYTES_MIN = 1024 ** 3;
+
+beforeAll(() => buildProgram());
+afterEach(() => killNodes());
+
+/** A life has tens of thousands of syncs, which would take most of its time on a real disk. */
+function fastestFolder(): string {
+  const volume = fs.existsSync(MEMORY_DISK) ? fs.statfsSync(MEMORY_DISK) : undefined;
+  return volume && volume.bavail * volume.bsize >= FREE_BYTES_MIN ? MEMORY_DISK : os.tmpdir();
+}
+
+async function expectNoAgeing(given: Omit<Plan, "seed">): Promise<void> {
+  const plan = { ...given, seed };
+  const folder = fs.mkdtempSync(path.join(fastestFolder(), "holdfast-ageing-"));
+  onTestFinished(() => fs.rmSync(folder, { recursive: true, force: true }));
+  const env = ["env", `TMPDIR=${folder}`, `NODE_OPTIONS=--import=${SMALL_LIMITS.href}`];
+  const life = startProgram("life.mjs", [JSON.stringify(plan)], folder, env, import.meta.dirname);
+  const { code, stdout, stderr } = await life.ended;
+  expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
+  const lines = stdout.trim().split("\n");
+  const samples = lines.map((line) => JSON.parse(line) as Sample);
+  expect(samples).toHaveLength(plan.minutes);
+  expect(signsOfAge(plan, samples), JSON.stringify(byQuarter(samples))).toEqual([]);
+}
+
+test(`a store that is never idle does not grow (seed ${seed})`, { timeout: TIMEOUT_MS }, async () => {
+  await expectNoAgeing({ minutes: 48 });
+});
+
+longTest(`nor does it with bursts, and with jumps of the date by a month (seed ${seed})`, async () => {
+  await expectNoAgeing({ minutes: 80, burstJobs: 10_000, jumpMs: MONTH_MS });
+});
+
+longTest(`a store that runs for a minute a day does not grow, nor does its backup (seed ${seed})`, async () => {
+  const port = await freePort();
+  await expectNoAgeing({ minutes: 48, isShortLived: true, jumpMs: DAY_MS, keepMs: 3 * DAY_MS, port });
+});
+
+longTest(`three nodes and their backup do not grow, with bursts and jumps (seed ${seed})`, async () => {
+  await expectNoAgeing({ minutes: 80, nodes: 3, burstJobs: 2_000, jumpMs: MONTH_MS, keepMs: 7 * DAY_MS });
+});

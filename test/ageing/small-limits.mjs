@@ -1,0 +1,26 @@
+// Lowers limits that a short life would not reach: until then, what they bound looks like a leak.
+//
+// The program has no switches, so this module hook replaces the constants while it loads `dist/`.
+// Pass it to Node.js with `--import`.
+import assert from "node:assert/strict";
+import { register } from "node:module";
+import { isMainThread } from "node:worker_threads";
+
+/** @type {[file: string, constant: string, value: number][]} */
+const LIMITS = [
+  ["dist/shared/limits.js", "READ_CACHE_BYTES", 1024 * 1024],
+  ["dist/shared/client/adapters/bullmq/store/transaction.js", "CACHED_MAX", 500],
+  ["dist/shared/client/adapters/bullmq/store/schema.js", "EVENT_TTL_MS", 180_000],
+];
+
+/** @type {import("node:module").LoadHook} */
+export const load = async (url, context, next) => {
+  const loaded = await next(url, context);
+  const [file, constant, value] = LIMITS.find(([name]) => url.endsWith(name)) ?? [];
+  if (file === undefined) return loaded;
+  const [source, definition] = [Buffer.from(loaded.source).toString(), new RegExp(`(?<=const ${constant} = )[^;]+`)];
+  assert.ok(definition.test(source), `${file} does not define ${constant}`);
+  return { ...loaded, source: source.replace(definition, String(value)) };
+};
+
+if (isMainThread) register(import.meta.url);
