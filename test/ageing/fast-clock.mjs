@@ -86,22 +86,21 @@ Date.now = () => Math.floor(dateAtStartMs + monotonicMs());
 Object.assign(globalThis, fast); // for BullMQ and lmdb-js
 Object.assign(timeSource, fast, { monotonicMs, wallClockMs: Date.now });
 
+/** Calls `act` with the object after each call of a method. */
+function afterEachCall(prototype, name, act) {
+  const method = prototype[name];
+  prototype[name] = function (...args) {
+    const result = method.apply(this, args);
+    act(this);
+    return result;
+  };
+}
+
 /** Whether a socket may have bytes that its other end has not read. */
 let hasWritten = false;
-// oxlint-disable-next-line typescript/unbound-method -- each is called with its object
-const { connect, write } = net.Socket.prototype;
-// oxlint-disable-next-line typescript/unbound-method
-const { listen } = net.Server.prototype;
-net.Socket.prototype.connect = function (...args) {
-  return connect.apply(this, args).unref();
-};
-net.Socket.prototype.write = function (...args) {
-  hasWritten = true;
-  return write.apply(this, args);
-};
-net.Server.prototype.listen = function (...args) {
-  return listen.apply(this.unref(), args).on("connection", (socket) => socket.unref());
-};
+afterEachCall(net.Socket.prototype, "write", () => (hasWritten = true));
+afterEachCall(net.Socket.prototype, "connect", (socket) => socket.unref());
+afterEachCall(net.Server.prototype, "listen", (server) => server.unref().on("connection", (socket) => socket.unref()));
 
 function fireDueTimers() {
   for (const untilMs = monotonicMs(); timers[0]?.dueAtMs <= untilMs;) timers[0].fire();

@@ -14,6 +14,8 @@ const EXPIRY_TOLERANCE_MS = 10_000;
 const VALUES = 200;
 /** Sizes range from a byte to several pages of the table. */
 const VALUE_BITS_MAX = 15;
+/** Of all values. Without a limit, chance alone would change the live data by a quarter. */
+const VALUES_BYTES = 400_000;
 const JOB_OPTIONS = { removeOnComplete: true };
 const BURST_BATCH = 500;
 
@@ -144,7 +146,8 @@ export class Application {
     const keys = [...values.keys()];
     const isNew = keys.length < VALUES || this.#random() < 1 / 4;
     const key = isNew ? `value:${step}` : keys[Math.floor(this.#random() * keys.length)];
-    const text = String(step).padEnd(2 ** (this.#random() * VALUE_BITS_MAX), ".");
+    const hasSpace = [...values.values()].reduce((sum, { length }) => sum + length, 0) < VALUES_BYTES;
+    const text = String(step).padEnd(hasSpace ? 2 ** (this.#random() * VALUE_BITS_MAX) : 0, ".");
     await this.#kv.put(key, text);
     values.set(key, text);
     if (values.size <= VALUES) return;
