@@ -19,6 +19,7 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/clients/bullmq-kills.test.ts": 135,
   "test/simulation/mutation.test.ts": 134,
   "test/cluster/first-start.test.ts": 124,
+  "test/cluster/releases/purges.test.ts": 120,
   "test/cluster/text.test.ts": 114,
   "test/console/console.test.ts": 109,
   "test/docs/examples.test.ts": 90,
