@@ -15,7 +15,7 @@ const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 /** Their examples import packages that `test/clients/install` brings. */
 const ADAPTER_PAGES = ["docs/adapters.md", "docs/schemas.md"];
 /** The manual says that examples use this client unless they have their own. */
-const GLOBALS = 'declare const kv: import("holdfast").KvClient;';
+const GLOBALS = 'import type { KvClient } from "holdfast"; declare global { const kv: KvClient; }';
 
 const PROGRAMS = {
   a1b35d9: `
@@ -83,7 +83,7 @@ function compile(programs: Readonly<Record<string, string>>): string {
     fs.symlinkSync(path.join(ROOT, name), path.join(folder, name));
   if (HAS_PACKAGES) fs.symlinkSync(PACKAGES, path.join(project, "node_modules"));
 
-  fs.writeFileSync(path.join(project, "globals.d.ts"), GLOBALS);
+  fs.writeFileSync(path.join(project, "globals.d.mts"), GLOBALS);
   for (const [name, text] of Object.entries(programs)) fs.writeFileSync(path.join(project, `${name}.mts`), text);
   const compilerOptions = {
     strict: true,
