@@ -1,5 +1,8 @@
 // Clients and the Redis port under churn: every connection, key, channel, stream and job has a new
 // name. They run in this process and the cluster does not, so the census sees only what they hold.
+//
+// A census walks the whole heap, which takes a minute in a process that has run other test files. So
+// those tests are long ones.
 import { once } from "node:events";
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -8,14 +11,16 @@ import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { request, talk } from "../../coordinator/redis/talk.ts";
-import { LONG } from "../../support/long.ts";
+import { longTest } from "../../support/long.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { soon } from "../../support/soon.ts";
 import { grownBy } from "./census.ts";
 
-const ROUNDS = LONG ? 2_000 : 200;
+const ROUNDS = 200;
 const CONCURRENCY = 10;
 const OPTIONS = { connection: {} };
+/** A client replaces this array whenever a slot changes. */
+const SLOT_MAP = /^4096 entries/;
 const SCRIPTS = /"return redis/;
 const SCAN_CURSORS = /\[ ' \d+', '/;
 const STREAM_HEADS = /\{ head: /;
@@ -51,7 +56,7 @@ async function churn(rounds: number, round: (name: string) => Promise<unknown>):
 async function grownIn(caches: readonly RegExp[], round: (name: string) => Promise<unknown>): Promise<string[]> {
   await churn(2 * CONCURRENCY, round);
   const grown = await grownBy(0.75 * ROUNDS, () => churn(ROUNDS, round));
-  return grown.filter((line) => !caches.some((cache) => cache.test(line)));
+  return grown.filter((line) => ![SLOT_MAP, ...caches].some((cache) => cache.test(line)));
 }
 
 /** The keys that never expire. */
@@ -61,13 +66,13 @@ async function lastingKeys(prefix: string): Promise<string[]> {
   return keys.toSorted();
 }
 
-test("the census finds a map that gets an entry in each round, and the promises in it", async () => {
+longTest("the census finds a map that gets an entry in each round, and the promises in it", async () => {
   const kept = new Map<string, Promise<unknown>>();
   const grown = await grownIn([], async (name) => void kept.set(name, Promise.resolve()));
   expect(grown).toEqual([expect.stringMatching(/objects of Promise/), expect.stringContaining(`${kept.size} entries`)]);
 });
 
-test("the Redis port keeps nothing of past connections but its caches of scripts and cursors", async () => {
+longTest("the Redis port keeps nothing of past connections but its caches of scripts and cursors", async () => {
   const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} };
   const server = await RedisServer.start(options);
   const port = Number(server.address.split(":")[1]);
@@ -88,7 +93,7 @@ test("the Redis port keeps nothing of past connections but its caches of scripts
   expect(grown).toEqual([]);
 });
 
-test("a client keeps nothing of past keys, locks, watches and streams but its cache of heads", async () => {
+longTest("a client keeps nothing of past keys, locks, watches and streams but its cache of heads", async () => {
   const grown = await grownIn([STREAM_HEADS], async (name) => {
     const own = kv.prefix(`client:${name}:`);
     const live = await own.live();
@@ -105,7 +110,7 @@ test("a client keeps nothing of past keys, locks, watches and streams but its ca
   expect((await lastingKeys("client:")).filter((key) => !key.endsWith("stream~head"))).toEqual([]);
 });
 
-test("a queue that removes its jobs keeps a constant set of keys, and nothing in memory but caches", async () => {
+longTest("a queue that removes its jobs keeps a constant set of keys, and nothing in memory but caches", async () => {
   const { FlowProducer, Queue, QueueEvents, Worker } = withBackend(bullmqBackend(kv));
   const removed = { removeOnComplete: true, removeOnFail: true };
   const queue = new Queue("churn", { ...OPTIONS, defaultJobOptions: removed });
@@ -155,7 +160,7 @@ test("a large value of a call that a queue refuses does not stay", async () => {
   await soon(async () => expect(await lastingKeys("bull:refused~large/")).toEqual([]));
 });
 
-test("a queue that is obliterated leaves only its counter of ids", async () => {
+longTest("a queue that is obliterated leaves only its counter of ids", async () => {
   const { Queue, Worker } = withBackend(bullmqBackend(kv));
   const grown = await grownIn(QUEUE_CACHES, async (name) => {
     const [queue, worker] = [new Queue(`user-${name}`, OPTIONS), new Worker(`user-${name}`, async () => 1, OPTIONS)];

@@ -37,11 +37,7 @@ function startPuts(put: (n: number) => Promise<unknown>, perSecond: number) {
   return { confirmedAt, stop };
 }
 
-longTest.each([
-  ["half of the highest rate", "session:", 0.5],
-  ["the highest rate", "session:", Infinity],
-  ["the highest rate in one partition", "feed~", Infinity],
-])("at %s, no put is refused, and expiry is less than a minute late", async (name, prefix, share) => {
+async function expectExpiryKeepsUp(name: string, prefix: string, share: number): Promise<void> {
   const http = await freePort();
   const kv = await opened(data, { http });
   const storedKeys = async (): Promise<number> => {
@@ -69,4 +65,13 @@ longTest.each([
   process.stdout.write(`expiry at ${name}: ${JSON.stringify({ highestRate, rate, lateMs: Math.round(lateMs) })}\n`);
   expect(lateMs).toBeGreaterThan(0);
   expect(lateMs).toBeLessThan(LATE_MS_MAX);
-});
+}
+
+for (const [name, prefix, share] of [
+  ["half of the highest rate", "session:", 0.5],
+  ["the highest rate", "session:", Infinity],
+  ["the highest rate in one partition", "feed~", Infinity],
+] as const)
+  longTest(`at ${name}, no put is refused, and expiry is less than a minute late`, () =>
+    expectExpiryKeepsUp(name, prefix, share),
+  );
