@@ -10,7 +10,7 @@ useDataDirectories();
 
 const WRITERS = 1_024;
 const TTL_MS = 2_000;
-/** Without E8, the lateness passes its limit within this time. */
+/** Longer than the limit, or a sweep that deletes nothing would pass. */
 const LOAD_SECONDS = 90;
 const LATE_MS_MAX = 60_000;
 
