@@ -52,10 +52,15 @@ async function churn(rounds: number, round: (name: string) => Promise<unknown>):
 /**
  * What has grown with the rounds, once they are warmed up.
  * @param caches The entries of collections whose limit is beyond these rounds.
+ * @param idle Resolves when the work that the rounds have left behind is done.
  */
-async function grownIn(caches: readonly RegExp[], round: (name: string) => Promise<unknown>): Promise<string[]> {
-  await churn(2 * CONCURRENCY, round);
-  const grown = await grownBy(0.75 * ROUNDS, () => churn(ROUNDS, round));
+async function grownIn(
+  caches: readonly RegExp[],
+  round: (name: string) => Promise<unknown>,
+  idle?: () => Promise<unknown>,
+): Promise<string[]> {
+  await churn(2 * CONCURRENCY, round).then(idle);
+  const grown = await grownBy(0.75 * ROUNDS, async () => void (await churn(ROUNDS, round).then(idle)));
   return grown.filter((line) => ![SLOT_MAP, ...caches].some((cache) => cache.test(line)));
 }
 
@@ -127,7 +132,8 @@ longTest("a queue that removes its jobs keeps a constant set of keys, and nothin
   await events.waitUntilReady();
   const ended = new Map<string, () => void>();
   events.on("completed", ({ jobId }) => ended.get(jobId)?.());
-  const grown = await grownIn(QUEUE_CACHES, async (name) => {
+  const idle = () => soon(async () => expect(await queue.getJobCountByTypes("waiting", "active", "delayed")).toBe(0));
+  const round = async (name: string): Promise<void> => {
     const done = new Promise<void>((resolve) => ended.set(name, resolve));
     const child = { name: "child", queueName: "churn", data: LARGE, opts: removed };
     await Promise.all([
@@ -137,8 +143,8 @@ longTest("a queue that removes its jobs keeps a constant set of keys, and nothin
     ]);
     await done;
     ended.delete(name);
-  });
-  await soon(async () => expect(await queue.getJobCountByTypes("waiting", "active", "delayed")).toBe(0));
+  };
+  const grown = await grownIn(QUEUE_CACHES, round, idle);
   await Promise.all([worker, queue, flows, events].map((each) => each.close()));
   const keys = await lastingKeys("bull:churn");
   expect(keys.filter((key) => !/~(?:id|meta|stalled|metrics\/.*)$/.test(key))).toEqual([]);
