@@ -19,7 +19,7 @@ const long = process.env["HOLDFAST_LONG"] === "1";
 const TIMED = long
   ? /^test\/(?:cluster|console)\//
   : /^test\/cluster\/failover\/(?:standby|kill|topology|etcd|chaos)\.test\.ts$/;
-const SETUP = "test/support/runner/reset-mutants.ts";
+const SETUP = "test/support/runner/setup.ts";
 const cores = os.availableParallelism();
 /** More workers would only wait for a few long files. */
 const WORKERS_MAX = 8;

@@ -180,6 +180,18 @@ const SAMPLES: Record<keyof typeof RULES, Sample> = {
       file("test/b.ts", 'export let slots = 8;\nisOff("Q1");'),
     ],
   },
+  testsShareTheirHelpers: {
+    bad: [
+      file("test/a.test.ts", "const seed = Date.now() % 1_000;\nasync function until() {}"),
+      file("test/b.test.ts", "await connect(address, { timeoutMs: 30_000 });"),
+    ],
+    complaints: 3,
+    good: [
+      file("test/a.test.ts", 'await connect(address, { timeoutMs: 50 });\nrun("open(d, { timeoutMs: 60_000 })");'),
+      file("test/support/polling.ts", "export async function until() {}"),
+      file("test/chaos/main.ts", "const seed = Date.now() % 1_000;"),
+    ],
+  },
   noLongFiles: {
     bad: [file("shared/a.ts", "line\n".repeat(601))],
     complaints: 1,

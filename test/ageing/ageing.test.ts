@@ -6,11 +6,11 @@ import os from "node:os";
 import path from "node:path";
 import { afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
 import { longTest } from "../support/long.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
+import { freePort } from "../support/ports.ts";
 import { buildProgram, killNodes, startProgram } from "../support/processes/node-process.ts";
+import { SEED } from "../support/seed.ts";
 import { byQuarter, type Plan, type Sample, signsOfAge } from "./oracle.ts";
 
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 /** It only computes, so a busy machine slows it down more than other tests. */
 const TIMEOUT_MS = 900_000;
 const DAY_MS = 24 * 3_600_000;
@@ -29,7 +29,7 @@ function fastestFolder(): string {
 }
 
 async function expectNoAgeing(given: Omit<Plan, "seed">): Promise<void> {
-  const plan = { ...given, seed };
+  const plan = { ...given, seed: SEED };
   const folder = fs.mkdtempSync(path.join(fastestFolder(), "holdfast-ageing-"));
   onTestFinished(() => fs.rmSync(folder, { recursive: true, force: true }));
   const env = ["env", `TMPDIR=${folder}`, `NODE_OPTIONS=--import=${SMALL_LIMITS.href}`];
@@ -42,19 +42,19 @@ async function expectNoAgeing(given: Omit<Plan, "seed">): Promise<void> {
   expect(signsOfAge(plan, samples), JSON.stringify(byQuarter(samples))).toEqual([]);
 }
 
-test(`a store that is never idle does not grow (seed ${seed})`, { timeout: TIMEOUT_MS }, async () => {
+test("a store that is never idle does not grow", { timeout: TIMEOUT_MS }, async () => {
   await expectNoAgeing({ minutes: 48 });
 });
 
-longTest(`nor does it with bursts, and with jumps of the date by a month (seed ${seed})`, async () => {
+longTest("nor does it with bursts, and with jumps of the date by a month", async () => {
   await expectNoAgeing({ minutes: 80, burstJobs: 10_000, jumpMs: MONTH_MS });
 });
 
-longTest(`a store that runs for a minute a day does not grow, nor does its backup (seed ${seed})`, async () => {
+longTest("a store that runs for a minute a day does not grow, nor does its backup", async () => {
   const port = await freePort();
   await expectNoAgeing({ minutes: 48, isShortLived: true, jumpMs: DAY_MS, keepMs: 3 * DAY_MS, port });
 });
 
-longTest(`three nodes and their backup do not grow, with bursts and jumps (seed ${seed})`, async () => {
+longTest("three nodes and their backup do not grow, with bursts and jumps", async () => {
   await expectNoAgeing({ minutes: 80, nodes: 3, burstJobs: 2_000, jumpMs: MONTH_MS, keepMs: 7 * DAY_MS });
 });

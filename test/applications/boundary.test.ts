@@ -23,10 +23,9 @@ import {
 } from "../../shared/protocol/operations.ts";
 import { asRequested } from "../support/compact-line.ts";
 import { LONG } from "../support/long.ts";
-import { soon } from "../support/soon.ts";
+import { soon } from "../support/polling.ts";
 import { ADMIN, hello, type Line, type RawConnection, TeamCluster } from "./team-cluster.ts";
 
-const SEED = Number(process.env["SEED"] ?? Date.now() % 2 ** 31);
 const UUID = "00000000-0000-4000-8000-000000000000";
 const OWN = "blog/posts~1";
 const LARGE = "shop/large";
@@ -271,7 +270,7 @@ describe("at a coordinator", () => {
       expect(await ask(request)).toMatchObject({ code: "FORBIDDEN" });
   });
 
-  test(`random requests reach nothing else (SEED=${SEED})`, async () => {
+  test("random requests reach nothing else", async () => {
     const pieces = [
       "blog/",
       "blog",
@@ -311,7 +310,7 @@ describe("at a coordinator", () => {
     const property = fc.asyncProperty(fc.oneof(...requests), async (request) => {
       for (const answer of await askInEveryForm(blog, request)) expect(JSON.stringify(answer)).not.toContain("secret");
     });
-    await fc.assert(property, { seed: SEED, numRuns: LONG ? 10_000 : 200 });
+    await fc.assert(property, { numRuns: LONG ? 10_000 : 200 });
   });
 });
 

@@ -16,11 +16,11 @@ import { formatAddress, parseAddress } from "../../shared/model/address.ts";
 import { answersIn } from "../../shared/protocol/compact.ts";
 import { PROTOCOL_VERSIONS } from "../../shared/protocol/version.ts";
 import { NodeServer } from "../../storage-node/server.ts";
-import { soon } from "../support/soon.ts";
+import { PATIENT } from "../support/patient.ts";
+import { soon } from "../support/polling.ts";
 
 export const ADMIN = "admin-token-0123456789abcdef";
 export const READER = "read-token-0123456789abcdef";
-export const PATIENT = { timeoutMs: 30_000 } as const;
 
 const SECURITY: Security = {
   credentials: { token: ADMIN },

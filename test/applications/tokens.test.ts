@@ -17,8 +17,9 @@ import { HttpAuthenticator } from "../../shared/net/http-auth.ts";
 import { checkBind, loadSecurity } from "../../shared/net/security.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { longTest } from "../support/long.ts";
-import { soon } from "../support/soon.ts";
-import { ADMIN, hello, PATIENT, READER, TeamCluster } from "./team-cluster.ts";
+import { PATIENT } from "../support/patient.ts";
+import { soon } from "../support/polling.ts";
+import { ADMIN, hello, READER, TeamCluster } from "./team-cluster.ts";
 
 let cluster: TeamCluster;
 let admin: KvClient;

@@ -6,7 +6,8 @@
 // work if a node is down. So further kills follow, of the leader alone and together with a node.
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { until } from "../support/polling.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { Load } from "../support/load/load.ts";
 import { withLimit, mustBeZero, OURS, quantileOf, type Single } from "./report/figures.ts";
 
@@ -63,7 +64,7 @@ async function killLeader(cluster: ClusterProcess, load: Load): Promise<number> 
 async function restartAsStandby(cluster: ClusterProcess, name: string): Promise<void> {
   await cluster.startCoordinator(name);
   await cluster.standbys(COORDINATORS - 1);
-  await until(`${name} to stand by`, async () => ((await cluster.roleOf(name)) === "standby" ? true : undefined));
+  await until(`${name} to stand by`, async () => (await cluster.roleOf(name)) === "standby");
 }
 
 /** The leader alone comes first, because a node that was down would slow those takeovers, too. */

@@ -2,7 +2,7 @@
 // deletes many expired keys.
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KvClient } from "../../shared/client/client.ts";
-import { until } from "../support/processes/cluster-process.ts";
+import { until } from "../support/polling.ts";
 import { meanOf, medianOf } from "./report/average.ts";
 import { OURS, rateOf, type Single } from "./report/figures.ts";
 import type { HoldfastStore } from "./systems/holdfast-store.ts";

@@ -4,7 +4,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, KvError, type LiveMap } from "../../shared/client/client.ts";
 import { WATCHES_MAX } from "../../shared/limits.ts";
-import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { until } from "../support/polling.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { mustBeZero, OURS, type Single, withLimit } from "./report/figures.ts";
 import { cpuSeconds, residentMiB } from "./systems/process-figures.ts";
 

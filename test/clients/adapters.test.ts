@@ -9,10 +9,9 @@ import { RateLimitStore } from "../../shared/client/adapters/rate-limit.ts";
 import { type SessionData, SessionStore } from "../../shared/client/adapters/session.ts";
 import driver, { storageDriver } from "../../shared/client/adapters/unstorage.ts";
 import { type ErrorCode, KvError, type KvClient } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 import { Browser, express, type Handler, serve, sessions, type Site } from "./web.ts";
-
-const PATIENT = { timeoutMs: 30_000 };
 
 let cluster: TestCluster;
 let kv: KvClient;

@@ -7,12 +7,11 @@ import { startCluster, type TestCluster } from "../../coordinator/testing/cluste
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { nextIteration } from "../../shared/process/timers.ts";
 import { LONG } from "../support/long.ts";
+import { PATIENT } from "../support/patient.ts";
 import type { BullMq } from "./bullmq.ts";
 
-const SEED = Number(process.env["SEED"] ?? (LONG ? Date.now() % 2 ** 31 : 1));
-const RUNS = { seed: SEED, numRuns: LONG ? 300 : 8 };
+const RUNS = { numRuns: LONG ? 300 : 8 };
 const OPTIONS = { connection: {} };
-const PATIENT = { timeoutMs: 60_000 };
 /** A large value is stored by a request of its own. */
 const PADDING = fc.constantFrom(0, 20_000);
 
@@ -34,7 +33,7 @@ function newQueue(): InstanceType<BullMq["Queue"]> {
   return queue;
 }
 
-test(`concurrent adds wait in the order of their calls (seed ${SEED})`, async () => {
+test("concurrent adds wait in the order of their calls", async () => {
   const add = fc.record({ padding: PADDING, hasId: fc.boolean() });
   const property = fc.asyncProperty(fc.array(add, { minLength: 2, maxLength: 6 }), async (adds) => {
     const queue = newQueue();
@@ -49,7 +48,7 @@ test(`concurrent adds wait in the order of their calls (seed ${SEED})`, async ()
   await fc.assert(property, RUNS);
 });
 
-test(`concurrent adds and removes of one id end as if each had been awaited (seed ${SEED})`, async () => {
+test("concurrent adds and removes of one id end as if each had been awaited", async () => {
   const call = fc.record({ isAdd: fc.boolean(), padding: PADDING });
   const property = fc.asyncProperty(fc.array(call, { minLength: 2, maxLength: 6 }), async (calls) => {
     const queue = newQueue();
@@ -65,7 +64,7 @@ test(`concurrent adds and removes of one id end as if each had been awaited (see
   await fc.assert(property, RUNS);
 });
 
-test(`what a processor has not awaited happens in order, before its job ends (seed ${SEED})`, async () => {
+test("what a processor has not awaited happens in order, before its job ends", async () => {
   const call = fc.record({ kind: fc.constantFrom("log", "clear", "data", "progress"), padding: PADDING });
   const calls = fc.array(call, { minLength: 1, maxLength: 6 });
   const property = fc.asyncProperty(calls, fc.boolean(), async (steps, removeOnComplete) => {
@@ -135,7 +134,7 @@ async function observe(steps: readonly Step[], awaitsEach: boolean): Promise<unk
   ]);
 }
 
-test(`concurrent calls on a queue end as if each had been awaited (seed ${SEED})`, async () => {
+test("concurrent calls on a queue end as if each had been awaited", async () => {
   const step = fc.tuple(fc.constantFrom(...(Object.keys(WRITES) as Step[0][])), PADDING);
   const property = fc.asyncProperty(fc.array(step, { minLength: 2, maxLength: 6 }), async (steps) => {
     expect(await observe(steps, false)).toEqual(await observe(steps, true));
@@ -163,7 +162,7 @@ test("closing a queue waits for its adds, so that the client can close next", as
   expect((await outcomes).map(({ status }) => status)).toEqual(["fulfilled", "fulfilled", "fulfilled"]);
 });
 
-test(`a worker gets the last job of a rate limit before it learns of the limit (seed ${SEED})`, async () => {
+test("a worker gets the last job of a rate limit before it learns of the limit", async () => {
   const setup = fc.record({
     concurrency: fc.integer({ min: 2, max: 5 }),
     max: fc.integer({ min: 1, max: 12 }),

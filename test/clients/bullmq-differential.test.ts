@@ -10,12 +10,13 @@ import { startCluster, type TestCluster } from "../../coordinator/testing/cluste
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { LONG } from "../support/long.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
+import { PATIENT } from "../support/patient.ts";
+import { freePort } from "../support/ports.ts";
+import { SEED } from "../support/seed.ts";
 import { compare, type Program, programs } from "./bullmq-programs/program.ts";
 import { FIRST_IDS, Side } from "./bullmq-programs/side.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 
-const FIRST_SEED = Number(process.env["SEED"] ?? 1);
 const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 30));
 /** Programs per test. The clients are replaced after each, because they remember their queues. */
 const GROUP = 100;
@@ -84,12 +85,12 @@ describe.skipIf(!HAS_PACKAGES || !HAS_REDIS)("BullMQ (needs redis-server, and te
   }
 
   const groups = Array.from({ length: Math.ceil(PROGRAMS / GROUP) }, (_, index) => [
-    FIRST_SEED + index * GROUP,
-    FIRST_SEED + Math.min(PROGRAMS, (index + 1) * GROUP) - 1,
+    SEED + index * GROUP,
+    SEED + Math.min(PROGRAMS, (index + 1) * GROUP) - 1,
   ]);
   test.each(groups)("the programs with the seeds %i to %i do the same as on Redis", async (first, last) => {
-    await using one = await cluster.connect({ timeoutMs: 30_000 });
-    await using other = await cluster.connect({ timeoutMs: 30_000 });
+    await using one = await cluster.connect(PATIENT);
+    await using other = await cluster.connect(PATIENT);
     const property = fc.asyncProperty(programs, (program) => run(program, [one, other]));
     for (let seed = first; seed <= last; seed++) {
       const options = { seed, numRuns: 1, unbiased: true, interruptAfterTimeLimit: SHRINK_MS };

@@ -5,7 +5,8 @@ import path from "node:path";
 import { expect } from "vitest";
 import type { JobRecord } from "../../shared/client/adapters/bullmq/store/schema.ts";
 import type { KvClient } from "../../shared/client/client.ts";
-import { type ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { until } from "../support/polling.ts";
+import { type ClusterProcess } from "../support/processes/cluster-process.ts";
 
 const PROGRAM = new URL("bullmq-process.mjs", import.meta.url);
 const TODAY = new URL("../../dist/", import.meta.url).href;

@@ -4,7 +4,7 @@
 // twice without a stall, and every `close()` has returned.
 //
 // `test:all` injects each fault once. `npm run test:long` repeats them for 20 minutes, with a new
-// seed. Set BULLMQ_FAULT_SECONDS and HOLDFAST_SEED to override these. The seed repeats the plans of
+// seed. Set BULLMQ_FAULT_SECONDS and SEED to override these. The seed repeats the plans of
 // the processes and the order of the faults, not their timing.
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
@@ -13,13 +13,14 @@ import { expect, onTestFinished, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
 import { LONG } from "../support/long.ts";
+import { PATIENT } from "../support/patient.ts";
 import { type ClusterOptions, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../support/processes/release.ts";
 import { seededRandom } from "../support/random.ts";
+import { SEED } from "../support/seed.ts";
 import { Fleet, type Member, PATIENCE_MS, type Plan } from "./bullmq-fleet.ts";
 
 const DURATION_MS = 1_000 * Number(process.env["BULLMQ_FAULT_SECONDS"] ?? (LONG ? 1_200 : 0));
-const SEED = Number(process.env["HOLDFAST_SEED"] ?? (LONG ? Date.now() % 2 ** 31 : 1));
 /** An hour, or more if a delay of nearly that would end during the run. */
 const SKEW_MS = Math.max(3_600_000, 3 * DURATION_MS);
 const KINDS = ["plain", "delayed", "retried", "large", "distant", "unique", "bulk", "smallFlow", "wideFlow"];
@@ -31,7 +32,7 @@ const LONG_OUTAGE_MS = 35_000;
 
 async function startAll(options: ClusterOptions) {
   const cluster = await ClusterProcess.start(options);
-  const kv = await connect(cluster.addresses, { timeoutMs: 60_000 });
+  const kv = await connect(cluster.addresses, PATIENT);
   const fleet = new Fleet(cluster, kv, 0.8 * SKEW_MS);
   onTestFinished(async () => {
     fleet.killAll();

@@ -17,9 +17,9 @@ import type { KvClient, Watch } from "../../shared/client/client.ts";
 import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
 import { KvError } from "../../shared/errors.ts";
 import { LONG } from "../support/long.ts";
+import { PATIENT } from "../support/patient.ts";
 import type { Closable } from "./bullmq.ts";
 
-const SEED = Number(process.env["SEED"] ?? (LONG ? Date.now() % 2 ** 31 : 1));
 const OPTIONS = { connection: {} };
 const HOUR_MS = 3_600_000;
 const JOB = { name: "job", data: "{}", opts: {}, timestamp: 0 };
@@ -37,7 +37,7 @@ afterAll(() => cluster.close());
 
 /** The backend shares its state by client, so each client stands for a process. */
 function newClient(): Promise<KvClient> {
-  return cluster.connect({ timeoutMs: 60_000 });
+  return cluster.connect(PATIENT);
 }
 
 function closedLater<Part extends Pick<Closable, "close">>(part: Part): Part {
@@ -88,7 +88,7 @@ function expireNextWatch(client: KvClient): () => void {
   return () => expire();
 }
 
-test(`a flow is added entirely or not at all, wherever its producer dies (seed ${SEED})`, async () => {
+test("a flow is added entirely or not at all, wherever its producer dies", async () => {
   const text = fc
     .tuple(fc.constantFrom("x", '"', "\u0001", "語", "😀"), fc.constantFrom(0, 0, 1_000, 2_700, 5_400))
     .map(([character, count]) => character.repeat(count));
@@ -129,7 +129,7 @@ test(`a flow is added entirely or not at all, wherever its producer dies (seed $
     expect(await keysOf(`${prefix}:~flow/`)).toEqual([]);
     expect(await kv.get(`bullmq~${prefix}:`)).toBeNull();
   });
-  await fc.assert(property, { seed: SEED, numRuns: LONG ? 300 : 8 });
+  await fc.assert(property, { numRuns: LONG ? 300 : 8 });
 });
 
 test("a flow with a job that fits into no transaction is refused before its first write", async () => {

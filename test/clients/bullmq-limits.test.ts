@@ -13,6 +13,7 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
 import type { BullMq, Closable } from "./bullmq.ts";
 
 const OPTIONS = { connection: {} };
@@ -30,7 +31,7 @@ const open: Closable[] = [];
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
   bull = withBackend(bullmqBackend(kv));
   flows = new bull.FlowProducer(OPTIONS) as FlowProducer;
 });
@@ -261,10 +262,7 @@ test("text and null have their plain meaning, also where Redis fails on them", a
 
 test("a log line from another process does not change the order of jobs", async () => {
   const { queue, take } = start("ordered");
-  const other = new (withBackend(bullmqBackend(await cluster.connect({ timeoutMs: 30_000 }))).Queue)(
-    "ordered",
-    OPTIONS,
-  );
+  const other = new (withBackend(bullmqBackend(await cluster.connect(PATIENT))).Queue)("ordered", OPTIONS);
   open.push(other);
   const jobs = await queue.addBulk(Array.from({ length: 12 }, () => ({ name: "job", data: {} })));
   for (const { id = "" } of jobs) {

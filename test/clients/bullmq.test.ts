@@ -4,11 +4,11 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { attempt, type KvClient } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
 import type { BullMq, Closable, Work } from "./bullmq.ts";
 
 /** BullMQ wants a connection, and passes it on. */
 const OPTIONS = { connection: {} };
-const PATIENT = { timeoutMs: 30_000 };
 const FINISH_MS = 30_000;
 
 describe("holdfast/bullmq", () => {

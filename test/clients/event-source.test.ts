@@ -10,10 +10,11 @@ import { text as textOf } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { open } from "../../coordinator/embedded/embedded.ts";
 import type { KvClient } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
+import { soon } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import { CHROMIUM, openBrowser } from "../support/processes/browser.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
 import { FIREFOX, openInFirefox } from "../support/processes/firefox.ts";
-import { soon } from "../support/soon.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 
 const STREAM = "/streams/feed";
@@ -125,7 +126,7 @@ for (const [name, isInstalled, start] of CLIENTS)
     beforeAll(async () => {
       folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-events-"));
       port = await freePort();
-      kv = await open(folder, { http: port, timeoutMs: 30_000 });
+      kv = await open(folder, { ...PATIENT, http: port });
       await kv.put("all:a", "1");
       stop = await start(await proxy.listen(), proxy);
     });

@@ -7,7 +7,9 @@ import { RateLimitStore } from "../../shared/client/adapters/rate-limit.ts";
 import { SessionStore } from "../../shared/client/adapters/session.ts";
 import { connect } from "../../shared/client/client.ts";
 import { NO_SECURITY } from "../../shared/net/security.ts";
-import { ClusterProcess, closeClusters, until } from "../support/processes/cluster-process.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
+import { ClusterProcess, closeClusters } from "../support/processes/cluster-process.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 import { Browser, express, type Handler, serve, sessions, type Site } from "./web.ts";
 import { LONG } from "../support/long.ts";
@@ -53,7 +55,7 @@ class Visitor {
 
 test.skipIf(!HAS_PACKAGES)("no session is lost while a storage node and then the leader are killed", async () => {
   const cluster = await ClusterProcess.start({ coordinators: 2 });
-  const kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
+  const kv = await connect(cluster.addresses, PATIENT);
   const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, devCommands: false, log: () => {} };
   const port = await RedisServer.start(options);
   const { createClient } = load<{ readonly createClient: (options: object) => NodeRedis }>("redis");
@@ -83,7 +85,7 @@ test.skipIf(!HAS_PACKAGES)("no session is lost while a storage node and then the
   const visited = async (): Promise<void> => {
     const goals = visitors.map(({ visits }) => visits + STRETCH);
     const isDone = (): boolean => visitors.every(({ visits }, index) => visits >= (goals[index] ?? 0));
-    await until("visits", async () => (isDone() ? true : undefined));
+    await until("visits", () => isDone());
   };
   await visited();
   await cluster.kill("B");

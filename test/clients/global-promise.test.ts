@@ -4,6 +4,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vi
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import type { KvClient } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
 
 /** As in Bluebird 3.7, `allSettled` returns objects with methods, and without a `status`. */
 class ForeignPromise<Value> extends Promise<Value> {}
@@ -26,7 +27,7 @@ let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 60_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 beforeEach(() => void vi.stubGlobal("Promise", ForeignPromise));

@@ -3,6 +3,7 @@ import { RedisServer } from "../../coordinator/redis/server.ts";
 import { startCluster } from "../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { NO_SECURITY, type Security } from "../../shared/net/security.ts";
+import { PATIENT } from "../support/patient.ts";
 
 export interface RedisPort extends AsyncDisposable {
   readonly port: number;
@@ -17,7 +18,7 @@ export async function startPort(
 ): Promise<RedisPort> {
   const { devCommands = false, security = NO_SECURITY } = options;
   const cluster = await startCluster();
-  const kv = await cluster.connect({ timeoutMs: 30_000 });
+  const kv = await cluster.connect(PATIENT);
   const server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security, devCommands, log: () => {} });
   return {
     port: Number(server.address.split(":")[1]),

@@ -7,6 +7,7 @@ import { afterAll, expect, test } from "vitest";
 import { RedisServer } from "../../coordinator/redis/server.ts";
 import { connect } from "../../shared/client/client.ts";
 import { NO_SECURITY } from "../../shared/net/security.ts";
+import { PATIENT } from "../support/patient.ts";
 import { ClusterProcess, closeClusters } from "../support/processes/cluster-process.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 
@@ -42,7 +43,7 @@ const CLIENTS = {
 
 /** A Redis port, a Socket.IO server that uses it, and a browser that is connected to that server. */
 async function startSite(cluster: ClusterProcess, name: keyof typeof CLIENTS) {
-  const kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
+  const kv = await connect(cluster.addresses, PATIENT);
   const port = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: ignore });
   const clients = [await CLIENTS[name](`redis://${port.address}`), await CLIENTS[name](`redis://${port.address}`)];
   let reconnects = 0;

@@ -14,7 +14,9 @@ import { OPERATION_NAMES } from "../../shared/protocol/operations.ts";
 import { HAS_PACKAGES, load } from "../clients/packages.ts";
 import { Authority, materialOf } from "../support/certificates.ts";
 import { LONG, longTest } from "../support/long.ts";
-import { freePort, until } from "../support/processes/cluster-process.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import { buildProgram, killNodes, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
 
 const ADMIN = "admin-token-0123456789abcdef";
@@ -75,7 +77,7 @@ async function redisWith(token: string): Promise<RedisClient> {
   return client;
 }
 
-const clientWith = (token: string): Promise<KvClient> => connect(leader, { token, tls, timeoutMs: 10_000 });
+const clientWith = (token: string): Promise<KvClient> => connect(leader, { ...PATIENT, token, tls });
 
 if (LONG) {
   beforeAll(async () => {
@@ -126,7 +128,7 @@ longTest("with the blog's token, no port reaches the keys of the others", async 
     changes: [{ op: "delete", key }],
   };
   for (const address of addresses) {
-    await using session = await openSession(address, { credentials: { token: tokens.blog, tls }, timeoutMs: 10_000 });
+    await using session = await openSession(address, { ...PATIENT, credentials: { token: tokens.blog, tls } });
     for (const op of [...OPERATION_NAMES, "read", "reads"]) {
       const message = { op, ...fields, app: "shop", name: "1" } as SessionMessage;
       const called = session.call(message, see).then(see, (error: Error) => see(error.message));
@@ -189,7 +191,7 @@ longTest("the shop's token is replaced under load, and no request fails", async 
   });
   const phase = async (): Promise<void> => {
     const goal = requests + PHASE_REQUESTS;
-    await until("more requests", async () => (requests >= goal || failures.length > 0 ? true : undefined));
+    await until("more requests", () => requests >= goal || failures.length > 0);
   };
 
   await phase();

@@ -9,9 +9,10 @@ import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../shared/client/client.ts";
 import type { TlsMaterial } from "../../shared/net/sockets.ts";
 import type { StatusAnswer } from "../../shared/protocol/client-messages.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
 import { DAY_MS, materialFor, MountedSecret, sign } from "../support/dated-certificates.ts";
 import { longTest } from "../support/long.ts";
+import { PATIENT } from "../support/patient.ts";
+import { freePort } from "../support/ports.ts";
 import { killProcess, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
@@ -81,7 +82,7 @@ test("every port gets the certificate of a new CA without a restart, after warni
   const logs = () => [leading, storing, ...others].map(({ said }) => said());
   const timesLogged = (words: string) => logs().map((log) => log.split(words).length - 1);
   const ports = [leader, node, standby, redis].flatMap(({ port, http }) => [port, http]);
-  const kv = await connect(`127.0.0.1:${leader.port}`, { tls, timeoutMs: 60_000 });
+  const kv = await connect(`127.0.0.1:${leader.port}`, { ...PATIENT, tls });
   onTestFinished(() => kv.close());
   const redisClient = connectTls({ host: "127.0.0.1", port: redis.port, ...tls }).on("error", () => {});
   onTestFinished(() => void redisClient.destroy());
@@ -176,7 +177,7 @@ longTest("follow reloads the files for the other cluster, too", async () => {
   for (const { said } of [follower, to.storing]) await expect.poll(said).toContain("reloaded ");
   await killProcess(to.leading, "SIGTERM");
   await start("runtime", `serve --port ${to.leader.port} --http ${to.leader.http} --cluster-file copy.json`, target);
-  const kv = await connect(`127.0.0.1:${from.leader.port}`, { tls: ours, timeoutMs: 60_000 });
+  const kv = await connect(`127.0.0.1:${from.leader.port}`, { ...PATIENT, tls: ours });
   onTestFinished(() => kv.close());
   await kv.put("apple", "red");
   await expect.poll(() => page(to.leader.http, "/keys/apple", rotated)).toContain('"red"');

@@ -4,8 +4,10 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import { afterEach, expect } from "vitest";
 import { connect } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
 import { closeEverything, expectFilled, fill } from "../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { longTest } from "../support/long.ts";
 
 const SMALL = 5_000;
@@ -19,7 +21,7 @@ afterEach(() => closeEverything());
 longTest("data that a checkpoint moved to the table can be overwritten, and read after a restart", async () => {
   const cluster = await ClusterProcess.start({ nodes: 1 });
   await fill(cluster, SMALL);
-  const kv = await connect(cluster.address, { timeoutMs: 30_000 });
+  const kv = await connect(cluster.address, PATIENT);
   for (let index = 0; index < LARGE; index++) await kv.put(`large:${index}`, largeValue(index));
   // A node removes its first log file when the table holds everything in it.
   const firstLog = path.join(cluster.dataOf("A"), "log-0000000001");

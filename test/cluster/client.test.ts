@@ -2,8 +2,10 @@
 // writes while a coordinator dies (C8). All tests share one cluster, and each uses keys of its own.
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { connect, type KvClient, KvError } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
 import { closeEverything } from "../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { LONG } from "../support/long.ts";
 
 let cluster: ClusterProcess;
@@ -19,7 +21,7 @@ afterAll(() => closeEverything());
 
 /** Patient, because the last of many operations at once waits for the others, and machines are busy. */
 async function client(address = cluster.address): Promise<KvClient> {
-  const kv = await connect(address, { timeoutMs: 10_000 });
+  const kv = await connect(address, PATIENT);
   clients.push(kv);
   return kv;
 }
@@ -114,7 +116,7 @@ describe("a coordinator that is killed and restarted", () => {
     });
     for (let kills = 0; kills < (LONG ? 3 : 1); kills++) {
       const target = acknowledged + 40;
-      await until("40 increments", async () => (acknowledged >= target ? true : undefined));
+      await until("40 increments", () => acknowledged >= target);
       await cluster.killCoordinator();
       await cluster.startCoordinator();
     }

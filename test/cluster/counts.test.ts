@@ -1,8 +1,10 @@
 // `stats` is right during an import, and after restarts.
 import { afterEach, expect, test } from "vitest";
 import { connect } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
 import { closeEverything } from "../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 
 const KEYS = 10_000;
 const AT_ONCE = 1_000;
@@ -19,7 +21,7 @@ async function succeeded(results: Promise<PromiseSettledResult<unknown>[]>): Pro
 
 test("stats follows an import, deletes and restarts, and never counts a key twice", async () => {
   const cluster = await ClusterProcess.start();
-  const client = await connect(cluster.addresses, { timeoutMs: 30_000 });
+  const client = await connect(cluster.addresses, PATIENT);
   const put = (start: number, value: string): Promise<void> =>
     succeeded(client.putMany(keys(start, AT_ONCE).map((key) => [key, value] as const)));
   try {

@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { until } from "../support/processes/cluster-process.ts";
+import { until } from "../support/polling.ts";
 import { killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
@@ -62,7 +62,7 @@ test("the demo kills a node and the leader, loses nothing, and fits a small term
 
 test("Ctrl-C ends the demo and all processes that it started", async () => {
   const running = startDemo();
-  await until("a process of the demo", () => Promise.resolve(isDemoRunning() ? true : undefined));
+  await until("a process of the demo", () => isDemoRunning());
   expect((await killProcess(running, "SIGINT")).code).toBe(130);
   await noDemoRuns();
   expect(fs.readdirSync(folder)).toEqual([]);

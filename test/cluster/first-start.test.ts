@@ -14,7 +14,9 @@ import { connect } from "../../shared/client/client.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import type { NodeId } from "../../shared/model/record.ts";
 import { LONG } from "../support/long.ts";
-import { freePort, until } from "../support/processes/cluster-process.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import {
   killingAt,
   killingAtFirst,
@@ -28,16 +30,15 @@ import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 import { useUsualPorts } from "../support/processes/usual-ports.ts";
 import { buildRelease, clientOf, hasReleases, RELEASES } from "../support/processes/release.ts";
 import { seededRandom } from "../support/random.ts";
+import { SEED } from "../support/seed.ts";
 import { expectThreeCopies, ROOT, runtime } from "./grow/project.ts";
 
-const SEED = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 const KILL_AT = new RegExp(process.env["KILL_AT"] ?? "");
 /**
  * The first start of a node or a coordinator alone has the same calls: those within a node's engine,
  * and those that fill a temporary file. Node C repeats node B, and no start reads a log.
  */
 const COVERED_ALONE = /\/table\b|log-\d|^(?!rename|link).*\.(?:new|tmp) |\/C\b|\.log /;
-const PATIENT = { timeoutMs: 60_000 };
 const LONG_TIMEOUT_MS = 4 * 3_600_000;
 const traceable = spawnSync("strace", ["-f", "-o", "/dev/null", "true"]).status === 0;
 
@@ -234,7 +235,7 @@ test("`up` finishes adding a node that has the cluster's id, but is no member ye
 describe.runIf(traceable).each(Object.entries(SCENARIOS))("the first start of %s", (_, scenario) => {
   const options = LONG ? { timeout: LONG_TIMEOUT_MS } : {};
 
-  test(`can be killed at any change of a file (seed ${SEED})`, options, () => killAndRestart(scenario, ROOT));
+  test("can be killed at any change of a file", options, () => killAndRestart(scenario, ROOT));
 
   if (LONG)
     test.runIf(hasReleases())(`in ${RELEASES.fifth} leaves what this version opens (seed ${SEED})`, options, () =>

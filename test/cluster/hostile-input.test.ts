@@ -6,12 +6,15 @@ import { existsSync, readFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { connect as connectClient } from "../../shared/client/client.ts";
-import { closeEverything, SEED } from "../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
+import { closeEverything } from "../support/processes/cluster-checks.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { seededRandom } from "../support/random.ts";
 import { hostileLine } from "../support/hostile-lines.ts";
 import { LONG } from "../support/long.ts";
 import { RawLink } from "../support/processes/node-process.ts";
+import { SEED } from "../support/seed.ts";
 
 const CONNECTIONS = LONG ? 150 : 40;
 const LINES_EACH = 12;
@@ -56,7 +59,7 @@ async function expectServed({ port }: Target): Promise<void> {
   const link = new RawLink(port);
   expect(await link.ask({ id: 1, op: "ping" })).toMatchObject({ id: 1, status: "ok" });
   link.close();
-  const kv = await connectClient(cluster.address, { timeoutMs: 30_000 });
+  const kv = await connectClient(cluster.address, PATIENT);
   await kv.put("sane", "still");
   expect((await kv.get("sane"))?.text()).toBe("still");
   await kv.close();
@@ -167,7 +170,7 @@ describe.each(targets)("the port of a %s", (_name, target) => {
     const answer = await exchange(target().port, [Buffer.from(request)]);
     expect(answer).toMatch(/"code":"BAD_REQUEST"/);
     expect(answer).not.toMatch(/"id":5/);
-    const kv = await connectClient(cluster.address, { timeoutMs: 30_000 });
+    const kv = await connectClient(cluster.address, PATIENT);
     expect(await kv.get("from-a-page")).toBeNull();
     await kv.close();
   });

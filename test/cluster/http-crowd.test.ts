@@ -7,7 +7,8 @@ import { connect, type Socket } from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { freePort, until } from "../support/processes/cluster-process.ts";
+import { until } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import {
   buildProgram,
   killNodes,

@@ -5,7 +5,9 @@ import { expect, test } from "vitest";
 import { openSession } from "../../shared/client/connection/session.ts";
 import type { NodeStatus } from "../../shared/protocol/client-messages.ts";
 import type { NodeId } from "../../shared/model/record.ts";
-import { ClusterProcess, freePort, until } from "../support/processes/cluster-process.ts";
+import { until } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { killProcess, type NodeProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 
@@ -149,7 +151,7 @@ test("N11: a node whose data was replaced by a backup moves it aside and gets ev
   const session = await openSession(coordinator);
   const put = { op: "put", key: "apple", value: "new", level: "all" } as const;
   await until("a write on both nodes", async () => await session.call(put).catch(() => undefined));
-  await until("A has recorded it", async () => ((await positionOf(incarnation, first)) > before ? true : undefined));
+  await until("A has recorded it", async () => (await positionOf(incarnation, first)) > before);
   await killProcess(later);
   fs.renameSync(path.join(folder, "B"), path.join(folder, "lost"));
   fs.renameSync(path.join(folder, "backup"), path.join(folder, "B"));

@@ -4,8 +4,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import type { NodeId } from "../../shared/model/record.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
 import { closeEverything } from "../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { longTest } from "../support/long.ts";
 
 const KEYS_DEFAULT = 3_000;
@@ -54,7 +56,7 @@ longTest(
   `C13, M3: a slot with ${KEYS} keys moves while clients write, and one missed write is repaired`,
   async () => {
     const cluster = await ClusterProcess.start({ coordinators: 2 });
-    const kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
+    const kv = await connect(cluster.addresses, PATIENT);
     await cluster.startNode("D");
     const list = await movingList(cluster, kv);
     for (let start = 0; start < KEYS; start += AT_ONCE) {

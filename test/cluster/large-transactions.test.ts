@@ -13,11 +13,11 @@ import {
   largestPairs,
 } from "../support/large-transactions.ts";
 import { LONG, longTest } from "../support/long.ts";
+import { PATIENT } from "../support/patient.ts";
 import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { Doors, WRITERS } from "../support/value-paths.ts";
 
 const WORST: Filling = "control characters";
-const PATIENT = { timeoutMs: 60_000 };
 const ALL = Object.keys(FILLINGS) as Filling[];
 
 describe("the largest transaction is committed", () => {

@@ -1,6 +1,7 @@
 // Large values travel between clients and storage nodes without passing through the leader.
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
 import { closeEverything } from "../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../support/processes/cluster-process.ts";
 
@@ -11,7 +12,7 @@ let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await ClusterProcess.start();
-  kv = await connect(cluster.address, { timeoutMs: 10_000 });
+  kv = await connect(cluster.address, PATIENT);
 });
 afterAll(async () => {
   await kv.close();

@@ -3,8 +3,10 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { ask, replies, request } from "../coordinator/redis/talk.ts";
+import { until } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import { closeEverything } from "../support/processes/cluster-checks.ts";
-import { ClusterProcess, freePort, until } from "../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { killProcess, type NodeProcess, startProgram } from "../support/processes/node-process.ts";
 
 let cluster: ClusterProcess;
@@ -69,11 +71,11 @@ test("no increment counts twice while the leader is frozen and the standby takes
     socket.destroy();
   };
   const callers = Array.from({ length: 50 }, () => caller());
-  await until("increments", async () => (acknowledged > 500 ? true : undefined));
+  await until("increments", () => acknowledged > 500);
   const { child } = cluster.coordinatorOf(await cluster.leader());
   child.kill("SIGSTOP");
   const before = acknowledged;
-  await until("increments by the standby", async () => (acknowledged > before + 500 ? true : undefined));
+  await until("increments by the standby", () => acknowledged > before + 500);
   child.kill("SIGCONT");
   isOver = true;
   await Promise.all(callers);

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { openSession } from "../../shared/client/connection/session.ts";
 import { runWords } from "../coordinator/shell/run-shell.ts";
+import { PATIENT } from "../support/patient.ts";
 import { Doors } from "../support/value-paths.ts";
 
 const JOBS = Array.from({ length: 500 }, (_, id) => JSON.stringify({ id: String(id), type: "like" }));
@@ -75,7 +76,7 @@ test("the list changes nothing, and only the named candidates are converted", as
 test("a write between the read and the conversion is kept", async () => {
   await damaged("raced", "list");
   const connect = async () => {
-    const session = await openSession(doors.cluster.address, { timeoutMs: 60_000 });
+    const session = await openSession(doors.cluster.address, PATIENT);
     const call = session.call.bind(session);
     session.call = async (message, ...rest) => {
       if (message.op === "put") await doors.kv.put("raced", "newer");

@@ -14,8 +14,8 @@ import { openSession, type Session } from "../../shared/client/connection/sessio
 import type { Credentials } from "../../shared/net/auth.ts";
 import type { TlsMaterial } from "../../shared/net/sockets.ts";
 import { Authority, type CertificateFiles } from "../support/certificates.ts";
-import { SEED } from "../support/processes/cluster-checks.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
+import { PATIENT } from "../support/patient.ts";
+import { freePort } from "../support/ports.ts";
 import { hostileLine } from "../support/hostile-lines.ts";
 import { LONG } from "../support/long.ts";
 import {
@@ -27,6 +27,7 @@ import {
   startProgram,
 } from "../support/processes/node-process.ts";
 import { seededRandom } from "../support/random.ts";
+import { SEED } from "../support/seed.ts";
 
 const ADMIN = "admin-token-0123456789abcdef";
 const NEXT = "next-token-0123456789abcdef";
@@ -141,7 +142,7 @@ async function http(
 
 describe("with a token and a certificate", () => {
   test("clients write and read, also directly from nodes, and HTTP accepts the second token", async () => {
-    const kv = await connect([standby], { token: ADMIN, tls, timeoutMs: 10_000 });
+    const kv = await connect([standby], { ...PATIENT, token: ADMIN, tls });
     await kv.put("apple", "red", { consistency: "all" });
     expect((await kv.get("apple"))?.text()).toBe("red");
     expect((await kv.get("apple", { consistency: "one" }))?.text()).toBe("red");
@@ -160,7 +161,7 @@ describe("with a token and a certificate", () => {
   });
 
   test("a client with the read token can read but not write", async () => {
-    const kv = await connect([leader], { token: READER, tls, timeoutMs: 10_000 });
+    const kv = await connect([leader], { ...PATIENT, token: READER, tls });
     expect((await kv.get("apple"))?.text()).toBe("red");
     expect((await kv.get("apple", { consistency: "one" }))?.text()).toBe("red");
     expect(await kv.count({ prefix: "apple~" })).toEqual({ count: 0 });
@@ -225,7 +226,7 @@ describe("every port refuses clients", () => {
       const said = await raw(connectTls({ host: "127.0.0.1", port, ...tls }), post);
       expect([name, said]).toEqual([name, expect.not.stringContaining('"ok"')]);
     });
-    const kv = await connect([leader], { token: ADMIN, tls, timeoutMs: 10_000 });
+    const kv = await connect([leader], { ...PATIENT, token: ADMIN, tls });
     expect((await kv.get("apple"))?.text()).toBe("red");
     await kv.close();
   });
@@ -261,7 +262,7 @@ test("a token can be switched on while clients work: first in clients, then in c
   await node.ready;
   await nodesUp(address, 1, {});
 
-  const kv = await connect(address, { token: ADMIN, timeoutMs: 30_000 });
+  const kv = await connect(address, { ...PATIENT, token: ADMIN });
   const works = async (value: string): Promise<void> => {
     await kv.put("apple", value);
     expect((await kv.get("apple"))?.text()).toBe(value);
@@ -309,7 +310,7 @@ test("--insecure allows it, and clients receive the address from --advertise", a
   const node = startNode(["0", "--data-dir", "wide", "--join", `127.0.0.1:${port}`, ...insecure], folder);
   await node.ready;
   await nodesUp(`127.0.0.1:${port}`, 1, {});
-  const kv = await connect([`127.0.0.1:${port}`], { timeoutMs: 20_000 });
+  const kv = await connect([`127.0.0.1:${port}`], PATIENT);
   await kv.put("a", "b");
   await kv.close();
   const session = await openSession(`127.0.0.1:${port}`);

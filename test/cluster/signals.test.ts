@@ -3,10 +3,10 @@ import fs from "node:fs";
 import path from "node:path";
 import { expect, test, vi } from "vitest";
 import { runLines } from "../coordinator/shell/run-shell.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
+import { soon } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import { killProcess, RawLink, startNode, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
-import { soon } from "../support/soon.ts";
 
 useOwnFolders();
 

@@ -11,7 +11,9 @@ import { connect } from "../../shared/client/client.ts";
 import { openSession } from "../../shared/client/connection/session.ts";
 import type { NodeStatus, StatusAnswer } from "../../shared/protocol/client-messages.ts";
 import { ask } from "../coordinator/redis/talk.ts";
-import { freePort, until } from "../support/processes/cluster-process.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import { killNodes, killProcess, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 import { useUsualPorts } from "../support/processes/usual-ports.ts";
@@ -26,7 +28,7 @@ useOwnFolders();
 afterEach(async () => {
   await killNodes();
   if (processes().length > 0) runtime(["down"]); // one left in the background by a test that failed
-  await until("the end of every process", () => Promise.resolve(processes().length === 0 ? true : undefined));
+  await until("the end of every process", () => processes().length === 0);
 });
 
 /** Runs the command to its end. @param cwd Default: the folder of this test. */
@@ -191,7 +193,7 @@ test("`up --detach` leaves a cluster behind that commands find, a second `up` jo
   expect(runtime(["down"]).out).toMatch(
     /^Stopped: coordinator 127\.0\.0\.1:\d+, nodes A \(.*\), B \(.*\), C \(.*\)\.\n$/,
   );
-  await until("the end of every process", () => Promise.resolve(processes().length === 0 ? true : undefined));
+  await until("the end of every process", () => processes().length === 0);
   expect(runtime(["get", "apple"])).toMatchObject({ status: 3 });
 });
 
@@ -234,7 +236,7 @@ test("`up --redis` serves Redis clients, with the same token, until the cluster 
   expect(await asked(other)).toEqual(["+OK", "1"]);
   await killProcess(byHand, "SIGTERM");
   expect(runtime(["down"]).out).toMatch(/^Stopped: /);
-  await until("the end of every process", () => Promise.resolve(processes().length === 0 ? true : undefined));
+  await until("the end of every process", () => processes().length === 0);
 });
 
 test("in a folder that cannot hold sockets, as under WSL, `up` says where to go", () => {
@@ -341,7 +343,7 @@ test("after its data is deleted, a cluster ends, and `up` starts only the new on
   expect(runtime(up).out).toMatch(/^Running in the background: coordinator .*, nodes A \(/);
   expect(processes().filter((pid) => before.includes(pid))).toEqual([]);
   deleteData();
-  await until("the end of every process", () => Promise.resolve(processes().length === 0 ? true : undefined));
+  await until("the end of every process", () => processes().length === 0);
 });
 
 longTest("where two clusters run in one directory, a command asks which one is meant", async () => {
@@ -377,10 +379,8 @@ test("in the background, the cluster survives the death of each process, and kee
   const victims = LONG ? running : [running[0], running[1], running[4]].filter((pid) => pid !== undefined);
   for (const [index, pid] of victims.entries()) {
     process.kill(pid, "SIGKILL");
-    await kv.put(`key ${index}`, "kept", { timeoutMs: 30_000 });
-    await until("five processes", () =>
-      Promise.resolve(!processes().includes(pid) && processes().length === 5 ? true : undefined),
-    );
+    await kv.put(`key ${index}`, "kept", PATIENT);
+    await until("five processes", () => !processes().includes(pid) && processes().length === 5);
     await until("everything to be up", async () => {
       const status = await statusFrom(address).catch(() => undefined); // not yet
       return status?.standbys.length === 1 && status.nodes.every(({ state }) => state === "up") ? true : undefined;
@@ -388,7 +388,7 @@ test("in the background, the cluster survives the death of each process, and kee
   }
   await kv.close();
   for (const pid of processes()) process.kill(pid, "SIGKILL"); // like a power cut
-  await until("the ports to be free", () => Promise.resolve(processes().length === 0 ? true : undefined));
+  await until("the ports to be free", () => processes().length === 0);
   const [, taken = 0] = /B \(127\.0\.0\.1:(\d+)\)/.exec(out) ?? [];
   const again = runtime(["up", "--detach"]);
   expect(again.out).toBe(out);
@@ -413,7 +413,7 @@ test("`up` starts a stopped node again, and `down` names the nodes that were sta
   };
   const port = Number((await node("B"))?.address.split(":")[1]);
   stop("B");
-  await until("node B down", async () => ((await node("B"))?.state === "down" ? true : undefined));
+  await until("node B down", async () => (await node("B"))?.state === "down");
   expect(runtime(["logs", "--lines", "9"]).out).toMatch(/Node B was stopped\. Start it again with: \S*runtime up$/m);
   // After a stall of the leader, a node is only suspect again for a while.
   await expect.poll(() => runtime(["status"]).out).toMatch(/^To start dead nodes again: \S*runtime up$/m);
@@ -481,12 +481,12 @@ test("`npm start` leaves nothing behind when npm is killed", async () => {
   const up = startProgram("runtime", ["up", "--with-parent", "--no-http", "--nodes", "1"], folder, parent);
   expect((await up.ready).line).toMatch(SERVING);
   await killProcess(up, "SIGKILL"); // only the shell; waits until all have closed their output
-  await until("the end of every process", () => Promise.resolve(processes().length === 0 ? true : undefined));
+  await until("the end of every process", () => processes().length === 0);
 });
 
 test("SIGTERM while it starts stops what was started", async () => {
   const up = startProgram("runtime", ["up"], folder);
-  await until("a child", () => Promise.resolve(processes().length > 1 ? true : undefined));
+  await until("a child", () => processes().length > 1);
   expect(await killProcess(up, "SIGTERM")).toMatchObject({ code: 0, signal: null });
   expect(processes()).toEqual([]);
 });

@@ -10,8 +10,9 @@ import { createInterface } from "node:readline";
 import { describe, expect, test } from "vitest";
 import { REVISION } from "../../shared/protocol/version.ts";
 import { DirectoryInUseError, lockDirectory } from "../../shared/process/directory-lock.ts";
-import { freePort, until } from "../support/processes/cluster-process.ts";
+import { until } from "../support/polling.ts";
 import { LONG } from "../support/long.ts";
+import { freePort } from "../support/ports.ts";
 import {
   type Ended,
   killProcess,
@@ -30,7 +31,7 @@ async function portOf(process: NodeProcess): Promise<number> {
 }
 
 async function said(process: NodeProcess, text: string): Promise<void> {
-  await until(`"${text}" on standard error`, () => Promise.resolve(process.said().includes(text) ? true : undefined));
+  await until(`"${text}" on standard error`, () => process.said().includes(text));
 }
 
 /** A coordinator that runs in `folder`, and node A. */

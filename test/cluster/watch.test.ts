@@ -3,11 +3,11 @@
 import { afterAll, expect, test } from "vitest";
 import { connect } from "../../shared/client/client.ts";
 import { storageDriver } from "../../shared/client/adapters/unstorage.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
 import { closeEverything } from "../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../support/processes/cluster-process.ts";
 import { LONG } from "../support/long.ts";
-
-const PATIENT = { timeoutMs: 30_000 };
 
 afterAll(() => closeEverything());
 

@@ -8,6 +8,9 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
+import { until } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import {
   accessibilityComplaints,
   CHROMIUM,
@@ -17,7 +20,6 @@ import {
   type Watched,
   widthsThatCut,
 } from "../support/processes/browser.ts";
-import { freePort, until } from "../support/processes/cluster-process.ts";
 import {
   buildProgram,
   killNodes,
@@ -281,7 +283,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   });
 
   test("queues are shown with their jobs and workers, and one without a worker stands out", async () => {
-    const kv = await connect(nodes.get("A")?.address ?? "", { timeoutMs: WAIT_MS });
+    const kv = await connect(nodes.get("A")?.address ?? "", PATIENT);
     const backend = bullmqBackend(kv);
     const job = { name: "welcome", data: "{}", opts: {}, timestamp: Date.now() };
     const worker = backend("mail", { name: "qe", lockDuration: 3_600_000 }, { withBlockingConnection: true });
@@ -312,7 +314,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   });
 
   test("the queues of clients with a prefix are shown, also those that appear later", async () => {
-    const kv = await connect(nodes.get("A")?.address ?? "", { timeoutMs: WAIT_MS });
+    const kv = await connect(nodes.get("A")?.address ?? "", PATIENT);
     const job = { name: "welcome", data: "{}", opts: {}, timestamp: Date.now() };
     // The keys of this queue contain `bullmq~`, as those that list queues do.
     const worker = bullmqBackend(kv.prefix("shop:"))("bullmq", { name: "a" }, { withBlockingConnection: true });

@@ -1,9 +1,9 @@
 // The console of an embedded store, in a real browser.
 import { expect, test } from "vitest";
 import { data, opened, useDataDirectories } from "../coordinator/embedded/folders.ts";
+import { soon } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import { accessibilityComplaints, CHROMIUM, openBrowser, openPage, overflowOf } from "../support/processes/browser.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
-import { soon } from "../support/soon.ts";
 
 useDataDirectories();
 

@@ -8,8 +8,8 @@ import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vite
 import type { Gauges } from "../../coordinator/core/requests/status.ts";
 import type { OpenLocal, RawAnswer } from "../../coordinator/http/backend.ts";
 import { type Api, closeAll, noProcessMetrics, serveFake } from "../coordinator/http/rest.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
 import { longTest } from "../support/long.ts";
+import { freePort } from "../support/ports.ts";
 import { CHROMIUM, openBrowser, openPage, type Watched, widthsThatCut } from "../support/processes/browser.ts";
 import { followFakeTime } from "../support/fake-time.ts";
 

@@ -8,8 +8,9 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { connect } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
+import { freePort } from "../support/ports.ts";
 import { accessibilityComplaints, CHROMIUM, openBrowser, openPage, overflowOf } from "../support/processes/browser.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
 import { buildProgram, killNodes, startNode, startProgram } from "../support/processes/node-process.ts";
 
 const ADMIN = "admin-token-0123456789abcdef";
@@ -62,7 +63,7 @@ async function tokenFrom(target: string, body: object): Promise<string> {
 
 /** Stores a folder of two keys, 2 KiB in all, a stream, and a queue with one job. */
 async function fill(token: string, word: string, prefix = ""): Promise<void> {
-  const kv = await connect(address, { token, timeoutMs: WAIT_MS });
+  const kv = await connect(address, { ...PATIENT, token });
   for (const id of [1, 2]) await kv.put(`${prefix}${word}:${id}`, word.padEnd(1_010, "."));
   await kv.stream(`${prefix}${word}-log`).add({ word });
   const queue = bullmqBackend(prefix === "" ? kv : kv.prefix(prefix))(`${word}-jobs`, {});

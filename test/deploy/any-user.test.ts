@@ -3,7 +3,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { freePort } from "../support/processes/cluster-process.ts";
+import { freePort } from "../support/ports.ts";
 import { startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 import { copyImage } from "./image.ts";

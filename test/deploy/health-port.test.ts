@@ -4,7 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Authority } from "../support/certificates.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
+import { freePort } from "../support/ports.ts";
 import { buildProgram, killNodes, startNode, startProgram } from "../support/processes/node-process.ts";
 
 const TOKEN = "token-0123456789abcdef";

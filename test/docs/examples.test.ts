@@ -16,7 +16,8 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
+import { PATIENT } from "../support/patient.ts";
+import { freePort } from "../support/ports.ts";
 import { buildProgram } from "../support/processes/node-process.ts";
 import { useUsualPorts } from "../support/processes/usual-ports.ts";
 import { type CodeBlock, codeBlocks } from "./markdown.ts";
@@ -171,7 +172,7 @@ test.skipIf(!has("openssl"))("the commands switch over, with the certificates of
   await shell("cp token other-token; cp ca.pem other-ca.pem; cp db1.pem me.pem; cp db1.key me.key");
   const read = (name: string): string => fs.readFileSync(path.join(folder, name), "utf8");
   const tls = { ca: read("ca.pem"), cert: read("db1.pem"), key: read("db1.key") };
-  const options = { token: read("token").trim(), tls, timeoutMs: 60_000 };
+  const options = { ...PATIENT, token: read("token").trim(), tls };
   const port = await freePort();
   const opened = `await open("second", ${JSON.stringify({ ...options, port })}); console.log("ready");`;
   fs.writeFileSync(path.join(folder, "second.mjs"), `import { open } from "holdfast/embedded";\n${opened}`);
@@ -251,7 +252,7 @@ function start(command = "false"): AsyncDisposable & { printed(): string } {
 }
 
 function connectToCluster(): Promise<KvClient> {
-  return connect(`127.0.0.1:${ports.get("7401")}`, { timeoutMs: 60_000 });
+  return connect(`127.0.0.1:${ports.get("7401")}`, PATIENT);
 }
 
 async function runShell(blocks: readonly Example[]): Promise<void> {

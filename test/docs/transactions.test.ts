@@ -5,6 +5,7 @@ import path from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { afterAll, expect, test } from "vitest";
 import { attempt, connect, key, type KvClient } from "../../shared/client/client.ts";
+import { PATIENT } from "../support/patient.ts";
 import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { codeBlocks } from "./markdown.ts";
 
@@ -20,7 +21,7 @@ test("a unique index, a stock, a transfer and a list of jobs survive a failover"
   const blocks = codeBlocks({ path: PAGE, text: fs.readFileSync(PAGE, "utf8") }).map(({ text }) => text);
   expect(blocks).toHaveLength(4);
   const cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2 });
-  const kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
+  const kv = await connect(cluster.addresses, PATIENT);
   const leader = await cluster.leader();
   const printed = blocks.map(async (text, index) => {
     const file = path.join(cluster.folder, `example-${index}.mjs`); // without types, TypeScript is JavaScript

@@ -8,9 +8,11 @@ import { fileURLToPath } from "node:url";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { connect, key } from "../../shared/client/client.ts";
 import { HAS_PACKAGES, PACKAGES } from "../clients/packages.ts";
+import { PATIENT } from "../support/patient.ts";
+import { soon } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import { CHROMIUM, openBrowser, openPage } from "../support/processes/browser.ts";
-import { closeClusters, ClusterProcess, freePort } from "../support/processes/cluster-process.ts";
-import { soon } from "../support/soon.ts";
+import { closeClusters, ClusterProcess } from "../support/processes/cluster-process.ts";
 import { codeBlocks } from "./markdown.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
@@ -114,7 +116,7 @@ test.skipIf(!HAS_PACKAGES || CHROMIUM === undefined)(
     const late = Array.from({ length: 12 }, (_, index) => `late ${index}`);
     for (const user of late) expect(await shop.buy(user, "coffee")).toBe("Thank you!");
 
-    await using kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
+    await using kv = await connect(cluster.addresses, PATIENT);
     const lines: string[] = [];
     for await (const { id, value } of kv.stream<Order>("feed").read({ after: 0, wait: false }))
       lines.push(`#${id} ${value.user} bought ${value.item}`);

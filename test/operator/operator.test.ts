@@ -10,11 +10,11 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster } from "../../coordinator/testing/cluster.ts";
 import { simulateSlots } from "../simulation/mutants/switches.ts";
 import { LONG } from "../support/long.ts";
+import { SEED } from "../support/seed.ts";
 import { Operator } from "./operator.ts";
 import { type Program, programs } from "./program.ts";
 import { type LostCluster, runProgram } from "./run.ts";
 
-const FIRST_SEED = Number(process.env["SEED"] ?? 1);
 const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 500 : 4));
 const WAIT_MS = Number(process.env["WAIT_MS"] ?? 60_000);
 /** Most failures are a condition that never holds, so each smaller program waits less for it. */
@@ -41,7 +41,7 @@ beforeAll(async () => {
 });
 afterAll(() => fs.rmSync(folder, { recursive: true, force: true }));
 
-const seeds = Array.from({ length: PROGRAMS }, (_, index) => FIRST_SEED + index);
+const seeds = Array.from({ length: PROGRAMS }, (_, index) => SEED + index);
 test.each(seeds)("the layers work after the operator's last step, with the seed %i", async (seed) => {
   let failedAtMs: number | undefined;
   const run = async (program: Program): Promise<void> => {

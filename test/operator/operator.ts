@@ -7,7 +7,8 @@ import { Follower } from "../../coordinator/backup/follower.ts";
 import { finderAt } from "../../shared/client/connection/discovery.ts";
 import { openSession, type Session } from "../../shared/client/connection/session.ts";
 import { runWords } from "../coordinator/shell/run-shell.ts";
-import { soon } from "../support/soon.ts";
+import { PATIENT } from "../support/patient.ts";
+import { soon } from "../support/polling.ts";
 
 export const APP = "shop";
 export const ADOPTED_PREFIX = "shop:";
@@ -30,7 +31,7 @@ export class Operator {
 
   /** Runs a command, which must succeed. @returns its answer */
   async run<Answer>(...words: readonly string[]): Promise<Answer> {
-    const connect = (): Promise<Session> => openSession(this.#address, { timeoutMs: 60_000 });
+    const connect = (): Promise<Session> => openSession(this.#address, PATIENT);
     const { status, output, errors } = await runWords([...words, "--json"], { connect });
     expect(status, `${words.join(" ")}: ${output}${errors}`).toBe(0);
     return JSON.parse(output) as Answer;

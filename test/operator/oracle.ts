@@ -4,9 +4,10 @@
 // Nothing is promised of earlier jobs and messages, because the operator may have deleted them.
 // But no part of one may stay behind and count as a job.
 import { setTimeout as sleep } from "node:timers/promises";
-import { expect, vi } from "vitest";
+import { expect } from "vitest";
 import { idOf, type JobRecord, type Locks } from "../../shared/client/adapters/bullmq/store/schema.ts";
 import type { KvClient } from "../../shared/client/client.ts";
+import { soon } from "../support/polling.ts";
 import type { Application, Ledger } from "./application.ts";
 import { JOB_KINDS, UNIQUE_KINDS } from "./program.ts";
 import type { Site } from "./site.ts";
@@ -160,7 +161,7 @@ export class Oracle {
   }
 
   async #soon(check: () => unknown): Promise<void> {
-    await vi.waitFor(check, { timeout: this.#waitMs, interval: POLL_MS });
+    await soon(check, this.#waitMs);
   }
 }
 

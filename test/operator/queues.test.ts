@@ -11,7 +11,8 @@ import {
 } from "../../shared/client/adapters/bullmq/store/schema.ts";
 import type { KvClient } from "../../shared/client/client.ts";
 import { addApp, operatorOf } from "../coordinator/redis/apps/shared-port.ts";
-import { soon } from "../support/soon.ts";
+import { PATIENT } from "../support/patient.ts";
+import { soon } from "../support/polling.ts";
 
 /** More than a head cache reads at a time. */
 const PAGE_AND_MORE = 1_100;
@@ -28,7 +29,7 @@ let backend: BullmqBackend;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 60_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 beforeEach(async () => {
@@ -37,7 +38,7 @@ beforeEach(async () => {
 });
 
 async function newProcess(token?: string, prefix = "bull"): Promise<BullmqBackend> {
-  const client = await cluster.connect({ timeoutMs: 60_000, token });
+  const client = await cluster.connect({ ...PATIENT, token });
   const options = { prefix, lockDuration: 1, stalledInterval: 1, maxStalledCount: 100 };
   const process = bullmqBackend(client)(name, options, { blocking: true });
   onTestFinished(() => process.close());

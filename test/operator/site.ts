@@ -15,8 +15,8 @@ import { StorageNode } from "../../storage-node/core/node.ts";
 import { DiskSpace } from "../../storage-node/engine/directory/disk-space.ts";
 import { ENGINE_LIMITS } from "../../storage-node/engine/engine.ts";
 import { realFiles } from "../../storage-node/engine/wal/files.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
-import { soon } from "../support/soon.ts";
+import { soon } from "../support/polling.ts";
+import { freePort } from "../support/ports.ts";
 import type { Program } from "./program.ts";
 
 const TIMEOUT_MS = 20_000;

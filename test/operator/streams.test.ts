@@ -4,6 +4,7 @@ import { startCluster, type TestCluster } from "../../coordinator/testing/cluste
 import type { Entry, KvClient, Stream } from "../../shared/client/client.ts";
 import type { ReadOptions } from "../../shared/client/options.ts";
 import { StreamSource } from "../../shared/client/streams/source.ts";
+import { PATIENT } from "../support/patient.ts";
 
 const REPLACED = { code: "CURSOR_EXPIRED", message: expect.stringContaining("deleted or restored") };
 
@@ -14,7 +15,7 @@ let chat: Stream<string>;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 60_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 beforeEach(() => void (chat = kv.stream<string>(`chat${++streams}`)));
@@ -74,7 +75,7 @@ test.each([
   await next();
   const deleted = await deleteKeys(isPutBack ? "" : "msg:");
   if (isPutBack) await kv.putMany(deleted);
-  await (await cluster.connect({ timeoutMs: 60_000 })).stream(chat.name).add("new");
+  await (await cluster.connect(PATIENT)).stream(chat.name).add("new");
   expect(await next()).toBe("new");
 });
 
@@ -95,7 +96,7 @@ test("nor do old chunks that are restored afterwards, where their keys are absen
   await deleteKeys();
   await add("new", [1, 1]);
   await kv.put(old.key, old.text(), { ifAbsent: true, expiresAt: old.expiresAt });
-  await (await cluster.connect({ timeoutMs: 60_000 })).stream(chat.name).add("last");
+  await (await cluster.connect(PATIENT)).stream(chat.name).add("last");
   const next = await readerOf({ after: 0 });
   expect([await next(), await next(), await next(), await next()]).toEqual(["new", "new", "old", "last"]);
 });

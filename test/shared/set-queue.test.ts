@@ -4,9 +4,7 @@ import { expect, test } from "vitest";
 import { SetQueue } from "../../shared/set-queue.ts";
 import { LONG } from "../support/long.ts";
 
-const SEED = Number(process.env["SEED"] ?? Date.now() % 2 ** 31);
-
-test(`items leave in the order in which they came, whatever is deleted in between (SEED=${SEED})`, () => {
+test("items leave in the order in which they came, whatever is deleted in between", () => {
   const step = fc.tuple(fc.constantFrom("add", "add", "delete", "shift"), fc.nat(12));
   const property = fc.property(fc.array(step, { maxLength: 100, size: "max" }), (steps) => {
     const queue = new SetQueue<number>();
@@ -19,5 +17,5 @@ test(`items leave in the order in which they came, whatever is deleted in betwee
       expect(queue.size).toBe(model.length);
     }
   });
-  fc.assert(property, { seed: SEED, numRuns: LONG ? 5_000 : 50 });
+  fc.assert(property, { numRuns: LONG ? 5_000 : 50 });
 });

@@ -2,8 +2,7 @@
 // notice, in a scripted scenario or in random runs. mutants/table.ts plants the bugs, and
 // scenarios/planted-bugs.ts says how each one is found.
 //
-// Random runs begin at seed 1, at `HOLDFAST_FIRST_SEED`, or under `npm run test:long` at a fresh
-// seed, which is printed.
+// Random runs begin at `SEED` (support/seed.ts).
 //
 // Some rules protect against the same fault. Then a run without one of them is still correct, and
 // only a run without both can fail:
@@ -16,8 +15,8 @@
 // Other files switch further rules off: W1 and W4 in watch.test.ts, T2, T3, T7 to T9 and T12 in
 // transactions.test.ts, C8-before in core/sequencer/update.test.ts, W7 in timelines.test.ts, and
 // C12 in scan/scan.test.ts.
-import { randomInt } from "node:crypto";
 import { describe, expect, test } from "vitest";
+import { SEED } from "../support/seed.ts";
 import { runSeed } from "./run.ts";
 import { PLANTED_BUGS, seedBudget } from "./scenarios/planted-bugs.ts";
 import { SHAPES } from "./scenarios/shapes.ts";
@@ -25,13 +24,10 @@ import { SCRIPTS } from "./scripts/all.ts";
 import { runScript } from "./scripts/script.ts";
 import { LONG } from "../support/long.ts";
 
-const FIRST_SEED = Number(process.env["HOLDFAST_FIRST_SEED"] ?? (LONG ? randomInt(1, 2 ** 31) : 1));
 /** Several seeds show that a script does not depend on lucky latencies. */
 const SCRIPT_SEEDS = LONG ? 50 : 1;
 /** A rarer bug needs a script. Random runs search for those with a script only in the long run. */
 const QUICK_HIT_RATE_MIN = 0.1;
-
-if (LONG) process.stdout.write(`planted bugs: HOLDFAST_FIRST_SEED=${FIRST_SEED}\n`);
 
 test("every planted bug has a script or a high hit rate, and every script has a planted bug", () => {
   expect(PLANTED_BUGS.filter(({ name, hitRate = 0 }) => hitRate < QUICK_HIT_RATE_MIN && !(name in SCRIPTS))).toEqual(
@@ -53,13 +49,13 @@ describe("a scripted scenario", () => {
   }
 });
 
-describe(`random runs from seed ${FIRST_SEED}`, () => {
+describe(`random runs from seed ${SEED}`, () => {
   for (const { name, without, meaning, shape, hitRate } of PLANTED_BUGS) {
     if (hitRate === undefined || (name in SCRIPTS && !LONG)) continue;
     test(`without ${name}, ${meaning}`, async () => {
       const scenario = SHAPES[shape];
       const budget = seedBudget(hitRate);
-      for (let seed = FIRST_SEED; seed < FIRST_SEED + budget; seed++) {
+      for (let seed = SEED; seed < SEED + budget; seed++) {
         const planted = await runSeed(seed, { disabledRules: new Set(without), scenario });
         if (planted.violation === undefined) continue;
         expect(planted.violation, "the row in mutants/table.ts is outdated").not.toMatch(/^(Reference|Type)Error/);
@@ -67,7 +63,7 @@ describe(`random runs from seed ${FIRST_SEED}`, () => {
         expect((await runSeed(seed, { scenario })).violation, replay).toBeUndefined();
         return;
       }
-      expect.fail(`${budget} seeds from ${FIRST_SEED} did not find ${name}: its hit rate is below ${hitRate}`);
+      expect.fail(`${budget} seeds from ${SEED} did not find ${name}: its hit rate is below ${hitRate}`);
     });
   }
 });

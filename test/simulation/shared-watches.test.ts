@@ -8,8 +8,6 @@ import { Watchers } from "./workloads/watchers.ts";
 import type { Connection, Message } from "./world/network.ts";
 import { Process } from "./world/process.ts";
 
-const SEED = Number(process.env["SEED"] ?? Date.now() % 2 ** 31);
-
 /** A connection that has sent `watches`. */
 class Client {
   /** The answers to `watches`, and those to the other requests. */
@@ -221,7 +219,7 @@ test("prefixes that share a listing continue alone if it has mostly other keys",
 });
 
 // The simulator's random runs have too few keys to fill a page of a listing, or a group of reads.
-test(`watches that pause in long catch-ups end with every key (SEED=${SEED})`, () => {
+test("watches that pause in long catch-ups end with every key", () => {
   const [keys, prefixes] = [named(600, (index) => `${index % 20}:${index}`), named(20, (index) => `${index}:`)];
   const action = fc.record({ afterMs: fc.nat(8), watch: fc.nat(prefixes.length - 1), writes: fc.boolean() });
   const actions = fc.array(action, { minLength: 20, maxLength: 40 });
@@ -244,7 +242,7 @@ test(`watches that pause in long catch-ups end with every key (SEED=${SEED})`, (
     const wrong = [...values].flatMap(([key, value]) => watchers.wrongAbout(key, value) ?? []);
     expect(watchers.violation ?? wrong[0]).toBeUndefined();
   });
-  fc.assert(property, { seed: SEED, numRuns: LONG ? 100 : 3, endOnFailure: !LONG });
+  fc.assert(property, { numRuns: LONG ? 100 : 3, endOnFailure: !LONG });
 });
 
 test("a client's new connection ends the watches of its old one, and other requests need `watches`", () => {

@@ -2,7 +2,9 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect, type KvClient } from "../../shared/client/client.ts";
 import { ask } from "../coordinator/redis/talk.ts";
-import { ClusterProcess, closeClusters, freePort } from "../support/processes/cluster-process.ts";
+import { PATIENT } from "../support/patient.ts";
+import { freePort } from "../support/ports.ts";
+import { ClusterProcess, closeClusters } from "../support/processes/cluster-process.ts";
 import { killNodes, startNode, startProgram } from "../support/processes/node-process.ts";
 import { closeShells, ShellProcess } from "../support/processes/shell-process.ts";
 
@@ -13,7 +15,7 @@ let http = 0;
 beforeAll(async () => {
   http = await freePort();
   cluster = await ClusterProcess.start({ http });
-  kv = await connect(cluster.address, { timeoutMs: 60_000 });
+  kv = await connect(cluster.address, PATIENT);
 });
 afterAll(async () => {
   closeShells();

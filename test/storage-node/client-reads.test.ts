@@ -5,8 +5,9 @@ import { Backpressure } from "../../shared/net/backpressure.ts";
 import type { NdjsonConnection } from "../../shared/net/connection.ts";
 import { TimeSlice } from "../../shared/process/time-slice.ts";
 import { ClientReads } from "../../storage-node/client-reads.ts";
-import { rawClient, recorderOf, testServer, until } from "../shared/net/loopback.ts";
+import { rawClient, recorderOf, testServer } from "../shared/net/loopback.ts";
 import { followFakeTime } from "../support/fake-time.ts";
+import { until } from "../support/polling.ts";
 
 interface Peer {
   readonly connection: NdjsonConnection;
@@ -44,7 +45,7 @@ test("clients take turns once their slice is used up, and a coordinator never wa
   c.send("hello", "c1");
   c.send("heartbeat", "c2");
   expect(handled).toEqual(["a1", "c1", "c2"]);
-  await until(() => handled.length === 7, "all requests");
+  await until("all requests", () => handled.length === 7);
   expect(handled.slice(3)).toEqual(["a2", "b1", "a3", "b2"]);
   expect([a, b, c].map(({ connection }) => connection.isPaused)).toEqual([false, false, false]);
 });
@@ -56,7 +57,7 @@ test("requests that wait count as memory, and are dropped with their connection"
   expect(a.connection.isPaused).toBe(true);
   expect(a.connection.heldBytes).toBeGreaterThan(10_000);
   a.connection.destroy();
-  await until(() => handled.includes("b1"), "the other client's request");
+  await until("the other client's request", () => handled.includes("b1"));
   expect(handled).toEqual(["a1", "b1"]);
   expect(b.connection.heldBytes).toBe(0);
 });

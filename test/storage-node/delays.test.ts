@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "vitest";
 import { DelayMonitor } from "../../storage-node/metrics.ts";
 import { EngineCounters } from "../../storage-node/engine/engine.ts";
-import { soon } from "../support/soon.ts";
+import { soon } from "../support/polling.ts";
 
 const batch = (tookMs: number): Parameters<EngineCounters["syncEnded"]>[0] => ({ records: 1, bytes: 1, tookMs });
 

@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { closeAll, RestCluster } from "../coordinator/http/rest.ts";
 import { readExposition } from "../support/exposition-check.ts";
+import { until } from "../support/polling.ts";
 import { killProcess, type NodeProcess, startNode } from "../support/processes/node-process.ts";
 
 let cluster: RestCluster;
@@ -62,7 +63,7 @@ test("a member is ready, shows its status and metrics, and redirects clients to 
   await cluster.add("A", `127.0.0.1:${port}`);
   cluster.coordinator.httpAddress = cluster.api.server.address;
   await cluster.api.put("/keys/a", { value: "1" });
-  await cluster.until(async () => (await ask("/readyz")).status === 200);
+  await until("readiness", async () => (await ask("/readyz")).status === 200);
   const ready = await ask("/readyz?verbose");
   expect(ready.status).toBe(200);
   const { checks } = (await ready.json()) as { readonly checks: readonly { readonly ok: boolean }[] };
@@ -79,7 +80,7 @@ test("a member is ready, shows its status and metrics, and redirects clients to 
   for (const name of ["kv_disk_free_bytes", "kv_table_used_bytes", "process_resident_memory_bytes"])
     expect(read.value(name), name).toBeGreaterThan(0);
   expect(read.value("kv_table_used_bytes")).toBeLessThanOrEqual(read.value("kv_table_bytes") ?? 0);
-  const location = await cluster.until(async () => {
+  const location = await until("a redirect", async () => {
     const sent = await ask("/keys/a%2Fb?consistency=all", { method: "PUT", body: "x" });
     return sent.status === 307 && sent.headers.get("location");
   });
@@ -94,5 +95,5 @@ test("a member that has restarted is ready once the leader reaches it", async ()
   const unreached = await ask("/readyz");
   expect([unreached.status, await problem(unreached)]).toMatchObject([503, { code: "NO_LEADER" }]);
   await restart(port);
-  await cluster.until(async () => (await ask("/readyz")).status === 200);
+  await until("readiness", async () => (await ask("/readyz")).status === 200);
 });

@@ -14,6 +14,7 @@
 //                          also compiles the tests, and runs test/<name>/main.ts
 
 import { spawn, spawnSync } from "node:child_process";
+import { randomInt } from "node:crypto";
 import { existsSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import path from "node:path";
@@ -84,12 +85,17 @@ async function test(suite, given) {
   const failed = built ? [] : ["build"];
   if (!filtered && suite !== "rest") failed.push(...(await staticChecks()));
   const env = { ...process.env };
-  if (suite === "long") env.HOLDFAST_LONG = "1";
+  if (suite === "long") {
+    env.HOLDFAST_LONG = "1";
+    env.SEED ??= String(randomInt(1, 2 ** 30));
+    process.stderr.write(`To repeat this run, set SEED=${env.SEED}\n`);
+  }
   if (suite === "quick" && !filtered) env.HOLDFAST_NO_SKIPS = "1";
   const projects = filtered ? [] : SUITES[suite];
   // Runs last, so that its summary is at the end of the output.
   if (!(await runTool("vitest", "vitest", ["run", ...projects, ...given], env))) failed.push("vitest");
-  if (failed.length > 0) process.stderr.write(`failed: ${failed.join(", ")}\n`);
+  const withSeed = env.SEED === undefined ? "" : `, with SEED=${env.SEED}`;
+  if (failed.length > 0) process.stderr.write(`failed: ${failed.join(", ")}${withSeed}\n`);
   return failed.length === 0 ? 0 : 1;
 }
 

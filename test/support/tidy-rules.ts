@@ -188,6 +188,25 @@ export const noSwitchesForTests: Rule = (files) =>
     "is a switch for tests. Add a row to test/simulation/mutants/table.ts instead",
   );
 
+/** Programs with a command line draw their own seeds, and the benchmark has its own timeouts. */
+const isTest = (file: SourceFile): boolean =>
+  isTypeScript(file) && /^test\/(?!bench\/|tidy\.test\.ts$|.*\/main\.ts$)/.test(file.path);
+
+/** Each of these has one home in test/support/. */
+const OWN_HELPERS = [
+  ["seed.ts", /\bMath\.random\(|\bDate\.now\(\) %|\brandomInt\(/],
+  ["polling.ts", /\bfunction (?:until|soon)\b|\bvi\.wait(?:For|Until)\(/],
+  ["patient.ts", /\b(?:connect|open|openSession)\(.*\btimeoutMs: \d\d_000|\bconst PATIENT\b/],
+] as const;
+
+export const testsShareTheirHelpers: Rule = (files) =>
+  OWN_HELPERS.flatMap(([home, pattern]) => {
+    const others = files.filter((file) => isTest(file) && file.path !== `test/support/${home}`);
+    // Programs in strings run in other processes, and cannot import the helpers.
+    const code = others.map(({ path, text }) => ({ path, text: codeOnly(text) }));
+    return matchingLines(code, pattern, `does the job of test/support/${home}`);
+  });
+
 function matchingLines(files: readonly SourceFile[], pattern: RegExp, complaint: string): string[] {
   return files.flatMap((file) =>
     file.text.split("\n").flatMap((line, index) => {
@@ -245,6 +264,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   noMachinePaths,
   noRegistryHosts,
   noSwitchesForTests,
+  testsShareTheirHelpers,
   noLongFiles,
   everyFileHasAHeader,
   errorCodesAreUsed,

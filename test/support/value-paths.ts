@@ -11,7 +11,8 @@ import { NO_SECURITY } from "../../shared/net/security.ts";
 import type { WireValue } from "../../shared/model/record.ts";
 import { request, talk } from "../coordinator/redis/talk.ts";
 import { type Printed, runLines, runWords } from "../coordinator/shell/run-shell.ts";
-import { type ClusterOptions, ClusterProcess, freePort } from "./processes/cluster-process.ts";
+import { freePort } from "./ports.ts";
+import { type ClusterOptions, ClusterProcess } from "./processes/cluster-process.ts";
 
 export type Value = string | Uint8Array;
 export type Pairs = readonly (readonly [key: string, value: Value])[];

@@ -9,7 +9,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { createViteServer } from "vitest/node";
 import { startCluster } from "../../coordinator/testing/cluster.ts";
 import { WINDOWS_FILE } from "../../shared/process/kernel-lock.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
+import { freePort } from "../support/ports.ts";
 import { type Ended, startProgram } from "../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../support/processes/own-folder.ts";
 import { EVERYWHERE, ON_WINDOWS } from "./expectations.ts";

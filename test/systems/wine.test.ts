@@ -6,7 +6,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { LONG } from "../support/long.ts";
-import { freePort } from "../support/processes/cluster-process.ts";
+import { freePort } from "../support/ports.ts";
 import { ON_WINDOWS } from "./expectations.ts";
 
 const ROOT = path.join(import.meta.dirname, "../..");

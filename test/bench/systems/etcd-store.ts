@@ -1,7 +1,7 @@
 // Starts etcd with three members and default settings, which are durable. Only the size of the
 // database is not limited to 2 GB, because its history is never compacted here.
 import { setTimeout as sleep } from "node:timers/promises";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { freePort } from "../../support/ports.ts";
 import { PeerProcesses, type Store, versionOf } from "./store.ts";
 
 const WAIT_MS_MAX = 15_000;

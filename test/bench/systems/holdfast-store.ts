@@ -1,5 +1,6 @@
 // Starts a Holdfast cluster as users do: storage nodes, and one coordinator that also serves HTTP.
-import { ClusterProcess, freePort } from "../../support/processes/cluster-process.ts";
+import { freePort } from "../../support/ports.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { nameOfBuild } from "../report/figures.ts";
 import { residentMiB, type Roles } from "./process-figures.ts";
 import type { Store } from "./store.ts";

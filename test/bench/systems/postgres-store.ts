@@ -2,7 +2,8 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
-import { freePort, until } from "../../support/processes/cluster-process.ts";
+import { until } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
 import { childrenOf } from "./process-figures.ts";
 import { PeerProcesses, type Store, versionOf } from "./store.ts";
 

@@ -1,6 +1,6 @@
 // Starts two servers that speak the Redis protocol: a cluster with `./runtime redis`, and Redis
 // without replicas.
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { freePort } from "../../support/ports.ts";
 import { killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { OURS } from "../report/figures.ts";
 import type { HoldfastStore } from "./holdfast-store.ts";

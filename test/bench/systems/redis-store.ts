@@ -2,7 +2,7 @@
 // disks of the replicas, so they sync once a second.
 import { spawnSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { freePort } from "../../support/ports.ts";
 import { PeerProcesses, type Store, versionOf } from "./store.ts";
 
 const WAIT_MS_MAX = 10_000;

@@ -9,9 +9,9 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { LONG, longTest } from "../../support/long.ts";
 import { buildProgram } from "../../support/processes/node-process.ts";
 import { PACKAGES } from "../packages.ts";
+import { SEED } from "../../support/seed.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
-const SEED = process.env["HOLDFAST_SEED"] ?? String(LONG ? Date.now() % 2 ** 31 : 1);
 const TIMEOUT_MS = LONG ? 900_000 : 300_000;
 const JEST = path.join(PACKAGES, "jest/bin/jest.js");
 const run = promisify(execFile);
@@ -46,10 +46,10 @@ afterAll(() => fs.rmSync(project, { recursive: true, force: true }));
 /** Resolves with the output if the runner has succeeded and ended by itself. */
 async function outputOf(args: readonly string[], isEarly: boolean): Promise<string> {
   const { PATH, HOLDFAST_LONG } = process.env;
-  const env = { PATH, HOLDFAST_LONG, NO_COLOR: "1", SEED, EARLY: isEarly ? "1" : "" };
+  const env = { PATH, HOLDFAST_LONG, NO_COLOR: "1", SEED: String(SEED), EARLY: isEarly ? "1" : "" };
   const options = { cwd: project, env, timeout: TIMEOUT_MS };
   const { stdout, stderr } = await run(process.execPath, args, options).catch((error: Error & { stdout: string }) => {
-    throw new Error(`HOLDFAST_SEED=${SEED}: ${error.message}\n${error.stdout}`);
+    throw new Error(`SEED=${SEED}: ${error.message}\n${error.stdout}`);
   });
   return stdout + stderr;
 }

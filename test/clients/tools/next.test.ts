@@ -3,8 +3,8 @@ import fs from "node:fs";
 import path from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { LONG, longTest } from "../../support/long.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
 import { HAS_PACKAGES, PACKAGES } from "../packages.ts";
+import { freePort } from "../../support/ports.ts";
 import { copyPackages, elsewhere, project, run, type Server, startServer, useProject } from "./project.ts";
 
 useProject();

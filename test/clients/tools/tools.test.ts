@@ -3,9 +3,9 @@ import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, test } from "vitest";
 import { LONG } from "../../support/long.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
 import { HAS_PACKAGES, PACKAGES } from "../packages.ts";
+import { freePort } from "../../support/ports.ts";
 import { elsewhere, project, run, type Server, startServer, useProject } from "./project.ts";
 import { buy, type ShopPorts, shopSource } from "./shop.ts";
 

@@ -10,10 +10,11 @@ import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { backupNames } from "../../coordinator/backup/backup-folders.ts";
 import { addApp, operatorOf } from "../../coordinator/redis/apps/shared-port.ts";
 import { LONG } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { buildRelease, hasReleases, RELEASES } from "../../support/processes/release.ts";
-import { soon } from "../../support/soon.ts";
 
 useOwnFolders();
 
@@ -37,7 +38,7 @@ if (LONG)
   test.skipIf(!hasReleases())("a1b35d9 restores and imports a folder that has applications", async () => {
     await using cluster = await startCluster();
     await using operator = await operatorOf(cluster);
-    const kv = await cluster.connect({ timeoutMs: 60_000 });
+    const kv = await cluster.connect(PATIENT);
     const [address, backup] = [cluster.addresses.join(), path.join(folder, "backup")];
     await addApp(operator, "shop");
     await kv.put("shop/apple", "red");

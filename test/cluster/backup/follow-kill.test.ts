@@ -11,9 +11,9 @@ import { BEGIN, restored } from "../../coordinator/backup/backup-folders.ts";
 import { LONG } from "../../support/long.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { seededRandom } from "../../support/random.ts";
+import { SEED } from "../../support/seed.ts";
 
 const KILLS = LONG ? 200 : 6;
-const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
 const KEYS = 7;
 /** Every second step begins a file. */
 const STEP_MS = 1_800_000;
@@ -44,7 +44,7 @@ function stateOf(step: number) {
 
 useOwnFolders();
 
-test(`every confirmed mark survives kill -9, and the next follower resumes (SEED=${SEED})`, async () => {
+test("every confirmed mark survives kill -9, and the next follower resumes", async () => {
   const random = seededRandom(SEED);
   const [script, backups] = [path.join(folder, "writer.mjs"), path.join(folder, "backups")];
   fs.writeFileSync(script, WRITER);

@@ -11,8 +11,10 @@ import { Follower } from "../../../coordinator/backup/follower.ts";
 import { backupFiles } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { connect, type KvClient, type KvError } from "../../../shared/client/client.ts";
 import { finderAt } from "../../../shared/client/connection/discovery.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 
 const RUNTIME = fileURLToPath(new URL("../../../runtime", import.meta.url));
 const ACCOUNTS = Array.from({ length: 10 }, (_, index) => `account:${index}`);
@@ -60,7 +62,7 @@ async function sumsIn(folder: string): Promise<readonly number[]> {
 
 test("deleted keys return as they were, every mark has whole transactions, and the leader may die", async () => {
   const cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2 });
-  const kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
+  const kv = await connect(cluster.addresses, PATIENT);
   const folder = path.join(cluster.folder, "backups");
   await kv.putMany(ORDERS.map((key) => [key, `paid ${key}`] as const));
   const finder = finderAt(cluster.addresses, {});
@@ -69,7 +71,7 @@ test("deleted keys return as they were, every mark has whole transactions, and t
   const follower = new Follower(finder, copy, "backups", () => undefined);
   const followed = follower.run(following.signal);
   const transfers = [transfer(kv, transferring.signal), transfer(kv, transferring.signal)];
-  await until("a full backup", () => Promise.resolve(follower.progress.isWhole || undefined));
+  await until("a full backup", () => follower.progress.isWhole);
   await cluster.killCoordinator(await cluster.leader());
   await kv.put("order:late", "paid after the leader died");
   const isSaved = async (text: string): Promise<true | undefined> => {

@@ -10,6 +10,7 @@ import type { KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
 import { longTest } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { slowLink } from "../../support/slow-link.ts";
 
 const RUNTIME = fileURLToPath(new URL("../../../runtime", import.meta.url));
@@ -22,7 +23,7 @@ const children: ChildProcess[] = [];
 
 beforeEach(async () => {
   [first, second] = [await startCluster(), await startCluster()];
-  [source, target] = [await first.connect({ timeoutMs: 30_000 }), await second.connect({ timeoutMs: 30_000 })];
+  [source, target] = [await first.connect(PATIENT), await second.connect(PATIENT)];
 });
 afterEach(async () => {
   for (const child of children.splice(0)) child.kill("SIGKILL");
@@ -40,7 +41,7 @@ function start(command: string, from = first.addresses.join(), ...more: string[]
 }
 
 async function followers(): Promise<readonly FollowerStatus[]> {
-  await using session = await openSession(first.addresses.join(), { timeoutMs: 30_000 });
+  await using session = await openSession(first.addresses.join(), PATIENT);
   return (await session.call({ op: "status" })).followers ?? [];
 }
 const behindMs = async () => (await followers())[0]?.behindMs;

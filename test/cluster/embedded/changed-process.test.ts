@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { freePort } from "../../support/ports.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { runApplication } from "./applications.ts";
 

@@ -7,15 +7,15 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { LONG } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 import { killProcess } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { parseTrace, straceInto, type SystemCall } from "../../support/processes/system-calls.ts";
-import { soon } from "../../support/soon.ts";
 import { runApplication, startApplication } from "./applications.ts";
 
 useOwnFolders();
 
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 const traceable = spawnSync("strace", ["-f", "-o", "/dev/null", "true"]).status === 0;
 
 const LIFE = fc.record({
@@ -46,12 +46,12 @@ const writing = (life: number, writers: number, bytes: number): string => `
     }
   })();`;
 
-test(`kill -9 under load loses no confirmed write, and tears no transaction (seed ${seed})`, async () => {
+test("kill -9 under load loses no confirmed write, and tears no transaction", async () => {
   const file = path.join(folder, "confirmed");
   const confirmed = (): string[] => fs.readFileSync(file, "utf8").split("\n").slice(0, -1);
   fs.writeFileSync(file, "");
   // No shrinking: the lives share a directory, so that each recovers from the one before.
-  const lives = fc.sample(LIFE, { seed, numRuns: LONG ? 25 : 1 });
+  const lives = fc.sample(LIFE, { numRuns: LONG ? 25 : 1 });
   for (const [life, { writers, bytes, confirmed: wanted, afterMs }] of lives.entries()) {
     const before = confirmed().length;
     const application = startApplication(writing(life, writers, bytes));
@@ -60,7 +60,7 @@ test(`kill -9 under load loses no confirmed write, and tears no transaction (see
     await new Promise((resolve) => setTimeout(resolve, afterMs));
     expect(await killProcess(application)).toMatchObject({ signal: "SIGKILL", stderr: "" });
   }
-  await using kv = await open(path.join(folder, "data"), { timeoutMs: 60_000 });
+  await using kv = await open(path.join(folder, "data"), PATIENT);
   const found = new Map<string, string>();
   for await (const entry of kv.scan({ values: true })) {
     const text = entry.text();

@@ -10,7 +10,6 @@ import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 
 useOwnFolders();
 
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 60 : 2));
 /** The hosts mostly sleep. */
 const AT_ONCE = 20;
@@ -59,8 +58,8 @@ async function expectNoFailure(program: readonly Session[], index: number): Prom
   expect.soft({ code, stderr }, text).toEqual({ code: 0, stderr: "" });
 }
 
-test(`no store fails, and every operation succeeds (seed ${seed})`, { timeout: TIMEOUT_MS }, async () => {
-  const drawn = fc.sample(fc.array(session, { minLength: 1, maxLength: 2 }), { seed, numRuns: PROGRAMS });
+test("no store fails, and every operation succeeds", { timeout: TIMEOUT_MS }, async () => {
+  const drawn = fc.sample(fc.array(session, { minLength: 1, maxLength: 2 }), { numRuns: PROGRAMS });
   const waiting = [...EXAMPLES, ...drawn].entries();
   const runners = Array.from({ length: AT_ONCE }, async () => {
     for (const [index, program] of waiting) await expectNoFailure(program, index);

@@ -5,14 +5,13 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { longTest } from "../../support/long.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
 import { killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
-import { soon } from "../../support/soon.ts";
 
 useOwnFolders();
-
-const PATIENT = { timeoutMs: 60_000 };
 
 /** Repeats it: on a busy machine, a command can miss its deadline. @returns its output */
 function holdfast(...args: string[]): Promise<string> {

@@ -1,9 +1,9 @@
 // A short run of `npm run chaos`, which kills random processes under load.
 import { expect } from "vitest";
 import { isClean, runChaos, summary } from "../../chaos/chaos.ts";
-import { SEED } from "../../support/processes/cluster-checks.ts";
 import { LONG } from "../../support/long.ts";
 import { longTest } from "../../support/long.ts";
+import { SEED } from "../../support/seed.ts";
 
 longTest("random kills under load: no acknowledged write is lost, and every key is linearizable", async () => {
   const lines: string[] = [];

@@ -7,6 +7,7 @@ import path from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { WRITE_FIELDS } from "../../../shared/protocol/compact.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { parseTrace, straceInto, type SystemCall } from "../../support/processes/system-calls.ts";
@@ -91,7 +92,7 @@ test.skipIf(!traceable)(
     const file = path.join(cluster.folder, "trace");
     await cluster.startNode("A", straceInto(file));
     await cluster.addNode("A");
-    const kv = await connect(cluster.address, { timeoutMs: 10_000 });
+    const kv = await connect(cluster.address, PATIENT);
     for (let round = 0; round < ROUNDS; round++) {
       const keys = Array.from({ length: WRITES_A_ROUND }, (_, index) => `traced:${round * WRITES_A_ROUND + index}`);
       await Promise.all(keys.map((key) => kv.put(key, "value")));

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { EtcdGateway } from "../../../coordinator/server/etcd/gateway.ts";
 import { Authority, type CertificateFiles, materialOf } from "../../support/certificates.ts";
-import { until } from "../../support/processes/cluster-process.ts";
+import { until } from "../../support/polling.ts";
 import { closeEtcd, EtcdProcess, hasEtcd } from "../../support/processes/etcd-process.ts";
 
 const LOGIN = { name: "holdfast", password: "a secret" };

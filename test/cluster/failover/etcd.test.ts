@@ -3,8 +3,11 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
 import { closeEverything, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
-import { ClusterProcess, freePort, until } from "../../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { closeEtcd, EtcdProcess, hasEtcd } from "../../support/processes/etcd-process.ts";
 import { killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { longTest } from "../../support/long.ts";
@@ -45,7 +48,7 @@ describe.skipIf(!hasEtcd)("epoch and state in an etcd", () => {
       const { epoch } = await cluster.call({ op: "status" });
       load.gapMs();
       let changed = false;
-      const session = await openSession(cluster.addressOfCoordinator(await cluster.leader()), { timeoutMs: 30_000 });
+      const session = await openSession(cluster.addressOfCoordinator(await cluster.leader()), PATIENT);
       const changing = session.call({ op: "setreplica", rf: 3 }).then(() => (changed = true));
       await load.progress(5 * STRETCH);
       expect(changed).toBe(false);
@@ -105,9 +108,9 @@ describe.skipIf(!hasEtcd)("epoch and state in an etcd", () => {
     const problem = async (): Promise<string> => (await cluster.call({ op: "status" })).stateAt?.problem ?? "none";
     await etcd.setFull(true);
     const words = "etcdserver: mvcc: database space exceeded";
-    await until("the problem", async () => ((await problem()).includes(words) ? true : undefined));
+    await until("the problem", async () => (await problem()).includes(words));
     await etcd.setFull(false);
-    await until("the end of the problem", async () => ((await problem()) === "none" ? true : undefined));
+    await until("the end of the problem", async () => (await problem()) === "none");
     await etcd.setFull(true);
     await cluster.killCoordinator("first", "SIGTERM"); // it resigns, so the next one starts without a leader
     expect(await refusalOf(cluster, { op: "setreplica", rf: 2 }, ["--state", state])).toContain(words);

@@ -2,13 +2,8 @@
 // write must be there, and every key must be linearizable. The tests with three nodes share a
 // cluster.
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import {
-  closeEverything,
-  expectAllServed,
-  expectKept,
-  loadOn,
-  PATIENT,
-} from "../../support/processes/cluster-checks.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { closeEverything, expectAllServed, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { longTest } from "../../support/long.ts";
 

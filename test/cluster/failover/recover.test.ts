@@ -8,8 +8,10 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
 import { closeEverything, expectFilled, fill } from "../../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { longTest } from "../../support/long.ts";
 import { killNodes, killProcess, startProgram } from "../../support/processes/node-process.ts";
 
@@ -84,7 +86,7 @@ test("V1–V3: after two of three voters are lost, the last one elects a leader 
     },
     LIMIT_MS,
   );
-  const kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
+  const kv = await connect(cluster.addresses, PATIENT);
   await kv.put("after", "it");
   await kv.close();
   await expectFilled(cluster, FILLED);

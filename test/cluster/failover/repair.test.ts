@@ -3,8 +3,10 @@
 // long the node needed.
 import { afterEach, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 
 const MISSED = Number(process.env["HOLDFAST_MISSED"] ?? 3_000);
 const AT_ONCE = 500;
@@ -13,7 +15,7 @@ afterEach(() => closeEverything());
 
 test(`C9: a node that missed ${MISSED} writes is in sync again after its restart`, async () => {
   const cluster = await ClusterProcess.start();
-  const client = await connect(cluster.addresses, { timeoutMs: 30_000 });
+  const client = await connect(cluster.addresses, PATIENT);
   try {
     await cluster.kill("C");
     for (let start = 0; start < MISSED; start += AT_ONCE) {

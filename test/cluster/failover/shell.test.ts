@@ -14,16 +14,17 @@ import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { put } from "../../coordinator/backup/backup-folders.ts";
 import { type Printed, type RunOptions, runLines, runWords, TextSink } from "../../coordinator/shell/run-shell.ts";
-import { closeClusters, ClusterProcess, until } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon, until } from "../../support/polling.ts";
+import { closeClusters, ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
-import { soon } from "../../support/soon.ts";
 
 let cluster: ClusterProcess;
 let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await ClusterProcess.start({ nodes: 1, coordinators: 2 });
-  kv = await connect(cluster.addresses, { timeoutMs: 30_000 });
+  kv = await connect(cluster.addresses, PATIENT);
 });
 afterEach(() => cluster.restore());
 afterAll(async () => {
@@ -70,7 +71,7 @@ async function startProxy(loses: "request" | "answer"): Promise<Proxy> {
   onTestFinished(close);
   return {
     address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
-    hasLost: (count) => until(`${count} writes`, () => Promise.resolve(lost.size >= count || undefined)),
+    hasLost: (count) => until(`${count} writes`, () => lost.size >= count),
     close,
   };
 }

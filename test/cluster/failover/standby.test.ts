@@ -6,6 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
 import {
   closeEverything,
   expectAllServed,
@@ -13,9 +15,8 @@ import {
   expectKept,
   fill,
   loadOn,
-  PATIENT,
 } from "../../support/processes/cluster-checks.ts";
-import { type ClusterOptions, ClusterProcess, until } from "../../support/processes/cluster-process.ts";
+import { type ClusterOptions, ClusterProcess } from "../../support/processes/cluster-process.ts";
 import type { Load, LoadOptions } from "../../support/load/load.ts";
 import { closeShells, ShellProcess } from "../../support/processes/shell-process.ts";
 import { LONG, longTest } from "../../support/long.ts";
@@ -141,9 +142,7 @@ describe("a planned change of leader under load", () => {
     const saidBefore = second.said().length;
     const answer = await cluster.call({ op: "stepdown" });
     expect(answer["leader"]).toBe(cluster.addressOfCoordinator("second"));
-    await until("the second to lead", () =>
-      Promise.resolve(second.said().slice(saidBefore).includes('"role":"leader"') ? true : undefined),
-    );
+    await until("the second to lead", () => second.said().slice(saidBefore).includes('"role":"leader"'));
     await load.progress(STRETCH);
     expect(load.gapMs()).toBeLessThan(STEPDOWN_MS_MAX);
     await cluster.standbys(1);
@@ -189,7 +188,7 @@ describe("a leader that hangs", () => {
     expect(await anotherLeads(cluster, "first")).toBe("second");
     await load.progress(STRETCH);
     expect(load.gapMs()).toBeLessThan(FAILOVER_MS_MAX + 2_000);
-    await until("the time to wake it", () => Promise.resolve(performance.now() >= wakeAt ? true : undefined));
+    await until("the time to wake it", () => performance.now() >= wakeAt);
     child.kill("SIGCONT");
     const wokenAt = load.clock.now;
     await until("the old leader to become a standby", async () =>

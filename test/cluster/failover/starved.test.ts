@@ -6,6 +6,7 @@ import { afterEach, expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { longTest } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { closeEverything, fill } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { limitCpu } from "../../support/processes/cpu-limit.ts";
@@ -17,7 +18,7 @@ afterEach(() => closeEverything());
 longTest("a starved cluster needs one election, and finishes its rebalance", { timeout: 600_000 }, async () => {
   const cluster = await ClusterProcess.start({ coordinators: 2 });
   await fill(cluster, 30_000);
-  await using kv = await connect(cluster.addresses, { timeoutMs: 60_000 });
+  await using kv = await connect(cluster.addresses, PATIENT);
   await kv.atomic().put("a", "1").put("b", "1").commit(); // from now on, new leaders read the journals
   await cluster.startNode("D");
   const { epoch } = await cluster.call({ op: "status" });

@@ -3,6 +3,8 @@
 import { afterEach, describe, expect, test } from "vitest";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
 import {
   closeEverything,
   expectAllServed,
@@ -11,9 +13,8 @@ import {
   fill,
   filledKey,
   loadOn,
-  PATIENT,
 } from "../../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../../support/processes/cluster-process.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { RawLink, startNode } from "../../support/processes/node-process.ts";
 import { LONG, longTest } from "../../support/long.ts";
 

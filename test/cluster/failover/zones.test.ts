@@ -1,7 +1,9 @@
 // Whole zones are killed with SIGKILL under load: their storage nodes, and the coordinator there.
 import { afterEach, expect } from "vitest";
-import { closeEverything, expectKept, loadOn, PATIENT } from "../../support/processes/cluster-checks.ts";
-import { ClusterProcess, until } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
+import { closeEverything, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { longTest } from "../../support/long.ts";
 
 /** Acknowledged operations between two events. */

@@ -9,6 +9,7 @@ import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { HAS_PACKAGES, PACKAGES } from "../../clients/packages.ts";
 import { LONG } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { useUsualPorts } from "../../support/processes/usual-ports.ts";
@@ -168,7 +169,7 @@ test.skipIf(!HAS_PACKAGES)("a web shop keeps its sessions, jobs, messages and ve
   for (const customer of customers) await customer.expectSession(shop);
   for (const customer of customers) await customer.order(shop);
   const { addresses = [] } = readClusterFile(path.join(folder, "data/up/cluster.json")) ?? {};
-  await using kv = await connect([...addresses], { timeoutMs: 60_000 });
+  await using kv = await connect([...addresses], PATIENT);
   await expectNothingLost(kv, customers, cursor);
 
   const git = (...words: string[]): string => spawnSync("git", words, { cwd: folder, encoding: "utf8" }).stdout;

@@ -9,14 +9,15 @@ import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { childrenOf } from "../../bench/systems/process-figures.ts";
 import { longTest } from "../../support/long.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { freePort } from "../../support/ports.ts";
 import { killProcess, startNode, startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { useUsualPorts } from "../../support/processes/usual-ports.ts";
 import { seededRandom } from "../../support/random.ts";
+import { SEED } from "../../support/seed.ts";
 import { expectThreeCopies, runtime } from "./project.ts";
 
-const SEED = Number(process.env["HOLDFAST_SEED"] ?? Date.now() % 1_000_000);
 const ROUNDS = Number(process.env["GROW_ROUNDS"] ?? 3);
 const KILLS = 5;
 const GROW = ["up", "store", "--nodes", "3", "--no-http"];
@@ -29,7 +30,7 @@ const inFolder = (name: string): string => path.join(folder, name);
 
 /** @returns each key with its version and value */
 async function fill(directory: string, keys: number): Promise<string[]> {
-  await using kv = await open(inFolder(directory), { timeoutMs: 60_000 });
+  await using kv = await open(inFolder(directory), PATIENT);
   let next = 0;
   const writer = async (): Promise<void> => {
     while (next < keys) await kv.put(next % 2 === 0 ? `plain:${next++}` : `sorted:${next % 7}~${next++}`, `é${next}`);
@@ -46,7 +47,7 @@ async function contents(kv: KvClient): Promise<string[]> {
 
 async function contentsOfCluster(): Promise<string[]> {
   const { addresses = [] } = readClusterFile(inFolder("data/up/cluster.json")) ?? {};
-  await using kv = await connect([...addresses], { timeoutMs: 60_000 });
+  await using kv = await connect([...addresses], PATIENT);
   return await contents(kv);
 }
 
@@ -145,7 +146,7 @@ longTest("the nodes move to other directories and addresses, and none of them is
     joins.push("--join", `127.0.0.1:${port}`);
   }
   await startProgram("runtime", ["serve", "--port", String(leader), "--no-http", ...joins], folder).ready;
-  await using kv = await connect(`127.0.0.1:${leader}`, { timeoutMs: 60_000 });
+  await using kv = await connect(`127.0.0.1:${leader}`, PATIENT);
   await expect.poll(() => contents(kv)).toEqual(written);
   await expect.poll(() => kv.put("apple", "123", { consistency: "all" })).toBeDefined();
 });

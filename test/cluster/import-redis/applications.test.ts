@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
 import { addApp } from "../../coordinator/redis/apps/shared-port.ts";
 import { type Printed, runWords } from "../../coordinator/shell/run-shell.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { HAS_REDIS, send, startRedis, startTarget, type Target } from "./setup.ts";
 
 let target: Target;
@@ -10,7 +11,7 @@ let operator: Session;
 
 beforeAll(async () => {
   target = await startTarget();
-  operator = await openSession(target.address, { timeoutMs: 60_000 });
+  operator = await openSession(target.address, PATIENT);
 });
 afterAll(async () => {
   await operator.close();
@@ -18,7 +19,7 @@ afterAll(async () => {
 });
 
 function runWith(token: string, ...words: string[]): Promise<Printed> {
-  return runWords(words, { connect: () => openSession(target.address, { timeoutMs: 60_000, credentials: { token } }) });
+  return runWords(words, { connect: () => openSession(target.address, { ...PATIENT, credentials: { token } }) });
 }
 
 describe.skipIf(!HAS_REDIS)("import (needs redis-server)", () => {

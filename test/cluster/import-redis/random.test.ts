@@ -9,9 +9,9 @@ import { describe, expect, test } from "vitest";
 import { HAS_PACKAGES, PACKAGES } from "../../clients/packages.ts";
 import { codeBlocks } from "../../docs/markdown.ts";
 import { LONG } from "../../support/long.ts";
+import { SEED } from "../../support/seed.ts";
 import { type Command, contentOf, differences, HAS_REDIS, idOf, send, startRedis, startTarget } from "./setup.ts";
 
-const SEED = Number(process.env["SEED"] ?? (LONG ? Date.now() % 2 ** 31 : 1));
 const RUNS = LONG ? 100 : 6;
 const VALUE_BYTES = 16 * 1024;
 const DATABASES = [0, 1, 15];
@@ -131,7 +131,7 @@ describe.skipIf(!HAS_REDIS)(`random keyspaces of seed ${SEED}`, () => {
         expect(replies).toContainEqual(expect.stringMatching(/^-/));
       }
     });
-    await fc.assert(property, { seed: SEED, numRuns: RUNS, includeErrorInReport: true });
+    await fc.assert(property, { numRuns: RUNS, includeErrorInReport: true });
   });
 
   test("the port of another cluster is a source, and the script in the manual copies back to Redis", async ({
@@ -142,7 +142,7 @@ describe.skipIf(!HAS_REDIS)(`random keyspaces of seed ${SEED}`, () => {
     await using back = await startRedis();
     await using first = await startTarget();
     await using second = await startTarget();
-    const entries = fc.sample(keyspace, { seed: SEED, numRuns: LONG ? 10 : 2 }).flat();
+    const entries = fc.sample(keyspace, { numRuns: LONG ? 10 : 2 }).flat();
     const fitting = entries.filter(({ database, key }) => database < 16 && isUtf8(Buffer.from(key, "latin1")));
     await send(redis, ...fitting.flatMap(commandsOf));
     const startedAt = performance.now();

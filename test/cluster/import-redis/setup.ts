@@ -11,8 +11,9 @@ import { openSession } from "../../../shared/client/connection/session.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { replies, request, type Value } from "../../coordinator/redis/talk.ts";
 import { type Printed, type RunOptions, runWords } from "../../coordinator/shell/run-shell.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
-import { soon } from "../../support/soon.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
 
 export const HAS_REDIS = spawnSync("redis-server", ["--version"]).status === 0;
 
@@ -61,11 +62,11 @@ export interface Target extends Server {
 
 export async function startTarget(valueBytesMax?: number): Promise<Target> {
   const cluster = await startCluster(valueBytesMax === undefined ? {} : { valueBytesMax });
-  const kv = await cluster.connect({ timeoutMs: 60_000 });
+  const kv = await cluster.connect(PATIENT);
   const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, devCommands: true, log: () => {} };
   const server = await RedisServer.start(options);
   const [address = ""] = cluster.addresses;
-  const shell = { connect: () => openSession(address, { timeoutMs: 60_000 }) };
+  const shell = { connect: () => openSession(address, PATIENT) };
   return {
     port: Number(server.address.split(":")[1]),
     url: `redis://${server.address}`,

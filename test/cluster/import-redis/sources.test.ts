@@ -13,11 +13,11 @@ import { request } from "../../coordinator/redis/talk.ts";
 import { runWords, TextSink } from "../../coordinator/shell/run-shell.ts";
 import { Authority } from "../../support/certificates.ts";
 import { longTest } from "../../support/long.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { soon } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
 import { MachineClock } from "../../support/processes/machine-clock.ts";
 import { buildProgram } from "../../support/processes/node-process.ts";
 import { SAVED_AS } from "../../support/saved-as.ts";
-import { soon } from "../../support/soon.ts";
 import {
   type Command,
   HAS_REDIS,

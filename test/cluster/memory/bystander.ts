@@ -3,7 +3,8 @@
 import { expect } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { request } from "../../coordinator/redis/talk.ts";
-import { until } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
 import { ask, open, type Site } from "./site.ts";
 
 const VALUE = `${"b".repeat(20_000)}the end`;
@@ -16,7 +17,7 @@ export interface Bystander extends AsyncDisposable {
 }
 
 export async function bystanderAt({ addresses, tokens }: Site): Promise<Bystander> {
-  const kv = await connect(addresses.tcp, { token: tokens.blog, timeoutMs: 60_000 });
+  const kv = await connect(addresses.tcp, { ...PATIENT, token: tokens.blog });
   const [redis, http] = [open(addresses.redis), open(addresses.http)];
   expect(await ask(redis, request("AUTH", tokens.blog))).toBe("+OK\r\n");
   const transaction = [["MULTI"], ["SET", "post", VALUE], ["GET", "post"], ["EXEC"], ["PING"]];

@@ -12,8 +12,9 @@ import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { request, talk } from "../../coordinator/redis/talk.ts";
 import { longTest } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
-import { soon } from "../../support/soon.ts";
 import { grownBy } from "./census.ts";
 
 const ROUNDS = 200;
@@ -35,7 +36,7 @@ let lastNumber = 0;
 
 beforeAll(async () => {
   cluster = await ClusterProcess.start({ nodes: 1 });
-  kv = await connect(cluster.address, { timeoutMs: 60_000 });
+  kv = await connect(cluster.address, PATIENT);
 });
 afterAll(async () => {
   await kv.close();

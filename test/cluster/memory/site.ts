@@ -7,7 +7,9 @@ import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { tokenHello } from "../../../shared/net/auth.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
 import { request } from "../../coordinator/redis/talk.ts";
-import { ClusterProcess, freePort } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { freePort } from "../../support/ports.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { killProcess, type NodeProcess, startProgram } from "../../support/processes/node-process.ts";
 
 export type Port = "tcp" | "http" | "redis" | "node";
@@ -37,7 +39,7 @@ export async function startSite(): Promise<Site> {
   const add = async (app: string): Promise<string> => (await cluster.call({ op: "addapp", app })).token;
   const tokens = { shop: await add("shop"), blog: await add("blog") };
   await redis.ready;
-  const kv = await connect(cluster.address, { token: tokens.shop, timeoutMs: 60_000 });
+  const kv = await connect(cluster.address, { ...PATIENT, token: tokens.shop });
   const addresses = {
     tcp: cluster.address,
     node: cluster.addressOf("A"),

@@ -2,13 +2,12 @@
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterEach, expect, test } from "vitest";
+import { PATIENT } from "../../support/patient.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import type * as Session from "../../../shared/client/connection/session.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { buildRelease, clientOf, hasReleases, RELEASES } from "../../support/processes/release.ts";
-
-const PATIENT = { timeoutMs: 30_000 };
 
 afterEach(() => closeEverything());
 

@@ -5,13 +5,13 @@ import { expect, test } from "vitest";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { addApp, operatorOf } from "../../coordinator/redis/apps/shared-port.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
 import { killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { buildRelease, clientOf, hasReleases, RELEASES } from "../../support/processes/release.ts";
-import { soon } from "../../support/soon.ts";
 
-const PATIENT = { timeoutMs: 30_000 };
 const WITH_REDIS = Object.values(RELEASES).slice(1);
 const WITH_FOLLOWER = Object.values(RELEASES).slice(3);
 const withHistory = test.skipIf(!hasReleases());

@@ -1,7 +1,8 @@
 // N9 during a rolling upgrade: a leader of either release purges nodes of both, and no key returns.
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
-import { closeEverything, PATIENT } from "../../support/processes/cluster-checks.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
 
@@ -27,7 +28,7 @@ test.skipIf(!hasReleases()).each(["the previous release", "this version"])(
     };
     await restart("A", undefined);
     await restart("B", old);
-    const kv = await connect(cluster.addresses, { timeoutMs: PATIENT.timeoutMs });
+    const kv = await connect(cluster.addresses, PATIENT);
     onTestFinished(() => kv.close());
     const copiesOf = async (key: string): Promise<unknown[]> =>
       (await cluster.call({ op: "where", key })).replicas.map(({ status, version }) =>

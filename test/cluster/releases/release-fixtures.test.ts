@@ -14,7 +14,9 @@ import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect, type Entry, type KvClient } from "../../../shared/client/client.ts";
 import { backupNames, restored } from "../../coordinator/backup/backup-folders.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
-import { freePort, listenOn, until } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
+import { freePort, listenOn } from "../../support/ports.ts";
 import { buildProgram, killNodes, startProgram } from "../../support/processes/node-process.ts";
 
 const FIXTURES = path.join(import.meta.dirname, "../../fixtures");
@@ -23,7 +25,6 @@ const RELEASES = fs.readdirSync(FIXTURES).filter((name) => name.startsWith("rele
 const CLAIM_PORT = 19_400;
 const CLAIM_MS_MAX = 300_000;
 const MIB = 1024 * 1024;
-const PATIENT = { timeoutMs: 30_000 };
 const OPTIONS = { connection: {} };
 
 interface Stored {

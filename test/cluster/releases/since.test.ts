@@ -7,6 +7,7 @@ import { connect } from "../../../shared/client/client.ts";
 import * as limits from "../../../shared/limits.ts";
 import { type FieldSpec, OPERATIONS, type OperationSpec, type Since } from "../../../shared/protocol/operations.ts";
 import { REVISION } from "../../../shared/protocol/version.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../../support/processes/release.ts";
@@ -66,7 +67,7 @@ describe.skipIf(!hasReleases())("the previous release", () => {
 
   test("is sent nothing that has a since, until its leader is upgraded", async () => {
     const cluster = await ClusterProcess.start({ build: buildRelease(PREVIOUS_RELEASE), nodes: 1 });
-    await using kv = await connect(cluster.address, { timeoutMs: 30_000 });
+    await using kv = await connect(cluster.address, PATIENT);
     mark(OPERATIONS.append);
     mark(OPERATIONS.increment.fields.max);
     mark(OPERATIONS.atomic.fields.changes, (changes) => (changes as unknown[]).length > 1);

@@ -9,17 +9,17 @@ import { connect } from "../../../shared/client/client.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { servePort } from "../../coordinator/redis/apps/shared-port.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
-import { soon } from "../../support/soon.ts";
 
 const DIGITS = "0123456789abcdef";
 const UNLIKE = ["holdfast-app-production-1", `holdfast-app-${DIGITS.repeat(4)}`];
 /** Only the token file tells these from a damaged token of an application. */
 const ALIKE = [`holdfast-app-${DIGITS.repeat(2)}`, `my-holdfast-app-${DIGITS}`];
 const TOKENS = [...ALIKE, ...UNLIKE];
-const PATIENT = { timeoutMs: 30_000 };
 
 useOwnFolders();
 

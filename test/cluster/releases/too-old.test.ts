@@ -3,10 +3,11 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
 import { LONG } from "../../support/long.ts";
-import { ClusterProcess, freePort, until } from "../../support/processes/cluster-process.ts";
+import { soon, until } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { killProcess, type NodeProcess, startProgram } from "../../support/processes/node-process.ts";
 import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
-import { soon } from "../../support/soon.ts";
 
 const ADVICE = "too old for this one: stop all servers, and start them with the new version";
 const REFUSAL = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expect.stringContaining(ADVICE) };

@@ -12,14 +12,16 @@ import { bullmqBackend } from "../../../shared/client/adapters/bullmq.ts";
 import { connect as connectToday } from "../../../shared/client/client.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
-import { closeEverything, expectKept, loadOn, PATIENT } from "../../support/processes/cluster-checks.ts";
-import { ClusterProcess, freePort, until } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon, until } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
+import { closeEverything, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import type { Load } from "../../support/load/load.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { buildProgram, killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { buildRelease, clientOf, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
 import { useUsualPorts } from "../../support/processes/usual-ports.ts";
-import { soon } from "../../support/soon.ts";
 
 const TODAY = fileURLToPath(new URL("../../../", import.meta.url));
 /** Acknowledged operations between two steps of an upgrade. */
@@ -157,7 +159,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
     expect(runtime(TODAY, ["scan", "apple~", "--reverse"]).err).toContain(
       "an older version has created this cluster, and it does not sort keys. Use export, and import into a new cluster",
     );
-    const kv = await connectToday(`127.0.0.1:${ports[1]}`, { timeoutMs: 10_000 });
+    const kv = await connectToday(`127.0.0.1:${ports[1]}`, PATIENT);
     const job = { name: "welcome", data: "{}", opts: {}, timestamp: 0 };
     await expect(bullmqBackend(kv)("mail", {}).addJob(job, "a")).rejects.toThrow("it does not sort keys");
     await kv.close();
@@ -166,7 +168,7 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   /** Uses the client library of a release as an application would. */
   async function useClient(release: string, entry: string): Promise<void> {
     const { connect } = await clientOf(release, entry);
-    const kv = await connect(`127.0.0.1:${ports[1]}`, { timeoutMs: 10_000 });
+    const kv = await connect(`127.0.0.1:${ports[1]}`, PATIENT);
     const keys = Array.from({ length: 100 }, (_, index) => `key:${index}`);
     const written = await Promise.all(keys.map((key) => kv.put(key, `value of ${key}`)));
     const read = await Promise.all(keys.map((key) => kv.get(key)));
@@ -188,10 +190,10 @@ test.skipIf(!canBuild)("clients of earlier releases find partitioned keys", asyn
   const cluster = await ClusterProcess.start({ nodes: 1 });
   const releases = Object.values(RELEASES).map(buildRelease);
   const clients = await Promise.all([
-    connectToday(cluster.address, { timeoutMs: 10_000 }),
+    connectToday(cluster.address, PATIENT),
     ...releases.map(async (release, index) => {
       const { connect } = await clientOf(release, index === 0 ? "connect" : "client");
-      return connect(cluster.address, { timeoutMs: 10_000 });
+      return connect(cluster.address, PATIENT);
     }),
   ]);
   const large = "large ".repeat(10_000);
@@ -211,7 +213,7 @@ test.skipIf(!canBuild)("clients of earlier releases find partitioned keys", asyn
 
 test.skipIf(!canBuild)("a1b35d9 restores and imports a backup that this version has written", async () => {
   const cluster = await ClusterProcess.start({ nodes: 1 });
-  const kv = await connectToday(cluster.address, { timeoutMs: 10_000 });
+  const kv = await connectToday(cluster.address, PATIENT);
   onTestFinished(() => kv.close());
   const folder = path.join(cluster.folder, "backup");
   const sink = new FolderSink(folder, Infinity, () => {});
@@ -279,7 +281,7 @@ longTest("a rollback to the previous release, with empty data directories, fails
 async function useWithBothLibraries(cluster: ClusterProcess): Promise<Record<"step" | "end", () => Promise<void>>> {
   const libraries = [(await clientOf(buildRelease(PREVIOUS_RELEASE))).connect, connectToday];
   const loads = await Promise.all(libraries.map((connect) => loadOn(cluster, { ...PATIENT, clients: 1, connect })));
-  const clients = await Promise.all(libraries.map((connect) => connect(cluster.addresses, { timeoutMs: 30_000 })));
+  const clients = await Promise.all(libraries.map((connect) => connect(cluster.addresses, PATIENT)));
   onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
   const copies = await Promise.all(clients.map((client) => client.live({ prefix: "count~" })));
   let count = 0;
@@ -341,7 +343,7 @@ async function useRedisPort(cluster: ClusterProcess): Promise<void> {
  * Large values travel in another form in each release. Clients of both read what the other wrote.
  */
 async function exchangeLargeValues(address: string, releases: readonly (typeof connectToday)[]): Promise<void> {
-  const clients = await Promise.all(releases.map((connect) => connect(address, { timeoutMs: 10_000 })));
+  const clients = await Promise.all(releases.map((connect) => connect(address, PATIENT)));
   const text = "naïve 😀 ".repeat(10_000);
   const bytes = new Uint8Array(100_000).fill(200);
   for (const writer of clients) {

@@ -6,10 +6,10 @@ import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { quoteWord } from "../../../coordinator/shell/parse.ts";
 import { LONG } from "../../support/long.ts";
-import { soon } from "../../support/soon.ts";
 import { FakeCluster } from "../shell/fake-cluster.ts";
 import { openTerminal } from "../shell/open-terminal.ts";
 import { runLines } from "../shell/run-shell.ts";
+import { soon } from "../../support/polling.ts";
 import { type Asked, Team } from "./team.ts";
 
 let team: Team;

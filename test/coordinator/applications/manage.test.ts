@@ -7,11 +7,11 @@ import { complete } from "../../../coordinator/shell/complete.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { APPS_MAX } from "../../../shared/limits.ts";
-import { soon } from "../../support/soon.ts";
 import { Contract } from "../http/contract.ts";
 import { FakeCluster } from "../shell/fake-cluster.ts";
 import { openTerminal } from "../shell/open-terminal.ts";
 import { type Printed, runWords } from "../shell/run-shell.ts";
+import { soon } from "../../support/polling.ts";
 import { ADMIN, type Answer, READER, Team } from "./team.ts";
 
 const TOKEN = /^holdfast-app-[0-9a-f]{40}$/;

@@ -17,9 +17,10 @@ import { TokenSet } from "../../../shared/net/auth.ts";
 import { NO_SECURITY, type Security } from "../../../shared/net/security.ts";
 import { formatAddress } from "../../../shared/model/address.ts";
 import { NodeServer } from "../../../storage-node/server.ts";
-import { soon } from "../../support/soon.ts";
 import { noProcessMetrics } from "../http/rest.ts";
 import { type Printed, runWords } from "../shell/run-shell.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 
 export const ADMIN = "admin-token-0123456789abcdef";
 export const READER = "read-token-0123456789abcdef";
@@ -136,11 +137,11 @@ export class Team {
     const node = await NodeServer.start({ host: "127.0.0.1", port: 0, dataDirectory, security, log: () => {}, failed });
     this.#closers.unshift(() => node.stop());
     this.nodeAddress = formatAddress(node.address);
-    this.session = await openSession(this.address, { credentials: security.credentials, timeoutMs: 30_000 });
+    this.session = await openSession(this.address, { ...PATIENT, credentials: security.credentials });
     await this.session.call({ op: "addnode", node: "A" as NodeId, address: this.nodeAddress });
     [, this.standby] = await this.#startCoordinator(true);
     await soon(async () => expect((await this.session.call({ op: "status" })).standbys).toHaveLength(1));
-    this.kv = await connect(this.address, { ...(this.admin && { token: this.admin }), timeoutMs: 30_000 });
+    this.kv = await connect(this.address, { ...PATIENT, ...(this.admin && { token: this.admin }) });
     this.#closers.push(() => Promise.all([this.kv.close(), this.session.close()]));
   }
 

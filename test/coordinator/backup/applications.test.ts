@@ -17,10 +17,11 @@ import { openSession, type Session } from "../../../shared/client/connection/ses
 import type { KvError } from "../../../shared/errors.ts";
 import type { Application } from "../../../shared/model/applications.ts";
 import { LONG } from "../../support/long.ts";
-import { soon } from "../../support/soon.ts";
 import { addApp, operatorOf } from "../redis/apps/shared-port.ts";
 import { FakeCluster } from "../shell/fake-cluster.ts";
 import { type Printed, runWords } from "../shell/run-shell.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 import { BEGIN, HOUR_MS, put } from "./backup-folders.ts";
 
 let folder = "";
@@ -168,7 +169,7 @@ describe("the file", () => {
     await using cluster = await startCluster({ valueBytesMax: 1_024 });
     const printed = await runWords(["restore", folder, "--at", "now"], { connect: () => operatorOf(cluster) });
     expect([printed.status, printed.errors]).toEqual([2, expect.stringContaining("--max-value")]);
-    expect(await (await cluster.connect({ timeoutMs: 60_000 })).get("shop/apple")).toBeNull();
+    expect(await (await cluster.connect(PATIENT)).get("shop/apple")).toBeNull();
   });
 });
 
@@ -198,12 +199,12 @@ describe("with clusters", () => {
 
   function restoreInto(cluster: TestCluster, words: readonly string[], token?: string): Promise<Printed> {
     const connect = (): Promise<Session> =>
-      openSession(cluster.addresses.join(), { timeoutMs: 60_000, credentials: { token } });
+      openSession(cluster.addresses.join(), { ...PATIENT, credentials: { token } });
     return runWords(["restore", folder, ...words], { connect });
   }
 
   async function appleWith(cluster: TestCluster, token: string): Promise<string | undefined> {
-    return await cluster.connect({ token, timeoutMs: 60_000 }).then(
+    return await cluster.connect({ ...PATIENT, token }).then(
       async (kv) => (await kv.get("apple"))?.text(),
       (error: KvError) => error.code,
     );
@@ -211,7 +212,7 @@ describe("with clusters", () => {
 
   test("a restore to an earlier time brings back the keys and the present tokens, and no revoked one", async () => {
     const revoked = await addApp(operator, "shop");
-    await (await first.connect({ timeoutMs: 60_000 })).put("shop/apple", "red");
+    await (await first.connect(PATIENT)).put("shop/apple", "red");
     const following = follow(newSink());
     const { mark } = await soon(() => stateAt(folder, Infinity, Date.now()));
     const { token } = await operator.call({ op: "addtoken", app: "shop" });
@@ -250,15 +251,14 @@ describe("with clusters", () => {
   test("a second cluster has the same tokens, also those that change just before a switchover", async () => {
     await using second = await startCluster();
     await using session = await operatorOf(second);
-    const sink = async (): Promise<ClusterSink> =>
-      new ClusterSink(await second.connect({ timeoutMs: 60_000 }), () => {});
+    const sink = async (): Promise<ClusterSink> => new ClusterSink(await second.connect(PATIENT), () => {});
     await addApp(session, "own");
     await using refused = follow(await sink());
     await expect(refused.ended).rejects.toThrow("has applications of its own");
     await session.call({ op: "removeapp", app: "own" });
 
     const revoked = await addApp(operator, "blog");
-    await (await first.connect({ timeoutMs: 60_000 })).put("blog/apple", "green");
+    await (await first.connect(PATIENT)).put("blog/apple", "green");
     await using _following = follow(await sink());
     await soon(async () => expect(await appleWith(second, revoked)).toBe("green"));
     const finder = finderAt(first.addresses, {});
@@ -267,7 +267,7 @@ describe("with clusters", () => {
       await operator.call({ op: "revoketoken", app: "blog", name: "1" });
       return (await operator.call({ op: "addtoken", app: "blog" })).token;
     };
-    const target = await second.connect({ timeoutMs: 60_000 });
+    const target = await second.connect(PATIENT);
     const put = target.put.bind(target);
     // The first write of a switchover asks the follower to end.
     target.put = async (...args) => {

@@ -9,7 +9,7 @@ import { FolderReader } from "../../../coordinator/backup/folder/reader.ts";
 import { stateAt } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { BLOCK_BYTES } from "../../../coordinator/backup/folder/verify-file.ts";
 import { LOCK_FILE } from "../../../shared/process/directory-lock.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
 import { backupNames, BEGIN, HOUR_MS, put, restored } from "./backup-folders.ts";
 
 let root = "";

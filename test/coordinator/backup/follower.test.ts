@@ -14,7 +14,8 @@ import { finderAt } from "../../../shared/client/connection/discovery.ts";
 import type { WatchedChange } from "../../../shared/protocol/client-messages.ts";
 import { commitPairs, digestOf, largestPairs } from "../../support/large-transactions.ts";
 import { longTest } from "../../support/long.ts";
-import { soon } from "../../support/soon.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
@@ -22,7 +23,7 @@ let folder = "";
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 10_000 });
+  kv = await cluster.connect(PATIENT);
   folder = mkdtempSync(path.join(os.tmpdir(), "holdfast-follow-"));
 });
 afterAll(async () => {
@@ -85,13 +86,13 @@ test("a folder resumes from its last mark, and half a line of a killed process d
 
 longTest("a folder and another cluster get the largest transaction", async () => {
   await using second = await startCluster();
-  const [other, own] = [await second.connect({ timeoutMs: 60_000 }), path.join(folder, "large")];
-  await using patient = await cluster.connect({ timeoutMs: 60_000 });
+  const [other, own] = [await second.connect(PATIENT), path.join(folder, "large")];
+  await using patient = await cluster.connect(PATIENT);
   const pairs = largestPairs("large~", "quotes");
   const wanted = pairs.map(([, value]) => digestOf(value));
   const sinks = [
     new FolderSink(own, Infinity, () => {}),
-    new ClusterSink(await second.connect({ timeoutMs: 60_000 }), () => {}),
+    new ClusterSink(await second.connect(PATIENT), () => {}),
   ] as const;
   const copied = async (): Promise<void> => {
     const entries = await Promise.all(pairs.map(([key]) => other.get(key)));
@@ -113,9 +114,8 @@ longTest("a folder and another cluster get the largest transaction", async () =>
 
 test("another cluster gets every change, and one with other data is refused", async () => {
   await using second = await startCluster();
-  const other = await second.connect({ timeoutMs: 10_000 });
-  const sink = async (): Promise<ClusterSink> =>
-    new ClusterSink(await second.connect({ timeoutMs: 10_000 }), () => undefined);
+  const other = await second.connect(PATIENT);
+  const sink = async (): Promise<ClusterSink> => new ClusterSink(await second.connect(PATIENT), () => undefined);
   await kv.put("bytes", new Uint8Array([1, 255]));
   await followUntil(await sink(), async () => expect((await other.get(FOLLOW_KEY))?.text()).toMatch(/^\d/));
   expect((await other.get("bytes"))?.bytes).toEqual(new Uint8Array([1, 255]));
@@ -130,7 +130,7 @@ test("another cluster gets every change, and one with other data is refused", as
 
 test("another cluster never has the head of a stream before its messages", async () => {
   await using second = await startCluster();
-  const other = await second.connect({ timeoutMs: 60_000 });
+  const other = await second.connect(PATIENT);
   const missing: number[] = [];
   /** Passes on one change at a time, heads first, and reads the stream after each. */
   class ReadingSink extends ClusterSink {
@@ -146,7 +146,7 @@ test("another cluster never has the head of a stream before its messages", async
   // A full sync, and then a catch-up.
   for (const last of [3, 6]) {
     for (let id = last - 2; id <= last; id++) await kv.stream("chat").add(id);
-    const sink = new ReadingSink(await second.connect({ timeoutMs: 60_000 }), () => {});
+    const sink = new ReadingSink(await second.connect(PATIENT), () => {});
     await followUntil(sink, async () => {
       expect((await other.get("chat~head"))?.text()).toBe(String(last));
       expect((await other.get(FOLLOW_KEY))?.text()).toMatch(/^\d/);

@@ -7,10 +7,9 @@ import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest"
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { backupFiles } from "../../../coordinator/backup/folder/point-in-time.ts";
 import { LONG } from "../../support/long.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
 import { backupNames, BEGIN, HOUR_MS, put, restored, type State, type TrueMark } from "./backup-folders.ts";
 
-const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
 const DAY_MS = 24 * HOUR_MS;
 
 let root = "";
@@ -84,7 +83,7 @@ const runs = fc.array(
   { minLength: 4, maxLength: 12, size: "max" },
 );
 
-test(`short runs, gaps and jumps of the date keep all of --keep, and at most a day more (SEED=${SEED})`, async () => {
+test("short runs, gaps and jumps of the date keep all of --keep, and at most a day more", async () => {
   const property = fc.asyncProperty(fc.constantFrom(2 * HOUR_MS, DAY_MS, 30 * DAY_MS), runs, async (keepMs, all) => {
     const backup = new Backup();
     let [now, latest] = [BEGIN, BEGIN];
@@ -99,7 +98,7 @@ test(`short runs, gaps and jumps of the date keep all of --keep, and at most a d
     const others = fs.readdirSync(backup.folder).filter((name) => !name.endsWith(".ndjson"));
     expect(others).toEqual([]);
   });
-  await fc.assert(property, { seed: SEED, numRuns: LONG ? 500 : 10 });
+  await fc.assert(property, { numRuns: LONG ? 500 : 10 });
 });
 
 test("a weekly follower with --keep 30d has six full backups", async () => {

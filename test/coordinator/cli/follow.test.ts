@@ -4,16 +4,17 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { FolderSink } from "../../../coordinator/backup/folder-sink.ts";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
-import { soon } from "../../support/soon.ts";
 import { backupNames, HOUR_MS, put, restored } from "../backup/backup-folders.ts";
 
 useOwnFolders();
 
 test("only a follower that was accepted says that it follows the cluster", async () => {
   await using cluster = await startCluster();
-  await (await cluster.connect({ timeoutMs: 60_000 })).put("apple", "red");
+  await (await cluster.connect(PATIENT)).put("apple", "red");
   const address = cluster.addresses.join();
   const follow = (...words: string[]) => startProgram("runtime", ["follow", ...words, "--connect", address], folder);
   const [refused, accepted] = [follow("--to", address), follow("backup")];

@@ -5,9 +5,10 @@ import { afterEach, expect, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { timeSource } from "../../../shared/process/time-source.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
-import { soon } from "../../support/soon.ts";
-import { data, opened, PATIENT, textOf, useDataDirectories } from "./folders.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
+import { data, opened, textOf, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
 afterEach(() => void vi.restoreAllMocks());

@@ -2,7 +2,7 @@
 import { expect, test, vi } from "vitest";
 import { timeSource } from "../../../shared/process/time-source.ts";
 import { DiskEngine } from "../../../storage-node/engine/disk-engine.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
 import { opened, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();

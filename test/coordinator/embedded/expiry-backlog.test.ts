@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import { longTest } from "../../support/long.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { freePort } from "../../support/ports.ts";
 import { data, opened, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();

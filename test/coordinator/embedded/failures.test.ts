@@ -10,12 +10,10 @@ import type { KvClient, KvError } from "../../../shared/client/client.ts";
 import { StorageNode } from "../../../storage-node/core/node.ts";
 import { NotOnDiskError, SimulatedFiles } from "../../support/engine/files.ts";
 import { LONG, longTest } from "../../support/long.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
 import { data, folder, opened, openedOn, textOf, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
-
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 
 /** A simulated disk has the node's format file, but `open` looks for it on the real one. */
 async function openedOnSimulated(files: SimulatedFiles, directory = data): Promise<KvClient> {
@@ -121,7 +119,7 @@ test("damaged data is refused, without the advice for a node with replicas", asy
   await expect(opened()).rejects.toMatchObject({ code: "STORE_FAILED", message });
 });
 
-test(`a power cut loses no confirmed write, and tears no transaction (seed ${seed})`, async () => {
+test("a power cut loses no confirmed write, and tears no transaction", async () => {
   const life = fc.record({ writers: fc.integer({ min: 1, max: 8 }), writesBeforeCut: fc.integer({ min: 1, max: 30 }) });
   let runs = 0;
   const property = fc.asyncProperty(fc.nat(), fc.array(life, { minLength: 2, maxLength: 3 }), async (disk, lives) => {
@@ -166,5 +164,5 @@ test(`a power cut loses no confirmed write, and tears no transaction (seed ${see
     }
     await (await openAndCheck()).close();
   });
-  await fc.assert(property, { seed, numRuns: LONG ? 40 : 1, endOnFailure: true });
+  await fc.assert(property, { numRuns: LONG ? 40 : 1, endOnFailure: true });
 });

@@ -8,9 +8,7 @@ import { attach } from "../../../coordinator/embedded/stores.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { openWith } from "../../../shared/client/embedded/open.ts";
 import type { FileLayer } from "../../../storage-node/engine/wal/files.ts";
-
-/** Only a test that hangs should reach this. */
-export const PATIENT = { timeoutMs: 60_000 };
+import { PATIENT } from "../../support/patient.ts";
 
 export let folder = "";
 /** In `folder`. It does not exist at first. */

@@ -7,9 +7,10 @@ import { LeaderFinder } from "../../../shared/client/connection/leader-finder.ts
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { FOLLOWERS_WAIT_MS } from "../../../shared/limits.ts";
 import type { FollowerStatus } from "../../../shared/protocol/client-messages.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
-import { soon } from "../../support/soon.ts";
-import { data, opened, PATIENT, useDataDirectories } from "./folders.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
+import { data, opened, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
 

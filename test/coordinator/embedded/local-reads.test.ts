@@ -9,11 +9,11 @@ import { checkHistory } from "../../simulation/checkers/linearizability.ts";
 import { switchOff } from "../../simulation/mutants/switches.ts";
 import { LONG } from "../../support/long.ts";
 import { seededRandom } from "../../support/random.ts";
+import { SEED } from "../../support/seed.ts";
 import { opened, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
 
-const SEED = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 const ROUNDS = LONG ? 1_000 : 6;
 const STEPS = 40;
 const NS_PER_MS = 1e6;
@@ -76,7 +76,7 @@ async function violationIn(rounds: number): Promise<string | undefined> {
   return undefined;
 }
 
-test(`gets without a message are linearizable (seed ${SEED})`, { timeout: 600_000 }, async () => {
+test("gets without a message are linearizable", { timeout: 600_000 }, async () => {
   const readAlone = vi.spyOn(StorageNode.prototype, "readAlone");
   expect(await violationIn(ROUNDS)).toBeUndefined();
   const answers = readAlone.mock.results.map(({ value }) => value);
@@ -84,7 +84,7 @@ test(`gets without a message are linearizable (seed ${SEED})`, { timeout: 600_00
   expect(answers).toContain(undefined);
 });
 
-test(`the checker notices if they ignore open transactions (seed ${SEED})`, async () => {
+test("the checker notices if they ignore open transactions", async () => {
   switchOff(["Q3"]);
   expect(await violationIn(100)).toBeDefined();
 });

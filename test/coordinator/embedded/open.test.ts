@@ -16,12 +16,12 @@ import { formatAddress } from "../../../shared/model/address.ts";
 import { lockDirectory, lockHolder } from "../../../shared/process/directory-lock.ts";
 import { NodeServer } from "../../../storage-node/server.ts";
 import { LONG, longTest } from "../../support/long.ts";
-import { soon } from "../../support/soon.ts";
-import { data, folder, listing, opened, PATIENT, textOf, useDataDirectories } from "./folders.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
+import { data, folder, listing, opened, textOf, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
 
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 const isLocked = async (): Promise<boolean> => (await lockHolder(path.join(data, "up", "A"))) !== undefined;
 
 test("the client has every feature, and its data is there after the next open", async () => {
@@ -87,7 +87,7 @@ test("all spellings of a directory and all copies of the module share one store"
   expect(await isLocked()).toBe(false);
 });
 
-test(`opens and closes in any order lose no write, and leave nothing open (seed ${seed})`, async () => {
+test("opens and closes in any order lose no write, and leave nothing open", async () => {
   const step = fc.record({ action: fc.constantFrom("open", "close"), waits: fc.boolean() });
   let count = 0;
   const property = fc.asyncProperty(fc.array(step, { minLength: 3, maxLength: 7 }), async (steps) => {
@@ -102,7 +102,7 @@ test(`opens and closes in any order lose no write, and leave nothing open (seed 
     await Promise.all([...started, ...clients.map(() => undefined).map(close)]);
     if (fs.existsSync(data)) expect(await isLocked()).toBe(false);
   });
-  await fc.assert(property, { seed, numRuns: LONG ? 40 : 1, endOnFailure: true });
+  await fc.assert(property, { numRuns: LONG ? 40 : 1, endOnFailure: true });
   expect(await (await opened()).increment("count")).toMatchObject({ value: count + 1 });
 });
 

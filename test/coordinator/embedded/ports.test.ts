@@ -8,8 +8,9 @@ import { EMBEDDED_NODE } from "../../../shared/net/inside.ts";
 import type { StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import { Authority } from "../../support/certificates.ts";
 import { readExposition } from "../../support/exposition-check.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
-import { data, opened, PATIENT, textOf, useDataDirectories } from "./folders.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { freePort } from "../../support/ports.ts";
+import { data, opened, textOf, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
 

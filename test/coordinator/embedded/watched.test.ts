@@ -6,12 +6,11 @@ import { expect, test } from "vitest";
 import { readClusterFile } from "../../../shared/client/connection/cluster-file.ts";
 import { EMBEDDED_NODE } from "../../../shared/net/inside.ts";
 import { LONG } from "../../support/long.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { freePort } from "../../support/ports.ts";
 import { data, opened, textOf, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
 
-const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
 const inStore = (name: string): string => path.join(data, "up", name);
 
 /** With the time of the last change of any kind, because a watcher also sees a `chmod`. */
@@ -23,7 +22,7 @@ function watched(): Record<string, bigint> {
   );
 }
 
-test(`no later open, write or close changes a watched file (seed ${SEED})`, async () => {
+test("no later open, write or close changes a watched file", async () => {
   await (await opened()).close();
   const before = watched();
   expect(Object.keys(before)).toHaveLength(2);
@@ -38,7 +37,7 @@ test(`no later open, write or close changes a watched file (seed ${SEED})`, asyn
     expect([whileOpen, watched()]).toEqual([before, before]);
   });
   const examples: [{ hasPort: boolean; hasHttp: boolean; key: "a" }][] = [[{ hasPort: true, hasHttp: true, key: "a" }]];
-  await fc.assert(property, { seed: SEED, numRuns: LONG ? 100 : 4, examples });
+  await fc.assert(property, { numRuns: LONG ? 100 : 4, examples });
 });
 
 test("a damaged port file, and a port that an earlier release has left, are replaced", async () => {

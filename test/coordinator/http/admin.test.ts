@@ -53,7 +53,7 @@ describe("topology", () => {
     async () => {
       const cluster = await RestCluster.start(2);
       const { api, nodes } = cluster;
-      nodes[1]?.child.kill("SIGKILL");
+      await nodes[1]?.stop();
       const addition = { id: "C", address: await cluster.startNode() };
       const stuck = await api.ask("DELETE", "/admin/nodes/A");
       expect(stuck.status).toBe(202);

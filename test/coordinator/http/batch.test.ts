@@ -1,6 +1,7 @@
 // POST /batch, against a real coordinator and a real storage node.
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { BATCH_OPS_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
+import { until } from "../../support/polling.ts";
 import { always, closeAll, RestCluster, serveFake, type Api } from "./rest.ts";
 
 type Result = Record<string, unknown>;
@@ -27,7 +28,7 @@ async function batchOnce(operations: readonly object[]): Promise<Result[]> {
 function batch(...operations: object[]): Promise<Result[]> {
   const results = operations.map((): Result => ({ code: "NO_LEADER" }));
   const refused = (): number[] => [...results.keys()].filter((index) => results[index]?.["code"] === "NO_LEADER");
-  return cluster.until(async () => {
+  return until("a batch without refusals", async () => {
     const places = refused();
     const answers = await batchOnce(places.map((place) => operations[place] as object));
     for (const [index, place] of places.entries()) results[place] = answers[index] as Result;

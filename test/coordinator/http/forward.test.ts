@@ -9,8 +9,7 @@ import type { OpenLocal, RawAnswer } from "../../../coordinator/http/backend.ts"
 import { startHttp } from "../../../coordinator/http/http-server.ts";
 import { VALUE_BYTES_MAX_CEILING, VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
 import { TokenSet } from "../../../shared/net/auth.ts";
-import { SEED } from "../../support/processes/cluster-checks.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { freePort } from "../../support/ports.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { always, type Api, closeAll, noProcessMetrics, RestCluster, type RequestParts, serveFake } from "./rest.ts";
 
@@ -92,14 +91,14 @@ async function outcomeOf(api: Api, { method, path, parts }: Call, key: string) {
   };
 }
 
-test(`random calls get the same answers as from the leader itself (seed ${SEED})`, async () => {
+test("random calls get the same answers as from the leader itself", async () => {
   let run = 0;
   const property = fc.asyncProperty(fc.array(CALLS, { minLength: 3, maxLength: 6 }), async (calls) => {
     run++;
     for (const one of calls)
       expect(await outcomeOf(standby, one, `via/${run}-`)).toEqual(await outcomeOf(leader, one, `own/${run}-`));
   });
-  await fc.assert(property, { seed: SEED, numRuns: LONG ? 500 : 15 });
+  await fc.assert(property, { numRuns: LONG ? 500 : 15 });
 });
 
 test("events are forwarded as they come", async () => {

@@ -3,6 +3,7 @@
 import { afterEach, expect, test } from "vitest";
 import { problemOf } from "../../../coordinator/http/answers.ts";
 import { notReady } from "../../../coordinator/http/health.ts";
+import { until } from "../../support/polling.ts";
 import { closeAll, RestCluster, type HttpAnswer } from "./rest.ts";
 
 afterEach(closeAll);
@@ -32,8 +33,8 @@ test("a leader is ready while the voters and every slot have a quorum, and other
   const verbose = await api.get("/readyz?verbose");
   expect(verbose.status).toBe(200);
   expect(named(verbose)).toEqual({ role: true, leader: true, voters: true, slots: true });
-  cluster.nodes[1]?.child.kill("SIGKILL");
-  const failed = await cluster.until(async () => {
+  await cluster.nodes[1]?.stop();
+  const failed = await until("the loss of the quorum", async () => {
     const ready = await api.get("/readyz");
     return ready.status === 503 && ready;
   });

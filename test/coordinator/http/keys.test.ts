@@ -12,7 +12,6 @@ beforeAll(async () => {
 afterAll(closeAll);
 
 const BYTES = "application/octet-stream";
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 let count = 0;
 const fresh = (): string => `/keys/fresh-${++count}`;
 
@@ -47,7 +46,7 @@ describe("values", () => {
         expect(got.headers.get("content-type")).toBe(BYTES);
         expect(new Uint8Array(got.bytes)).toEqual(value);
       }),
-      { seed, numRuns: 60 },
+      { numRuns: 60 },
     );
   });
 
@@ -108,7 +107,7 @@ describe("keys", () => {
         expect((await api.put(target, { value: text })).json["key"]).toBe(text);
         expect((await api.get(target)).json).toMatchObject({ key: text, value: text });
       }),
-      { seed, numRuns: 60 },
+      { numRuns: 60 },
     );
   });
 

@@ -11,7 +11,7 @@ afterEach(closeAll);
 const ANSWER = { status: "ok", version: "1.1" };
 const SHORT = { headersMs: 500, requestMs: 700, keepAliveMs: 500, checkMs: 50, drainMs: 2_000, commentMs: 15_000 };
 /** Long enough that no connection of these tests is cut. */
-const PATIENT = { ...SHORT, headersMs: 20_000, requestMs: 20_000, keepAliveMs: 20_000 };
+const GENEROUS = { ...SHORT, headersMs: 20_000, requestMs: 20_000, keepAliveMs: 20_000 };
 
 /** Opens a connection. `ended` resolves with everything that was received until it closed. */
 function dial(api: Api): { readonly socket: Socket; readonly ended: Promise<string> } {
@@ -52,7 +52,7 @@ test("a client that sends its body byte by byte is disconnected at the time limi
 });
 
 test("an endless body is refused when it exceeds the maximum size of a value", async () => {
-  const api = await serveFake(always(ANSWER), { timeouts: PATIENT, valueBytesMax: 1000 });
+  const api = await serveFake(always(ANSWER), { timeouts: GENEROUS, valueBytesMax: 1000 });
   const { socket, ended } = dial(api);
   socket.write("PUT /keys/a HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n");
   const chunk = `100\r\n${"x".repeat(256)}\r\n`;
@@ -65,7 +65,7 @@ test("an endless body is refused when it exceeds the maximum size of a value", a
 });
 
 test("a client that sends a large body to the end gets the refusal, and its connection stays open", async () => {
-  const api = await serveFake(always(ANSWER), { timeouts: PATIENT });
+  const api = await serveFake(always(ANSWER), { timeouts: GENEROUS });
   const { socket, ended } = dial(api);
   const bytes = 30_000_000;
   socket.write(`PUT /keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${bytes}\r\n\r\n`);
@@ -78,7 +78,7 @@ test.each([
   ["with Connection: close, as Python's urllib sends it", "HTTP/1.1\r\nConnection: close"],
   ["in HTTP/1.0, as nginx sends it", "HTTP/1.0"],
 ])("a large body %s is read to its end before the connection closes", async (_name, protocol) => {
-  const api = await serveFake(always(ANSWER), { timeouts: PATIENT });
+  const api = await serveFake(always(ANSWER), { timeouts: GENEROUS });
   const { socket, ended } = dial(api);
   const bytes = 30_000_000;
   socket.write(`PUT /keys/a ${protocol}\r\nHost: localhost\r\nContent-Length: ${bytes}\r\n\r\n`);
@@ -105,7 +105,7 @@ function held(): { readonly open: OpenLocal; readonly arrived: Promise<void>; re
 
 test("closing waits for open requests, refuses new ones, and does not wait for idle connections", async () => {
   const { open, arrived, release } = held();
-  const api = await serveFake(open, { timeouts: PATIENT });
+  const api = await serveFake(open, { timeouts: GENEROUS });
   const idle = dial(api);
   await once(idle.socket, "connect");
   const busy = dial(api);
@@ -121,7 +121,7 @@ test("closing waits for open requests, refuses new ones, and does not wait for i
 
 test("closing gives up on open requests after a while", async () => {
   const { open, arrived } = held();
-  const api = await serveFake(open, { timeouts: { ...PATIENT, drainMs: 100 } });
+  const api = await serveFake(open, { timeouts: { ...GENEROUS, drainMs: 100 } });
   const stuck = dial(api);
   stuck.socket.write("DELETE /keys/a HTTP/1.1\r\nHost: localhost\r\n\r\n");
   await arrived;
@@ -130,7 +130,7 @@ test("closing gives up on open requests after a while", async () => {
 });
 
 test("closing ends the streams of clients that watch keys", async () => {
-  const api = await serveFake(always({ status: "ok", cursor: "1.1" }), { timeouts: PATIENT });
+  const api = await serveFake(always({ status: "ok", cursor: "1.1" }), { timeouts: GENEROUS });
   const watching = await fetch(`${api.server.url}/watch`);
   await api.server.close();
   expect(await watching.text()).toContain("id: 1.1");
@@ -138,7 +138,7 @@ test("closing ends the streams of clients that watch keys", async () => {
 
 test("closing also ends a stream that begins meanwhile", async () => {
   const { open, arrived, release } = held();
-  const api = await serveFake(open, { timeouts: PATIENT });
+  const api = await serveFake(open, { timeouts: GENEROUS });
   const watching = fetch(`${api.server.url}/watch`);
   await arrived;
   const closed = api.server.close();
@@ -159,7 +159,7 @@ test("closing survives a pipelined watch whose changes keep coming", async () =>
       };
       return { send: () => Boolean((next = setImmediate(change))), close: () => clearImmediate(next) };
     },
-    { timeouts: { ...PATIENT, drainMs: 100 } },
+    { timeouts: { ...GENEROUS, drainMs: 100 } },
   );
   const { socket, ended } = dial(api);
   socket.write("GET /watch HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(2));

@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import { type AddressInfo, connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { limitPipelining } from "../../../coordinator/http/pipelining.ts";
-import { until } from "../../shared/net/loopback.ts";
+import { until } from "../../support/polling.ts";
 
 const CLIENTS = 10;
 const REQUESTS = 600;
@@ -23,9 +23,9 @@ test("the pipelines of many connections are read over several iterations of the 
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = server.address() as AddressInfo;
   const clients = Array.from({ length: CLIENTS }, () => connect(port, "127.0.0.1").on("error", () => {}));
-  await until(() => counts.connections === CLIENTS, "all connections");
+  await until("all connections", () => counts.connections === CLIENTS);
   for (const client of clients) client.write("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(REQUESTS));
-  await until(() => counts.requests === CLIENTS * REQUESTS, "all requests");
+  await until("all requests", () => counts.requests === CLIENTS * REQUESTS);
   expect(counts.most).toBeLessThanOrEqual(3 * REQUESTS);
 });
 
@@ -44,8 +44,8 @@ test("each response closes once with its connection, also one that waits behind 
   let text = "";
   client.on("data", (chunk) => (text += chunk.toString()));
   client.write(paths.map((path) => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`).join(""));
-  await until(() => text.includes("/endless has begun"), "the second response");
+  await until("the second response", () => text.includes("/endless has begun"));
   client.destroy();
-  await until(() => closed.length >= paths.length, "all responses to close");
+  await until("all responses to close", () => closed.length >= paths.length);
   expect(closed.toSorted()).toEqual(paths);
 });

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { readExposition, type Exposition } from "../../support/exposition-check.ts";
-import { killProcess } from "../../support/processes/node-process.ts";
+import { until } from "../../support/polling.ts";
 import { always, closeAll, RestCluster, serveFake, type Api } from "./rest.ts";
 
 afterAll(closeAll);
@@ -114,13 +114,13 @@ test("the leader shows the epoch, elections, and the state, slots and keys of ea
   expect(read.value("kv_rebalance_ended", { phase: "done" })).toBe(1);
 });
 
-test("a killed node is shown as down, with the number of slots whose writes it missed", async () => {
+test("a stopped node is shown as down, with the number of slots whose writes it missed", async () => {
   const [, b] = cluster.nodes;
   if (!b) throw new Error("no node");
-  await killProcess(b);
-  await cluster.until(async () => (await scrape(cluster.api)).value("kv_node_up", { node: "B" }) === 0);
+  await b.stop();
+  await until("B to be down", async () => (await scrape(cluster.api)).value("kv_node_up", { node: "B" }) === 0);
   await cluster.api.put("/keys/b?consistency=one", { value: "1" });
-  const read = await cluster.until(async () => {
+  const read = await until("B to miss a write", async () => {
     const scraped = await scrape(cluster.api);
     return (scraped.value("kv_node_slots_missed", { node: "B" }) ?? 0) > 0 && scraped;
   });

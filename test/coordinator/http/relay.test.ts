@@ -7,7 +7,7 @@ import { buffer } from "node:stream/consumers";
 import { afterAll, describe, expect, test } from "vitest";
 import type { OpenLocal } from "../../../coordinator/http/backend.ts";
 import { exampleRequest } from "../../../coordinator/http/examples.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
 import { always, closeAll, serveFake } from "./rest.ts";
 
 const FROM_PAGE = { "sec-fetch-site": "same-origin" };

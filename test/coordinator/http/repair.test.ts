@@ -2,6 +2,7 @@
 // coordinator, to get answers that a real one rarely gives.
 import { afterEach, expect, test } from "vitest";
 import type { RawAnswer, OpenLocal } from "../../../coordinator/http/backend.ts";
+import { until } from "../../support/polling.ts";
 import { always, closeAll, RestCluster, serveFake } from "./rest.ts";
 
 afterEach(closeAll);
@@ -50,7 +51,7 @@ test(
     const begun = await api.ask("POST", "/admin/repair");
     expect([begun.status, begun.headers.get("location")]).toEqual([202, "/admin/repair"]);
     expect(begun.json).toMatchObject({ phase: "running", slotsTotal: 4096 });
-    const ended = await cluster.until(async () => {
+    const ended = await until("the end of the repair", async () => {
       const { json } = await api.get("/admin/repair");
       return json["phase"] !== "running" && json;
     });

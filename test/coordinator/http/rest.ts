@@ -1,12 +1,11 @@
 // Helpers for tests of the HTTP API. Requests go over real sockets, and every answer is checked
 // against the OpenAPI document of the server.
 //
-// `RestCluster` has a real coordinator in this process, and real storage nodes. `serveFake` has a
+// `RestCluster` has a real coordinator and real storage nodes in this process. `serveFake` has a
 // fake coordinator, whose answers the test decides.
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
 import { CoordinatorServer } from "../../../coordinator/server/server.ts";
 import { HTTP_TIMEOUTS, startHttp, type HttpOptions, type HttpServer } from "../../../coordinator/http/http-server.ts";
@@ -14,7 +13,8 @@ import type { OpenLocal } from "../../../coordinator/http/backend.ts";
 import { EventLog } from "../../../coordinator/http/events.ts";
 import type { ProcessMetrics } from "../../../coordinator/http/prometheus.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../../shared/limits.ts";
-import { buildProgram, killProcess, startNode, type NodeProcess } from "../../support/processes/node-process.ts";
+import { NodeServer } from "../../../storage-node/server.ts";
+import { until } from "../../support/polling.ts";
 import { Contract } from "./contract.ts";
 
 export interface RequestParts {
@@ -31,9 +31,6 @@ export interface HttpAnswer {
   /** The parsed body. Empty if the type is not JSON. */
   readonly json: Record<string, unknown>;
 }
-
-const WAIT_MS_MAX = 60_000;
-const POLL_MS = 10;
 
 /** By the text of the document, because compiling one takes longer than most tests. */
 const contracts = new Map<string, Contract>();
@@ -152,18 +149,17 @@ export async function closeAll(): Promise<void> {
   for (const close of closers.splice(0).reverse()) await close();
 }
 
-/** A coordinator in this process, and storage nodes in their own. Runs until `closeAll`. */
+/** A coordinator and storage nodes. Runs until `closeAll`. */
 export class RestCluster {
   readonly folder = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-rest-"));
   readonly reports: string[] = [];
   readonly events = new EventLog();
   readonly coordinator: CoordinatorServer;
-  readonly nodes: NodeProcess[] = [];
+  readonly nodes: NodeServer[] = [];
   #api: Api | undefined;
 
   /** @param nodes How many storage nodes to start and add: A, B, … */
   static async start(nodes: number, options: Partial<HttpOptions> = {}): Promise<RestCluster> {
-    buildProgram();
     const cluster = new RestCluster();
     closers.push(() => cluster.#close());
     await cluster.#open(options);
@@ -181,9 +177,7 @@ export class RestCluster {
       valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
       role: (news) => this.events.role(news, this.coordinator.address),
       notice: (about, text) => this.events.notice(about, text),
-      failed: (error) => {
-        throw error;
-      },
+      failed,
     });
   }
 
@@ -194,9 +188,10 @@ export class RestCluster {
 
   /** Starts a node. @returns its address */
   async startNode(): Promise<string> {
-    const node = startNode(["0", "--data-dir", `node-${this.nodes.length}`], this.folder);
+    const dataDirectory = path.join(this.folder, `node-${this.nodes.length}`);
+    const node = await NodeServer.start({ host: "127.0.0.1", port: 0, dataDirectory, log: () => {}, failed });
     this.nodes.push(node);
-    return `127.0.0.1:${(await node.ready).port}`;
+    return `127.0.0.1:${node.address.port}`;
   }
 
   /** Adds a node, and waits until the operation has ended. */
@@ -209,20 +204,10 @@ export class RestCluster {
     if (answer.status === 200) return answer.json;
     expect(answer.status, answer.text).toBe(202);
     const location = answer.headers.get("location") ?? "";
-    const ended = await this.until(async () => {
+    return await until(`the end of ${location}`, async () => {
       const { json } = await this.api.get(location);
       return ["done", "failed", "cancelled"].includes(String(json["phase"])) && json;
     });
-    return ended;
-  }
-
-  /** Calls `poll` until it returns something else than false. */
-  async until<T>(poll: () => Promise<T | false>): Promise<T> {
-    for (const started = performance.now(); performance.now() - started < WAIT_MS_MAX; await sleep(POLL_MS)) {
-      const seen = await poll();
-      if (seen !== false) return seen;
-    }
-    throw new Error(`the condition did not come true within ${WAIT_MS_MAX} ms`);
   }
 
   async #open(options: Partial<HttpOptions>): Promise<void> {
@@ -245,7 +230,11 @@ export class RestCluster {
 
   async #close(): Promise<void> {
     await this.coordinator.stop();
-    await Promise.all(this.nodes.map((node) => killProcess(node)));
+    await Promise.all(this.nodes.map((node) => node.stop()));
     fs.rmSync(this.folder, { recursive: true, force: true });
   }
+}
+
+function failed(error: unknown): never {
+  throw error;
 }

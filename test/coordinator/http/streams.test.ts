@@ -7,11 +7,9 @@ import { HTTP_TIMEOUTS, type HttpServer } from "../../../coordinator/http/http-s
 import { messageKey } from "../../../shared/client/streams/format.ts";
 import { HTTP_STREAM_READERS_MAX, STREAM_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
 import { LONG, longTest } from "../../support/long.ts";
-import { soon } from "../../support/soon.ts";
 import { ADMIN, READER, Team } from "../applications/team.ts";
+import { soon } from "../../support/polling.ts";
 import { always, closeAll, serveFake } from "./rest.ts";
-
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 
 let team: Team;
 
@@ -87,7 +85,7 @@ async function stored(name: string): Promise<unknown[]> {
 const range = (first: number, last: number): number[] =>
   Array.from({ length: last - first + 1 }, (_, index) => first + index);
 
-test(`any message under any name arrives unchanged, also through a standby (seed ${seed})`, async () => {
+test("any message under any name arrives unchanged, also through a standby", async () => {
   const unit = fc.constantFrom("a", "/", "%", "?", " ", '"', "\\", "\n", "\r", "\0", "\u2028", "語", "😀");
   const text = fc.string({ unit, maxLength: 8 });
   const value = fc.oneof(
@@ -113,7 +111,7 @@ test(`any message under any name arrives unchanged, also through a standby (seed
     expect(JSON.stringify(events.messages)).toBe(expected);
     expect(JSON.stringify(await stored(name))).toBe(expected);
   });
-  await fc.assert(property, { seed, numRuns: LONG ? 300 : 8 });
+  await fc.assert(property, { numRuns: LONG ? 300 : 8 });
 });
 
 test("concurrent adds get consecutive ids, and a message expires after its ttlMs", async () => {

@@ -4,6 +4,7 @@ import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
 import { readExposition } from "../../support/exposition-check.ts";
 import { runWords } from "../shell/run-shell.ts";
+import { until } from "../../support/polling.ts";
 import { closeAll, RestCluster } from "./rest.ts";
 
 const ESCAPE_KEY = `\u001b[2J${"long".repeat(40)}`;
@@ -70,7 +71,7 @@ test("hot keys and metrics count each read once, also those that go straight to 
   const viaLeader = (): number =>
     cluster.coordinator.series().reduce((sum, { operation, count }) => sum + (operation === "get" ? count : 0), 0);
   // A read goes through the leader while the client connects to the nodes, or if they are slow.
-  await cluster.until(async () => {
+  await until("reads that skip the leader", async () => {
     const [before, leaderBefore] = [await counted("read"), viaLeader()];
     await Promise.all(Array.from({ length: 30 }, () => shop.get("cart:2")));
     if (viaLeader() > leaderBefore) return false;
@@ -90,7 +91,7 @@ test("hot keys and metrics count each read once, also those that go straight to 
 });
 
 test("metrics have the size of each application, and status has the free disk space", async () => {
-  const read = await cluster.until(async () => {
+  const read = await until("the keys to be counted", async () => {
     const found = readExposition((await cluster.api.get("/metrics")).text);
     return found.value("kv_app_keys", { app: "shop" }) === 3 && found;
   });

@@ -6,7 +6,7 @@ import { RedisServer } from "../../../coordinator/redis/server.ts";
 import type { Store } from "../../../coordinator/redis/store.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
 import { timeSource } from "../../../shared/process/time-source.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
 import { memoryStore } from "./memory-store.ts";
 import { ask } from "./talk.ts";
 

@@ -6,6 +6,8 @@ import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createContext } from "../../../coordinator/redis/context.ts";
 import { LONG } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { SEED } from "../../support/seed.ts";
 import { addApp, operatorOf } from "./apps/shared-port.ts";
 import { memoryStore } from "./memory-store.ts";
 import { ARGUMENTS_OF } from "./programs/commands.ts";
@@ -16,7 +18,6 @@ import { LONG_KEY } from "./programs/words.ts";
 import { HAS_REDIS, type Servers, startServers } from "./servers.ts";
 import { ask } from "./talk.ts";
 
-const FIRST_SEED = Number(process.env["SEED"] ?? 1);
 const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 40));
 /** Programs per test. */
 const GROUP = 100;
@@ -36,8 +37,8 @@ describe.skipIf(!HAS_REDIS)("the Redis port (needs redis-server)", () => {
 
   const property = fc.asyncProperty(programsOf(NAMES), (program) => compare(program, servers));
   const groups = Array.from({ length: Math.ceil(PROGRAMS / GROUP) }, (_, index) => [
-    FIRST_SEED + index * GROUP,
-    FIRST_SEED + Math.min(PROGRAMS, (index + 1) * GROUP) - 1,
+    SEED + index * GROUP,
+    SEED + Math.min(PROGRAMS, (index + 1) * GROUP) - 1,
   ]);
   test.each(groups)("the programs with the seeds %i to %i do the same as on Redis", async (first, last) => {
     for (let seed = first; seed <= last; seed++) {
@@ -53,12 +54,12 @@ describe.skipIf(!HAS_REDIS)("the Redis port (needs redis-server)", () => {
     const othersVersions = async (): Promise<unknown> =>
       (await servers.kv.getMany(OTHERS_KEYS)).map((result) => result.status === "fulfilled" && result.value?.version);
     const before = await othersVersions();
-    const asApp = { ...servers, token, kv: await servers.cluster.connect({ token, timeoutMs: 60_000 }) };
+    const asApp = { ...servers, token, kv: await servers.cluster.connect({ ...PATIENT, token }) };
     // RESET ends the login, and the longest key has no room for a prefix.
     const programs = programsOf(NAMES.filter((name) => name !== "reset")).filter(
       (program) => !JSON.stringify(program).includes(JSON.stringify(LONG_KEY)),
     );
-    const options = { seed: FIRST_SEED, numRuns: Math.ceil(PROGRAMS / 4), unbiased: true, includeErrorInReport: true };
+    const options = { numRuns: Math.ceil(PROGRAMS / 4), unbiased: true, includeErrorInReport: true };
     await fc.assert(
       fc.asyncProperty(programs, (program) => compare(program, asApp)),
       options,

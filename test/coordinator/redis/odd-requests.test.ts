@@ -6,9 +6,10 @@ import { REQUEST_LIMITS } from "../../../coordinator/redis/connection.ts";
 import { encode, RedisError, RequestReader } from "../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../coordinator/redis/session.ts";
 import { seededRandom } from "../../support/random.ts";
+import { SEED } from "../../support/seed.ts";
 import { memoryStore } from "./memory-store.ts";
 
-const SEEDS = Array.from({ length: 5 }, () => Math.floor(Math.random() * 2 ** 32));
+const SEEDS = Array.from({ length: 5 }, (_, index) => SEED + index);
 
 const NUMBERS = [
   "0",

@@ -7,6 +7,7 @@ import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { TokenSet } from "../../../shared/net/auth.ts";
 import { NO_SECURITY, type Security } from "../../../shared/net/security.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { ask, replies, request, talk, type Value } from "./talk.ts";
 
 let cluster: TestCluster;
@@ -26,7 +27,7 @@ afterAll(async () => {
 });
 
 async function serve(security: Security = NO_SECURITY, log: (text: string) => void = () => {}): Promise<RedisServer> {
-  const kv = await cluster.connect({ timeoutMs: 30_000 });
+  const kv = await cluster.connect(PATIENT);
   const options = { host: "127.0.0.1", port: 0, kv, security, devCommands: true, log };
   const server = await RedisServer.start(options);
   servers.push(server);

@@ -5,7 +5,8 @@ import { RedisServer } from "../../../coordinator/redis/server.ts";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
-import { freePort } from "../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { freePort } from "../../support/ports.ts";
 import { ask } from "./talk.ts";
 
 export const HAS_REDIS = spawnSync("redis-server", ["--version"]).status === 0;
@@ -40,7 +41,7 @@ export async function startRedis(): Promise<{ readonly port: number } & Disposab
 
 export async function startPort(): Promise<Omit<Servers, "realPort">> {
   const cluster = await startCluster();
-  const kv = await cluster.connect({ timeoutMs: 60_000 });
+  const kv = await cluster.connect(PATIENT);
   const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, devCommands: true, log: () => {} };
   const server = await RedisServer.start(options);
   const stop = async (): Promise<void> => {

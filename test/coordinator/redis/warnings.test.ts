@@ -6,7 +6,8 @@ import { LargeCollections } from "../../../coordinator/redis/large-collections.t
 import { Warnings } from "../../../coordinator/redis/warnings.ts";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
-import { soon } from "../../support/soon.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 import { addApp, ADMIN, operatorOf, type Port, servePort } from "./apps/shared-port.ts";
 import { memoryStore } from "./memory-store.ts";
 import { ask } from "./talk.ts";
@@ -38,12 +39,12 @@ test("a collection is named from half of the limit on, and again when it is full
     expect.stringMatching(/^refused "rpush" on "jobs" from 127.0.0.1:\d+: TOO_LARGE /),
   ]);
   await soon(async () => expect(await seriesOf(port)).toEqual(['{key="jobs"} 0.501']));
-  await (await cluster.connect({ timeoutMs: 60_000 })).delete("jobs");
+  await (await cluster.connect(PATIENT)).delete("jobs");
   await soon(async () => expect(await seriesOf(port)).toEqual([]));
 });
 
 test("a new port finds a large collection by a read, also behind ten fuller ones that then go", async () => {
-  const kv = await cluster.connect({ timeoutMs: 60_000 });
+  const kv = await cluster.connect(PATIENT);
   const keys = Array.from({ length: 11 }, (_, at) => `old${at}`);
   await kv.putMany(keys.map((key, at) => [key, `\u0001list ["${filling(6_000 + at)}"]`] as const));
   await using port = await servePort(cluster);

@@ -3,7 +3,7 @@ import { PassThrough } from "node:stream";
 import { expect } from "vitest";
 import type { ShellOptions } from "../../../coordinator/shell/io/options.ts";
 import { runShell } from "../../../coordinator/shell/io/shell.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
 import type { FakeCluster } from "./fake-cluster.ts";
 import { TextSink } from "./run-shell.ts";
 

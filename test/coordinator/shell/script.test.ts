@@ -4,7 +4,7 @@ import { KvError } from "../../../shared/errors.ts";
 import { lineBytesMax } from "../../../shared/limits.ts";
 import type { WireValue } from "../../../shared/model/record.ts";
 import { textOf } from "../../../shared/model/value.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { type Printed, runLines, runWords } from "./run-shell.ts";
 

@@ -5,9 +5,9 @@ import path from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Notices } from "../../../coordinator/shell/io/options.ts";
 import { KvError } from "../../../shared/errors.ts";
+import { soon } from "../../support/polling.ts";
 import { CTRL_C, CTRL_D, openTerminal } from "./open-terminal.ts";
 import { FakeCluster } from "./fake-cluster.ts";
-import { soon } from "../../support/soon.ts";
 
 function threeNodes(): FakeCluster {
   const cluster = new FakeCluster();

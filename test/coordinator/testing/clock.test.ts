@@ -10,11 +10,10 @@ import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { CLOCK_ADVANCE_MS_MAX } from "../../../shared/limits.ts";
 import type { Closable } from "../../clients/bullmq.ts";
 import { LONG } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
 
 const HOUR_MS = 3_600_000;
-const PATIENT = { timeoutMs: 60_000 };
 const BULLMQ = { connection: {} };
-const SEED = Number(process.env["HOLDFAST_SEED"] ?? (LONG ? Date.now() % 2 ** 31 : 1));
 
 let cluster: TestCluster;
 let kv: KvClient;
@@ -41,7 +40,7 @@ async function queueWithWorker(client: KvClient, name: string) {
   return { queue: closedLater(new Queue(name, BULLMQ)), done };
 }
 
-test(`keys expire by the sum of all advances, whatever stops and starts (HOLDFAST_SEED=${SEED})`, async () => {
+test("keys expire by the sum of all advances, whatever stops and starts", async () => {
   await using own = await startCluster({ nodes: LONG ? 3 : 1, coordinators: 2 });
   const client = await own.connect(PATIENT);
   const step = fc.oneof(
@@ -80,7 +79,7 @@ test(`keys expire by the sum of all advances, whatever stops and starts (HOLDFAS
     }
   };
   await run([{ ttlHours: 1 }, { ttlHours: 3 }, { advanceHours: 2 }, { restart: "leader" }, { advanceHours: 1 }]);
-  await fc.assert(fc.asyncProperty(fc.array(step), run), { seed: SEED, numRuns: LONG ? 15 : 2, endOnFailure: true });
+  await fc.assert(fc.asyncProperty(fc.array(step), run), { numRuns: LONG ? 15 : 2, endOnFailure: true });
 });
 
 test("the clock advances while a node or the leader is stopped, and they start with the new time", async () => {

@@ -1,6 +1,7 @@
 // `holdfast/testing`, which starts a cluster inside the tests of an application.
 import { expect, test } from "vitest";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
+import { PATIENT } from "../../support/patient.ts";
 
 test("one node is enough to write, read, scan and delete, and closing stops everything", async () => {
   const cluster = await startCluster();
@@ -22,7 +23,7 @@ test("one node is enough to write, read, scan and delete, and closing stops ever
 test("acknowledged writes survive while nodes restart and the leader stops", async () => {
   await using cluster = await startCluster({ nodes: 3, coordinators: 2 });
   expect(cluster.nodeIds).toEqual(["A", "B", "C"]);
-  const kv = await cluster.connect({ timeoutMs: 20_000 });
+  const kv = await cluster.connect(PATIENT);
   await kv.put("a", "1");
   await cluster.stopNode("B");
   await kv.put("a", "2");

@@ -8,7 +8,7 @@ import type { IncomingMessage } from "node:http";
 import https from "node:https";
 import path from "node:path";
 import { text } from "node:stream/consumers";
-import { until } from "../../support/processes/cluster-process.ts";
+import { until } from "../../support/polling.ts";
 import { EtcdProcess } from "../../support/processes/etcd-process.ts";
 import { BRIDGE_ADDRESS, startNetwork } from "./network.ts";
 import { FOLDER, KUBECONFIG, sh } from "./shell.ts";

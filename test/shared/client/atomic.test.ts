@@ -7,14 +7,15 @@ import type { OperationOptions } from "../../../shared/client/options.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { runTransaction, type Transaction } from "../../../shared/client/transaction.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX } from "../../../shared/limits.ts";
-import { soon } from "../../support/soon.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster({ nodes: 3, replicas: 1 });
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 

@@ -6,22 +6,21 @@ import { startCluster, type TestCluster } from "../../../coordinator/testing/clu
 import { attempt, type Bounds, connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { LONG } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { FakeServer, type Script } from "./fake-server.ts";
-
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 
 let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 
 const textOf = async (key: string): Promise<string | undefined> => (await kv.get(key))?.text();
 
-test(`increments apply exactly if every sum is within its bounds (seed ${seed})`, async () => {
+test("increments apply exactly if every sum is within its bounds", async () => {
   const small = fc.oneof(fc.integer({ min: -3, max: 3 }), fc.bigInt(-3n, 3n));
   const bounds = fc
     .record(
@@ -57,7 +56,7 @@ test(`increments apply exactly if every sum is within its bounds (seed ${seed})`
       for (const key of ["a", "b"]) expect((await client.get(key))?.text()).toBe(model[key]?.toString());
     }
   });
-  await fc.assert(property, { seed, numRuns: LONG ? 300 : 15 });
+  await fc.assert(property, { numRuns: LONG ? 300 : 15 });
 });
 
 test("concurrent orders sell exactly the stock, and a refused one stores nothing", async () => {
@@ -89,9 +88,9 @@ test("a transaction runs again after a conflict, but not after a bound that does
 });
 
 test("bounds work with an application's token, and the error hides its prefix", async () => {
-  await using session = await openSession(cluster.addresses[0] ?? "", { timeoutMs: 30_000 });
+  await using session = await openSession(cluster.addresses[0] ?? "", PATIENT);
   const { token } = await session.call({ op: "addapp", app: "shop" });
-  const shop = await cluster.connect({ token, timeoutMs: 30_000 });
+  const shop = await cluster.connect({ ...PATIENT, token });
   expect(await shop.increment("stock", -1, { min: 0 })).toMatchObject({ value: 0, applied: false });
   const { error } = await attempt(shop.atomic().increment("stock", -1, { min: 0 }).commit());
   expect(error).toMatchObject({ message: expect.stringMatching(/^"stock" is 0/), details: { key: "stock" } });
@@ -144,7 +143,7 @@ test("a delete in a transaction warns that it ignores a condition", async () => 
 
 async function withLeader(script: Script): Promise<{ server: FakeServer; client: KvClient }> {
   const server = await FakeServer.start(script);
-  const client = await connect(server.address, { timeoutMs: 30_000 });
+  const client = await connect(server.address, PATIENT);
   onTestFinished(() => client.close().then(() => server.stop()));
   return { server, client };
 }

@@ -8,7 +8,9 @@ import { SessionStore } from "../../../shared/client/adapters/session.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import type { ConnectOptions } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
-import { FakeServer, memory, type Script, until } from "./fake-server.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
+import { FakeServer, memory, type Script } from "./fake-server.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
 
 const closing: (() => Promise<void>)[] = [];
@@ -243,7 +245,7 @@ test("a lost read is retried", async () => {
 
 test("a client sends at most 10 % of its operations again if they are refused, and 1,000 more", async () => {
   const server = await start((asked) => asked.refuse("OVERLOADED"));
-  const kv = await client(server.address, { timeoutMs: 30_000 });
+  const kv = await client(server.address, PATIENT);
   const operations = 1_500;
   await Promise.all(Array.from({ length: operations }, (_, n) => failure(kv.put(`k${n}`, ""))));
   const retries = server.of("put").length - operations;
@@ -289,8 +291,8 @@ test("when the leader dies, the client finds the standby that the leader had nam
   const kv = await client(leader.address);
   await kv.put("a", "1");
   await leader.stop();
-  const put = kv.put("b", "2", { timeoutMs: 10_000 });
-  await until(() => standby.connections > 0, "the standby is asked");
+  const put = kv.put("b", "2", PATIENT);
+  await until("the standby is asked", () => standby.connections > 0);
   standby.hello = { ...standby.hello, role: "leader", epoch: 4 };
   await put;
   expect(standby.of("put")).toMatchObject([{ key: "b" }]);
@@ -329,7 +331,7 @@ test("without a leader an operation fails at its deadline, and one that was sent
   const server = await start(() => {});
   const kv = await client(server.address);
   const sent = failure(kv.put("a", "1", { timeoutMs: 300 }));
-  await until(() => server.asked.length === 1, "it is sent");
+  await until("it is sent", () => server.asked.length === 1);
   await server.stop();
   await failure(kv.get("c", { timeoutMs: 50 })); // afterwards the client knows that the connection is closed
   const unsent = await failure(kv.put("b", "1", { timeoutMs: 100 }));
@@ -344,7 +346,7 @@ test("if the leader does not answer, the client searches for a new one", async (
   const kv = await client([silent.address, next.address]);
   next.hello = { ...next.hello, role: "leader", epoch: 4 };
   expect((await failure(kv.put("a", "1", { timeoutMs: 100 }))).outcome).toBe("unknown");
-  await kv.put("b", "2", { timeoutMs: 10_000 });
+  await kv.put("b", "2", PATIENT);
   expect(next.of("put")).toMatchObject([{ key: "b" }]);
 });
 
@@ -353,9 +355,9 @@ test("the client leaves a silent leader long before the deadlines of its operati
   const silent = await start(() => {});
   next.hello = { ...next.hello, role: "standby" };
   const kv = await client([silent.address, next.address]);
-  const write = kv.put("a", "1", { timeoutMs: 60_000 });
-  const read = kv.get("b", { timeoutMs: 60_000 });
-  await until(() => silent.of("put").length === 1, "it is sent");
+  const write = kv.put("a", "1", PATIENT);
+  const read = kv.get("b", PATIENT);
+  await until("it is sent", () => silent.of("put").length === 1);
   next.hello = { ...next.hello, role: "leader", epoch: 4 };
   await write;
   await read;
@@ -365,9 +367,9 @@ test("the client leaves a silent leader long before the deadlines of its operati
 test("a slow leader does not get an operation twice while it answers on another connection", async () => {
   const slow = await start(() => undefined);
   const kv = await client(slow.address);
-  const put = kv.put("a", "1", { timeoutMs: 60_000 });
+  const put = kv.put("a", "1", PATIENT);
   const hellos = (): number => slow.lines.filter(({ op }) => op === "hello").length;
-  await until(() => hellos() >= 4, "the client has checked twice that the leader is alive");
+  await until("the client has checked twice that the leader is alive", () => hellos() >= 4);
   for (const { message, answer } of slow.asked) answer(message.op === "put" ? { version: "3.1" } : {});
   await put;
   expect(slow.of("put")).toHaveLength(1);
@@ -378,7 +380,7 @@ test("a connection that died silently is given up, but not while a large value i
   const forgetful = await start((asked) => void (asked.connection > 1 && answers(asked)));
   const slow = await start(() => {});
   const [kv, uploading] = [await client(forgetful.address), await client(slow.address)];
-  const put = uploading.put("large", "x".repeat(500_000), { timeoutMs: 60_000 });
+  const put = uploading.put("large", "x".repeat(500_000), PATIENT);
   const read = async (): Promise<boolean> =>
     await kv.get("a", { timeoutMs: 50 }).then(
       () => true,
@@ -396,7 +398,7 @@ test("order: while a write waits for its retry, later writes of the key wait, to
   const server = await start((asked) => (server.asked.length <= 3 ? undefined : answers(asked)));
   const kv = await client(server.address);
   const writes = [kv.put("a", "1"), kv.put("a", "2"), kv.put("b", "1")];
-  await until(() => server.asked.length === 3, "all are pipelined");
+  await until("all are pipelined", () => server.asked.length === 3);
   const later = kv.put("a", "3");
   server.cutAll();
   await Promise.all([...writes, later]);
@@ -423,7 +425,7 @@ test("the outcome of an aborted write is unknown if it was sent", async () => {
   const kv = await client(server.address);
   const controller = new AbortController();
   const put = failure(kv.put("a", "1", { signal: controller.signal }));
-  await until(() => server.asked.length === 1, "it is sent");
+  await until("it is sent", () => server.asked.length === 1);
   controller.abort();
   expect((await put).outcome).toBe("unknown");
   expect((await failure(kv.put("a", "1", { signal: controller.signal }))).code).toBe("CANCELLED");
@@ -432,7 +434,7 @@ test("the outcome of an aborted write is unknown if it was sent", async () => {
 
 test("putMany, getMany and deleteMany take any number of keys, and leave capacity for other operations", async () => {
   const server = await start();
-  const kv = await connect(server.address, { timeoutMs: 60_000 });
+  const kv = await connect(server.address, PATIENT);
   const keys = Array.from({ length: 17_000 }, (_, index) => `many:${index}`);
   let read = 0;
   const entries = function* (): Generator<[string, string]> {
@@ -459,9 +461,9 @@ test("putMany, getMany and deleteMany take any number of keys, and leave capacit
 test("everything that was in flight when the leader died is sent again", async () => {
   const answers = memory();
   const server = await start(() => {});
-  const kv = await client(server.address, { timeoutMs: 60_000 });
+  const kv = await client(server.address, PATIENT);
   const puts = kv.putMany(Array.from({ length: 4_000 }, (_, index) => [`flying:${index}`, "1"]));
-  await until(() => server.of("put").length === 4_000, "all are in flight");
+  await until("all are in flight", () => server.of("put").length === 4_000);
   server.script = answers;
   server.cutAll();
   expect((await puts).filter(({ status }) => status === "rejected")).toEqual([]);
@@ -481,7 +483,7 @@ test("caches fail at once after one operation has waited in vain, until there is
   const next = await FakeServer.start(memory(), server.port);
   closing.push(() => next.stop());
   await destroyed.catch(() => {});
-  await until(() => kv.isReachable, "the client finds the leader, even without operations");
+  await until("the client finds the leader, even without operations", () => kv.isReachable);
   expect(await cache.get("a")).toBeUndefined();
 });
 
@@ -495,7 +497,7 @@ test("one signal aborts any number of operations, and each error says so", async
   const { signal } = controller;
   const reads = Array.from({ length: 20 }, (_, index) => failure(kv.get(`k${index}`, { signal })));
   const put = failure(kv.put("k0", "1", { signal }));
-  await until(() => server.of("get").length + server.of("put").length === 21, "all are sent");
+  await until("all are sent", () => server.of("get").length + server.of("put").length === 21);
   controller.abort();
   for (const error of await Promise.all([...reads, put, failure(kv.get("late", { signal }))]))
     expect(error.details["aborted"]).toBe(true);
@@ -521,7 +523,7 @@ test("close waits for operations in flight, refuses new ones, and closes all con
   const server = await start(() => {});
   const kv = await connect(server.address);
   const put = kv.put("a", "1");
-  await until(() => server.asked.length === 1, "it is sent");
+  await until("it is sent", () => server.asked.length === 1);
   const closed = kv.close();
   const refused = await failure(kv.put("b", "1"));
   expect([refused.code, refused.outcome]).toEqual(["SHUTTING_DOWN", "failed"]);
@@ -529,13 +531,13 @@ test("close waits for operations in flight, refuses new ones, and closes all con
   expect((await put).version).toBe("3.1");
   await closed;
   await kv[Symbol.asyncDispose](); // closing twice does no harm
-  await until(() => server.open === 0, "connections end");
+  await until("connections end", () => server.open === 0);
 });
 
 test("connect waits for a busy coordinator, and does not ask it again meanwhile", async () => {
   const server = await start();
   server.helloMs = 1_100;
-  const kv = await client(server.address, { timeoutMs: 30_000 });
+  const kv = await client(server.address, PATIENT);
   expect((await kv.put("a", "1")).version).toBe("3.1");
   expect(server.connections).toBe(1);
 });

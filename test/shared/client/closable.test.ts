@@ -7,7 +7,8 @@ import { KeyvStore } from "../../../shared/client/adapters/keyv.ts";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { DEADLINE_MS_MAX } from "../../../shared/limits.ts";
-import { soon } from "../../support/soon.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 import { FakeServer } from "./fake-server.ts";
 
 type Items = AsyncGenerator<unknown, void>;
@@ -23,7 +24,7 @@ let stalled: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
   silent = await FakeServer.start(() => {});
   stalled = await connect(silent.address, { timeoutMs: DEADLINE_MS_MAX });
 });
@@ -33,7 +34,7 @@ afterAll(async () => {
 });
 
 async function watchesAtLeader(): Promise<number> {
-  const session = await openSession(cluster.addresses[0] ?? "", { timeoutMs: 30_000 });
+  const session = await openSession(cluster.addresses[0] ?? "", PATIENT);
   try {
     const { clients } = await session.call({ op: "clients" });
     return clients.reduce((sum, { watches = 0 }) => sum + watches, 0);

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { CountOptions, KvClient } from "../../../shared/client/client.ts";
+import { PATIENT } from "../../support/patient.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
@@ -9,7 +10,7 @@ const prefix = "orders:ann~";
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
   const sortKeys = ["", ...Array.from({ length: 3_000 }, (_, n) => String(n).padStart(4, "0"))];
   const keys = [...sortKeys.map((key) => prefix + key), "orders:ann", "orders:anna~1", "orders:bob~1"];
   await kv.putMany(keys.map((key) => [key, "v"] as const));

@@ -5,7 +5,6 @@
 // cannot hide.
 import type { AddressInfo, Server, Socket } from "node:net";
 import { createServer } from "node:net";
-import { setTimeout as pause } from "node:timers/promises";
 import { REVISION } from "../../../shared/protocol/version.ts";
 
 export type Message = Record<string, unknown> & { readonly id: number; readonly op: string };
@@ -140,12 +139,4 @@ export function memory(): Script {
     }
     answer({ version });
   };
-}
-
-export async function until(condition: () => boolean, what: string): Promise<void> {
-  const giveUpAt = Date.now() + 60_000;
-  while (!condition()) {
-    if (Date.now() > giveUpAt) throw new Error(`this did not happen within a minute: ${what}`);
-    await pause(2);
-  }
 }

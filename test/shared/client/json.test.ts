@@ -6,6 +6,7 @@ import { startCluster, type TestCluster } from "../../../coordinator/testing/clu
 import { addJob } from "../../../shared/client/adapters/bullmq.ts";
 import { SessionStore } from "../../../shared/client/adapters/session.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
+import { PATIENT } from "../../support/patient.ts";
 
 interface User {
   readonly name: string;
@@ -18,7 +19,7 @@ let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 

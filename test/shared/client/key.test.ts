@@ -8,9 +8,10 @@ import { checkKey } from "../../../shared/client/options.ts";
 import { folderOf } from "../../../shared/model/folders.ts";
 import { partitionKeyOf } from "../../../shared/model/hash.ts";
 import { LONG } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { SEED } from "../../support/seed.ts";
 
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
-const RUNS = { seed, numRuns: LONG ? 30_000 : 1_000 };
+const RUNS = { numRuns: LONG ? 30_000 : 1_000 };
 
 const template = (...literals: string[]): TemplateStringsArray => Object.assign(literals, { raw: literals });
 const compareBytes = (a: string, b: string): number => Buffer.compare(Buffer.from(a), Buffer.from(b));
@@ -107,7 +108,7 @@ test("a subclass of Date that prints its time zone keeps its key, with a warning
   expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("pass new Date(+date)"));
 });
 
-test(`a part cannot reach the partition or the prefix of another (seed ${seed})`, () => {
+test("a part cannot reach the partition or the prefix of another", () => {
   const before = fc.constantFrom("", "room:", "room/", "room-", "/");
   const property = fc.property(before, rivals, separator, part, (start, [first, second], end, rest) => {
     const isSame = identity(first) === identity(second);
@@ -126,7 +127,7 @@ test(`a part cannot reach the partition or the prefix of another (seed ${seed})`
   fc.assert(property, RUNS);
 });
 
-test(`text cannot move from one part to the next (seed ${seed})`, () => {
+test("text cannot move from one part to the next", () => {
   const property = fc.property(text, text, text, separator, (first, middle, last, between) => {
     const literals = template("", between, "");
     expect(key(literals, first + between + middle, last)).not.toBe(key(literals, first, middle + between + last));
@@ -137,7 +138,7 @@ test(`text cannot move from one part to the next (seed ${seed})`, () => {
 test.for([
   { kind: "numbers and bigints", values: number },
   { kind: "dates", values: date },
-])(`$kind sort by value, whatever follows them (seed ${seed})`, ({ values }) => {
+])(`$kind sort by value, whatever follows them (seed ${SEED})`, ({ values }) => {
   const value: fc.Arbitrary<number | bigint | Date> = values;
   const property = fc.property(value, value, separator, text, text, (a, b, between, afterA, afterB) => {
     const order = a < b ? -1 : Number(a > b);
@@ -151,7 +152,7 @@ test.for([
   fc.assert(property, RUNS);
 });
 
-test(`the start of a text is a prefix of its key (seed ${seed})`, () => {
+test("the start of a text is a prefix of its key", () => {
   const start = text.filter((value) => value !== "");
   fc.assert(
     fc.property(start, text, (first, more) => key`${first + more}`.startsWith(key`${first}`)),
@@ -159,7 +160,7 @@ test(`the start of a text is a prefix of its key (seed ${seed})`, () => {
   );
 });
 
-test(`key.parse returns the parts that built a key (seed ${seed})`, () => {
+test("key.parse returns the parts that built a key", () => {
   const pieces = fc.array(fc.tuple(part, separator), { maxLength: 3 });
   const property = fc.property(fc.constantFrom("", "k:", "v", "%"), pieces, fc.boolean(), (start, list, isOpen) => {
     const ends = list.map(([, end], index) => (isOpen && index === list.length - 1 ? "" : end));
@@ -171,7 +172,7 @@ test(`key.parse returns the parts that built a key (seed ${seed})`, () => {
   fc.assert(property, RUNS);
 });
 
-test(`key.parse accepts a damaged key only if the template builds exactly that key (seed ${seed})`, () => {
+test("key.parse accepts a damaged key only if the template builds exactly that key", () => {
   const unit = fc.constantFrom("", "0", "9", "e", "z", "A", "Y", ...UNITS);
   const types = fc.constantFrom(String, Number, BigInt, Date);
   const property = fc.property(part, fc.nat(), fc.nat(1), unit, types, (value, position, removed, inserted, type) => {
@@ -237,10 +238,10 @@ test("the limit for keys applies to the bytes after escaping", () => {
     expect(() => key`k${value}`).toThrow(refusal("TOO_LARGE", "more than 1024 bytes"));
 });
 
-test(`a cluster returns exactly the keys of one owner and range, in order (seed ${seed})`, async () => {
+test("a cluster returns exactly the keys of one owner and range, in order", async () => {
   const cluster = await startCluster();
   onTestFinished(() => cluster.close());
-  const root = await cluster.connect({ timeoutMs: 30_000 });
+  const root = await cluster.connect(PATIENT);
   type Sortable = number | bigint | Date;
   const lists = [number, date].map((value: fc.Arbitrary<Sortable>) =>
     fc.uniqueArray(value, { minLength: 2, selector: identity }),
@@ -259,5 +260,5 @@ test(`a cluster returns exactly the keys of one owner and range, in order (seed 
     expect(found).toEqual(expected.map((value) => key`${owners[0]}~${value}:${id}`));
     expect(await kv.count({ prefix })).toEqual({ count: values.length });
   });
-  await fc.assert(property, { seed, numRuns: LONG ? 500 : 30 });
+  await fc.assert(property, { numRuns: LONG ? 500 : 30 });
 });

@@ -4,14 +4,13 @@ import { startCluster, type TestCluster } from "../../../coordinator/testing/clu
 import { connect, type KvClient } from "../../../shared/client/client.ts";
 import type { StandardSchema } from "../../../shared/client/schema.ts";
 import { longTest } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 import { slowLink } from "../../support/slow-link.ts";
-import { soon } from "../../support/soon.ts";
 
 interface Flag {
   readonly on: boolean;
 }
-
-const PATIENT = { timeoutMs: 30_000 };
 
 let cluster: TestCluster;
 let kv: KvClient;
@@ -141,7 +140,7 @@ test("a mistake in the options is refused at once", async () => {
 
 test("ageMs counts the time that a cursor has spent on a slow link", async () => {
   using link = await slowLink(cluster.addresses.join(), Infinity);
-  await using far = await connect(link.address, { timeoutMs: 30_000 });
+  await using far = await connect(link.address, PATIENT);
   using copy = await far.live({ prefix: "age:" });
   const confirmedAt: number[] = [];
   const tooYoungMs: number[] = [];

@@ -3,6 +3,7 @@ import { expect, test, vi } from "vitest";
 import { Pacer } from "../../../shared/client/streams/pacer.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { sleep } from "../../../shared/process/timers.ts";
+import { soon } from "../../support/polling.ts";
 
 test("work waits for its turn, but no longer than its caller would", async () => {
   const pacer = new Pacer();
@@ -53,5 +54,5 @@ test.each([
   await using last = afterOneTurn(outcome, 5);
   await sleep(5);
   expect(last.work).toHaveBeenCalledTimes(starts);
-  await vi.waitFor(() => expect(last.work).toHaveBeenCalledOnce(), 60_000);
+  await soon(() => expect(last.work).toHaveBeenCalledOnce());
 });

@@ -8,7 +8,8 @@ import { SessionStore } from "../../../shared/client/adapters/session.ts";
 import { storageDriver } from "../../../shared/client/adapters/unstorage.ts";
 import type { Atomic, Change, KvClient, Transaction, Watch } from "../../../shared/client/client.ts";
 import { KEY_BYTES_MAX } from "../../../shared/limits.ts";
-import { soon } from "../../support/soon.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
@@ -17,7 +18,7 @@ let app: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
   app = kv.prefix("a").prefix("pp:");
 });
 afterAll(() => cluster.close());

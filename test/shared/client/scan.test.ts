@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import type { ScanOptions } from "../../../shared/client/options.ts";
+import { PATIENT } from "../../support/patient.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
@@ -10,7 +11,7 @@ const days = Array.from({ length: 31 }, (_, index) => `2026-12-${String(index + 
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
   await kv.putMany(days.toReversed().map((day) => [`orders:ann~${day}`, `order of ${day}`] as const));
   await kv.putMany(days.map((day) => [`orders:bob~${day}`, "other"] as const));
 });

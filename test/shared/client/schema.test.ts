@@ -9,8 +9,6 @@ import { SCHEMA_ISSUE_CHARS_MAX, SCHEMA_ISSUES_MAX } from "../../../shared/limit
 import type { WireValue } from "../../../shared/model/record.ts";
 import { LONG } from "../../support/long.ts";
 
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
-
 const entryOf = (value: WireValue): Entry => new Entry({ key: "user:1", version: "1.1", value });
 const schemaOf = (validate: StandardSchema["~standard"]["validate"]): StandardSchema => ({
   "~standard": { version: 1, validate },
@@ -25,7 +23,7 @@ function errorOf(read: () => unknown): KvError {
   throw new Error("it threw no KvError");
 }
 
-test(`the error is small, has one line, and has no text of the library (seed ${seed})`, () => {
+test("the error is small, has one line, and has no text of the library", () => {
   const text = fc.oneof(fc.string({ unit: "binary" }), fc.constantFrom("a\nb", "😀".repeat(500), "x".repeat(5_000)));
   const name = fc.oneof(text, fc.nat(), fc.constant(Symbol("name")));
   const path = fc.array(fc.oneof(name, fc.record({ key: name })));
@@ -41,7 +39,7 @@ test(`the error is small, has one line, and has no text of the library (seed ${s
     const lengths = kept.flatMap((one) => [one.message, ...one.path]).map((part) => String(part).length);
     expect(Math.max(0, ...lengths)).toBeLessThanOrEqual(SCHEMA_ISSUE_CHARS_MAX);
   });
-  fc.assert(property, { seed, numRuns: LONG ? 3_000 : 50 });
+  fc.assert(property, { numRuns: LONG ? 3_000 : 50 });
 });
 
 test("a field is named as in JavaScript", () => {

@@ -4,13 +4,14 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { onAbort } from "../../../shared/client/requests/abort.ts";
+import { PATIENT } from "../../support/patient.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
   await kv.put("a", "1");
   await kv.stream("events").add(1);
 });
@@ -21,7 +22,7 @@ async function readFirst(items: AsyncIterable<unknown>): Promise<void> {
 }
 
 const CALLS: Record<string, (signal: AbortSignal) => Promise<unknown>> = {
-  connect: async (signal) => (await cluster.connect({ signal, timeoutMs: 30_000 })).close(),
+  connect: async (signal) => (await cluster.connect({ ...PATIENT, signal })).close(),
   put: (signal) => kv.put("a", "1", { signal }),
   "a refused put": (signal) => expect(kv.put("a", "1", { signal, ifAbsent: true })).rejects.toThrow("to be absent"),
   get: (signal) => kv.get("a", { signal }),

@@ -16,9 +16,8 @@ import {
   STREAM_WAITING_ADDS_MAX,
 } from "../../../shared/limits.ts";
 import { LONG } from "../../support/long.ts";
-import { soon } from "../../support/soon.ts";
-
-const PATIENT = { timeoutMs: 30_000 };
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import type { KvClient, TracedOperation } from "../../../shared/client/client.ts";
 import { opened, useDataDirectories } from "../../coordinator/embedded/folders.ts";
+import { PATIENT } from "../../support/patient.ts";
 
 useDataDirectories();
 
@@ -13,7 +14,7 @@ let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 

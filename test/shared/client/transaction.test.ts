@@ -7,6 +7,8 @@ import { Entry } from "../../../shared/client/entry.ts";
 import { runTransaction, type Transaction } from "../../../shared/client/transaction.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
+import { seededRandom } from "../../support/random.ts";
+import { SEED } from "../../support/seed.ts";
 
 beforeEach(() => {
   followFakeTime();
@@ -20,6 +22,7 @@ afterEach(() => {
 
 /** A store with one key that counts its changes. It needs 200 to 400 ms for each answer. */
 class SlowStore {
+  readonly #random = seededRandom(SEED);
   changes = 0;
 
   async get(key: string): Promise<Entry> {
@@ -41,7 +44,7 @@ class SlowStore {
   }
 
   async #wait(): Promise<void> {
-    await new Promise((resolve) => setTimeout(resolve, 200 + Math.random() * 200));
+    await new Promise((resolve) => setTimeout(resolve, 200 + this.#random() * 200));
   }
 }
 

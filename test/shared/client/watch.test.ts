@@ -3,14 +3,15 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { ChangeFeed } from "../../../shared/client/change-feed.ts";
 import type { Change, KvClient } from "../../../shared/client/client.ts";
-import { soon } from "../../support/soon.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon } from "../../support/polling.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
   await kv.putMany(Array.from({ length: 20 }, (_, index) => [`present:${index}`, "1"]));
 });
 afterAll(() => cluster.close());
@@ -78,7 +79,7 @@ test.each([false, true])("once a loop runs, `ready` waits for it (it begins late
 });
 
 test("slow watches pause at 64 MiB in all, delay no other, and miss nothing", async () => {
-  await using client = await cluster.connect({ timeoutMs: 30_000 });
+  await using client = await cluster.connect(PATIENT);
   using pause = vi.spyOn(ChangeFeed.prototype, "pause");
   const start = () => client.watch({ prefix: "shared~", since: "now" });
   const [quick, slow] = [start(), Array.from({ length: 200 }, start)];
@@ -121,7 +122,7 @@ test("the cursor of an idle watch advances, and a refused watch does not end the
 
 test("closing a client also ends its wait for a lock", async () => {
   await using _held = await kv.lock("held", { ttlMs: 600_000 });
-  const client = await cluster.connect({ timeoutMs: 30_000 });
+  const client = await cluster.connect(PATIENT);
   const ended = expect(client.lock("held", { waitMs: 600_000 })).rejects.toMatchObject({ code: "SHUTTING_DOWN" });
   await client.close();
   await ended;

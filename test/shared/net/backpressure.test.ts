@@ -2,7 +2,8 @@
 // have fake connections, and the last two have real ones.
 import { expect, test, vi } from "vitest";
 import { Backpressure, type PausableConnection } from "../../../shared/net/backpressure.ts";
-import { rawClient, recorderOf, testServer, until } from "./loopback.ts";
+import { until } from "../../support/polling.ts";
+import { rawClient, recorderOf, testServer } from "./loopback.ts";
 
 const KB = 1024;
 const MB = 1024 * KB;
@@ -111,11 +112,11 @@ test("while a client does not read its answers, the server does not read its req
   recorder.onLine = ({ id }) => recorder.connection.send({ id, value });
   client.socket.pause();
   for (let id = 1; id <= 12; id++) client.socket.write(`{"id":${id}}\n`);
-  await until(() => recorder.events.length === 12 && recorder.connection.isPaused, "all requests have come");
+  await until("all requests have come", () => recorder.events.length === 12 && recorder.connection.isPaused);
   expect(recorder.connection.bufferedBytes).toBeLessThan(3 * MB);
   client.socket.write('{"id":13}\n');
   client.socket.resume();
-  await until(() => client.text().length > 13 * MB, "all answers");
+  await until("all answers", () => client.text().length > 13 * MB);
   const ids = client
     .text()
     .trim()
@@ -134,15 +135,15 @@ test("input waits for time to parse it, unless it is small, and is served before
   const recorder = await recorderOf(server);
   const requests = Array.from({ length: 500 }, (_, id) => ({ id }));
   flooding.socket.end(requests.map((request) => `${JSON.stringify(request)}\n`).join(""));
-  await until(() => waits.mock.calls.length === 2, "the input and its end wait");
+  await until("the input and its end wait", () => waits.mock.calls.length === 2);
   const small = await rawClient(server);
   small.socket.write('{"id":1}\n');
-  await until(() => small.text() !== "", "the answer to the small request");
+  await until("the answer to the small request", () => small.text() !== "");
   expect(recorder.events).toEqual([]);
   expect(recorder.connection.heldBytes).toBeGreaterThan(4 * KB);
   hasTimeLeft.mockRestore();
   backpressure.parsing.hasTimeLeft(); // begins a slice
-  await until(flooding.ended, "the end of the connection");
+  await until("the end of the connection", flooding.ended);
   expect(recorder.events).toEqual(requests);
   expect(flooding.text().trim().split("\n")).toHaveLength(requests.length);
 });

@@ -1,9 +1,11 @@
 import { connect } from "node:net";
 import { describe, expect, test } from "vitest";
 import { NdjsonConnection } from "../../../shared/net/connection.ts";
-import { OPTIONS, Recorder, rawClient, recorderOf, testServer, until } from "./loopback.ts";
+import { until } from "../../support/polling.ts";
+import { SEED } from "../../support/seed.ts";
+import { OPTIONS, Recorder, rawClient, recorderOf, testServer } from "./loopback.ts";
 import type { TestServer } from "./loopback.ts";
-import { randomBytes, seedOf } from "./random.ts";
+import { randomBytes } from "./random.ts";
 import { seededRandom } from "../../support/random.ts";
 
 /** Connects, and returns the client's end. */
@@ -46,7 +48,7 @@ describe("receiving", () => {
       client.socket.write(bytes.subarray(0, cut));
       await new Promise((resolve) => setImmediate(resolve));
       client.socket.write(bytes.subarray(cut));
-      await until(() => recorder.events.length === MIXED_EVENTS.length, `all lines, cut at ${cut}`);
+      await until(`all lines, cut at ${cut}`, () => recorder.events.length === MIXED_EVENTS.length);
       expect(recorder.events).toEqual(MIXED_EVENTS);
       client.socket.destroy();
     }
@@ -57,7 +59,7 @@ describe("receiving", () => {
     const client = await rawClient(server);
     const recorder = await recorderOf(server);
     client.socket.write('{"id":1}\n'.repeat(100));
-    await until(() => recorder.events.length === 100, "100 lines");
+    await until("100 lines", () => recorder.events.length === 100);
     expect(recorder.turns).toBe(1);
   });
 
@@ -65,9 +67,9 @@ describe("receiving", () => {
     await using server = await testServer();
     const client = await rawClient(server);
     client.socket.write(`{"id":1}\n{"id":2,"a":"${"x".repeat(2_000)}"}\n{"id":3}\n`);
-    await until(client.ended, "the connection to close");
+    await until("the connection to close", client.ended);
     const recorder = await recorderOf(server);
-    await until(() => recorder.closedReasons.length === 1, "the server's end to close");
+    await until("the server's end to close", () => recorder.closedReasons.length === 1);
     expect(recorder.events).toEqual([{ id: 1 }, "LINE_TOO_LONG"]);
     expect(client.text()).toContain("longer than the limit of 1024 bytes");
   });
@@ -79,7 +81,7 @@ describe("receiving", () => {
       const client = await rawClient(server);
       const recorder = await recorderOf(server, index + 1);
       client.socket.write(Buffer.from(`${first}{"id":1,"op":"put"}\n`, "latin1"));
-      await until(() => client.ended() && recorder.closedReasons.length === 1, "both ends to close");
+      await until("both ends to close", () => client.ended() && recorder.closedReasons.length === 1);
       expect(recorder.turns).toBe(0);
       expect(client.text()).toMatch(/^\{"status":"error".*\}\n$/);
       expect(recorder.closedReasons[0]).toContain("the first line is not a JSON object");
@@ -90,7 +92,7 @@ describe("receiving", () => {
     await using server = await testServer({ requireObjectFirst: true });
     const client = await rawClient(server);
     client.socket.write('\n{"id":1}\nPOST / HTTP/1.1\n{"id":2}\n');
-    await until(() => client.text().split("\n").length === 4, "three answers");
+    await until("three answers", () => client.text().split("\n").length === 4);
     expect((await recorderOf(server)).events).toEqual([{ id: 1 }, "BAD_JSON", { id: 2 }]);
   });
 
@@ -100,14 +102,13 @@ describe("receiving", () => {
     const recorder = await recorderOf(server);
     recorder.onLine = () => recorder.connection.close("enough");
     client.socket.write('{"id":1}\nbad\n{"id":2}\n');
-    await until(() => client.ended() && recorder.closedReasons.length === 1, "both ends to close");
+    await until("both ends to close", () => client.ended() && recorder.closedReasons.length === 1);
     expect(recorder.events).toEqual([{ id: 1 }]);
     expect(recorder.closedReasons).toEqual(["enough"]);
   });
 
   test("random bytes never throw, and do not affect the next connection", async () => {
-    const seed = seedOf("connection");
-    const random = seededRandom(seed);
+    const random = seededRandom(SEED);
     await using server = await testServer({ requireObjectFirst: random() < 0.5, lineBytesMax: 100 });
     for (let round = 1; round <= 100; round++) {
       const client = await rawClient(server);
@@ -117,9 +118,9 @@ describe("receiving", () => {
     }
     const client = await rawClient(server);
     client.socket.write('{"id":1}\n');
-    await until(() => client.text() === '{"id":1,"status":"ok"}\n', `the good connection's answer, seed ${seed}`);
+    await until("the good connection's answer", () => client.text() === '{"id":1,"status":"ok"}\n');
     client.socket.destroy();
-    await until(() => server.listener.connections.size === 0, `all connections gone, seed ${seed}`);
+    await until("all connections gone", () => server.listener.connections.size === 0);
     expect(server.recorders.map((recorder) => recorder.closedReasons.length)).toEqual(
       Array.from({ length: 101 }, () => 1),
     );
@@ -143,10 +144,10 @@ describe("sending", () => {
     queueMicrotask(() => connection.sendRaw('{"id":"raw"}'));
     expect(connection.bufferedBytes).toBeGreaterThan(900);
     const recorder = await recorderOf(server);
-    await until(() => recorder.events.length === 101, "101 lines");
+    await until("101 lines", () => recorder.events.length === 101);
     expect(recorder.events.at(-1)).toEqual({ id: "raw" });
     expect(writes).toBe(1);
-    await until(() => connection.bufferedBytes === 0, "nothing buffered");
+    await until("nothing buffered", () => connection.bufferedBytes === 0);
     connection.destroy();
   });
 
@@ -163,7 +164,7 @@ describe("sending", () => {
     client.connection.flush();
     client.connection.flush();
     client.connection.sendShared('{"id":5,"text":', rest);
-    await until(() => recorder.events.length === 5, "5 lines");
+    await until("5 lines", () => recorder.events.length === 5);
     const text = "ß";
     expect(recorder.events).toEqual([{ id: 1 }, { id: 2, text }, { id: 3, text }, { id: 4 }, { id: 5, text }]);
     client.connection.destroy();
@@ -180,7 +181,7 @@ describe("sending", () => {
     client.connection.close("done");
     client.connection.send({ id: "late" });
     client.connection.close("again");
-    await until(() => recorder.closedReasons.length === 1 && client.closedReasons.length === 1, "both ends closed");
+    await until("both ends closed", () => recorder.closedReasons.length === 1 && client.closedReasons.length === 1);
     expect(recorder.events).toEqual(Array.from({ length: 20 }, (_, id) => ({ id, value })));
     expect(client.closedReasons).toEqual(["done"]);
     expect(recorder.closedReasons).toEqual(["the peer closed the connection"]);
@@ -195,7 +196,7 @@ describe("sending", () => {
       recorder.connection.close("enough");
     };
     for (let count = 0; count < 200; count++) client.socket.write(`${'{"id":1}\n'.repeat(1_000)}`);
-    await until(client.ended, "the connection to close");
+    await until("the connection to close", client.ended);
     expect(client.text()).toBe('{"last":true}\n');
   });
 
@@ -207,7 +208,7 @@ describe("sending", () => {
     client.connection.destroy();
     client.connection.destroy();
     client.connection.close("late");
-    await until(() => client.closedReasons.length === 1 && recorder.closedReasons.length === 1, "both ends closed");
+    await until("both ends closed", () => client.closedReasons.length === 1 && recorder.closedReasons.length === 1);
     expect(client.closedReasons).toEqual(["cut"]);
     expect(recorder.events).toEqual([]);
     expect(client.connection.open).toBe(false);
@@ -226,7 +227,7 @@ describe("sending", () => {
       highest = Math.max(highest, connection.bufferedBytes);
       if (count % 10 === 0) await new Promise((resolve) => setImmediate(resolve));
     }
-    await until(() => closedReasons.length === 1, "the connection to be cut");
+    await until("the connection to be cut", () => closedReasons.length === 1);
     expect(closedReasons[0]).toBe(`the peer is too slow: more than ${outputBytesMax} bytes wait for it`);
     expect(highest).toBeGreaterThan(outputBytesMax / 2);
     expect(highest).toBeLessThan(2 * outputBytesMax + 20_000);
@@ -244,7 +245,7 @@ describe("sending", () => {
       connection.send({ value: "x".repeat(10_000) });
       expect(connection.bufferedBytes).toBeLessThan(2 * outputBytesMax + 20_000);
     }
-    await until(() => closedReasons.length === 1, "the connection to be cut");
+    await until("the connection to be cut", () => closedReasons.length === 1);
     client.socket.destroy();
   });
 });
@@ -256,13 +257,13 @@ describe("a peer that has finished sending", () => {
     const recorder = await recorderOf(server);
     recorder.onLine = () => {}; // the answers come later
     client.socket.end('{"id":1}\n{"id":2}\n');
-    await until(() => recorder.events.length === 2, "both lines");
+    await until("both lines", () => recorder.events.length === 2);
     await new Promise((resolve) => setTimeout(resolve, 20)); // time for a connection that closes too early
     recorder.connection.send({ id: 2 });
-    await until(() => client.text() !== "", "the first answer");
+    await until("the first answer", () => client.text() !== "");
     expect(client.ended()).toBe(false);
     recorder.connection.send({ id: 1 });
-    await until(client.ended, "the connection to close");
+    await until("the connection to close", client.ended);
     expect(client.text()).toBe('{"id":2}\n{"id":1}\n');
   });
 
@@ -271,7 +272,7 @@ describe("a peer that has finished sending", () => {
     const client = await rawClient(server);
     (await recorderOf(server)).onLine = () => {};
     client.socket.end('{"id":1}\n');
-    await until(client.ended, "the connection to close");
+    await until("the connection to close", client.ended);
     expect(client.text()).toBe("");
   });
 });
@@ -286,7 +287,7 @@ test("20,000 pipelined lines are answered in order", async () => {
     client.connection.send({ id, op: "put", value });
     if (id % 256 === 255) await new Promise((resolve) => setImmediate(resolve));
   }
-  await until(() => client.events.length === count, "all answers");
+  await until("all answers", () => client.events.length === count);
   const perSecond = Math.round((count / (performance.now() - start)) * 1000);
   console.log(`both ends in one process: ${perSecond} requests and answers a second`);
   expect(client.events).toEqual(Array.from({ length: count }, (_, id) => ({ id, status: "ok" })));

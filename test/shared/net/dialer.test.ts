@@ -3,8 +3,9 @@ import type { AddressInfo } from "node:net";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import type { DialerHandlers } from "../../../shared/net/dialer.ts";
 import { Dialer } from "../../../shared/net/dialer.ts";
+import { until } from "../../support/polling.ts";
 import type { TestServer } from "./loopback.ts";
-import { OPTIONS, recorderOf, testServer, until } from "./loopback.ts";
+import { OPTIONS, recorderOf, testServer } from "./loopback.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
 
 class Log implements DialerHandlers {
@@ -58,18 +59,18 @@ describe("the dialer", () => {
     const log = new Log();
     const dialer = dialerTo(port, log);
     expect(dialer.connection).toBeUndefined();
-    await until(() => log.events.length === 1, "the first link");
+    await until("the first link", () => log.events.length === 1);
     dialer.connection?.send({ id: 1 });
-    await until(() => log.events.includes("line 1"), "the first answer");
+    await until("the first answer", () => log.events.includes("line 1"));
     await server.listener.close();
-    await until(() => log.events.includes("disconnected"), "the end of the link");
+    await until("the end of the link", () => log.events.includes("disconnected"));
 
     await using restarted = await testServer({}, { port });
-    await until(() => log.count("connected") === 2, "the second link");
+    await until("the second link", () => log.count("connected") === 2);
     dialer.connection?.send({ id: 2 });
-    await until(() => log.events.includes("line 2"), "the second answer");
+    await until("the second answer", () => log.events.includes("line 2"));
     dialer.stop();
-    await until(() => restarted.listener.connections.size === 0, "the link to be gone");
+    await until("the link to be gone", () => restarted.listener.connections.size === 0);
     expect(log.events).toEqual(["connected", "line 1", "disconnected", "connected", "line 2"]);
   });
 
@@ -78,7 +79,7 @@ describe("the dialer", () => {
     const waits = recordWaits();
     const log = new Log();
     const dialer = dialerTo(port, log);
-    await until(() => waits().length === 6, "six attempts");
+    await until("six attempts", () => waits().length === 6);
     dialer.stop();
     expect(waits()).toEqual([0, 25, 50, 100, 100, 100]);
     expect(log.events).toEqual([]);
@@ -91,13 +92,13 @@ describe("the dialer", () => {
     const dialer = dialerTo(portOf(server), log);
     for (let link = 1; link <= 4; link++) {
       const { connection } = await recorderOf(server, link);
-      await until(() => log.count("connected") === link, `link ${link}`);
+      await until(`link ${link}`, () => log.count("connected") === link);
       if (link === 3) {
         connection.send({ id: "hello" });
-        await until(() => log.events.includes("line hello"), "the line");
+        await until("the line", () => log.events.includes("line hello"));
       }
       connection.destroy();
-      await until(() => waits().length === link, "the wait for the next attempt");
+      await until("the wait for the next attempt", () => waits().length === link);
     }
     dialer.stop();
     expect(waits()).toEqual([0, 25, 0, 25]);
@@ -113,8 +114,8 @@ describe("the dialer", () => {
       stopping.events.push("connected");
       second.stop();
     };
-    await until(() => stopping.events.length === 1, "the second dialer to connect");
-    await until(() => server.recorders.length >= 1 && server.listener.connections.size === 0, "no connections");
+    await until("the second dialer to connect", () => stopping.events.length === 1);
+    await until("no connections", () => server.recorders.length >= 1 && server.listener.connections.size === 0);
     expect(stopping.events).toEqual(["connected"]);
     expect(log.events).toEqual([]);
   });
@@ -128,7 +129,7 @@ describe("the dialer", () => {
     const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
     const log = new Log();
     const dialer = new Dialer(address, { connection: OPTIONS, credentials: { token: "0123456789abcdef" } }, log);
-    await until(() => log.events.length > 0, "the link");
+    await until("the link", () => log.events.length > 0);
     dialer.stop();
     server.close();
     expect(log.events).toEqual(["connected"]);
@@ -140,7 +141,7 @@ describe("the dialer", () => {
     await new Promise((resolve) => server.once("listening", resolve));
     const log = new Log();
     const dialer = dialerTo((server.address() as AddressInfo).port, log);
-    await until(() => log.events.length >= 2, "the link to end");
+    await until("the link to end", () => log.events.length >= 2);
     dialer.stop();
     server.close();
     expect(log.events.slice(0, 2)).toEqual(["connected", "disconnected"]);

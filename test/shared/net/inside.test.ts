@@ -8,8 +8,7 @@ import { openSession } from "../../../shared/client/connection/session.ts";
 import { parseAddress } from "../../../shared/model/address.ts";
 import type { Transport } from "../../../shared/net/sockets.ts";
 import { LONG } from "../../support/long.ts";
-
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+import { PATIENT } from "../../support/patient.ts";
 
 function connected(): { network: InsideNetwork; client: Transport; server: Transport; crashes: unknown[] } {
   const crashes: unknown[] = [];
@@ -33,7 +32,7 @@ const STEP = fc.oneof(
   fc.record({ bytes: fc.constantFrom(1, 65_535, 65_536, 65_537, 200_000), fill: fc.nat(255) }),
 );
 
-test(`a pipe delivers what was written, in order, and not while it is paused (seed ${seed})`, async () => {
+test("a pipe delivers what was written, in order, and not while it is paused", async () => {
   const property = fc.asyncProperty(fc.array(STEP, { maxLength: 20 }), async (steps) => {
     const { client, server } = connected();
     const [sent, received]: [Buffer[], Buffer[]] = [[], []];
@@ -62,7 +61,7 @@ test(`a pipe delivers what was written, in order, and not while it is paused (se
     expect(Buffer.concat(received).equals(Buffer.concat(sent))).toBe(true);
     expect(events).toEqual(["end"]);
   });
-  await fc.assert(property, { seed, numRuns: LONG ? 3_000 : 60 });
+  await fc.assert(property, { numRuns: LONG ? 3_000 : 60 });
 });
 
 test("an end that is destroyed closes the other one, even if that is paused", async () => {
@@ -96,5 +95,5 @@ test("what a server's handler throws is reported instead of uncaught", async () 
 });
 
 test("another process that dials the address of an embedded node is told what to do", async () => {
-  await expect(openSession(EMBEDDED_NODE, { timeoutMs: 60_000 })).rejects.toThrow(/is embedded in an application/);
+  await expect(openSession(EMBEDDED_NODE, PATIENT)).rejects.toThrow(/is embedded in an application/);
 });

@@ -2,7 +2,8 @@ import { parse } from "ndjson";
 import { describe, expect, test } from "vitest";
 import { NdjsonReader, parseJson } from "../../../shared/net/line-reader.ts";
 import { ndjsonParser } from "../../../shared/net/ndjson-parser.ts";
-import { randomBytes, seedOf } from "./random.ts";
+import { SEED } from "../../support/seed.ts";
+import { randomBytes } from "./random.ts";
 import { seededRandom } from "../../support/random.ts";
 
 describe.each([
@@ -186,24 +187,22 @@ describe.each([
     });
 
     test("random bytes never throw, and the next good line is read", () => {
-      const seed = seedOf("reader");
-      const random = seededRandom(seed);
+      const random = seededRandom(SEED);
       for (let round = 0; round < 2_000; round++) {
         const reader = new NdjsonReader({ parser, lineBytesMax: 4096 });
         for (let chunk = 0; chunk < 4; chunk++) reader.push(randomBytes(random, 200));
-        expect(readOne(reader, `\n${GOOD_LINE}`).at(-1), `seed ${seed} round ${round}`).toEqual(GOOD);
+        expect(readOne(reader, `\n${GOOD_LINE}`).at(-1), `seed ${SEED} round ${round}`).toEqual(GOOD);
       }
     });
 
     test("a line with one damaged byte gives the same result as JSON.parse", () => {
-      const seed = seedOf("damage");
-      const random = seededRandom(seed);
+      const random = seededRandom(SEED);
       for (let round = 0; round < 3_000; round++) {
         const line = Buffer.from('{"id":1,"k":"\\ud83d\\ude00é","v":[null,true]}');
         line[Math.floor(random() * line.length)] = Math.floor(random() * 256);
         const bytes = Buffer.concat([line, Buffer.from(`\n${GOOD_LINE}`)]);
         const cut = Math.floor(random() * bytes.length);
-        expect(read([bytes.subarray(0, cut), bytes.subarray(cut)]), `seed ${seed} round ${round}`).toEqual(
+        expect(read([bytes.subarray(0, cut), bytes.subarray(cut)]), `seed ${SEED} round ${round}`).toEqual(
           bytes.toString("latin1").slice(0, -1).split("\n").flatMap(judge),
         );
       }

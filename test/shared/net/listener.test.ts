@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
+import { until } from "../../support/polling.ts";
 import type { RawClient } from "./loopback.ts";
-import { rawClient, recorderOf, testServer, until } from "./loopback.ts";
+import { rawClient, recorderOf, testServer } from "./loopback.ts";
 
 describe("listening", () => {
   test("the error for a port in use says what to do", async () => {
@@ -25,7 +26,7 @@ describe("listening", () => {
     await recorderOf(server, 2);
     const third = await rawClient(server);
     third.socket.write('{"id":1}\n');
-    await until(third.ended, "the third connection to close");
+    await until("the third connection to close", third.ended);
     const answer = JSON.parse(third.text()) as unknown;
     expect(answer).toMatchObject({
       status: "error",
@@ -35,10 +36,10 @@ describe("listening", () => {
     expect(server.recorders).toHaveLength(2);
 
     first.socket.destroy();
-    await until(() => server.listener.connections.size === 1, "capacity for another");
+    await until("capacity for another", () => server.listener.connections.size === 1);
     const fourth = await rawClient(server);
     fourth.socket.write('{"id":4}\n');
-    await until(() => fourth.text() === '{"id":4,"status":"ok"}\n', "the fourth connection to be served");
+    await until("the fourth connection to be served", () => fourth.text() === '{"id":4,"status":"ok"}\n');
   });
 
   test("2000 idle connections do not affect the next one, and all of them are removed when they close", async () => {
@@ -52,11 +53,11 @@ describe("listening", () => {
     for (const client of idle.slice(0, 500)) client.socket.write('{"id":'); // never completed
     const client = await rawClient(server);
     client.socket.write('{"id":1}\n');
-    await until(() => client.text() === '{"id":1,"status":"ok"}\n', "the next connection to be served");
+    await until("the next connection to be served", () => client.text() === '{"id":1,"status":"ok"}\n');
     const bytesEach = Math.round((process.memoryUsage().rss - before) / 2_000);
     console.log(`an idle connection, both ends: about ${bytesEach} bytes`);
     for (const each of [...idle, client]) each.socket.destroy();
-    await until(() => server.listener.connections.size === 0, "all connections gone");
+    await until("all connections gone", () => server.listener.connections.size === 0);
     expect(server.recorders.every((recorder) => recorder.closedReasons.length === 1)).toBe(true);
   });
 });
@@ -68,7 +69,7 @@ describe("closing", () => {
     const { connection, closedReasons } = await recorderOf(server);
     connection.send({ last: "x".repeat(500_000) });
     await server.listener.close();
-    await until(client.ended, "the client's end to close");
+    await until("the client's end to close", client.ended);
     expect(client.text()).toHaveLength('{"last":""}\n'.length + 500_000);
     expect(closedReasons).toEqual(["the server is closing"]);
     expect(server.listener.connections.size).toBe(0);

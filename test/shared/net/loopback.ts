@@ -7,6 +7,7 @@ import type { LineProblem } from "../../../shared/net/line-reader.ts";
 import type { Listener } from "../../../shared/net/listener.ts";
 import { listen } from "../../../shared/net/listener.ts";
 import { NO_SECURITY } from "../../../shared/net/security.ts";
+import { until } from "../../support/polling.ts";
 
 export const OPTIONS: ConnectionOptions = { lineBytesMax: 1024, requireObjectFirst: false, outputBytesMax: 1 << 24 };
 
@@ -83,17 +84,9 @@ export async function rawClient(server: TestServer): Promise<RawClient> {
   return { socket, text: () => text, ended: () => ended };
 }
 
-export async function until(condition: () => boolean, what: string): Promise<void> {
-  const deadlineMs = performance.now() + 60_000;
-  while (!condition()) {
-    if (performance.now() > deadlineMs) throw new Error(`waited a minute for: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
-}
-
 /** Waits for connection number `count`, and returns its recorder. */
 export async function recorderOf(server: TestServer, count = 1): Promise<Recorder> {
-  await until(() => server.recorders.length >= count, `${count} connections accepted`);
+  await until(`${count} connections accepted`, () => server.recorders.length >= count);
   const recorder = server.recorders[count - 1];
   if (recorder === undefined) throw new Error("no such connection");
   return recorder;

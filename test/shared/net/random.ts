@@ -1,11 +1,4 @@
-// Random input for the fuzz tests of shared/net. Each run prints its seed. Set SEED to repeat a
-// run.
-
-export function seedOf(name: string): number {
-  const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
-  console.log(`${name}: seed ${seed} (replay with SEED=${seed})`);
-  return seed;
-}
+// Random input for the fuzz tests of shared/net.
 
 const INTERESTING = Buffer.from('{}[]":,\\u\\ud80null0\n\r \t"\xff\xc3\xed\xa0', "latin1");
 

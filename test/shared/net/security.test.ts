@@ -6,8 +6,8 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { checkBind, isLoopback, loadSecurity, NO_SECURITY } from "../../../shared/net/security.ts";
 import { TokenSet, parseTokens } from "../../../shared/net/auth.ts";
 import { Authority, type CertificateFiles } from "../../support/certificates.ts";
+import { soon } from "../../support/polling.ts";
 import { SAVED_AS } from "../../support/saved-as.ts";
-import { soon } from "../../support/soon.ts";
 
 const TOKEN = "0123456789abcdef0123456789abcdef";
 const OLD = "fedcba9876543210fedcba9876543210";

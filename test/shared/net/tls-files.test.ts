@@ -15,7 +15,6 @@ import { certificateProblem, EXPIRY_WARNING_MS, parseReport } from "../../../sha
 import { inspectChain } from "../../../shared/net/certificate-chain.ts";
 import { type TlsMaterial, tlsServerOptions } from "../../../shared/net/sockets.ts";
 import { TlsFiles } from "../../../shared/net/tls-files.ts";
-import { SEED } from "../../support/processes/cluster-checks.ts";
 import { DAY_MS, materialFor, MountedSecret, PARTS, sign } from "../../support/dated-certificates.ts";
 import { LONG } from "../../support/long.ts";
 
@@ -65,7 +64,7 @@ describe("reloading", () => {
     how: fc.constantFrom("write", "rename", "swap"),
   });
 
-  test(`after any changes, the last valid files are in use, and broken ones are logged once (seed ${SEED})`, async () => {
+  test("after any changes, the last valid files are in use, and broken ones are logged once", async () => {
     const property = fc.asyncProperty(fc.array(step, { maxLength: 8 }), async (steps) => {
       let expected = materialFor(first, ca);
       const { secret, files, warnings, poll, inUse } = mounted(expected);
@@ -87,7 +86,7 @@ describe("reloading", () => {
       }
       expect(warnings.join()).not.toContain("PRIVATE KEY");
     });
-    await fc.assert(property, { seed: SEED, numRuns: LONG ? 1_000 : 20 });
+    await fc.assert(property, { numRuns: LONG ? 1_000 : 20 });
   });
 
   test("a certificate and a key that are replaced one poll apart cause no warning", async () => {

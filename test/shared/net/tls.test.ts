@@ -13,7 +13,9 @@ import type { TlsMaterial } from "../../../shared/net/sockets.ts";
 import { REVISION } from "../../../shared/protocol/version.ts";
 import { callNode } from "../../../storage-node/server.ts";
 import { Authority } from "../../support/certificates.ts";
-import { OPTIONS, until } from "./loopback.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
+import { OPTIONS } from "./loopback.ts";
 
 const TOKEN = "token-of-this-cluster";
 const WRONG = "token-of-another-cluster";
@@ -113,7 +115,7 @@ describe("a port with TLS", () => {
     const credentials = credentialsOf({ tls });
     expect((await refusal(address, credentials)).message).toContain("not signed by a CA that this client trusts");
     Object.assign(tls, bytesOf(material));
-    await (await openSession(address, { credentials, timeoutMs: 30_000 })).close();
+    await (await openSession(address, { ...PATIENT, credentials })).close();
     expect(passed).toEqual(["hello"]);
     for (const wrong of [{ ...tls, key: Buffer.alloc(0) }, { ...tls, ca: [tls.ca] }, { ca: tls.ca }, null])
       expect(() => credentialsOf({ tls: wrong as never })).toThrow("tls needs ca, cert and key");
@@ -209,7 +211,7 @@ describe("a dialer with a token", () => {
   test("reports a connection when its token is accepted, and does not pass on the answer to hello", async () => {
     const { address } = await portWith({ token: TOKEN, tls: material });
     const { dialer, log } = dialled(address, { token: TOKEN, tls: material });
-    await until(() => log.length === 2, "an answer");
+    await until("an answer", () => log.length === 2);
     dialer.stop();
     expect(log).toEqual(["connected", 9]);
   });
@@ -218,10 +220,10 @@ describe("a dialer with a token", () => {
     const { address, passed, listener } = await portWith({ token: TOKEN });
     const { dialer, log } = dialled(address, { token: WRONG });
     const seen = new Set<unknown>();
-    await until(() => {
+    await until("three attempts", () => {
       for (const connection of listener.connections) seen.add(connection);
       return seen.size >= 3;
-    }, "three attempts");
+    });
     dialer.stop();
     expect([log, passed]).toEqual([[], []]);
   });
@@ -229,10 +231,10 @@ describe("a dialer with a token", () => {
   test("reports nothing more if it is stopped while its token is being checked", async () => {
     const { address, passed } = await portWith({ token: TOKEN });
     const { dialer, log } = dialled(address, { token: TOKEN });
-    await until(() => passed.length > 0, "hello to arrive");
+    await until("hello to arrive", () => passed.length > 0);
     dialer.stop();
     const said = [...log];
-    await until(() => open[0]?.connections.size === 0, "the link to be gone");
+    await until("the link to be gone", () => open[0]?.connections.size === 0);
     expect(log).toEqual(said);
   });
 });

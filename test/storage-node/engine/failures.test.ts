@@ -6,6 +6,7 @@ import { NotOnDiskError, SimulatedFiles } from "../../support/engine/files.ts";
 import { DiskHarness, SMALL_LIMITS } from "../../support/engine/harness.ts";
 import { value, write } from "../../contract/engine.ts";
 import { failIfStuck, type FileLayer, realFiles, StuckError } from "../../../storage-node/engine/wal/files.ts";
+import { until } from "../../support/polling.ts";
 
 const open: DiskHarness[] = [];
 
@@ -18,10 +19,6 @@ async function harnessOf(files: SimulatedFiles, limits: object = {}): Promise<Di
 afterEach(async () => {
   for (const harness of open.splice(0)) await harness.dispose();
 });
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 5));
-}
 
 test("on a full disk, puts are refused while reads and fences continue, and the engine recovers by itself", async () => {
   const files = new SimulatedFiles(1);
@@ -38,7 +35,7 @@ test("on a full disk, puts are refused while reads and fences continue, and the 
   await harness.settled(engine.append([{ type: "fence", group: 0, epoch: 3 }]));
   expect(harness.messages.join()).toMatch(/all writes are refused/);
   files.free = 2 ** 30;
-  await until(() => engine.admission === "puts");
+  await until("puts to resume", () => engine.admission === "puts");
   await harness.settled(engine.append([write("fig", value(9))]));
   await harness.close();
   await harness.reopen();
@@ -60,7 +57,7 @@ test("on a full disk, half of the last segment is for the writes that the leader
   while (engine.fitsInReserve(200)) await append();
   await harness.settled(engine.append([{ type: "fence", group: 0, epoch: 3 }]));
   files.free = 2 ** 30;
-  await until(() => engine.fitsInReserve(200));
+  await until("the reserve", () => engine.fitsInReserve(200));
 });
 
 test("a node that waits for space can be stopped, and says that it has lost nothing", async () => {
@@ -70,7 +67,7 @@ test("a node that waits for space can be stopped, and says that it has lost noth
   const large = value(1, "x".repeat(2 * SMALL_LIMITS.segmentBytesMax));
   harness.engine.append([write("apple", large)]);
   harness.engine.append([write("pear", value(2))]);
-  await until(() => harness.engine.admission === "nothing");
+  await until("a full disk", () => harness.engine.admission === "nothing");
   await expect(harness.close()).rejects.toThrow("2 records were on disk; none of them was acknowledged");
   expect(harness.reported.failures).toEqual([]);
 });
@@ -82,19 +79,19 @@ test("puts never use the reserve, and deletes leave the last quarter of it for f
   expect(harness.engine.admission).toBe("puts");
   files.free = 4_000_000;
   await harness.engine.checkpoint();
-  await until(() => harness.engine.admission === "deletes");
+  await until("deletes to resume", () => harness.engine.admission === "deletes");
   files.free = 1_000_000;
-  await until(() => harness.engine.admission === "nothing");
+  await until("a full disk", () => harness.engine.admission === "nothing");
   await harness.settled(harness.engine.append([{ type: "fence", group: 0, epoch: 1 }]));
   files.free = 10_000_000;
-  await until(() => harness.engine.admission === "puts");
+  await until("puts to resume", () => harness.engine.admission === "puts");
 });
 
 test("a node that starts on a full disk still has its fence, and can raise it", async () => {
   const files = new SimulatedFiles(1);
   const harness = await harnessOf(files, { freeBytesMin: 16 * 1024 });
   await harness.settled(harness.engine.append([{ type: "fence", group: 0, epoch: 1 }]));
-  await until(() => files.paths().filter((name) => name.includes("/log-")).length === 2);
+  await until("a second log", () => files.paths().filter((name) => name.includes("/log-")).length === 2);
   files.free = 0;
   for (let epoch = 2; epoch <= 4; epoch++) {
     await harness.crash();
@@ -248,7 +245,7 @@ test("a crash after any transaction of a checkpoint loses nothing, and all slot 
     const before = [7, 8, 9].map((slot) => harness.engine.summary(slot));
     let over = false; // stays false while tableCommitted holds the checkpoint
     void harness.engine.checkpoint().then(() => (over = true));
-    await until(() => copied !== undefined || over);
+    await until("the copy", () => copied !== undefined || over);
     if (!copied) {
       expect(step, "the checkpoint has several transactions").toBeGreaterThan(4);
       break;

@@ -13,6 +13,7 @@ import { Table } from "../../../storage-node/engine/table/table.ts";
 import { listAll, recountParts, value, write } from "../../contract/engine-fixtures.ts";
 import { DiskHarness } from "../../support/engine/harness.ts";
 import { longTest } from "../../support/long.ts";
+import { until } from "../../support/polling.ts";
 
 const SLOT = slotOf("queue", 0);
 const BATCH = 1_000;
@@ -204,7 +205,7 @@ async function measure(count: number): Promise<{ readonly cpuMs: number; readonl
     digest(engine, control, { op: "digest", ...request });
     list(engine, control, { op: "list", ...request, limit: 250 });
   }, 1);
-  await vi.waitUntil(() => engine.purging.length === 0, { timeout: 600_000, interval: 20 });
+  await until("the end of the purge", () => engine.purging.length === 0, 600_000);
   await store.harness.compact();
   clearInterval(timer);
   expect(store.tombstones).toBe(0);

@@ -7,7 +7,7 @@
 // After each cut the engine must open. It must have the first records that were appended, up to
 // some point, and all among them that were acknowledged or that an earlier start has found.
 //
-// POWER_CUTS sets the number of cuts, and POWER_CUT_SEED the first seed.
+// POWER_CUTS sets the number of cuts, and SEED the first seed.
 import { copyFile, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -19,10 +19,10 @@ import { LONG } from "../../support/long.ts";
 import { removeDirectory, Reports, SMALL_LIMITS, temporaryDirectory } from "../../support/engine/harness.ts";
 import { EngineModel, randomRecord } from "../../support/engine/model.ts";
 import { seededRandom } from "../../support/random.ts";
+import { SEED } from "../../support/seed.ts";
 
 const CUTS = Number(process.env["POWER_CUTS"] ?? (LONG ? 45 : 15));
 const CUTS_PER_SEED = 5;
-const FIRST_SEED = Number(process.env["POWER_CUT_SEED"] ?? 1);
 
 const LIMITS = {
   ...SMALL_LIMITS,
@@ -153,13 +153,13 @@ test(`after each of at least ${CUTS} power cuts the engine opens, and has every 
   const totals = { cuts: 0, tailsCut: 0, commits: 0 };
   // Few cuts tear a write, and which ones depends on the timing. So continue until one has.
   const isDone = (): boolean => totals.cuts >= CUTS && (totals.tailsCut > 0 || totals.cuts >= 10 * CUTS);
-  for (let seed = FIRST_SEED; !isDone(); seed++) {
+  for (let seed = SEED; !isDone(); seed++) {
     const { cuts, tailsCut, commits } = await run(seed);
     totals.cuts += cuts;
     totals.tailsCut += tailsCut;
     totals.commits += commits;
   }
-  console.log(`power cuts from seed ${FIRST_SEED}: ${JSON.stringify(totals)}`);
+  console.log(`power cuts from seed ${SEED}: ${JSON.stringify(totals)}`);
   expect(totals.tailsCut, "some cuts tear a write").toBeGreaterThan(0);
   expect(totals.commits, "there are enough checkpoints").toBeGreaterThan(2 * totals.cuts);
 }, 1_800_000);

@@ -13,6 +13,7 @@ import {
   type OperationHandle,
 } from "../../simulation/checkers/history.ts";
 import { checkHistory } from "../../simulation/checkers/linearizability.ts";
+import { PATIENT } from "../patient.ts";
 import { MachineClock } from "../processes/machine-clock.ts";
 import { seededRandom } from "../random.ts";
 
@@ -201,7 +202,7 @@ export class Load {
 
   async #readBack(client: KvClient, key: string): Promise<string | null> {
     const handle = this.recorder.invoke({ client: this.#callers.length, op: "get", key });
-    const entry = await client.get(key, { timeoutMs: 10_000 });
+    const entry = await client.get(key, PATIENT);
     handle.ok({ result: entry === null ? { value: null } : { value: entry.text(), version: entry.version } });
     return entry === null ? null : entry.text();
   }

@@ -2,23 +2,14 @@
 // and cleaning up.
 import { expect } from "vitest";
 import { connect, type KvClient } from "../../../shared/client/client.ts";
+import { PATIENT } from "../patient.ts";
 import { closeClusters, type ClusterProcess } from "./cluster-process.ts";
 import { LONG } from "../long.ts";
+import { SEED } from "../seed.ts";
 import { Load, type LoadOptions, type LoadReport } from "../load/load.ts";
-
-/**
- * Decides what clients ask, but not the timing of processes. So a failure may need several runs to
- * occur again.
- */
-export const SEED = Number(process.env["HOLDFAST_SEED"] ?? Date.now() % 2 ** 31);
 
 const loads: Load[] = [];
 
-/**
- * For tests that expect every operation to succeed. The timeout is long, because a slow machine is
- * not a fault of the cluster.
- */
-export const PATIENT: Partial<LoadOptions> = { timeoutMs: 30_000 };
 /** Every operation must be answered in this time, even if a node dies. */
 const SERVED_MS_MAX = 2_000;
 
@@ -31,7 +22,7 @@ const BESIDE_OTHERS: Partial<LoadOptions> = LONG ? {} : { roundMsMax: 25 };
 export async function loadOn(cluster: ClusterProcess, options: Partial<LoadOptions> = {}): Promise<Load> {
   const load = await Load.start({
     addresses: cluster.addresses,
-    seed: SEED,
+    seed: SEED, // decides what clients ask, but not the timing of processes
     callers: CALLERS,
     ...BESIDE_OTHERS,
     ...options,
@@ -85,7 +76,7 @@ async function inPages(
   count: number,
   each: (kv: KvClient, index: number) => Promise<void>,
 ): Promise<void> {
-  const kv = await connect(cluster.addresses, { timeoutMs: 10_000 });
+  const kv = await connect(cluster.addresses, PATIENT);
   for (let from = 0; from < count; from += FILL_AT_A_TIME) {
     const size = Math.min(FILL_AT_A_TIME, count - from);
     await Promise.all(Array.from({ length: size }, (_, offset) => each(kv, from + offset)));

@@ -1,34 +1,24 @@
 // A cluster of real processes in a temporary directory. Tests can kill its storage nodes and
 // coordinators, and start them again.
 //
-// Each process keeps its port. All ports are below the range that the system uses for outgoing
-// connections, so no other process takes the port of a dead process. Each process that runs tests claims a
-// range of its own, also if several people or clones run tests on one machine.
+// Each process keeps its port, so that it can be restarted there.
 //
 // The coordinators are called `first`, `second` and so on. Requests go to the one that leads.
-import { once } from "node:events";
 import fs from "node:fs";
-import { createServer, type Server } from "node:net";
 import os from "node:os";
 import path from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { openSession, type Session } from "../../../shared/client/connection/session.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
 import type { AnswerTo, CoordinatorRole } from "../../../shared/protocol/client-messages.ts";
+import { PATIENT } from "../patient.ts";
+import { until } from "../polling.ts";
+import { freePort } from "../ports.ts";
 import { buildProgram, type Ended, killProcess, type NodeProcess, startProgram } from "./node-process.ts";
 
-const PORT_MIN = 20_000;
-const PORT_MAX = 32_000;
-/** Ports in the range of one process. */
-const PORTS = 500;
-/** The polling interval. Each poll costs the polled process CPU time. */
-const POLL_MS = 20;
-const POLL_MS_MAX = 200;
 const NODE_IDS = ["A", "B", "C", "D", "E", "F", "G"];
 const COORDINATORS = ["first", "second", "third"];
 const FIRST = "first";
-const WAIT_MS_MAX = 60_000;
 const CALL_TIMEOUT_MS = 30_000;
 /** Rebalancing pauses while clients are busy, and takes long on a slow machine. */
 const REBALANCED_MS_MAX = 240_000;
@@ -315,7 +305,7 @@ export class ClusterProcess {
     return await until(`an answer to ${message.op}`, async () => {
       const name = this.#coordinators.size === 1 ? FIRST : ((await this.#leaderNow()) ?? FIRST);
       const address = this.addressOfCoordinator(name);
-      const session = await openSession(address, { timeoutMs: CALL_TIMEOUT_MS }).catch(notYet);
+      const session = await openSession(address, PATIENT).catch(notYet);
       if (session === undefined) return undefined;
       try {
         return await session.call(message, onProgress);
@@ -343,7 +333,7 @@ export class ClusterProcess {
     await this.standbys(this.#coordinators.size - 1);
     if ((await this.leader()) === FIRST) return;
     await this.call({ op: "stepdown" });
-    await until("the first to lead", async () => ((await this.leader()) === FIRST ? true : undefined));
+    await until("the first to lead", async () => (await this.leader()) === FIRST);
     await this.standbys(this.#coordinators.size - 1);
   }
 
@@ -385,20 +375,6 @@ export class ClusterProcess {
   }
 }
 
-/**
- * Calls `probe` until it returns something. @throws Error after `limitMs`, and all errors of
- * `probe`
- */
-export async function until<T>(what: string, probe: () => Promise<T | undefined>, limitMs = WAIT_MS_MAX): Promise<T> {
-  const endsAt = performance.now() + limitMs;
-  for (let pauseMs = POLL_MS; ; pauseMs = Math.min(1.2 * pauseMs, POLL_MS_MAX)) {
-    const found = await probe();
-    if (found !== undefined) return found;
-    if (performance.now() > endsAt) throw new Error(`waited ${limitMs} ms for ${what}`);
-    await sleep(pauseMs);
-  }
-}
-
 function hasEnded(member: Member | undefined): boolean {
   const { child } = member?.process ?? {};
   return child !== undefined && (child.exitCode !== null || child.signalCode !== null);
@@ -412,41 +388,4 @@ function notYet(error: unknown): undefined {
   const code = error instanceof KvError ? error.code : undefined;
   if (code === "NO_LEADER" || code === "NOT_LEADER" || code === "NODE_UNREACHABLE") return undefined;
   throw error;
-}
-
-/** The first port of this process's range. */
-let range: Promise<number> | undefined;
-let portsGiven = 0;
-
-/** A port that is not in use. The next calls return others, so a process can be restarted on it. */
-export async function freePort(): Promise<number> {
-  const first = await (range ??= claimRange());
-  for (;;) {
-    const port = first + 1 + (portsGiven++ % (PORTS - 1));
-    const probe = await listenOn(port);
-    if (probe === undefined) continue;
-    probe.close();
-    await once(probe, "close");
-    return port;
-  }
-}
-
-/** Claims a range for this process: it listens on the first port until it ends. */
-async function claimRange(): Promise<number> {
-  for (let first = PORT_MIN; first < PORT_MAX; first += PORTS) {
-    const claim = await listenOn(first);
-    if (claim === undefined) continue;
-    claim.unref();
-    return first;
-  }
-  throw new Error(`all ports from ${PORT_MIN} to ${PORT_MAX} are in use`);
-}
-
-/** Returns undefined if the port is in use. */
-export async function listenOn(port: number): Promise<Server | undefined> {
-  const server = createServer().listen(port, "127.0.0.1");
-  return await once(server, "listening").then(
-    () => server,
-    () => undefined,
-  );
 }

@@ -10,7 +10,8 @@ import path from "node:path";
 import { JsonClient } from "../../../coordinator/server/etcd/json-client.ts";
 import type { EtcdLogin } from "../../../coordinator/server/etcd/location.ts";
 import { type CertificateFiles, materialOf } from "../certificates.ts";
-import { freePort, until } from "./cluster-process.ts";
+import { until } from "../polling.ts";
+import { freePort } from "../ports.ts";
 
 export const hasEtcd = spawnSync("etcd", ["--version"]).status === 0;
 if (!hasEtcd)
@@ -81,7 +82,7 @@ export class EtcdProcess {
 
   /** Waits until a majority of the members runs, so that etcd answers. */
   async answers(): Promise<void> {
-    await until("an answer of etcd", async () => ((await this.#call("kv/range", { key: "YQ==" })) ? true : undefined));
+    await until("an answer of etcd", async () => await this.#call("kv/range", { key: "YQ==" }));
   }
 
   /** Returns the answer of the first member that gives one. */

@@ -2,8 +2,8 @@
 import { type ChildProcessByStdio, spawn } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
 import { fileURLToPath } from "node:url";
+import { until } from "../polling.ts";
 import type { ClusterProcess } from "./cluster-process.ts";
-import { until } from "./cluster-process.ts";
 
 const RUNTIME = fileURLToPath(new URL("../../../runtime", import.meta.url));
 
@@ -36,7 +36,7 @@ export class ShellProcess {
     const from = this.#said.length;
     this.#child.stdin.write(`${line}\n`);
     try {
-      await until(text, () => Promise.resolve(this.#said.slice(from).includes(text) ? true : undefined));
+      await until(text, () => this.#said.slice(from).includes(text));
     } catch {
       throw new Error(`after "${line}" the shell did not print "${text}", but: ${this.#said.slice(from)}`);
     }

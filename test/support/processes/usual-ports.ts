@@ -2,7 +2,8 @@
 // So the files that use the usual ports (5001, 7401, 8001, …) take turns.
 import type { Server } from "node:net";
 import { afterAll, beforeAll } from "vitest";
-import { listenOn, until } from "./cluster-process.ts";
+import { until } from "../polling.ts";
+import { listenOn } from "../ports.ts";
 
 /** Whoever listens on it has the turn. It is below the ranges of `freePort`. */
 const TURN_PORT = 19_999;

@@ -16,9 +16,8 @@ import { checkRegrowth, forgetEmbedded } from "../../../../coordinator/cli/up/gr
 import { open } from "../../../../coordinator/embedded/embedded.ts";
 import type { NodeId } from "../../../../shared/model/record.ts";
 import { LONG } from "../../../support/long.ts";
-import { freePort } from "../../../support/processes/cluster-process.ts";
+import { freePort } from "../../../support/ports.ts";
 
-const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
 const before = process.cwd();
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-stores-"));
 const original = path.join(root, "original");
@@ -39,7 +38,7 @@ function storeIn(directory: string): void {
     fs.copyFileSync(path.join(original, file), path.join(directory, file));
 }
 
-test(`data/up leads to the store that was named, and up mentions exactly the others (seed ${SEED})`, async () => {
+test("data/up leads to the store that was named, and up mentions exactly the others", async () => {
   const name = fc.constantFrom("data", "store", "a b", "it's", "日本語", "-x", ".hidden");
   const directories = fc.uniqueArray(
     fc.array(name, { minLength: 1, maxLength: 2 }).map((names) => names.join("/")),
@@ -65,7 +64,7 @@ test(`data/up leads to the store that was named, and up mentions exactly the oth
     expect(fs.realpathSync("data/up")).toBe(fs.realpathSync(path.join(named, "up")));
     expect(mentioned().sort()).toEqual(all.slice(1).sort());
   });
-  await fc.assert(property, { seed: SEED, numRuns: LONG ? 1_000 : 30 });
+  await fc.assert(property, { numRuns: LONG ? 1_000 : 30 });
 });
 
 test("a new cluster says that it is empty, also in a subdirectory of the project", () => {

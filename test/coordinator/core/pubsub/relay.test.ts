@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import { openSession, type Session } from "../../../../shared/client/connection/session.ts";
 import { addApp, operatorOf } from "../../redis/apps/shared-port.ts";
+import { PATIENT } from "../../../support/patient.ts";
 
 let cluster: TestCluster;
 let operator: Session;
@@ -26,7 +27,7 @@ interface Listener {
 
 /** All of them claim to be the same port. */
 async function listen(token: string | undefined): Promise<Listener> {
-  const session = await openSession(cluster.addresses.join(), { timeoutMs: 60_000, credentials: { token } });
+  const session = await openSession(cluster.addresses.join(), { ...PATIENT, credentials: { token } });
   sessions.push(session);
   const channels: string[] = [];
   const ended = session

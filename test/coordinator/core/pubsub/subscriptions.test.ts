@@ -48,7 +48,7 @@ test("a message reaches the same subscribers as with a plain list", () => {
     expect(new Set(table.channels(undefined, work()))).toEqual(namesOf("channel"));
     expect(table.patternCount).toBe(namesOf("pattern").size);
   });
-  fc.assert(property, LONG ? { numRuns: 20_000 } : { numRuns: 200, seed: 1 });
+  fc.assert(property, { numRuns: LONG ? 20_000 : 200 });
 });
 
 test("a message costs no step for other channels, or for patterns with another prefix", () => {

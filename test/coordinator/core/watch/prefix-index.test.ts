@@ -4,9 +4,7 @@ import { expect, test } from "vitest";
 import { PrefixIndex } from "../../../../coordinator/core/watch/prefix-index.ts";
 import { LONG } from "../../../support/long.ts";
 
-const SEED = Number(process.env["SEED"] ?? Date.now() % 2 ** 31);
-
-test(`a key finds exactly the prefixes that it begins with (SEED=${SEED})`, () => {
+test("a key finds exactly the prefixes that it begins with", () => {
   const text = fc.string({ unit: fc.constantFrom("a", "b", "~", "/", "😀"), maxLength: 4 });
   const step = fc.record({ prefix: text, item: fc.nat(1), adds: fc.boolean(), rest: text });
   const property = fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
@@ -20,5 +18,5 @@ test(`a key finds exactly the prefixes that it begins with (SEED=${SEED})`, () =
       expect(index.prefixesOf(prefix + rest).toSorted()).toEqual([...expected].toSorted());
     }
   });
-  fc.assert(property, { seed: SEED, numRuns: LONG ? 5_000 : 100 });
+  fc.assert(property, { numRuns: LONG ? 5_000 : 100 });
 });

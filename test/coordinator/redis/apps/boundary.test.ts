@@ -18,9 +18,10 @@ import { ARGUMENTS_OF } from "../programs/commands.ts";
 import { Speller, type Word } from "../programs/words.ts";
 import type { Peer } from "../pubsub/peer.ts";
 import { request } from "../talk.ts";
+import { PATIENT } from "../../../support/patient.ts";
+import { SEED } from "../../../support/seed.ts";
 import { addApp, ADMIN, operatorOf, type Port, servePort } from "./shared-port.ts";
 
-const SEED = Number(process.env["SEED"] ?? 1);
 const SAMPLES = LONG ? 8 : 1;
 const COMMANDS = createContext({ kv: memoryStore(), devCommands: true }).commands;
 const NAMES = [...COMMANDS.keys()];
@@ -67,7 +68,7 @@ let port: Port;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  [operator, kv] = [await operatorOf(cluster), await cluster.connect({ timeoutMs: 60_000 })];
+  [operator, kv] = [await operatorOf(cluster), await cluster.connect(PATIENT)];
   port = await servePort(cluster, { devCommands: true });
 });
 afterAll(async () => {

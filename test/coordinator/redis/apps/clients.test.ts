@@ -7,9 +7,10 @@ import type { KvClient } from "../../../../shared/client/client.ts";
 import type { Session } from "../../../../shared/client/connection/session.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";
 import { longTest } from "../../../support/long.ts";
-import { soon } from "../../../support/soon.ts";
 import { Peer, type Value } from "../pubsub/peer.ts";
 import { ask } from "../talk.ts";
+import { PATIENT } from "../../../support/patient.ts";
+import { soon } from "../../../support/polling.ts";
 import { addApp, ADMIN, operatorOf, type Port, READER, servePort } from "./shared-port.ts";
 
 let cluster: TestCluster;
@@ -20,7 +21,7 @@ let apps = 0;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  [operator, kv] = [await operatorOf(cluster), await cluster.connect({ timeoutMs: 60_000 })];
+  [operator, kv] = [await operatorOf(cluster), await cluster.connect(PATIENT)];
   port = await servePort(cluster);
 });
 afterAll(async () => {

@@ -5,6 +5,7 @@ import { openSession, type Session } from "../../../../shared/client/connection/
 import { TokenSet } from "../../../../shared/net/auth.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";
 import { Peer } from "../pubsub/peer.ts";
+import { PATIENT } from "../../../support/patient.ts";
 
 export const ADMIN = "the-token-of-the-admin";
 export const READER = "the-token-of-a-reader";
@@ -19,7 +20,7 @@ export interface Port extends AsyncDisposable {
 }
 
 export async function servePort(cluster: TestCluster, options: Partial<RedisServerOptions> = {}): Promise<Port> {
-  const kv = options.kv ?? (await cluster.connect({ timeoutMs: 60_000 }));
+  const kv = options.kv ?? (await cluster.connect(PATIENT));
   const security = { ...NO_SECURITY, tokens: new TokenSet({ admin: [ADMIN], read: [READER] }) };
   const logged: string[] = [];
   const log = (text: string): void => void logged.push(text);
@@ -46,7 +47,7 @@ export async function servePort(cluster: TestCluster, options: Partial<RedisServ
 
 /** An operator's session with the leader. */
 export function operatorOf(cluster: TestCluster): Promise<Session> {
-  return openSession(cluster.addresses[0] ?? "", { timeoutMs: 60_000 });
+  return openSession(cluster.addresses[0] ?? "", PATIENT);
 }
 
 /** Returns its first token. */

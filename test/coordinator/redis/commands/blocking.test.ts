@@ -9,16 +9,17 @@ import { RedisServer } from "../../../../coordinator/redis/server.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";
-import { soon } from "../../../support/soon.ts";
 import { memoryStore } from "../memory-store.ts";
 import { ask, replies, type Value } from "../talk.ts";
+import { PATIENT } from "../../../support/patient.ts";
+import { soon } from "../../../support/polling.ts";
 
 let cluster: TestCluster;
 let servers: readonly RedisServer[] = [];
 
 beforeAll(async () => {
   cluster = await startCluster();
-  const kv = await cluster.connect({ timeoutMs: 30_000 });
+  const kv = await cluster.connect(PATIENT);
   const options = { host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} };
   servers = [await RedisServer.start(options), await RedisServer.start(options)];
 });

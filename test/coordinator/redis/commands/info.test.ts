@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import type { Store } from "../../../../coordinator/redis/store.ts";
 import { KvError } from "../../../../shared/errors.ts";
-import { soon } from "../../../support/soon.ts";
 import { clientOf } from "../memory-store.ts";
+import { soon } from "../../../support/polling.ts";
 
 test("INFO never says that there are no keys because it could not count them", async () => {
   let isSlow = true;

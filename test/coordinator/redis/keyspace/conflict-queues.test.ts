@@ -5,6 +5,7 @@ import { createContext } from "../../../../coordinator/redis/context.ts";
 import { encode } from "../../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
 import { startCluster } from "../../../../coordinator/testing/cluster.ts";
+import { PATIENT } from "../../../support/patient.ts";
 
 const CLIENTS = 30;
 const INCR_ALL = "for _, key in ipairs(KEYS) do redis.call('incr', key) end return 1";
@@ -21,7 +22,7 @@ test.each([
   ],
 ])("30 concurrent %s all commit, in a few runs each", async (_what, requestsOf) => {
   await using cluster = await startCluster();
-  await using kv = await cluster.connect({ timeoutMs: 60_000 });
+  await using kv = await cluster.connect(PATIENT);
   const commits = vi.spyOn(kv, "atomic");
   const context = createContext({ kv });
   const clients = Array.from({ length: CLIENTS }, async (_, id) => {
@@ -38,7 +39,7 @@ test.each([
   ["writes", [["rpoplpush", "queue", "other"]]],
 ])("a transaction that %s is not starved by producers that never conflict", async (_what, requests) => {
   await using cluster = await startCluster();
-  await using kv = await cluster.connect({ timeoutMs: 60_000 });
+  await using kv = await cluster.connect(PATIENT);
   const context = createContext({ kv });
   const [producer, worker] = [1, 2].map((id) => new RedisSession(context, { id, peer: "test" })) as [
     RedisSession,

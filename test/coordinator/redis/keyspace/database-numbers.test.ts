@@ -5,6 +5,7 @@ import { RedisServer } from "../../../../coordinator/redis/server.ts";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";
 import { ask } from "../talk.ts";
+import { PATIENT } from "../../../support/patient.ts";
 
 let cluster: TestCluster;
 
@@ -21,7 +22,7 @@ async function talkTo(
   ...clients: readonly (readonly string[])[]
 ): Promise<{ readonly last: readonly unknown[]; readonly log: readonly string[] }> {
   const log: string[] = [];
-  const kv = await cluster.connect({ timeoutMs: 30_000 });
+  const kv = await cluster.connect(PATIENT);
   const server = await RedisServer.start({
     host: "127.0.0.1",
     port: 0,

@@ -5,17 +5,18 @@
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { connect } from "node:net";
 import fc from "fast-check";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createContext } from "../../../../coordinator/redis/context.ts";
 import { encode } from "../../../../coordinator/redis/resp.ts";
 import { RedisSession } from "../../../../coordinator/redis/session.ts";
 import { LONG } from "../../../support/long.ts";
-import { freePort } from "../../../support/processes/cluster-process.ts";
 import { memoryStore } from "../memory-store.ts";
 import { request } from "../talk.ts";
+import { soon } from "../../../support/polling.ts";
+import { freePort } from "../../../support/ports.ts";
+import { SEED } from "../../../support/seed.ts";
 import { programs } from "./programs.ts";
 
-const FIRST_SEED = Number(process.env["SEED"] ?? 1);
 const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 200));
 /** Programs per test. */
 const GROUP = 100;
@@ -54,7 +55,7 @@ describe.skipIf(!HAS_REDIS)("scripts (needs redis-server)", () => {
   beforeAll(async () => {
     port = await freePort();
     server = spawn("redis-server", ["--port", String(port), "--bind", "127.0.0.1", "--save", ""], { stdio: "ignore" });
-    await vi.waitFor(async () => expect(await onRedis(port, [["PING"]])).toEqual(["+PONG\r\n"]), 60_000);
+    await soon(async () => expect(await onRedis(port, [["PING"]])).toEqual(["+PONG\r\n"]));
   });
   afterAll(() => void server.kill());
 
@@ -66,8 +67,8 @@ describe.skipIf(!HAS_REDIS)("scripts (needs redis-server)", () => {
   });
 
   const groups = Array.from({ length: Math.ceil(PROGRAMS / GROUP) }, (_, index) => [
-    FIRST_SEED + index * GROUP,
-    FIRST_SEED + Math.min(PROGRAMS, (index + 1) * GROUP) - 1,
+    SEED + index * GROUP,
+    SEED + Math.min(PROGRAMS, (index + 1) * GROUP) - 1,
   ]);
   test.each(groups)("the programs with the seeds %i to %i do the same as on Redis", async (first, last) => {
     for (let seed = first; seed <= last; seed++) {

@@ -9,10 +9,11 @@ import { RedisServer } from "../../../../coordinator/redis/server.ts";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import { NO_SECURITY } from "../../../../shared/net/security.ts";
 import { LONG } from "../../../support/long.ts";
-import { freePort, until } from "../../../support/processes/cluster-process.ts";
+import { PATIENT } from "../../../support/patient.ts";
+import { until } from "../../../support/polling.ts";
+import { freePort } from "../../../support/ports.ts";
 import { Peer, type Value } from "./peer.ts";
 
-const SEED = Number(process.env["SEED"] ?? (LONG ? Date.now() % 2 ** 31 : 1));
 const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 25));
 const HAS_REDIS = spawnSync("redis-server", ["--version"]).status === 0;
 const CONNECTIONS = 4;
@@ -187,7 +188,7 @@ describe.skipIf(!HAS_REDIS)("pub/sub (needs redis-server)", () => {
     redis = spawn("redis-server", flags, { stdio: "ignore" });
     cluster = await startCluster();
     for (let count = 0; count < 2; count++) {
-      const kv = await cluster.connect({ timeoutMs: 30_000 });
+      const kv = await cluster.connect(PATIENT);
       servers.push(await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security: NO_SECURITY, log: () => {} }));
     }
     (await until("redis-server", () => Peer.open(redisPort).catch(() => undefined))).socket.destroy();
@@ -198,7 +199,7 @@ describe.skipIf(!HAS_REDIS)("pub/sub (needs redis-server)", () => {
     await cluster.close();
   });
 
-  test(`${PROGRAMS} random programs agree with Redis (SEED=${SEED})`, async () => {
+  test(`${PROGRAMS} random programs agree with Redis`, async () => {
     const ports = servers.map(({ address }) => Number(address.split(":")[1]));
     let messages = 0;
     const property = fc.asyncProperty(programs, async ({ protocols, steps }) => {
@@ -214,7 +215,7 @@ describe.skipIf(!HAS_REDIS)("pub/sub (needs redis-server)", () => {
         await Promise.all(sides.map((side) => side.close()));
       }
     });
-    await fc.assert(property, { seed: SEED, numRuns: PROGRAMS, includeErrorInReport: true });
+    await fc.assert(property, { numRuns: PROGRAMS, includeErrorInReport: true });
     expect(messages, "steps that delivered a message").toBeGreaterThan(PROGRAMS);
   });
 });

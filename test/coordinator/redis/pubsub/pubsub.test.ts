@@ -7,6 +7,7 @@ import { startCluster, type TestCluster } from "../../../../coordinator/testing/
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { TokenSet } from "../../../../shared/net/auth.ts";
 import { NO_SECURITY, type Security } from "../../../../shared/net/security.ts";
+import { PATIENT } from "../../../support/patient.ts";
 import { Peer } from "./peer.ts";
 
 const MEBIBYTE = 1024 * 1024;
@@ -25,7 +26,7 @@ const servers: RedisServer[] = [];
 const peers: Peer[] = [];
 
 async function serve(on: TestCluster, security: Security = NO_SECURITY): Promise<Port> {
-  const kv = await on.connect({ timeoutMs: 30_000 });
+  const kv = await on.connect(PATIENT);
   const log: string[] = [];
   const server = await RedisServer.start({ host: "127.0.0.1", port: 0, kv, security, log: (text) => log.push(text) });
   servers.push(server);

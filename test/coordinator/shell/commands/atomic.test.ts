@@ -8,18 +8,18 @@ import { KvError } from "../../../../shared/errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../../../shared/limits.ts";
 import { FakeCluster } from "../fake-cluster.ts";
 import { type Printed, runLines, runWords } from "../run-shell.ts";
+import { PATIENT } from "../../../support/patient.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 
-const connect = async (): ReturnType<typeof openSession> =>
-  await openSession(cluster.addresses[0] ?? "", { timeoutMs: 10_000 });
+const connect = async (): ReturnType<typeof openSession> => await openSession(cluster.addresses[0] ?? "", PATIENT);
 /** `./runtime atomic`, with these lines on standard input. */
 const atomic = async (lines: readonly string[], ...options: string[]): Promise<Printed> =>
   await runWords(["atomic", ...options], { connect, input: Readable.from(lines.map((line) => `${line}\n`)) });

@@ -6,10 +6,10 @@ import type { KvClient } from "../../../../shared/client/client.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { LONG } from "../../../support/long.ts";
-import { soon } from "../../../support/soon.ts";
 import { FakeCluster } from "../fake-cluster.ts";
 import { CTRL_C, openTerminal } from "../open-terminal.ts";
 import { type RunOptions, runWords } from "../run-shell.ts";
+import { soon } from "../../../support/polling.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;

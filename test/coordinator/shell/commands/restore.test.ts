@@ -7,10 +7,10 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { FOLLOW_KEY } from "../../../../coordinator/backup/checkpoint.ts";
 import { FolderSink } from "../../../../coordinator/backup/folder-sink.ts";
 import { runOneShot } from "../../../../coordinator/shell/io/shell.ts";
-import { soon } from "../../../support/soon.ts";
 import { backupNames, put } from "../../backup/backup-folders.ts";
 import { FakeCluster } from "../fake-cluster.ts";
 import { runWords, TextSink } from "../run-shell.ts";
+import { soon } from "../../../support/polling.ts";
 
 const CHECKPOINT = "1.22-b9702db6 follower";
 

@@ -9,8 +9,6 @@ import { FakeCluster } from "../fake-cluster.ts";
 import { CTRL_C, CTRL_D, openTerminal } from "../open-terminal.ts";
 import { type Printed, runLines } from "../run-shell.ts";
 
-const seed = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
-
 let team: Team;
 
 beforeAll(async () => {
@@ -54,7 +52,7 @@ test("--json prints one document for each message, and then where to resume", as
   });
 });
 
-test(`any text stays text, and what read prints can be added again (seed ${seed})`, async () => {
+test("any text stays text, and what read prints can be added again", async () => {
   const unit = fc.constantFrom("a", "1", "{", '"', "'", "\\", " ", "\n", "\u001b", "\u009b", "\u202e", "語", "😀");
   let run = 0;
   const property = fc.asyncProperty(fc.string({ unit, maxLength: 12 }), async (text) => {
@@ -65,7 +63,7 @@ test(`any text stays text, and what read prints can be added again (seed ${seed}
     await stream("add", name, /^1 (.*)$/m.exec(output)?.[1] ?? "");
     expect(await valuesOf(name)).toEqual([text, text]);
   });
-  await fc.assert(property, { seed, numRuns: LONG ? 200 : 10 });
+  await fc.assert(property, { numRuns: LONG ? 200 : 10 });
 });
 
 test.for([

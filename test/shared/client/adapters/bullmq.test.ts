@@ -11,6 +11,7 @@ import { QueueRegistry, type QueueState } from "../../../../shared/client/adapte
 import type { Committed } from "../../../../shared/client/results.ts";
 import { attempt, type KvClient } from "../../../../shared/client/client.ts";
 import { KvError } from "../../../../shared/errors.ts";
+import { PATIENT } from "../../../support/patient.ts";
 
 let cluster: TestCluster;
 let kv: KvClient;
@@ -18,7 +19,7 @@ let queue: QueueState;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
   queue = new QueueRegistry(Promise.resolve(kv)).queue("bull:mail");
   await add(); // creates the fence
 });
@@ -70,7 +71,7 @@ test("a connect function is called for the first queue, and retried until there 
 
 test("a long list is counted once, and then tracks the commits of all processes", async () => {
   const backend = bullmqBackend(kv)("long", {});
-  const worker = bullmqBackend(await cluster.connect({ timeoutMs: 30_000 }))("long", {}, { blocking: true });
+  const worker = bullmqBackend(await cluster.connect(PATIENT))("long", {}, { blocking: true });
   const places = Array.from({ length: 1_100 }, (_, index) => waitPlace(`old${index}`, index < 100 ? 5 : 0));
   const job = { name: "old", data: "{}", opts: {}, timestamp: Date.now() };
   await kv.putMany(places.map((place) => [`bull:long~${place}`, ""]));
@@ -185,7 +186,7 @@ test("a job's log is not listed for each line", async () => {
 });
 
 test("an idle worker starts a new job without reading it", async () => {
-  const other = await cluster.connect({ timeoutMs: 30_000 });
+  const other = await cluster.connect(PATIENT);
   const worker = bullmqBackend(other)("quick", {}, { blocking: true });
   await worker.moveToActive("token");
   const gets = vi.spyOn(other, "get");
@@ -227,9 +228,7 @@ test("jobs that finish in one batch share one retention scan", async () => {
 });
 
 test("a worker with a stale head cache still claims the next job", async () => {
-  const [stale, other] = [kv, await cluster.connect({ timeoutMs: 30_000 })].map((one) =>
-    bullmqBackend(one)("race", {}),
-  );
+  const [stale, other] = [kv, await cluster.connect(PATIENT)].map((one) => bullmqBackend(one)("race", {}));
   const ids = await stale?.addJobs(Array.from({ length: 150 }, () => ({ job: JOB, jobId: "" })));
   await stale?.moveToActive("token");
   await Promise.all(Array.from({ length: 148 }, async () => await other?.moveToActive("token")));
@@ -237,7 +236,7 @@ test("a worker with a stale head cache still claims the next job", async () => {
 });
 
 test("a claim that keeps losing does not hold up the renewal of a lock", async () => {
-  const client = await cluster.connect({ timeoutMs: 30_000 });
+  const client = await cluster.connect(PATIENT);
   const backend = bullmqBackend(client)("starved", {});
   const [active = "", waiting] = await backend.addJobs([0, 1].map(() => ({ job: JOB, jobId: "" })));
   await backend.moveToActive("token");
@@ -257,7 +256,7 @@ test("a claim that keeps losing does not hold up the renewal of a lock", async (
 });
 
 test("competing processes reserve their jobs, and claim each one once, also below a prefix", async () => {
-  const clients = await Promise.all([0, 1, 2].map(() => cluster.connect({ timeoutMs: 30_000 })));
+  const clients = await Promise.all([0, 1, 2].map(() => cluster.connect(PATIENT)));
   const backends = clients.map((client) =>
     bullmqBackend(client.prefix("shop:"))("contended", {}, { withBlockingConnection: true }),
   );

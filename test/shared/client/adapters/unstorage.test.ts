@@ -2,7 +2,8 @@
 import { expect, onTestFinished, test } from "vitest";
 import { startCluster } from "../../../../coordinator/testing/cluster.ts";
 import { storageDriver } from "../../../../shared/client/adapters/unstorage.ts";
-import { soon } from "../../../support/soon.ts";
+import { PATIENT } from "../../../support/patient.ts";
+import { soon } from "../../../support/polling.ts";
 
 test("an error of the listener reaches the application, and the watch continues", async () => {
   const cluster = await startCluster();
@@ -10,7 +11,7 @@ test("an error of the listener reaches the application, and the watch continues"
   const uncaught: string[] = [];
   process.setUncaughtExceptionCaptureCallback(({ message }) => void uncaught.push(message));
   onTestFinished(() => process.setUncaughtExceptionCaptureCallback(null));
-  const driver = storageDriver(await cluster.connect({ timeoutMs: 30_000 }));
+  const driver = storageDriver(await cluster.connect(PATIENT));
   const stop = await driver.watch((_event, key) => {
     throw new Error(key);
   });

@@ -4,14 +4,15 @@ import { type ClusterOptions, startCluster } from "../../../../coordinator/testi
 import { openChannels } from "../../../../shared/client/connection/channels.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { CHANNEL_BYTES_MAX, PORT_UNREAD_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT } from "../../../../shared/limits.ts";
+import { PATIENT } from "../../../support/patient.ts";
+import { soon } from "../../../support/polling.ts";
 import { RecordingSubscriber } from "../../../support/recording-subscriber.ts";
-import { soon } from "../../../support/soon.ts";
 
 const ALL_BYTES = String.fromCharCode(...Array.from({ length: 256 }, (_, byte) => byte));
 
 async function twoPorts(options?: ClusterOptions) {
   const cluster = await startCluster(options);
-  const open = async () => openChannels(await cluster.connect({ timeoutMs: 60_000 }));
+  const open = async () => openChannels(await cluster.connect(PATIENT));
   const [one, other] = [await open(), await open()];
   onTestFinished(async () => {
     await Promise.all([one.close(), other.close()]);
@@ -78,7 +79,7 @@ test.each([1_024, VALUE_BYTES_MAX_DEFAULT])("any bytes pass up to a value limit 
 
 test("a port that does not read is cut off, and publishers do not wait for it", async () => {
   const { cluster, one } = await twoPorts();
-  await using slow = await openSession(cluster.addresses[0] ?? "", { timeoutMs: 60_000 });
+  await using slow = await openSession(cluster.addresses[0] ?? "", PATIENT);
   const ended = slow.call({ op: "listen", port: "slow" }, () => {}).catch((error: unknown) => error);
   await slow.call({ op: "subscribe", subscriber: 1, name: "large" });
   slow.pauseReading();

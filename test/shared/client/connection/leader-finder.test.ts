@@ -4,6 +4,7 @@ import { startCluster, type TestCluster } from "../../../../coordinator/testing/
 import { LeaderFinder } from "../../../../shared/client/connection/leader-finder.ts";
 import { openSession } from "../../../../shared/client/connection/session.ts";
 import { KvError } from "../../../../shared/errors.ts";
+import { PATIENT } from "../../../support/patient.ts";
 
 const down = new KvError("NODE_UNREACHABLE", "it is down");
 const unauthorized = new KvError("UNAUTHORIZED", "wrong token");
@@ -14,7 +15,7 @@ let [leader, node] = ["", ""];
 beforeAll(async () => {
   cluster = await startCluster();
   [leader = ""] = cluster.addresses;
-  await using session = await openSession(leader, { timeoutMs: 60_000 });
+  await using session = await openSession(leader, PATIENT);
   node = (await session.call({ op: "nodes" })).nodes[0]?.address ?? "";
 });
 afterAll(() => cluster.close());
@@ -24,7 +25,7 @@ async function search(seeds: readonly string[], failing: Record<string, KvError>
   const found = await LeaderFinder.searchOnce(seeds, async (address) => {
     opened.push(address);
     if (failing[address]) throw failing[address];
-    return await openSession(address, { timeoutMs: 60_000 });
+    return await openSession(address, PATIENT);
   });
   await found.session?.close();
   return { ...found, opened };

@@ -9,7 +9,9 @@ import { serve } from "../../../../shared/net/sockets.ts";
 import { nextIteration } from "../../../../shared/process/timers.ts";
 import { Authority } from "../../../support/certificates.ts";
 import { materialFor, sign } from "../../../support/dated-certificates.ts";
-import { FakeServer, type Script, until } from "../fake-server.ts";
+import { FakeServer, type Script } from "../fake-server.ts";
+import { PATIENT } from "../../../support/patient.ts";
+import { until } from "../../../support/polling.ts";
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
@@ -81,7 +83,7 @@ test("answers can come in any order", async () => {
     held.push(() => answer({ value: message["key"], version: "3.1" })),
   );
   const answers = ["a", "b", "c"].map((key) => session.call({ op: "get", key }));
-  await until(() => held.length === 3, "three operations arrive");
+  await until("three operations arrive", () => held.length === 3);
   for (const answer of held.toReversed()) answer();
   expect((await Promise.all(answers)).map(({ value }) => value)).toEqual(["a", "b", "c"]);
 });
@@ -92,7 +94,7 @@ test("an operation that reports progress has no deadline any more", async () => 
   });
   const seen: number[] = [];
   const last = session.call({ op: "setreplica", rf: 2 }, ({ slotsMoved }) => seen.push(slotsMoved), { timeoutMs: 100 });
-  await until(() => seen.length === 1, "progress arrives");
+  await until("progress arrives", () => seen.length === 1);
   // A later call with the same time limit times out. So the first one would have, too, if it still
   // had a deadline.
   expect((await failure(session.call({ op: "ops" }, undefined, { timeoutMs: 100 }))).code).toBe("TIMEOUT");
@@ -117,7 +119,7 @@ test("C8: an unknown error code means that the outcome is unknown", async () => 
 test("if a whole line is refused, each of its operations is refused", async () => {
   const { session, server } = await serverAndSession(() => {});
   const calls = ["a", "b"].map((key) => failure(session.call({ op: "get", key })));
-  await until(() => server.asked.length === 2, "the batch arrives");
+  await until("the batch arrives", () => server.asked.length === 2);
   const [asked] = server.asked;
   asked?.refuse("OVERLOADED", { id: server.lines.at(-1)?.id });
   expect((await Promise.all(calls)).map(({ code }) => code)).toEqual(["OVERLOADED", "OVERLOADED"]);
@@ -161,7 +163,7 @@ test("the error of a lost call says whether it may have changed something", asyn
     session.call({ op: "atomic", checks: [], changes: [{ op: "delete", key: "a" }] }),
     session.call({ op: "setreplica", rf: 2 }),
   ].map(failure);
-  await until(() => server.asked.length === 4, "the requests arrive");
+  await until("the requests arrive", () => server.asked.length === 4);
   server.cutAll();
   const messages = (await Promise.all(calls)).map(({ message }) => message.endsWith(": it may have happened"));
   expect(messages).toEqual([false, true, true, true]);
@@ -170,7 +172,7 @@ test("the error of a lost call says whether it may have changed something", asyn
 test("if too many calls are in flight, others wait, and if too many wait, others are refused", async () => {
   const { session, server } = await serverAndSession(() => {}, { inFlightMax: 2, waitingMax: 3 });
   const calls = ["a", "b", "c"].map((key) => session.call({ op: "get", key }, undefined, { timeoutMs: 5_000 }));
-  await until(() => server.asked.length === 2, "two are sent");
+  await until("two are sent", () => server.asked.length === 2);
   const waitsTooLong = failure(session.call({ op: "get", key: "d" }, undefined, { timeoutMs: 20 }));
   expect((await waitsTooLong).code).toBe("OVERLOADED");
   const more = ["e", "f"].map((key) => session.call({ op: "get", key }));
@@ -210,7 +212,7 @@ test("an aborted call is CANCELLED if it was not sent, and unknown if it was", a
   const controller = new AbortController();
   const sent = failure(session.call({ op: "put", key: "a", value: "1" }, undefined, { signal: controller.signal }));
   const waiting = failure(session.call({ op: "put", key: "b", value: "1" }, undefined, { signal: controller.signal }));
-  await until(() => server.asked.length === 1, "one is sent");
+  await until("one is sent", () => server.asked.length === 1);
   controller.abort();
   expect([(await sent).outcome, (await waiting).code]).toEqual(["unknown", "CANCELLED"]);
 });
@@ -282,7 +284,7 @@ test("the error names what is wrong with the server's certificate", async () => 
     await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
     closing.push(() => new Promise((done) => server.close(() => done())));
     const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-    await expect(openSession(address, { credentials, timeoutMs: 30_000 })).rejects.toThrow(reason);
+    await expect(openSession(address, { ...PATIENT, credentials })).rejects.toThrow(reason);
   }
 });
 
@@ -291,12 +293,12 @@ test("drain waits for open calls, and close ends them", async () => {
   const call = session.call({ op: "get", key: "a" });
   let drained = false;
   const draining = session.drain().then(() => (drained = true));
-  await until(() => server.asked.length === 1, "it arrives");
+  await until("it arrives", () => server.asked.length === 1);
   expect(drained).toBe(false);
   server.asked[0]?.answer({ value: "1", version: "3.1" });
   await Promise.all([draining, call]);
   const left = failure(session.call({ op: "get", key: "b" }));
-  await until(() => server.asked.length === 2, "it arrives");
+  await until("it arrives", () => server.asked.length === 2);
   await session.close();
   expect((await left).code).toBe("LOST");
 });

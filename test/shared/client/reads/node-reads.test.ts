@@ -2,8 +2,9 @@
 import { afterEach, expect, test, vi } from "vitest";
 import { tableText } from "../../../../shared/model/cluster-state.ts";
 import { connect, type KvClient } from "../../../../shared/client/client.ts";
-import { CLUSTER, FakeServer, type Script, until } from "../fake-server.ts";
+import { CLUSTER, FakeServer, type Script } from "../fake-server.ts";
 import { followFakeTime } from "../../../support/fake-time.ts";
+import { until } from "../../../support/polling.ts";
 
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
@@ -35,9 +36,9 @@ async function leaderOf(nodes: FakeServer[]): Promise<{ leader: FakeServer; kv: 
   const kv = await connect(leader.address);
   closing.push(() => kv.close());
   await kv.get("other");
-  await until(() => leader.of("holders").length === 1, "the client asks who holds the slots");
+  await until("the client asks who holds the slots", () => leader.of("holders").length === 1);
   await kv.get("other"); // also connects to the nodes
-  await until(() => nodes.every(({ lines }) => lines.length > 0), "the client connects to all nodes");
+  await until("the client connects to all nodes", () => nodes.every(({ lines }) => lines.length > 0));
   return { leader, kv };
 }
 
@@ -152,7 +153,7 @@ test("a read that was sent can be aborted, and its answer is ignored", async () 
   a.script = () => {};
   const abort = new AbortController();
   const read = kv.get("apple", { signal: abort.signal });
-  await until(() => a.asked.at(-1)?.message.op === "reads", "the read arrives");
+  await until("the read arrives", () => a.asked.at(-1)?.message.op === "reads");
   abort.abort();
   await expect(read).rejects.toMatchObject({ code: "TIMEOUT", details: { aborted: true } });
   const late = a.asked.at(-1);

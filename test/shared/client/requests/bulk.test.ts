@@ -5,12 +5,13 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { BULK_ORDERED_KEYS_MAX } from "../../../../shared/limits.ts";
-import { opened, PATIENT, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
+import { opened, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
 import { LONG, longTest } from "../../../support/long.ts";
+import { PATIENT } from "../../../support/patient.ts";
+import { SEED } from "../../../support/seed.ts";
 
 useDataDirectories();
 
-const SEED = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 const KEYS = ["a", "b", "c"];
 const MEBIBYTE = "x".repeat(1024 * 1024);
 
@@ -79,7 +80,7 @@ test.each(["connect", "open"])(`with %s, no call overtakes a bulk call (seed ${S
       for (const key of KEYS) expect((await kv.get(prefix + key))?.text()).toBe(map.get(key));
     },
   );
-  await fc.assert(property, { seed: SEED, numRuns: LONG ? 200 : 8 });
+  await fc.assert(property, { numRuns: LONG ? 200 : 8 });
 });
 
 test("a later call waits for its own key, not for the whole bulk call", async () => {

@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import type { FailedEnd, Place } from "../../../../shared/client/requests/per-key-ordering.ts";
 import { KeyOrder } from "../../../../shared/client/requests/per-key-ordering.ts";
 import { seededRandom } from "../../../support/random.ts";
+import { SEED } from "../../../support/seed.ts";
 
 const write = true;
 const read = false;
@@ -148,8 +149,7 @@ function run(place: Place, via: object, sent: () => void): void {
 }
 
 test("with random answers, no operation waits for ever, and writes are sent in order", () => {
-  const seed = Date.now() % 2 ** 31;
-  const random = seededRandom(seed);
+  const random = seededRandom(SEED);
   for (let round = 0; round < 300; round++) {
     const order = new KeyOrder();
     const sentWrites: number[] = [];
@@ -167,9 +167,9 @@ test("with random answers, no operation waits for ever, and writes are sent in o
       for (const settled of pending) if (random() < 0.3 && pending.delete(settled)) settled.leave("effect");
     }
     for (let turns = 0; order.size > 0; turns++) {
-      expect(turns, `stuck, seed ${seed} round ${round}`).toBeLessThan(100);
+      expect(turns, `stuck, seed ${SEED} round ${round}`).toBeLessThan(100);
       for (const settled of pending) if (pending.delete(settled)) settled.leave("effect");
     }
-    expect(sentWrites, `seed ${seed} round ${round}`).toEqual(sentWrites.toSorted((a, b) => a - b));
+    expect(sentWrites, `seed ${SEED} round ${round}`).toEqual(sentWrites.toSorted((a, b) => a - b));
   }
 });

@@ -25,6 +25,7 @@ import { LEVELS } from "../../../../shared/protocol/operations.ts";
 import type { WireValue } from "../../../../shared/model/record.ts";
 import { asRequested } from "../../../support/compact-line.ts";
 import { seededRandom } from "../../../support/random.ts";
+import { SEED } from "../../../support/seed.ts";
 
 const error = (code: ErrorCode): KvError => new KvError(code, code);
 const TEXTS = ["a", '"', "\\", "\n", "\u0000", "\u001f", "\u007f", "ä", "€", "😀", "\u2028", "\ud800"];
@@ -91,8 +92,7 @@ test("the delay before a retry is random, up to a limit that doubles until it is
 });
 
 test("lines keep the order and their maximum length, and only have operations that can share a line", () => {
-  const seed = Date.now() % 2 ** 31;
-  const random = seededRandom(seed);
+  const random = seededRandom(SEED);
   const kinds: readonly LineKind[] = ["alone", "objects", { time: ',"timeoutMs":1,' }, { time: ',"timeoutMs":2,' }];
   for (let round = 0; round < 200; round++) {
     let kind: LineKind = "objects";
@@ -105,20 +105,20 @@ test("lines keep the order and their maximum length, and only have operations th
     const cutter = new LineBuilder(4_000, () => ids++, 0);
     const lineOf = pieces.map(({ text, kind: as }) => cutter.add(text, as));
     const lines = cutter.end();
-    for (const line of lines) expect(Buffer.byteLength(line), `seed ${seed}`).toBeLessThanOrEqual(4_000);
+    for (const line of lines) expect(Buffer.byteLength(line), `seed ${SEED}`).toBeLessThanOrEqual(4_000);
     const inLines = lines.map((line) => JSON.parse(line) as SentLine);
-    expect(inLines.flatMap(textsIn), `seed ${seed}`).toEqual(pieces.map(({ text }) => text));
+    expect(inLines.flatMap(textsIn), `seed ${SEED}`).toEqual(pieces.map(({ text }) => text));
     for (const line of inLines) {
       expect(line).toMatchObject({ at: 0 });
       if (line.ops === undefined && line.rows === undefined) continue;
       const there = pieces.filter((_, index) => lineOf[index] === line.id);
       expect(
         there.map(({ text }) => text),
-        `seed ${seed}`,
+        `seed ${SEED}`,
       ).toEqual(textsIn(line));
       const time = `,"timeoutMs":${line.timeoutMs},`;
       const shared = line.rows === undefined ? "objects" : { time };
-      for (const { kind: as } of there) expect(as, `seed ${seed}`).toEqual(shared);
+      for (const { kind: as } of there) expect(as, `seed ${SEED}`).toEqual(shared);
     }
   }
 });
@@ -151,8 +151,7 @@ test("a line has a maximum number of operations and of bytes", () => {
 });
 
 test("the text of an operation means the same as its message, with any characters", () => {
-  const seed = Date.now() % 2 ** 31;
-  const random = seededRandom(seed);
+  const random = seededRandom(SEED);
   const text = (): string => Array.from({ length: 1 + Math.floor(random() * 8) }, () => pick(TEXTS, random)).join("");
   const maybe = <T>(value: T): T | undefined => (random() < 0.5 ? value : undefined);
   for (let round = 0; round < 2_000; round++) {
@@ -169,11 +168,11 @@ test("the text of an operation means the same as its message, with any character
     ];
     for (const message of messages) {
       const meant = JSON.parse(JSON.stringify(requestOf(message))) as Record<string, unknown>;
-      expect(JSON.parse(`{${operationJson(message)}`), `seed ${seed}`).toEqual(meant);
+      expect(JSON.parse(`{${operationJson(message)}`), `seed ${SEED}`).toEqual(meant);
       // compact.test.ts has the rows of increments.
       const fields = message.op === "increment" ? undefined : operationRow(message);
       const { rows } = asRequested({ id: 7, ...meant });
-      if (fields !== undefined) expect(JSON.parse(`[7,${fields}]`), `seed ${seed}`).toEqual(rows);
+      if (fields !== undefined) expect(JSON.parse(`[7,${fields}]`), `seed ${SEED}`).toEqual(rows);
     }
   }
 });

@@ -6,6 +6,7 @@ import { afterEach, expect, test } from "vitest";
 import { SLOTS } from "../../../../shared/limits.ts";
 import { type FileLayer, realFiles } from "../../../../storage-node/engine/wal/files.ts";
 import { value, write } from "../../../contract/engine.ts";
+import { until } from "../../../support/polling.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { DiskHarness } from "../../../support/engine/harness.ts";
 
@@ -37,10 +38,6 @@ function smallDisk(): { readonly files: FileLayer; mostBytes: number } {
 
 const slotOf = (key: number): number => (key * 7919) % SLOTS;
 
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 2));
-}
-
 test.each([5_000, 100_000])(
   "with values of %d bytes, a full disk accepts deletes, and puts again after half of the values are deleted",
   async (size) => {
@@ -54,7 +51,7 @@ test.each([5_000, 100_000])(
     let next = 0;
     const put = async (key: number, data: string | null): Promise<void> => {
       const bytes = size + 100;
-      await until(() => engine.accepts(bytes));
+      await until("space", () => engine.accepts(bytes));
       const position = engine.append([write(`key ${key}`, value(++version, data), slotOf(key))]);
       if (version % 200 === 0 || size > 10_000) await harness.settled(position);
     };

@@ -7,14 +7,14 @@ import { value, write } from "../../../contract/engine-fixtures.ts";
 import { DiskHarness } from "../../../support/engine/harness.ts";
 import { LONG } from "../../../support/long.ts";
 import { seededRandom } from "../../../support/random.ts";
+import { SEED } from "../../../support/seed.ts";
 
-const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
 const PAIRS = 50;
 const CHECKPOINTS = LONG ? 2_000 : 80;
 const WRITTEN_PAIRS = 10;
 const BYTES_MAX = 300_000;
 
-test(`the table stays below three times its data while values grow and shrink (SEED=${SEED})`, async () => {
+test("the table stays below three times its data while values grow and shrink", async () => {
   const random = seededRandom(SEED);
   const harness = await DiskHarness.open({ limits: { freeBytesMin: 0, mapBytes: 2 ** 32 } });
   onTestFinished(() => harness.dispose());

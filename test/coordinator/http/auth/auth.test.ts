@@ -1,83 +1,12 @@
-// Who may use the HTTP API: tokens, requests from pages of other sites, and certificates.
-import { request as httpRequest, type IncomingMessage } from "node:http";
-import { request as httpsRequest, type RequestOptions } from "node:https";
-import { connect } from "node:net";
-import { text } from "node:stream/consumers";
+// Who may use the HTTP API: tokens, and requests from pages of other sites.
 import { afterEach, describe, expect, test } from "vitest";
-import { HTTP_TIMEOUTS, startHttp, type HttpServer } from "../../../coordinator/http/http-server.ts";
-import { noProcessMetrics } from "./rest.ts";
-import type { Security } from "../../../shared/net/security.ts";
-import type { TlsMaterial } from "../../../shared/net/sockets.ts";
-import { TokenSet } from "../../../shared/net/auth.ts";
-import { Authority } from "../../support/certificates.ts";
+import type { Security } from "../../../../shared/net/security.ts";
+import { ADMIN, ask, bearer, closeServers, READER, serve, tokens } from "./served.ts";
 
-const ADMIN = "admin-token-of-this-cluster";
 const OLD = "admin-token-of-last-year";
-const READER = "token-that-may-only-read";
-const tokens: Security = {
-  credentials: { token: ADMIN },
-  tokens: new TokenSet({ admin: [ADMIN], read: [READER] }),
-  insecure: false,
-};
 const openToAll: Security = { credentials: {}, tokens: undefined, insecure: false };
 
-const servers: HttpServer[] = [];
-afterEach(async () => {
-  for (const server of servers.splice(0)) await server.close();
-});
-
-interface Served {
-  readonly port: number;
-  readonly log: readonly string[];
-  /** Operations that reached the coordinator. */
-  readonly carriedOut: unknown[];
-}
-
-/** Serves a coordinator that answers every operation with ok. */
-async function serve(security: Security, advertise?: { host: string; port: number }): Promise<Served> {
-  const carriedOut: unknown[] = [];
-  const log: string[] = [];
-  const server = await startHttp({
-    host: "127.0.0.1",
-    port: 0,
-    advertise,
-    security,
-    valueBytesMax: 1_024,
-    version: "0.0.0",
-    processMetrics: noProcessMetrics(),
-    report: () => {},
-    rejected: (text) => void log.push(text),
-    timeouts: { ...HTTP_TIMEOUTS, drainMs: 300 },
-    open: (answered) => ({
-      send: ({ id, op }) => {
-        carriedOut.push(op);
-        setImmediate(() => answered({ id, status: "ok", version: "1.1", value: "v", nodes: [], role: "standby" }));
-        return true;
-      },
-      close: () => {},
-    }),
-  });
-  servers.push(server);
-  return { port: server.port, carriedOut, log };
-}
-
-interface Got {
-  readonly status: number | undefined;
-  readonly headers: IncomingMessage["headers"];
-  readonly body: string;
-}
-
-async function ask(served: Served, options: RequestOptions & { readonly body?: string } = {}): Promise<Got> {
-  const { body, ...rest } = options;
-  const request = "ca" in options ? httpsRequest : httpRequest;
-  const all = { host: "127.0.0.1", port: served.port, path: "/keys/apple", agent: false as const, ...rest };
-  const answer = await new Promise<IncomingMessage>((resolve, reject) => {
-    request(all, resolve).on("error", reject).end(body);
-  });
-  return { status: answer.statusCode, headers: answer.headers, body: await text(answer) };
-}
-
-const bearer = (token: string): { authorization: string } => ({ authorization: `Bearer ${token}` });
+afterEach(closeServers);
 const basic = (text: string): { authorization: string } => {
   return { authorization: `Basic ${Buffer.from(text).toString("base64")}` };
 };
@@ -238,34 +167,3 @@ describe("pages of other sites", () => {
     expect(served.carriedOut).toEqual([]);
   });
 });
-
-describe("with TLS", () => {
-  test("only clients with a certificate of the cluster are served, and plain HTTP is not", async () => {
-    using ours = new Authority();
-    using theirs = new Authority();
-    const material: TlsMaterial = ours.material();
-    const served = await serve({ ...tokens, credentials: { token: ADMIN, tls: material } });
-    const client = ours.material();
-    const good = await ask(served, { ...client, headers: bearer(ADMIN) });
-    expect(good.status).toBe(200);
-    expect((await ask(served, { ...client })).status).toBe(401);
-    const foreign = theirs.material();
-    await expect(ask(served, { ca: material.ca, headers: bearer(ADMIN) })).rejects.toThrow();
-    await expect(ask(served, { ...foreign, ca: material.ca, headers: bearer(ADMIN) })).rejects.toThrow();
-    await expect(ask(served, { ...client, ca: foreign.ca, headers: bearer(ADMIN) })).rejects.toThrow();
-    expect(
-      await plain(served.port, `GET /keys/apple HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer ${ADMIN}\r\n\r\n`),
-    ).not.toMatch(/200/);
-    expect(served.carriedOut).toEqual(["get"]);
-  });
-});
-
-/** Sends plain text, and returns everything that comes back until the connection closes. */
-async function plain(port: number, request: string): Promise<string> {
-  const socket = connect(port, "127.0.0.1");
-  let got = "";
-  socket.on("data", (chunk) => (got += chunk.toString("latin1"))).on("error", () => {});
-  socket.write(request);
-  await new Promise((resolve) => socket.once("close", resolve));
-  return got;
-}
