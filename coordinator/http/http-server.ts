@@ -139,7 +139,10 @@ export async function startHttp(options: HttpOptions): Promise<HttpServer> {
   const close = (): Promise<void> => connections.close(app, timeouts.drainMs);
   // Otherwise workers of `node:cluster` would share the port, each with its own data.
   const where = { host: options.host, port: options.port, exclusive: true };
-  await app.listen(where).catch((error: NodeJS.ErrnoException) => Promise.reject(listenError(error, where)));
+  await app.listen(where).catch(async (error: NodeJS.ErrnoException) => {
+    await close(); // the console's sampling has begun
+    throw listenError(error, where);
+  });
   const { address, port } = app.server.address() as AddressInfo;
   const reachable = advertisedAddress({ host: address, port }, options.advertise && { ...options.advertise, port });
   const answer: RequestListener = (request, response) => app.routing(request, response);

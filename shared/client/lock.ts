@@ -13,6 +13,7 @@ import { monotonicMs } from "../process/clock.ts";
 import { parsePair } from "../model/record.ts";
 import { clearTimeout, setTimeout } from "../process/timers.ts";
 import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
+import { isFinal } from "./requests/retry-transient.ts";
 import { pause } from "./requests/retry.ts";
 import { type TestClock, testClockOf } from "./test-clock.ts";
 
@@ -211,7 +212,7 @@ async function contend(kv: Store, name: string, claim: LockClaim, waitMs: number
       claim.failed(error);
       if (signal?.aborted === true) throw error;
       const isTaken = error.code === "CONDITION_FAILED";
-      if (!isTaken && (!error.retryable || error.details["final"] === true)) throw error;
+      if (!isTaken && (!error.retryable || isFinal(error))) throw error;
       const leftMs = until - monotonicMs();
       if (leftMs <= 0) throw isTaken ? lockedError(name) : error;
       const delayMs = Math.min(leftMs, retryMs * (0.5 + Math.random() / 2));

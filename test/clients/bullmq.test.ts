@@ -5,6 +5,7 @@ import { startCluster, type TestCluster } from "../../coordinator/testing/cluste
 import { addJob, bullmqBackend } from "../../shared/client/adapters/bullmq.ts";
 import { attempt, type KvClient } from "../../shared/client/client.ts";
 import { PATIENT } from "../support/patient.ts";
+import { nextIteration } from "../../shared/process/timers.ts";
 import type { BullMq, Closable, Work } from "./bullmq.ts";
 
 /** BullMQ wants a connection, and passes it on. */
@@ -48,6 +49,16 @@ describe("holdfast/bullmq", () => {
     await start(new bull.Worker("mail", work, OPTIONS));
     expect(await later.waitUntilFinished(events, FINISH_MS)).toEqual({ to: "Ann" });
     expect(order).toEqual(["first", "second", "later", "later"]);
+  });
+
+  test("calls fail without retries once the client is closed", async () => {
+    const own = await cluster.connect(PATIENT);
+    const queue = await start(new (withBackend(bullmqBackend(own)).Queue)("closed", OPTIONS));
+    await queue.add("job", {});
+    await own.close();
+    const calls = Promise.allSettled([queue.add("job", {}), queue.getJobCounts()]);
+    const closed = { reason: { message: expect.stringContaining("the client is closed") } };
+    expect(await Promise.race([calls, nextIteration().then(nextIteration)])).toMatchObject([closed, closed]);
   });
 
   test("a job and other changes commit atomically", async () => {

@@ -62,7 +62,7 @@ export class StreamClients {
     clearTimeout(client.idle);
     client.leases.add(depose);
     const release = (): void => {
-      if (!client.leases.delete(depose) || client.leases.size > 0) return;
+      if (!client.leases.delete(depose) || client.leases.size > 0 || this.#clients.get(id) !== client) return;
       client.idle = setTimeout(() => void this.#remove(id, client), IDLE_MS).unref();
     };
     return { kv: await client.kv, deposed, release };

@@ -14,6 +14,11 @@ export function isRetryable(error: unknown): error is KvError {
   return error instanceof KvError && error.retryable;
 }
 
+/** No retry of this client can succeed, whatever the code says: it is closed, for example. */
+export function isFinal(error: unknown): boolean {
+  return error instanceof KvError && error.details["final"] === true;
+}
+
 export interface RetryOptions {
   /** For backoff, pass a function of the number of attempts so far. */
   readonly pauseMs: number | ((attempt: number) => number);
@@ -49,7 +54,8 @@ export async function retryTransient<Result>(
       return await work(attempt);
     } catch (error) {
       const resumeAtMs = monotonicMs() + (typeof pauseMs === "number" ? pauseMs : pauseMs(attempt));
-      if (!shouldRetry(error) || attempt >= attemptsMax || resumeAtMs > deadlineAtMs || signal?.aborted) throw error;
+      if (isFinal(error) || !shouldRetry(error)) throw error;
+      if (attempt >= attemptsMax || resumeAtMs > deadlineAtMs || signal?.aborted) throw error;
       onRetry?.(error as Error);
       if ((await waitFor({ deadlineAtMs: resumeAtMs, signal }, () => () => {})) === "aborted") throw error;
     }

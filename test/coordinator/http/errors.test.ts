@@ -3,7 +3,7 @@
 import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ERRORS, type ErrorCode } from "../../../shared/errors.ts";
-import { always, closeAll, serveFake, type Api } from "./rest.ts";
+import { always, closeAll, serveFake, silent, type Api } from "./rest.ts";
 
 /** A coordinator that answers every operation with ok. */
 let api: Api;
@@ -39,7 +39,7 @@ describe("C8: errors of the core", () => {
   });
 
   test("if the core never answers, the outcome of a write is unknown", async () => {
-    const api = await serveFake(() => ({ send: () => true, close: () => {} }));
+    const api = await serveFake(silent());
     const { json } = await api.put("/keys/a?timeoutMs=1", { value: "1" });
     expect(json).toMatchObject({ status: 504, code: "TIMEOUT", outcome: "unknown" });
   });
@@ -248,9 +248,9 @@ describe("malformed HTTP", () => {
     ["a long header behind it", `${put("Content-Length: 1", "x")}GET / HTTP/1.1\r\nX: ${"y".repeat(17_000)}`],
     ["a broken chunk behind it", put("Content-Length: 1", "x") + put("Transfer-Encoding: chunked", "zz\r\n")],
   ])("a write with %s is running, and is not reported as failed", async (name, text) => {
-    const silent = await serveFake(() => ({ send: () => true, close: () => {} }));
+    const waiting = await serveFake(silent());
     const expected = name.includes("chunk") ? /^$/ : /^HTTP\/1\.1 504 [^]*"code":"LOST"[^]*"outcome":"unknown"/;
-    expect(await raw(silent, text)).toMatch(expected);
+    expect(await raw(waiting, text)).toMatch(expected);
   });
 
   test.each([

@@ -120,13 +120,14 @@ test("closing waits for open requests, refuses new ones, and does not wait for i
 });
 
 test("closing gives up on open requests after a while", async () => {
-  const { open, arrived } = held();
+  const { open, arrived, release } = held();
   const api = await serveFake(open, { timeouts: { ...GENEROUS, drainMs: 100 } });
   const stuck = dial(api);
   stuck.socket.write("DELETE /keys/a HTTP/1.1\r\nHost: localhost\r\n\r\n");
   await arrived;
   await api.server.close();
   expect(await stuck.ended).toBe("");
+  release();
 });
 
 test("closing ends the streams of clients that watch keys", async () => {

@@ -113,7 +113,7 @@ test("the page loads only files of this server, and none of its links is broken"
   expect(targets).toContain("console/styles/docs.css");
   for (const target of targets) {
     if (target.startsWith("#")) expect(text).toContain(`id="${target.slice(1)}"`);
-    else expect((await fetch(new URL(target, `${api.server.url}/docs`))).status, target).toBe(200);
+    else expect((await fetch(new URL(target, `${api.server.url}/docs`), { method: "HEAD" })).status, target).toBe(200);
   }
 });
 

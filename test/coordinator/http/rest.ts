@@ -142,6 +142,16 @@ export function always(answer: object): OpenLocal {
   });
 }
 
+/** A fake coordinator that answers nothing until `closeAll`. */
+export function silent(): OpenLocal {
+  const waiting: (() => void)[] = [];
+  closers.push(async () => waiting.splice(0).forEach((refuse) => refuse()));
+  return (answered) => ({
+    send: ({ id }) => waiting.push(() => answered({ id, status: "error", code: "SHUTTING_DOWN", message: "" })) > 0,
+    close: () => {},
+  });
+}
+
 const closers: (() => Promise<unknown>)[] = [];
 
 /** Closes all servers and clusters, the latest first. */

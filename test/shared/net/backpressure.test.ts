@@ -1,6 +1,6 @@
 // Backpressure: which connections are paused when memory is short, and which are closed. Most tests
 // have fake connections, and the last two have real ones.
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { Backpressure, type PausableConnection } from "../../../shared/net/backpressure.ts";
 import { until } from "../../support/polling.ts";
 import { rawClient, recorderOf, testServer } from "./loopback.ts";
@@ -35,6 +35,10 @@ function fixture(): { readonly rules: Backpressure; readonly reports: string[]; 
   const shared = { reports, use: 0, rules: undefined as unknown as Backpressure };
   const report = ({ peer }: { readonly peer: string }, what: string): void => void reports.push(`${peer} ${what}`);
   shared.rules = new Backpressure({ bytesMax: 2 * MB, requestBytesMax: MB, inUse: () => shared.use, report });
+  const received = vi.spyOn(shared.rules, "received");
+  onTestFinished(() => {
+    for (const [connection] of received.mock.calls) shared.rules.closed(connection);
+  });
   return shared;
 }
 

@@ -14,10 +14,10 @@ test("a server that still listens is found", async () => {
   await once(server.close(), "close");
 });
 
-test("a timer of Holdfast is found although it keeps no process alive, and is named by its code", async () => {
+test("a timer of Holdfast is found although it keeps no process alive, with its origin", async () => {
   const check = watchLeftovers(0);
-  const timer = setInterval(() => "heartbeat", HOUR_MS).unref();
-  await expect(check()).rejects.toThrow(/a timer of Holdfast: .*heartbeat/);
+  const timer = setInterval(() => {}, HOUR_MS).unref();
+  await expect(check()).rejects.toThrow(/a timer of 3600000 ms\n.*leftovers\.test\.ts/);
   clearInterval(timer);
 });
 

@@ -8,7 +8,7 @@ import { until } from "../polling.ts";
 
 /** Sockets close asynchronously, and a short timer that is about to fire is harmless. */
 const GRACE_MS = 5_000;
-const CODE_CHARS_MAX = 120;
+const FRAMES = 3;
 
 /** Node.js sets this field when a timer has fired for the last time, or is cleared. */
 type Timer = NodeJS.Timeout & { readonly _destroyed?: boolean };
@@ -23,32 +23,35 @@ export function watchLeftovers(graceMs = GRACE_MS): () => Promise<void> {
     const left = leftovers();
     timers.stop();
     if (left.length === 0) return;
-    const advice = "Close them in a hook. Run the file with --detectAsyncLeaks to see where they were opened";
+    const advice = "Close them in a hook. With --detectAsyncLeaks, vitest shows where each was opened";
     throw new Error(`this file leaves behind:\n  ${left.join("\n  ")}\n${advice}`);
   };
 }
 
 function recordTimers(): { readonly pending: () => string[]; readonly stop: () => void } {
   const { setTimeout, setInterval } = timeSource;
-  const started = new Map<Timer, () => void>();
+  // Weak, because some tests check that a closed client can be collected.
+  let started: WeakRef<Timer>[] = [];
+  const origins = new WeakMap<Timer, Error>();
   let pruneAt = 0;
   const prune = (): void => {
-    for (const timer of started.keys()) if (timer._destroyed === true) started.delete(timer);
-    pruneAt = 2 * started.size + 16;
+    started = started.filter((timer) => timer.deref()?._destroyed === false);
+    pruneAt = 2 * started.length + 16;
   };
   const recording =
     (start: TimeSource["setTimeout"]): typeof start =>
     (callback, delayMs) => {
-      if (started.size >= pruneAt) prune();
+      if (started.length >= pruneAt) prune();
       const timer = start(callback, delayMs);
-      started.set(timer, callback);
+      started.push(new WeakRef(timer));
+      origins.set(timer, new Error(`a timer of ${delayMs} ms`));
       return timer;
     };
   Object.assign(timeSource, { setTimeout: recording(setTimeout), setInterval: recording(setInterval) });
   return {
     pending: () => {
       prune();
-      return [...started.values()].map((callback) => `a timer of Holdfast: ${shortened(String(callback))}`);
+      return started.map((timer) => callersOf(origins.get(timer.deref() as Timer)));
     },
     stop: () => void Object.assign(timeSource, { setTimeout, setInterval }),
   };
@@ -61,6 +64,11 @@ function without(all: readonly string[], some: readonly string[]): string[] {
   return rest;
 }
 
-function shortened(code: string): string {
-  return code.replaceAll(/\s+/g, " ").slice(0, CODE_CHARS_MAX);
+/** The message and the first frames outside of the timer functions. */
+function callersOf(origin: Error | undefined): string {
+  const lines = (origin?.stack ?? "").replace("Error: ", "").split("\n");
+  return lines
+    .filter((line) => !/(?:leftovers|timers)\.ts|<anonymous>/.test(line))
+    .slice(0, 1 + FRAMES)
+    .join("\n");
 }

@@ -16,7 +16,7 @@ import { monotonicMs } from "../../../../process/clock.ts";
 import { sleep } from "../../../../process/timers.ts";
 import { Batcher, rejected } from "../../../requests/batcher.ts";
 import { SERIALIZED, retryConflicts } from "../../../requests/retry-conflicts.ts";
-import { isTransient, retryTransient } from "../../../requests/retry-transient.ts";
+import { isFinal, isTransient, retryTransient } from "../../../requests/retry-transient.ts";
 import {
   EVENT_TTL_MS,
   type EventRecord,
@@ -163,6 +163,7 @@ export class QueueWriter {
       return outcomes;
     } catch (error) {
       if (!isTransient(error)) throw error;
+      if (isFinal(error)) return mutations.map(() => rejected(unreachable(error)));
       this.#outage = { sinceMs, cause: error.outcome === "unknown" ? notSent() : error };
       await sleep(PAUSE_MS + Math.random() * PAUSE_MS);
       return [];
