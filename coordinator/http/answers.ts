@@ -499,6 +499,12 @@ export function preferred<Type extends string>(accept: string | undefined, offer
   return best?.type;
 }
 
+/** Whether the client asks for this very type. A wildcard, which curl sends, does not count. */
+export function asksFor(accept: string | undefined, type: string): boolean {
+  const ranges = accept?.split(",").map(rangeOf) ?? [];
+  return ranges.some((range) => range.type === type && range.quality > 0);
+}
+
 function rangeOf(text: string): Range {
   const [type = "", ...parameters] = text.split(";").map((part) => part.trim().toLowerCase());
   const q = parameters.find((parameter) => parameter.startsWith("q="))?.slice(2);

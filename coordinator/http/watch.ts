@@ -3,13 +3,14 @@
 //
 //   data: {"key":"config:a","value":"1","version":"3.17"}     a change; value null: deleted
 //   event: reset                                               discard all keys; a listing follows
-//   event: position, with id: 3.17-5f0c2a91                    everything up to here was sent
+//   id: 3.17-5f0c2a91                                          everything up to here was sent
 
 import type { ServerResponse } from "node:http";
 import type { FastifyReply } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import type { WatchAnswer } from "../../shared/protocol/client-messages.ts";
 import { withTimeline } from "../../shared/protocol/cursor.ts";
+import { asksFor } from "./answers.ts";
 import type { Backend, Following, RawAnswer } from "./backend.ts";
 import type { Route } from "./routes.ts";
 import { WATCH_QUERY } from "./schemas.ts";
@@ -20,6 +21,14 @@ const OUTPUT_BYTES = 1024 * 1024;
 /** The event id that resumes with a full listing, whatever `since` the URL has. */
 const ALL_KEYS = "all";
 
+/** The answer of a route that uses `positionEvent`. */
+export const EVENTS_ANSWER = {
+  description:
+    "events, until the client disconnects. An id without a message comes as the event `position` " +
+    `if Accept names ${EVENT_TYPE}, and otherwise alone`,
+  types: [EVENT_TYPE],
+};
+
 export function watchRoute(shared: Backend): Route {
   return {
     method: "GET",
@@ -29,7 +38,7 @@ export function watchRoute(shared: Backend): Route {
     summary: "Subscribe to changes as server-sent events: first the existing keys, then every change",
     query: WATCH_QUERY,
     headers: { "Last-Event-ID": "the event id to resume from" },
-    answers: { 200: { description: "events, until the client disconnects", types: [EVENT_TYPE] } },
+    answers: { 200: EVENTS_ANSWER },
     refusals: [400, 429, 503],
     handle: async (request, reply) => {
       const { query, headers, method } = request;
@@ -105,10 +114,11 @@ export function tryAgainEvents({ message }: KvError): string {
 
 /**
  * Sets the id that a client resumes from. Firefox and the package `eventsource` ignore the id of an
- * event without data. The name keeps it from `onmessage`.
+ * event without data, so an `EventSource` gets data, and a name that keeps it from `onmessage`.
+ * Other clients get the id alone: `curl | sed | jq` takes each `data:` line for a message.
  */
-export function positionEvent(id: string | number): string {
-  return `id: ${id}\nevent: position\ndata: {}\n\n`;
+export function positionEvent({ req }: ServerResponse, id: string | number): string {
+  return asksFor(req.headers.accept, EVENT_TYPE) ? `id: ${id}\nevent: position\ndata: {}\n\n` : `id: ${id}\n\n`;
 }
 
 /** Begins an answer of server-sent events. */
@@ -133,7 +143,7 @@ function send(output: ServerResponse, line: RawAnswer, following: Following, res
   const events = [
     ...(reset === true ? [`id: ${resetId}\nevent: reset\ndata: {}\n\n`] : []),
     ...changes.map((change) => `data: ${JSON.stringify(change)}\n\n`),
-    ...(cursor === undefined ? [] : [positionEvent(withTimeline(cursor, timeline))]),
+    ...(cursor === undefined ? [] : [positionEvent(output, withTimeline(cursor, timeline))]),
   ];
   // A comment serves as a keep-alive.
   output.write(events.length > 0 ? events.join("") : ":\n\n");

@@ -14,7 +14,7 @@ import { tokenOf } from "../callers.ts";
 import { refuseCondition } from "../keys.ts";
 import type { Route } from "../routes.ts";
 import { MESSAGE_BODY, STREAM_ADD_QUERY, STREAM_READ_QUERY } from "../schemas.ts";
-import { EVENT_TYPE } from "../watch.ts";
+import { EVENT_TYPE, EVENTS_ANSWER } from "../watch.ts";
 import type { Lease, StreamClients } from "./clients.ts";
 import { type EventOptions, sendEvents, type Start } from "./send-events.ts";
 
@@ -91,7 +91,7 @@ function readRoute(clients: StreamClients, options: EventOptions): Route {
     summary: "Follow a stream as server-sent events: each message once, in order, with its id",
     query: STREAM_READ_QUERY,
     headers: { "Last-Event-ID": "the id to resume after; it overrides after and last" },
-    answers: { 200: { description: "events, until the client disconnects", types: [EVENT_TYPE] } },
+    answers: { 200: EVENTS_ANSWER },
     refusals: [400, 410, 429, 503],
     handle: async (request, reply) => {
       const start = startOf(request);

@@ -1,8 +1,6 @@
 // Sends the messages of a stream as server-sent events.
 //
 //   id: 41                    at once: a browser that reconnects before a message misses nothing
-//   event: position
-//   data: {}
 //
 //   id: 42
 //   data: {"item":"tea"}      a message
@@ -71,7 +69,7 @@ export async function sendEvents(
     const asked = [messages.next()]; // `pump` takes it out, so that it is not kept to the end
     await Promise.race([...asked, nextIteration()]); // a first message that is unreadable needs a status
     const output = beginEvents(reply);
-    write(output, `retry: ${RETRY_MS}\n${positionEvent(startId)}`);
+    write(output, `retry: ${RETRY_MS}\n${positionEvent(output, startId)}`);
     comments = setInterval(() => output.writableNeedDrain || write(output, ":\n\n"), commentMs);
     await pump(() => asked.pop() ?? messages.next(), output, ending.signal).catch((error: unknown) =>
       sendError(output, error),

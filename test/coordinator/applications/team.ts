@@ -205,7 +205,7 @@ async function firstEvents({ body }: Response): Promise<string> {
   let text = "";
   for await (const chunk of body ?? []) {
     text += Buffer.from(chunk).toString();
-    if (text.includes("event: position")) break;
+    if (/^id: \d.*\n\n/m.test(text)) break;
   }
   return text;
 }

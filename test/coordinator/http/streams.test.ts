@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { get as httpGet, type IncomingMessage } from "node:http";
 import fc from "fast-check";
-import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { HTTP_TIMEOUTS, type HttpServer } from "../../../coordinator/http/http-server.ts";
 import { messageKey } from "../../../shared/client/streams/format.ts";
 import { HTTP_STREAM_READERS_MAX, STREAM_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
@@ -42,7 +42,8 @@ class Events {
   text = "";
 
   static async open(target: string, { token = ADMIN, server = team.leader, lastEventId }: Via = {}): Promise<Events> {
-    const headers = { authorization: `Bearer ${token}`, ...(lastEventId && { "last-event-id": lastEventId }) };
+    const resumed = lastEventId && { "last-event-id": lastEventId };
+    const headers = { accept: "text/event-stream", authorization: `Bearer ${token}`, ...resumed };
     const request = httpGet(`${server.url}/streams/${target}`, { headers, agent: false });
     onTestFinished(() => void request.destroy());
     const [response] = (await once(request, "response")) as [IncomingMessage];
@@ -234,6 +235,34 @@ longTest("the number of readers is limited, and adds still work at the limit", a
   for (const events of all) await events.idsUntil(1);
   all[0]?.response.destroy();
   await soon(async () => expect((await Events.open("full")).response.statusCode).toBe(200));
+});
+
+describe.each(["leader", "standby"] as const)("at the %s", (role) => {
+  describe.each(["/streams/lines", "/watch?prefix=lines:&since=now"])("the position of %s", (target) => {
+    /** The lines that follow the first id. The standby relays, because a page asks. */
+    async function afterId(accept: string | undefined): Promise<string> {
+      const headers = { authorization: `Bearer ${ADMIN}`, "sec-fetch-site": "same-origin", ...(accept && { accept }) };
+      const request = httpGet(team[role].url + target, { headers, agent: false });
+      onTestFinished(() => void request.destroy());
+      const [response] = (await once(request, "response")) as [IncomingMessage];
+      let text = "";
+      for await (const chunk of response.setEncoding("utf8")) {
+        const found = /^id: \d.*\n((?:.+\n)*)\n/m.exec((text += String(chunk)));
+        if (found) return found[1] ?? "";
+      }
+      throw new Error(`the response has ended without an id: ${text}`);
+    }
+
+    test("is an id alone, so that a reader of `data:` lines gets only messages", async () => {
+      for (const accept of [undefined, "*/*", "text/*", "application/json", "*/*, text/event-stream;q=0"])
+        expect(await afterId(accept), accept).toBe("");
+    });
+
+    test("is an event for a client that asks for events", async () => {
+      for (const accept of ["text/event-stream", "application/json, Text/Event-Stream; q=0.9"])
+        expect(await afterId(accept), accept).toBe("event: position\ndata: {}\n");
+    });
+  });
 });
 
 test("without a leader, a browser gets events that end, and an add is refused", async () => {

@@ -11,10 +11,11 @@ beforeAll(async () => {
 });
 afterAll(closeAll);
 
-/** Reads events until their text contains `last`. */
+/** Reads events as `EventSource` does, until their text contains `last`. */
 async function eventsUntil(last: string, target: string, headers: Record<string, string> = {}): Promise<string> {
   const ending = new AbortController();
-  const { body } = await fetch(cluster.api.server.url + target, { headers, signal: ending.signal });
+  const asked = { headers: { accept: "text/event-stream", ...headers }, signal: ending.signal };
+  const { body } = await fetch(cluster.api.server.url + target, asked);
   let text = "";
   for await (const chunk of body ?? []) {
     text += new TextDecoder().decode(chunk as Uint8Array);
