@@ -25,9 +25,9 @@ import { heedNohup } from "../shared/process/signals.ts";
 export async function main(argv: readonly string[]): Promise<void> {
   tuneGarbageCollection();
   heedNohup();
-  const { flags, words, unused } = parseInvocation(argv);
+  const { flags, words, warnings } = parseInvocation(argv);
   if (!flags.background && flags.partner === undefined)
-    for (const name of unused) process.stderr.write(`runtime: warning: --${name} is not an option of this command\n`);
+    for (const warning of warnings) process.stderr.write(`runtime: warning: ${warning}\n`);
   let outputError: NodeJS.ErrnoException | undefined;
   process.stdout.on("error", (error) => (outputError = error));
   failOnShortWrites(process.stdout);

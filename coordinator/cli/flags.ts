@@ -117,8 +117,8 @@ export interface Invocation {
   readonly flags: Flags;
   /** The command, with the options of shell commands. */
   readonly words: readonly string[];
-  /** Options that were given, but belong to other commands. Without dashes. */
-  readonly unused: readonly string[];
+  /** About options that were given, but belong to other commands. */
+  readonly warnings: readonly string[];
 }
 
 /**
@@ -140,9 +140,6 @@ export function parseInvocation(argv: readonly string[]): Invocation {
   const returned = to !== undefined && isForShell ? ["--to", to] : [];
   const [command = ""] = program.args;
   const { options } = PROGRAM_COMMANDS[isProgramCommand(command) ? command : "shell"];
-  const { unused, ...named } = misplacedOptions(program, isForShell ? [...options, "to"] : options);
-  if (unused.includes("to") && shellCommand?.writes === true && given.connect === undefined)
-    program.error(`runtime: ${command} does not take --to; to name a cluster, use --connect`);
   const checked = <Result>(read: () => Result): Result => {
     try {
       return read();
@@ -150,6 +147,10 @@ export function parseInvocation(argv: readonly string[]): Invocation {
       return program.error(`runtime: ${messageOf(error)}`);
     }
   };
+  const own = isForShell ? [...options, "to"] : options;
+  const { unused, warnings, ...named } = checked(() => misplacedOptions(program, own));
+  if (unused.includes("to") && shellCommand?.writes === true && given.connect === undefined)
+    program.error(`runtime: ${command} does not take --to; to name a cluster, use --connect`);
   const flags = {
     ...given,
     ...named,
@@ -166,7 +167,7 @@ export function parseInvocation(argv: readonly string[]): Invocation {
     readCacheBytes: given.readCache * MEBIBYTE,
     redis: given.redis === true ? DEFAULT_REDIS_PORT : given.redis,
   };
-  return { flags, words: [...program.args, ...returned, ...argv.slice(end)], unused };
+  return { flags, words: [...program.args, ...returned, ...argv.slice(end)], warnings };
 }
 
 function toFlags({ toTokenFile, toTlsCa, toTlsCert, toTlsKey }: ParsedOptions): SecurityFlags {

@@ -4,9 +4,12 @@
 // rely on that, so such an option only gets a warning. But a command must not run on the default
 // cluster if the user has named another one: for a command that connects, `--host`, `--port` and
 // `--join` mean `--connect`.
+//
+// `--host` alone is the exception. A script may pass it to every command as the interface to listen
+// on, so it yields to the cluster of this directory and to HOLDFAST_CONNECT.
 
 import type { Command } from "commander";
-import { DEFAULT_PORT } from "../../shared/client/connection/default-cluster.ts";
+import { DEFAULT_PORT, findDefaultSeeds } from "../../shared/client/connection/default-cluster.ts";
 import { advertisedAddress, reachableHost } from "../../shared/net/sockets.ts";
 
 /** Scripts pass the same of these to every command. */
@@ -25,11 +28,14 @@ export interface MisplacedOptions {
   readonly connect?: readonly string[];
   /** The others, without dashes. */
   readonly unused: readonly string[];
+  /** For stderr. */
+  readonly warnings: readonly string[];
 }
 
 /**
  * @param program After parsing.
  * @param own The options of the command, without dashes.
+ * @throws KvError if HOLDFAST_CONNECT is needed, and is no list of addresses
  */
 export function misplacedOptions(program: Command, own: readonly string[]): MisplacedOptions {
   const unused = program.options
@@ -42,9 +48,20 @@ export function misplacedOptions(program: Command, own: readonly string[]): Misp
   // All interfaces are somewhere to listen, and name no cluster.
   const isWildcard = reachableHost(host) !== host;
   const isPlace = (name: string): boolean => (name === "host" ? !isWildcard : name === "port" || name === "join");
-  if (!isUndecided || !unused.some(isPlace)) return { unused };
-  return {
-    connect: join ?? [advertisedAddress({ host, port }, undefined)],
-    unused: unused.filter((name) => !isPlace(name)),
-  };
+  const places = isUndecided ? unused.filter(isPlace) : [];
+  const others = unused.filter((name) => !places.includes(name));
+  const warnings = others.map((name) => `--${name} is not an option of this command`);
+  if (places.length === 0) return { unused: others, warnings };
+  const address = advertisedAddress({ host, port }, undefined);
+  const configured = places.every((name) => name === "host") ? configuredCluster() : undefined;
+  if (configured === undefined) return { connect: join ?? [address], unused: others, warnings };
+  const ignored = `--host ${host} is ignored in favor of ${configured}; to override that, use --connect ${address}`;
+  return { unused: others, warnings: [...warnings, ignored] };
+}
+
+/** Describes the cluster that commands use by default. Undefined if that is only a guess. */
+function configuredCluster(): string | undefined {
+  const { files, addresses, isGuess } = findDefaultSeeds();
+  if (files.length > 0) return `the cluster in ${files.join(" and ")}`;
+  return isGuess ? undefined : `the cluster at ${addresses.join(",")} (HOLDFAST_CONNECT)`;
 }

@@ -284,6 +284,11 @@ test("a cluster of `up` serves its own directory and the folders below it, and o
   expect(runtime(["get", "k"], "", blog).status).toBeGreaterThan(0); // also if this cluster has the usual port
   expect(runtime(["get", "k", "--connect", address], "", blog).out).toBe("k -> v\n");
   expect(runtime(["get", "k"], "", blog, { HOLDFAST_CONNECT: address }).out).toBe("k -> v\n");
+  const withHost = ["get", "k", "--json", "--host", "127.0.0.2"];
+  for (const found of [runtime(withHost, "", source), runtime(withHost, "", blog, { HOLDFAST_CONNECT: address })]) {
+    expect(JSON.parse(found.out)).toMatchObject({ value: "v" });
+    expect(found.err).toMatch(/^runtime: warning: --host 127\.0\.0\.2 is ignored in favor of the cluster .*\n$/);
+  }
   expect(runtime(["down"], "", shop).out).toMatch(/^Stopped/);
 });
 

@@ -1,6 +1,21 @@
 // Options that several commands have.
-import { expect, onTestFinished, test, vi } from "vitest";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { parseInvocation } from "../../../coordinator/cli/flags.ts";
+
+// The checkout may have a local cluster of its own.
+beforeEach(() => {
+  const [before, folder] = [process.cwd(), fs.mkdtempSync(path.join(os.tmpdir(), "holdfast-flags-"))];
+  process.chdir(folder);
+  vi.stubEnv("HOLDFAST_CONNECT", "");
+  return () => {
+    vi.unstubAllEnvs();
+    process.chdir(before);
+    fs.rmSync(folder, { recursive: true, force: true });
+  };
+});
 
 test.each([
   ["scan orders:ann~ --from 2026-12 --reverse --to 2027"],
@@ -42,7 +57,40 @@ test.each([
   ["status --to 7402", undefined, ["to"]],
 ])("%s connects to %j, and does not use %j", (line, connect, unused) => {
   const found = parseInvocation(line.split(" "));
-  expect([found.flags.connect, found.unused]).toEqual([connect, unused]);
+  const warnings = unused.map((name) => `--${name} is not an option of this command`);
+  expect([found.flags.connect, found.warnings]).toEqual([connect, warnings]);
+});
+
+describe.each([
+  ["the cluster at db2:7402 (HOLDFAST_CONNECT)", false],
+  ["the cluster in data/up/cluster.json", true],
+])("with %s", (configured, hasFile) => {
+  beforeEach(() => {
+    vi.stubEnv("HOLDFAST_CONNECT", "db2:7402");
+    fs.mkdirSync("data/up", { recursive: true });
+    if (hasFile) fs.writeFileSync("data/up/cluster.json", "{}");
+  });
+
+  test.each(["put apple 1", "shell", "follow backups", "switchover --to 7403"])(
+    "%s ignores a bare --host, and names both clusters",
+    (line) => {
+      const { flags, warnings } = parseInvocation([...line.split(" "), "--host", "db1"]);
+      expect(flags.connect).toBeUndefined();
+      expect(warnings).toEqual([
+        `--host db1 is ignored in favor of ${configured}; to override that, use --connect db1:7401`,
+      ]);
+    },
+  );
+
+  test.each([
+    ["put apple 1 --host db1 --port 7401", ["db1:7401"]],
+    ["put apple 1 --port 7403", ["127.0.0.1:7403"]],
+    ["put apple 1 --join db1:5001", ["db1:5001"]],
+    ["redis --host 127.0.0.2", undefined],
+  ])("%s connects to %j without a warning", (line, connect) => {
+    const { flags, warnings } = parseInvocation(line.split(" "));
+    expect([flags.connect, warnings]).toEqual([connect, []]);
+  });
 });
 
 test.each(["import backup.ndjson", "restore backups --at now"])(
