@@ -121,8 +121,8 @@ export class Watch implements AsyncIterable<Change>, Disposable {
 
   /**
    * Resolves when the loop has handled all keys that existed at the start. Before the loop, it
-   * resolves when the watch is established, so that the loop will miss no later change. Rejects if
-   * the watch ends first.
+   * resolves when the watch is established, so that the loop will miss no later change. To wait for
+   * a full cache, start the loop before you read this. Rejects if the watch ends first.
    */
   get ready(): Promise<void> {
     return this.#hasLoop ? this.#handled : this.#handledOrWaiting;
