@@ -138,7 +138,7 @@ class Run {
     if (load) this.#large = this.#underLoad(load);
     if (applications)
       this.#applications = new ApplicationClients(
-        { world: this.#world, history: this.#clients.history, sharedKeys: clients.keys },
+        { world: this.#world, clients: this.#clients, sharedKeys: clients.keys },
         applications,
       );
     if (hasPubSub(this.#scenario, this.#world.stream("pub/sub"))) this.#pubsub = new PubSub(this.#world);

@@ -1,5 +1,6 @@
 // Scenarios with applications on top of the client library. The others are in shapes.ts.
 import type { ApplicationPlan } from "../workloads/applications.ts";
+import { COUNTER } from "../workloads/operations.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import { type Fault, quiet, type Scenario, SERVED_MIN } from "./scenario.ts";
 
@@ -66,8 +67,11 @@ function pipelining(random: Random): Scenario {
   const { fault, faultEveryMs, ...pace } = chance(random, 0.5)
     ? ({ fault: "lose answers", faultEveryMs: 500, turns: 12, pauseMsMax: 100 } as const)
     : ({ fault: "stop leader", faultEveryMs: 150, turns: 25, pauseMsMax: 5 } as const);
+  const scenario = only(random, keys, { does: "pipelines", clients: 4, timeoutMs: 5_000, ...pace });
+  const counters = chance(random, 0.5) ? [COUNTER] : [];
   return {
-    ...only(random, keys, { does: "pipelines", clients: 4, timeoutMs: 5_000, ...pace }),
+    ...scenario,
+    clients: { ...scenario.clients, keys: [...scenario.clients.keys, ...counters], gets: 0.2, updates: 0.15 },
     faults: [fault],
     faultEveryMs,
     delayMsMax: pick(random, [3, 20]),

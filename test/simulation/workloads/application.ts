@@ -2,14 +2,14 @@
 import type { KvClient } from "../../../shared/client/client.ts";
 import { pause } from "../../../shared/client/requests/retry.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import type { HistoryRecorder } from "../checkers/history.ts";
+import type { Clients } from "./clients.ts";
 import type { Random } from "../world/random.ts";
 import type { World } from "../world/world.ts";
 
 export interface ApplicationContext {
   readonly world: World;
-  /** Shared with all other clients. */
-  readonly history: HistoryRecorder;
+  /** Generates and records operations on the shared keys. */
+  readonly clients: Pick<Clients, "draw" | "record">;
   /** Keys that all clients use. */
   readonly sharedKeys: readonly string[];
 }

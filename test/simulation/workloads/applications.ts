@@ -4,7 +4,7 @@ import { type Application, type ApplicationContext, sleep } from "./application.
 import { LateWriters } from "./late-writers.ts";
 import { libraryClient } from "./library-client.ts";
 import { Locks } from "./locks.ts";
-import { Pipelines } from "./pipelines.ts";
+import { Pipelines } from "./pipelines/pipelines.ts";
 import { Process } from "../world/process.ts";
 import { RefilledStream } from "./refilled-stream.ts";
 import { StreamUsers } from "./streams.ts";

@@ -58,10 +58,10 @@ export class Clients {
     for (let number = 1; number <= this.#plan.clients; number++) {
       this.#running++;
       new Client<OperationMessage>(this.#world, number, this.#plan.operations, {
-        draw: (random) => this.#draw(random),
+        draw: (random) => this.draw(random),
         drawBurst: (random) => this.#drawBurst(random),
         inOrder: (burst) => (this.disorder ??= disorderIn(burst)),
-        record: (client, message) => this.#record(client, message),
+        record: (client, message) => this.record(client, message),
         ended: () => void this.#running--,
         retryMsMax: this.#plan.retryMsMax ?? RETRY_MS_MAX / 4,
         anyCoordinator: this.#plan.anyCoordinator === true,
@@ -73,7 +73,8 @@ export class Clients {
     return this.#running === 0;
   }
 
-  #draw(random: Random, only?: string): { readonly message: OperationMessage; readonly pauseMs: number } {
+  /** @param only The key. Default: any. */
+  draw(random: Random, only?: string): { readonly message: OperationMessage; readonly pauseMs: number } {
     const { keys, pauseMsMax, levelAll } = this.#plan;
     const key = only ?? pick(random, keys) ?? "k";
     const timeoutMs = pick(random, this.#plan.timeoutsMs ?? TIMEOUTS_MS) ?? 0;
@@ -86,10 +87,11 @@ export class Clients {
     const { bursts, keys } = this.#plan;
     if (bursts === undefined || !chance(random, bursts)) return undefined;
     const key = pick(random, keys) ?? "k";
-    return Array.from({ length: between(random, 2, BURST_MAX) }, () => this.#draw(random, key).message);
+    return Array.from({ length: between(random, 2, BURST_MAX) }, () => this.draw(random, key).message);
   }
 
-  #record(client: number, message: OperationMessage): Recorded {
+  /** Call this before the request is sent. */
+  record(client: number, message: OperationMessage): Recorded {
     const handle = this.history.invoke({ client, ...invocationOf(message, this.#plan) });
     return {
       ok: (answer) => this.#ok(handle, message, answer),

@@ -154,6 +154,6 @@ export function invocationOf(message: OperationMessage, { wrongClocks }: Operati
 }
 
 /** Simulated clients never send binary values. */
-function textOf(value: WireValue): string {
+export function textOf(value: WireValue): string {
   return typeof value === "string" ? value : value.base64;
 }
