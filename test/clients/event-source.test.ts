@@ -62,7 +62,8 @@ class Proxy {
     const response = await soon(() => this.#held.get(target) ?? expect.unreachable(`no request for ${target}`));
     this.#held.delete(target);
     const lastId = response.req.headers["last-event-id"] as string | undefined;
-    const headers = lastId === undefined || instead !== undefined ? {} : { "last-event-id": lastId };
+    const resumed = lastId === undefined || instead !== undefined ? {} : { "last-event-id": lastId };
+    const headers = { ...resumed, accept: response.req.headers.accept };
     const request = httpGet({ host: "127.0.0.1", port, path: instead ?? target, headers, agent: false });
     const [answer] = (await once(request, "response")) as [IncomingMessage];
     let text = "";

@@ -8,7 +8,6 @@ import { BULK_ORDERED_KEYS_MAX } from "../../../../shared/limits.ts";
 import { opened, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
 import { LONG, longTest } from "../../../support/long.ts";
 import { PATIENT } from "../../../support/patient.ts";
-import { SEED } from "../../../support/seed.ts";
 
 useDataDirectories();
 
@@ -64,7 +63,7 @@ function runOnMap(map: Map<string, string>, { call, keys }: Step, value: string)
   });
 }
 
-test.each(["connect", "open"])(`with %s, no call overtakes a bulk call (seed ${SEED})`, async (kind) => {
+test.each(["connect", "open"])("with %s, no call overtakes a bulk call", async (kind) => {
   await using kv = kind === "open" ? await opened() : await cluster.connect(PATIENT);
   let programs = 0;
   const property = fc.asyncProperty(

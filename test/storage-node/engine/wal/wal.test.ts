@@ -1,6 +1,6 @@
 // When the log writes its batches, and what closing waits for. The test decides when a write to the
 // fake file ends.
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { ENGINE_LIMITS } from "../../../../storage-node/engine/engine.ts";
 import { Wal, type WalOptions } from "../../../../storage-node/engine/wal/wal.ts";
 import type { Segments } from "../../../../storage-node/engine/wal/segments.ts";
@@ -48,6 +48,7 @@ class Bench {
       failed: (error) => void this.said.push(error.message),
     };
     this.log = new Wal(options);
+    onTestFinished(() => this.finish());
   }
 
   /** Appends a record, and gives the log time to begin a write. */
