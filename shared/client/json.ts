@@ -9,25 +9,11 @@ import { warnOnce } from "./warnings.ts";
 
 /** @throws KvError BAD_REQUEST if JSON cannot hold the value */
 export function toJson(key: string, value: unknown): string {
-  return stringify(key, value, lossOf);
-}
-
-/**
- * For sessions and jobs, whose libraries promise the rules of `JSON.stringify`.
- * @throws KvError BAD_REQUEST for an invalid Date
- */
-export function toLenientJson(key: string, value: unknown): string {
-  const json: string | undefined = JSON.stringify(value);
-  // The check takes several times as long, and a text without a null cannot fail it.
-  return json?.includes("null") ? stringify(key, value, invalidDateOf) : json;
-}
-
-function stringify(key: string, value: unknown, describeLoss: typeof lossOf): string {
   const refuse = (reason: string): KvError =>
     new KvError("BAD_REQUEST", `JSON cannot hold the value of ${JSON.stringify(key)}: ${reason}; nothing was sent`);
   try {
     return JSON.stringify(value, function (this: Readonly<Record<string, unknown>>, name: string, part: unknown) {
-      const kind = describeLoss(part, this[name], Array.isArray(this) || name === "");
+      const kind = lossOf(part, this[name], Array.isArray(this) || name === "");
       if (kind !== undefined) throw refuse(`${name === "" ? "it" : JSON.stringify(name)} is ${kind}`);
       return part;
     });
@@ -54,7 +40,7 @@ export function fromJson(key: string, text: string): unknown {
  */
 function lossOf(value: unknown, original: unknown, isUndefinedLost: boolean): string | undefined {
   if (typeof value === "string" || typeof value === "boolean") return undefined;
-  if (value === null) return invalidDateOf(value, original);
+  if (value === null) return invalidDateOf(original);
   if (typeof value === "number") return Number.isFinite(value) ? undefined : String(value);
   if (value === undefined) return isUndefinedLost ? "undefined" : undefined;
   if (typeof value !== "object") return `a ${typeof value}`;
@@ -76,7 +62,7 @@ function hasFields(value: object): boolean {
 }
 
 /** Not by its class: the dates of Day.js, Luxon and Moment also become null, with NaN as value. */
-function invalidDateOf(value: unknown, original: unknown): string | undefined {
-  if (value !== null || original === null || typeof original !== "object") return undefined;
+function invalidDateOf(original: unknown): string | undefined {
+  if (original === null || typeof original !== "object") return undefined;
   return typeof original.valueOf === "function" && Number.isNaN(original.valueOf()) ? "an invalid Date" : undefined;
 }

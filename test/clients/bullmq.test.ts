@@ -61,6 +61,20 @@ describe("holdfast/bullmq", () => {
     expect(await Promise.race([calls, nextIteration().then(nextIteration)])).toMatchObject([closed, closed]);
   });
 
+  test.each([
+    ["data", { born: new Date(""), score: Number.NaN, seen: new Set([1]), gaps: [undefined] }, {}],
+    ["large data", { born: new Date(""), text: "x".repeat(300_000) }, {}],
+    ["options", {}, { attempts: Infinity, priority: Number.NaN, due: new Date(""), seen: new Set([1]) }],
+  ])("addJob stores %s that putJson refuses as queue.add does", async (name, data, options) => {
+    const queue = await start(new bull.Queue(`odd ${name}`, OPTIONS));
+    const changes = kv.atomic();
+    const ids = [addJob(changes, queue, "job", data, options), (await queue.add("job", data, options)).id];
+    await changes.commit();
+    const [ours, theirs] = await Promise.all(ids.map((id) => queue.getJob(String(id))));
+    expect(ours?.data).toEqual(JSON.parse(JSON.stringify(data)));
+    expect([ours?.data, ours?.opts]).toEqual([theirs?.data, theirs?.opts]);
+  });
+
   test("a job and other changes commit atomically", async () => {
     const queue = await start(new bull.Queue("orders", { ...OPTIONS, defaultJobOptions: { attempts: 3 } }));
     const order = kv.atomic().check("order:1", null).put("order:1", "a book");

@@ -12,7 +12,6 @@ import { utf8Bytes } from "../../model/record.ts";
 import { Atomic } from "../atomic.ts";
 import type { KvClient } from "../client.ts";
 import { CLIENT_INTERNALS } from "../connection/client-internals.ts";
-import { toLenientJson } from "../json.ts";
 import { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";
 import { newJobKeys } from "./bullmq/operations/jobs.ts";
@@ -69,6 +68,7 @@ const REFUSED = ["jobId", "deduplication", "parent", "repeat"] as const;
 /**
  * Adds a job to `kv.atomic()` or to a transaction, so that it commits with the other changes.
  * @param changes Of a client with the same cluster and prefix as the queue's
+ * @param data Stored by the rules of `JSON.stringify`, as in `queue.add`
  * @param options BullMQ's job options, except for `jobId`, `deduplication`, `parent` and `repeat`
  * @returns the id of the job
  * @throws KvError BAD_REQUEST, or TOO_LARGE beyond `sizeLimit`
@@ -93,12 +93,15 @@ export function addJob(
   const mismatch = mismatchOf(committing, client);
   if (mismatch) throw badRequest(`${mismatch}; nothing was sent`);
   const timestamp = processNowMs() + advancedMsOf(client);
-  const job = { name, data: toLenientJson(name, data ?? {}), opts, timestamp };
+  const job = { name, data: JSON.stringify(data ?? {}) ?? "{}", opts, timestamp };
   const { sizeLimit } = opts as { readonly sizeLimit?: number };
   // With BullMQ's own message, which programs may match.
   if (sizeLimit && utf8Bytes(job.data) > sizeLimit)
     throw new KvError("TOO_LARGE", `The size of job ${name} exceeds the limit ${sizeLimit} bytes`);
-  for (const [key, value, ttlMs] of newJobKeys(queue.qualifiedName, id, job)) changes.putJson(key, value, { ttlMs });
+  for (const [key, value, ttlMs] of newJobKeys(queue.qualifiedName, id, job)) {
+    // `queue.add` takes options that `putJson` refuses, such as a `priority` of NaN.
+    changes.putJson(key, JSON.parse(JSON.stringify(value)), { ttlMs });
+  }
   if (!client) void reportMismatchLater(committing, queue, id);
   return id;
 }

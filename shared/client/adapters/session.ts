@@ -11,7 +11,6 @@ import { callbackify } from "node:util";
 import { applicationClockMs } from "../../process/clock.ts";
 import type { KvClient } from "../client.ts";
 import type { Entry } from "../entry.ts";
-import { toLenientJson } from "../json.ts";
 import { checkOptions } from "../options.ts";
 import { type AdapterOptions, atLeastOnce, checkAdapter, deleteAll, wholeTtl } from "./common.ts";
 
@@ -71,7 +70,7 @@ export class SessionStore extends EventEmitter {
 
   set(id: string, session: SessionData, callback: Callback = NOOP): void {
     this.#write(callback, () =>
-      this.#kv.put(this.#prefix + id, toLenientJson("session", session), { ttlMs: this.#ttlOf(session) }),
+      this.#kv.put(this.#prefix + id, JSON.stringify(session), { ttlMs: this.#ttlOf(session) }),
     );
   }
 
@@ -170,8 +169,9 @@ export class SessionStore extends EventEmitter {
   }
 
   /** Computed for each attempt, so that a retry cannot make the session outlive its cookie. */
-  #ttlOf({ cookie: { expires } }: SessionData): number {
-    return expires ? wholeTtl(new Date(expires).getTime() - applicationClockMs()) : this.#ttlMs;
+  #ttlOf({ cookie }: Partial<SessionData>): number {
+    const endMs = new Date(cookie?.expires || Number.NaN).getTime();
+    return Number.isNaN(endMs) ? this.#ttlMs : wholeTtl(endMs - applicationClockMs());
   }
 }
 

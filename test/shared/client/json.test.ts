@@ -3,8 +3,7 @@ import { promisify } from "node:util";
 import { runInNewContext } from "node:vm";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
-import { addJob } from "../../../shared/client/adapters/bullmq.ts";
-import { SessionStore } from "../../../shared/client/adapters/session.ts";
+import { type SessionData, SessionStore } from "../../../shared/client/adapters/session.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
 import { PATIENT } from "../../support/patient.ts";
 
@@ -86,31 +85,38 @@ test.each([
   await expect(kv.putJson("user:1", value)).rejects.toMatchObject({ code: "BAD_REQUEST", message });
 });
 
-test("every call that encodes JSON refuses an invalid Date, and stores nothing", async () => {
+test("every call of the client that encodes JSON refuses an invalid Date, and stores nothing", async () => {
   const client = kv.prefix("dates:");
-  const value = { cookie: {}, visits: [{ at: new Date("soon") }] };
-  const sessions = new SessionStore(client);
+  const value = { visits: [{ at: new Date("soon") }] };
   const calls: (() => unknown)[] = [
     () => client.putJson("a", value),
     () => client.atomic().putJson("a", value).commit(),
     () => client.transaction((tx) => tx.putJson("a", value)),
     () => client.stream("s").add(value),
     () => client.atomic().add(client.stream("s"), value).commit(),
-    () => addJob(client.atomic(), { qualifiedName: "bull:mails" }, "confirm", value),
-    () => promisify(sessions.set.bind(sessions))("id", value),
   ];
   for (const call of calls)
     await expect(Promise.resolve().then(call)).rejects.toThrow('"at" is an invalid Date; nothing was sent');
   expect((await client.scanPage()).keys).toEqual([]);
 });
 
-test("a null that is meant is stored, and a session keeps the rules of JSON.stringify", async () => {
+test("a null that is meant is stored", async () => {
   await kv.putJson("meant", [{ toJSON: () => null }, Object.assign(Object.create(null), { toJSON: () => null })]);
   expect((await kv.get("meant"))?.text()).toBe("[null,null]");
+});
+
+const ODD = { born: new Date(""), score: Number.NaN, greet: () => "hello", seen: new Map([[1, 2]]), gaps: [undefined] };
+
+test.each([
+  ["values that putJson refuses", { cookie: { expires: null }, ...ODD }],
+  ["an invalid expiry", { cookie: { expires: new Date("") } }],
+  ["no cookie", { user: "Ann" } as unknown as SessionData],
+])("a session with %s is stored as JSON.stringify writes it, for a day", async (id, session) => {
   const sessions = new SessionStore(kv);
-  const session = { cookie: { expires: null }, score: Number.NaN, greet: () => "hello" };
-  await promisify(sessions.set.bind(sessions))("id", session);
-  expect((await kv.get("session:id"))?.text()).toBe(JSON.stringify(session));
+  await promisify(sessions.set.bind(sessions))(id, session);
+  const entry = await kv.get(`session:${id}`);
+  expect(entry?.text()).toBe(JSON.stringify(session));
+  expect(Math.round(Number(entry?.ttlMs) / 3_600_000)).toBe(24);
 });
 
 test("the error for a text that is not JSON names the key, and not the value", async () => {
