@@ -1,7 +1,6 @@
-// The adapters, tested through their third-party libraries. Keyv's own suite is in keyv.test.ts.
+// The adapters, tested through their third-party libraries. More are in versions/ and keyv.test.ts.
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import fastify, { type FastifyPluginCallback } from "fastify";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
@@ -129,24 +128,6 @@ describe.skipIf(!HAS_PACKAGES)("holdfast/session (test/clients/install brings th
     await promisify(store.set.bind(store))("a", { cookie: {}, user: "Alice" } as SessionData);
     expect(await promisify(store.load.bind(store))("a")).toMatchObject({ user: "Alice" });
   });
-
-  test("it works with @fastify/session", async () => {
-    const app = fastify();
-    await app.register(load<FastifyPluginCallback>("@fastify/cookie"));
-    const store = new SessionStore(kv, { prefix: "fastify:" });
-    const options = { store, secret: "x".repeat(32), cookie: { secure: false } };
-    await app.register(load<FastifyPluginCallback<typeof options>>("@fastify/session"), options);
-    app.get("/", (request) => {
-      const { session } = request as unknown as { readonly session: { visits?: number } };
-      session.visits = (session.visits ?? 0) + 1;
-      return session.visits;
-    });
-    const first = await app.inject("/");
-    const [{ name, value } = { name: "", value: "" }] = first.cookies;
-    const second = await app.inject({ url: "/", cookies: { [name]: value } });
-    expect([first.body, second.body]).toEqual(["1", "2"]);
-    await app.close();
-  });
 });
 
 describe("holdfast/rate-limit", () => {
@@ -199,6 +180,8 @@ test("they also work with a client whose level is `one`", async () => {
   expect(await new RateLimitStore(fast, { prefix: "one:" }).increment("a")).toMatchObject({ totalHits: 1 });
   const store = new SessionStore(fast);
   await promisify(store.touch.bind(store))("a", { cookie: {} });
+  await kv.putJson("session:a", { cookie: {} });
+  await promisify(store.compareAndSet.bind(store))("a", "a", { cookie: {} });
 });
 
 test("a write is retried once if its outcome is unknown, and not if it has failed", async () => {

@@ -9,10 +9,10 @@
 import { EventEmitter } from "node:events";
 import { callbackify } from "node:util";
 import { applicationClockMs } from "../../process/clock.ts";
-import type { KvClient } from "../client.ts";
+import { attempt, type KvClient } from "../client.ts";
 import type { Entry } from "../entry.ts";
 import { checkOptions } from "../options.ts";
-import { type AdapterOptions, atLeastOnce, checkAdapter, deleteAll, wholeTtl } from "./common.ts";
+import { type AdapterOptions, atLeastOnce, checkAdapter, checkReachable, deleteAll, wholeTtl } from "./common.ts";
 
 export interface SessionStoreOptions extends AdapterOptions {
   /** Sessions whose cookie has no expiry end this long after their last use. Default: one day. */
@@ -35,12 +35,19 @@ interface SessionClasses {
   readonly cookiePrototype: object;
 }
 
+/** What @fastify/session adds to a session. */
+interface FastifyFields {
+  readonly __fastifySessionMetadata?: { readonly generation?: string };
+}
+
 type Callback<Result = void> = (error: unknown, result?: Result) => void;
 
 const DAY_MS = 24 * 3_600_000;
 /** A cookie's expiry has whole seconds. A smaller difference is the latency of a request. */
 const EXTENSION_MS_MIN = 1_000;
 const COOKIE_DEFAULTS = { path: "/", httpOnly: true };
+/** The cluster refuses `expire` and conditions at level `one`, which may be the client's default. */
+const QUORUM = { consistency: "quorum" } as const;
 const NOOP = (): void => {};
 
 export class SessionStore extends EventEmitter {
@@ -49,6 +56,8 @@ export class SessionStore extends EventEmitter {
   readonly #kv: KvClient;
   readonly #prefix: string;
   readonly #ttlMs: number;
+  /** The last unfinished `compareAndSet` of each session. */
+  readonly #replacing = new Map<string, Promise<boolean>>();
   #classes: SessionClasses | undefined;
 
   /** @param options `prefix`: default `session:`. @throws KvError BAD_REQUEST */
@@ -74,12 +83,30 @@ export class SessionStore extends EventEmitter {
     );
   }
 
+  /**
+   * How @fastify/session saves a stored session, so that a request that overlaps a logout cannot
+   * bring it back. Fails with the code `ENOENT` if the session has ended or has been regenerated.
+   */
+  compareAndSet(id: string, generation: string, session: SessionData, callback: Callback = NOOP): void {
+    callbackify(async () => {
+      const json = JSON.stringify(session);
+      // By default every request saves its session, so those of one page would all conflict. They
+      // take turns instead, but do not each wait for a timeout during an outage.
+      const turn = Promise.resolve(this.#replacing.get(id)).catch(() => checkReachable(this.#kv));
+      const replaced = turn.then(() => this.#replace(id, generation, session, json));
+      this.#replacing.set(id, replaced);
+      try {
+        if (await replaced) return;
+      } finally {
+        if (this.#replacing.get(id) === replaced) this.#replacing.delete(id);
+      }
+      throw Object.assign(new Error("the session has ended, or has been regenerated"), { code: "ENOENT" });
+    })(callback);
+  }
+
   /** Extends the TTL of an unchanged session. */
   touch(id: string, session: SessionData, callback: Callback = NOOP): void {
-    // The cluster refuses `expire` at level `one`, which may be the client's default.
-    this.#write(callback, () =>
-      this.#kv.expire(this.#prefix + id, { ttlMs: this.#ttlOf(session), consistency: "quorum" }),
-    );
+    this.#write(callback, () => this.#kv.expire(this.#prefix + id, { ...QUORUM, ttlMs: this.#ttlOf(session) }));
   }
 
   destroy(id: string, callback: Callback = NOOP): void {
@@ -160,6 +187,25 @@ export class SessionStore extends EventEmitter {
     for await (const key of this.#kv.scan({ prefix: this.#prefix, pageKeys: 1_000 }))
       ids.push(key.slice(this.#prefix.length));
     return ids;
+  }
+
+  /** Returns false, and writes nothing, unless the stored session has that generation. */
+  #replace(id: string, generation: string, session: SessionData, json: string): Promise<boolean> {
+    const key = this.#prefix + id;
+    let attempts = 0;
+    return atLeastOnce(async () => {
+      const isRetry = ++attempts > 1;
+      // Not `kv.transaction`, which gives up. A conflict means that another server has made progress.
+      for (;;) {
+        const entry = await this.#kv.get(key, QUORUM);
+        if (entry === null) return false;
+        const stored = entry.json<FastifyFields | null>()?.["__fastifySessionMetadata"]?.generation ?? id;
+        // The first attempt may have stored the new generation.
+        if (stored !== generation) return isRetry && entry.text() === json;
+        const options = { ...QUORUM, ifVersion: entry.version, ttlMs: this.#ttlOf(session) };
+        if ((await attempt(this.#kv.put(key, json, options))).ok) return true;
+      }
+    });
   }
 
   #write(callback: Callback, write: () => Promise<unknown>): void {
