@@ -2,8 +2,14 @@
 //
 //   const cache = new Keyv({ store: new KeyvStore(kv), namespace: "users" });
 //
-// Keyv serializes the values. There are no multi-key methods: without them, Keyv calls the
-// single-key ones concurrently. As a cache, the store fails fast while the cluster is down.
+// Keyv serializes the values. As a cache, the store fails fast while the cluster is down.
+//
+// Only Keyv 6 gets multi-key methods, because it would otherwise wait for one key at a time. Keyv 5
+// calls the single-key ones concurrently. With multi-key methods it would skip its hooks, and its
+// `getMany` would throw during an outage.
+//
+// There is no `has`. With it, Keyv 6 would leave the namespace to the store, and two Keyvs that
+// share a store would read each other's values.
 
 import type { Entry, KvClient } from "../client.ts";
 import { closable } from "../closable.ts";
@@ -11,6 +17,15 @@ import { type AdapterOptions, atLeastOnce, checkAdapter, checkReachable, deleteA
 
 /** Between a namespace and a key. */
 const SEPARATOR = "::";
+/** Each call has its own deadline, so a long list must not start all of them at once. */
+const CONCURRENT_KEYS_MAX = 256;
+
+interface KeyvEntry {
+  readonly key: string;
+  readonly value: string;
+  /** In ms */
+  readonly ttl?: number | undefined;
+}
 
 /** Each Keyv needs a store of its own, because it sets the store's namespace. */
 export class KeyvStore {
@@ -25,6 +40,13 @@ export class KeyvStore {
     checkAdapter(kv, options);
     this.#kv = kv;
     this.#prefix = options.prefix ?? "cache:";
+  }
+
+  /** Only Keyv 6 reads this, just before it looks for the methods of a store. */
+  get capabilities(): undefined {
+    for (const [name, method] of Object.entries(multiKeyMethodsOf(this)))
+      if (!(name in this)) Reflect.set(this, name, method); // a subclass may have its own
+    return undefined;
   }
 
   async get(key: string): Promise<string | undefined> {
@@ -70,4 +92,25 @@ export class KeyvStore {
     checkReachable(this.#kv);
     return this.namespace === undefined ? this.#prefix : `${this.#prefix}${this.namespace}${SEPARATOR}`;
   }
+}
+
+/** In the form of Keyv 6: each resolves with one result per key. */
+function multiKeyMethodsOf(store: KeyvStore): object {
+  const set = ({ key, value, ttl }: KeyvEntry): Promise<boolean> => store.set(key, value, ttl).then(() => true);
+  return {
+    getMany: (keys: readonly string[]) => inBatches(keys, (key) => store.get(key)),
+    hasMany: (keys: readonly string[]) => inBatches(keys, async (key) => (await store.get(key)) !== undefined),
+    setMany: (entries: readonly KeyvEntry[]) => inBatches(entries, set),
+    deleteMany: (keys: readonly string[]) => inBatches(keys, (key) => store.delete(key)),
+  };
+}
+
+async function inBatches<Item, Result>(
+  items: readonly Item[],
+  call: (item: Item) => Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  for (let start = 0; start < items.length; start += CONCURRENT_KEYS_MAX)
+    results.push(...(await Promise.all(items.slice(start, start + CONCURRENT_KEYS_MAX).map(call))));
+  return results;
 }
