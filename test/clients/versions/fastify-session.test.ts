@@ -5,7 +5,8 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { type SessionData, SessionStore } from "../../../shared/client/adapters/session.ts";
 import { type KvClient, KvError } from "../../../shared/client/client.ts";
-import { soon } from "../../support/soon.ts";
+import { soon } from "../../support/polling.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { HAS_PACKAGES, load } from "../packages.ts";
 
 const [OLDER, CURRENT] = ["fastify-session-11.1", "@fastify/session"];
@@ -24,7 +25,7 @@ const slow: (() => void)[] = [];
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 

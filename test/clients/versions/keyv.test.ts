@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "../../../coordinator/testing/cluster.ts";
 import { KeyvStore } from "../../../shared/client/adapters/keyv.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
+import { PATIENT } from "../../support/patient.ts";
 import { HAS_PACKAGES, load } from "../packages.ts";
 
 interface Keyv {
@@ -21,7 +22,7 @@ let kv: KvClient;
 
 beforeAll(async () => {
   cluster = await startCluster();
-  kv = await cluster.connect({ timeoutMs: 30_000 });
+  kv = await cluster.connect(PATIENT);
 });
 afterAll(() => cluster.close());
 
