@@ -120,8 +120,9 @@ describe.skipIf(!HAS_PACKAGES)("clients from other projects (test/clients/instal
 
   test("cache-manager stores values until they expire", async () => {
     const { createCache } = load<{ readonly createCache: (options: object) => Cache }>("cache-manager");
-    const { createKeyv } = load<{ readonly createKeyv: (url: string) => object }>("@keyv/redis");
-    const cache = createCache({ stores: [createKeyv(url)] });
+    const { Keyv } = load<{ readonly Keyv: new (store: object) => object }>("keyv5");
+    const { default: KeyvRedis } = load<{ readonly default: new (url: string) => object }>("keyv-redis5");
+    const cache = createCache({ stores: [new Keyv(new KeyvRedis(url))] });
     expect(await cache.wrap("cached", async () => ({ a: 1 }), 60_000)).toEqual({ a: 1 });
     expect(await cache.wrap("cached", async () => ({ a: 2 }), 60_000)).toEqual({ a: 1 });
     await cache.set("short", 1, 50);

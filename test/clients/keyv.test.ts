@@ -1,4 +1,4 @@
-// The test suite of keyv, with our adapter, and with its Redis adapter on our Redis port.
+// The test suite of Keyv 5, with our adapter, and with its Redis adapter on our Redis port.
 import * as vitest from "vitest";
 import { KeyvStore } from "../../shared/client/adapters/keyv.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
@@ -17,9 +17,9 @@ let client: Client;
 if (HAS_PACKAGES) {
   const { default: suite, keyvIteratorTests } =
     load<Record<"default" | "keyvIteratorTests", Suite>>("@keyv/test-suite");
-  const { default: KeyvRedis } = load<{ readonly default: new (client: Client) => object }>("@keyv/redis");
+  const { default: KeyvRedis } = load<{ readonly default: new (client: Client) => object }>("keyv-redis5");
   const { createClient } = load<{ readonly createClient: (options: object) => Client }>("redis");
-  const { Keyv } = load<{ readonly Keyv: unknown }>("keyv");
+  const { Keyv } = load<{ readonly Keyv: unknown }>("keyv5");
   vitest.beforeAll(async () => {
     port = await startPort();
     client = await createClient({ url: port.url }).connect();

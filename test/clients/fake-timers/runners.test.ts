@@ -6,7 +6,7 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { LONG, longTest } from "../../support/long.ts";
+import { LONG } from "../../support/long.ts";
 import { buildProgram } from "../../support/processes/node-process.ts";
 import { PACKAGES } from "../packages.ts";
 import { SEED } from "../../support/seed.ts";
@@ -14,6 +14,8 @@ import { SEED } from "../../support/seed.ts";
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 const TIMEOUT_MS = LONG ? 900_000 : 300_000;
 const JEST = path.join(PACKAGES, "jest/bin/jest.js");
+const NEWEST_VITEST = path.resolve(PACKAGES, "vitest/vitest.mjs"); // only ../newest/ installs it
+const VITEST = fs.existsSync(NEWEST_VITEST) ? NEWEST_VITEST : path.join(ROOT, "node_modules/vitest/vitest.mjs");
 const run = promisify(execFile);
 
 type Build = (root: string, compile: (args: string[]) => Promise<boolean>) => Promise<boolean>;
@@ -33,8 +35,8 @@ beforeAll(async () => {
   for (const name of ["package.json", "LICENSE", "dist/shared", "dist/coordinator", "dist/storage-node"])
     fs.cpSync(path.join(ROOT, name), path.join(installed, name), { recursive: true });
   fs.symlinkSync(path.join(ROOT, "node_modules"), path.join(installed, "node_modules"));
-  for (const name of ["fast-check", "vitest"])
-    fs.symlinkSync(path.join(ROOT, "node_modules", name), path.join(project, "node_modules", name));
+  for (const source of [path.join(ROOT, "node_modules/fast-check"), path.dirname(VITEST)])
+    fs.symlinkSync(source, path.join(project, "node_modules", path.basename(source)));
   await buildClientPackage(installed, async (args) => {
     const moved = args.map((arg) => (arg.startsWith("dist/") ? path.join(installed, arg) : arg));
     if (args.includes("commonjs")) await run(path.join(ROOT, "node_modules/.bin/tsc"), moved, { cwd: ROOT });
@@ -63,7 +65,7 @@ test.each(MOMENTS)("node:test, with fakes from %s the library has loaded", async
 
 test.each(MOMENTS)("Vitest, with fakes from %s the library has loaded", async (_when, isEarly) => {
   fs.copyFileSync(path.join(project, "vitest.mjs"), path.join(project, "vitest.test.mjs"));
-  const args = [path.join(ROOT, "node_modules/vitest/vitest.mjs"), "run", `--testTimeout=${TIMEOUT_MS}`];
+  const args = [VITEST, "run", `--testTimeout=${TIMEOUT_MS}`];
   expect(await outputOf(args, isEarly)).toMatch(/Tests +1 passed/);
 });
 
@@ -82,7 +84,7 @@ test.skipIf(!fs.existsSync(JEST)).each(MOMENTS)(
   },
 );
 
-longTest("Sinon, which also fakes `node:perf_hooks`", async ({ skip }) => {
+test("Sinon, which also fakes `node:perf_hooks`", async ({ skip }) => {
   const sinon = path.join(PACKAGES, "@sinonjs/fake-timers");
   if (!fs.existsSync(sinon)) skip("test/clients/install brings it, with Jest");
   expect(await outputOf(["sinon.cjs", sinon], true)).toBe("passed\n");
