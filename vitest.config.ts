@@ -1,12 +1,13 @@
-// Each test file is in one of four projects. `npm test` runs the first two, and `npm run test:all`
+// Each test file is in one of five projects. `npm test` runs the first two, and `npm run test:all`
 // the others (test/support/runner/suites.ts has the rule).
 // - `quick-in-process` tests need only the processor, and fail if they start a process.
 // - `quick-smoke` tests start Holdfast's own processes. Their PATH has no other program.
 // - `timed` tests run real processes under load and measure pauses. They run only two files at a
 //   time, so that no other test slows them down.
+// - `own-process` tests measure the heap or its pauses, so no other file may have used it.
 // - In `other`, tests that mostly wait for processes run together with those that compute.
-// A process runs many files, because loading the program takes longer than most tests.
-// `npm run test:long` has stricter time limits, so it runs only one file with processes at a time.
+// Elsewhere a process runs many files, because loading the program takes longer than most tests.
+// `npm run test:long` has stricter time limits, so it runs only one `timed` file at a time.
 import os from "node:os";
 import path from "node:path";
 import { defineConfig, type TestProjectInlineConfiguration, type ViteUserConfig } from "vitest/config";
@@ -17,8 +18,9 @@ import { readTests, suitesOf } from "./test/support/runner/suites.ts";
 
 const long = process.env["HOLDFAST_LONG"] === "1";
 const TIMED = long
-  ? /^test\/(?:cluster|console)\//
+  ? /^test\/(?:cluster\/failover\/(?:standby|kill|topology|etcd|chaos|starved)|clients\/failover)\.test\.ts$/
   : /^test\/cluster\/failover\/(?:standby|kill|topology|etcd|chaos)\.test\.ts$/;
+const OWN_PROCESS = /\/(?:churn|large-purges)\.test\.ts$/;
 const SETUP = "test/support/runner/setup.ts";
 const cores = os.availableParallelism();
 /** More workers would only wait for a few long files. */
@@ -43,7 +45,7 @@ function project(name: string, include: string[], options: ViteUserConfig["test"
       isolate: false,
       passWithNoTests: true, // some files have only long tests
       setupFiles: [SETUP],
-      maxWorkers: long ? cores : Math.min(WORKERS_MAX, cores + 1),
+      maxWorkers: Math.min(WORKERS_MAX, cores + 1),
       sequence: { groupOrder: 2 },
       // Only tests that hang should reach these limits. A busy machine can be ten times slower than
       // an idle one.
@@ -56,7 +58,8 @@ function project(name: string, include: string[], options: ViteUserConfig["test"
 }
 
 const timed = rest.filter((file) => TIMED.test(file));
-const other = rest.filter((file) => !TIMED.test(file));
+const ownProcess = rest.filter((file) => OWN_PROCESS.test(file));
+const other = rest.filter((file) => !TIMED.test(file) && !OWN_PROCESS.test(file));
 
 export default defineConfig({
   test: {
@@ -67,6 +70,7 @@ export default defineConfig({
       project("quick-in-process", inProcess, { setupFiles: [SETUP, "test/support/runner/no-processes.ts"] }),
       project("quick-smoke", smoke, { env: { PATH: "" } }),
       project("timed", timed, { maxWorkers: long ? 1 : 2, sequence: { groupOrder: 1 } }),
+      project("own-process", ownProcess, { isolate: true }),
       project("other", other, {}),
     ],
   },

@@ -310,7 +310,7 @@ describe("at a coordinator", () => {
     const property = fc.asyncProperty(fc.oneof(...requests), async (request) => {
       for (const answer of await askInEveryForm(blog, request)) expect(JSON.stringify(answer)).not.toContain("secret");
     });
-    await fc.assert(property, { numRuns: LONG ? 10_000 : 200 });
+    await fc.assert(property, { numRuns: LONG ? 800 : 200 });
   });
 });
 

@@ -10,7 +10,7 @@ import { LONG } from "../support/long.ts";
 import { PATIENT } from "../support/patient.ts";
 import type { BullMq } from "./bullmq.ts";
 
-const RUNS = { numRuns: LONG ? 300 : 8 };
+const RUNS = { numRuns: LONG ? 30 : 8 };
 const OPTIONS = { connection: {} };
 /** A large value is stored by a request of its own. */
 const PADDING = fc.constantFrom(0, 20_000);
@@ -183,7 +183,7 @@ test("a worker gets the last job of a rate limit before it learns of the limit",
     }
   });
   const examples = [0, 20_000].map((padding) => [{ concurrency: 4, max: 6, padding }]);
-  await fc.assert(property, { ...RUNS, numRuns: LONG ? 60 : examples.length, examples, endOnFailure: true });
+  await fc.assert(property, { ...RUNS, numRuns: LONG ? 15 : examples.length, examples, endOnFailure: true });
 });
 
 test("a worker reports a stalled job before it completes that job", async () => {

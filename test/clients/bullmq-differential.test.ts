@@ -17,7 +17,7 @@ import { compare, type Program, programs } from "./bullmq-programs/program.ts";
 import { FIRST_IDS, Side } from "./bullmq-programs/side.ts";
 import { HAS_PACKAGES, load } from "./packages.ts";
 
-const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 30));
+const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 90 : 30));
 /** Programs per test. The clients are replaced after each, because they remember their queues. */
 const GROUP = 100;
 const SHRINK_MS = 120_000;

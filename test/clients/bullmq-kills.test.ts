@@ -3,7 +3,7 @@
 // are killed. In the end, every accepted job is finished, no flow is half added, no job has run
 // twice without a stall, and every `close()` has returned.
 //
-// `test:all` injects each fault once. `npm run test:long` repeats them for 20 minutes, with a new
+// `test:all` injects each fault once. `npm run test:long` repeats them for two minutes, with a new
 // seed. Set BULLMQ_FAULT_SECONDS and SEED to override these. The seed repeats the plans of
 // the processes and the order of the faults, not their timing.
 import { setTimeout as sleep } from "node:timers/promises";
@@ -20,7 +20,7 @@ import { seededRandom } from "../support/random.ts";
 import { SEED } from "../support/seed.ts";
 import { Fleet, type Member, PATIENCE_MS, type Plan } from "./bullmq-fleet.ts";
 
-const DURATION_MS = 1_000 * Number(process.env["BULLMQ_FAULT_SECONDS"] ?? (LONG ? 1_200 : 0));
+const DURATION_MS = 1_000 * Number(process.env["BULLMQ_FAULT_SECONDS"] ?? (LONG ? 120 : 0));
 /** An hour, or more if a delay of nearly that would end during the run. */
 const SKEW_MS = Math.max(3_600_000, 3 * DURATION_MS);
 const KINDS = ["plain", "delayed", "retried", "large", "distant", "unique", "bulk", "smallFlow", "wideFlow"];

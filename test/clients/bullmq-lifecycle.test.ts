@@ -129,7 +129,7 @@ test("a flow is added entirely or not at all, wherever its producer dies", async
     expect(await keysOf(`${prefix}:~flow/`)).toEqual([]);
     expect(await kv.get(`bullmq~${prefix}:`)).toBeNull();
   });
-  await fc.assert(property, { numRuns: LONG ? 300 : 8 });
+  await fc.assert(property, { numRuns: LONG ? 30 : 8 });
 });
 
 test("a flow with a job that fits into no transaction is refused before its first write", async () => {

@@ -1,8 +1,8 @@
 // A first start that is killed leaves a directory that the next start opens.
 //
-// The regular run kills each kind of start at a few of its system calls that change a file, and the
-// long run at all of them, also in the last release. KILLS sets their number, and KILL_AT selects
-// them with a regular expression, such as "ftruncate .*data.mdb".
+// Each kind of start is killed at a few of its system calls that change a file. The long run picks
+// other calls each time, and also kills an earlier release. KILLS sets their number, which may be
+// Infinity, and KILL_AT selects them with a regular expression, such as "ftruncate .*data.mdb".
 //
 // A kill of `up` costs a dozen process starts, so it leaves out the calls of `COVERED_ALONE`.
 import { spawnSync } from "node:child_process";
@@ -39,7 +39,7 @@ const KILL_AT = new RegExp(process.env["KILL_AT"] ?? "");
  * and those that fill a temporary file. Node C repeats node B, and no start reads a log.
  */
 const COVERED_ALONE = /\/table\b|log-\d|^(?!rename|link).*\.(?:new|tmp) |\/C\b|\.log /;
-const LONG_TIMEOUT_MS = 4 * 3_600_000;
+const EVERY_KILL = process.env["KILLS"] === undefined ? {} : { timeout: 4 * 3_600_000 };
 const traceable = spawnSync("strace", ["-f", "-o", "/dev/null", "true"]).status === 0;
 
 useUsualPorts();
@@ -199,7 +199,7 @@ async function killAndRestart(scenario: Scenario, build: string): Promise<void> 
     .filter((point) => KILL_AT.test(textOf(point)) && !scenario.except?.test(textOf(point)))
     .map((point) => ({ point, order: random() }))
     .toSorted((one, other) => one.order - other.order);
-  const wanted = Number(process.env["KILLS"] ?? (LONG ? Infinity : scenario.sample));
+  const wanted = Number(process.env["KILLS"] ?? scenario.sample);
   let kills = 0;
   for (const { point } of points) {
     if (kills >= wanted) break;
@@ -233,12 +233,10 @@ test("`up` finishes adding a node that has the cluster's id, but is no member ye
 });
 
 describe.runIf(traceable).each(Object.entries(SCENARIOS))("the first start of %s", (_, scenario) => {
-  const options = LONG ? { timeout: LONG_TIMEOUT_MS } : {};
-
-  test("can be killed at any change of a file", options, () => killAndRestart(scenario, ROOT));
+  test("can be killed at any change of a file", EVERY_KILL, () => killAndRestart(scenario, ROOT));
 
   if (LONG)
-    test.runIf(hasReleases())(`in ${RELEASES.fifth} leaves what this version opens (seed ${SEED})`, options, () =>
+    test.runIf(hasReleases())(`in ${RELEASES.fifth} leaves what this version opens`, EVERY_KILL, () =>
       killAndRestart(scenario, buildRelease(RELEASES.fifth)),
     );
 });

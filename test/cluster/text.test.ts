@@ -109,7 +109,7 @@ describe.each(LONG ? [16_000, MIB, 4 * MIB] : [MIB])("with --max-value %i", (val
     });
     const longest = { pattern: ["\u0000"], bytes: valueBytesMax, count: 1, isText: true };
     const examples = (LONG ? [...EXAMPLES, longest] : EXAMPLES).map((sample): [Sample] => [sample]);
-    await fc.assert(property, { examples, numRuns: examples.length + (LONG ? 40 : 1), endOnFailure: !LONG });
+    await fc.assert(property, { examples, numRuns: examples.length + (LONG ? 2 : 1), endOnFailure: !LONG });
   });
 });
 

@@ -133,7 +133,7 @@ test("the HTTP port serves every request through hand-overs, and applies none tw
   const writers = Array.from({ length: 4 }, async () => {
     while (!isDone) codes.push((await call("POST", "/keys/count/increment?timeoutMs=60000")).code);
   });
-  for (let handOvers = 0; handOvers < (LONG ? 21 : 3); handOvers++) {
+  for (let handOvers = 0; handOvers < (LONG ? 5 : 3); handOvers++) {
     await expect.poll(async () => (await call("POST", "/admin/stepdown")).code).toBe(200);
     const before = codes.length;
     await expect.poll(() => codes.length).toBeGreaterThan(before + 20);

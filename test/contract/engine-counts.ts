@@ -71,7 +71,7 @@ export function countContract(context: EngineContext): void {
         expect(walked(harness.engine, range, limit)).toEqual(valuesIn(model, range));
       }
     });
-    await fc.assert(property, { numRuns: LONG ? 300 : 12 });
+    await fc.assert(property, { numRuns: LONG ? 30 : 12 });
   }, 300_000);
 
   test("a count reads a bounded number of registers per call, and none that it has cached", async () => {

@@ -13,6 +13,7 @@ import {
 import type { Engine, ScanRange, WalRecord } from "../../storage-node/engine/engine.ts";
 import { LONG } from "../support/long.ts";
 import { seededRandom } from "../support/random.ts";
+import { SEED } from "../support/seed.ts";
 import { allParts, type EngineContext, listAll, recount, recountParts, SLOT, value, write } from "./engine-fixtures.ts";
 import { simulateParts } from "../simulation/mutants/switches.ts";
 
@@ -77,7 +78,7 @@ export function largeSlotContract(context: EngineContext): void {
   test("random queues: lists and parts equal a simple model during purges, checkpoints and restarts", async () => {
     simulateParts(30);
     onTestFinished(() => simulateParts());
-    for (const seed of LONG ? [1, 2, 3] : [1]) await new QueueHistory(context, seed).run();
+    for (const seed of LONG ? [SEED, SEED + 1] : [SEED]) await new QueueHistory(context, seed).run();
   }, 60_000);
 }
 

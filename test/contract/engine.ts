@@ -7,6 +7,7 @@ import { compare, compareKeys, type StoredRecord, type Version, ZERO } from "../
 import type { Engine, WalRecord } from "../../storage-node/engine/engine.ts";
 import { LONG } from "../support/long.ts";
 import { seededRandom } from "../support/random.ts";
+import { SEED } from "../support/seed.ts";
 import { controlContract } from "./engine-control.ts";
 import { countContract } from "./engine-counts.ts";
 import { largeSlotContract } from "./engine-large-slots.ts";
@@ -65,7 +66,7 @@ export function engineContract(name: string, open: () => Promise<EngineHarness>)
     countContract(context);
 
     test("random histories: the engine always equals a simple model", async () => {
-      for (const seed of LONG ? [1, 2, 3, 4] : [1]) await randomHistory(harness, seed);
+      for (const seed of LONG ? [SEED, SEED + 1] : [SEED]) await randomHistory(harness, seed);
     }, 60_000);
   });
 }

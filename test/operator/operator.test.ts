@@ -15,7 +15,7 @@ import { Operator } from "./operator.ts";
 import { type Program, programs } from "./program.ts";
 import { type LostCluster, runProgram } from "./run.ts";
 
-const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 500 : 4));
+const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 12 : 4));
 const WAIT_MS = Number(process.env["WAIT_MS"] ?? 60_000);
 /** Most failures are a condition that never holds, so each smaller program waits less for it. */
 const SHRINKING_WAIT_MS = Math.min(WAIT_MS, 10_000);

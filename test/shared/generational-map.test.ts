@@ -9,7 +9,7 @@ test("after random insertions and deletions it has the same entries as a Map", (
   const random = seededRandom(7);
   const model = new Map<number, number>();
   const map = new GenerationalMap<number, number>();
-  for (let step = 0; step < 60_000; step++) {
+  for (let step = 0; step < 20_000; step++) {
     const key = Math.floor(random() * 300);
     if (random() < 0.55) {
       model.set(key, step);

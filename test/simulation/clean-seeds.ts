@@ -1,5 +1,6 @@
 // Runs a range of seeds in a test. A seed that fails prints the command that repeats it.
 import { expect } from "vitest";
+import { SEED } from "../support/seed.ts";
 import { runSeed } from "./run.ts";
 import { SHAPES, type Shape } from "./scenarios/shapes.ts";
 
@@ -8,7 +9,9 @@ export const FIRST_SEEDS = 3;
 /** Seeds per test, so that one sees the progress, and no test reaches its time limit. */
 const AT_ONCE = 10;
 
-export function seedRanges(first: number, last: number): (readonly [from: number, to: number])[] {
+/** @param skipped How many seeds from `SEED` on another file runs */
+export function seedRanges(count: number, skipped = 0): (readonly [from: number, to: number])[] {
+  const [first, last] = [SEED + skipped, SEED + count - 1];
   const ranges: [number, number][] = [];
   for (let from = first; from <= last; from += AT_ONCE) ranges.push([from, Math.min(from + AT_ONCE - 1, last)]);
   return ranges;

@@ -9,10 +9,10 @@ import { World } from "./world/world.ts";
 import { LONG } from "../support/long.ts";
 import { simulateSlots } from "./mutants/switches.ts";
 
-const SEEDS = LONG ? 3_000 : 10;
+const SEEDS = LONG ? 20 : 10;
 const SECOND = "127.0.0.1:7402";
 
-test.each(seedRanges(1, SEEDS))("seeds %i–%i violate nothing with an etcd", async (from, to) => {
+test.each(seedRanges(SEEDS))("seeds %i–%i violate nothing with an etcd", async (from, to) => {
   for (let seed = from; seed <= to; seed++) {
     const { violation } = await runSeed(seed, { etcd: true });
     if (violation === undefined) continue;

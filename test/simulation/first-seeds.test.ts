@@ -1,9 +1,9 @@
 // The few random runs that `npm test` has time for. simulation.test.ts has the others.
 import { expect, test } from "vitest";
-import { expectClean, FIRST_SEEDS } from "./clean-seeds.ts";
+import { expectClean, FIRST_SEEDS, seedRanges } from "./clean-seeds.ts";
 import { runSeed } from "./run.ts";
 
-test(`seeds 1–${FIRST_SEEDS} violate nothing`, () => expectClean("any", 1, FIRST_SEEDS));
+test.each(seedRanges(FIRST_SEEDS))("seeds %i–%i violate nothing", (from, to) => expectClean("any", from, to));
 
 test("the same seed gives the same run, message for message", async () => {
   const run = async (): Promise<string> => {

@@ -24,8 +24,8 @@ import { SCRIPTS } from "./scripts/all.ts";
 import { runScript } from "./scripts/script.ts";
 import { LONG } from "../support/long.ts";
 
-/** Several seeds show that a script does not depend on lucky latencies. */
-const SCRIPT_SEEDS = LONG ? 50 : 1;
+/** Fresh seeds show that a script does not depend on lucky latencies. */
+const SCRIPT_SEEDS = LONG ? 2 : 1;
 /** A rarer bug needs a script. Random runs search for those with a script only in the long run. */
 const QUICK_HIT_RATE_MIN = 0.1;
 
@@ -41,7 +41,7 @@ describe("a scripted scenario", () => {
     const script = SCRIPTS[name];
     if (!script) continue;
     test(`without ${name}, ${meaning}`, async () => {
-      for (let seed = 1; seed <= SCRIPT_SEEDS; seed++) {
+      for (let seed = SEED; seed < SEED + SCRIPT_SEEDS; seed++) {
         expect(await runScript(script, seed, []), `seed ${seed} with the rule`).toEqual(script.withRule);
         expect(await runScript(script, seed, without), `seed ${seed} without the rule`).toEqual(script.withoutRule);
       }

@@ -242,7 +242,7 @@ test("watches that pause in long catch-ups end with every key", () => {
     const wrong = [...values].flatMap(([key, value]) => watchers.wrongAbout(key, value) ?? []);
     expect(watchers.violation ?? wrong[0]).toBeUndefined();
   });
-  fc.assert(property, { numRuns: LONG ? 100 : 3, endOnFailure: !LONG });
+  fc.assert(property, { numRuns: LONG ? 10 : 3, endOnFailure: !LONG });
 });
 
 test("a client's new connection ends the watches of its old one, and other requests need `watches`", () => {

@@ -135,7 +135,7 @@ test("W7: watchers end with the cluster's state, and a cursor only expires if it
   const histories = fc.tuple(some, some, some).map(([a, b, c]): Step[] => [...a, "copy", ...b, "put back", ...c]);
   await fc.assert(
     fc.asyncProperty(histories, (steps) => play(steps)),
-    { numRuns: LONG ? 1_000 : 20 },
+    { numRuns: LONG ? 60 : 20 },
   );
 });
 

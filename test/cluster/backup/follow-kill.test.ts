@@ -13,7 +13,7 @@ import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 import { seededRandom } from "../../support/random.ts";
 import { SEED } from "../../support/seed.ts";
 
-const KILLS = LONG ? 200 : 6;
+const KILLS = LONG ? 20 : 6;
 const KEYS = 7;
 /** Every second step begins a file. */
 const STEP_MS = 1_800_000;

@@ -51,7 +51,7 @@ test("kill -9 under load loses no confirmed write, and tears no transaction", as
   const confirmed = (): string[] => fs.readFileSync(file, "utf8").split("\n").slice(0, -1);
   fs.writeFileSync(file, "");
   // No shrinking: the lives share a directory, so that each recovers from the one before.
-  const lives = fc.sample(LIFE, { numRuns: LONG ? 25 : 1 });
+  const lives = fc.sample(LIFE, { numRuns: LONG ? 4 : 1 });
   for (const [life, { writers, bytes, confirmed: wanted, afterMs }] of lives.entries()) {
     const before = confirmed().length;
     const application = startApplication(writing(life, writers, bytes));

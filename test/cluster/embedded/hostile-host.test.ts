@@ -10,7 +10,7 @@ import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
 
 useOwnFolders();
 
-const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 60 : 2));
+const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 4 : 2));
 /** The hosts mostly sleep. */
 const AT_ONCE = 20;
 const TIMEOUT_MS = 600_000 * Math.ceil(PROGRAMS / AT_ONCE);

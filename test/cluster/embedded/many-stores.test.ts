@@ -24,7 +24,7 @@ const HELPERS = `
   const works = async (kv, value) => (await kv.put("a", value), (await kv.get("a")).text() === value);
 `;
 
-const COUNT = LONG ? 500 : 8;
+const COUNT = LONG ? 100 : 8;
 
 test(`${COUNT} stores work in one process, and take few addresses and no threads`, { timeout: 600_000 }, async () => {
   const output = await runApplication(

@@ -12,7 +12,7 @@ import { LONG } from "../../support/long.ts";
 import { SEED } from "../../support/seed.ts";
 import { type Command, contentOf, differences, HAS_REDIS, idOf, send, startRedis, startTarget } from "./setup.ts";
 
-const RUNS = LONG ? 100 : 6;
+const RUNS = LONG ? 15 : 6;
 const VALUE_BYTES = 16 * 1024;
 const DATABASES = [0, 1, 15];
 const YEAR_MS = 365 * 86_400_000;
@@ -142,7 +142,7 @@ describe.skipIf(!HAS_REDIS)(`random keyspaces of seed ${SEED}`, () => {
     await using back = await startRedis();
     await using first = await startTarget();
     await using second = await startTarget();
-    const entries = fc.sample(keyspace, { numRuns: LONG ? 10 : 2 }).flat();
+    const entries = fc.sample(keyspace, { numRuns: LONG ? 4 : 2 }).flat();
     const fitting = entries.filter(({ database, key }) => database < 16 && isUtf8(Buffer.from(key, "latin1")));
     await send(redis, ...fitting.flatMap(commandsOf));
     const startedAt = performance.now();

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { LONG } from "../../support/long.ts";
 import type { NodeProcess } from "../../support/processes/node-process.ts";
+import { SEED } from "../../support/seed.ts";
 import { bystanderAt } from "./bystander.ts";
 import { LOADS } from "./loads.ts";
 import { cpuTicks, peakResidentMib, startSite } from "./site.ts";
@@ -14,7 +15,10 @@ const POLL_MS = 500;
 /** A process that uses less CPU time in a second has dealt with the load. */
 const IDLE_TICKS = 10;
 
-const loads = LOADS.filter(({ isRegular }) => LONG || isRegular === true);
+/** A load takes half a minute, so a long run has every sixth. `STRIDE=1` runs them all. */
+const STRIDE = Number(process.env["STRIDE"] ?? 6);
+
+const loads = LOADS.filter(({ isRegular }, index) => (LONG ? (SEED + index) % STRIDE === 0 : isRegular === true));
 
 test.each(loads.map((load) => [load.name, load] as const))("%s", { timeout: 900_000 }, async (name, { run }) => {
   await using site = await startSite();

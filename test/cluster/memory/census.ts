@@ -7,6 +7,7 @@ import { collectGarbage } from "../../support/collect-garbage.ts";
 type Collection = Map<unknown, unknown> | Set<unknown> | unknown[];
 
 const RECEIVER = "holdfastCensus";
+const CODE_CHARS = 80;
 
 /** All live objects that have this prototype in their chain. */
 async function instancesOf<Instance>(type: string): Promise<Instance[]> {
@@ -43,17 +44,31 @@ async function census(least: number, counts: Map<string, number>, sizes: WeakMap
     const instances = await instancesOf<Collection>(type);
     const added = instances.length - (counts.get(type) ?? 0);
     counts.set(type, instances.length);
-    if (added >= least) grown.push(`${added} objects of ${type}`);
+    const code = type === "Function" ? mostAdded(instances, counts) : "";
+    if (added >= least) grown.push(`${added} objects of ${type}${code}`);
     if (type !== "Function" && type !== "Promise")
       for (const each of instances) {
         const size = sizeOf(each);
-        if (size - (sizes.get(each) ?? 0) >= least)
+        if (each !== counts && size - (sizes.get(each) ?? 0) >= least)
           grown.push(`${size} entries, up to ${inspect([...each].at(-1), { depth: 1, breakLength: Infinity })}`);
         sizes.set(each, size);
       }
     instances.length = 0;
   }
   return grown;
+}
+
+/** The start of the code that most of the new closures have. Updates `counts`. */
+function mostAdded(closures: readonly unknown[], counts: Map<string, number>): string {
+  const now = new Map<string, number>();
+  for (const closure of closures) {
+    const code = typeof closure === "function" ? Function.prototype.toString.call(closure).slice(0, CODE_CHARS) : "";
+    now.set(code, (now.get(code) ?? 0) + 1);
+  }
+  const added = [...now].map(([code, count]) => ({ code, count: count - (counts.get(code) ?? 0) }));
+  for (const [code, count] of now) counts.set(code, count);
+  const most = added.toSorted((a, b) => b.count - a.count).slice(0, 3);
+  return most.map(({ code, count }) => `, ${count} of \`${code}\``).join("");
 }
 
 /** A subclass may compute its own size, and its prototype has none. */

@@ -1,8 +1,7 @@
 // Clients and the Redis port under churn: every connection, key, channel, stream and job has a new
 // name. They run in this process and the cluster does not, so the census sees only what they hold.
 //
-// A census walks the whole heap, which takes a minute in a process that has run other test files. So
-// those tests are long ones.
+// A census walks the whole heap several times, so those tests are long ones.
 import { once } from "node:events";
 import { withBackend } from "bullmq";
 import { afterAll, beforeAll, expect, test } from "vitest";

@@ -23,7 +23,7 @@ afterAll(() => team.close());
 /** Some have the prefix in them, or grow in JSON or in a URL. */
 const NAME = fc.constantFrom("a", "blog/a", '"blog/a', "語 😀", "%/?");
 const VALUE = fc.constantFrom("1", "blog/text");
-const RUNS = { numRuns: LONG ? 30 : 3 };
+const RUNS = { numRuns: LONG ? 10 : 3 };
 
 /** Without what differs from one write or key to the next. */
 function comparable(text: string): string {

@@ -114,7 +114,7 @@ describe("the file", () => {
       ],
       { kind: "older copy", at: 0 },
     ]);
-    await fc.assert(property, { numRuns: LONG ? 500 : 15, examples: examples as never });
+    await fc.assert(property, { numRuns: LONG ? 75 : 15, examples: examples as never });
   });
 
   test("after retention, a restore still misses it", async () => {

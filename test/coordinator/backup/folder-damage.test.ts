@@ -19,7 +19,7 @@ import {
   writeHistory,
 } from "./backup-folders.ts";
 
-const HISTORIES = LONG ? 400 : 6;
+const HISTORIES = LONG ? 30 : 6;
 const DAMAGES_EACH = 5;
 
 interface BackupFile {

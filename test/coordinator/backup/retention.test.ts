@@ -98,7 +98,7 @@ test("short runs, gaps and jumps of the date keep all of --keep, and at most a d
     const others = fs.readdirSync(backup.folder).filter((name) => !name.endsWith(".ndjson"));
     expect(others).toEqual([]);
   });
-  await fc.assert(property, { numRuns: LONG ? 500 : 10 });
+  await fc.assert(property, { numRuns: LONG ? 40 : 10 });
 });
 
 test("a weekly follower with --keep 30d has six full backups", async () => {

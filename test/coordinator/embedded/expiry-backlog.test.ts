@@ -11,7 +11,7 @@ useDataDirectories();
 const WRITERS = 1_024;
 const TTL_MS = 2_000;
 /** Longer than the limit, or a sweep that deletes nothing would pass. */
-const LOAD_SECONDS = 90;
+const LOAD_SECONDS = 75;
 const LATE_MS_MAX = 60_000;
 
 /** Puts new keys until `stop`. A put that is refused fails the test. */

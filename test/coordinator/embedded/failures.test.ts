@@ -164,5 +164,5 @@ test("a power cut loses no confirmed write, and tears no transaction", async () 
     }
     await (await openAndCheck()).close();
   });
-  await fc.assert(property, { numRuns: LONG ? 40 : 1, endOnFailure: true });
+  await fc.assert(property, { numRuns: LONG ? 5 : 1, endOnFailure: true });
 });

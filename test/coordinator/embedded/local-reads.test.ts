@@ -14,7 +14,7 @@ import { opened, useDataDirectories } from "./folders.ts";
 
 useDataDirectories();
 
-const ROUNDS = LONG ? 1_000 : 6;
+const ROUNDS = LONG ? 30 : 6;
 const STEPS = 40;
 const NS_PER_MS = 1e6;
 

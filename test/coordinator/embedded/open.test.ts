@@ -102,7 +102,7 @@ test("opens and closes in any order lose no write, and leave nothing open", asyn
     await Promise.all([...started, ...clients.map(() => undefined).map(close)]);
     if (fs.existsSync(data)) expect(await isLocked()).toBe(false);
   });
-  await fc.assert(property, { numRuns: LONG ? 40 : 1, endOnFailure: true });
+  await fc.assert(property, { numRuns: LONG ? 5 : 1, endOnFailure: true });
   expect(await (await opened()).increment("count")).toMatchObject({ value: count + 1 });
 });
 

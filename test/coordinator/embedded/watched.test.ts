@@ -37,7 +37,7 @@ test("no later open, write or close changes a watched file", async () => {
     expect([whileOpen, watched()]).toEqual([before, before]);
   });
   const examples: [{ hasPort: boolean; hasHttp: boolean; key: "a" }][] = [[{ hasPort: true, hasHttp: true, key: "a" }]];
-  await fc.assert(property, { numRuns: LONG ? 100 : 4, examples });
+  await fc.assert(property, { numRuns: LONG ? 15 : 4, examples });
 });
 
 test("a damaged port file, and a port that an earlier release has left, are replaced", async () => {

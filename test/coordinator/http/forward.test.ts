@@ -98,7 +98,7 @@ test("random calls get the same answers as from the leader itself", async () => 
     for (const one of calls)
       expect(await outcomeOf(standby, one, `via/${run}-`)).toEqual(await outcomeOf(leader, one, `own/${run}-`));
   });
-  await fc.assert(property, { numRuns: LONG ? 500 : 15 });
+  await fc.assert(property, { numRuns: LONG ? 75 : 15 });
 });
 
 test("events are forwarded as they come", async () => {

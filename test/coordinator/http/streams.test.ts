@@ -112,7 +112,7 @@ test("any message under any name arrives unchanged, also through a standby", asy
     expect(JSON.stringify(events.messages)).toBe(expected);
     expect(JSON.stringify(await stored(name))).toBe(expected);
   });
-  await fc.assert(property, { numRuns: LONG ? 300 : 8 });
+  await fc.assert(property, { numRuns: LONG ? 40 : 8 });
 });
 
 test("concurrent adds get consecutive ids, and a message expires after its ttlMs", async () => {

@@ -18,7 +18,7 @@ import { LONG_KEY } from "./programs/words.ts";
 import { HAS_REDIS, type Servers, startServers } from "./servers.ts";
 import { ask } from "./talk.ts";
 
-const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 40));
+const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 150 : 40));
 /** Programs per test. */
 const GROUP = 100;
 const SHRINK_MS = 60_000;

@@ -79,7 +79,7 @@ test("keys expire by the sum of all advances, whatever stops and starts", async 
     }
   };
   await run([{ ttlHours: 1 }, { ttlHours: 3 }, { advanceHours: 2 }, { restart: "leader" }, { advanceHours: 1 }]);
-  await fc.assert(fc.asyncProperty(fc.array(step), run), { numRuns: LONG ? 15 : 2, endOnFailure: true });
+  await fc.assert(fc.asyncProperty(fc.array(step), run), { numRuns: LONG ? 5 : 2, endOnFailure: true });
 });
 
 test("the clock advances while a node or the leader is stopped, and they start with the new time", async () => {

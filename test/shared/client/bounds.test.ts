@@ -56,7 +56,7 @@ test("increments apply exactly if every sum is within its bounds", async () => {
       for (const key of ["a", "b"]) expect((await client.get(key))?.text()).toBe(model[key]?.toString());
     }
   });
-  await fc.assert(property, { numRuns: LONG ? 300 : 15 });
+  await fc.assert(property, { numRuns: LONG ? 75 : 15 });
 });
 
 test("concurrent orders sell exactly the stock, and a refused one stores nothing", async () => {

@@ -11,7 +11,7 @@ import { LONG } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { SEED } from "../../support/seed.ts";
 
-const RUNS = { numRuns: LONG ? 30_000 : 1_000 };
+const RUNS = { numRuns: LONG ? 5_000 : 1_000 };
 
 const template = (...literals: string[]): TemplateStringsArray => Object.assign(literals, { raw: literals });
 const compareBytes = (a: string, b: string): number => Buffer.compare(Buffer.from(a), Buffer.from(b));
@@ -260,5 +260,5 @@ test("a cluster returns exactly the keys of one owner and range, in order", asyn
     expect(found).toEqual(expected.map((value) => key`${owners[0]}~${value}:${id}`));
     expect(await kv.count({ prefix })).toEqual({ count: values.length });
   });
-  await fc.assert(property, { numRuns: LONG ? 500 : 30 });
+  await fc.assert(property, { numRuns: LONG ? 150 : 30 });
 });

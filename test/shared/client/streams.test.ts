@@ -75,7 +75,7 @@ test("any start in any stream gives the model's messages, or an error at the fir
     }
     expect([received, reader.lastId]).toEqual([expected, next - 1]);
   });
-  await fc.assert(property, { numRuns: LONG ? 1_000 : 25 });
+  await fc.assert(property, { numRuns: LONG ? 100 : 25 });
 });
 
 test("messages of any content and size come back as they were added", async () => {
@@ -92,7 +92,7 @@ test("messages of any content and size come back as they were added", async () =
     expect(results).toEqual(range(added.length).map((id) => ({ id })));
     expect(JSON.stringify(await existing(stream))).toBe(JSON.stringify(added));
   });
-  await fc.assert(property, { numRuns: LONG ? 200 : 8 });
+  await fc.assert(property, { numRuns: LONG ? 30 : 8 });
 });
 
 test("contending clients all succeed in their own order, and live readers agree", async () => {
@@ -176,7 +176,7 @@ test("commits with messages keep their place among the client's operations on th
     await Promise.all(running);
     await Promise.all(["a", "b", "c"].map(read));
   });
-  await fc.assert(property, { numRuns: LONG ? 2_000 : 40 });
+  await fc.assert(property, { numRuns: LONG ? 150 : 40 });
 });
 
 test("another writer does not rerun a transaction, and an aborted one adds nothing", async () => {

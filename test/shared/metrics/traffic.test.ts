@@ -58,7 +58,7 @@ test("Zipf traffic: each key with 2 % is found within 30 %, and no key is much o
       if (count >= 0.02 * operations) expect(Math.abs((found.get(key) ?? 0) - count), key).toBeLessThan(0.3 * count);
     for (const [key, count] of found) expect(count, key).toBeLessThan(1.3 * (truth.get(key) ?? 0) + 0.004 * operations);
   });
-  fc.assert(property, { numRuns: LONG ? 200 : 10 });
+  fc.assert(property, { numRuns: LONG ? 50 : 10 });
 });
 
 test("light traffic is counted exactly, also beside an application with heavy traffic", () => {

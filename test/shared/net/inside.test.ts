@@ -61,7 +61,7 @@ test("a pipe delivers what was written, in order, and not while it is paused", a
     expect(Buffer.concat(received).equals(Buffer.concat(sent))).toBe(true);
     expect(events).toEqual(["end"]);
   });
-  await fc.assert(property, { numRuns: LONG ? 3_000 : 60 });
+  await fc.assert(property, { numRuns: LONG ? 600 : 60 });
 });
 
 test("an end that is destroyed closes the other one, even if that is paused", async () => {

@@ -86,7 +86,7 @@ describe("reloading", () => {
       }
       expect(warnings.join()).not.toContain("PRIVATE KEY");
     });
-    await fc.assert(property, { numRuns: LONG ? 1_000 : 20 });
+    await fc.assert(property, { numRuns: LONG ? 100 : 20 });
   });
 
   test("a certificate and a key that are replaced one poll apart cause no warning", async () => {

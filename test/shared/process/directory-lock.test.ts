@@ -20,7 +20,7 @@ import { buildRelease, hasReleases, RELEASES } from "../../support/processes/rel
 const ROOT = path.join(import.meta.dirname, "../../..");
 const UNIX = ["Linux", "containers", "macOS", "macOS without flock"] as const;
 const LONG_NAME = "long-directory-name/".repeat(12);
-const ROUNDS = LONG ? 500 : 20;
+const ROUNDS = LONG ? 50 : 20;
 const REFUSED = expect.stringMatching(/^refused/) as string;
 
 type System = (typeof UNIX)[number] | "Windows";

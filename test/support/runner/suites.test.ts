@@ -21,6 +21,10 @@ test("vitest finds each test file in exactly one of the two suites", () => {
   expect([...quick, ...rest].toSorted()).toEqual(files.toSorted());
   expect(quick).toEqual(expect.arrayContaining(["test/tidy.test.ts", "test/smoke/ports.test.ts"]));
   expect(rest).toEqual(expect.arrayContaining(SLOW));
+  // One import of a file that starts processes would move all tests of REST.
+  expect(rest.filter((file) => file.includes("/coordinator/http/"))).toEqual([
+    "test/coordinator/http/auth/tls.test.ts",
+  ]);
 });
 
 test("a file that can start a process or skip a test is left to test:all, unless it is a smoke test", () => {

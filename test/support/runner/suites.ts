@@ -9,15 +9,39 @@ import { codeOnly, importsOf, type SourceFile } from "../source-text.ts";
 
 const STARTERS = ["node:child_process", "playwright-core"];
 const SKIPS = /\.(?:skipIf|runIf)\(|\b(?:test|describe)\.skip\b|(?<![.#\w])skip\(/;
-/** Together, these files would double the time of `npm test`. */
+/** Each computes for five seconds or more. Together they would double the time of `npm test`. */
 export const SLOW = [
-  "test/simulation/simulation.test.ts",
-  "test/simulation/mutation.test.ts",
-  "test/simulation/steps.test.ts",
-  "test/simulation/watch.test.ts",
+  "test/applications/boundary.test.ts",
+  "test/applications/tokens.test.ts",
+  "test/clients/bullmq-call-order.test.ts",
+  "test/clients/bullmq-lifecycle.test.ts",
+  "test/clients/bullmq-limits.test.ts",
+  "test/coordinator/applications/boundary.test.ts",
+  "test/coordinator/core/election/standby.test.ts",
+  "test/coordinator/core/requests/rejoin.test.ts",
+  "test/coordinator/core/requests/status.test.ts",
+  "test/coordinator/core/ring/placement.test.ts",
+  "test/coordinator/core/usage/estimate.test.ts",
+  "test/coordinator/embedded/followers.test.ts",
+  "test/coordinator/redis/apps/boundary.test.ts",
+  "test/coordinator/redis/lua/limits.test.ts",
+  "test/coordinator/redis/pubsub/pubsub.test.ts",
+  "test/operator/operator.test.ts",
+  "test/operator/queues.test.ts",
   "test/simulation/checkers/linearizability-random.test.ts",
-  "test/storage-node/engine/power-cut.test.ts",
+  "test/simulation/etcd.test.ts",
+  "test/simulation/mutation.test.ts",
+  "test/simulation/shared-watches.test.ts",
+  "test/simulation/simulation.test.ts",
+  "test/simulation/steps.test.ts",
+  "test/simulation/streams.test.ts",
+  "test/simulation/watch.test.ts",
+  "test/simulation/world/world.test.ts",
   "test/storage-node/engine/directory/full-disk.test.ts",
+  "test/storage-node/engine/engine.test.ts",
+  "test/storage-node/engine/large-purges.test.ts",
+  "test/storage-node/engine/power-cut.test.ts",
+  "test/storage-node/engine/table/changing-sizes.test.ts",
 ];
 
 /** Each test file is in one of these lists. `npm test` runs the first two. */

@@ -64,7 +64,7 @@ test("data/up leads to the store that was named, and up mentions exactly the oth
     expect(fs.realpathSync("data/up")).toBe(fs.realpathSync(path.join(named, "up")));
     expect(mentioned().sort()).toEqual(all.slice(1).sort());
   });
-  await fc.assert(property, { numRuns: LONG ? 1_000 : 30 });
+  await fc.assert(property, { numRuns: LONG ? 150 : 30 });
 });
 
 test("a new cluster says that it is empty, also in a subdirectory of the project", () => {

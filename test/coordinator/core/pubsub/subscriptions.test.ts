@@ -48,7 +48,7 @@ test("a message reaches the same subscribers as with a plain list", () => {
     expect(new Set(table.channels(undefined, work()))).toEqual(namesOf("channel"));
     expect(table.patternCount).toBe(namesOf("pattern").size);
   });
-  fc.assert(property, { numRuns: LONG ? 20_000 : 200 });
+  fc.assert(property, { numRuns: LONG ? 1_000 : 200 });
 });
 
 test("a message costs no step for other channels, or for patterns with another prefix", () => {

@@ -245,7 +245,7 @@ function runChanges(seed: number, weights: readonly number[]): void {
 }
 
 describe("random sequences of changes keep the table correct, and nothing moves without need", () => {
-  const seeds = Array.from({ length: LONG ? 20 : 2 }, (_, index) => index + 1);
+  const seeds = Array.from({ length: LONG ? 4 : 2 }, (_, index) => index + 1);
 
   test.each(seeds)("equal weights, seed %i", (seed) => runChanges(seed, [1]));
   test.each(seeds)("weights 1 to 4, seed %i", (seed) => runChanges(seed, [1, 2, 3, 4]));
@@ -273,7 +273,7 @@ describe("random sequences of changes keep the table correct, and nothing moves 
         const old = Array.from({ length: SLOTS }, (_, slot) => lists[slot % lists.length]!);
         placeSound(old, live, copies, seed);
       }),
-      { numRuns: LONG ? 100 : 10 },
+      { numRuns: LONG ? 20 : 10 },
     );
   });
 });

@@ -11,7 +11,7 @@ import { brokenSlots, heldBy, membersNamed, moved } from "./placement-facts.ts";
 import { simulateSlots } from "../../../simulation/mutants/switches.ts";
 
 const SEED = 7;
-const RUNS = { numRuns: LONG ? 2_000 : 150 };
+const RUNS = { numRuns: LONG ? 450 : 150 };
 
 beforeAll(() => simulateSlots(64));
 

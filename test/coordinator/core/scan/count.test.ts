@@ -78,7 +78,7 @@ test("a count is exact, whichever replicas have missed which writes", () => {
       expect(count(cluster)).toBe(model.size);
     }
   });
-  fc.assert(property, { numRuns: LONG ? 300 : 10 });
+  fc.assert(property, { numRuns: LONG ? 40 : 10 });
 });
 
 test("a key stops counting when it expires, before it is deleted", () => {

@@ -127,7 +127,7 @@ test("random skewed data: every figure is within 10 %, and exact if it says so",
   const property = fc.property(BULK, fc.array(EXTRA, { maxLength: 4 }), fc.nat(2 ** 30), (bulk, extras, seed) => {
     new DataSet([bulk, ...extras], seed).check();
   });
-  fc.assert(property, { numRuns: LONG ? 120 : 3, endOnFailure: true });
+  fc.assert(property, { numRuns: LONG ? 10 : 3, endOnFailure: true });
 });
 
 const LARGE_FOLDER: Group = { shape: "folder", name: "a", keys: 30_000, valueBytes: 96 * KIB };

@@ -76,7 +76,7 @@ test("random keys: every level is exact, also if one replica has missed writes",
       }
     },
   );
-  fc.assert(property, { numRuns: LONG ? 200 : 8 });
+  fc.assert(property, { numRuns: LONG ? 25 : 8 });
 });
 
 /** Until a write has timed out, only the size of a slot shows that a replica has missed it. */

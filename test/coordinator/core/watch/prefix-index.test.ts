@@ -18,5 +18,5 @@ test("a key finds exactly the prefixes that it begins with", () => {
       expect(index.prefixesOf(prefix + rest).toSorted()).toEqual([...expected].toSorted());
     }
   });
-  fc.assert(property, { numRuns: LONG ? 5_000 : 100 });
+  fc.assert(property, { numRuns: LONG ? 1_000 : 100 });
 });

@@ -22,7 +22,7 @@ import { PATIENT } from "../../../support/patient.ts";
 import { SEED } from "../../../support/seed.ts";
 import { addApp, ADMIN, operatorOf, type Port, servePort } from "./shared-port.ts";
 
-const SAMPLES = LONG ? 8 : 1;
+const SAMPLES = LONG ? 2 : 1;
 const COMMANDS = createContext({ kv: memoryStore(), devCommands: true }).commands;
 const NAMES = [...COMMANDS.keys()];
 

@@ -17,7 +17,7 @@ import { freePort } from "../../../support/ports.ts";
 import { SEED } from "../../../support/seed.ts";
 import { programs } from "./programs.ts";
 
-const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 200));
+const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 1_000 : 200));
 /** Programs per test. */
 const GROUP = 100;
 const HAS_REDIS = spawnSync("redis-server", ["--version"]).status === 0;

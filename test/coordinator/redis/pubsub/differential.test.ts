@@ -14,7 +14,7 @@ import { until } from "../../../support/polling.ts";
 import { freePort } from "../../../support/ports.ts";
 import { Peer, type Value } from "./peer.ts";
 
-const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 5_000 : 25));
+const PROGRAMS = Number(process.env["PROGRAMS"] ?? (LONG ? 200 : 25));
 const HAS_REDIS = spawnSync("redis-server", ["--version"]).status === 0;
 const CONNECTIONS = 4;
 

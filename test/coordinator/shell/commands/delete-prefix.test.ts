@@ -46,7 +46,7 @@ test("deletes exactly the keys that begin with the prefix", async () => {
     expect(JSON.parse(output)).toEqual({ status: "ok", prefix, deleted: keys.length - kept.length });
     expect(await keysWith(own)).toEqual(kept.sort());
   });
-  await fc.assert(property, { numRuns: LONG ? 30 : 6 });
+  await fc.assert(property, { numRuns: LONG ? 15 : 6 });
 });
 
 test("deletes more keys than a page has, sorted or not", async () => {

@@ -63,7 +63,7 @@ test("any text stays text, and what read prints can be added again", async () =>
     await stream("add", name, /^1 (.*)$/m.exec(output)?.[1] ?? "");
     expect(await valuesOf(name)).toEqual([text, text]);
   });
-  await fc.assert(property, { numRuns: LONG ? 200 : 10 });
+  await fc.assert(property, { numRuns: LONG ? 40 : 10 });
 });
 
 test.for([

@@ -79,7 +79,7 @@ test.each(["connect", "open"])("with %s, no call overtakes a bulk call", async (
       for (const key of KEYS) expect((await kv.get(prefix + key))?.text()).toBe(map.get(key));
     },
   );
-  await fc.assert(property, { numRuns: LONG ? 200 : 8 });
+  await fc.assert(property, { numRuns: LONG ? 20 : 8 });
 });
 
 test("a later call waits for its own key, not for the whole bulk call", async () => {

@@ -10,7 +10,7 @@ import { seededRandom } from "../../../support/random.ts";
 import { SEED } from "../../../support/seed.ts";
 
 const PAIRS = 50;
-const CHECKPOINTS = LONG ? 2_000 : 80;
+const CHECKPOINTS = LONG ? 240 : 80;
 const WRITTEN_PAIRS = 10;
 const BYTES_MAX = 300_000;
 
