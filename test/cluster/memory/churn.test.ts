@@ -132,7 +132,13 @@ longTest("a queue that removes its jobs keeps a constant set of keys, and nothin
   await events.waitUntilReady();
   const ended = new Map<string, () => void>();
   events.on("completed", ({ jobId }) => ended.get(jobId)?.());
-  const idle = () => soon(async () => expect(await queue.getJobCountByTypes("waiting", "active", "delayed")).toBe(0));
+  // The queue is empty before the worker has the replies for its last jobs.
+  let running = 0;
+  worker.on("active", () => running++);
+  for (const event of ["completed", "failed"] as const) worker.on(event, () => running--);
+  const unfinished = async (): Promise<number> =>
+    (await queue.getJobCountByTypes("waiting", "active", "delayed")) + running;
+  const idle = () => soon(async () => expect(await unfinished()).toBe(0));
   const round = async (name: string): Promise<void> => {
     const done = new Promise<void>((resolve) => ended.set(name, resolve));
     const child = { name: "child", queueName: "churn", data: LARGE, opts: removed };

@@ -332,8 +332,11 @@ export class ClusterProcess {
     await this.healthy();
     await this.standbys(this.#coordinators.size - 1);
     if ((await this.leader()) === FIRST) return;
-    await this.call({ op: "stepdown" });
-    await until("the first to lead", async () => (await this.leader()) === FIRST);
+    await until("the first to lead", async () => {
+      // On a busy machine the standby can take longer than the leader waits for it.
+      if ((await this.leader()) !== FIRST) await this.call({ op: "stepdown" }).catch(ignoreUnknown);
+      return (await this.leader()) === FIRST;
+    });
     await this.standbys(this.#coordinators.size - 1);
   }
 
@@ -378,6 +381,10 @@ export class ClusterProcess {
 function hasEnded(member: Member | undefined): boolean {
   const { child } = member?.process ?? {};
   return child !== undefined && (child.exitCode !== null || child.signalCode !== null);
+}
+
+function ignoreUnknown(error: unknown): void {
+  if (!(error instanceof KvError) || error.outcome !== "unknown") throw error;
 }
 
 /**
