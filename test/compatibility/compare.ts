@@ -1,0 +1,38 @@
+// Judges two runs of the program: what did the earlier build answer that the later one does not?
+import type { Json, Report } from "./program/answers.ts";
+
+export interface Difference {
+  readonly answer: string;
+  /** Such as `.body.code: "LOCKED" became "TIMEOUT"` */
+  readonly changes: readonly string[];
+}
+
+/** Leaves out answers that needed something new, such as a route that the earlier build lacks. */
+export function differencesOf(earlier: Report, later: Report): Difference[] {
+  const added = new Set(later.offered.filter((feature) => !earlier.offered.includes(feature)));
+  const removed = earlier.offered.filter((feature) => !later.offered.includes(feature));
+  const changed = Object.entries(earlier.answers)
+    .filter(([answer]) => !later.answers[answer]?.uses.some((feature) => added.has(feature)))
+    .map(([answer, { value }]) => ({ answer, changes: changesOf(value, later.answers[answer]?.value, "") }))
+    .filter(({ changes }) => changes.length > 0);
+  return [...removed.map((answer) => ({ answer, changes: ["is gone"] })), ...changed];
+}
+
+/** An object may gain fields. An array may not gain items. */
+function changesOf(before: Json | undefined, after: Json | undefined, at: string): string[] {
+  if (Array.isArray(before) && Array.isArray(after) && before.length === after.length)
+    return before.flatMap((item, index) => changesOf(item, after[index], `${at}[${index}]`));
+  if (isObject(before) && isObject(after))
+    return Object.entries(before).flatMap(([name, field]) => changesOf(field, after[name], `${at}.${name}`));
+  return before === after ? [] : [`${at}: ${JSON.stringify(before)} became ${JSON.stringify(after) ?? "absent"}`];
+}
+
+function isObject(value: Json | undefined): value is Record<string, Json> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+/** What the build offers, and the program has not used. */
+export function uncovered({ offered, answers }: Report): string[] {
+  const used = new Set(Object.values(answers).flatMap(({ uses }) => uses));
+  return offered.filter((feature) => !used.has(feature));
+}

@@ -1,0 +1,49 @@
+// Uses everything that a build of Holdfast offers, and writes the answers to report.json.
+//
+//   node main.js <folder of a build> <part> <free ports…>      in an empty directory
+//
+// It asserts nothing: an error or a missing method is an answer like any other. It imports only
+// types from this checkout, and runs one call at a time.
+import { writeFileSync } from "node:fs";
+import { report } from "./answers.ts";
+import { useAdapters } from "./library/adapters.ts";
+import { useClient } from "./library/client.ts";
+import { useEmbedded, useTesting } from "./library/hosts.ts";
+import { useObjects } from "./library/objects.ts";
+import { loadLibrary } from "./library/tracking.ts";
+import { startCluster } from "./servers/cluster.ts";
+import { useEvents } from "./servers/events.ts";
+import { useLocalCluster } from "./servers/local-cluster.ts";
+import { useNodeServer } from "./servers/node-server.ts";
+import { offerCommandLines } from "./servers/processes.ts";
+import { useRedis } from "./servers/redis.ts";
+import { useAdministration, useRest } from "./servers/rest.ts";
+import { useRuntime } from "./servers/runtime.ts";
+import { useShell } from "./servers/shell.ts";
+
+export type Part = "free-ports" | "usual-ports";
+
+for (const name of Object.keys(process.env)) if (name.startsWith("HOLDFAST_")) delete process.env[name];
+
+const library = await loadLibrary();
+await offerCommandLines();
+if ((process.argv[3] as Part) === "usual-ports") await useLocalCluster(library);
+else {
+  const cluster = await startCluster();
+  // These list and copy all keys, so they come first.
+  await useShell(cluster);
+  await useRuntime(cluster, library);
+  await useRest(cluster);
+  await useEvents(cluster);
+  await useRedis(cluster);
+  const kv = await useClient(cluster, library);
+  await useObjects(kv);
+  await useAdapters(kv, cluster, library);
+  void kv.close(); // after a write with `signal: null`, it never resolves
+  await useAdministration(cluster);
+  await useNodeServer(cluster);
+  await useEmbedded(library);
+  await useTesting(library);
+}
+writeFileSync("report.json", JSON.stringify(report()));
+process.exit(0);

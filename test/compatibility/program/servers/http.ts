@@ -1,0 +1,88 @@
+// Sends HTTP requests, and notes which routes and parameters of the OpenAPI document they use.
+import { eventually, namesOf, offer, use } from "../answers.ts";
+
+export interface Server {
+  readonly url: string;
+  readonly token: string;
+}
+
+export interface Extras {
+  readonly headers?: Readonly<Record<string, string>>;
+  /** Text and bytes are sent as they are, and all else as JSON. */
+  readonly body?: unknown;
+}
+
+export interface Answer {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: unknown;
+}
+
+interface Operation {
+  readonly parameters?: readonly { readonly in: string; readonly name: string }[];
+  readonly requestBody?: { readonly content: Record<string, { readonly schema?: { readonly properties?: object } }> };
+}
+
+const HEADERS = ["content-type", "etag", "allow", "www-authenticate", "cache-control"];
+let routes: string[] = [];
+
+export async function offerRoutes(server: Server): Promise<void> {
+  const { body } = await request(server, "GET /openapi.json");
+  for (const [path, methods] of Object.entries((body as { paths: Record<string, Record<string, Operation>> }).paths))
+    for (const [method, { parameters = [], requestBody }] of Object.entries(methods)) {
+      const route = `${method.toUpperCase()} ${path}`;
+      const fields = Object.keys(requestBody?.content["application/json"]?.schema?.properties ?? {});
+      const named = parameters.filter((one) => one.in !== "path").map((one) => `${one.in} ${one.name.toLowerCase()}`);
+      offer(route, ...[...named, ...fields.map((name) => `body ${name}`)].map((part) => `${route} ${part}`));
+      routes = [...routes, route];
+    }
+}
+
+/** @param line Such as `GET /keys?limit=1` */
+export async function send(
+  { url, token }: Server,
+  line: string,
+  { headers = {}, body }: Extras = {},
+): Promise<Response> {
+  const [method = "", target = ""] = line.split(/ (.*)/);
+  const { pathname, searchParams, href } = new URL(url + target);
+  const isRaw = body === undefined || typeof body === "string" || body instanceof Uint8Array;
+  const parts = [
+    ...[...searchParams.keys()].map((name) => `query ${name.toLowerCase()}`),
+    ...Object.keys(headers).map((name) => `header ${name}`),
+    ...Object.keys(isRaw ? {} : (body ?? {})).map((name) => `body ${name}`),
+  ];
+  const route = routes.find((one) => new RegExp(`^${one.replace(/\{\w+\}/g, "[^/]+")}$`).test(`${method} ${pathname}`));
+  if (route !== undefined) use(route, ...parts.map((part) => `${route} ${part}`));
+  return await fetch(href, {
+    method,
+    redirect: "manual",
+    headers: {
+      ...(token && { authorization: `Bearer ${token}` }),
+      ...(!isRaw && { "content-type": "application/json" }),
+      ...headers,
+    },
+    ...(body !== undefined && { body: isRaw ? body : JSON.stringify(body) }),
+  });
+}
+
+/** Repeats a request while the cluster is unavailable, as it can be on a very slow machine. */
+export async function request(server: Server, line: string, extras?: Extras): Promise<Answer> {
+  return await eventually(async () => {
+    const response = await send(server, line, extras);
+    const bytes = Buffer.from(await response.arrayBuffer());
+    const type = response.headers.get("content-type") ?? "";
+    const text = type.includes("octet-stream") ? bytes : bytes.toString();
+    const body: unknown = type.includes("json") && bytes.length > 0 ? JSON.parse(bytes.toString()) : text;
+    const headers = Object.fromEntries([...response.headers].filter(([name]) => HEADERS.includes(name)));
+    const location = response.headers.get("location")?.replace(/\d+$/, "<id>");
+    if (location !== undefined) headers["location"] = location;
+    return response.status === 503 ? undefined : { status: response.status, headers, body };
+  });
+}
+
+/** Each metric with its type. Labels are left out, because many appear only with their first event. */
+export async function metricsOf(server: Server): Promise<object> {
+  const { body } = await request(server, "GET /metrics");
+  return namesOf([...String(body).matchAll(/^# TYPE (.*)$/gm)].map(([, metric = ""]) => metric));
+}
