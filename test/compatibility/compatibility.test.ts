@@ -3,23 +3,23 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { LONG, longTest } from "../support/long.ts";
 import { buildProgram } from "../support/processes/node-process.ts";
-import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../support/processes/release.ts";
+import { hasReleases, PREVIOUS_RELEASE, RELEASES } from "../support/processes/release.ts";
 import { useUsualPorts } from "../support/processes/usual-ports.ts";
 import { differencesOf, uncovered } from "./compare.ts";
 import { INTENDED } from "./differences.ts";
 import { ODD_MARK, type Report } from "./program/answers.ts";
 import type { Part } from "./program/main.ts";
-import { Program, TODAY } from "./run.ts";
+import { folderOf, Program, TODAY } from "./run.ts";
 
 describe.skipIf(!hasReleases())("a program that uses all that is public", () => {
-  const commits = new Set([PREVIOUS_RELEASE, ...(LONG ? [RELEASES.fifth, RELEASES.sixth] : [])]);
+  const commits = new Set<string>([PREVIOUS_RELEASE, ...(LONG ? [RELEASES.fifth, RELEASES.sixth] : [])]);
   const names = ["today", ...commits, ...(LONG ? ["today again"] : [])];
   const reports = new Map<string, Report>();
   const reportOf = (name: string): Report => reports.get(name) ?? { offered: [], answers: {} };
   let program: Program;
 
   async function run(name: string, part: Part): Promise<void> {
-    const { offered, answers } = await program.run(commits.has(name as never) ? buildRelease(name) : TODAY, part);
+    const { offered, answers } = await program.run(commits.has(name) ? folderOf(name) : TODAY, part);
     const known = reportOf(name);
     reports.set(name, { offered: [...known.offered, ...offered], answers: { ...known.answers, ...answers } });
   }

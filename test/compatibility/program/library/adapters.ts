@@ -49,6 +49,12 @@ async function useKeyv(kv: KvClient, library: Library): Promise<void> {
     await store.clear(),
     await everything(kv),
   ]);
+  await ask("KeyvStore for Keyv 6", async () => {
+    const six = new KeyvStore(kv) as unknown as Record<string, (items: unknown[]) => Promise<unknown>>;
+    const results: unknown[] = [six["capabilities"], await six["setMany"]?.([{ key: "a", value: "1", ttl: TTL_MS }])];
+    for (const method of ["getMany", "hasMany", "deleteMany"]) results.push(await six[method]?.(["a", "missing"]));
+    return results;
+  });
   await askOdd("KeyvStore.get of a key", (odd) => store.get(odd));
   await askOdd("KeyvStore.set of a value", (odd, key) => store.set(key, odd).then(() => store.get(key)));
   await askOdd("KeyvStore.set with a TTL", (odd, key) => store.set(key, "1", odd));
@@ -81,6 +87,10 @@ async function useSessions(kv: KvClient, library: Library): Promise<void> {
   ];
   await ask("SessionStore.set", async () => [await saved("a", session as never), await everything(kv)]);
   await ask("SessionStore.touch", () => called((done) => store.touch("a", lasting, done)));
+  for (const generation of ["a", "another"])
+    await ask(`SessionStore.compareAndSet with the generation ${generation}`, () =>
+      called((done) => store.compareAndSet("a", generation, session, done)),
+    );
   await ask("SessionStore.get of a missing one", () => called((done) => store.get("missing", done)));
   for (const method of ["all", "ids", "length"] as const)
     await ask(`SessionStore.${method}`, () => called((done) => store[method](done)));

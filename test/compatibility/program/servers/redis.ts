@@ -59,7 +59,7 @@ export async function useRedis(cluster: Cluster): Promise<void> {
     for (const line of commandsOf(table)) await ask(`${label} ${line}`, () => redis.call(line));
   };
   await askAll(`GET apple | AUTH ${cluster.token}`);
-  await eventually(async () => (await redis.call("EXISTS missing")) === 0);
+  await eventually(async () => (await redis.call("EVAL 'return redis.call(\"exists\", \"missing\")' 0")) === 0);
   const names = await offerCommands(redis);
   for (const protocol of [3, 2]) {
     await ask(`Redis HELLO ${protocol}`, async () =>
