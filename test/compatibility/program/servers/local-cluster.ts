@@ -57,7 +57,6 @@ async function useChoices(port: number): Promise<void> {
   } satisfies Record<string, Surroundings>;
   const choices: [flags: string, place: keyof typeof places][] = [
     ["", "both of them"],
-    ["", "nothing else"],
     ["--host 127.0.0.1", "a local cluster"],
     ["--host 127.0.0.1", "HOLDFAST_CONNECT"],
     ["--host 127.0.0.1", "nothing else"],

@@ -41,7 +41,9 @@ const CONNECTION = `
 PING | PING a | ECHO '${NON_ASCII}' | SELECT 16 | NONSENSE | XADD s * a 1 | CONFIG GET maxmemory | AUTH wrong
 CLIENT SETNAME shop | CLIENT GETNAME | CLIENT SETINFO lib-name test | CLIENT UNBLOCK 999 | CLIENT KILL ID 999
 COMMAND INFO get | COMMAND GETKEYS mset a 1 b 2 | COMMAND LIST FILTERBY PATTERN hgeta*
-PUBLISH quiet 1 | PUBSUB CHANNELS | PUBSUB NUMSUB quiet | PUBSUB NUMPAT`;
+CLIENT REPLY ON | CLIENT NO-EVICT off | CLIENT NO-TOUCH off | CLIENT PAUSE 0 | CLIENT UNPAUSE | FUNCTION FLUSH
+CLIENT TRACKING off | CLIENT TRACKINGINFO | CLIENT GETREDIR | CLIENT CACHING yes
+PUBSUB SHARDCHANNELS | PUBSUB SHARDNUMSUB quiet | PUBLISH quiet 1 | PUBSUB CHANNELS | PUBSUB NUMSUB quiet | PUBSUB NUMPAT`;
 
 /** These answer with ids, times and figures. */
 const VIEWS = "TIME | CLIENT ID | CLIENT INFO | CLIENT LIST | COMMAND COUNT";
@@ -52,14 +54,14 @@ function commandsOf(table: string): string[] {
 
 export async function useRedis(cluster: Cluster): Promise<void> {
   const [port, http] = [freePort(), freePort()];
-  const options = `--port ${port} --http ${http} --dev-commands`;
+  const options = `--port ${port} --http ${http} --dev-commands --insecure`;
   const server = start("runtime", `redis ${options} --connect ${cluster.address} ${TOKEN_FILES}`);
   const redis = await eventually(() => RedisConnection.open(port));
   const askAll = async (table: string, label = "Redis"): Promise<void> => {
     for (const line of commandsOf(table)) await ask(`${label} ${line}`, () => redis.call(line));
   };
   await askAll(`GET apple | AUTH ${cluster.token}`);
-  await eventually(async () => (await redis.call("EVAL 'return redis.call(\"exists\", \"missing\")' 0")) === 0);
+  await eventually(async () => (await redis.call('EVAL \'return redis.call("exists", "missing")\' 0')) === 0);
   const names = await offerCommands(redis);
   for (const protocol of [3, 2]) {
     await ask(`Redis HELLO ${protocol}`, async () =>

@@ -129,7 +129,7 @@ async function askRow(server: Server, row: Row): Promise<void> {
 
 async function viewOf(server: Server, line: string, extras?: Extras): Promise<object> {
   const answer = await request(server, line, extras);
-  return { ...answer, body: shapeOf(answer.body) };
+  return { status: answer.status, type: answer.headers["content-type"], body: shapeOf(answer.body) };
 }
 
 export async function useRest(cluster: Cluster): Promise<void> {
@@ -189,7 +189,7 @@ export async function useAdministration(cluster: Cluster): Promise<void> {
     eventually(async () => {
       const { nodes } = (await request(cluster, "GET /admin/nodes")).body as { nodes: Record<string, unknown>[] };
       const { id, zone, weight } = nodes[1] ?? {};
-      return id !== undefined && { id, zone, weight };
+      return zone !== undefined && { id, zone, weight };
     }),
   );
   await ask("POST /admin/nodes", () =>

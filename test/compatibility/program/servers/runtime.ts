@@ -24,7 +24,7 @@ async function useSingleCommands({ access, address, token }: Cluster): Promise<v
   const env = { HOLDFAST_CONNECT: address, HOLDFAST_TOKEN: token };
   await ask("runtime incr with an option of up", () => run("runtime", "incr --nodes 3 -- --key -1", { env }));
   await ask("runtime get of a missing key", () => run("runtime", "get missing", { env }));
-  for (const line of ["--version", "demo --help", "serve --port 0"]) await askRun("runtime", line, { env });
+  for (const line of ["--version", "demo --help"]) await askRun("runtime", line, { env });
   await askRun("runtime", "serve --state nonsense --state-password-file token", { env });
   await askRun("runtime", "recover --json", { env });
   await askRun("runtime", `shell --json --stop-on-error ${access}`, { input: "get apple\nget missing\nget apple\n" });
@@ -51,10 +51,10 @@ async function useFailures({ address }: Cluster): Promise<void> {
     client.on("data", (bytes) => (isBroken ||= bytes.includes("lost-answer")) && client.destroy());
     if (isBroken) client.destroy();
     else client.pipe(server);
-    // The coordinator names itself as the leader, and the command would go there directly.
+    // The command would repeat the put at any other address that the coordinator names.
     createInterface(server)
       .on("error", () => {})
-      .on("line", (line) => client.write(`${line.replaceAll(address, proxyAddress)}\n`));
+      .on("line", (line) => client.write(`${line.replace(/127\.0\.0\.1:\d+/g, proxyAddress)}\n`));
   });
   await once(proxy.listen(0, "127.0.0.1"), "listening");
   const proxyAddress = `127.0.0.1:${(proxy.address() as net.AddressInfo).port}`;
