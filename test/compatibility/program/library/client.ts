@@ -184,7 +184,7 @@ async function useScans(kv: KvClient): Promise<void> {
     await askOdd(`count with ${option}`, (odd) => kv.count({ prefix, [option]: odd }));
   await askOdd("scanPage with cursor", (cursor) => kv.scanPage({ prefix, cursor }));
   await askOdd("scan with prefix", async (odd) => (await all(kv.scan({ prefix: odd }))).sort());
-  await askOdd("scan with options", async (odd) => (await all(kv.scan(odd))).sort());
+  await askOdd("scan with options", async (odd) => (await all(kv.scan(odd))).map(String).sort());
   await askOdd("count with prefix", (odd) => kv.count({ prefix: odd }));
 }
 

@@ -34,10 +34,7 @@ export async function useLocalCluster(library: Library): Promise<void> {
     await ask("connect without an address", async () => {
       process.chdir("project");
       const kv = await library["."].connect({ timeoutMs: PATIENCE_MS }).finally(() => process.chdir(".."));
-      return await kv
-        .get("who")
-        .then((entry) => entry?.text())
-        .finally(() => kv.close());
+      return [(await kv.get("who"))?.text(), await kv.close()];
     });
     await askRun("runtime", "up --as-copy --detach", project);
   } finally {

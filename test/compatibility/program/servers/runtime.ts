@@ -61,7 +61,7 @@ async function useFailures({ address }: Cluster): Promise<void> {
   const access = `--connect ${proxyAddress} --token-file token --json`;
   await ask("runtime put without an answer", async () => {
     const { ended, output } = start("runtime", `put lost-answer 1 ${access}`);
-    return [await ended, linesOf(output())];
+    return [await ended, (JSON.parse(output()) as { outcome?: string }).outcome];
   });
   await ask("runtime get without a cluster", async () => {
     const { ended, output } = start("runtime", `get apple ${access}`);
@@ -78,11 +78,11 @@ async function useBackup({ access }: Cluster): Promise<void> {
   });
   const lines = [
     "del apple",
-    "restore backup --dry-run --prefix apple",
-    "restore backup --prefix apple --if-absent --keys-only",
+    "restore backup --at now --dry-run --prefix apple",
+    "restore backup --at now --prefix apple --if-absent --keys-only",
     "restore backup --at 2001-01-01T00:00:00Z",
     "restore backup --at never",
-    "restore missing",
+    "restore missing --at now",
     "get apple",
   ];
   await ask("shell restore", async () => {
@@ -110,7 +110,7 @@ async function useSecondCluster({ access, token }: Cluster, library: Library): P
   await askRun("runtime", `get apple --json --connect 127.0.0.1:${port} ${secrets}`);
   await ask("connect with TLS", async () => {
     const kv = await library["."].connect(`127.0.0.1:${port}`, { token, tls, timeoutMs: PATIENCE_MS });
-    return await stored(kv, "apple").finally(() => kv.close());
+    return [await stored(kv, "apple"), await kv.close()];
   });
   await second.close();
   authority[Symbol.dispose]();
