@@ -13,7 +13,8 @@ export const NUMBER: StandardSchema<unknown, number> = {
     validate: (value) => (typeof value === "number" ? { value } : { issues: [{ message: "no number" }] }),
   },
 };
-export const PATIENT: CommitOptions = { timeoutMs: PATIENCE_MS, signal: new AbortController().signal };
+/** Ordinary values for the two options that almost every call takes. */
+export const TIME_LIMITS: CommitOptions = { timeoutMs: PATIENCE_MS, signal: new AbortController().signal };
 const COMMON = "consistency timeoutMs signal";
 
 /** A key as a later reader finds it. */
@@ -43,7 +44,7 @@ async function useConnect({ address, token, readToken }: Cluster, library: Libra
     await kv.close();
     return [...seen, await outcomeOf(() => kv.get("visit")), await outcomeOf(() => kv.watch())];
   };
-  const options = { ...PATIENT, token };
+  const options = { ...TIME_LIMITS, token };
   await ask("connect", () => visit(connect([address], { ...options, consistency: "all", name: "shop" })));
   await ask("connect to a list as text", () => visit(connect(`${address},${address}`, options)));
   await ask("connect with a read-only token", () => visit(connect(address, { ...options, token: readToken })));
@@ -153,10 +154,10 @@ async function useReads(kv: KvClient): Promise<void> {
   for (const key of [...Object.keys(values), "missing"])
     await ask(`get of ${key}`, async () => forms(await kv.get(key)));
   for (const consistency of ["one", "quorum", "all"] as const)
-    await ask(`get at ${consistency}`, async () => (await kv.get("text", { ...PATIENT, consistency }))?.text());
+    await ask(`get at ${consistency}`, async () => (await kv.get("text", { ...TIME_LIMITS, consistency }))?.text());
   await askOdd("get of a key", (odd) => kv.get(odd));
   await askOddOptions("get", COMMON, (odd) => kv.get("text", odd));
-  await ask("getMany", () => kv.getMany(["text", "missing", ""], PATIENT));
+  await ask("getMany", () => kv.getMany(["text", "missing", ""], TIME_LIMITS));
   await ask("putMany of a Map", () => kv.putMany(new Map([["a", "1"]])));
   await ask("deleteMany", () => kv.deleteMany(["a", "missing", ""], { previous: true }));
   for (const method of ["getMany", "putMany", "deleteMany"] as const) {
@@ -169,14 +170,14 @@ async function useScans(kv: KvClient): Promise<void> {
   const prefix = "p~";
   await kv.putMany(["p~a", "p~b", "p~c", "p~é", "q"].map((key) => [key, key]));
   await ask("scan", async () => (await all(kv.scan())).sort());
-  await ask("scan of a range", () => all(kv.scan({ prefix, from: "b", to: "d", pageKeys: 1, ...PATIENT })));
+  await ask("scan of a range", () => all(kv.scan({ prefix, from: "b", to: "d", pageKeys: 1, ...TIME_LIMITS })));
   await ask("scan in reverse", () => all(kv.scan({ prefix, reverse: true, limit: 2, values: true })));
   await ask("scan in reverse of no partition", () => all(kv.scan({ reverse: true })));
   await ask("scanPage", async () => {
     const first = await kv.scanPage({ prefix, pageKeys: 3, values: true });
     return [first, await kv.scanPage({ prefix, cursor: first.cursor })];
   });
-  await ask("count of a range", () => kv.count({ prefix, from: "b", to: "d", ...PATIENT }));
+  await ask("count of a range", () => kv.count({ prefix, from: "b", to: "d", ...TIME_LIMITS }));
   const range = "from to timeoutMs signal unknown";
   for (const option of `${range} reverse limit pageKeys values`.split(" "))
     await askOdd(`scan with ${option}`, (odd) => all(kv.scan({ prefix, [option]: odd })));

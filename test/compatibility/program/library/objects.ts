@@ -1,7 +1,7 @@
 // The objects that a client returns: transactions, locks, watches, live maps and streams.
 import type { Change, KvClient, Watch } from "../../../../shared/client/client.ts";
 import { all, ask, askOdd, askOddOptions, eventually, FAR_FUTURE, NON_ASCII, outcomeOf, TTL_MS } from "../answers.ts";
-import { BYTES, NUMBER, PATIENT, stored } from "./client.ts";
+import { BYTES, NUMBER, TIME_LIMITS, stored } from "./client.ts";
 import { track } from "./tracking.ts";
 
 export async function useObjects(kv: KvClient): Promise<void> {
@@ -18,7 +18,7 @@ async function useAtomic(kv: KvClient): Promise<void> {
     const [old, log] = [await kv.put("old", "1"), kv.stream("log")];
     const changes = kv.atomic().check("old", old).check("a", null).delete("old").add(log, 1);
     changes.put("a", BYTES, { ttlMs: TTL_MS }).putJson("b", [1], { expiresAt: FAR_FUTURE });
-    const result = await changes.increment("c", 2n, { min: 0, max: 5 }).commit(PATIENT);
+    const result = await changes.increment("c", 2n, { min: 0, max: 5 }).commit(TIME_LIMITS);
     const keys = await Promise.all(["old", "a", "b", "c"].map((key) => stored(kv, key)));
     return [result, keys, await all(log.read({ after: 0, wait: false })), await outcomeOf(() => changes.commit())];
   });
@@ -53,7 +53,7 @@ async function useTransactions(kv: KvClient): Promise<void> {
       tx.increment("c", 2, { max: 5 });
       tx.add(kv.stream("log"), NON_ASCII);
       return [old, await outcomeOf(() => tx.get("a"))];
-    }, PATIENT);
+    }, TIME_LIMITS);
     return [result, await Promise.all(["old", "a", "b", "c"].map((key) => stored(kv, key)))];
   });
   await ask("transaction with a conflict", async (key) => {
@@ -86,7 +86,7 @@ async function useTransactions(kv: KvClient): Promise<void> {
 
 async function useLocks(kv: KvClient): Promise<void> {
   await ask("lock", async (name) => {
-    const lock = await kv.lock(name, { ttlMs: TTL_MS, waitMs: 0, signal: PATIENT.signal });
+    const lock = await kv.lock(name, { ttlMs: TTL_MS, waitMs: 0, signal: TIME_LIMITS.signal });
     const held = [lock, lock.signal.aborted, await outcomeOf(() => kv.lock(name, { waitMs: 0 }))];
     await lock.release();
     const next = await kv.lock(name, { ttlMs: TTL_MS });
@@ -112,7 +112,7 @@ async function useWatches(kv: KvClient): Promise<void> {
   const plain = (changes: Change[]): object[] => changes.map((change) => ({ ...change, cursor: "cursor" in change }));
   await kv.put("a:old", BYTES, { ttlMs: TTL_MS });
   await ask("watch", async () => {
-    const watch = kv.watch({ prefix: "a:", signal: PATIENT.signal });
+    const watch = kv.watch({ prefix: "a:", signal: TIME_LIMITS.signal });
     const changes: Change[] = [];
     const loop = (async () => {
       for await (const change of watch) changes.push(change);
@@ -162,7 +162,7 @@ async function useLiveMaps(kv: KvClient): Promise<void> {
     const lists = [[...map.keys()], [...map.values()], [...map.entries()], [...map[Symbol.iterator]()], visited];
     const changed: string[] = [];
     const stop = map.onChange((key) => changed.push(key));
-    await map.waitFor(await kv.put("n:2", "2"), PATIENT);
+    await map.waitFor(await kv.put("n:2", "2"), TIME_LIMITS);
     stop();
     const now = [map.size, map.has("n:2"), map.get("n:2"), map.get("n:3"), typeof map.ageMs, map.error];
     map.close();
@@ -183,12 +183,12 @@ async function useLiveMaps(kv: KvClient): Promise<void> {
 
 async function useStreams(kv: KvClient): Promise<void> {
   const stream = kv.stream("numbers", { ttlMs: TTL_MS, schema: NUMBER });
-  await ask("stream.add", async () => [stream.name, await stream.add(1), await stream.add(2, PATIENT)]);
+  await ask("stream.add", async () => [stream.name, await stream.add(1), await stream.add(2, TIME_LIMITS)]);
   await ask("stream.add against the schema", () => stream.add("three"));
   for (const options of [{ after: 0 }, { after: 1 }, { after: 99 }, { last: 1 }, {}])
     await ask(`stream.read with ${JSON.stringify(options)}`, () => all(stream.read({ ...options, wait: false })));
   await ask("stream.read of new messages", async () => {
-    const reader = stream.read({ signal: PATIENT.signal });
+    const reader = stream.read({ signal: TIME_LIMITS.signal });
     await reader.ready;
     const before = reader.lastId;
     await stream.add(3);

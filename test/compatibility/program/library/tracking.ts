@@ -1,4 +1,4 @@
-// Loads every entry of the package, and notes which functions, methods and options the program uses.
+// Loads every entry of the package, and notes the functions, methods and options that are used.
 //
 // A class is public if it is exported, or if a public function returns an instance. Its methods are
 // wrapped then. A call counts only if it comes from the program, not from the library itself.

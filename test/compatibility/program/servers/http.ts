@@ -81,7 +81,7 @@ export async function request(server: Server, line: string, extras?: Extras): Pr
   });
 }
 
-/** Each metric with its type. Labels are left out, because many appear only with their first event. */
+/** Each metric with its type. Without labels, because many appear only with their first event. */
 export async function metricsOf(server: Server): Promise<object> {
   const { body } = await request(server, "GET /metrics");
   return namesOf([...String(body).matchAll(/^# TYPE (.*)$/gm)].map(([, metric = ""]) => metric));

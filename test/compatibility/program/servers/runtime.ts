@@ -1,7 +1,7 @@
 // `./runtime`: single commands and their exit statuses, scripts, backups and a second cluster.
 //
-// `demo`, `recover` and `--state` are only asked for their help or for a refusal. They need minutes,
-// lost nodes or etcd, and have tests of their own.
+// `demo`, `recover` and `--state` are only asked for their help or for a refusal. They need
+// minutes, lost nodes or etcd, and have tests of their own.
 import { once } from "node:events";
 import { readdirSync } from "node:fs";
 import net from "node:net";
