@@ -62,7 +62,8 @@ describe.skipIf(!hasReleases())("a program that uses all that is public", () => 
     });
 
     longTest("gets the same answers twice", () => {
-      expect(reportOf("today again").answers).toEqual(reportOf("today").answers);
+      const [first, second] = [reportOf("today"), reportOf("today again")];
+      expect([...differencesOf(first, second), ...differencesOf(second, first)]).toEqual([]);
     });
 
     longTest("finds the four programs of 0.4.0 that 0.5.0 has broken", () => {
