@@ -24,6 +24,7 @@ test("an answer may change if it uses something that the earlier build lacks", (
   const later = report(200, ["GET /new"], ["GET /new"]);
   expect(differencesOf(report(404), later)).toEqual([]);
   expect(differencesOf(report(404, ["GET /new"]), later)).toHaveLength(1);
+  expect(differencesOf({ ...report(404), fields: ["GET /new"] }, later)).toHaveLength(1);
 });
 
 test("a feature or an answer that is gone is a difference", () => {

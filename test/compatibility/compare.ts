@@ -9,13 +9,17 @@ export interface Difference {
 
 /** Leaves out answers that needed something new, such as a route that the earlier build lacks. */
 export function differencesOf(earlier: Report, later: Report): Difference[] {
-  const added = new Set(later.offered.filter((feature) => !earlier.offered.includes(feature)));
-  const removed = earlier.offered.filter((feature) => !later.offered.includes(feature));
+  const added = new Set(later.offered.filter((feature) => !has(earlier, feature)));
+  const removed = earlier.offered.filter((feature) => !has(later, feature));
   const changed = Object.entries(earlier.answers)
     .filter(([answer]) => !later.answers[answer]?.uses.some((feature) => added.has(feature)))
     .map(([answer, { value }]) => ({ answer, changes: changesOf(value, later.answers[answer]?.value, "") }))
     .filter(({ changes }) => changes.length > 0);
   return [...removed.map((answer) => ({ answer, changes: ["is gone"] })), ...changed];
+}
+
+function has({ offered, fields = [] }: Report, feature: string): boolean {
+  return offered.includes(feature) || fields.includes(feature);
 }
 
 /** An object may gain fields. An array may not gain items. */

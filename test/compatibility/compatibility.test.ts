@@ -19,9 +19,13 @@ describe.skipIf(!hasReleases())("a program that uses all that is public", () => 
   let program: Program;
 
   async function run(name: string, part: Part): Promise<void> {
-    const { offered, answers } = await program.run(commits.has(name) ? folderOf(name) : TODAY, part);
+    const { offered, fields = [], answers } = await program.run(commits.has(name) ? folderOf(name) : TODAY, part);
     const known = reportOf(name);
-    reports.set(name, { offered: [...known.offered, ...offered], answers: { ...known.answers, ...answers } });
+    reports.set(name, {
+      offered: [...known.offered, ...offered],
+      fields: [...(known.fields ?? []), ...fields],
+      answers: { ...known.answers, ...answers },
+    });
   }
 
   beforeAll(async () => {

@@ -8,6 +8,8 @@ export type Json = null | boolean | number | string | Json[] | { [name: string]:
 
 export interface Report {
   readonly offered: readonly string[];
+  /** Of the library's objects, such as `Lock.name`. A field that becomes a getter is nothing new. */
+  readonly fields?: readonly string[];
   readonly answers: Readonly<Record<string, { readonly value: Json; readonly uses: readonly string[] }>>;
 }
 
@@ -24,6 +26,7 @@ export const NON_ASCII = "é 日本 😀";
 
 const offered = new Set<string>();
 const answers: Record<string, Report["answers"][string]> = {};
+export const fieldsSeen = new Set<string>();
 const used = new Set<string>();
 
 export function offer(...features: string[]): void {
@@ -35,7 +38,7 @@ export function use(...features: string[]): void {
 }
 
 export function report(): Report {
-  return { offered: [...offered], answers };
+  return { offered: [...offered], fields: [...fieldsSeen], answers };
 }
 
 /**

@@ -12,7 +12,7 @@ import type * as RateLimit from "../../../../shared/client/adapters/rate-limit.t
 import type * as Session from "../../../../shared/client/adapters/session.ts";
 import type * as Unstorage from "../../../../shared/client/adapters/unstorage.ts";
 import type * as Client from "../../../../shared/client/client.ts";
-import { offer, use } from "../answers.ts";
+import { fieldsSeen, offer, use } from "../answers.ts";
 import { BUILD, importOfBuild, readOfBuild } from "../build.ts";
 
 export interface Library {
@@ -107,7 +107,10 @@ function sourceOf(file: string): string {
 export function track<Value>(value: Value, name?: string): Value {
   if (typeof value !== "object" || value === null) return value;
   if (name !== undefined) trackMembers(value, name);
-  else if (isOfTheLibrary(value)) trackMembers(Object.getPrototypeOf(value) as object, value.constructor.name);
+  else if (isOfTheLibrary(value)) {
+    trackMembers(Object.getPrototypeOf(value) as object, value.constructor.name);
+    for (const field of Object.keys(value)) fieldsSeen.add(`${value.constructor.name}.${field}`);
+  }
   return value;
 }
 
