@@ -24,7 +24,7 @@ export function scanAll(
   async function readPage({ signal, ...asked }: ScanPageOptions): Promise<ScanPage | undefined> {
     reading = new AbortController();
     if (signal?.aborted) reading.abort();
-    const unsubscribe = signal && onAbort(signal, () => reading?.abort());
+    const unsubscribe = onAbort(signal, () => reading?.abort());
     try {
       return await client.scanPage({ ...asked, signal: reading.signal });
     } catch (error) {
@@ -32,7 +32,7 @@ export function scanAll(
       throw error;
     } finally {
       reading = undefined;
-      unsubscribe?.();
+      unsubscribe();
     }
   }
 

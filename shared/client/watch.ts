@@ -116,7 +116,7 @@ export class Watch implements AsyncIterable<Change>, Disposable {
     );
     this.#feed.start();
     if (signal?.aborted === true) queueMicrotask(() => this.close()); // the caller gets the watch before it ends
-    else this.#unsubscribeAbort = signal && onAbort(signal, () => this.close());
+    else this.#unsubscribeAbort = onAbort(signal, () => this.close());
   }
 
   /**

@@ -50,4 +50,10 @@ export const INTENDED: readonly Intended[] = [
       ...odd("SessionStore.set of a session", ...NO_DATES, "NaN", "zero", "negative", "fraction", "empty text", "true"),
     ],
   },
+  {
+    reason: "A signal of null is no signal. These calls failed with a TypeError, and kept the client from closing.",
+    answers: ["put", "delete", "expire", "increment", "append", "count", "atomic.commit", "transaction"].flatMap(
+      (call) => odd(`${call} with signal`, "null"),
+    ),
+  },
 ];

@@ -449,7 +449,7 @@ const connectTo: Connect = async (address, options) => {
     const { socket, ready } = dial({ host, port }, options.tls);
     const settle = (error: KvError | null): void => {
       clearTimeout(timer);
-      unsubscribeAbort?.();
+      unsubscribeAbort();
       socket.off(ready, connected).off("error", failed);
       if (error === null) return resolve(new NdjsonConnection(socket, CONNECTION));
       socket.on("error", () => {}); // further errors of a socket that we gave up do not matter
@@ -458,7 +458,7 @@ const connectTo: Connect = async (address, options) => {
     };
     const connected = (): void => settle(null);
     const failed = (error: NodeJS.ErrnoException): void => settle(unreachable(address, reasonOf(error)));
-    const unsubscribeAbort = options.signal && onAbort(options.signal, () => settle(cancelled(address)));
+    const unsubscribeAbort = onAbort(options.signal, () => settle(cancelled(address)));
     const limit = (ms: number): NodeJS.Timeout =>
       setTimeout(() => settle(unreachable(address, `no answer within ${ms} ms`)), ms);
     let timer = limit(options.timeoutMs);

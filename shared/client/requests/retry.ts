@@ -179,12 +179,12 @@ export function waitFor(deadline: Deadline, subscribe: (done: () => void) => () 
     let unsubscribe = (): void => {}; // the callback may come before there is anything to remove
     const end = (result: WaitResult): void => {
       clearTimeout(timer);
-      unsubscribeAbort?.();
+      unsubscribeAbort();
       unsubscribe();
       resolve(result);
     };
     const timer = setTimeout(() => end("deadline"), remainingMs(deadline));
-    const unsubscribeAbort = signal && onAbort(signal, () => end("aborted"));
+    const unsubscribeAbort = onAbort(signal, () => end("aborted"));
     unsubscribe = subscribe(() => end("done"));
   });
 }

@@ -43,6 +43,11 @@ test.each(Object.entries(CALLS))("%s leaves no listener on its signal", async (_
   await expect.poll(() => getEventListeners(signal, "abort")).toEqual([]);
 });
 
+test.each(Object.entries(CALLS))("%s works without a real signal, as JavaScript may pass it", async (_, call) => {
+  for (const signal of [null, false, 0, new AbortController()])
+    await expect(call(signal as never).then(() => "done")).resolves.toBe("done");
+});
+
 test("unsubscribing, even twice, leaves the other callbacks of a signal in place", () => {
   const controller = new AbortController();
   const [ended, waiting] = [vi.fn<() => void>(), vi.fn<() => void>()];
