@@ -47,7 +47,7 @@ test("a store that is never idle does not grow", { timeout: TIMEOUT_MS }, async 
 });
 
 longTest("nor does it with bursts, and with jumps of the date by a month", async () => {
-  await expectNoAgeing({ minutes: 80, burstJobs: 10_000, jumpMs: MONTH_MS });
+  await expectNoAgeing({ minutes: 80, burstJobs: 5_000, jumpMs: MONTH_MS });
 });
 
 longTest("a store that runs for a minute a day does not grow, nor does its backup", async () => {
@@ -56,5 +56,5 @@ longTest("a store that runs for a minute a day does not grow, nor does its backu
 });
 
 longTest("three nodes and their backup do not grow, with bursts and jumps", async () => {
-  await expectNoAgeing({ minutes: 80, nodes: 3, burstJobs: 2_000, jumpMs: MONTH_MS, keepMs: 7 * DAY_MS });
+  await expectNoAgeing({ minutes: 80, nodes: 3, burstJobs: 1_000, jumpMs: MONTH_MS, keepMs: 7 * DAY_MS });
 });

@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { lineBytesMax } from "../../shared/limits.ts";
 import { fitsOlderLines } from "../../shared/model/value.ts";
-import { LONG } from "../support/long.ts";
+import { LONG, variants } from "../support/long.ts";
 import { buildRelease, hasReleases, PREVIOUS_RELEASE } from "../support/processes/release.ts";
 import { Doors, type Pairs, READERS, type Value, wire, type Writer, WRITERS } from "../support/value-paths.ts";
 
@@ -91,7 +91,7 @@ async function expectEverywhere(
   }
 }
 
-describe.each(LONG ? [16_000, MIB, 4 * MIB] : [MIB])("with --max-value %i", (valueBytesMax) => {
+describe.each(variants([MIB], [16_000, MIB, 4 * MIB]))("with --max-value %i", (valueBytesMax) => {
   let doors: Doors;
   beforeAll(async () => {
     doors = await Doors.start({ nodes: 1, valueBytesMax });

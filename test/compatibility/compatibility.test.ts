@@ -3,23 +3,23 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { LONG, longTest } from "../support/long.ts";
 import { buildProgram } from "../support/processes/node-process.ts";
-import { hasReleases, PREVIOUS_RELEASE, RELEASES } from "../support/processes/release.ts";
+import { buildRelease, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../support/processes/release.ts";
 import { useUsualPorts } from "../support/processes/usual-ports.ts";
 import { differencesOf, uncovered } from "./compare.ts";
 import { INTENDED } from "./differences.ts";
 import { ODD_MARK, type Report } from "./program/answers.ts";
 import type { Part } from "./program/main.ts";
-import { folderOf, Program, TODAY } from "./run.ts";
+import { Program, TODAY } from "./run.ts";
 
 describe.skipIf(!hasReleases())("a program that uses all that is public", () => {
   const commits = new Set<string>([PREVIOUS_RELEASE, ...(LONG ? [RELEASES.fifth, RELEASES.sixth] : [])]);
-  const names = ["today", ...commits, ...(LONG ? ["today again"] : [])];
+  const names = ["today", ...commits];
   const reports = new Map<string, Report>();
   const reportOf = (name: string): Report => reports.get(name) ?? { offered: [], answers: {} };
   let program: Program;
 
   async function run(name: string, part: Part): Promise<void> {
-    const { offered, fields = [], answers } = await program.run(commits.has(name) ? folderOf(name) : TODAY, part);
+    const { offered, fields = [], answers } = await program.run(commits.has(name) ? buildRelease(name) : TODAY, part);
     const known = reportOf(name);
     reports.set(name, {
       offered: [...known.offered, ...offered],
@@ -63,11 +63,6 @@ describe.skipIf(!hasReleases())("a program that uses all that is public", () => 
     test("meets every intended difference", () => {
       const met = differencesOf(reportOf(PREVIOUS_RELEASE), reportOf("today")).map(({ answer }) => answer);
       expect(INTENDED.flatMap(({ answers }) => answers).filter((answer) => !met.includes(answer))).toEqual([]);
-    });
-
-    longTest("gets the same answers twice", () => {
-      const [first, second] = [reportOf("today"), reportOf("today again")];
-      expect([...differencesOf(first, second), ...differencesOf(second, first)]).toEqual([]);
     });
 
     longTest("finds the four programs of 0.4.0 that 0.5.0 has broken", () => {

@@ -1,28 +1,19 @@
 // Runs the program on a build, in a process of its own, so that it loads the build as an
 // application does and not through vitest.
 import { execFile, execFileSync } from "node:child_process";
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { freePort } from "../support/ports.ts";
-import { buildRelease } from "../support/processes/release.ts";
 import type { Report } from "./program/answers.ts";
 import type { Part } from "./program/main.ts";
 
 export const TODAY = fileURLToPath(new URL("../../", import.meta.url));
 const PROGRAM = "test/compatibility/program";
-const LUA = "coordinator/redis/lua/prelude";
 const PORTS = 20;
 const OPTIONS = "--ignoreConfig --noCheck --noResolve --rewriteRelativeImportExtensions --target es2023".split(" ");
-
-/** Builds a release with the Lua files that its Redis port needs for scripts. */
-export function folderOf(commit: string): string {
-  const folder = buildRelease(commit);
-  cpSync(path.join(folder, LUA), path.join(folder, "dist", LUA), { recursive: true });
-  return folder;
-}
 
 export class Program implements Disposable {
   readonly #folder = mkdtempSync(path.join(os.tmpdir(), "holdfast-compatibility-"));

@@ -22,7 +22,7 @@ import { PLANTED_BUGS, seedBudget } from "./scenarios/planted-bugs.ts";
 import { SHAPES } from "./scenarios/shapes.ts";
 import { SCRIPTS } from "./scripts/all.ts";
 import { runScript } from "./scripts/script.ts";
-import { LONG } from "../support/long.ts";
+import { LONG, variants } from "../support/long.ts";
 
 /** Fresh seeds show that a script does not depend on lucky latencies. */
 const SCRIPT_SEEDS = LONG ? 2 : 1;
@@ -50,8 +50,9 @@ describe("a scripted scenario", () => {
 });
 
 describe(`random runs from seed ${SEED}`, () => {
-  for (const { name, without, meaning, shape, hitRate } of PLANTED_BUGS) {
-    if (hitRate === undefined || (name in SCRIPTS && !LONG)) continue;
+  const rated = PLANTED_BUGS.filter(({ hitRate }) => hitRate !== undefined);
+  const unscripted = rated.filter(({ name }) => !(name in SCRIPTS));
+  for (const { name, without, meaning, shape, hitRate = 0 } of variants(unscripted, rated)) {
     test(`without ${name}, ${meaning}`, async () => {
       const scenario = SHAPES[shape];
       const budget = seedBudget(hitRate);

@@ -5,7 +5,7 @@
 // read and write, and one replica is behind. In the end the operation has finished, every key can
 // be read, and the history is linearizable.
 import { describe, expect, test } from "vitest";
-import { LONG } from "../support/long.ts";
+import { variants } from "../support/long.ts";
 import { Clients } from "./workloads/clients.ts";
 import { checkHistory } from "./checkers/linearizability.ts";
 import { addMembers } from "./world/members.ts";
@@ -128,7 +128,7 @@ function readBack(world: World, clients: Clients, key: string): void {
   expect.fail(`${key} cannot be read`);
 }
 
-describe.each(LONG ? [...NODE_CHANGES, ...REPLICA_CHANGES] : NODE_CHANGES)("M1–M6: %s", (_name, change) => {
+describe.each(variants(NODE_CHANGES, [...NODE_CHANGES, ...REPLICA_CHANGES]))("M1–M6: %s", (_name, change) => {
   test.each(DISTURBANCES)("ends well if one message %s", (_name, disturb) => {
     const disturbed = STEPS.filter((step, index) => disturbOnce(index + 1, change, step, disturb));
     expect(disturbed).toEqual(expect.arrayContaining(["seal", "digest", "accept", "install"]));

@@ -3,6 +3,17 @@
 // Other runs do not define them at all. So a skipped test always means that the machine lacks
 // something, and `.ci/run` can refuse every skip. Use `if (LONG)`, never `runIf(LONG)`.
 import { test, type TestAPI } from "vitest";
+import { SEED } from "./seed.ts";
 
 export const LONG = process.env["HOLDFAST_LONG"] === "1";
 export const longTest = (LONG ? test : () => {}) as TestAPI["skip"];
+
+/**
+ * For variants that are too slow to run them all: other runs have the `usual` ones, and a long run
+ * as many, which its seed picks from `all`. With `EVERY=1` it has all.
+ */
+export function variants<Variant>(usual: readonly Variant[], all: readonly Variant[], count = usual.length): Variant[] {
+  if (!LONG) return [...usual];
+  if (process.env["EVERY"] === "1") return [...all];
+  return all.filter((_, index) => (SEED + index) % all.length < count);
+}

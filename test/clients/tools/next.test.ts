@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { LONG, longTest } from "../../support/long.ts";
+import { longTest, variants } from "../../support/long.ts";
 import { HAS_PACKAGES, PACKAGES } from "../packages.ts";
 import { freePort } from "../../support/ports.ts";
 import { copyPackages, elsewhere, project, run, type Server, startServer, useProject } from "./project.ts";
@@ -67,7 +67,7 @@ describe.skipIf(!HAS_PACKAGES)("Next.js", () => {
     fs.writeFileSync(path.join(project, "app/visits/route.js"), ROUTE);
   });
 
-  test.each(LONG ? ["--turbopack", "--webpack"] : ["--turbopack"])(
+  test.each(variants(["--turbopack"], ["--turbopack", "--webpack"]))(
     "a standalone build with %s works with the lines that the errors name",
     async (bundler) => {
       const deployed = await deploy(

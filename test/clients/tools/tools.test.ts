@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, test } from "vitest";
-import { LONG } from "../../support/long.ts";
+import { variants } from "../../support/long.ts";
 import { soon } from "../../support/polling.ts";
 import { HAS_PACKAGES, PACKAGES } from "../packages.ts";
 import { freePort } from "../../support/ports.ts";
@@ -126,7 +126,7 @@ const SOME_BUNDLES: readonly (Bundling & { readonly source: string })[] = [
 const needsRequire = ({ bundler, format }: Bundling): boolean => bundler === "esbuild" && format === "esm";
 
 describe.skipIf(!HAS_PACKAGES)("a bundle", () => {
-  const bundles = (LONG ? EVERY_BUNDLE : SOME_BUNDLES).filter(
+  const bundles = variants(SOME_BUNDLES, EVERY_BUNDLE, 12).filter(
     (one) => !needsRequire(one) || one.source === "import.mjs",
   );
 
@@ -150,18 +150,15 @@ describe.skipIf(!HAS_PACKAGES)("a bundle", () => {
     expect(await start(deployed, { http: await freePort() })).toMatch(ADVICE);
   });
 
-  test.each(LONG ? (["rolldown", "esbuild"] as const) : (["rolldown"] as const))(
-    "of the shop by %s",
-    async (bundler) => {
-      const ports = await shopPorts();
-      const folder = folderWith({ "shop.mjs": shopSource(ports) });
-      const external = bundler === "esbuild" ? ["bullmq"] : [];
-      const shop = startServer(
-        [await bundle(folder, "shop.mjs", { bundler, format: "esm", minify: true, external })],
-        folder,
-      );
-      await expect.poll(() => shop.printed).toContain("listening");
-      await buy(shop, ports, "ann");
-    },
-  );
+  test.each(variants(["rolldown"] as const, ["rolldown", "esbuild"] as const))("of the shop by %s", async (bundler) => {
+    const ports = await shopPorts();
+    const folder = folderWith({ "shop.mjs": shopSource(ports) });
+    const external = bundler === "esbuild" ? ["bullmq"] : [];
+    const shop = startServer(
+      [await bundle(folder, "shop.mjs", { bundler, format: "esm", minify: true, external })],
+      folder,
+    );
+    await expect.poll(() => shop.printed).toContain("listening");
+    await buy(shop, ports, "ann");
+  });
 });

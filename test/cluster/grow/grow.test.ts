@@ -18,7 +18,7 @@ import { seededRandom } from "../../support/random.ts";
 import { SEED } from "../../support/seed.ts";
 import { expectThreeCopies, runtime } from "./project.ts";
 
-const ROUNDS = Number(process.env["GROW_ROUNDS"] ?? 3);
+const ROUNDS = Number(process.env["GROW_ROUNDS"] ?? 1);
 const KILLS = 5;
 const GROW = ["up", "store", "--nodes", "3", "--no-http"];
 

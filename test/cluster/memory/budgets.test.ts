@@ -2,9 +2,8 @@
 // They have to live, stay small, and keep serving another application.
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { LONG } from "../../support/long.ts";
+import { variants } from "../../support/long.ts";
 import type { NodeProcess } from "../../support/processes/node-process.ts";
-import { SEED } from "../../support/seed.ts";
 import { bystanderAt } from "./bystander.ts";
 import { LOADS } from "./loads.ts";
 import { cpuTicks, peakResidentMib, startSite } from "./site.ts";
@@ -15,10 +14,11 @@ const POLL_MS = 500;
 /** A process that uses less CPU time in a second has dealt with the load. */
 const IDLE_TICKS = 10;
 
-/** A load takes half a minute, so a long run has every sixth. `STRIDE=1` runs them all. */
-const STRIDE = Number(process.env["STRIDE"] ?? 6);
-
-const loads = LOADS.filter(({ isRegular }, index) => (LONG ? (SEED + index) % STRIDE === 0 : isRegular === true));
+const loads = variants(
+  LOADS.filter(({ isRegular }) => isRegular === true),
+  LOADS,
+  5,
+);
 
 test.each(loads.map((load) => [load.name, load] as const))("%s", { timeout: 900_000 }, async (name, { run }) => {
   await using site = await startSite();

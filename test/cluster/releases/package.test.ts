@@ -16,7 +16,7 @@ import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { LONG } from "../../support/long.ts";
+import { variants } from "../../support/long.ts";
 import { buildProgram } from "../../support/processes/node-process.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
@@ -287,7 +287,7 @@ export const all = connect("127.0.0.1:7401").then(adapters);
 `;
     writeFileSync(path.join(project, file), source);
   }
-  for (const module of LONG ? ["commonjs", "node16", "nodenext", "esnext"] : ["commonjs", "nodenext"])
+  for (const module of variants(["commonjs", "nodenext"], ["commonjs", "node16", "nodenext", "esnext"]))
     expect(compile(files, ["--module", module]), module).toBe("");
 });
 

@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import { LONG } from "../../support/long.ts";
+import { variants } from "../../support/long.ts";
 import { soon, until } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
@@ -15,7 +15,7 @@ const REFUSAL = { code: "UNSUPPORTED_PROTOCOL", outcome: "failed", message: expe
 const timeoutMs = 60_000;
 const TOO_OLD = Object.values(RELEASES).filter((commit) => commit !== PREVIOUS_RELEASE);
 
-describe.skipIf(!hasReleases()).each(LONG ? TOO_OLD : [RELEASES.first, RELEASES.fifth])("servers of %s", (commit) => {
+describe.skipIf(!hasReleases()).each(variants([RELEASES.first, RELEASES.fifth], TOO_OLD))("servers of %s", (commit) => {
   let cluster: ClusterProcess;
   const started: NodeProcess[] = [];
 

@@ -18,7 +18,7 @@ import { freePort } from "../../support/ports.ts";
 import { closeEverything, expectKept, loadOn } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import type { Load } from "../../support/load/load.ts";
-import { LONG, longTest } from "../../support/long.ts";
+import { longTest, variants } from "../../support/long.ts";
 import { buildProgram, killProcess, startProgram } from "../../support/processes/node-process.ts";
 import { buildRelease, clientOf, hasReleases, PREVIOUS_RELEASE, RELEASES } from "../../support/processes/release.ts";
 import { useUsualPorts } from "../../support/processes/usual-ports.ts";
@@ -110,34 +110,35 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   }
 
   // The next tests use all of them, too.
-  test.each(Object.entries(RELEASES).filter(([name]) => LONG || name === "first" || name === "fourth"))(
-    "data of the %s release is complete, and its programs find all fields that they know",
-    async (name, commit) => {
-      const old = buildRelease(commit);
-      const start = ["up", "--detach", "--nodes", "2", ...ports];
-      expect(runtime(old, start)).toMatchObject({ status: 0 });
-      const before = await surface(old);
+  test.each(
+    variants(
+      Object.entries(RELEASES).filter(([name]) => name === "first" || name === "fourth"),
+      Object.entries(RELEASES),
+    ),
+  )("data of the %s release is complete, and its programs find all fields that they know", async (name, commit) => {
+    const old = buildRelease(commit);
+    const start = ["up", "--detach", "--nodes", "2", ...ports];
+    expect(runtime(old, start)).toMatchObject({ status: 0 });
+    const before = await surface(old);
 
-      const beside = runtime(TODAY, start);
-      if (versionOf(old) !== versionOf(TODAY))
-        expect(beside.err).toContain("type ./runtime down and then ./runtime up");
-      expect(beside.status).toBe(commit === PREVIOUS_RELEASE ? 0 : 1);
-      runtime(TODAY, ["down"]);
-      expect(runtime(TODAY, start)).toMatchObject({ status: 0 });
-      expect(runtime(TODAY, ["get", "apple"]).out).toBe("apple -> 124\n");
-      if (UNSORTED.includes(name)) await expectUnsorted();
-      else expect(runtime(TODAY, ["scan", "apple~", "--reverse"])).toMatchObject({ status: 0 });
+    const beside = runtime(TODAY, start);
+    if (versionOf(old) !== versionOf(TODAY)) expect(beside.err).toContain("type ./runtime down and then ./runtime up");
+    expect(beside.status).toBe(commit === PREVIOUS_RELEASE ? 0 : 1);
+    runtime(TODAY, ["down"]);
+    expect(runtime(TODAY, start)).toMatchObject({ status: 0 });
+    expect(runtime(TODAY, ["get", "apple"]).out).toBe("apple -> 124\n");
+    if (UNSORTED.includes(name)) await expectUnsorted();
+    else expect(runtime(TODAY, ["scan", "apple~", "--reverse"])).toMatchObject({ status: 0 });
 
-      let missing = before;
-      for (let attempt = 0; attempt < ATTEMPTS && missing.length > 0; attempt++) {
-        const fields = new Set(await surface(old));
-        missing = missing.filter((field) => !fields.has(field));
-      }
-      expect(missing).toEqual([]);
-      await useClient(old, name === "first" ? "connect" : "client");
-      await rollBack(old, start);
-    },
-  );
+    let missing = before;
+    for (let attempt = 0; attempt < ATTEMPTS && missing.length > 0; attempt++) {
+      const fields = new Set(await surface(old));
+      missing = missing.filter((field) => !fields.has(field));
+    }
+    expect(missing).toEqual([]);
+    await useClient(old, name === "first" ? "connect" : "client");
+    await rollBack(old, start);
+  });
 
   /** Moves the keys into an empty cluster of the release, as docs/upgrades.md says. */
   async function rollBack(release: string, start: readonly string[]): Promise<void> {

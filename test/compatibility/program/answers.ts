@@ -88,7 +88,7 @@ const ODD = Object.entries({
   "unknown option": { unknown: 1 },
 }) as [string, never][];
 
-/** Asks once for each odd value. A signal that is none can end the process at any later time. */
+/** Asks once for each odd value. In 0.5.0, a signal that is none can end the process later. */
 export async function askOdd(name: string, call: (odd: never, key: string) => unknown): Promise<void> {
   const values = name.endsWith("with signal") ? ODD.slice(0, 2) : ODD;
   for (const [label, odd] of values) await ask(`${name}${ODD_MARK}${label}`, (key) => call(odd, key));

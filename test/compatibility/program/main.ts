@@ -39,7 +39,7 @@ else {
   const kv = await useClient(cluster, library);
   await useObjects(kv);
   await useAdapters(kv, cluster, library);
-  void kv.close(); // after a write with `signal: null`, it never resolves
+  void kv.close(); // in 0.5.0 it never resolves after a write with `signal: null`
   await useAdministration(cluster);
   await useNodeServer(cluster);
   await useEmbedded(library);

@@ -2,12 +2,13 @@
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { checkBind, isLoopback, loadSecurity, NO_SECURITY } from "../../../shared/net/security.ts";
 import { TokenSet, parseTokens } from "../../../shared/net/auth.ts";
 import { Authority, type CertificateFiles } from "../../support/certificates.ts";
 import { soon } from "../../support/polling.ts";
 import { SAVED_AS } from "../../support/saved-as.ts";
+import { TlsFiles } from "../../../shared/net/tls-files.ts";
 
 const TOKEN = "0123456789abcdef0123456789abcdef";
 const OLD = "fedcba9876543210fedcba9876543210";
@@ -16,12 +17,16 @@ const READER = "reader-reader-reader";
 let folder = "";
 let authority: Authority;
 let files: CertificateFiles;
+/** A process polls its TLS files until it exits. */
+const watch = vi.spyOn(TlsFiles.prototype, "watch");
 beforeAll(() => {
   folder = mkdtempSync(path.join(os.tmpdir(), "holdfast-security-"));
   authority = new Authority();
   files = authority.issue();
 });
 afterAll(() => {
+  for (const polled of watch.mock.contexts) (polled as TlsFiles).watch = () => {};
+  watch.mockRestore();
   authority[Symbol.dispose]();
   rmSync(folder, { recursive: true, force: true });
 });

@@ -3,7 +3,7 @@
 // They use the installed packages of this version, and are compiled without checking types. That
 // takes about a second.
 import { execFileSync } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -12,7 +12,7 @@ import type * as Client from "../../../shared/client/client.ts";
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 const SOURCES = ["coordinator", "shared", "storage-node"];
 const PROGRAMS = ["runtime", "node_server", "package.json", "tsconfig.json", "tsconfig.build.json"];
-const ASSETS = "coordinator/http/console/static";
+const ASSETS = ["coordinator/http/console/static", "coordinator/redis/lua/prelude"];
 
 /** Commits that programs and data may come from. */
 export const RELEASES = {
@@ -59,7 +59,8 @@ export function buildRelease(commit: string): string {
   const compiler = path.join(ROOT, "node_modules", "typescript", "bin", "tsc");
   execFileSync(process.execPath, [compiler, "-p", config, "--noCheck", "--declaration", "false"]);
   rmSync(config); // without it, the programs take dist/ as it is
-  cpSync(path.join(folder, ASSETS), path.join(folder, "dist", ASSETS), { recursive: true });
+  for (const assets of ASSETS.filter((name) => existsSync(path.join(folder, name))))
+    cpSync(path.join(folder, assets), path.join(folder, "dist", assets), { recursive: true });
   return folder;
 }
 

@@ -20,7 +20,7 @@ export function watchLeftovers(graceMs = GRACE_MS): () => Promise<void> {
   const leftovers = (): string[] => [...without(process.getActiveResourcesInfo(), before), ...timers.pending()];
   return async () => {
     await until("no leftovers", () => leftovers().length === 0, graceMs).catch(() => {});
-    const left = leftovers();
+    const left = [...new Set(leftovers())];
     timers.stop();
     if (left.length === 0) return;
     const advice = "Close them in a hook. With --detectAsyncLeaks, vitest shows where each was opened";

@@ -14,6 +14,7 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
  */
 const SECONDS: Readonly<Record<string, number>> = {
   "test/cluster/up.test.ts": 253,
+  "test/compatibility/compatibility.test.ts": 200,
   "test/cluster/releases/upgrade.test.ts": 194,
   "test/simulation/simulation.test.ts": 140,
   "test/clients/bullmq-kills.test.ts": 135,
@@ -41,7 +42,7 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/simulation/steps.test.ts": 39,
   "test/cluster/client.test.ts": 37,
   "test/shared/process/directory-lock.test.ts": 35,
-  "test/coordinator/http/admin.test.ts": 34,
+  "test/coordinator/http/admin.test.ts": 20,
   "test/console/signed-in.test.ts": 34,
   "test/cluster/failover/shell.test.ts": 34,
   "test/cluster/releases/release-fixtures.test.ts": 32,
@@ -68,7 +69,21 @@ const SECONDS: Readonly<Record<string, number>> = {
   "test/coordinator/redis/differential.test.ts": 20,
   "test/cluster/bootstrap.test.ts": 20,
 };
+/** The files that are far slower in `npm run test:long`. */
+const LONG_SECONDS: Readonly<Record<string, number>> = {
+  "test/ageing/ageing.test.ts": 900,
+  "test/clients/newest/newest.test.ts": 600,
+  "test/cluster/up.test.ts": 500,
+  "test/simulation/mutation.test.ts": 400,
+  "test/compatibility/compatibility.test.ts": 400,
+  "test/cluster/grow/grow.test.ts": 400,
+  "test/cluster/memory/churn.test.ts": 300,
+  "test/storage-node/engine/large-purges.test.ts": 300,
+  "test/coordinator/embedded/expiry-backlog.test.ts": 260,
+  "test/cluster/memory/budgets.test.ts": 200,
+};
 const SECONDS_OTHERWISE = 3;
+const LONG = process.env["HOLDFAST_LONG"] === "1"; // long.ts imports what only workers may
 const KINDS = ["takes turns", "waits", "computes"] as const;
 
 function kindOf(file: string): (typeof KINDS)[number] {
@@ -97,6 +112,6 @@ export class LongestFirst extends BaseSequencer {
 
   #seconds({ moduleId }: TestSpecification): number {
     const name = path.relative(this.ctx.config.root, moduleId).replaceAll(path.sep, "/");
-    return SECONDS[name] ?? SECONDS_OTHERWISE;
+    return (LONG ? LONG_SECONDS[name] : undefined) ?? SECONDS[name] ?? SECONDS_OTHERWISE;
   }
 }
