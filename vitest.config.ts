@@ -4,7 +4,7 @@
 // - `quick-smoke` tests start Holdfast's own processes. Their PATH has no other program.
 // - `timed` tests run real processes under load and measure pauses. They run only two files at a
 //   time, so that no other test slows them down.
-// - `own-process` tests measure the heap or its pauses, so no other file may have used it.
+// - `own-process` tests take a census of the heap, so no other file may have used it.
 // - In `other`, tests that mostly wait for processes run together with those that compute.
 // Elsewhere a process runs many files, because loading the program takes longer than most tests.
 // `npm run test:long` has stricter time limits, so it runs only one `timed` file at a time.
@@ -20,7 +20,7 @@ const long = process.env["HOLDFAST_LONG"] === "1";
 const TIMED = long
   ? /^test\/(?:cluster\/failover\/(?:standby|kill|topology|etcd|chaos|starved)|clients\/failover)\.test\.ts$/
   : /^test\/cluster\/failover\/(?:standby|kill|topology|etcd|chaos)\.test\.ts$/;
-const OWN_PROCESS = /\/(?:churn|large-purges)\.test\.ts$/;
+const OWN_PROCESS = /^test\/cluster\/memory\/churn\.test\.ts$/;
 const SETUP = "test/support/runner/setup.ts";
 const cores = os.availableParallelism();
 /** More workers would only wait for a few long files. */

@@ -183,12 +183,12 @@ class Caller {
   ask(message: CoordinatorMessage): Promise<RawAnswer> {
     return new Promise((resolve, reject) => {
       const sent = this.#hidden.request(message);
+      this.#client ??= this.#open((answer) => this.#settle(answer["id"], answer));
       const id = this.#messages++;
       const limitMs = (("timeoutMs" in message && message.timeoutMs) || ANSWER_MS) + GRACE_MS;
       const late = (): KvError => new KvError("TIMEOUT", `no answer within ${limitMs} ms; it may have been applied`);
       const timer = setTimeout(() => this.#settle(id, late()), limitMs);
       this.#waiting.set(id, { message, timer, resolve, reject });
-      this.#client ??= this.#open((answer) => this.#settle(answer["id"], answer));
       if (!this.#client.send({ ...sent, id })) this.#settle(id, notServing());
     });
   }

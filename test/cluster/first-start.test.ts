@@ -232,7 +232,9 @@ test("`up` finishes adding a node that has the cluster's id, but is no member ye
   await FIRST_UP.next();
 });
 
-describe.runIf(traceable).each(Object.entries(SCENARIOS))("the first start of %s", (_, scenario) => {
+const scenarios = Object.entries(SCENARIOS).filter(([name]) => LONG || name !== "up --nodes 3 on a store");
+
+describe.runIf(traceable).each(scenarios)("the first start of %s", (_, scenario) => {
   test("can be killed at any change of a file", EVERY_KILL, () => killAndRestart(scenario, ROOT));
 
   if (LONG)

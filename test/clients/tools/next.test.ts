@@ -52,11 +52,12 @@ async function expectWorks({ server, visits, console }: Site): Promise<void> {
   const visit = async (): Promise<string> => await (await fetch(visits, { method: "POST" })).text();
   expect([await visit(), await visit()], server.printed).toEqual(["1", "2"]);
   for (const file of ["main.js", "uPlot.esm.js", "uPlot.min.css"])
-    expect((await fetch(`${console}/${file}`)).status, file).toBe(200);
+    expect((await fetch(`${console}/${file}`, { method: "HEAD" })).status, file).toBe(200);
 }
 
 async function expectAdvice({ server, visits }: Site, advice = LINE): Promise<void> {
-  expect((await fetch(visits, { method: "POST" })).status).toBe(500);
+  const answer = await fetch(visits, { method: "POST" });
+  expect(answer.status, await answer.text()).toBe(500);
   await expect.poll(() => server.printed).toContain(advice);
 }
 

@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 import { startCluster } from "../../../coordinator/testing/cluster.ts";
 import { addApp, operatorOf } from "../../coordinator/redis/apps/shared-port.ts";
 import { ask } from "../../coordinator/redis/talk.ts";
+import { variants } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon } from "../../support/polling.ts";
 import { freePort } from "../../support/ports.ts";
@@ -31,22 +32,25 @@ withHistory.each(WITH_REDIS)("the Redis port of %s reads and writes", async (com
   expect((await kv.get("a"))?.text()).toBe("2");
 });
 
-withHistory.each(WITH_FOLLOWER)("the follower of %s writes a backup that is restored", async (commit) => {
-  await using first = await startCluster();
-  await using second = await startCluster();
-  const [source, target] = [await first.connect(PATIENT), await second.connect(PATIENT)];
-  const backup = path.join(folder, "backup");
-  await source.put("before", "1");
-  const follower = run(commit, "follow", backup, "--connect", first.addresses.join());
-  await soon(() => expect(follower.said()).toContain("the copy is whole"));
-  await source.put("after", "2");
-  await soon(async () => {
-    await startProgram("runtime", ["restore", backup, "--at", "now", "--connect", second.addresses.join()], folder)
-      .ended;
-    expect([(await target.get("before"))?.text(), (await target.get("after"))?.text()]).toEqual(["1", "2"]);
-  });
-  await killProcess(follower, "SIGTERM");
-});
+withHistory.each(variants(WITH_FOLLOWER.slice(-1), WITH_FOLLOWER, WITH_FOLLOWER.length))(
+  "the follower of %s writes a backup that is restored",
+  async (commit) => {
+    await using first = await startCluster();
+    await using second = await startCluster();
+    const [source, target] = [await first.connect(PATIENT), await second.connect(PATIENT)];
+    const backup = path.join(folder, "backup");
+    await source.put("before", "1");
+    const follower = run(commit, "follow", backup, "--connect", first.addresses.join());
+    await soon(() => expect(follower.said()).toContain("the copy is whole"));
+    await source.put("after", "2");
+    await soon(async () => {
+      await startProgram("runtime", ["restore", backup, "--at", "now", "--connect", second.addresses.join()], folder)
+        .ended;
+      expect([(await target.get("before"))?.text(), (await target.get("after"))?.text()]).toEqual(["1", "2"]);
+    });
+    await killProcess(follower, "SIGTERM");
+  },
+);
 
 withHistory("a switchover ends the follower of 3b11b5fd", () =>
   switchOver(

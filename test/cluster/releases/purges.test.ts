@@ -1,6 +1,7 @@
 // N9 during a rolling upgrade: a leader of either release purges nodes of both, and no key returns.
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../shared/client/client.ts";
+import { variants } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { closeEverything } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
@@ -15,7 +16,7 @@ afterEach(async () => {
   await closeEverything();
 });
 
-test.skipIf(!hasReleases()).each(["the previous release", "this version"])(
+test.skipIf(!hasReleases()).each(variants(["this version"], ["the previous release", "this version"], 2))(
   "a leader of %s purges a mixed cluster, in which a node has missed the deletes",
   async (leader) => {
     vi.stubEnv("NODE_OPTIONS", `--import=${new URL("short-grace.mjs", import.meta.url).href}`);

@@ -112,8 +112,9 @@ describe.skipIf(!canBuild)("after an upgrade", () => {
   // The next tests use all of them, too.
   test.each(
     variants(
-      Object.entries(RELEASES).filter(([name]) => name === "first" || name === "fourth"),
+      Object.entries(RELEASES).filter(([name]) => name === "first"),
       Object.entries(RELEASES),
+      2,
     ),
   )("data of the %s release is complete, and its programs find all fields that they know", async (name, commit) => {
     const old = buildRelease(commit);

@@ -60,6 +60,7 @@ test("all files of the console are served with a type and an ETag, and no other 
     const answer = await get(`/console/${name}`);
     const type = { js: "text/javascript", css: "text/css", svg: "image/svg+xml" }[name.split(".").pop() ?? ""];
     expect([answer.status, answer.headers.get("content-type")?.split(";")[0]], name).toEqual([200, type]);
+    expect(await answer.text(), name).not.toBe("");
     const tag = answer.headers.get("etag") ?? "";
     expect((await get(`/console/${name}`, { "if-none-match": tag })).status).toBe(304);
   }

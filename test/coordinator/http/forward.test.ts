@@ -11,6 +11,7 @@ import { VALUE_BYTES_MAX_CEILING, VALUE_BYTES_MAX_DEFAULT } from "../../../share
 import { TokenSet } from "../../../shared/net/auth.ts";
 import { freePort } from "../../support/ports.ts";
 import { LONG, longTest } from "../../support/long.ts";
+import { onAbort } from "../../../shared/client/requests/abort.ts";
 import { always, type Api, closeAll, noProcessMetrics, RestCluster, type RequestParts, serveFake } from "./rest.ts";
 
 const NO_LEADER = { status: "error", code: "NO_LEADER", message: "another coordinator is taking over" };
@@ -211,12 +212,25 @@ test("a request whose client has given up is not sent to the next leader", async
 
 longTest("bodies beyond 256 MiB are refused while they wait for a leader", async () => {
   const valueBytesMax = VALUE_BYTES_MAX_CEILING;
-  let isLeading = false;
-  const api = await forwarding(() => (isLeading ? WRITTEN : NO_LEADER), { valueBytesMax });
+  const election = new AbortController();
+  const asked = new Set<unknown>();
+  // A retry waits for the election. Each encodes its value again, which would starve the uploads.
+  const open: OpenLocal = (answered) => ({
+    send: ({ id, key }: RawAnswer) => {
+      const written = (): void => answered({ id, ...WRITTEN });
+      if (election.signal.aborted) setImmediate(written);
+      else if (asked.has(key)) onAbort(election.signal, written);
+      else setImmediate(() => answered({ id, ...NO_LEADER }));
+      asked.add(key);
+      return true;
+    },
+    close: () => {},
+  });
+  const api = await serveFake(open, { forwards: true, valueBytesMax });
   const body = Buffer.alloc(valueBytesMax, "a");
-  const puts = Array.from({ length: 65 }, () => api.put("/keys/a?timeoutMs=60000", body));
+  const puts = Array.from({ length: 65 }, (_, index) => api.put(`/keys/${index}?timeoutMs=60000`, body));
   expect((await Promise.race(puts)).json).toMatchObject({ code: "OVERLOADED", outcome: "failed" });
-  isLeading = true;
+  election.abort();
   expect((await Promise.all(puts)).filter(({ status }) => status === 200)).toHaveLength(64);
 });
 
@@ -224,9 +238,11 @@ test("a forwarded write ends at its timeoutMs, and is refused if it arrives afte
   let arriveBy = "";
   const stalled = await brokenLeader(({ req }) => (arriveBy = String(req.headers["x-holdfast-arrive-by"])));
   const port = await forwarding(() => ledBy(stalled.address));
-  const answer = await port.ask("PUT", "/keys/late?timeoutMs=300", { body: "old" });
-  expect(answer.status).toBe(504);
-  await expect.poll(() => arriveBy).toMatch(/^\d+$/);
+  // On a busy machine a short time can end before the request is sent.
+  let status = 0;
+  for (let timeoutMs = 300; arriveBy === ""; timeoutMs *= 2)
+    ({ status } = await port.ask("PUT", `/keys/late?timeoutMs=${timeoutMs}`, { body: "old" }));
+  expect([status, arriveBy]).toEqual([504, expect.stringMatching(/^\d+$/)]);
   const leading = await forwarding(() => WRITTEN);
   const arriving = (by: string) =>
     leading.ask("PUT", "/keys/late", { body: "old", headers: { "x-holdfast-arrive-by": by } });

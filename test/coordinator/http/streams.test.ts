@@ -22,6 +22,7 @@ afterAll(async () => {
 });
 
 interface Via {
+  readonly accept?: string;
   readonly token?: string;
   readonly server?: HttpServer;
   readonly lastEventId?: string;
@@ -41,9 +42,10 @@ class Events {
   readonly ended: Promise<unknown>;
   text = "";
 
-  static async open(target: string, { token = ADMIN, server = team.leader, lastEventId }: Via = {}): Promise<Events> {
+  static async open(target: string, via: Via = {}): Promise<Events> {
+    const { token = ADMIN, server = team.leader, lastEventId, accept = "text/event-stream" } = via;
     const resumed = lastEventId && { "last-event-id": lastEventId };
-    const headers = { accept: "text/event-stream", authorization: `Bearer ${token}`, ...resumed };
+    const headers = { accept, authorization: `Bearer ${token}`, ...resumed };
     const request = httpGet(`${server.url}/streams/${target}`, { headers, agent: false });
     onTestFinished(() => void request.destroy());
     const [response] = (await once(request, "response")) as [IncomingMessage];
@@ -221,20 +223,23 @@ longTest("a client that does not read delays no other, and the leader does not r
   expect(slow.text.slice(-1_000)).toContain("CURSOR_EXPIRED");
 });
 
+/** An `EventSource` gets a 200 with the advice to try again, where others get the refusal. */
+const CURL = { accept: "*/*" };
+
 longTest("the number of readers is limited, and adds still work at the limit", async () => {
   const all: Events[] = [];
   await soon(async () => {
     while (all.length < HTTP_STREAM_READERS_MAX) {
-      const events = await Events.open("full");
+      const events = await Events.open("full", CURL);
       expect(events.response.statusCode).toBe(200); // those of other tests may still be closing
       all.push(events);
     }
   });
-  expect(await (await Events.open("full")).problem()).toMatchObject({ status: 429 });
+  expect(await (await Events.open("full", CURL)).problem()).toMatchObject({ status: 429 });
   expect(await post("full", "1")).toMatchObject({ id: 1 });
   for (const events of all) await events.idsUntil(1);
   all[0]?.response.destroy();
-  await soon(async () => expect((await Events.open("full")).response.statusCode).toBe(200));
+  await soon(async () => expect((await Events.open("full", CURL)).response.statusCode).toBe(200));
 });
 
 describe.each(["leader", "standby"] as const)("at the %s", (role) => {

@@ -59,7 +59,7 @@ const CLIENT: Uses<KvClient> = {
   append: [(it) => it.append("k", "0"), { bytes: 2, ...written }],
   atomic: [(it) => it.atomic().check("k", null).commit(), "CONDITION_FAILED k"],
   transaction: [async (it) => await it.transaction((tx) => tx.get("k")), entry],
-  lock: [async (it) => (await it.lock("k2")).name, "k2"],
+  lock: [(it) => it.lock("k2").then((lock) => lock.release().then(() => lock.name)), "k2"],
   scan: [async (it) => [await all(it.scan({ prefix: "k" })), await all(it.scan({ values: true }))], [["k"], [entry]]],
   scanPage: [(it) => it.scanPage({ values: true }), { keys: ["k"], entries: [entry] }],
   watch: [(it) => firstChange(it.watch({ prefix: "k" })), expect.objectContaining({ key: "k", entry })],

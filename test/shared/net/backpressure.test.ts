@@ -29,16 +29,22 @@ class FakeConnection implements PausableConnection {
   }
 }
 
+/** Rules whose connections close when the test ends, which stops their timer. */
+function closedLater(options: ConstructorParameters<typeof Backpressure>[0]): Backpressure {
+  const rules = new Backpressure(options);
+  const received = vi.spyOn(rules, "received");
+  onTestFinished(() => {
+    for (const [connection] of received.mock.calls) rules.closed(connection);
+  });
+  return rules;
+}
+
 /** Rules that allow two requests of 1 MiB at a time. */
 function fixture(): { readonly rules: Backpressure; readonly reports: string[]; use: number } {
   const reports: string[] = [];
   const shared = { reports, use: 0, rules: undefined as unknown as Backpressure };
   const report = ({ peer }: { readonly peer: string }, what: string): void => void reports.push(`${peer} ${what}`);
-  shared.rules = new Backpressure({ bytesMax: 2 * MB, requestBytesMax: MB, inUse: () => shared.use, report });
-  const received = vi.spyOn(shared.rules, "received");
-  onTestFinished(() => {
-    for (const [connection] of received.mock.calls) shared.rules.closed(connection);
-  });
+  shared.rules = closedLater({ bytesMax: 2 * MB, requestBytesMax: MB, inUse: () => shared.use, report });
   return shared;
 }
 
@@ -100,7 +106,7 @@ test("requests that are being processed count, too, and small requests never wai
 test("even if one request exceeds the limit, one at a time is read", () => {
   const shared = fixture();
   const report = (): void => {};
-  const tight = new Backpressure({ bytesMax: KB, requestBytesMax: MB, inUse: () => shared.use, report });
+  const tight = closedLater({ bytesMax: KB, requestBytesMax: MB, inUse: () => shared.use, report });
   const all = connections(2);
   for (const connection of all) tight.received(connection, 100 * KB, false);
   expect(states(all)).toBe("open paused");

@@ -1,8 +1,7 @@
 // N9 on the real engine: a large purge is linear, survives restarts, and blocks no request.
 // The short tests count reads of the table. The long one measures CPU time, and prints it.
-import { existsSync, readFileSync } from "node:fs";
 import { setImmediate as nextIteration } from "node:timers/promises";
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { slotOf } from "../../../shared/model/hash.ts";
 import { ZERO } from "../../../shared/model/record.ts";
 import type { Cursor, DigestResult, ListResult } from "../../../shared/protocol/node-messages.ts";
@@ -11,9 +10,9 @@ import { digest, list } from "../../../storage-node/core/transfer.ts";
 import { ENGINE_LIMITS, PASSED_MAX, type WalRecord } from "../../../storage-node/engine/engine.ts";
 import { Table } from "../../../storage-node/engine/table/table.ts";
 import { listAll, recountParts, value, write } from "../../contract/engine-fixtures.ts";
-import { DiskHarness } from "../../support/engine/harness.ts";
+import { DiskHarness, removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
 import { longTest } from "../../support/long.ts";
-import { until } from "../../support/polling.ts";
+import { buildProgram, startProgram } from "../../support/processes/node-process.ts";
 
 const SLOT = slotOf("queue", 0);
 const BATCH = 1_000;
@@ -178,45 +177,23 @@ test("so does each page of part digests, and writes between the pages count", as
   expect(engine.parts(SLOT, undefined, 1_000).parts).toEqual(recountParts(listAll(engine, SLOT, 100), ZERO));
 });
 
-const SCHEDSTAT = "/proc/thread-self/schedstat";
-
-function processCpuMs(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1_000;
-}
-
-/** Of this thread, where the system says. The garbage collector and LMDB have others. */
-function threadCpuMs(): number {
-  return existsSync(SCHEDSTAT) ? Number.parseInt(readFileSync(SCHEDSTAT, "latin1"), 10) / 1e6 : processCpuMs();
-}
-
-/** The cost of the whole purge, and its longest iteration beside comparisons and listings. */
-async function measure(count: number): Promise<{ readonly cpuMs: number; readonly longestMs: number }> {
-  const store = await Store.withPurgeInLog(count);
-  await store.harness.reopen();
-  const [begun, { engine }] = [processCpuMs(), store.harness];
-  const control = new Control(engine);
-  const request = { slots: [SLOT], stamps: [[1, 1] as const] };
-  let [longestMs, last, ticks] = [0, threadCpuMs(), 0];
-  const timer = setInterval(() => {
-    longestMs = Math.max(longestMs, threadCpuMs() - last);
-    last = threadCpuMs();
-    if (++ticks % 100 !== 0) return;
-    digest(engine, control, { op: "digest", ...request });
-    list(engine, control, { op: "list", ...request, limit: 250 });
-  }, 1);
-  await until("the end of the purge", () => engine.purging.length === 0, 600_000);
-  await store.harness.compact();
-  clearInterval(timer);
-  expect(store.tombstones).toBe(0);
-  return { cpuMs: Math.round(processCpuMs() - begun), longestMs: Math.round(longestMs) };
-}
-
 longTest(
   "four times the tombstones cost at most five times the CPU, and a million block for less than 50 ms",
   async () => {
-    const [million, small, large] = [await measure(1_000_000), await measure(100_000), await measure(400_000)];
-    process.stdout.write(`purges: ${JSON.stringify({ 100_000: small, 400_000: large, 1_000_000: million })}\n`);
+    buildProgram();
+    const folder = await temporaryDirectory();
+    onTestFinished(() => removeDirectory(folder));
+    const counts = ["1000000", "100000", "400000"];
+    const { code, stdout, stderr } = await startProgram("purge-cost.mjs", counts, folder, [], import.meta.dirname)
+      .ended;
+    expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
+    process.stdout.write(`purges:\n${stdout}`);
+    const [million, small, large] = stdout
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line));
+    expect(million.before).toBeGreaterThan(900_000);
+    expect([million.left, small.left, large.left]).toEqual([0, 0, 0]);
     expect(large.cpuMs / small.cpuMs).toBeLessThanOrEqual(5);
     expect(million.longestMs).toBeLessThan(50);
   },

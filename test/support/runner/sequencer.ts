@@ -71,16 +71,17 @@ const SECONDS: Readonly<Record<string, number>> = {
 };
 /** The files that are far slower in `npm run test:long`. */
 const LONG_SECONDS: Readonly<Record<string, number>> = {
-  "test/ageing/ageing.test.ts": 900,
-  "test/clients/newest/newest.test.ts": 600,
-  "test/cluster/up.test.ts": 500,
-  "test/simulation/mutation.test.ts": 400,
+  "test/ageing/ageing.test.ts": 1_600,
+  "test/clients/newest/newest.test.ts": 520,
   "test/compatibility/compatibility.test.ts": 400,
-  "test/cluster/grow/grow.test.ts": 400,
-  "test/cluster/memory/churn.test.ts": 300,
-  "test/storage-node/engine/large-purges.test.ts": 300,
-  "test/coordinator/embedded/expiry-backlog.test.ts": 260,
-  "test/cluster/memory/budgets.test.ts": 200,
+  "test/cluster/up.test.ts": 380,
+  "test/cluster/memory/budgets.test.ts": 300,
+  "test/coordinator/embedded/expiry-backlog.test.ts": 280,
+  "test/clients/bullmq-kills.test.ts": 270,
+  "test/cluster/memory/churn.test.ts": 170,
+  "test/cluster/embedded/hostile-host.test.ts": 150,
+  "test/cluster/grow/grow.test.ts": 150,
+  "test/storage-node/engine/large-purges.test.ts": 150,
 };
 const SECONDS_OTHERWISE = 3;
 const LONG = process.env["HOLDFAST_LONG"] === "1"; // long.ts imports what only workers may

@@ -39,7 +39,6 @@ export const SLOW = [
   "test/simulation/world/world.test.ts",
   "test/storage-node/engine/directory/full-disk.test.ts",
   "test/storage-node/engine/engine.test.ts",
-  "test/storage-node/engine/large-purges.test.ts",
   "test/storage-node/engine/power-cut.test.ts",
   "test/storage-node/engine/table/changing-sizes.test.ts",
 ];
