@@ -63,3 +63,17 @@ export async function deleteAll(
     ({ cursor } = page);
   } while (cursor !== undefined);
 }
+
+const CHUNK_ITEMS_DEFAULT = 500;
+
+/** An async `map` that runs one chunk of items concurrently at a time. */
+export async function mapInChunks<Item, Result>(
+  items: readonly Item[],
+  work: (item: Item) => Promise<Result>,
+  chunkItems = CHUNK_ITEMS_DEFAULT,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  for (let at = 0; at < items.length; at += chunkItems)
+    results.push(...(await Promise.all(items.slice(at, at + chunkItems).map(work))));
+  return results;
+}

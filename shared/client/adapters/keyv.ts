@@ -13,7 +13,15 @@
 
 import type { Entry, KvClient } from "../client.ts";
 import { closable } from "../closable.ts";
-import { type AdapterOptions, atLeastOnce, checkAdapter, checkReachable, deleteAll, wholeTtl } from "./common.ts";
+import {
+  type AdapterOptions,
+  atLeastOnce,
+  checkAdapter,
+  checkReachable,
+  deleteAll,
+  mapInChunks,
+  wholeTtl,
+} from "./common.ts";
 
 /** Between a namespace and a key. */
 const SEPARATOR = "::";
@@ -97,20 +105,11 @@ export class KeyvStore {
 /** In the form of Keyv 6: each resolves with one result per key. */
 function multiKeyMethodsOf(store: KeyvStore): object {
   const set = ({ key, value, ttl }: KeyvEntry): Promise<boolean> => store.set(key, value, ttl).then(() => true);
+  const each: typeof mapInChunks = (items, work) => mapInChunks(items, work, CONCURRENT_KEYS_MAX);
   return {
-    getMany: (keys: readonly string[]) => inBatches(keys, (key) => store.get(key)),
-    hasMany: (keys: readonly string[]) => inBatches(keys, async (key) => (await store.get(key)) !== undefined),
-    setMany: (entries: readonly KeyvEntry[]) => inBatches(entries, set),
-    deleteMany: (keys: readonly string[]) => inBatches(keys, (key) => store.delete(key)),
+    getMany: (keys: readonly string[]) => each(keys, (key) => store.get(key)),
+    hasMany: (keys: readonly string[]) => each(keys, async (key) => (await store.get(key)) !== undefined),
+    setMany: (entries: readonly KeyvEntry[]) => each(entries, set),
+    deleteMany: (keys: readonly string[]) => each(keys, (key) => store.delete(key)),
   };
-}
-
-async function inBatches<Item, Result>(
-  items: readonly Item[],
-  call: (item: Item) => Promise<Result>,
-): Promise<Result[]> {
-  const results: Result[] = [];
-  for (let start = 0; start < items.length; start += CONCURRENT_KEYS_MAX)
-    results.push(...(await Promise.all(items.slice(start, start + CONCURRENT_KEYS_MAX).map(call))));
-  return results;
 }

@@ -2,9 +2,9 @@
 // backend-queries.ts.
 
 import { merged } from "../../../../merged.ts";
+import { mapInChunks } from "../../common.ts";
 import { outcomesOf } from "./flows.ts";
 import { numberOf, rangeOf } from "../options.ts";
-import { mapInChunks } from "./remove.ts";
 import {
   type Child,
   childrenPrefix,

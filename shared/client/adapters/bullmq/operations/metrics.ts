@@ -4,9 +4,9 @@
 //   metrics/STATE/total    jobs finished overall
 
 import { rangeOf } from "../options.ts";
-import { mapInChunks } from "./remove.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import type { Tx } from "../store/transaction.ts";
+import { mapInChunks } from "../../common.ts";
 
 type FinishedState = "completed" | "failed";
 const MINUTE_MS = 60_000;

@@ -2,6 +2,7 @@
 //
 // Bulk removal is not atomic. Each job is a mutation of its own, and the batcher groups them.
 
+import { mapInChunks } from "../../common.ts";
 import { releaseDeduplication } from "./deduplication.ts";
 import { jobError } from "../errors.ts";
 import { detachFromParent, type Ready, wakeParent } from "./flows.ts";
@@ -25,20 +26,8 @@ import type { QueueState } from "../store/queue-state.ts";
 import { isScheduled } from "./schedulers.ts";
 import type { Tx } from "../store/transaction.ts";
 
-const CHUNK_ITEMS = 500;
 /** Generations of a flow that one transaction removes. Each has up to five keys. */
 const LEVELS_MAX = 16;
-
-/** An async `map` that runs one chunk of items concurrently at a time. */
-export async function mapInChunks<Item, Result>(
-  items: readonly Item[],
-  work: (item: Item) => Promise<Result>,
-): Promise<Result[]> {
-  const results: Result[] = [];
-  for (let at = 0; at < items.length; at += CHUNK_ITEMS)
-    results.push(...(await Promise.all(items.slice(at, at + CHUNK_ITEMS).map(work))));
-  return results;
-}
 
 /** A job in a flow, parsed from a key such as `bull:mail:7`. */
 export interface Node {

@@ -2,6 +2,7 @@
 // the queue's metadata.
 
 import { jobError } from "../errors.ts";
+import { mapInChunks } from "../../common.ts";
 import { reattachToParent } from "./flows.ts";
 import { numberOf } from "../options.ts";
 import { promoteJob } from "./promote.ts";
@@ -17,7 +18,6 @@ import {
 } from "../store/schema.ts";
 import { emitState, findJob, findJobAt, jobKey, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
-import { mapInChunks } from "./remove.ts";
 import type { Tx } from "../store/transaction.ts";
 
 const PAGE_JOBS = 1_000;

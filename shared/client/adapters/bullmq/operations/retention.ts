@@ -5,12 +5,12 @@
 // A trim by age runs whenever the oldest job has expired.
 
 import { monotonicMs } from "../../../../process/clock.ts";
+import { mapInChunks } from "../../common.ts";
 import { deleteJob } from "./jobs.ts";
 import { idOf, timeOf, timeText } from "../store/schema.ts";
 import type { KeepJobs } from "../options.ts";
 import { findJobAt } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
-import { mapInChunks } from "./remove.ts";
 import type { Tx } from "../store/transaction.ts";
 
 type FinishedState = "completed" | "failed";

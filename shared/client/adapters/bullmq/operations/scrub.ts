@@ -4,8 +4,8 @@
 // jobs scrubs the next few keys of each list. Once a process has found damage, it takes large pages
 // until it has seen the whole queue.
 
+import { mapInChunks } from "../../common.ts";
 import { childEnded } from "./flows.ts";
-import { mapInChunks } from "./remove.ts";
 import { dropIfStale, findJobAt, indexIfMissing, nodeKey } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { type Child, childrenPrefix, idOf, type JobRecord, stateOf } from "../store/schema.ts";

@@ -10,7 +10,7 @@ import { emitState, findJobAt, moveJob } from "../store/job-state.ts";
 import type { QueueState } from "../store/queue-state.ts";
 import { type JobJson, type Locks, waitPlace } from "../store/schema.ts";
 import type { Tx } from "../store/transaction.ts";
-import { mapInChunks } from "./remove.ts";
+import { mapInChunks } from "../../common.ts";
 import { type Scheduler, schedulerKey } from "./schedulers.ts";
 
 /** `stalled` */
