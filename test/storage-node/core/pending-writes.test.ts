@@ -1,7 +1,7 @@
 // N4: the writes that are not durable yet can be found by key.
 import { expect, test } from "vitest";
 import { PendingWrites, type PendingWrite, pendingBytesOf } from "../../../storage-node/core/registers.ts";
-import { collectGarbage } from "../../support/collect-garbage.ts";
+import { collected } from "../../support/collect-garbage.ts";
 import { seededRandom } from "../../support/random.ts";
 
 function write(key: string, position: number, value = "v"): PendingWrite {
@@ -43,8 +43,7 @@ test("durable writes leave memory, even if there is always another one that wait
     pending.becameDurable(index);
     return new WeakRef(next);
   });
-  await collectGarbage();
-  expect(writes.filter((each) => each.deref() !== undefined).length).toBeLessThan(5);
+  await collected(() => writes.filter((each) => each.deref() !== undefined).length < 5);
   expect(pending.count).toBe(1);
 });
 

@@ -11,7 +11,7 @@ import type { NodeId, WireValue } from "../../../../shared/model/record.ts";
 import type { AtomicRequest } from "../../../../shared/protocol/atomic.ts";
 import type { DataOp, ReadOp } from "../../../../shared/protocol/node-messages.ts";
 import { Timers } from "../../../../shared/timers.ts";
-import { collectGarbage } from "../../../support/collect-garbage.ts";
+import { collected } from "../../../support/collect-garbage.ts";
 import { oneSlot, SLOT } from "../sequencer/one-slot.ts";
 
 const NODE = "A" as NodeId;
@@ -44,8 +44,7 @@ test.each([
   const { answer, outcomes } = begin({ checks: ["a", "b"].map((key) => ({ key, version: "1.1" })), changes: [] });
   const value = new WeakRef({ base64: "A".repeat(60_000) });
   answer("a", value.deref() as WireValue, isLeftOut);
-  await collectGarbage();
-  expect(value.deref() === undefined).toBe(true);
+  await collected(() => value.deref() === undefined);
   expect(outcomes).toEqual([]);
   answer("b", "small");
   expect(outcomes).toMatchObject([{ type: "written" }]);
