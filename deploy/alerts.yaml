@@ -117,12 +117,28 @@ groups:
           summary: The disk of node {{ $labels.node }} is full, so the node refuses puts.
           action: Delete data, free or add space, or add nodes.
       - alert: HoldfastDiskNearlyFull
-        expr: kv_disk_free_bytes / kv_disk_size_bytes < 0.1
+        # Nodes before 0.6.0 only report the free space of the disk.
+        expr: (kv_disk_writable_bytes or kv_disk_free_bytes) / kv_disk_size_bytes < 0.1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Less than 10 % of the disk of {{ $labels.instance }} is free.
+          summary: Less than 10 % of the disk of {{ $labels.instance }} is left for new data.
           action: Delete data, free or add space, or add nodes. A full node refuses puts.
+      - alert: HoldfastTableDamaged
+        # A node that heals by itself can be done before the next scrape, and its disk is still bad.
+        expr: max_over_time(kv_node_damaged[15m]) == 1
+        for: 0m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of node {{ $labels.node }} has damaged its table.
+          action: Run status in a shell. It says whether the node heals by itself. Then check that disk.
+      - alert: HoldfastScrubOverdue
+        expr: kv_node_scrub_age_seconds > 8 * 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.node }} has not finished a scrub for {{ $value | humanizeDuration }}.
+          action: Run verify in a shell.
       - alert: HoldfastPurgeStopped
         # A healthy cluster stays below a few minutes. Each new leader begins at 0.
         expr: kv_purge_overdue_seconds > 900

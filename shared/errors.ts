@@ -59,6 +59,7 @@ export const ERRORS = {
   DISK_FULL: definite(true, 507, "a node's disk is full; reads and deletes still work"),
   SHUTTING_DOWN: definite(true, 503, "the process is stopping"),
   STORE_FAILED: definite(false, 503, "the embedded store has stopped, as after a disk error: open it again"),
+  DAMAGED: definite(false, 503, "the disk has damaged the data, and too few intact copies answer"),
   // The outcome is unknown.
   TIMEOUT: unknown("it was not confirmed in time"),
   LOST: unknown("the connection broke before the answer came"),
@@ -135,6 +136,10 @@ export class KvError extends Error {
 
 export function badRequest(message: string): KvError {
   return new KvError("BAD_REQUEST", message);
+}
+
+export function isDamaged(error: unknown): error is KvError {
+  return error instanceof KvError && error.code === "DAMAGED";
 }
 
 export function isErrorCode(text: unknown): text is ErrorCode {

@@ -20,6 +20,8 @@ interface JoinOptions {
   /** The advertised address of this node. */
   readonly address: string;
   readonly weight: number | undefined;
+  /** Only an operator's `cancel` ends the attempts. A retry can collide with an earlier request. */
+  readonly isHealing?: boolean;
   readonly credentials: Credentials;
   readonly log: Logger;
   /** Aborted when the node stops. */
@@ -32,8 +34,11 @@ const BEGIN_TIMEOUT_MS = 15_000;
 const BACKOFF_MS_MIN = 200;
 const BACKOFF_MS_MAX = 5_000;
 
-/** Resolves when the node was added or refused, or when it stops. */
-export async function joinCluster(options: JoinOptions): Promise<void> {
+/**
+ * Resolves when the node was added or refused, or when it stops.
+ * @returns whether it was added
+ */
+export async function joinCluster(options: JoinOptions): Promise<boolean> {
   const { addresses, log, signal } = options;
   const asked = addresses.join();
   let lastLogged = "";
@@ -47,11 +52,15 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
     const first = (attempt - 1) % addresses.length;
     return requestJoin({ ...options, addresses: [...addresses.slice(first), ...addresses.slice(0, first)] });
   };
+  const shouldRetry = (error: unknown): boolean =>
+    isRetryable(error) || (options.isHealing === true && error instanceof KvError && error.code !== "CANCELLED");
   try {
-    await retryTransient(request, { pauseMs: backoffMs, signal, shouldRetry: isRetryable, onRetry });
+    await retryTransient(request, { pauseMs: backoffMs, signal, shouldRetry, onRetry });
+    return !signal.aborted;
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
     if (!signal.aborted) log.error({ code: error.code, asked }, `the cluster refused this node: ${error.message}`);
+    return false;
   }
 }
 

@@ -7,7 +7,7 @@
 // accepted. A later signal stops it at once, which loses nothing that was acknowledged.
 //
 // If the leader finds that the data is a stale copy, the node restarts as if it had been given
-// `--restored`.
+// `--restored`. It restarts in a similar way to heal a damaged table.
 //
 // `./runtime up` starts nodes with `--with-parent`. They stop when their standard input ends. That
 // happens however the parent dies, so no node is left behind.
@@ -24,12 +24,18 @@ import { heedNohup, onStopSignal } from "../shared/process/signals.ts";
 import type { NodeId } from "../shared/model/record.ts";
 import { type NodeConfig, parseConfig } from "./config.ts";
 import { moveToCluster } from "./engine/directory/copied-data.ts";
-import { setRestoredDataAside } from "./engine/directory/data-directory.ts";
 import { LostFilesError } from "./engine/directory/directory-watch.ts";
+import {
+  deleteDamagedData,
+  type Rejoin,
+  resumeHealing,
+  setDamagedDataAside,
+  setRestoredDataAside,
+} from "./engine/directory/set-aside.ts";
 import { openDiskEngine } from "./engine/disk-engine.ts";
 import { isNoSpace, systemCode } from "./engine/wal/files.ts";
 import { joinCluster } from "./join.ts";
-import { NodeServer } from "./server.ts";
+import { NodeServer, type NodeServerOptions } from "./server.ts";
 
 /**
  * @param argv Arguments without the program's name.
@@ -71,22 +77,32 @@ interface Running {
 
 async function run(config: NodeConfig, running: Running): Promise<void> {
   const { log, security, ending } = running;
-  const id = await orRefuse(() => idAfterRestore(config, log));
-  const { newClusterId, dataDirectory, http: httpPort, join = [], weight } = config;
+  const { newClusterId, dataDirectory, http: httpPort } = config;
+  const healing = await orRefuse(() => resumeHealing(dataDirectory));
+  const id = healing?.id ?? (await orRefuse(() => idAfterRestore(config, log)));
+  const join = [...(config.join ?? []), ...(healing?.seeds ?? [])];
   if (newClusterId !== undefined) await orRefuse(() => moveToCluster(dataDirectory, newClusterId));
   if (config.acceptOldData) await orRefuse(() => acceptOldData(dataDirectory, log));
   const restarting = new AbortController();
-  const startEmpty = async (leader: string): Promise<void> => {
+  const restart = async (why: string, prepare: () => Promise<Partial<NodeConfig>>): Promise<void> => {
     if (ending.signal.aborted || restarting.signal.aborted) return;
     restarting.abort();
-    log.error("the data of this node is an old copy: other nodes have recorded newer writes on it");
+    log.error(why);
     const { address, id: stored } = server;
     await (await http)?.close();
     await server.stop();
-    const changed = { port: address.port, id: stored, join: [leader, ...join], restored: true, acceptOldData: false };
-    await run({ ...config, ...changed }, running);
+    const same = { port: address.port, id: stored, restored: false, acceptOldData: false };
+    await run({ ...config, ...same, ...(await prepare()) }, running);
   };
-  const server = await orRefuse(() => start(config, running, (leader) => void orRefuse(() => startEmpty(leader))));
+  const startEmpty = (leader: string): void => {
+    const why = "the data of this node is an old copy: other nodes have recorded newer writes on it";
+    void orRefuse(() => restart(why, () => Promise.resolve({ join: [leader, ...join], restored: true })));
+  };
+  const heal = (rejoin: Rejoin): void => {
+    const why = "the table of this node is damaged: it starts empty, and copies everything from the other replicas";
+    void orRefuse(() => restart(why, () => setDamagedDataAside(dataDirectory, rejoin).then(() => ({}))));
+  };
+  const server = await orRefuse(() => start(config, running, { startEmpty, heal }));
   const http = orRefuse(async () => {
     if (httpPort === undefined) return undefined;
     const { startHttp } = await import("./http.ts");
@@ -102,16 +118,29 @@ async function run(config: NodeConfig, running: Running): Promise<void> {
   const node = server.id ?? id ?? (`node-${server.address.port}` as NodeId);
   announceNode(server, node, config, log);
   if (join.length === 0) return;
-  void joinCluster({
+  // A node that an operator has added may not know its own address.
+  const isToldAddress = config.advertise !== undefined || (config.join ?? []).length > 0;
+  const joined = joinCluster({
     addresses: join,
     node,
     incarnation: server.incarnation,
-    address: advertisedAddress(server.address, config.advertise),
-    weight,
+    address: healing && !isToldAddress ? healing.address : advertisedAddress(server.address, config.advertise),
+    weight: config.weight ?? healing?.weight,
+    isHealing: healing !== undefined,
     credentials: security.credentials,
     log,
     signal: AbortSignal.any([ending.signal, restarting.signal]),
   });
+  if (healing) void joined.then((isCopied) => (isCopied ? finishHealing(dataDirectory, log) : undefined));
+}
+
+async function finishHealing(directory: string, log: Logger): Promise<void> {
+  try {
+    await deleteDamagedData(directory);
+    log.info("this node has healed, and has deleted its damaged files");
+  } catch (error) {
+    log.warn(error, "this node has healed, but cannot delete its damaged files");
+  }
 }
 
 /** N11: moves the log position beyond any that other nodes have recorded. */
@@ -144,13 +173,13 @@ async function idAfterRestore(config: NodeConfig, log: Logger): Promise<NodeId |
 async function start(
   config: NodeConfig,
   { security, log }: Running,
-  startEmpty: (leader: string) => void,
+  orders: Pick<NodeServerOptions, "startEmpty" | "heal">,
 ): Promise<NodeServer> {
   return await NodeServer.start({
     ...config,
     security,
     log: (message) => log.warn(message),
-    startEmpty,
+    ...orders,
     failed: (error) => {
       log.fatal(
         error,

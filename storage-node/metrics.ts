@@ -49,6 +49,17 @@ function statusFamilies(status: Readonly<Record<string, unknown>>): Family[] {
       "Part of kv_table_bytes that is in use. New data reuses the rest",
       ...(status["tableUsedBytes"] === undefined ? [] : [number("tableUsedBytes")]),
     ),
+    gauge("kv_table_damaged", "1 while the table is known to be damaged", { value: Number("damage" in status) }),
+    gauge(
+      "kv_table_scrub_age_seconds",
+      "Time since the last complete scrub of the table",
+      ...(status["scrubbedAgoMs"] === undefined ? [] : [{ value: Number(status["scrubbedAgoMs"]) / 1_000 }]),
+    ),
+    gauge(
+      "kv_disk_writable_bytes",
+      "About how much the node can still store before it refuses puts",
+      ...(status["diskWritableBytes"] === undefined ? [] : [number("diskWritableBytes")]),
+    ),
     gauge("kv_storage_writes_pending", "Writes that are not on disk yet", number("pendingWrites")),
     gauge("kv_storage_disk_full", "1 while puts are refused because the disk is full", number("diskFull")),
     gauge("kv_storage_event_loop_delay_seconds", "Longest delay of the event loop in the last ten seconds", {

@@ -6,7 +6,7 @@
 // sockets and the engine.
 
 import { unreachable } from "../shared/assert.ts";
-import { errorAnswer, KvError } from "../shared/errors.ts";
+import { errorAnswer, isDamaged, KvError } from "../shared/errors.ts";
 import { STORED_LINE_BYTES_MAX } from "../shared/limits.ts";
 import { type Credentials, TOKEN_HELLO_ID, tokenHello } from "../shared/net/auth.ts";
 import { Backpressure } from "../shared/net/backpressure.ts";
@@ -28,11 +28,12 @@ import type { LocalValue } from "../shared/protocol/node-messages.ts";
 import { ClientReads } from "./client-reads.ts";
 import { type NodeEffect, type NodeEvent, type PeerNumber, StorageNode } from "./core/node.ts";
 import type { DiskEngineOptions } from "./engine/directory/data-directory.ts";
+import type { Rejoin } from "./engine/directory/set-aside.ts";
 import { type DiskEngine, openDiskEngine } from "./engine/disk-engine.ts";
 import type { EngineCounters } from "./engine/engine.ts";
 import { DelayMonitor } from "./metrics.ts";
 
-interface NodeServerOptions {
+export interface NodeServerOptions {
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
@@ -51,6 +52,8 @@ interface NodeServerOptions {
   readonly log: (message: string) => void;
   /** N11: the data is stale. Restart with an empty directory, and join at this address. */
   readonly startEmpty?: (leader: string) => void;
+  /** N13: the table is damaged. Restart with an empty directory, and join again. */
+  readonly heal?: (rejoin: Rejoin) => void;
   /** N10: must end the process, or call `abandon`. */
   readonly failed: (error: Error) => void;
 }
@@ -79,6 +82,7 @@ export class NodeServer {
   readonly #security: Security;
   readonly #log: (message: string) => void;
   readonly #startEmpty: ((leader: string) => void) | undefined;
+  readonly #heal: NodeServerOptions["heal"];
   readonly #inside: InsideNetwork | undefined;
   readonly #node: StorageNode;
   readonly #delays: DelayMonitor;
@@ -112,13 +116,14 @@ export class NodeServer {
 
   private constructor(
     engine: DiskEngine,
-    { security = NO_SECURITY, log, startEmpty, zone, inside, advancedMs, ownTime }: NodeServerOptions,
+    { security = NO_SECURITY, log, startEmpty, heal, zone, inside, advancedMs, ownTime }: NodeServerOptions,
   ) {
     this.#engine = engine;
     this.#security = security;
     this.#log = log;
     this.#inside = inside;
     this.#startEmpty = startEmpty;
+    this.#heal = heal;
     this.#delays = new DelayMonitor(engine.counters, log);
     if (inside) this.#delays.stop(); // the stalls are the application's, and each tick wakes it up
     this.#node = new StorageNode(engine, wallClockMs, () => this.#delays.longest);
@@ -201,7 +206,12 @@ export class NodeServer {
 
   /** For an embedded store: see `StorageNode.readAlone`. @throws Error if the engine fails */
   readAlone(key: string): LocalValue | null | undefined {
-    return this.#node.readAlone(key, monotonicMs());
+    try {
+      return this.#node.readAlone(key, monotonicMs());
+    } catch (error) {
+      if (isDamaged(error)) return undefined; // the leader may know the value, and words the error
+      throw error;
+    }
   }
 
   /** Stops as a crash would, but releases the directory and all else. Never rejects. */
@@ -276,6 +286,8 @@ export class NodeServer {
       else if (effect.type === "disconnect") this.#connections.get(effect.peer)?.close("its token is refused");
       else if (effect.type === "fault" || effect.type === "refused") this.#log(effect.text);
       else if (effect.type === "startEmpty") this.#startEmpty?.(effect.leader);
+      else if (effect.type === "heal")
+        this.#heal?.({ id: this.id as NodeId, address: effect.address, weight: effect.weight, seeds: effect.seeds });
       else unreachable(effect);
     }
     if (this.#node.idle) this.#whenIdle?.();

@@ -3,7 +3,7 @@
 //   - sequencer/ serves reads and writes, and transactions/ commits those of several keys.
 //   - replicas/ has the connections to the nodes and knows which of them answer.
 //   - rebalance/ moves slots when nodes join or leave.
-//   - repair/ runs anti-entropy and replaces dead nodes.
+//   - repair/ runs anti-entropy, replaces dead nodes and heals damaged ones.
 //   - pubsub/ relays messages between Redis ports.
 //   - election/ sends heartbeats and changes the cluster state.
 //
@@ -17,6 +17,7 @@ import { type Coroutine, Future, run, sleep, wait } from "./coroutine.ts";
 import { KvError } from "../../shared/errors.ts";
 import { AWAY_AFTER_MS, READ_CACHE_BYTES, REPLACE_AFTER_MS, TOMBSTONE_GC_AFTER_MS } from "../../shared/limits.ts";
 import type { CoordinatorRole, StatusAnswer } from "../../shared/protocol/client-messages.ts";
+import type { DamageReport } from "../../shared/protocol/node-messages.ts";
 import type { NodeId, OwnerId } from "../../shared/model/record.ts";
 import type { Timers } from "../../shared/timers.ts";
 import type { Alone } from "./alone.ts";
@@ -41,6 +42,7 @@ import { Topology } from "./rebalance/topology.ts";
 import { AntiEntropy } from "./repair/anti-entropy.ts";
 import { CatchingUp } from "./repair/catching-up.ts";
 import { sweepExpired, sweepOnce } from "./repair/expiry.ts";
+import { Healing } from "./repair/healing.ts";
 import { Hints } from "./repair/hints.ts";
 import { NodeReplacement, type ReplacementTimes } from "./repair/replace-node.ts";
 import { settleDoubts } from "./repair/settle.ts";
@@ -146,6 +148,7 @@ export class Leader {
   readonly handOver: HandOver;
   readonly time: LeadingTime;
   readonly antiEntropy: AntiEntropy;
+  readonly healing: Healing;
   readonly #maintenance: Maintenance;
   readonly #host: LeaderHost;
   #active = true;
@@ -217,11 +220,12 @@ export class Leader {
       resumed: () => this.sequencer.resume(),
       notice: (text) => host.notice("clock", text),
       isCatchingUp: (id) => catchingUp.includes(id),
-      answered: (id, { clientReads, admission }) => {
+      answered: (id, { clientReads, admission, damage }) => {
         const peer = peers.get(id as NodeId);
         if (!peer) return;
         if (typeof clientReads === "number") peer.clientReads = clientReads;
         this.epoch.fullDisks.reported(peer.id, admission);
+        peer.reportedDamage(damage as DamageReport | undefined);
       },
     });
     this.relayLease = new RelayLease(this.epoch, this.heartbeats, this.time);
@@ -243,6 +247,11 @@ export class Leader {
       notice: (text) => host.notice("operation", text),
     });
     this.antiEntropy = new AntiEntropy(this.epoch, this.journals, this.#maintenance.collectAfterMs, this.isAlone);
+    this.healing = new Healing(
+      this.epoch,
+      (id) => this.#voterAnswers(id),
+      (text) => host.notice("node", text),
+    );
   }
 
   get state(): ClusterState {
@@ -302,6 +311,7 @@ export class Leader {
     const { epoch, topology } = this;
     run(detectFailures(epoch, (text) => this.#host.notice("node", text)));
     run(new NodeReplacement(epoch, topology, this.#maintenance).run());
+    run(this.healing.run());
     run(topology.maintainVoters());
     run(followZones(epoch, topology));
   }

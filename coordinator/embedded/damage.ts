@@ -8,7 +8,7 @@
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { OLD_POSITION_FILE, POSITION_FILE } from "../../shared/process/data-directory.ts";
-import type { CheckLog } from "../../storage-node/engine/wal/recovery.ts";
+import { type CheckLog, DamagedLogError } from "../../storage-node/engine/wal/recovery.ts";
 import { replaceFile } from "../server/state-files.ts";
 
 export const RESTORE = "Restore the store from a backup";
@@ -42,7 +42,7 @@ export function logCheck(node: string): CheckLog {
     const files = [POSITION_FILE, OLD_POSITION_FILE].map((name) => beside(node, name)).filter(showsLoss);
     if (files.length === 0) return;
     const text = `confirmed writes are lost, because a file ${path.join(node, "log-*")} is missing or damaged`;
-    throw new Error(`${text}. ${RESTORE}. To continue without those writes, delete ${files.join(" and ")}`);
+    throw new DamagedLogError(`${text}. ${RESTORE}. To continue without those writes, delete ${files.join(" and ")}`);
   };
 }
 

@@ -57,17 +57,29 @@ const NODE_STATUS = open(
     diskFreeBytes: { ...COUNT, description: "free space on its disk; absent if the node does not report it" },
     tableBytes: {
       ...COUNT,
-      description: "size of its table's file, which never shrinks. Recent writes are only in the log",
+      description: "size of its table's file, which only compaction shrinks. Recent writes are only in the log",
     },
     tableUsedBytes: { ...COUNT, description: "the part of that file that is in use. New data reuses the rest" },
     tombstones: { ...COUNT, description: "deleted or expired keys that are not purged yet" },
+    scrubbedAgoMs: { ...MS, description: "since the last complete scrub of its table; absent if there was none" },
+    damage: { ...TEXT, description: "what is damaged in its table; `problem` says what happens next" },
     missed: COUNT,
     unchecked: COUNT,
     behindMs: nullable(MS),
     problem: { ...TEXT, description: "what is wrong with the node, and what to do about it" },
     zone: { ...TEXT, description: "the node's failure domain, such as a data centre or rack" },
   },
-  ["counting", "diskFreeBytes", "tableBytes", "tableUsedBytes", "tombstones", "problem", "zone"],
+  [
+    "counting",
+    "diskFreeBytes",
+    "tableBytes",
+    "tableUsedBytes",
+    "tombstones",
+    "scrubbedAgoMs",
+    "damage",
+    "problem",
+    "zone",
+  ],
 );
 
 const OPERATION = open(

@@ -20,9 +20,9 @@ import type {
   MetricsAnswer,
   NodeStatus,
   OperationStatus,
-  RepairProgress,
   StatusAnswer,
 } from "../../shared/protocol/client-messages.ts";
+import type { RepairProgress } from "../../shared/protocol/repair-messages.ts";
 import { DATA_NAMES, LEVELS } from "../../shared/protocol/operations.ts";
 import type { AppStats } from "../../shared/protocol/usage-messages.ts";
 import type { LatencySeries } from "../core/requests/metrics.ts";
@@ -238,6 +238,12 @@ function nodeFamilies(nodes: readonly NodeStatus[], gauges: Gauges): Family[] {
       "kv_node_table_used_bytes",
       "Part of that file that is in use. New data reuses the rest",
       (node) => node.tableUsedBytes ?? null,
+    ),
+    each("kv_node_damaged", "1 while the node's table is known to be damaged", ({ damage }) =>
+      Number(damage !== undefined),
+    ),
+    each("kv_node_scrub_age_seconds", "Time since the last complete scrub of the node's table", (node) =>
+      seconds(node.scrubbedAgoMs ?? null),
     ),
     each("kv_node_slots_missed", "Slots in which the node missed a write", ({ missed }) => missed),
     each("kv_node_slots_unchecked", "Slots that this leader has not compared yet", ({ unchecked }) => unchecked),

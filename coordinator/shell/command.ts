@@ -16,6 +16,7 @@ import type { Level } from "../../shared/protocol/operations.ts";
 import type { Grant } from "../../shared/model/applications.ts";
 import type { WireValue } from "../../shared/model/record.ts";
 import type { Snapshot } from "../backup/snapshot.ts";
+import type { CompactedDirectory, DirectoryProgress, VerifiedDirectory } from "./directory-results.ts";
 import type { ExitStatus, Stage } from "./failure.ts";
 import type { RedisSource, RedisSourceOptions } from "./import/redis-source.ts";
 import type { Style } from "./text.ts";
@@ -195,6 +196,14 @@ export interface ShellFiles {
   readonly pastState: (folder: string, moment: string, onRead: (bytes: number) => void) => Promise<OpenBackup>;
   /** Whether it can be read twice. Standard input and pipes cannot. */
   readonly isRepeatable: (file: string) => Promise<boolean>;
+  /** Checks each storage node in a directory. @throws UsageError, KvError LOCKED */
+  readonly verify: (directory: string, progress: DirectoryProgress) => Promise<readonly VerifiedDirectory[]>;
+  /** Compacts them, one after the other. @throws UsageError, KvError LOCKED, DAMAGED or DISK_FULL */
+  readonly compact: (
+    directory: string,
+    salvage: boolean,
+    progress: DirectoryProgress,
+  ) => AsyncIterable<CompactedDirectory>;
 }
 
 export interface StreamAccess {
@@ -252,7 +261,10 @@ export interface ShellContext {
   /** Retries idempotent work across a failover. @param work Gets the attempt number, from 1. */
   retry<Result>(work: (attempt: number) => Promise<Result>): Promise<Result>;
   setLevel(level: Level): void;
-  call<Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }): Promise<AnswerTo<Op>>;
+  call<Op extends CoordinatorMessage["op"]>(
+    message: CoordinatorMessage & { readonly op: Op },
+    onProgress?: (answer: AnswerTo<Op>) => void,
+  ): Promise<AnswerTo<Op>>;
   /**
    * Starts a topology change, and shows its progress until it ends or the user detaches.
    * @param started Printed when the operation begins.

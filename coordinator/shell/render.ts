@@ -56,6 +56,7 @@ function headLines(answer: StatusAnswer, style: Style): readonly string[] {
     ...leadershipLines(answer, style),
     `Copies    ${copiesText(answer, style)}`,
     ...diskLines(answer.nodes),
+    ...scrubLines(answer.nodes, style),
     ...(answer.purgeProblem === undefined ? [] : warningLines("Purge", answer.purgeProblem, style)),
     ...(answer.sortsKeys === undefined ? [] : [`Keys      ${answer.sortsKeys ? SORTED : NOT_SORTED}`]),
     ...(answer.followers ?? []).map(
@@ -112,6 +113,23 @@ function diskLines(nodes: readonly NodeStatus[]): readonly string[] {
       "most",
     ),
   ];
+}
+
+/** Names the damaged nodes, or else the one whose last scrub is the oldest. */
+function scrubLines(nodes: readonly NodeStatus[], style: Style): readonly string[] {
+  const damaged = nodes.filter(({ damage }) => damage !== undefined).map(({ id }) => id);
+  if (damaged.length > 0) return [`Scrub     ${style.red(`damage on ${damaged.join(", ")}`)}`];
+  const known = nodes.filter(({ tableBytes }) => tableBytes !== undefined);
+  const ageOf = ({ scrubbedAgoMs = Number.MAX_VALUE }: NodeStatus): number => scrubbedAgoMs;
+  const [oldest] = known.toSorted((a, b) => ageOf(b) - ageOf(a));
+  if (oldest?.scrubbedAgoMs === undefined) return oldest ? [`Scrub     none has finished yet on ${oldest.id}`] : [];
+  return [
+    `Scrub     no damage; ${scrubText(oldest)} on ${oldest.id}${known.length > 1 ? ", which has the oldest" : ""}`,
+  ];
+}
+
+function scrubText({ scrubbedAgoMs }: NodeStatus): string {
+  return scrubbedAgoMs === undefined ? "none has finished yet" : `finished ${durationText(scrubbedAgoMs)} ago`;
 }
 
 function tableText({ tableBytes = 0, tableUsedBytes = 0 }: NodeStatus): string {
@@ -233,7 +251,7 @@ export function nodeLines(nodes: readonly NodeStatus[], style: Style): readonly 
     const { id, problem, eventLoopDelayMs, diskDelayMs, missed, behindMs } = node;
     const slowness = slownessText({ eventLoopDelayMs: eventLoopDelayMs ?? 0, diskDelayMs: diskDelayMs ?? 0 }, limits);
     return [
-      ...(problem === undefined ? [] : [style.yellow(`${id}: ${problem}`)]),
+      ...(problem === undefined ? [] : [style.yellow(escaped(`${id}: ${problem}`))]),
       ...(behindMs === null ? [] : [(missed > 0 ? style.yellow : String)(`${id} is behind: ${lagText(node)}`)]),
       ...(slowness === undefined ? [] : [style.yellow(`${id} is slow: ${slowness}`)]),
     ];
@@ -251,7 +269,7 @@ export function nodeDetailLines(node: NodeStatus, style: Style): readonly string
   const facts: readonly (readonly [string, string])[] = [
     ["Node", `${style.bold(node.id)} (${shownAddresses(node.address)})`],
     ["State", stateText(node.state, style)],
-    ...(node.problem === undefined ? [] : [["Problem", style.yellow(node.problem)] as const]),
+    ...(node.problem === undefined ? [] : [["Problem", style.yellow(escaped(node.problem))] as const]),
     ["Voter", node.voter ? "yes" : "no"],
     ["Weight", String(node.weight)],
     ...(node.zone === undefined ? [] : [["Zone", node.zone] as const]),
@@ -259,7 +277,12 @@ export function nodeDetailLines(node: NodeStatus, style: Style): readonly string
     ["Keys", keysText(node)],
     ["Bytes", node.bytes === null ? "?" : sizeText(node.bytes)],
     ...(node.tombstones === undefined ? [] : [["Tombstones", String(node.tombstones)] as const]),
-    ...(node.tableBytes === undefined ? [] : [["Table", tableText(node)] as const]),
+    ...(node.tableBytes === undefined
+      ? []
+      : ([
+          ["Table", tableText(node)],
+          ["Scrub", scrubText(node)],
+        ] as const)),
     ["Heartbeat", node.lastHeardMs === null ? "never" : `${durationText(node.lastHeardMs)} ago`],
     ["Event loop", `paused for up to ${orUnknown(node.eventLoopDelayMs)} in the last 10 s`],
     ["Disk", node.diskFull ? style.red("full, so it refuses writes: delete data, or free some space") : "has space"],

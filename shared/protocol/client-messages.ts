@@ -9,6 +9,7 @@ import type { ErrorCode } from "../errors.ts";
 import type { Ballot, ClusterId, Incarnation, NodeId, OwnerId, WireValue } from "../model/record.ts";
 import type { ReadResult } from "./node-messages.ts";
 import type { Level, OperationName, RequestOf, UpdateName } from "./operations.ts";
+import type { RepairAnswer, VerifyAnswer } from "./repair-messages.ts";
 import type { AppStatsAnswer, HotKeysAnswer, NodeSpace, PurgeStatus, UsageAnswer } from "./usage-messages.ts";
 
 export type GetRequest = RequestOf<"get">;
@@ -511,22 +512,6 @@ export interface OpsAnswer extends Ok {
   readonly operations: readonly OperationStatus[];
 }
 
-export interface RepairProgress {
-  readonly slotsTotal: number;
-  readonly slotsCompared: number;
-  readonly slotsDifferent: number;
-  readonly keysRepaired: number;
-  /** Slots that were skipped, because too few members answer or the slot is moving. */
-  readonly slotsLeft: number;
-}
-
-/** One answer of a repair. The last one has `done: true`, or is an error. */
-export interface RepairAnswer extends Ok, RepairProgress {
-  readonly done: boolean;
-  /** Nodes that did not answer, so their replicas were not compared. */
-  readonly nodesLeft?: readonly NodeId[];
-}
-
 // Messages between coordinators: a standby follows the leader, and a leader hands over. Those of
 // elections are in node-messages.ts.
 
@@ -566,6 +551,7 @@ interface Answers extends ApplicationAnswers {
   holders: HoldersAnswer;
   stats: StatsAnswer;
   repair: RepairAnswer;
+  verify: VerifyAnswer;
   /** The address of the new leader. */
   stepdown: Ok & { readonly leader: string };
   metrics: MetricsAnswer;

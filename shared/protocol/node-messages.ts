@@ -103,6 +103,12 @@ export interface NodeFields {
   readonly source: { readonly id: NodeId; readonly incarnation: Incarnation; readonly address: string };
   /** The stamps of the slots at the source, in the same order. */
   readonly sourceStamps: readonly Stamp[];
+  /** Names a scrub. A node begins a new one for each higher round. */
+  readonly round: Version;
+  /** The node's share of the data. */
+  readonly weight: number;
+  /** Addresses that name the leader. */
+  readonly seeds: readonly string[];
 }
 
 /** A key range within one slot. */
@@ -185,6 +191,13 @@ export const SLOT_OPS = {
   list: ["slots", "stamps", "after", "limit", "prefix", "values", "sizes", "expiredBy", "since", "range"],
   /** The node's role in each of its slots. */
   roles: [],
+  /** N13: begins a scrub of the whole table, or asks how far it is. */
+  scrub: ["round"],
+  /**
+   * N13: the node moves its damaged files aside, starts empty, and joins again with this address and
+   * weight. It refuses unless these are all of its slots.
+   */
+  heal: ["slots", "stamps", "address", "weight", "seeds"],
 } as const satisfies FieldLists;
 
 export type DataOpOf<Op extends keyof typeof SLOT_OPS = keyof typeof SLOT_OPS> = Listed<typeof SLOT_OPS, Op>;
@@ -395,6 +408,23 @@ export interface RolesResult {
   }[];
 }
 
+/** What a node knows to be damaged in its table. It is in the answers to heartbeats and `stats`. */
+export interface DamageReport {
+  /** For operators. */
+  readonly text: string;
+  /** Those in which it cannot read every key. */
+  readonly slots: readonly number[];
+  /** Whether its disk can take a new copy beside the damaged one. */
+  readonly hasRoom: boolean;
+}
+
+export interface ScrubResult {
+  readonly status: "ok";
+  /** The number of slots that are checked. The scrub has ended when they are all. */
+  readonly scrubbed: number;
+  readonly damage?: DamageReport;
+}
+
 export type OpResult =
   | Refusal
   | { readonly status: "ok" }
@@ -404,6 +434,7 @@ export type OpResult =
   | SlotsResult
   | DigestResult
   | PullResult
+  | ScrubResult
   | RolesResult;
 
 export interface InspectResult {

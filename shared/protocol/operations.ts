@@ -458,6 +458,8 @@ export const OPERATIONS = {
   setreplica: { kind: "topology", access: "admin", fields: { rf: { type: "integer", min: 1, max: REPLICAS_MAX } } },
   cancel: { kind: "topology", access: "admin", fields: { operation: { type: "text", charsMax: 16 } } },
   repair: { kind: "topology", access: "admin", fields: { node: { ...NODE, optional: true } } },
+  /** Scrubs the tables of all nodes now (N13). */
+  verify: { kind: "topology", access: "admin", fields: {}, since: { revision: 3 } },
   stepdown: { kind: "topology", access: "admin", fields: {} },
   /** `node_server --join`: a node asks to be added. Answered like `addnode`. */
   join: {

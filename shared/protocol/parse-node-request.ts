@@ -8,10 +8,12 @@ import {
   BATCH_OPS_MAX,
   EPOCH_MAX,
   LOG_POSITIONS_MAX,
+  NODES_MAX,
   OPERATION_ID_CHARS_MAX,
   PAGE_KEYS_MAX,
   SLOTS,
   TIME_MS_MAX,
+  WEIGHT_MAX,
 } from "../limits.ts";
 import type { LogPosition } from "../model/log-positions.ts";
 import * as field from "./fields.ts";
@@ -97,6 +99,9 @@ const READERS: {
     };
   },
   sourceStamps: stamps,
+  round: pair,
+  weight: integer(1, WEIGHT_MAX),
+  seeds: (fields, name) => field.list(fields, name, NODES_MAX, (address) => field.address({ address }, "address")),
 };
 
 /** @throws KvError BAD_REQUEST, TOO_LARGE */

@@ -19,12 +19,16 @@ export interface Size {
 /** Part of a node's status. A figure is absent if the node does not answer, or does not report it. */
 export interface NodeSpace {
   readonly diskFreeBytes?: number;
-  /** The size of its table's file, which never shrinks. Recent writes are only in the log. */
+  /** The size of its table's file, which only compaction shrinks. Recent writes are only in the log. */
   readonly tableBytes?: number;
   /** The part of that file that is in use. New data reuses the rest. */
   readonly tableUsedBytes?: number;
   /** Deleted or expired keys that are not purged yet. Absent while the node still counts them. */
   readonly tombstones?: number;
+  /** Since its last complete scrub. Absent if there was none. */
+  readonly scrubbedAgoMs?: number;
+  /** What is damaged in its table. `problem` says what happens next. */
+  readonly damage?: string;
 }
 
 /** Part of the cluster's status. Only a leader reports it, and older ones do not. */

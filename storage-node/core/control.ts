@@ -97,6 +97,7 @@ export class Control {
         return;
       case "heard":
       case "accept old data":
+      case "salvaged":
         return;
       default:
         unreachable(record);
@@ -108,7 +109,7 @@ export class Control {
     // The offset already counts records that are not durable yet, but the position must not go
     // back.
     this.#position = Math.max(this.#position, this.#engine.position + this.state.positionOffset);
-    return [this.state.identity.incarnation, this.#position];
+    return [this.state.identity.incarnation, this.state.isSalvaged ? 0 : this.#position];
   }
 
   /** N11: persists the log positions of other directories. */

@@ -96,6 +96,7 @@ export class DirectReads {
    * A quorum read for a client in this process, if this is the cluster's only node. No slot can
    * move then, so it needs no stamp.
    * @returns null if the key has no value, and undefined if the client has to send a request
+   * @throws KvError DAMAGED
    */
   alone(key: string, now: number): LocalValue | null | undefined {
     const { control, engine, voter } = this.#node;

@@ -37,6 +37,7 @@ import type { Engine } from "../engine/engine.ts";
 import { AppTokens } from "./app-tokens.ts";
 import { Control } from "./control.ts";
 import { DirectReads } from "./direct-reads.ts";
+import { Healing } from "./healing.ts";
 import { adopt, hello, init, startEmpty } from "./handshake.ts";
 import { measureSlots } from "./measure.ts";
 import { WaitPosition, OK, refuse, Registers } from "./registers.ts";
@@ -64,6 +65,8 @@ export type NodeEffect =
   | { readonly type: "call"; readonly call: number; readonly address: string; readonly request: object }
   /** N11: move the data aside, start with an empty directory, and join this leader's cluster. */
   | { readonly type: "startEmpty"; readonly leader: string }
+  /** N13: the same for a damaged table. The node refuses all further requests. */
+  | ({ readonly type: "heal" } & Pick<DataOpOf<"heal">, "address" | "weight" | "seeds">)
   /** Close the connection of a client whose token is refused. */
   | { readonly type: "disconnect"; readonly peer: PeerNumber }
   /** For the log: the parser failed on a request, or its token does not allow it. */
@@ -106,7 +109,9 @@ export class StorageNode {
   readonly #voter: Voter;
   readonly #tokens: AppTokens;
   readonly #reads: DirectReads;
+  readonly #healing: Healing;
   readonly #time: FollowedTime;
+  readonly #wallClock: () => number;
   readonly #delays: (() => NodeDelays) | undefined;
   #now = 0;
   #effects: NodeEffect[] = [];
@@ -126,10 +131,12 @@ export class StorageNode {
   constructor(engine: Engine, wallClock: () => number, delays?: () => NodeDelays) {
     this.#delays = delays;
     this.#time = new FollowedTime(wallClock);
+    this.#wallClock = wallClock;
     this.#engine = engine;
     this.#control = new Control(engine);
     this.#registers = new Registers(engine, this.#control);
     this.#operations = new BatchOperations(engine, this.#control, this.#registers);
+    this.#healing = new Healing(engine, this.#control);
     this.#voter = new Voter(this.#control, this.#time);
     this.#tokens = new AppTokens(this.#voter, {
       disconnect: (peer) => void this.#effects.push({ type: "disconnect", peer }),
@@ -215,7 +222,7 @@ export class StorageNode {
       totals.slots++;
       if (bytes > largest[2]) largest = [slot, keys, bytes];
     }
-    const { admission, tailCut, uncounted, diskFreeBytes, tableSize } = this.#engine;
+    const { admission, tailCut, uncounted, diskFreeBytes, tableSize, damage, scrubbedAt } = this.#engine;
     const pendingWrites = this.#registers.pendingWrites;
     const certificate = this.certificate();
     return {
@@ -229,6 +236,8 @@ export class StorageNode {
       diskFull: admission !== "puts",
       ...(diskFreeBytes !== undefined && { diskFreeBytes }),
       ...tableSize,
+      ...(damage && { damage: damage.text }),
+      ...(scrubbedAt !== undefined && { scrubbedAgoMs: Math.max(0, Math.round(this.#wallClock() - scrubbedAt)) }),
       tailCut,
       ...(certificate && { certificate }),
       ...this.#delays?.(),
@@ -378,9 +387,21 @@ export class StorageNode {
     if (stampsUntil > this.#control.durable) return this.#park(peer, line); // N3
     const [first] = line.ops;
     if (first?.op === "pull") return this.#pull(peer, line, first);
+    if (line.ops.length === 1 && (first?.op === "scrub" || first?.op === "heal")) {
+      const result = first.op === "scrub" ? this.#healing.scrub(first) : this.#heal(first);
+      return this.#answer(peer, line.id, { status: "ok", results: [result] }, 0);
+    }
     const wait = new WaitPosition();
     const results = this.#operations.run(line, wait);
     this.#answer(peer, line.id, bodyOf(line, results), wait.position);
+  }
+
+  #heal(op: DataOpOf<"heal">): OpResult {
+    const refusal = this.#healing.refusalToHeal(op);
+    if (refusal) return refusal;
+    this.drain();
+    this.#effects.push({ type: "heal", address: op.address, weight: op.weight, seeds: op.seeds });
+    return OK;
   }
 
   /** N1. */
@@ -432,7 +453,7 @@ export class StorageNode {
     const page = pageOf(answer);
     const refusal = this.#pullRefusal(pull) ?? ("status" in page && page.status === "error" ? page : undefined);
     if (refusal) return this.#answer(pull.peer, pull.line.id, { status: "ok", results: [refusal] }, 0);
-    this.#storePage(pull, page as ListResult);
+    this.#orRefuse(pull.peer, pull.line.id, () => this.#storePage(pull, page as ListResult));
   }
 
   /** Ownership may have changed while the page was in flight. */
@@ -476,7 +497,8 @@ export class StorageNode {
     const { body, durableAt } = this.#voter.heartbeat(line, peer, this.#now);
     this.#tokens.heartbeat(line.current, this.#now);
     if (!line.catchingUp) this.hasCaughtUp = true;
-    const report = { clientReads: this.#reads.valuesRead, admission: this.#engine.admission };
+    const { admission, damage } = this.#engine;
+    const report = { clientReads: this.#reads.valuesRead, admission, ...(damage && { damage }) };
     this.#answerWhenDurable(peer, line.id, { body: { ...body, ...report }, durableAt });
   }
 }

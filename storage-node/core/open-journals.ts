@@ -1,5 +1,6 @@
 // Tracks the keys of open transactions, from the slots' journals. A client that reads such a key
 // has to ask the leader: the transaction may be committed although the key is not written yet (Q3).
+import { isDamaged } from "../../shared/errors.ts";
 import { type JournalRecord, journalNames } from "../../shared/model/journal.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { Control } from "./control.ts";
@@ -32,8 +33,13 @@ export class OpenJournals {
       this.#writtenAt.delete(slot);
       this.#keys.delete(slot);
     }
-    const keys = this.#keys.get(slot) ?? this.#read(slot);
-    return keys.size > 0 && keys.has(key);
+    try {
+      const keys = this.#keys.get(slot) ?? this.#read(slot);
+      return keys.size > 0 && keys.has(key);
+    } catch (error) {
+      if (isDamaged(error)) return true;
+      throw error;
+    }
   }
 
   #read(slot: number): ReadonlySet<string> {

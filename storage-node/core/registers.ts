@@ -102,12 +102,11 @@ export class Registers {
     const { count, bytes } = this.#pending;
     if (count >= NODE_PENDING_WRITES_MAX || bytes + weight > NODE_PENDING_BYTES_MAX)
       return refuse("OVERLOADED", "too many writes wait for the disk. Send fewer at a time");
-    const { admission } = this.#engine;
+    const admission = this.#engine.admissionOf(value);
     const isFull = admission !== "puts" && (admission === "nothing" || value !== null);
     if (isFull && !(op.useReserve === true && this.#engine.fitsInReserve(weight)))
       return refuse("DISK_FULL", DISK_FULL_MESSAGES[admission], { admission });
-    if (!this.#engine.accepts(weight))
-      return refuse("OVERLOADED", "the disk cannot keep up with the writes. Send fewer at a time");
+    if (!this.#engine.accepts(weight)) return this.#engine.isFrozen ? FROZEN : BEHIND;
     const { origin = version, operation = "", expiresAt } = op;
     const record: StoredRecord = { version, origin, value, operation, expiresAt };
     const pending: PendingWrite = { type: "write", slot, key, record, handle, position: 0 };
@@ -127,6 +126,9 @@ const DISK_FULL_MESSAGES = {
   deletes: "the node's disk is full: delete data, or free space there. The node recovers by itself",
   nothing: "the node's disk is full, even for deletes: free space there. The node recovers by itself",
 };
+
+const BEHIND = refuse("OVERLOADED", "the disk cannot keep up with the writes. Send fewer at a time");
+const FROZEN = refuse("DAMAGED", "the table is damaged, and the log cannot take more writes in its place");
 
 /** The write is stored, or was stored before. */
 export const OK = { status: "ok" } as const;

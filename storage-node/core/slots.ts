@@ -8,7 +8,7 @@
 // refuses it with an error code.
 
 import { unreachable } from "../../shared/assert.ts";
-import type { ErrorCode } from "../../shared/errors.ts";
+import { type ErrorCode, KvError } from "../../shared/errors.ts";
 import { BATCH_LINE_BYTES } from "../../shared/limits.ts";
 import type {
   BatchRequest,
@@ -207,7 +207,7 @@ export class BatchOperations {
     const results: OpResult[] = [];
     let bytes = 0;
     for (const op of ops) {
-      let result = this.#runOne(op, wait, handles?.[results.length], valueBytesMax);
+      let result = this.#tryOne(op, wait, handles?.[results.length], valueBytesMax);
       if (op.op === "read") {
         const weight = resultBytes(result);
         const isTooLarge = valueBytesMax !== undefined && weight > valueBytesMax;
@@ -218,6 +218,16 @@ export class BatchOperations {
       results.push(result);
     }
     return results;
+  }
+
+  /** Damage fails only the operation that meets it. */
+  #tryOne(op: DataOp, wait: WaitPosition, handle: number | undefined, valueBytesMax: number | undefined): OpResult {
+    try {
+      return this.#runOne(op, wait, handle, valueBytesMax);
+    } catch (error) {
+      if (!(error instanceof KvError)) throw error;
+      return refuse(error.code, error.message);
+    }
   }
 
   /**
@@ -249,7 +259,9 @@ export class BatchOperations {
         wait.raiseTo(this.#control.appended); // N3
         return roles(this.#control);
       case "pull":
-        return refuse("BAD_REQUEST", "pull: must be the only operation of its line");
+      case "scrub":
+      case "heal":
+        return refuse("BAD_REQUEST", `${op.op}: must be the only operation of its line`);
       default:
         return unreachable(op);
     }
@@ -284,7 +296,7 @@ function forEachStamp(op: DataOp, visit: (slot: number, stamp: Stamp) => void): 
 }
 
 function forEachSlot(op: DataOp, visit: (slot: number) => void): void {
-  if (op.op === "roles") return;
+  if (op.op === "roles" || op.op === "scrub") return;
   if ("slot" in op) visit(op.slot);
   else for (const slot of op.slots) visit(slot);
 }

@@ -5,6 +5,7 @@
 // A page is limited in entries, in bytes, and in the removed registers that it passes, because
 // building it blocks other requests.
 
+import { isDamaged } from "../../shared/errors.ts";
 import { PAGE_BYTES, TIME_MS_MAX } from "../../shared/limits.ts";
 import type {
   BatchRequest,
@@ -100,7 +101,13 @@ export function list(engine: Engine, control: Control, op: DataOpOf<"list">): Li
       page.endAfter({ slot });
       break;
     }
-    if (!listSlot(engine, slot, { after, prefix: op.prefix ?? "" }, page)) break;
+    try {
+      if (!listSlot(engine, slot, { after, prefix: op.prefix ?? "" }, page)) break;
+    } catch (error) {
+      if (index === 0 || !isDamaged(error)) throw error;
+      page.endAfter({ slot }); // damage must not hide the slots before it
+      break;
+    }
   }
   return page.result();
 }

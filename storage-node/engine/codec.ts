@@ -226,6 +226,14 @@ function expiryBytes(flags: number): number {
   return flags & FLAG_EXPIRES ? EXPIRY_BYTES : 0;
 }
 
+/** Whether a body, which may be damaged, is long enough for its own fields. */
+export function isParsable({ bytes, start, end }: Body): boolean {
+  if (end - start < BODY_FIXED_BYTES) return false;
+  const fieldBytes =
+    BODY_FIXED_BYTES + (bytes[start + OPERATION_AT] as number) + expiryBytes(bytes[start + FLAGS_AT] as number);
+  return end - start >= fieldBytes;
+}
+
 /** Stands for the size of a value if the register is a tombstone. */
 export const TOMBSTONE = -1;
 

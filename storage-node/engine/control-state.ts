@@ -4,6 +4,7 @@
 
 import { unreachable } from "../../shared/assert.ts";
 import { LOG_POSITIONS_MAX, SLOTS } from "../../shared/limits.ts";
+import { decodeState } from "../../shared/model/cluster-state.ts";
 import { OLD_DATA_ACCEPTED, withPositions } from "../../shared/model/log-positions.ts";
 import { highest, type Incarnation, type Version, ZERO } from "../../shared/model/record.ts";
 import { applyVoterChange } from "../../shared/model/voter.ts";
@@ -34,6 +35,12 @@ export function slotState(state: ControlState, slot: number): SlotState {
   const found = state.slots[slot];
   if (!found) throw new RangeError(`slot ${slot} of ${SLOTS}`);
   return found;
+}
+
+/** Whether the node's cluster has other nodes. The only one of a cluster is always its voter. */
+export function hasReplicas({ identity, voter }: ControlState): boolean {
+  if (identity.cluster === undefined) return false;
+  return voter === undefined || voter.state === "" || decodeState(voter.state).members.length > 1;
 }
 
 function raisePurged(slot: SlotState, upTo: Version): void {
@@ -78,6 +85,10 @@ export function applyControl(state: ControlState, record: WalRecord): void {
       return;
     case "accept old data":
       state.positionOffset += OLD_DATA_ACCEPTED;
+      delete state.isSalvaged;
+      return;
+    case "salvaged":
+      state.isSalvaged = true;
       return;
     default:
       unreachable(record);

@@ -9,17 +9,18 @@
 // At a size limit, the log starts a new segment and the active memtable becomes immutable at
 // exactly that point. Once the checkpoint has written it, the older segments are deleted.
 //
-// A full disk is waited out. Any other failure ends the engine: it reports `failed` once (N10). So
-// does the loss of its files.
+// A full disk is waited out, and damage to the table is contained (table/guarded-table.ts). Any
+// other failure ends the engine: it reports `failed` once (N10). So does the loss of its files.
 
-import type { Admission } from "../../shared/protocol/node-messages.ts";
-import type { StoredRecord, Version } from "../../shared/model/record.ts";
+import { isDamaged } from "../../shared/errors.ts";
+import type { Admission, DamageReport } from "../../shared/protocol/node-messages.ts";
+import { type StoredRecord, utf8Bytes, valueWeight, type Version, type WireValue } from "../../shared/model/record.ts";
 import { monotonicMs } from "../../shared/process/clock.ts";
 import { BackgroundTask } from "./background-task.ts";
 import { Checkpoint, type CheckpointMeta, CheckpointStopped } from "./table/checkpoint.ts";
 import { RecordCursor } from "./codec.ts";
 import { cloneControlState, applyRecord } from "./control-state.ts";
-import { type DiskEngineOptions, type EngineParts, openParts } from "./directory/data-directory.ts";
+import { type DiskEngineOptions, type EngineParts, findingsOf, openParts } from "./directory/data-directory.ts";
 import { DirectoryWatch, LostFilesError } from "./directory/directory-watch.ts";
 import { DiskSpace } from "./directory/disk-space.ts";
 import {
@@ -37,6 +38,8 @@ import {
   type Visit,
   type WalkRange,
 } from "./engine.ts";
+import { deletedBytes, tableSpace, unwrittenBytes } from "./directory/table-space.ts";
+import { damageReport } from "./table/damage.ts";
 import { systemCode } from "./wal/files.ts";
 import { Segments } from "./wal/segments.ts";
 import type { PartsPage, SlotCounts, SlotSummary } from "./slot-summary.ts";
@@ -50,11 +53,8 @@ export async function openDiskEngine(options: DiskEngineOptions): Promise<DiskEn
   return new DiskEngine(options, await openParts(options));
 }
 
-/**
- * Records take up to 2.5 times as much space in the table as in memory. The worst are those of 1 to
- * 2 KB, which fill a page badly.
- */
-const TABLE_OVERHEAD = 2.5;
+/** While the table is frozen, the log may grow to this multiple of its limit. */
+const FROZEN_LOG_FACTOR = 8;
 /**
  * The share of a memtable that a purge may fill with removal markers. Then it waits for the next
  * one. This is less than the head start in `accepts`, so a purge alone refuses no write.
@@ -110,9 +110,8 @@ export class DiskEngine implements Engine {
       retryMs: limits.spaceRetryMs,
       unref: options.unref,
       log,
-      table: () => table.space(),
-      bytesNeeded: () =>
-        TABLE_OVERHEAD * (registers.activeBytes + (registers.immutable?.bytes ?? 0)) - this.#segments.releasableBytes,
+      table: () => tableSpace(parts),
+      bytesNeeded: () => unwrittenBytes(parts) - (table.isFrozen ? 0 : this.#segments.releasableBytes),
       whileFull: () => {
         // Without a next segment, a roll would block the log, and so every fence and vote.
         if (registers.activeBytes > 0 && !this.#checkpointing && !this.#space.stopsLog) this.#roll();
@@ -135,7 +134,7 @@ export class DiskEngine implements Engine {
       number: recovered.batch,
       position: recovered.position,
       counters: this.counters,
-      isDiskBusy: () => this.#checkpoint.isCommitting,
+      isDiskBusy: () => table.isCommitting,
       durable: (batch) => this.#durable(batch),
       failed,
     });
@@ -170,6 +169,7 @@ export class DiskEngine implements Engine {
     this.#count = new BackgroundTask(count, monotonicMs, failed);
     this.#purge = new BackgroundTask(purge, monotonicMs, failed);
     this.#purge.startSoon();
+    table.scrub.start(failed);
   }
 
   get position(): number {
@@ -180,12 +180,51 @@ export class DiskEngine implements Engine {
     return this.#space.admission;
   }
 
+  admissionOf(value: WireValue | null): Admission {
+    const isExact = typeof value === "string" && this.#space.checkpointScale < 1;
+    return this.#space.admissionOf(isExact ? utf8Bytes(value) : valueWeight(value));
+  }
+
   get diskFreeBytes(): number | undefined {
     return this.#watch.freeBytes;
   }
 
   get tableSize(): Engine["tableSize"] {
-    return this.#alive ? this.#reading(() => this.#parts.table.size()) : undefined;
+    if (!this.isOpen) return undefined;
+    const { size, free } = this.#reading(() => this.#parts.table.sizes());
+    const { freeBytes } = this.#watch;
+    const writable =
+      freeBytes === undefined ? undefined : this.#space.writableBytes(freeBytes) + deletedBytes(this.#parts);
+    const diskWritableBytes = writable === undefined ? {} : { diskWritableBytes: Math.max(0, Math.round(writable)) };
+    return { tableBytes: size, tableUsedBytes: size - free, ...diskWritableBytes };
+  }
+
+  get damage(): DamageReport | undefined {
+    const findings = findingsOf(this.#parts);
+    if (findings.length === 0) return undefined;
+    const copyBytes = (this.tableSize?.tableUsedBytes ?? Infinity) + unwrittenBytes(this.#parts);
+    return damageReport(findings, this.#space.hasRoomFor(copyBytes, this.#watch.freeBytes ?? 0));
+  }
+
+  get isFrozen(): boolean {
+    return this.#parts.table.scrub.findings.isFrozen;
+  }
+
+  get scrubbedAt(): number | undefined {
+    return this.#parts.table.scrub.finishedAt;
+  }
+
+  scrub(): void {
+    this.#parts.table.scrub.hurry();
+  }
+
+  get scrubbedSlots(): number {
+    return this.#parts.table.scrub.hurriedSlots;
+  }
+
+  /** Checks the whole table, without pauses. */
+  verify(): Promise<void> {
+    return this.#parts.table.scrub.checkAll();
   }
 
   // Every read and write calls one of these two, so they avoid the closure of `#reading`.
@@ -271,10 +310,12 @@ export class DiskEngine implements Engine {
   accepts(bytes: number): boolean {
     const { registers, limits } = this.#parts;
     if (this.#failed) return false;
+    const { isFrozen } = this;
+    if (isFrozen && this.#walBytes > FROZEN_LOG_FACTOR * limits.walBytesMax) return false;
     // Write throttling: during a checkpoint, the next memtable may fill only as fast as the
     // checkpoint advances. Clients slow down early, and never stall for a whole checkpoint. The
     // quarter is a head start, and covers the time until the log has started a new segment.
-    const share = (this.#checkpointing ? this.#checkpoint.progress : 1) + 1 / 4;
+    const share = (this.#checkpointing && !isFrozen ? this.#checkpoint.progress : 1) + 1 / 4;
     // On a small volume, a record can be larger than a batch. It fits into the reserve.
     const largest = Math.max(limits.batchBytesMax, Math.min(bytes, limits.freeBytesMin / 4));
     const bytesMax = limits.memtableBytesMax * this.#space.checkpointScale * share + largest;
@@ -289,13 +330,13 @@ export class DiskEngine implements Engine {
     return this.#wal.append(records);
   }
 
-  /** Moves everything that was appended so far to the table. */
+  /** Moves everything that was appended so far to the table. It waits while that is frozen. */
   async checkpoint(): Promise<void> {
     const position = this.#wal.appended;
-    while (this.#alive && this.#position < position) await this.#wal.idle();
+    while (this.isOpen && this.#position < position) await this.#wal.idle();
     await this.#checkpointing;
     this.#roll();
-    while (this.#alive && this.#wantsSegment) await this.#wal.idle();
+    while (this.isOpen && this.#wantsSegment) await this.#wal.idle();
     await this.#checkpointing;
   }
 
@@ -321,9 +362,9 @@ export class DiskEngine implements Engine {
     return this.#walRecords + this.#parts.registers.markers.count;
   }
 
-  /** Resolves when the checkpoint that is due or running has ended, or the disk is full. */
+  /** Resolves when the checkpoint that is due or running has ended, or cannot. */
   async checkpointed(): Promise<void> {
-    const mayWait = (): boolean => this.#alive && this.admission === "puts";
+    const mayWait = (): boolean => this.isOpen && this.admission === "puts" && !this.isFrozen;
     while (mayWait() && this.#wantsSegment) await this.#wal.idle();
     if (mayWait()) await this.#checkpointing;
   }
@@ -353,6 +394,7 @@ export class DiskEngine implements Engine {
   async #release(): Promise<LostFilesError | undefined> {
     this.#count.stop();
     this.#purge.stop();
+    this.#parts.table.scrub.stop();
     const lostFiles = await this.#watch.close();
     this.#space.close();
     this.#checkpoint.stop();
@@ -396,8 +438,7 @@ export class DiskEngine implements Engine {
 
   /** @returns false if it needs another time slice. A new memtable starts it again by itself. */
   #continuePurges(isOver: () => boolean): boolean {
-    if (this.#isFullOfMarkers) return true;
-    const isDone = this.#parts.registers.purges.work(() => this.#isFullOfMarkers || isOver());
+    const isDone = this.#isFullOfMarkers || this.#parts.registers.purges.work(() => this.#isFullOfMarkers || isOver());
     this.#checkpointIfDue();
     return isDone;
   }
@@ -407,7 +448,8 @@ export class DiskEngine implements Engine {
     return registers.markers.bytes >= limits.memtableBytesMax * this.#space.checkpointScale * MARKERS_SHARE;
   }
 
-  get #alive(): boolean {
+  /** False once it has failed, or has begun to close. */
+  get isOpen(): boolean {
     return !this.#failed && !this.#closing;
   }
 
@@ -424,7 +466,7 @@ export class DiskEngine implements Engine {
   }
 
   #roll(): void {
-    if (this.#wantsSegment || !this.#alive) return;
+    if (this.#wantsSegment || !this.isOpen) return;
     this.#wantsSegment = true;
     this.#wal.roll();
   }
@@ -440,7 +482,7 @@ export class DiskEngine implements Engine {
       applied: batch.segment - 1,
       batch: batch.number - 1,
       position: this.#position,
-      indexed: this.#parts.indexed,
+      indexed: this.#parts.table.indexed,
       purging: this.purging,
     };
     registers.rotate();
@@ -461,6 +503,7 @@ export class DiskEngine implements Engine {
     await this.#segments.release(meta.applied);
     await this.#space.check();
     this.#checkpointing = undefined;
+    this.#purge.start(); // with more space, the memtable takes more markers
     this.#checkpointIfDue();
   }
 
@@ -473,7 +516,7 @@ export class DiskEngine implements Engine {
   }
 
   #failRead(error: Error): never {
-    this.#fail(error);
+    if (!isDamaged(error)) this.#fail(error);
     throw error;
   }
 

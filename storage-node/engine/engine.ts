@@ -9,9 +9,11 @@
 //
 // Reads never return a record that a power cut could take back (N5). After a restart the engine has
 // everything that it reported as durable, and perhaps some records that were appended after that.
+//
+// A read that meets damage throws KvError DAMAGED, and the engine continues.
 
 import { assert } from "../../shared/assert.ts";
-import type { Admission } from "../../shared/protocol/node-messages.ts";
+import type { Admission, DamageReport } from "../../shared/protocol/node-messages.ts";
 import { LatencyHistogram } from "../../shared/metrics/latency-histogram.ts";
 import { WRITE_STUCK_MS } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/model/hash.ts";
@@ -25,6 +27,7 @@ import type {
   Stamp,
   StoredRecord,
   Version,
+  WireValue,
 } from "../../shared/model/record.ts";
 import type { VoterRecord } from "../../shared/model/voter.ts";
 import type { PartsPage, SlotCounts, SlotSummary } from "./slot-summary.ts";
@@ -43,10 +46,22 @@ export interface Engine {
    */
   readonly position: number;
   readonly admission: Admission;
+  /** The same for a write of this value. A large one may not fit where small ones do. */
+  admissionOf(value: WireValue | null): Admission;
   /** Free space on the disk, about a second ago. Undefined if that is not known. */
   readonly diskFreeBytes: number | undefined;
   /** Undefined if the engine has no table, or has stopped. */
   readonly tableSize: TableSize | undefined;
+  /** Undefined if none is known. */
+  readonly damage: DamageReport | undefined;
+  /** Whether damage stops the checkpoints. Once `accepts` is false, it then stays so. */
+  readonly isFrozen: boolean;
+  /** When the last complete scrub ended, in ms since 1970. Undefined: never. */
+  readonly scrubbedAt: number | undefined;
+  /** Begins a new scrub of everything, without waiting for its turn. */
+  scrub(): void;
+  /** How many slots that scrub has checked. It has ended when they are all. */
+  readonly scrubbedSlots: number;
   /**
    * The durable record under a key. Undefined if there is none: never written, wiped, removed or
    * purged.
@@ -185,14 +200,18 @@ export type ControlRecord =
   /** N11: the log positions of other nodes. */
   | { readonly type: "heard"; readonly positions: readonly LogPosition[] }
   /** N11: the operator has accepted this directory, although it is a stale copy. */
-  | { readonly type: "accept old data" };
+  | { readonly type: "accept old data" }
+  /** N11: keys may be missing, so the directory counts as a stale copy. */
+  | { readonly type: "salvaged" };
 
 /** As of the last checkpoint. Later writes are only in the log. */
 export interface TableSize {
-  /** The file, which never shrinks. */
+  /** The file, which only compaction shrinks. */
   readonly tableBytes: number;
   /** Its pages that are in use. New data reuses the others. */
   readonly tableUsedBytes: number;
+  /** About how much the table can still take before puts are refused. */
+  readonly diskWritableBytes?: number;
 }
 
 /** Names one register. */
@@ -273,6 +292,8 @@ export interface ControlState {
    * idle nodes would record each other's positions for ever.
    */
   positionOffset: number;
+  /** The reported log position is 0, until the operator accepts the data. */
+  isSalvaged?: true;
   /** One entry for each slot. */
   slots: SlotState[];
 }
@@ -347,6 +368,10 @@ export const ENGINE_LIMITS = {
   stuckMs: WRITE_STUCK_MS,
   /** Interval of the check that the files still exist. */
   filesCheckMs: 1_000,
+  /** A start checks all of a table that uses up to this much. */
+  checkedAtStartBytesMax: 32 * MIB,
+  /** A start compacts the table if it expects that to take no longer. */
+  compactAtStartMs: 1_000,
 };
 
 export type EngineLimits = Readonly<typeof ENGINE_LIMITS>;

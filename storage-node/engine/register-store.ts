@@ -47,9 +47,11 @@ import {
   type PartsPage,
   type SlotCounts,
   type SlotSummary,
+  totalOf,
 } from "./slot-summary.ts";
 import { digestOfBody, replaceSize, sizeOf, type TableRegister } from "./table/format.ts";
-import { type Table, TABLE_PAGE_MAX } from "./table/table.ts";
+import type { GuardedTable } from "./table/guarded-table.ts";
+import { TABLE_PAGE_MAX } from "./table/table.ts";
 import { walkRegisters } from "./walk.ts";
 
 /** Registers to process between deadline checks. */
@@ -61,7 +63,7 @@ const COUNTED_AT_ONCE = 16;
 const UNDIGESTED_MAX = 1_024;
 
 export class RegisterStore {
-  readonly #table: Table;
+  readonly #table: GuardedTable;
   /** A slot's purged version. */
   readonly #purged: (slot: number) => Version;
   /** Of the durable data. The file's header says what they may still lack. */
@@ -81,7 +83,7 @@ export class RegisterStore {
   readonly #deletedGaps = new TombstoneRuns();
   readonly purges = new Purges({
     memtables: (slot) => this.#memtables(slot),
-    tombstonesInTable: (slot) => (this.#isTableHidden(slot) ? [] : this.#table.tombstones(slot)),
+    tombstonesInTable: (slot) => (this.isWiped(slot) ? [] : this.#table.tombstones(slot)),
     removeIfPurged: (slot, key) => this.#removeIfPurged(slot, key),
   });
   /** The removal markers that purges have added to the active memtable. */
@@ -98,7 +100,7 @@ export class RegisterStore {
 
   /** @param options `summaries`: those of the table, one for each slot. The store changes them. */
   constructor(
-    table: Table,
+    table: GuardedTable,
     options: {
       readonly summaries: MutableSummary[];
       readonly purged: (slot: number) => Version;
@@ -184,7 +186,7 @@ export class RegisterStore {
    */
   expired(slot: number, time: number, limit: number): ListedEntry[] {
     if (time < (this.#nextExpiry[slot] ?? 0)) return [];
-    const skipsTable = this.#isTableHidden(slot) || !this.#table.hasRemovable(slot);
+    const skipsTable = this.isWiped(slot) || !this.#table.hasRemovable(slot);
     const first = skipsTable ? Infinity : this.#table.nextExpiry(slot, 0);
     let next = first > time ? first : this.#table.nextExpiry(slot, time);
     const keys: string[] = [];
@@ -205,7 +207,10 @@ export class RegisterStore {
       next = Math.min(next, queue.next);
     }
     if (keys.length === 0) this.#nextExpiry[slot] = next;
-    return keys.map((key) => this.#entryOf(slot, key)).filter((entry) => entry !== undefined);
+    // The index has no checksum, and the leader deletes what is listed here.
+    const hasExpired = (entry: ListedEntry | undefined): entry is ListedEntry =>
+      entry !== undefined && entry.expiresAt !== 0 && entry.expiresAt <= time;
+    return keys.map((key) => this.#entryOf(slot, key)).filter(hasExpired);
   }
 
   #entryOf(slot: number, key: string): ListedEntry | undefined {
@@ -213,8 +218,13 @@ export class RegisterStore {
     return holder === "table" ? this.#table.entry(slot, key) : holder?.listed(this.#entry);
   }
 
+  /** Whether a key's record in the table still counts. */
+  isInTable(slot: number, key: string): boolean {
+    return this.#holder(slot, key) === "table";
+  }
+
   /** Whether a memtable has wiped the slot, so that nothing in the table counts. */
-  #isTableHidden(slot: number): boolean {
+  isWiped(slot: number): boolean {
     return this.#active.wiped(slot) || this.#immutable?.wiped(slot) === true;
   }
 
@@ -305,7 +315,7 @@ export class RegisterStore {
   walk(slot: number, range: WalkRange, visit: Visit): string | undefined {
     const layers = {
       memtables: this.#memtables(slot),
-      table: this.#isTableHidden(slot) ? undefined : this.#table,
+      table: this.isWiped(slot) ? undefined : this.#table,
       first: (rest: WalkRange) => this.#scan(slot, { ...rest, leavesOut: ZERO }, { limit: 1, visitedMax: PASSED_MAX }),
     };
     return walkRegisters(layers, slot, range, visit);
@@ -375,7 +385,7 @@ export class RegisterStore {
     range: KeyRange,
     limit: number,
   ): { readonly keys: readonly string[]; readonly inTable: ReadonlyMap<string, ListedEntry> } {
-    const table = this.#isTableHidden(slot) ? [] : this.#table.page(slot, range, limit);
+    const table = this.isWiped(slot) ? [] : this.#table.page(slot, range, limit);
     const inTable = new Map(table.map((entry) => [entry.key, entry]));
     // Keys behind a full page of the table cannot be among the first, so they need no merging.
     const last = table[limit - 1]?.key;
@@ -419,9 +429,14 @@ export class RegisterStore {
     return this.#summary(slot);
   }
 
+  /** Of all slots. */
+  get total(): SlotCounts {
+    return totalOf(this.#summaries);
+  }
+
   mayHold(slot: number): boolean {
     const { keys, tombstones } = this.#summary(slot);
-    return keys + tombstones > 0;
+    return keys + tombstones > 0 || this.#table.isFrozen; // the summary may be damaged
   }
 
   /** An upper bound on the registers that are still counted twice. */

@@ -4,7 +4,7 @@
 // A tombstone at or below the slot's purged version counts as a tombstone, but not in the digest,
 // because replicas purge it at different times (N9).
 
-import { type Digest, EMPTY_DIGEST, entryDigest, toggle } from "../../shared/model/hash.ts";
+import { type Digest, digestEqual, EMPTY_DIGEST, entryDigest, toggle } from "../../shared/model/hash.ts";
 import { compare, type StoredRecord, utf8Bytes, valueBytes, type Version } from "../../shared/model/record.ts";
 
 export interface MutableSummary {
@@ -49,6 +49,21 @@ export interface PartsPage {
 
 export function emptySummary(): MutableSummary {
   return { digest: EMPTY_DIGEST, keys: 0, tombstones: 0, bytes: 0 };
+}
+
+export function isSameSummary(a: SlotSummary, b: SlotSummary): boolean {
+  return digestEqual(a.digest, b.digest) && a.keys === b.keys && a.tombstones === b.tombstones && a.bytes === b.bytes;
+}
+
+/** The counts of several slots together. */
+export function totalOf(slots: Iterable<SlotCounts>): SlotCounts {
+  const total = { keys: 0, tombstones: 0, bytes: 0 };
+  for (const { keys, tombstones, bytes } of slots) {
+    total.keys += keys;
+    total.tombstones += tombstones;
+    total.bytes += bytes;
+  }
+  return total;
 }
 
 /** @param purged The slot's purged version. */

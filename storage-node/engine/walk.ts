@@ -7,13 +7,13 @@ import type { ScannedPage, Visit, WalkRange } from "./engine.ts";
 import type { Memtable } from "./memtable/memtable.ts";
 import type { Entry } from "./memtable/register-row.ts";
 import { placeOfKey } from "./sorted.ts";
-import type { Table } from "./table/table.ts";
+import type { GuardedTable } from "./table/guarded-table.ts";
 
 interface Layers {
   /** The newest first. */
   readonly memtables: readonly Memtable[];
   /** Undefined if a memtable has wiped the slot. */
-  readonly table: Table | undefined;
+  readonly table: GuardedTable | undefined;
   /**
    * Lists the first register of a range. A listing remembers runs of removed ones, and skips them.
    */

@@ -47,6 +47,8 @@ const HEALTHY: Series = {
   'kv_node_disk_delay_seconds{node="A"}': always(0.01),
   'kv_node_event_loop_delay_seconds{node="A"}': always(0.01),
   'kv_node_disk_full{node="A"}': always(0),
+  'kv_node_damaged{node="A"}': always(0),
+  'kv_node_scrub_age_seconds{node="A"}': always(7 * DAY_S),
   'kv_follower_behind_seconds{follower="backups"}': always(0),
   [overdue("c1")]: always(0),
   kv_operations_shed_total: always(0),
@@ -114,7 +116,9 @@ const CAUSES: Readonly<Record<string, readonly Series[]>> = {
     { 'kv_follower_behind_seconds{follower="backups"}': "0x20 _x180" },
   ],
   HoldfastCertificateExpires: [{ [expiry("c1")]: always(14 * DAY_S), [expiry("n1")]: always(14 * DAY_S) }],
-  HoldfastDiskNearlyFull: [{ kv_disk_free_bytes: always(9) }],
+  HoldfastDiskNearlyFull: [{ kv_disk_free_bytes: always(9) }, { kv_disk_writable_bytes: always(9) }],
+  HoldfastTableDamaged: [{ 'kv_node_damaged{node="A"}': always(1) }, { 'kv_node_damaged{node="A"}': "0x99 1 0x100" }],
+  HoldfastScrubOverdue: [{ 'kv_node_scrub_age_seconds{node="A"}': always(9 * DAY_S) }],
 };
 
 /** Alerts that give the reason for another one. */

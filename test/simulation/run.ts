@@ -17,6 +17,7 @@ import { COORDINATORS } from "./scenarios/leader-faults.ts";
 import type { Message } from "./world/network.ts";
 import { hasPubSub, PubSub } from "./workloads/pubsub.ts";
 import { wrongCountIn } from "./checkers/counts.ts";
+import { damagedNodes } from "./checkers/damage.ts";
 import { garbageIn } from "./checkers/garbage.ts";
 import { Counter } from "./workloads/counters.ts";
 import { Scanner } from "./workloads/scanners.ts";
@@ -375,7 +376,11 @@ class Run {
     const world = this.#world;
     world.trace("calm");
     const ended = (): boolean =>
-      this.#clientsDone && !this.#faults.emptied && this.#world.rejoining.size === 0 && this.#isTopologySettled;
+      this.#clientsDone &&
+      !this.#faults.emptied &&
+      world.rejoining.size === 0 &&
+      this.#isTopologySettled &&
+      damagedNodes(world).length === 0;
     try {
       await this.#runUntil(ended, CALM_MS_MAX);
     } catch {
@@ -384,7 +389,7 @@ class Run {
       const { voters, members } = leader?.core?.state ?? {};
       throw new Error(
         `not finished ${CALM_MS_MAX / 1_000} s after the last fault: operations ${JSON.stringify(open)}; clients ${this.#clientsDone ? "" : "not "}done; ` +
-          `voters ${JSON.stringify(voters)}, members ${JSON.stringify(members)}; ${missingCopy(world) ?? "all copies are there"}`,
+          `voters ${JSON.stringify(voters)}, members ${JSON.stringify(members)}; ${missingCopy(world) ?? "all copies are there"}; damaged: ${JSON.stringify(damagedNodes(world))}`,
       );
     }
     // Slots without a majority are lost with their machines.

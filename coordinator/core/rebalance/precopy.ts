@@ -95,7 +95,8 @@ function planPulls({ epoch }: Migration, growing: readonly SlotChange[]): Pull[]
     if (old.length === 0) continue; // all copies are given up
     const holding = old.filter((id) => epoch.peers.get(id)?.up && epoch.peers.get(id)?.confirmed[slot] === 1);
     // The connection to a frozen process stays open. So prefer a member that has answered recently.
-    const source = holding.find((id) => !epoch.peers.get(id)?.suspect(epoch.timers.now)) ?? holding[0];
+    const intact = epoch.peers.intactIn(slot, holding);
+    const source = intact.find((id) => !epoch.peers.get(id)?.suspect(epoch.timers.now)) ?? intact[0] ?? holding[0];
     if (source === undefined) throw new Abort(`no member of slot ${slot} answers`);
     for (const target of added) {
       const name = `${target} ${source}`;

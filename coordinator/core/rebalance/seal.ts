@@ -71,7 +71,7 @@ export function* quiesce({ epoch, changes }: Migration): Coroutine<void> {
 export function* seal(migration: Migration, digests: PendingDigests): Coroutine<SealedMembers> {
   const { epoch, changes, stamp } = migration;
   for (const { slot } of changes) epoch.slot(slot).seal(stamp);
-  const slots = byNode(changes, ({ old }) => old.filter((id) => epoch.peers.get(id)?.up === true));
+  const slots = byNode(changes, (change) => membersToSeal(epoch, change));
   const answers = sendStep(migration, "seal", slots);
   for (const [id, list] of slots) digests.ask(id, list);
   const results = yield* wait(answers);
@@ -82,6 +82,15 @@ export function* seal(migration: Migration, digests: PendingDigests): Coroutine<
   });
   for (const change of changes) checkSealed(change, sealed.get(change.slot) ?? []);
   return sealed;
+}
+
+/** A damaged member cannot list its keys, so it is left out if the others are enough. */
+function membersToSeal({ peers }: Epoch, { slot, old, sealsNeeded, next, kept, added }: SlotChange): NodeId[] {
+  const up = old.filter((id) => peers.get(id)?.up === true);
+  const intact = peers.intactIn(slot, up);
+  if (intact.length === up.length) return up;
+  const reached = kept.filter((id) => intact.includes(id)).length + added.length;
+  return intact.length >= sealsNeeded && reached >= majority(next.length) ? intact : up;
 }
 
 function checkSealed({ slot, sealsNeeded, next, kept, added }: SlotChange, sealed: readonly NodeId[]): void {

@@ -39,7 +39,8 @@ export function comparableMembers(epoch: Epoch, slot: number): readonly NodeId[]
     const peer = peers.get(id);
     return peer?.up === true && peer.confirmed[slot] === 1;
   });
-  return present.length >= quorum ? present : undefined;
+  // A damaged member cannot list its keys, but a digest that agrees needs no listing.
+  return [peers.intactIn(slot, present), present].find(({ length }) => length >= quorum);
 }
 
 /** Whether the slot has not been held or moved since it was compared. */

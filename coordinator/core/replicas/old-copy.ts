@@ -20,17 +20,18 @@ export interface Verdict {
   readonly text: string;
 }
 
-/** @param answers Whether a node answers, and is no old copy itself. */
+/** @param answers Whether a node answers for a slot: it is neither an old copy itself, nor damaged there. */
 export function judgeOldCopy(
   { member: { id }, address }: OldCopy,
   { slots }: ClusterState,
-  answers: (id: string) => boolean,
+  answers: (id: string, slot: number) => boolean,
 ): Verdict {
-  const held = slots.filter(({ members }) => members.includes(id));
+  const held = slots.flatMap(({ members }, slot) => (members.includes(id) ? [{ slot, members }] : []));
   const isOnlyCopy = held.some(({ members }) => members.length === 1);
   // Any write that was confirmed is on at least one of so many others (M2).
   const isCovered = held.every(
-    ({ members }) => members.filter((other) => other !== id && answers(other)).length >= sealQuorum(members.length),
+    ({ slot, members }) =>
+      members.filter((other) => other !== id && answers(other, slot)).length >= sealQuorum(members.length),
   );
   const what = `node ${id} at ${address} was refused, because its data is an old copy: other nodes have recorded newer writes on it`;
   if (isOnlyCopy) {

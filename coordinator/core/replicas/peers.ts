@@ -8,7 +8,13 @@ import type { ClusterState, Member } from "../../../shared/model/cluster-state.t
 import { type Coroutine, type Future, resolved, run, sleep, wait } from "../coroutine.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import type { NodeState } from "../../../shared/protocol/client-messages.ts";
-import type { DataOp, OpResult, RolesResult, SlotsResult } from "../../../shared/protocol/node-messages.ts";
+import type {
+  DamageReport,
+  DataOp,
+  OpResult,
+  RolesResult,
+  SlotsResult,
+} from "../../../shared/protocol/node-messages.ts";
 import { PROTOCOL_VERSIONS, refusalIfTooOld } from "../../../shared/protocol/version.ts";
 import { compare, equal, format, isZero, isZone, type NodeId, type Stamp } from "../../../shared/model/record.ts";
 import type { Leadership } from "../election/agreement.ts";
@@ -62,6 +68,8 @@ export class Peer {
   clientReads = 0;
   /** When another node last reached it. */
   reachedByWitnessAt = -Infinity;
+  #damage: DamageReport | undefined;
+  #damagedSlots: ReadonlySet<number> = new Set();
   #silenceResetAt = -Infinity;
   /** When this leader first knew it. */
   readonly #since: number;
@@ -79,6 +87,21 @@ export class Peer {
    */
   get up(): boolean {
     return this.link.up && this.link.target?.node === this.id;
+  }
+
+  /** As of its last heartbeat. */
+  get damage(): DamageReport | undefined {
+    return this.#damage;
+  }
+
+  reportedDamage(damage: DamageReport | undefined): void {
+    if (damage || this.#damage) this.#damagedSlots = new Set(damage?.slots);
+    this.#damage = damage;
+  }
+
+  /** Whether it cannot read every key of the slot. */
+  isDamaged(slot: number): boolean {
+    return this.#damagedSlots.has(slot);
   }
 
   /** Whether it is up, or lost its connection less than a second ago, or was just added. */
@@ -168,6 +191,11 @@ export class Peers {
     return this.#peers.get(id);
   }
 
+  /** Those of the nodes that are not known to be damaged in the slot. */
+  intactIn(slot: number, nodes: readonly NodeId[]): NodeId[] {
+    return nodes.filter((id) => this.#peers.get(id)?.isDamaged(slot) !== true);
+  }
+
   /** A node that is unknown or not connected refuses. */
   ask(id: NodeId, op: DataOp, timeoutMs = ANSWER_MS): Future<OpResult> {
     const peer = this.#peers.get(id);
@@ -205,7 +233,10 @@ export class Peers {
     const { links, state } = this.#host;
     const { epoch, address: leader } = this.#host.leading;
     const { member, address, position } = found;
-    const verdict = judgeOldCopy(found, state(), (id) => this.#peers.get(id as NodeId)?.up === true);
+    const verdict = judgeOldCopy(found, state(), (id, slot) => {
+      const peer = this.#peers.get(id as NodeId);
+      return peer?.up === true && !peer.isDamaged(slot);
+    });
     if (verdict.next !== "start empty") return verdict;
     const { cluster } = state();
     const target = { cluster, node: member.id, incarnation: member.incarnation, epoch };

@@ -15,13 +15,13 @@ import type {
   NodeStatus,
   OpsAnswer,
   PlanAnswer,
-  RepairProgress,
   RingAnswer,
   StatsAnswer,
   StatusAnswer,
   TopologyChange,
   WhereAnswer,
 } from "../../../shared/protocol/client-messages.ts";
+import type { RepairProgress } from "../../../shared/protocol/repair-messages.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import type { NodeSpace, PurgeStatus } from "../../../shared/protocol/usage-messages.ts";
 import { equal, format, type Incarnation, isZero, type NodeId, ZERO } from "../../../shared/model/record.ts";
@@ -182,7 +182,12 @@ function nodeStatus(
   const slots = leader.state.slots.filter(({ members }) => members.includes(id)).length;
   const lag = leader.epoch.hints.lag(id);
   // One sentence about all dead nodes, at the first of them.
-  const problem = peer.problem(now) ?? (lost.nodes.values().next().value === id ? lostText(lost) : undefined);
+  const lostSlots = lost.nodes.values().next().value === id ? lostText(lost) : undefined;
+  // A node that has begun to heal answers no longer.
+  const damage =
+    typeof stats["damage"] === "string" ? stats["damage"] : stats["status"] === "ok" ? undefined : peer.damage?.text;
+  const damaged = damage === undefined ? undefined : `its table is damaged: ${damage}. ${leader.healing.outlook(peer)}`;
+  const problem = lostSlots === undefined ? (damaged ?? peer.problem(now)) : (peer.problem(now) ?? lostSlots);
   const number = (name: string): number | null => (typeof stats[name] === "number" ? stats[name] : null);
   return {
     id,
@@ -201,6 +206,7 @@ function nodeStatus(
     diskDelayMs: number("diskDelayMs"),
     diskFull: stats["diskFull"] === true,
     ...nodeSpace(stats),
+    ...(damage !== undefined && { damage }),
     missed: lag.missed,
     unchecked: lag.unchecked,
     behindMs: lag.since === undefined ? null : Math.round(now - lag.since),
@@ -210,10 +216,10 @@ function nodeStatus(
 }
 
 function nodeSpace(answer: Readonly<Record<string, unknown>>): NodeSpace {
-  const { diskFreeBytes, tableBytes, tableUsedBytes } = answer;
+  const { diskFreeBytes, tableBytes, tableUsedBytes, scrubbedAgoMs } = answer;
   // After a start, a tombstone that is both in the log and in the table counts twice for a while.
   const tombstones = isCounting(answer) ? undefined : answer["tombstones"];
-  const figures = Object.entries({ diskFreeBytes, tableBytes, tableUsedBytes, tombstones });
+  const figures = Object.entries({ diskFreeBytes, tableBytes, tableUsedBytes, tombstones, scrubbedAgoMs });
   return Object.fromEntries(figures.filter(([, figure]) => typeof figure === "number"));
 }
 

@@ -1,5 +1,5 @@
 // Handles the requests that manage the cluster's nodes. Most start a change
-// (rebalance/topology.ts) or a repair, and are answered with its progress: one line after another,
+// (rebalance/topology.ts), a repair or a scrub, and are answered with its progress: one line after another,
 // until one is `done`. If the client disconnects, the work continues.
 
 import { type Coroutine, Future, run, wait } from "../coroutine.ts";
@@ -7,7 +7,8 @@ import { KvError } from "../../../shared/errors.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
 import { memberOf } from "../../../shared/model/cluster-state.ts";
 import type { NodeId } from "../../../shared/model/record.ts";
-import type { OperationChange, RepairProgress, TopologyChange } from "../../../shared/protocol/client-messages.ts";
+import type { OperationChange, TopologyChange } from "../../../shared/protocol/client-messages.ts";
+import type { RepairProgress } from "../../../shared/protocol/repair-messages.ts";
 import type { RequestOf, RequestOfKind } from "../../../shared/protocol/operations.ts";
 import type { Replies } from "../replies.ts";
 import { confirmSuccessor } from "../election/hand-over.ts";
@@ -72,6 +73,7 @@ export class TopologyRequests {
     let result: object | KvError;
     if (request.op === "cancel") result = leader.topology.cancel(request.operation) ?? {};
     else if (request.op === "repair") result = yield* this.#repair(requester, leader, request.node);
+    else if (request.op === "verify") result = yield* this.#verify(requester, leader);
     else result = yield* stepDown(leader, this.#host.links);
     if (result instanceof KvError) return result;
     this.#replies.answer(requester.client, requester.id, result);
@@ -86,6 +88,13 @@ export class TopologyRequests {
     if (result instanceof KvError) return result;
     const nodesLeft = leader.epoch.peers.all().flatMap((peer) => (peer.up ? [] : [peer.id]));
     return withOldNames({ ...result, done: true, ...(nodesLeft.length > 0 && { nodesLeft }) });
+  }
+
+  *#verify({ client, id }: Requester, leader: Leader): Coroutine<object | KvError> {
+    const result = yield* leader.healing.verify((progress) =>
+      this.#replies.answer(client, id, { ...progress, done: false }),
+    );
+    return result instanceof KvError ? result : { ...result, done: true };
   }
 
   #refuseIfFailed({ client, id }: Requester, coroutine: Coroutine<KvError | undefined>): void {

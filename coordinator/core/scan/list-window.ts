@@ -181,6 +181,7 @@ export function readersOf(
 ): NodeId[] {
   const peers = members.map((id) => leader.epoch.peers.get(id)).filter((peer) => peer?.up === true) as Peer[];
   const rank = (peer: Peer): number =>
+    (peer.isDamaged(slot) ? 8 : 0) +
     (avoid.has(peer.id) ? 4 : 0) +
     (peer.confirmed[slot] === 1 ? 0 : 2) +
     (leader.epoch.hints.has(peer.id, slot) ? 1 : 0);

@@ -203,9 +203,14 @@ class Page {
         yield* wait(sleep(this.#leader.epoch.timers, RETRY_MS));
         return { error };
       }
-      case "refused":
+      case "refused": {
+        // A node that was avoided is only asked if there is no other.
+        const [, damage] =
+          [...window.refusals].find(([node, { code }]) => code === "DAMAGED" && this.#avoidedNodes.has(node)) ?? [];
+        if (damage) return { error: new KvError("DAMAGED", damage.message), final: true };
         yield* wait(sleep(this.#leader.epoch.timers, RETRY_MS));
         return { error: this.#refused(window.refusals) };
+      }
     }
   }
 

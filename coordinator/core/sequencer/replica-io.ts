@@ -64,6 +64,8 @@ export class ReplicaIo implements Timing {
   /** When something was first sent to a replica, in whole milliseconds. */
   sentAt: number | undefined;
   readonly deadline: number;
+  /** The replicas that cannot read the key, with their messages. */
+  #damaged: Map<NodeId, string> | undefined;
   readonly #epoch: Epoch;
   readonly #slot: Slot;
   readonly #key: string;
@@ -80,6 +82,15 @@ export class ReplicaIo implements Timing {
 
   get slowest(): readonly NodeId[] {
     return this.#slowest();
+  }
+
+  /** The error for a read that too few replicas have answered. */
+  tooFewAnswers(operation: Pick<ReadOperation | WriteOperation, "type">, answered: number, needed: number): KvError {
+    const [message] = this.#damaged?.values() ?? [];
+    const isCause = this.#slot.members.length - (this.#damaged?.size ?? 0) < needed;
+    return message !== undefined && isCause
+      ? new KvError("DAMAGED", message)
+      : tooFewReplicas(operation, answered, needed);
   }
 
   interrupt(): void {
@@ -117,7 +128,7 @@ export class ReplicaIo implements Timing {
     const isAll = type === "read" && level === "all";
     const needed = isAll ? slot.members.length : slot.quorum; // C7
     const { answered, isAgreed, result } = yield* this.read(needed, hasCapacity);
-    if (answered < needed || this.interrupted) return tooFewReplicas({ type }, answered, needed);
+    if (answered < needed || this.interrupted) return this.tooFewAnswers({ type }, answered, needed);
     if (!result) return new KvError("NO_QUORUM", "no replica sent the value in time");
     if (isAgreed) return result;
     epoch.readRepairs++;
@@ -175,6 +186,7 @@ export class ReplicaIo implements Timing {
     const { members, slot } = this.#slot;
     const answers = new Map<NodeId, ReadResult | VersionResult>();
     const askedAt = new Map<NodeId, number>();
+    this.#damaged = undefined;
     // TCP delivers what was sent. Repeating it would only add to the work of a node that is behind.
     const unanswered = new Set<NodeId>();
     const done = new Future<void>();
@@ -187,14 +199,16 @@ export class ReplicaIo implements Timing {
       latest = node;
       unanswered.delete(node);
       if (result.status === "ok") answers.set(node, result as ReadResult);
-      if (answers.size === members.length || agreedAmong([...answers.values()], enough)) done.resolve();
+      else if (result.code === "DAMAGED") (this.#damaged ??= new Map()).set(node, result.message);
+      const intact = members.length - (this.#damaged?.size ?? 0);
+      if (answers.size === intact || intact < enough || agreedAmong([...answers.values()], enough)) done.resolve();
     };
     const leftOut = (node: NodeId, { version }: VersionResult): void => settled(node, { status: "ok", version });
     const ask = (now: number): void => {
       for (const node of members) {
         const last = askedAt.get(node);
         if (answers.has(node) || (last !== undefined && now - last < ASK_AGAIN_MS)) continue;
-        if (unanswered.has(node) || !replicas.reaches(node)) continue;
+        if (unanswered.has(node) || this.#damaged?.has(node) === true || !replicas.reaches(node)) continue;
         askedAt.set(node, now);
         unanswered.add(node);
         const op = { op: "read", slot, stamp: this.#slot.stamp, key: this.#key } as const;

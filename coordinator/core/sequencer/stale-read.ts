@@ -11,7 +11,6 @@ import {
   type ReadOutcome,
   type Ticking,
   type Timing,
-  tooFewReplicas,
 } from "./operation.ts";
 import { ReplicaIo } from "./replica-io.ts";
 
@@ -25,7 +24,7 @@ export class StaleRead implements Ticking {
     this.#io = new ReplicaIo(epoch, epoch.slot(operation.slot), operation.key, operation.deadline);
     epoch.ticks.add(this);
     run(this.#io.read(1, () => epoch.clientHasCapacity(operation.client))).whenDone(({ answered, result }) => {
-      if (!result) return this.#answer(failed(tooFewReplicas(operation, answered, 1)));
+      if (!result) return this.#answer(failed(this.#io.tooFewAnswers(operation, answered, 1)));
       const isOver = isExpired(result, epoch.time());
       const { value, expiresAt } = isOver ? { value: null, expiresAt: 0 } : result;
       this.#answer({ type: "value", value, expiresAt, origin: originOf(result), stale: true });

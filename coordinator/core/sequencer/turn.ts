@@ -288,7 +288,7 @@ class Turn implements ReplicationListener, Timing {
     const hasCapacity = ({ answered, operation }: KeyRequest): boolean =>
       !answered && clientHasCapacity(operation.client);
     const { answered, isAgreed, result } = yield* io.read(needed, () => this.#requests.some(hasCapacity));
-    if (answered < needed) return tooFewReplicas(next, answered, needed);
+    if (answered < needed) return io.tooFewAnswers(next, answered, needed);
     if (!result) return new KvError("NO_QUORUM", "no replica sent the value in time");
     if (isAgreed) return result;
     if (!io.interrupted) this.#takeLock();

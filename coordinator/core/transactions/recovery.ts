@@ -53,7 +53,7 @@ const BACKGROUND_SHARE = 1 / 32;
 const LISTED_SHARE = 1 / 8;
 const RETRY_MS = 50;
 /** Why a node refuses to list a slot. */
-const SLOT_REFUSALS: ReadonlySet<ErrorCode> = new Set(["NOT_OWNER", "STALE_SLOT"]);
+const SLOT_REFUSALS: ReadonlySet<ErrorCode> = new Set(["NOT_OWNER", "STALE_SLOT", "DAMAGED"]);
 
 /** The read of one slot's journal from its members. */
 interface JournalRead {
@@ -157,6 +157,9 @@ export class TransactionRecovery {
         // The node refuses all slots because of one.
         if (SLOT_REFUSALS.has(result.code) && slots.length > 1)
           return slots.forEach((slot) => this.#askFor(node, [slot]));
+        // The only copy would never answer, and the slot's intact keys would be lost with it.
+        if (result.code === "DAMAGED" && readings[0]?.members.length === 1)
+          return void readings[0].answers.set(node, journalOf(undefined));
         this.#epoch.timers.after(RETRY_MS, () => readings.forEach(({ asked }) => asked.delete(node)));
         return;
       }

@@ -7,6 +7,7 @@ import { ATOMIC } from "./atomic.ts";
 import { COUNT } from "./count.ts";
 import { GET, PUT, SCAN, WHERE } from "./data.ts";
 import { DEL } from "./delete.ts";
+import { COMPACT, VERIFY } from "./disks.ts";
 import { EXPORT, IMPORT } from "./import-export.ts";
 import { RESTORE } from "./restore.ts";
 import { RETYPE } from "./retype.ts";
@@ -48,6 +49,8 @@ export const COMMANDS: readonly CommandSpec[] = [
   SETREPLICA,
   PLAN,
   REPAIR,
+  VERIFY,
+  COMPACT,
   STEPDOWN,
   RECOVER,
   OPS,

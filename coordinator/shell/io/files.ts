@@ -1,4 +1,4 @@
-// File access for `export`, `import`, `restore` and `put --file`.
+// File access for `export`, `import`, `restore`, `put --file`, `verify` and `compact`.
 //
 // An export is atomic: it is written to a temporary file, and renamed when it is complete. Pipes,
 // devices and standard output are written directly.
@@ -75,6 +75,12 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
     },
     chunks: chunksOf,
     pastState: openBackup,
+    // Loaded lazily, because they need LMDB.
+    verify: async (typed, progress) =>
+      await (await import("../../embedded/data-directories.ts")).verify(withHome(typed), progress),
+    compact: async function* (typed, salvage, progress) {
+      yield* (await import("../../embedded/data-directories.ts")).compact(withHome(typed), salvage, progress);
+    },
     isRepeatable: async (typed) => {
       // Reading it reports the error.
       const found = await stat(withHome(typed)).catch(() => undefined);
@@ -128,7 +134,7 @@ function withHome(file: string): string {
   return isInHome ? homedir() + file.slice(1) : file;
 }
 
-const FILE_AT_END = /(?:^\s*(?:import|export|restore)|\s--file)\s+(?!--)(\S*)$/;
+const FILE_AT_END = /(?:^\s*(?:import|export|restore|verify|compact)|\s--file)\s+(?!--)(\S*)$/;
 
 /** Completes a file name. Undefined if none belongs at the end of this line. */
 export async function completeFile(line: string): Promise<Completion | undefined> {

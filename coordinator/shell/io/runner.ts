@@ -5,7 +5,7 @@
 import { isRetryable, retryTransient } from "../../../shared/client/requests/retry-transient.ts";
 import { isErrorCode, KvError } from "../../../shared/errors.ts";
 import { formatAddress, parseAddress } from "../../../shared/model/address.ts";
-import type { CoordinatorMessage, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
+import type { AnswerTo, CoordinatorMessage, StatusAnswer } from "../../../shared/protocol/client-messages.ts";
 import type { Level } from "../../../shared/protocol/operations.ts";
 import { isWireValue, type WireValue } from "../../../shared/model/record.ts";
 import { COMMANDS } from "../commands/catalogue.ts";
@@ -245,8 +245,10 @@ export class Runner {
       setLevel: (next) => {
         this.#level = next;
       },
-      call: <Op extends CoordinatorMessage["op"]>(message: CoordinatorMessage & { readonly op: Op }) =>
-        call<Op>(message, { signal }),
+      call: <Op extends CoordinatorMessage["op"]>(
+        message: CoordinatorMessage & { readonly op: Op },
+        onProgress?: (answer: AnswerTo<Op>) => void,
+      ) => call<Op>(message, { signal, ...(onProgress && { onProgress }) }),
       follow: (change, started) => followOperation(change, started, { streams, call, json, progress }),
       readLine: async (prompt, commands) => (isCancelled() ? undefined : await streams.readLine(prompt, commands)),
       confirm: async (question) => isYes(await streams.ask(`${question} [y/N] `)),

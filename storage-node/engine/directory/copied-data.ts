@@ -9,16 +9,12 @@ import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type ClusterState, decodeState, encodeState } from "../../../shared/model/cluster-state.ts";
-import { SLOTS } from "../../../shared/limits.ts";
 import type { ClusterId, Incarnation } from "../../../shared/model/record.ts";
-import { slotState } from "../control-state.ts";
-import { DataDirectoryError, FORMAT_FILE, writeFormat } from "./data-directory.ts";
-import { type DiskEngine, openDiskEngine } from "../disk-engine.ts";
+import { FORMAT_FILE, writeFormat } from "./data-directory.ts";
+import { DataDirectoryError } from "./errors.ts";
+import { openDiskEngine } from "../disk-engine.ts";
 import type { WalRecord } from "../engine.ts";
 import { realFiles } from "../wal/files.ts";
-import { addContribution, contributionOf, emptySummary } from "../slot-summary.ts";
-
-const PAGE = 256;
 
 /**
  * Assigns a data directory to this cluster. Does nothing if it already belongs to it, or has no
@@ -33,7 +29,10 @@ export async function moveToCluster(directory: string, cluster: ClusterId): Prom
   const incarnation = isNew ? newIncarnation(identity.incarnation, cluster) : identity.incarnation;
   try {
     if (isNew) {
-      checkContents(engine, directory);
+      // Files that changed while they were copied are inconsistent. Opening detects that for the
+      // log, but not always for the table.
+      await engine.verify();
+      if (engine.damage) throw new DataDirectoryError(`the data in ${directory} changed while it was copied`);
       const named = identity.cluster === undefined ? {} : { cluster }; // a blank node stays blank
       const records: WalRecord[] = [{ type: "identity", identity: { ...identity, incarnation, ...named } }];
       if (voter !== undefined && voter.state !== "") {
@@ -63,26 +62,4 @@ function newIncarnation(old: Incarnation, cluster: ClusterId): Incarnation {
   const digits = createHash("sha256").update(`${cluster} ${old}`).digest("hex");
   const parts = [digits.slice(0, 8), digits.slice(8, 12), `8${digits.slice(13, 16)}`, `8${digits.slice(17, 20)}`];
   return [...parts, digits.slice(20, 32)].join("-") as Incarnation;
-}
-
-/**
- * Files that changed while they were copied are inconsistent. Opening detects that for the log, but
- * not always for the table, so all registers are counted again.
- */
-function checkContents(engine: DiskEngine, directory: string): void {
-  for (let slot = 0; slot < SLOTS; slot++) {
-    if (!engine.mayHold(slot)) continue;
-    const { purged } = slotState(engine.recovered, slot);
-    const counted = emptySummary();
-    for (let after: string | undefined; ;) {
-      const page = engine.list(slot, after, PAGE);
-      for (const { key, record } of page) addContribution(counted, contributionOf(key, record, purged), 1);
-      after = page.at(-1)?.key;
-      if (page.length < PAGE) break;
-    }
-    const { digest, keys } = engine.summary(slot);
-    const differs = !engine.purging.includes(slot) && counted.digest.some((part, index) => part !== digest[index]);
-    if (counted.keys !== keys || differs)
-      throw new DataDirectoryError(`the data in ${directory} changed while it was copied`);
-  }
 }

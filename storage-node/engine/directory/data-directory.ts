@@ -1,37 +1,35 @@
 // Opens a data directory and recovers it: checks its format, opens the table, and replays the
 // write-ahead log from the last checkpoint. An interrupted first start is completed. A damaged or
-// foreign directory is refused before anything is written to it.
+// foreign directory is refused before anything is written to it, unless only its table is damaged.
 //
 // `format.json` has the format version. It is written last when a directory is created, so if it
 // exists, the table and the log must exist too. An upgrade writes the new version before anything
 // else changes, so an older program refuses the directory instead of misreading it.
 
-import { randomUUID } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
 import { chmod, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import {
-  DirectoryInUseError,
-  type DirectoryLock,
-  isLockFile,
-  lockDirectory,
-} from "../../../shared/process/directory-lock.ts";
-import { type Incarnation, type NodeId, ZERO } from "../../../shared/model/record.ts";
+import { type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
 import { RecordCursor } from "../codec.ts";
-import { blankControlState, slotState, applyRecord } from "../control-state.ts";
+import { applyRecord, cloneControlState, hasReplicas, slotState } from "../control-state.ts";
 import { type ControlState, ENGINE_LIMITS, type EngineEvents, type EngineLimits } from "../engine.ts";
 import { fitTo } from "./disk-space.ts";
-import { type FileLayer, isIoError, isNoSpace, realFiles, systemCode } from "../wal/files.ts";
+import { DataDirectoryError } from "./errors.ts";
+import { checkAtStart, compactAtStart, connect, readTableState, type TableState, upgrade } from "./open-table.ts";
+import { type FileLayer, realFiles } from "../wal/files.ts";
 import { type CheckLog, recover, type Recovered } from "../wal/recovery.ts";
 import { RegisterStore } from "../register-store.ts";
 import { segmentNumber } from "../wal/segments.ts";
 import type { MutableSummary } from "../slot-summary.ts";
-import { AT_ANY_TIME, type TableMeta } from "../table/format.ts";
-import { checkFiles, isTable, removeBlankTable, rewriteHeader, Table } from "../table/table.ts";
+import type { Damage } from "../table/damage.ts";
+import { checkFiles, removeBlankTable, rewriteHeader } from "../table/files.ts";
+import { GuardedTable } from "../table/guarded-table.ts";
+import { removeUnfinishedCopy } from "../table/rebuild.ts";
 
-const START_EMPTY = "Start the node with an empty data directory: the other replicas have the data";
+export const TABLE_DIRECTORY = "table";
+/** The beginning of the names of old files that are kept in the directory. */
+export const ASIDE = "before-";
 const RESTORE_FORMAT =
   "Restore this file from a backup. Or start the node with an empty data directory: the other replicas have the data";
 
@@ -47,6 +45,8 @@ export interface DiskEngineOptions {
   readonly unref?: boolean;
   /** For a node without replicas, which would make up for a log that has lost its end. */
   readonly checkLog?: CheckLog;
+  /** Checks the whole table before it opens, and does not compact it. Gets the slots that are done. */
+  readonly verify?: (slots: number) => void;
   /** Smaller limits, for tests. */
   readonly limits?: Partial<EngineLimits>;
   /** For tests: file operations that fail. */
@@ -58,51 +58,62 @@ export interface DiskEngineOptions {
 /** The parts of an open directory. The log does not accept records yet. */
 export interface EngineParts {
   readonly lock: DirectoryLock;
-  readonly table: Table;
+  readonly table: GuardedTable;
   readonly summaries: MutableSummary[];
   readonly registers: RegisterStore;
   readonly control: ControlState;
   readonly recovered: Recovered;
-  /** Whether the table has its index of tombstones. */
-  readonly indexed: boolean;
   readonly limits: EngineLimits;
   readonly files: FileLayer;
 }
 
 /** @throws DirectoryInUseError, DataDirectoryError, DamagedLogError, or an error of the system */
 export async function openParts(options: DiskEngineOptions): Promise<EngineParts> {
-  const { directory, files = realFiles, baseLimits = ENGINE_LIMITS } = options;
+  const { directory, files = realFiles, baseLimits = ENGINE_LIMITS, log = () => undefined, verify } = options;
   await files.makeDirectory(directory);
   const limits = { ...fitTo(await files.volumeBytes(directory), baseLimits), ...options.limits };
   const lock = await lockDirectory(directory);
-  let table: Table | undefined;
+  let table: GuardedTable | undefined;
   try {
     const format = await readFormat(files, directory);
-    const tableDirectory = join(directory, "table");
+    const tableDirectory = join(directory, TABLE_DIRECTORY);
     if (format === undefined) await removeBlankTable(tableDirectory);
-    // LMDB may crash the process if it opens a file that is not its own.
-    if (!(await isTable(tableDirectory)))
-      throw new DataDirectoryError(`the table in ${directory} is damaged. ${START_EMPTY}`);
+    await removeUnfinishedCopy(tableDirectory);
     await checkFiles(tableDirectory);
     await makePrivate(files, directory);
     if (format !== undefined && format < FORMAT_UNPARTITIONED)
       await raiseFormat(files, directory, [format, FORMAT_UNPARTITIONED]);
     await rewriteHeader(files, tableDirectory);
-    table = openTable(directory, limits);
-    const meta = table.meta() ?? (await firstMeta(table, options, format));
-    const indexed = meta.indexed === true || (await indexTombstones(table, meta, limits));
+    table = new GuardedTable(tableDirectory, log);
+    const state = await readTableState(table, { limits, isNew: format === undefined, created: options.tableCommitted });
+    const { meta } = state;
+    table.indexed = meta.indexed === true;
     // An earlier start may have been interrupted just before this.
     if (format === undefined) await writeFormat(files, directory, meta.control.identity);
-    const replayed = await replayLog(table, meta, { ...options, files });
+    const replayed = await replayLog(table, state, { ...options, files });
+    // A node of a cluster needs no register to heal from the others (N13).
+    if (state.lost && !hasReplicas(replayed.control)) throw state.lost;
+    table.isWiped = (slot) => replayed.registers.isWiped(slot);
+    await checkAtStart(table, state, { limits, progress: verify });
+    const isCompacted = !verify && !table.isConnected && (await compactAtStart(table, state, { limits, files, log }));
+    if (!table.isFrozen) {
+      connect(table, limits);
+      if (!isCompacted) await upgrade(table, state, limits);
+    }
     // A node without a cluster may join one that uses partition keys.
     const needed = formatOf(replayed.control.identity);
     if (format !== undefined && format < needed) await raiseFormat(files, directory, [FORMAT_UNPARTITIONED, needed]);
-    return { lock, table, indexed, limits, files, ...replayed };
+    return { lock, table, limits, files, ...replayed };
   } catch (error) {
     await table?.close();
     await lock.release();
     throw error;
   }
+}
+
+/** The damage in the table, without the values that newer writes hide. */
+export function findingsOf({ table, registers }: EngineParts): readonly Damage[] {
+  return table.scrub.findings.all.filter(({ slot = 0, key }) => key === undefined || registers.isInTable(slot, key));
 }
 
 /**
@@ -112,7 +123,7 @@ export async function openParts(options: DiskEngineOptions): Promise<EngineParts
 async function makePrivate(files: FileLayer, directory: string): Promise<void> {
   const isOurs = (name: string): boolean =>
     name === FORMAT_FILE || segmentNumber(name) !== undefined || name.startsWith(ASIDE);
-  const table = (await files.names(join(directory, "table"))).map((name) => join("table", name));
+  const table = (await files.names(join(directory, TABLE_DIRECTORY))).map((name) => join(TABLE_DIRECTORY, name));
   for (const name of [...(await files.names(directory)).filter(isOurs), ...table]) {
     const path = join(directory, name);
     // Some file systems refuse it, and the simulated files of tests are not on the disk. File
@@ -123,71 +134,16 @@ async function makePrivate(files: FileLayer, directory: string): Promise<void> {
   }
 }
 
-function openTable(directory: string, limits: EngineLimits): Table {
-  try {
-    return Table.open(join(directory, "table"), limits);
-  } catch (error) {
-    if (systemCode(error) !== undefined) throw error; // a limit of the process, and no damage
-    throw new DataDirectoryError(
-      `the table in ${directory} cannot be opened (${(error as Error).message}). ${START_EMPTY}`,
-    );
-  }
-}
-
-/** Commits the first transaction of a new table. Refuses if the format file already exists. */
-async function firstMeta(
-  table: Table,
-  { directory, tableCommitted }: DiskEngineOptions,
-  format: number | undefined,
-): Promise<TableMeta> {
-  if (format !== undefined) {
-    throw new DataDirectoryError(
-      `the table in ${directory} is missing or empty, but the directory was in use. ${START_EMPTY}`,
-    );
-  }
-  const control = blankControlState(randomUUID() as string as Incarnation);
-  const meta: TableMeta = { control, applied: 0, batch: 0, position: 0, newest: ZERO, indexed: true };
-  await table.commit({ meta });
-  await tableCommitted?.();
-  return meta;
-}
-
-/**
- * The first release had no index of tombstones. Without it they would never be purged (N9).
- * @returns false if the disk is too full for the index. Then the next start tries again.
- */
-async function indexTombstones(table: Table, meta: TableMeta, limits: EngineLimits): Promise<boolean> {
-  let tombstones: Buffer[] = [];
-  try {
-    for (const [slot, summary] of table.summaries().entries()) {
-      if (summary.tombstones === 0) continue;
-      for (let page = table.keys(slot, undefined); page.length > 0; page = table.keys(slot, page.at(-1)?.[0])) {
-        for (const [key, at] of page) if (at === AT_ANY_TIME) tombstones.push(key);
-        if (tombstones.length < limits.transactionOperationsMax) continue;
-        await table.commit({ tombstones });
-        tombstones = [];
-      }
-    }
-    await table.commit({ tombstones, meta: { ...meta, indexed: true } });
-  } catch (error) {
-    if (isNoSpace(error) || isIoError(error)) return false; // LMDB also reports a full disk as EIO
-    throw error;
-  }
-  table.refresh();
-  return true;
-}
-
 async function replayLog(
-  table: Table,
-  meta: TableMeta,
+  table: GuardedTable,
+  { meta, summaries }: TableState,
   { files, directory, checkLog: check, log = () => undefined }: DiskEngineOptions & { readonly files: FileLayer },
 ): Promise<Pick<EngineParts, "summaries" | "registers" | "control" | "recovered">> {
-  const { control, newest } = meta;
-  const summaries = table.summaries();
+  const control = cloneControlState(meta.control);
   const registers = new RegisterStore(table, {
     summaries: summaries.map((summary) => ({ ...summary })),
     purged: (slot) => slotState(control, slot).purged,
-    newestInTable: newest,
+    newestInTable: meta.newest,
   });
   for (const slot of meta.purging ?? []) registers.purge(slot);
   const replay = (payload: Buffer): void => {
@@ -217,9 +173,6 @@ function formatOf({ cluster, seed = 0 }: ControlState["identity"]): number {
 
 export const FORMAT_FILE = "format.json";
 const FORMAT_TEMPORARY = "format.json.tmp";
-
-/** This program cannot open the directory. The message says why and what to do. */
-export class DataDirectoryError extends Error {}
 
 /**
  * Undefined if the directory was never used.
@@ -285,64 +238,4 @@ export async function writeFormat(
   }
   await files.rename(temporary, join(directory, FORMAT_FILE));
   await files.syncDirectory(directory);
-}
-
-// Implements `node_server --restored`. The directory was restored from a backup, so the node has
-// lost writes and votes that it had acknowledged. It must neither serve that data (N7) nor vote
-// again (V2). It therefore starts empty, with a new incarnation, and catches up from the other
-// replicas. The old files are moved into a subdirectory, not deleted: they may be the last copy of
-// some keys.
-
-interface Restored {
-  /** The id in the old data. Undefined if there was none, or if it could not be read. */
-  readonly id: NodeId | undefined;
-  /** Where the old files are now. Undefined if there were none. */
-  readonly aside: string | undefined;
-}
-
-const ASIDE = "before-restored";
-
-/** @throws DirectoryInUseError if a running process uses the directory */
-export async function setRestoredDataAside(directory: string): Promise<Restored> {
-  if (!existsSync(directory)) return { id: undefined, aside: undefined };
-  const id = dataNames(directory).length === 0 ? undefined : await storedId(directory);
-  const lock = await lockDirectory(directory);
-  try {
-    const names = dataNames(directory);
-    if (names.length === 0) return { id, aside: undefined };
-    const aside = freeName(directory);
-    mkdirSync(aside);
-    // The format file goes first. If the move is interrupted, the next start refuses the rest, and
-    // the operator repeats it.
-    for (const name of [FORMAT_FILE, ...names.filter((other) => other !== FORMAT_FILE)]) {
-      const from = join(directory, name);
-      if (existsSync(from)) renameSync(from, join(aside, name));
-    }
-    return { id, aside };
-  } finally {
-    await lock.release();
-  }
-}
-
-function dataNames(directory: string): string[] {
-  return readdirSync(directory).filter((name) => !name.startsWith(ASIDE) && !isLockFile(name));
-}
-
-async function storedId(directory: string): Promise<NodeId | undefined> {
-  try {
-    const { control, table, lock } = await openParts({ directory, events: { durable: () => {}, failed: () => {} } });
-    await table.close();
-    await lock.release();
-    return control.identity.id;
-  } catch (error) {
-    if (error instanceof DirectoryInUseError) throw error;
-    return undefined; // a damaged backup is moved as well
-  }
-}
-
-function freeName(directory: string): string {
-  for (let number = 1; ; number++) {
-    const name = join(directory, `${ASIDE}-${number}`);
-    if (!existsSync(name)) return name;
-  }
 }

@@ -5,9 +5,11 @@
 // - Most of the reserve is gone: deletes are refused, too. The rest is for fences, votes,
 //   checkpoints, and the writes that the leader has to finish (C17).
 //
-// The node recovers by itself when there is space again. The table's file never shrinks, but LMDB
-// reuses its free pages, so they count as free space.
+// The node recovers by itself when there is space again. The table's file does not shrink while it
+// runs, so what it takes of the reserve is gone. LMDB reuses space inside the file, but that only
+// counts if the values that are being written fit into it.
 
+import { monotonicMs } from "../../../shared/process/clock.ts";
 import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
 import type { Admission } from "../../../shared/protocol/node-messages.ts";
 import type { EngineLimits } from "../engine.ts";
@@ -20,10 +22,13 @@ type SpaceReason = "log" | "table";
 export interface TableSpace {
   /** Pages that are not in use. */
   readonly free: number;
-  /** Overflow pages of large values, which must be contiguous. */
-  readonly large: number;
+  /** About how much more the pages of small values can take. Deletes rarely empty such a page. */
+  readonly slack: number;
   /** How much the file may grow before this process runs out of address space. */
   readonly growth: number;
+  readonly pageSize: number;
+  /** The lengths of the runs of free pages that LMDB can find. */
+  readonly runs: () => readonly number[];
 }
 
 /** On a smaller volume, everything that takes space shrinks with it. */
@@ -53,17 +58,26 @@ export function fitTo(volumeBytes: number, limits: EngineLimits): EngineLimits {
 
 /** Space is tight below this many reserves: the largest checkpoint and its log might not fit. */
 const TIGHT_RESERVES = 12;
-/** The log cannot use the table's free pages. It holds two memtables of up to one reserve each. */
-const LOG_RESERVES = 3;
+/**
+ * Below this many reserves on the disk itself, checkpoints are so small that two memtables and
+ * their log take no more than half of the reserve, even if nothing fits into the table's file.
+ */
+const LOG_RESERVES = 8;
 /** The smallest checkpoint, compared with a normal one. */
 const SCALE_MIN = 1 / 32;
-/** Deletes leave this part of the reserve for fences, votes and checkpoints. */
-const CONTROL_SHARE = 1 / 4;
 /**
- * Fragmentation: large values need contiguous pages, and few free pages are. Free space up to this
- * share of their size counts as unusable.
+ * The shares of the reserve that stay free on the disk itself. Each kind of write may misjudge the
+ * space in the table's file, and has to leave enough for the kinds after it.
  */
-const FRAGMENTED_SHARE = 1 / 8;
+const KEPT_BY = { slack: 3 / 4, deletes: 3 / 8, largeValues: 1 / 4, anything: 1 / 8 };
+/** A table that checkpoints fill has free pages, too. */
+const COPY_FACTOR = 1.5;
+/** LMDB stores a larger value in pages of its own. */
+const LEAF_VALUE_BYTES_MAX = 1_900;
+/** The head of such pages, and the fields of a record. */
+const VALUE_HEAD_BYTES = 128;
+/** A value's size counts for one to two times this many checks of a full disk. */
+const SIZE_MEMORY_CHECKS = 5;
 /**
  * Hysteresis: after the disk was full, puts resume when this share of the reserve is free on top of
  * it. Otherwise the node would flap.
@@ -103,6 +117,12 @@ export class DiskSpace {
   #checked: Admission = "puts";
   /** The table will run out of address space before the disk is full. */
   #growthEnds = false;
+  /** At the latest check. Undefined before the first. */
+  #freeBytes: number | undefined;
+  /** The largest value that was offered lately, and the largest since `#recentSince`. */
+  #largest = 0;
+  #recent = 0;
+  #recentSince = monotonicMs();
   #watch: NodeJS.Timeout | undefined;
   #closed = false;
 
@@ -111,6 +131,16 @@ export class DiskSpace {
   }
 
   get admission(): Admission {
+    return this.#admission;
+  }
+
+  /** What is accepted if a value of this size is written next. */
+  admissionOf(valueBytes: number): Admission {
+    if (valueBytes > this.#recent) this.#recent = valueBytes;
+    if (valueBytes > this.#largest) {
+      this.#largest = valueBytes;
+      if (this.#checkpointScale < 1 && this.#freeBytes !== undefined) this.#decide(this.#freeBytes);
+    }
     return this.#admission;
   }
 
@@ -143,6 +173,7 @@ export class DiskSpace {
     const { files, directory, whileFull: full } = this.#options;
     const free = await files.freeBytes(directory);
     if (this.#closed) return;
+    this.#forgetSizes();
     this.#decide(free);
     if (this.#admission !== "puts") full();
     if (this.#checkpointScale < 1) this.#checkLater();
@@ -156,20 +187,42 @@ export class DiskSpace {
     }, this.#options.retryMs).unref();
   }
 
+  #forgetSizes(): void {
+    if (monotonicMs() - this.#recentSince < SIZE_MEMORY_CHECKS * this.#options.retryMs) return;
+    [this.#largest, this.#recent, this.#recentSince] = [this.#recent, 0, monotonicMs()];
+  }
+
+  /** Whether the disk can take a second table of this size, and still accepts puts then. */
+  hasRoomFor(tableBytes: number, freeBytes: number): boolean {
+    return freeBytes >= COPY_FACTOR * tableBytes + 2 * this.#options.freeBytesMin;
+  }
+
+  /** How much more the table can take before puts are refused. Negative if they are. */
+  writableBytes(freeBytes: number, table = this.#options.table()): number {
+    const { freeBytesMin: reserve, bytesNeeded } = this.#options;
+    const onDisk = Math.min(freeBytes, table.growth);
+    const beyond = onDisk - bytesNeeded() - reserve;
+    const pages = Math.ceil((this.#largest + VALUE_HEAD_BYTES) / table.pageSize);
+    if (pages > 1)
+      return onDisk < reserve * KEPT_BY.largeValues ? beyond : beyond + table.free * fittingShare(table, pages);
+    const usesSlack = this.#largest <= LEAF_VALUE_BYTES_MAX && onDisk >= reserve * KEPT_BY.slack;
+    return beyond + table.free + (usesSlack ? table.slack : 0);
+  }
+
   #decide(freeBytes: number): void {
-    const { freeBytesMin: reserve, table, bytesNeeded: owed } = this.#options;
-    const { free, large, growth } = table();
-    this.#growthEnds = growth < freeBytes;
-    const later = Math.min(freeBytes, growth) - owed();
-    const available = later + free;
-    const certain = later + Math.max(0, free - large * FRAGMENTED_SHARE);
-    const beyond = Math.min(available - reserve, certain - reserve / 2);
+    const { freeBytesMin: reserve, bytesNeeded } = this.#options;
+    const table = this.#options.table();
+    const onDisk = Math.min(freeBytes, table.growth);
+    this.#freeBytes = freeBytes;
+    this.#growthEnds = table.growth < freeBytes;
     const scaleFor = (bytes: number, reserves: number): number =>
       bytes >= reserve * reserves ? 1 : Math.max(SCALE_MIN, (bytes - reserve / 2) / (reserve * reserves));
-    this.#checkpointScale = Math.min(scaleFor(available, TIGHT_RESERVES), scaleFor(freeBytes, LOG_RESERVES));
-    const full = beyond < (this.#checked === "puts" ? 0 : reserve * HYSTERESIS_SHARE);
-    this.#checked =
-      Math.min(freeBytes, growth + free) < reserve * CONTROL_SHARE ? "nothing" : full ? "deletes" : "puts";
+    const available = onDisk - bytesNeeded() + table.free;
+    this.#checkpointScale = Math.min(scaleFor(available, TIGHT_RESERVES), scaleFor(onDisk, LOG_RESERVES));
+    const needed = this.#checked === "puts" ? 0 : reserve * HYSTERESIS_SHARE;
+    const isFull = onDisk - bytesNeeded() - reserve < needed && this.writableBytes(freeBytes, table) < needed;
+    const isSpent = freeBytes < reserve * KEPT_BY.anything || onDisk + table.free < reserve * KEPT_BY.deletes;
+    this.#checked = isSpent ? "nothing" : isFull ? "deletes" : "puts";
     this.#update();
   }
 
@@ -229,4 +282,14 @@ export class DiskSpace {
     clearTimeout(this.#watch);
     for (const wake of this.#sleepers) wake();
   }
+}
+
+/** The share of the free pages that values of so many adjacent pages can use. */
+function fittingShare({ free, runs }: TableSpace, pages: number): number {
+  let [fitting, all] = [0, 0];
+  for (const length of free === 0 ? [] : runs()) {
+    fitting += length - (length % pages);
+    all += length;
+  }
+  return all === 0 ? 0 : fitting / all;
 }

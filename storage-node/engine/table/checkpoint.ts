@@ -7,8 +7,8 @@
 // schedule writes small transactions and pauses between them, and puts do not notice it. It is
 // ahead if it will be done long before the next memtable is full.
 //
-// If the disk is full, the checkpoint waits: log and memory have everything. Any other failure
-// stops the node (N10).
+// If the disk is full or the table is frozen, the checkpoint waits: log and memory have everything.
+// Any other failure stops the node (N10).
 
 import { assert } from "../../../shared/assert.ts";
 import { SLOTS } from "../../../shared/limits.ts";
@@ -22,7 +22,8 @@ import type { Entry } from "../memtable/register-row.ts";
 import type { RegisterStore } from "../register-store.ts";
 import { addContribution, emptySummary, type MutableSummary } from "../slot-summary.ts";
 import { NEVER, type TableMeta, writeTableKey, writeTableValue } from "./format.ts";
-import type { Table, TableChange, TableCommit } from "./table.ts";
+import type { GuardedTable } from "./guarded-table.ts";
+import type { TableChange, TableCommit } from "./table.ts";
 
 /** LMDB copies whole pages, so a transaction needs at least this multiple of its records' size. */
 const PAGES_FACTOR = 4;
@@ -49,7 +50,7 @@ const REST_MS_MAX = 100;
 export type CheckpointMeta = Omit<TableMeta, "newest">;
 
 export interface CheckpointOptions {
-  readonly table: Table;
+  readonly table: GuardedTable;
   readonly registers: RegisterStore;
   /** Summaries of the table's slots. The checkpoint updates them. */
   readonly summaries: MutableSummary[];
@@ -125,8 +126,6 @@ export class Checkpoint {
   /** Time between the starts of the last two checkpoints. Infinite for the first. */
   #periodMs = Number.POSITIVE_INFINITY;
   #lastCommitMs = 0;
-  /** Whether LMDB is writing a transaction to the disk. */
-  isCommitting = false;
   #stopped = false;
 
   constructor(dependencies: CheckpointOptions) {
@@ -138,7 +137,7 @@ export class Checkpoint {
     return this.#done / this.#total;
   }
 
-  /** Makes `run` reject if it waits for disk space. The log has everything, so nothing is lost. */
+  /** Makes `run` reject if it waits. The log has everything, so nothing is lost. */
   stop(): void {
     this.#stopped = true;
   }
@@ -257,7 +256,9 @@ export class Checkpoint {
   async #flush(meta?: TableMeta): Promise<void> {
     const chunk = this.#transaction;
     this.#transaction = new ChangeBatch();
-    const commit = { changes: chunk.changes(), summaries: [...chunk.summaries] };
+    // Copies, because the next transaction changes them while this one may have to wait.
+    const summaries = [...chunk.summaries].map(([slot, summary]) => [slot, { ...summary }] as const);
+    const commit = { changes: chunk.changes(), summaries };
     await this.#committing;
     this.#committing = this.#commit(meta ? { ...commit, meta } : commit);
     // The failure is reported where the promise is awaited: before the next commit, or at the end.
@@ -270,9 +271,8 @@ export class Checkpoint {
     for (;;) {
       if (this.#stopped) throw new CheckpointStopped("the engine is closing");
       try {
-        this.isCommitting = true;
-        await table.commit(commit).finally(() => (this.isCommitting = false));
-        break;
+        if (await table.commit(commit)) break;
+        await space.retryLater();
       } catch (error) {
         const needed = PAGES_FACTOR * limits.transactionBytesMax;
         if (!(await space.isCauseOf(error, needed))) throw error;
@@ -282,10 +282,9 @@ export class Checkpoint {
     }
     this.#lastCommitMs = monotonicMs() - startedAt;
     space.writeSucceeded("table");
-    table.refresh();
     await committed?.();
   }
 }
 
-/** The engine was closed while a checkpoint waited for disk space. */
+/** The engine was closed while a checkpoint waited. */
 export class CheckpointStopped extends Error {}

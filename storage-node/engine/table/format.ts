@@ -2,6 +2,8 @@
 //
 //   registers   [slot 2][user key]           → [CRC-32 4][body]
 //   index       [slot 2][when 6][user key]   → nothing
+//   meta        "s"[slot 2]                  → the slot's summary
+//               "state"                      → the state record
 //
 // The keys of a slot are next to each other. The checksum covers key and body, so it also detects a
 // value that belongs to another key. The index lists the registers that can be removed eventually:
@@ -16,6 +18,7 @@ import {
   expiryAt,
   FLAG_NOT_IN_DIGEST,
   FLAGS_AT,
+  isParsable,
   isTombstone,
   RecordWriter,
   TOMBSTONE,
@@ -28,11 +31,17 @@ import { addSize, type Contribution, type MutableSummary, type Size } from "../s
 
 export const CRC_BYTES = 4;
 
-/**
- * A value of the table does not match its checksum. The node stops (N10). The other replicas have
- * the data.
- */
-class DamagedRecordError extends Error {}
+export const META_KEY = Buffer.from("state");
+const SUMMARY_PREFIX = 0x73; // "s"
+
+export function summaryKey(slot: number): Buffer {
+  return Buffer.from([SUMMARY_PREFIX, slot >> 8, slot & 0xff]);
+}
+
+/** The lowest key above this one. */
+export function tableKeyAfter(key: Buffer): Buffer {
+  return Buffer.concat([key, Buffer.from([0])]);
+}
 
 export function slotKey(slot: number): Buffer {
   return Buffer.from([slot >> 8, slot & 0xff]);
@@ -66,16 +75,17 @@ export function writeTableValue(
   writer.length = bodyEnd + CRC_BYTES;
 }
 
+/** @param rest The value without its checksum. */
+export function isIntact(key: Buffer, value: Buffer, rest = value.subarray(CRC_BYTES)): boolean {
+  return value.length > CRC_BYTES && value.readUInt32BE(0) === crc32(rest, crc32(key));
+}
+
 /**
  * @param rest The value without its checksum.
- * @throws DamagedRecordError
+ * @throws Error if the checksum is wrong
  */
 export function tableBody(key: Buffer, value: Buffer, rest = value.subarray(CRC_BYTES)): Body {
-  if (value.length < CRC_BYTES || value.readUInt32BE(0) !== crc32(rest, crc32(key))) {
-    throw new DamagedRecordError(
-      `the table holds a damaged record (slot ${key.readUInt16BE(0)}): start the node with an empty data directory: the other replicas have the data`,
-    );
-  }
+  if (!isIntact(key, value, rest)) throw new Error("a record of the table fails its checksum");
   return { bytes: rest, start: 0, end: rest.length };
 }
 
@@ -116,6 +126,12 @@ export function tableRegister(key: string, { bytes, start, end }: Body): TableRe
     digest: inDigest ? entryDigest(key, versionAt(bytes, start)) : undefined,
     removableFrom: removableFrom(bytes, start),
   };
+}
+
+/** The same for a table value that may be damaged. Undefined if it cannot be parsed. */
+export function uncheckedRegister(key: string, value: Buffer): TableRegister | undefined {
+  const body = { bytes: value, start: CRC_BYTES, end: value.length };
+  return isParsable(body) ? tableRegister(key, body) : undefined;
 }
 
 /** Stands for the size of a value if there is no register. */
@@ -161,7 +177,9 @@ export function encodeSummary(summary: MutableSummary): Buffer {
   return bytes;
 }
 
-export function decodeSummary(bytes: Buffer): MutableSummary {
+/** Undefined if it has the wrong size. */
+export function decodeSummary(bytes: Buffer | undefined): MutableSummary | undefined {
+  if (bytes?.length !== SUMMARY_BYTES) return undefined;
   return {
     digest: [bytes.readUInt32BE(0), bytes.readUInt32BE(4)],
     keys: bytes.readDoubleBE(8),
@@ -190,15 +208,30 @@ export interface TableMeta {
 const ROLES: readonly SlotRole[] = ["none", "member", "incoming"];
 const SLOT_BYTES = 34;
 
-/** `[number of slots 2][slot 34]…`. The rest follows as JSON. */
+/** The last field of the JSON, so that earlier releases can still read the record. */
+const CHECKSUM_FIELD = /^,"crc":"([0-9a-f]{8})"\}$/;
+const CHECKSUM_BYTES = 18;
+const META_FIELDS: readonly string[] = [
+  "control",
+  "applied",
+  "batch",
+  "position",
+  "newest",
+  "indexed",
+  "purging",
+] satisfies (keyof TableMeta)[];
+
+/** `[number of slots 2][slot 34]…`. The rest follows as JSON, which ends with a CRC-32 of it all. */
 export function encodeMeta(meta: TableMeta): Buffer {
   const { slots, ...control } = meta.control;
   const writer = new RecordWriter(2 + SLOTS * SLOT_BYTES);
   writer.u16(slots.length);
   for (const [number, slot] of slots.entries()) writeSlot(writer, number, slot);
   const text = JSON.stringify({ ...meta, control });
-  writer.reserve(3 * text.length);
-  writer.text(text);
+  writer.reserve(3 * text.length + CHECKSUM_BYTES);
+  writer.text(text.slice(0, -1));
+  const crc = crc32(writer.buffer.subarray(0, writer.length));
+  writer.text(`,"crc":"${crc.toString(16).padStart(8, "0")}"}`);
   return writer.buffer.subarray(0, writer.length);
 }
 
@@ -211,9 +244,30 @@ function writeSlot(writer: RecordWriter, number: number, slot: SlotState): void 
   writer.version(slot.purged);
 }
 
-export function decodeMeta(bytes: Buffer): TableMeta {
+/** Undefined in a record of an earlier release. */
+export function checksumOf(record: Buffer): number | undefined {
+  const [, digits] = CHECKSUM_FIELD.exec(record.subarray(-CHECKSUM_BYTES).toString("latin1")) ?? [];
+  return digits === undefined ? undefined : Number.parseInt(digits, 16);
+}
+
+/** Undefined if it is damaged. */
+export function decodeMeta(bytes: Buffer): TableMeta | undefined {
+  const checksum = checksumOf(bytes);
+  const fields = checksum === undefined ? bytes.subarray(0, -1) : bytes.subarray(0, -CHECKSUM_BYTES);
+  if (checksum === undefined ? bytes.at(-1) !== "}".codePointAt(0) : checksum !== crc32(fields)) return undefined;
+  try {
+    const meta = parseMeta(fields);
+    // An unknown field is a checksum whose own name is damaged.
+    return checksum !== undefined || Object.keys(meta).every((name) => META_FIELDS.includes(name)) ? meta : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param bytes Without the checksum and the closing brace. */
+function parseMeta(bytes: Buffer): TableMeta {
   const restAt = 2 + bytes.readUInt16BE(0) * SLOT_BYTES;
-  const rest = JSON.parse(bytes.toString("utf8", restAt)) as Omit<TableMeta, "control"> & {
+  const rest = JSON.parse(`${bytes.toString("utf8", restAt)}}`) as Omit<TableMeta, "control"> & {
     readonly control: Pick<ControlState, "identity"> & Partial<ControlState>;
   };
   const blank = blankControlState(rest.control.identity.incarnation);

@@ -1,4 +1,4 @@
-// Keeps the table's memory map within what the process has left. lmdb-js 3.5.6 crashes the process
+// Keeps the table's memory map within what the process has left. lmdb-js 3.5.9 crashes the process
 // if LMDB cannot open or map its file, so everything is checked beforehand.
 //
 // When a table outgrows its map, LMDB makes one of twice the size, in the middle of the transaction.

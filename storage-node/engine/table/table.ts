@@ -2,7 +2,7 @@
 // registers, an index of tombstones and expiries, and the control state with the slots' summaries.
 // One transaction changes all three, so they are always consistent.
 //
-// Rules for using lmdb-js 3.5.6 safely:
+// Rules for using lmdb-js 3.5.9 safely:
 //
 // - `overlappingSync` must be off. Otherwise reads see data that is not durable yet, and still see
 //   it after a failed fsync.
@@ -13,39 +13,39 @@
 // - Do not await anything while reading a range.
 // - It uses the global timers, which an application's test may fake. Call `#beginRead` before every
 //   read, and write within `withRealTimers`.
+// - A damaged page can end the process. Use the table through guarded-table.ts.
 
-import { constants, statSync } from "node:fs";
-import { mkdir, open as openFile, rm, writeFile } from "node:fs/promises";
+import { statSync } from "node:fs";
 import { totalmem } from "node:os";
 import { join } from "node:path";
 import { asBinary, type Database, open, type RootDatabase } from "lmdb";
 import { KEY_BYTES_MAX, SLOTS } from "../../../shared/limits.ts";
-import type { StoredRecord, Version } from "../../../shared/model/record.ts";
 import { isTimeoutFaked, withRealTimers } from "../../../shared/process/library-timers.ts";
 import { sleep } from "../../../shared/process/timers.ts";
-import { type Body, LazyEntry, readBody, RecordWriter, versionAt } from "../codec.ts";
-import type { TableSpace } from "../directory/disk-space.ts";
-import type { KeyRange, ListedEntry, TableSize, WalkRange } from "../engine.ts";
-import { failIfStuck, type FileLayer, systemCode } from "../wal/files.ts";
-import { emptySummary, type MutableSummary } from "../slot-summary.ts";
+import { type Body, LazyEntry, RecordWriter } from "../codec.ts";
+import type { KeyRange, ListedEntry, WalkRange } from "../engine.ts";
+import { failIfStuck } from "../wal/files.ts";
+import type { SlotSummary } from "../slot-summary.ts";
+import { TABLE_FILE } from "./files.ts";
 import {
   AT_ANY_TIME,
   CRC_BYTES,
-  decodeMeta,
-  decodeSummary,
   encodeMeta,
   encodeSummary,
   indexKey,
+  META_KEY,
   NEVER,
   removableFrom,
   slotKey,
+  summaryKey,
   tableBody,
+  tableKeyAfter,
   type TableMeta,
-  type TableRegister,
-  tableRegister,
   writeTableKey,
 } from "./format.ts";
-import { firstMapBytes, reachableBytes, withAddresses } from "./map.ts";
+import { LOADED_ENTRIES_MAX } from "./free-list.ts";
+import { HEADER_PAGES } from "./pages.ts";
+import { firstMapBytes, withAddresses } from "./map.ts";
 import { ViewCache } from "../views.ts";
 
 const PAGE_KINDS = ["treeBranchPageCount", "treeLeafPageCount", "overflowPages"] as const;
@@ -60,8 +60,17 @@ interface Stats extends Readonly<Record<(typeof PAGE_KINDS)[number], number>> {
   readonly free: Stats;
 }
 
-/** The file begins with two pages that name the last transaction. */
-const HEADER_PAGES = 2;
+/** In bytes. */
+export interface TableSizes {
+  /** Up to the last page that was ever used. */
+  readonly size: number;
+  readonly free: number;
+  /** The pages that hold registers, and those of values that do not fit into them. */
+  readonly leaves: number;
+  readonly large: number;
+  readonly pageSize: number;
+}
+
 /** An operation copies a path through the registers and one through the index. */
 const PAGES_COPIED = 8;
 /** A summary, or the headers of a register and its index entry. */
@@ -88,7 +97,7 @@ export interface RemovableKey {
 export interface TableCommit {
   readonly changes?: readonly TableChange[];
   /** New summaries of the slots that the changes touch. */
-  readonly summaries?: readonly (readonly [slot: number, summary: MutableSummary])[];
+  readonly summaries?: readonly (readonly [slot: number, summary: SlotSummary])[];
   readonly meta?: TableMeta;
   /** Table keys of tombstones that the index lacks. */
   readonly tombstones?: readonly Buffer[];
@@ -105,53 +114,6 @@ const BOUND_BYTES_MAX = 2 + KEY_BYTES_MAX + 1;
 /** Most entries that one range may return. A long read would keep LMDB from reusing old pages. */
 export const TABLE_PAGE_MAX = 256;
 
-const META_KEY = Buffer.from("state");
-const SUMMARY_PREFIX = 0x73; // "s"
-
-function summaryKey(slot: number): Buffer {
-  return Buffer.from([SUMMARY_PREFIX, slot >> 8, slot & 0xff]);
-}
-
-const TABLE_FILE = "data.mdb";
-const LOCK_FILE = "lock.mdb";
-const PROBE_FILE = "space.tmp";
-/** In the first page of every LMDB file, in the machine's byte order. */
-const LMDB_MAGIC = 0xbe_ef_c0_de;
-const MAGIC_WITHIN_BYTES = 64;
-
-/** The two header pages. LMDB's largest page has 64 KB. */
-const HEADER_BYTES_MAX = HEADER_PAGES * 64 * 1024;
-
-/**
- * Rewrites the table's header. If the previous process stopped while writing it, the new header may
- * be in the page cache but not on disk. After a power cut, the table would then lack records that
- * were already deleted from the log.
- */
-export async function rewriteHeader(files: FileLayer, directory: string): Promise<void> {
-  const path = join(directory, TABLE_FILE);
-  const head = await firstBytes(path, HEADER_BYTES_MAX);
-  if (!head || head.length === 0) return;
-  const file = await files.open(path, { create: false });
-  try {
-    await file.write(head, 0);
-  } finally {
-    await file.close();
-  }
-}
-
-/**
- * True if the directory holds an LMDB file, or no file yet. LMDB may crash the process on any other
- * file.
- */
-export async function isTable(directory: string): Promise<boolean> {
-  const head = await firstBytes(join(directory, TABLE_FILE), MAGIC_WITHIN_BYTES);
-  if (!head || head.length === 0) return true;
-  for (let at = 0; at + 4 <= head.length; at += 4) {
-    if (head.readUInt32LE(at) === LMDB_MAGIC || head.readUInt32BE(at) === LMDB_MAGIC) return true;
-  }
-  return false;
-}
-
 /**
  * Read-ahead warms up a table that fits in memory. For a larger one it pollutes the page cache:
  * with a table of three times the memory, a get takes four times as long. (The option is missing in
@@ -164,66 +126,10 @@ function readAheadFor(directory: string): { readonly noReadAhead: boolean } {
 }
 
 /**
- * Opens the files of the table as LMDB will do, and creates them. If LMDB cannot open or fill
- * them, it crashes the process.
- * @throws an error that says why
+ * LMDB loads no further free pages while it has so many in memory, even if none of them fits. So it
+ * has to drop them then, and begin again with the newest. (The options are missing in the types.)
  */
-export async function checkFiles(directory: string): Promise<void> {
-  await mkdir(directory, { recursive: true });
-  await removeSharedLock(join(directory, LOCK_FILE));
-  for (const name of [TABLE_FILE, LOCK_FILE]) {
-    const file = await openFile(join(directory, name), constants.O_RDWR | constants.O_CREAT, 0o600);
-    try {
-      if ((await file.stat()).size === 0) await probeSpace(directory);
-    } finally {
-      await file.close();
-    }
-  }
-}
-
-/**
- * The lock files of closed tables are often equal, so deduplicators such as rdfind replace them with
- * hard links. Tables that share one mix up their transactions. It has nothing that outlives a close.
- */
-async function removeSharedLock(path: string): Promise<void> {
-  const stats = statSync(path, { throwIfNoEntry: false });
-  if (stats?.isFile() === true && stats.nlink > 1) await rm(path, { force: true });
-}
-
-/** Uses a file of its own, because a crash leaves it behind. The next start then probes again. */
-async function probeSpace(directory: string): Promise<void> {
-  const path = join(directory, PROBE_FILE);
-  try {
-    await writeFile(path, Buffer.alloc(HEADER_BYTES_MAX), { mode: 0o600 });
-  } finally {
-    await rm(path, { force: true });
-  }
-}
-
-/**
- * Deletes a table file that has only zeros, and is no longer than a header. Earlier releases probe
- * for space in that file, and leave it so if they are interrupted. No data is lost with it.
- */
-export async function removeBlankTable(directory: string): Promise<void> {
-  const path = join(directory, TABLE_FILE);
-  const head = await firstBytes(path, HEADER_BYTES_MAX + 1);
-  if (head && head.length <= HEADER_BYTES_MAX && head.every((byte) => byte === 0)) await rm(path);
-}
-
-async function firstBytes(path: string, count: number): Promise<Buffer | undefined> {
-  try {
-    const file = await openFile(path, "r");
-    try {
-      const { buffer, bytesRead } = await file.read(Buffer.alloc(count), 0, count, 0);
-      return buffer.subarray(0, bytesRead);
-    } finally {
-      await file.close();
-    }
-  } catch (error) {
-    if (systemCode(error) === "ENOENT") return undefined;
-    throw error;
-  }
-}
+const FREE_LIST_LIMITS = { maxFreeSpaceToLoad: LOADED_ENTRIES_MAX, maxFreeSpaceToRetain: LOADED_ENTRIES_MAX };
 
 /**
  * Reads keys and values in lmdb-js's shared buffers. Its "binary" encoding allocates a copy of
@@ -286,31 +192,9 @@ export class Table {
       mapSize,
       maxDbs: 4,
       maxReaders: 16,
+      ...FREE_LIST_LIMITS,
     });
     return withRealTimers(() => new Table(root, options.stuckMs));
-  }
-
-  /** @param rawFrom See `Engine.read`. */
-  get(slot: number, key: string, rawFrom?: number): StoredRecord | undefined {
-    const body = this.#body(slot, key);
-    return body && readBody(body, rawFrom);
-  }
-
-  version(slot: number, key: string): Version | undefined {
-    const body = this.#body(slot, key);
-    return body && versionAt(body.bytes, body.start);
-  }
-
-  /** What a register adds to the summary of its slot. Null if there is no such register. */
-  contribution(slot: number, key: string): TableRegister | null {
-    const body = this.#body(slot, key);
-    return body ? tableRegister(key, body) : null;
-  }
-
-  /** The same as `page`, for one key. */
-  entry(slot: number, key: string): ListedEntry | undefined {
-    const body = this.#body(slot, key);
-    return body && new LazyEntry(key, { ...body, bytes: Buffer.from(body.bytes) });
   }
 
   /**
@@ -320,7 +204,7 @@ export class Table {
    * value. Since Node 24, methods such as `subarray` ignore that property and use the real length.
    * We therefore use views that have the right length. `get` and `getRange` return plain copies.
    */
-  #body(slot: number, key: string): Body | undefined {
+  body(slot: number, key: string): Body | undefined {
     this.#beginRead();
     const bytes = this.#keyBytes(slot, key);
     const shared = this.#registers.getBinaryFast(bytes);
@@ -367,35 +251,31 @@ export class Table {
   keys(slot: number, after: Buffer | undefined): (readonly [key: Buffer, removableFrom: number])[] {
     this.#beginRead();
     const keys: (readonly [Buffer, number])[] = [];
-    const start = after ? Buffer.concat([after, Buffer.from([0])]) : slotKey(slot);
+    const start = after ? tableKeyAfter(after) : slotKey(slot);
     const range = { start, end: slotKey(slot + 1), limit: TABLE_PAGE_MAX };
     for (const { key, value } of this.#registers.getRange(range)) keys.push([Buffer.from(key), removableFrom(value)]);
     return keys;
   }
 
-  /** Keys with a tombstone. */
-  *tombstones(slot: number): Iterable<string> {
-    const range = [indexKey(slotKey(slot), AT_ANY_TIME), indexKey(slotKey(slot), AT_ANY_TIME + 1)] as const;
-    for (const { key } of this.#removableKeys(...range)) yield key;
+  /** The same as `keys`, but only those with a tombstone. */
+  tombstones(slot: number, after: Buffer | undefined): (readonly [key: Buffer, removableFrom: number])[] {
+    const start = indexKey(after ? tableKeyAfter(after) : slotKey(slot), AT_ANY_TIME);
+    const places = this.#indexPage(start, indexKey(slotKey(slot), AT_ANY_TIME + 1));
+    return places.map((place) => [Buffer.concat([place.subarray(0, 2), place.subarray(8)]), AT_ANY_TIME]);
   }
 
   /**
-   * Keys whose values have expired by `time`, the oldest first.
+   * Keys whose values have expired by `time`, the oldest first. At most TABLE_PAGE_MAX.
    * @param from The place of the first one. Default: that of the oldest
    */
-  expired(slot: number, time: number, from = indexKey(slotKey(slot), AT_ANY_TIME + 1)): Iterable<RemovableKey> {
-    return this.#removableKeys(from, indexKey(slotKey(slot), Math.floor(time) + 1));
+  expired(slot: number, time: number, from = indexKey(slotKey(slot), AT_ANY_TIME + 1)): RemovableKey[] {
+    const places = this.#indexPage(from, indexKey(slotKey(slot), Math.floor(time) + 1));
+    return places.map((place) => ({ key: place.toString("utf8", 8), place }));
   }
 
-  *#removableKeys(start: Buffer, end: Buffer): Generator<RemovableKey, void> {
-    for (let from = start; ;) {
-      this.#beginRead();
-      const page = [...this.#removable.getKeys({ start: from, end, limit: TABLE_PAGE_MAX })];
-      for (const place of page) yield { key: place.toString("utf8", 8), place };
-      const last = page.at(-1);
-      if (!last || page.length < TABLE_PAGE_MAX) return;
-      from = Buffer.concat([last, Buffer.from([0])]);
-    }
+  #indexPage(start: Buffer, end: Buffer): Buffer[] {
+    this.#beginRead();
+    return [...this.#removable.getKeys({ start, end, limit: TABLE_PAGE_MAX })];
   }
 
   /**
@@ -433,30 +313,25 @@ export class Table {
     return this.#keyViews.upTo(Math.min(writer.length, BOUND_BYTES_MAX));
   }
 
-  /** The state of the last complete checkpoint. Undefined in a new table. */
-  meta(): TableMeta | undefined {
-    this.#beginRead();
-    const bytes = this.#meta.get(META_KEY);
-    return bytes && decodeMeta(bytes);
-  }
-
-  /** One summary for each slot. */
-  summaries(): MutableSummary[] {
-    this.#beginRead();
-    const summaries = Array.from({ length: SLOTS }, emptySummary);
-    for (const { key, value } of this.#meta.getRange({ start: summaryKey(0), end: summaryKey(SLOTS) })) {
-      summaries[key.readUInt16BE(1)] = decodeSummary(value);
-    }
-    return summaries;
-  }
-
   /**
-   * Commits one durable transaction.
+   * Commits one durable transaction. One with `meta` is followed by a second that changes no
+   * register, so that either header has everything before the log is released (snapshot.ts).
+   * @param onBegin Called before each of them.
    * @throws StuckError if it does not end. Otherwise ENOSPC if the map cannot grow, or the error of
-   * LMDB; then nothing was changed.
+   * LMDB; then it can be repeated.
    */
-  async commit({ changes = [], summaries = [], meta, tombstones = [] }: TableCommit): Promise<void> {
-    const metaBytes = meta && encodeMeta(meta);
+  async commit(commit: TableCommit, onBegin?: () => void): Promise<void> {
+    const metaBytes = commit.meta && encodeMeta(commit.meta);
+    for (const each of metaBytes ? [commit, {}] : [commit]) {
+      onBegin?.();
+      await this.#transaction(each, metaBytes);
+    }
+  }
+
+  async #transaction(
+    { changes = [], summaries = [], tombstones = [] }: TableCommit,
+    metaBytes?: Buffer,
+  ): Promise<void> {
     const write = (): void => {
       const owned = new IgnoredRejections();
       // Without `asBinary`, lmdb-js tests `instanceof Uint8Array`, which no Buffer is under jsdom.
@@ -492,23 +367,13 @@ export class Table {
 
   /** An upper estimate: each operation copies pages, and new entries may fill theirs badly. */
   #sizeAfter(operations: number, bytes: number): { readonly mapBytes: number; readonly tableBytes: number } {
-    const { size, free, mapSize, pageSize } = this.#sizes();
+    const { size, free, mapSize, pageSize } = this.sizes();
     const copied = Math.min(size - free, operations * PAGES_COPIED * pageSize);
     return { mapBytes: mapSize, tableBytes: size + Math.max(0, copied + FILL_FACTOR * bytes - free) };
   }
 
-  space(): TableSpace {
-    const { size, free, large, mapSize } = this.#sizes();
-    return { free, large, growth: reachableBytes(mapSize) - size };
-  }
-
-  size(): TableSize {
-    const { size, free } = this.#sizes();
-    return { tableBytes: size, tableUsedBytes: size - free };
-  }
-
-  /** In bytes. Takes about 20 µs. */
-  #sizes(): Readonly<Record<"size" | "free" | "large" | "mapSize" | "pageSize", number>> {
+  /** Takes about 20 µs. */
+  sizes(): TableSizes & { readonly mapSize: number } {
     this.#beginRead();
     const registers = this.#registers.getStats() as Stats;
     const others = [this.#meta, this.#removable].map((database) => database.getStats() as Stats);
@@ -516,9 +381,10 @@ export class Table {
       PAGE_KINDS.map((kind) => stats[kind]),
     );
     const used = pages.reduce((sum, count) => sum + count, HEADER_PAGES);
-    const { pageSize, overflowPages, lastPageNumber, mapSize } = registers;
+    const { pageSize, treeLeafPageCount, overflowPages, lastPageNumber, mapSize } = registers;
     const size = (lastPageNumber + 1) * pageSize;
-    return { size, free: size - used * pageSize, large: overflowPages * pageSize, mapSize, pageSize };
+    const [leaves, large] = [treeLeafPageCount * pageSize, overflowPages * pageSize];
+    return { size, free: size - used * pageSize, leaves, large, mapSize, pageSize };
   }
 
   /** Makes the next read see everything that was committed. */

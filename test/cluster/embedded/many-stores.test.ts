@@ -109,7 +109,8 @@ test("with any number of descriptors left, the first open throws or works, and l
 test("a table that cannot map its file is refused, and one that cannot grow commits when it can", async () => {
   const output = await runApplication(
     `${HELPERS}
-     const { Table, checkFiles } = await import("./node_modules/holdfast/dist/storage-node/engine/table/table.js");
+     const { Table } = await import("./node_modules/holdfast/dist/storage-node/engine/table/table.js");
+     const { checkFiles } = await import("./node_modules/holdfast/dist/storage-node/engine/table/files.js");
      const { NEVER } = await import("./node_modules/holdfast/dist/storage-node/engine/table/format.js");
      const openTable = async (name) => (await checkFiles(name), Table.open(name, { mapBytes: ${MIB}, stuckMs: 60_000 }));
      const tables = [await openTable("a"), await openTable("b")];
@@ -134,11 +135,14 @@ test("a table that cannot map its file is refused, and one that cannot grow comm
 test("where addresses are scarce, the first table can grow to half of them, and others to a quarter", async () => {
   const output = await runApplication(
     `${HELPERS}
-     const { Table, checkFiles } = await import("./node_modules/holdfast/dist/storage-node/engine/table/table.js");
+     const { GuardedTable } = await import("./node_modules/holdfast/dist/storage-node/engine/table/guarded-table.js");
+     const { checkFiles } = await import("./node_modules/holdfast/dist/storage-node/engine/table/files.js");
      for (const name of ["first", "second"]) {
        await checkFiles(name);
        leave("as", 2 ** 36);
-       console.log((Table.open(name, { mapBytes: ${MIB}, stuckMs: 60_000 }).space().growth / 2 ** 36).toFixed(2));
+       const table = new GuardedTable(name, () => {});
+       table.connect({ mapBytes: ${MIB}, stuckMs: 60_000 });
+       console.log((table.sizes().growth / 2 ** 36).toFixed(2));
      }`,
   );
   expect(output).toBe("0.50\n0.25");

@@ -224,6 +224,7 @@ export class FakeCluster {
       case "cancel":
         this.#cancelled.add(message.operation);
         return ok;
+      case "verify":
       case "apps":
       case "addapp":
       case "removeapp":

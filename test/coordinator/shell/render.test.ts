@@ -115,9 +115,10 @@ describe("status", () => {
     cluster.addNode("n3", "127.0.0.1:5003", { tableBytes: 2 ** 30, tableUsedBytes: 2 ** 30, tombstones: 12_345_678 });
     const purgeProblem =
       "more than 15 min overdue, so tombstones accumulate on disk. A purge needs every replica: start or replace n1";
-    expect(statusLines({ ...cluster.status(), purgeProblem }, PLAIN).slice(5, 9)).toEqual([
+    expect(statusLines({ ...cluster.status(), purgeProblem }, PLAIN).slice(5, 10)).toEqual([
       "Table     512.0 MiB of 900.0 GiB in use on n2, which has the largest",
       "Deleted   12345678 tombstones on n3, which has the most",
+      "Scrub     none has finished yet on n2",
       "Purge     more than 15 min overdue, so tombstones accumulate on disk. A purge",
       "          needs every replica: start or replace n1",
     ]);

@@ -39,6 +39,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["N3", "stampsUntil > this.#control.durable", "false"],
     ["E5", "clusterTime: (now) => <<this.#clusterTime(now)>>", "this.#time.report(now).wallTime"],
   ],
+  "storage-node/core/healing.ts": [["N13-late", "changed < 0", "true"]],
   "storage-node/core/voter.ts": [["N11-votes", "log[1] < mark[1]", "false"]],
   "storage-node/core/direct-reads.ts": [["Q3", "this.#node.registers.openJournals.mayChange(slot, key)", "false"]],
   "storage-node/core/registers.ts": [
@@ -227,6 +228,10 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   ],
   "coordinator/core/replicas/range-digests.ts": [["C13", "digests.length === nodes.length", "true"]],
   "coordinator/core/repair/compare.ts": [["N9-missed", "behind.length > 0", "false"]],
+  "coordinator/core/repair/healing.ts": [
+    ["N13", "return <<bare>> && ", "undefined"],
+    ["N13-scrub", "scrubNow(this.#epoch, <<others>>)", "[]"],
+  ],
   "coordinator/core/repair/version-marks.ts": [["N9-marks", "state.marks ?? []", "[]"]],
   "coordinator/core/transactions/journals.ts": [
     ["T9-busy", "compare(floor, version) > 0", "false"],

@@ -1,6 +1,7 @@
 // Injects faults into a running cluster: crashes, pauses, partitions, disk failures and wrong
 // clocks. Each fault heals after a while, and all of them at the end.
 import type { Member } from "../../../shared/model/cluster-state.ts";
+import { damageDisks, leaveOneDamaged } from "./damage.ts";
 import { COORDINATORS, LeaderFaults } from "./leader-faults.ts";
 import type { Message } from "../world/network.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
@@ -69,6 +70,7 @@ export class Faults {
     world.disks.syncMsMax = 2;
     world.network.heal();
     world.network.intercept = undefined;
+    leaveOneDamaged(world);
     for (const [address, node] of world.nodes) {
       if (world.lost.has(address)) continue;
       if (!node.process.up) world.startNode(address);
@@ -145,6 +147,8 @@ export class Faults {
         return this.#wipe(address);
       case "old copy":
         return this.#startOldCopy(address);
+      case "damage disks":
+        return damageDisks(world, random);
       case "move nodes":
         return this.#moveNodes();
       case "freeze leader":

@@ -115,6 +115,7 @@ export type ShapedFault =
   | "long turns"
   | "restart machine"
   | "old copy"
+  | "damage disks"
   | "move nodes"
   | "fill disks"
   | "power cut"

@@ -4,6 +4,7 @@
 // A shape sets sizes, rates and kinds of faults. When a fault strikes, and which process, is still
 // random. planted-bugs.ts lists the rules that each shape exercises.
 import { APPLICATION_SHAPES } from "./application-shapes.ts";
+import { rotting } from "./damage-shape.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import { COUNTER } from "../workloads/operations.ts";
@@ -564,5 +565,6 @@ export const SHAPES = {
   zoned,
   alone,
   ageing,
+  rotting,
   ...APPLICATION_SHAPES,
 } as const;

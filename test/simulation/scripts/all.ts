@@ -7,6 +7,7 @@ import { COUNT_SCRIPTS } from "./counts.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
 import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
 import { HAND_OVER_SCRIPTS } from "./hand-over.ts";
+import { HEALING_SCRIPTS } from "./healing.ts";
 import { LEADER_SCRIPTS } from "./leader.ts";
 import { MOVE_SCRIPTS } from "./moves.ts";
 import { PUBSUB_SCRIPTS } from "./pubsub.ts";
@@ -25,6 +26,7 @@ export const SCRIPTS: Scripts = {
   ...COUNT_SCRIPTS,
   ...EXPIRY_SCRIPTS,
   ...FULL_DISK_SCRIPTS,
+  ...HEALING_SCRIPTS,
   ...ALONE_SCRIPTS,
   ...MOVE_SCRIPTS,
   ...PURGE_SCRIPTS,

@@ -17,6 +17,7 @@ import { isOff } from "../mutants/switches.ts";
 const CALL_TIMEOUT_MS = 3_000;
 /** How soon a stalled sync notices that the stall was cut short. */
 const STALL_POLL_MS = 50;
+const SCRUB_MS_MAX = 1_000;
 
 /** A disk on which versions and fences only rise. */
 class CheckedDisk extends MemoryDisk {
@@ -93,6 +94,8 @@ export class SimulatedNode {
   readonly disks: DiskFaults;
   /** The leader has found that the disk is an old copy (N11). */
   onStartEmpty = (): void => undefined;
+  /** The leader has ordered the damaged node to start empty (N13). */
+  onHeal = (): void => undefined;
   zone: string | undefined;
   #stalledUntil = 0;
   readonly #network: Network;
@@ -103,6 +106,7 @@ export class SimulatedNode {
   #core: StorageNode | undefined;
   #syncing = false;
   #purging = false;
+  #scrubbing = false;
   /** Records that a failed write has left in memory only. A power cut removes them (N10). */
   #notOnDisk: readonly [from: number, to: number] | undefined;
 
@@ -132,6 +136,7 @@ export class SimulatedNode {
     this.#connections.clear();
     this.#syncing = false;
     this.#purging = false;
+    this.#scrubbing = false;
     this.#engine = new MemoryEngine(this.disk, {
       durable: (position) => this.#handle({ type: "durable", position }),
       failed: (error) => {
@@ -191,12 +196,24 @@ export class SimulatedNode {
       if (effect.type === "answer") this.#connections.get(effect.peer)?.send(this.process, effect.message);
       else if (effect.type === "fault") throw new Error(effect.text);
       else if (effect.type === "startEmpty") this.onStartEmpty();
+      else if (effect.type === "heal") this.onHeal();
       else if (effect.type === "disconnect")
         this.process.after(CLOSE_MS, () => this.#connections.get(effect.peer)?.break());
       else if (effect.type === "call") this.#call(effect);
     }
     this.#syncLater();
     this.#purgeLater();
+    this.#scrubLater();
+  }
+
+  #scrubLater(): void {
+    const engine = this.#engine;
+    if (this.#scrubbing || engine?.scrubbedSlots !== 0) return;
+    this.#scrubbing = true;
+    this.process.after(this.#random() * SCRUB_MS_MAX, () => {
+      this.#scrubbing = false;
+      engine.finishScrub();
+    });
   }
 
   #purgeLater(): void {

@@ -14,6 +14,7 @@ import { type Random, type Streams, streamsOf } from "./random.ts";
 import { SimulatedCoordinator, type CoordinatorHost } from "./simulated-coordinator.ts";
 import { SimulatedEtcd } from "./simulated-etcd.ts";
 import { SimulatedNode, type DiskFaults } from "./simulated-node.ts";
+import { uncoveredCopy } from "../checkers/damage.ts";
 import { switchOff } from "../mutants/switches.ts";
 
 export type { Message } from "./network.ts";
@@ -83,6 +84,7 @@ export class World {
     const process = new Process(address, this.timers);
     const node = new SimulatedNode(process, this.network, this.stream(`disk ${address}`), this.disks);
     node.onStartEmpty = () => this.#startEmpty(address);
+    node.onHeal = () => this.#heal(address);
     node.zone = zone;
     node.ownTime = this.#ownTime;
     this.nodes.set(address, node);
@@ -116,8 +118,25 @@ export class World {
     });
   }
 
+  /** Does the same as the real program. @throws Error if other nodes may need the data */
+  #heal(address: string): void {
+    const node = this.#node(address);
+    const { disk, process } = node;
+    const { life } = process;
+    const violation = uncoveredCopy(this, disk);
+    if (violation !== undefined) throw new Error(violation);
+    this.timers.after(1, () => {
+      if (process.life !== life || !process.up || node.disk !== disk) return;
+      this.crashNode(address);
+      this.trace(`node ${address} moves its damaged data aside`);
+      node.wipe();
+      this.startNode(address);
+      this.join({ op: "join", node: disk.control.identity.id, address }, true);
+    });
+  }
+
   /** A node asks to join until it has an answer that is final, or has left its address. */
-  join(message: Message): void {
+  join(message: Message, isHealing = false): void {
     const address = String(message["address"]);
     const { disk } = this.#node(address);
     const hasLeft = (): boolean => this.#node(address).disk !== disk;
@@ -128,7 +147,7 @@ export class World {
         { ...message, incarnation: disk.control.identity.incarnation },
         ({ status, code, retryable }) => {
           if (hasLeft()) return;
-          if (status !== "ok" && retryable !== false) return this.join(message);
+          if (status !== "ok" && (retryable !== false || isHealing)) return this.join(message, isHealing);
           this.trace(`${String(message["node"])} at ${address}: ${status === "ok" ? "joined" : String(code)}`);
           this.rejoining.delete(address);
         },

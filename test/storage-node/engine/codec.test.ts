@@ -118,9 +118,9 @@ test("the checksum finds a flipped bit in a table value, and a value under the w
   for (let bit = 0; bit < valueBytes.length * 8; bit++) {
     const damaged = Buffer.from(valueBytes);
     damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-    expect(() => tableBody(keyBytes, damaged)).toThrow(/damaged record \(slot 5\)/);
+    expect(() => tableBody(keyBytes, damaged)).toThrow(/fails its checksum/);
   }
-  expect(() => tableBody(Buffer.from([0, 5, 98]), valueBytes)).toThrow(/start the node with an empty data directory/);
+  expect(() => tableBody(Buffer.from([0, 5, 98]), valueBytes)).toThrow(/fails its checksum/);
 });
 
 test("records of an unknown kind are refused", () => {

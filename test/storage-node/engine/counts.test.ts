@@ -8,9 +8,9 @@ import { RecordWriter, writeBody } from "../../../storage-node/engine/codec.ts";
 import { blankControlState, slotState, applyRecord } from "../../../storage-node/engine/control-state.ts";
 import { ENGINE_LIMITS } from "../../../storage-node/engine/engine.ts";
 import { RegisterStore } from "../../../storage-node/engine/register-store.ts";
-import { Table } from "../../../storage-node/engine/table/table.ts";
+import type { GuardedTable } from "../../../storage-node/engine/table/guarded-table.ts";
 import { recount, SLOT, value, write } from "../../contract/engine-fixtures.ts";
-import { DiskHarness, removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
+import { DiskHarness, openTable, removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
 import { LONG } from "../../support/long.ts";
 import { seededRandom } from "../../support/random.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
@@ -26,15 +26,15 @@ class Subject {
   readonly #pick: (count: number) => number;
   #changes = 0;
 
-  constructor(table: Table, seed: number) {
+  constructor(table: GuardedTable, seed: number) {
     const random = seededRandom(seed);
     this.#pick = (count) => Math.floor(random() * count);
     const purged = (slot: number) => slotState(this.control, slot).purged;
-    this.registers = new RegisterStore(table, { summaries: table.summaries(), purged, newestInTable: ZERO });
+    this.registers = new RegisterStore(table, { summaries: table.readState().summaries, purged, newestInTable: ZERO });
     const options = {
       table,
       registers: this.registers,
-      summaries: table.summaries(),
+      summaries: table.readState().summaries,
       space: { checkpointScale: 1, writeSucceeded: () => undefined },
       limits: { ...ENGINE_LIMITS, transactionOperationsMax: 16 },
       backlog: () => 1,
@@ -95,7 +95,7 @@ class Subject {
 test("counts equal a full listing, however far the background was at each checkpoint", async () => {
   for (let seed = 1; seed <= (LONG ? 25 : 8); seed++) {
     const directory = await temporaryDirectory();
-    const table = Table.open(directory, { mapBytes: 2 ** 30, stuckMs: 10_000 });
+    const table = await openTable(directory);
     const subject = new Subject(table, seed);
     for (let round = 0; round < 6; round++) {
       subject.change(100);
@@ -112,8 +112,12 @@ test("counts equal a full listing, however far the background was at each checkp
 });
 
 /** A restart begins with the summaries in the table. */
-function expectSameOnDisk(table: Table, where: string): void {
-  const reopened = new RegisterStore(table, { summaries: table.summaries(), purged: () => ZERO, newestInTable: ZERO });
+function expectSameOnDisk(table: GuardedTable, where: string): void {
+  const reopened = new RegisterStore(table, {
+    summaries: table.readState().summaries,
+    purged: () => ZERO,
+    newestInTable: ZERO,
+  });
   for (const slot of SLOTS_USED) {
     const { keys, tombstones, bytes } = recount(reopened.list(slot, undefined, 10 * KEYS), ZERO);
     expect(reopened.counts(slot), where).toMatchObject({ keys, tombstones, bytes });

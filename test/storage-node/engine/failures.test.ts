@@ -1,5 +1,5 @@
 // What the engine does if the disk is full, fails or hangs (N10).
-import { copyFile, readFile, writeFile } from "node:fs/promises";
+import { copyFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { NotOnDiskError, SimulatedFiles } from "../../support/engine/files.ts";
@@ -201,23 +201,6 @@ test("N10: time in which the whole process was stopped does not count as a write
   Atomics.wait(block, 0, 0, 600);
   setImmediate(() => settle?.("written"));
   await expect(guarded).resolves.toBe("written");
-});
-
-test("N10: a damaged record in the table is never returned, and stops the engine", async () => {
-  const harness = await DiskHarness.open();
-  open.push(harness);
-  await harness.settled(harness.engine.append([write("apple", value(1, "a value that is easy to find"))]));
-  await harness.engine.checkpoint();
-  await harness.close();
-  const path = join(harness.directory, "table", "data.mdb");
-  const bytes = await readFile(path);
-  for (let at = bytes.indexOf("easy to find"); at >= 0; at = bytes.indexOf("easy to find", at + 1)) bytes[at] = 0x45;
-  await writeFile(path, bytes);
-  await harness.reopen();
-  expect(() => harness.engine.read(7, "apple")).toThrow(/damaged record/);
-  expect(await harness.reported.failure()).toMatchObject({
-    message: expect.stringMatching(/start the node with an empty data directory/) as unknown,
-  });
 });
 
 test("a crash after any transaction of a checkpoint loses nothing, and all slot summaries are right", async () => {

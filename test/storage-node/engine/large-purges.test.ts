@@ -8,7 +8,7 @@ import type { Cursor, DigestResult, ListResult } from "../../../shared/protocol/
 import { Control } from "../../../storage-node/core/control.ts";
 import { digest, list } from "../../../storage-node/core/transfer.ts";
 import { ENGINE_LIMITS, PASSED_MAX, type WalRecord } from "../../../storage-node/engine/engine.ts";
-import { Table } from "../../../storage-node/engine/table/table.ts";
+import { GuardedTable } from "../../../storage-node/engine/table/guarded-table.ts";
 import { listAll, recountParts, value, write } from "../../contract/engine-fixtures.ts";
 import { DiskHarness, removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
 import { longTest } from "../../support/long.ts";
@@ -89,8 +89,8 @@ class Store {
 
 /** Counts the registers that the table returns from now on. */
 function countTableReads(): () => number {
-  const pages = vi.spyOn(Table.prototype, "page");
-  const entries = vi.spyOn(Table.prototype, "entry");
+  const pages = vi.spyOn(GuardedTable.prototype, "page");
+  const entries = vi.spyOn(GuardedTable.prototype, "entry");
   return () => {
     const count = pages.mock.results.reduce(
       (sum, page) => sum + (page.value as unknown[]).length,

@@ -7,23 +7,28 @@ import { ExpiryQueue } from "../../../storage-node/engine/memtable/expiry-queue.
 import { Memtable } from "../../../storage-node/engine/memtable/memtable.ts";
 import { RegisterStore } from "../../../storage-node/engine/register-store.ts";
 import { insertSorted } from "../../../storage-node/engine/sorted.ts";
-import { Table, type TableChange } from "../../../storage-node/engine/table/table.ts";
+import type { GuardedTable } from "../../../storage-node/engine/table/guarded-table.ts";
+import type { TableChange } from "../../../storage-node/engine/table/table.ts";
 import { NEVER, writeTableKey, writeTableValue } from "../../../storage-node/engine/table/format.ts";
 import { SLOT, value } from "../../contract/engine-fixtures.ts";
-import { removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
+import { openTable, removeDirectory, temporaryDirectory } from "../../support/engine/harness.ts";
 
 const KEYS = 5_000;
 
 let directory: string;
-let table: Table;
+let table: GuardedTable;
 let registers: RegisterStore;
 let purged: Version;
 
 beforeEach(async () => {
   directory = await temporaryDirectory();
-  table = Table.open(directory, { mapBytes: 2 ** 30, stuckMs: 10_000 });
+  table = await openTable(directory);
   purged = ZERO;
-  registers = new RegisterStore(table, { summaries: table.summaries(), purged: () => purged, newestInTable: ZERO });
+  registers = new RegisterStore(table, {
+    summaries: table.readState().summaries,
+    purged: () => purged,
+    newestInTable: ZERO,
+  });
 });
 
 afterEach(async () => {

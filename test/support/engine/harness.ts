@@ -5,7 +5,9 @@ import { join } from "node:path";
 import type { Incarnation } from "../../../shared/model/record.ts";
 import { type DiskEngine, openDiskEngine } from "../../../storage-node/engine/disk-engine.ts";
 import type { DiskEngineOptions } from "../../../storage-node/engine/directory/data-directory.ts";
-import type { Engine, EngineEvents } from "../../../storage-node/engine/engine.ts";
+import { type Engine, ENGINE_LIMITS, type EngineEvents } from "../../../storage-node/engine/engine.ts";
+import { checkFiles } from "../../../storage-node/engine/table/files.ts";
+import { GuardedTable } from "../../../storage-node/engine/table/guarded-table.ts";
 import { MemoryDisk, MemoryEngine } from "./memory-engine.ts";
 import type { EngineHarness } from "../../contract/engine.ts";
 
@@ -57,6 +59,14 @@ export function temporaryDirectory(): Promise<string> {
 
 export async function removeDirectory(directory: string): Promise<void> {
   await rm(directory, { recursive: true, force: true });
+}
+
+/** A table without an engine. */
+export async function openTable(directory: string, mapBytes = 2 ** 30): Promise<GuardedTable> {
+  await checkFiles(directory);
+  const table = new GuardedTable(directory, () => {});
+  table.connect({ ...ENGINE_LIMITS, mapBytes });
+  return table;
 }
 
 /** Small limits, so that even a short test has several segments and transactions. */

@@ -5,8 +5,9 @@
 // crash in the middle of a write, it calls `syncPartly`, because a crash may keep any prefix of
 // what was appended.
 
-import type { Admission } from "../../../shared/protocol/node-messages.ts";
+import type { Admission, DamageReport } from "../../../shared/protocol/node-messages.ts";
 import { assert } from "../../../shared/assert.ts";
+import { SLOTS } from "../../../shared/limits.ts";
 import {
   compare,
   compareKeys,
@@ -38,6 +39,7 @@ import type {
 } from "../../../storage-node/engine/engine.ts";
 import { RangeCounts } from "../../../storage-node/engine/range-counts.ts";
 import { RangeDigests } from "../../../storage-node/engine/range-digests.ts";
+import { MemoryDamage } from "./memory-damage.ts";
 import { pageOf } from "../../../storage-node/engine/sorted.ts";
 import {
   addContribution,
@@ -160,6 +162,7 @@ export class MemoryDisk {
    * write.
    */
   owner: MemoryEngine | undefined;
+  readonly damage = new MemoryDamage();
   /** The slots in which `continuePurges` has work left. */
   readonly purging = new Set<number>();
   readonly #slots: (MemorySlot | undefined)[] = [];
@@ -178,6 +181,7 @@ export class MemoryDisk {
   apply(record: WalRecord): void {
     this.#position++;
     if (record.type !== "write") return applyRecord(this, this.control, record);
+    this.damage.written(record.slot, record.key);
     this.slot(record.slot).write(record.key, record.record, slotState(this.control, record.slot).purged);
   }
 
@@ -201,6 +205,7 @@ export class MemoryDisk {
 
   wipe(slot: number): void {
     this.purging.delete(slot);
+    this.damage.wiped(slot);
     this.#slots[slot] = undefined;
   }
 
@@ -221,6 +226,10 @@ export class MemoryEngine implements Engine {
   readonly uncounted = 0;
   readonly diskFreeBytes = undefined;
   readonly tableSize = undefined;
+  readonly isFrozen = false;
+  readonly scrubbedAt = undefined;
+  /** A scrub ends when the test calls `finishScrub`. */
+  scrubbedSlots = SLOTS;
   readonly #disk: MemoryDisk;
   readonly #events: EngineEvents;
   #buffer: WalRecord[] = [];
@@ -241,6 +250,23 @@ export class MemoryEngine implements Engine {
     return this.#disk.admission;
   }
 
+  admissionOf(): Admission {
+    return this.admission;
+  }
+
+  get damage(): DamageReport | undefined {
+    return this.#disk.damage.report;
+  }
+
+  scrub(): void {
+    this.scrubbedSlots = 0;
+  }
+
+  finishScrub(): void {
+    this.#disk.damage.findAll();
+    this.scrubbedSlots = SLOTS;
+  }
+
   get purging(): number[] {
     return [...this.#disk.purging];
   }
@@ -251,10 +277,14 @@ export class MemoryEngine implements Engine {
   }
 
   read(slot: number, key: string): StoredRecord | undefined {
-    return this.#disk.register(slot, key);
+    const record = this.#disk.register(slot, key);
+    this.#disk.damage.checkKey(slot, key, record !== undefined);
+    return record;
   }
 
-  version(slot: number, key: string): Version | undefined {
+  version(slot: number, key: string, _handle?: number, below?: Version): Version | undefined {
+    if (below && this.#disk.damage.isOlderThan(slot, key, this.#disk.register(slot, key) !== undefined, below))
+      return undefined;
     return this.read(slot, key)?.version;
   }
 
@@ -263,23 +293,31 @@ export class MemoryEngine implements Engine {
   }
 
   list(slot: number, after: string | undefined, limit: number): ListedEntry[] {
-    return this.#disk.slot(slot).page({ from: after === undefined ? "" : nextKey(after) }, limit);
+    return this.#listed(slot).page({ from: after === undefined ? "" : nextKey(after) }, limit);
   }
 
   scan(slot: number, range: ScanRange, limit: number): ScannedPage {
-    return this.#disk.slot(slot).scan(range, limit);
+    return this.#listed(slot).scan(range, limit);
   }
 
   walk(slot: number, range: WalkRange, visit: Visit): string | undefined {
-    return this.#disk.slot(slot).walk(range, visit);
+    return this.#listed(slot).walk(range, visit);
   }
 
   countRange(slot: number, range: CountRange, limit: number): readonly CountedPart[] {
-    return this.#disk.slot(slot).rangeCounts.page(range, limit);
+    return this.#listed(slot).rangeCounts.page(range, limit);
   }
 
   expired(slot: number, time: number, limit: number): ListedEntry[] {
-    return this.#disk.slot(slot).expired(time, limit);
+    return this.#disk
+      .slot(slot)
+      .expired(time, limit)
+      .filter(({ key }) => !this.#disk.damage.has(slot, key));
+  }
+
+  #listed(slot: number): MemorySlot {
+    this.#disk.damage.checkListing(slot);
+    return this.#disk.slot(slot);
   }
 
   summary(slot: number): SlotSummary {
@@ -287,7 +325,7 @@ export class MemoryEngine implements Engine {
   }
 
   parts(slot: number, after: string | undefined, keysMax: number): PartsPage {
-    return this.#disk.slot(slot).partsPage(after, keysMax, slotState(this.#disk.control, slot).purged);
+    return this.#listed(slot).partsPage(after, keysMax, slotState(this.#disk.control, slot).purged);
   }
 
   counts(slot: number): SlotCounts {

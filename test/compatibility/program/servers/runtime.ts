@@ -28,6 +28,8 @@ async function useSingleCommands({ access, address, token }: Cluster): Promise<v
   await askRun("runtime", "serve --state nonsense --state-password-file token", { env });
   await askRun("runtime", "recover --json", { env });
   await askRun("runtime", `shell --json --stop-on-error ${access}`, { input: "get apple\nget missing\nget apple\n" });
+  for (const line of ["verify --json", "verify missing --json", "compact missing --salvage --json"])
+    await askRun("runtime", line, { env });
   await ask("runtime watch", async () => {
     const watch = start("runtime", "watch apple --json", { env });
     await eventually(() => watch.output().endsWith("\n"));

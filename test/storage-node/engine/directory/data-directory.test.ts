@@ -2,7 +2,8 @@
 import { cp, mkdir, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { DataDirectoryError, FORMAT_FILE } from "../../../../storage-node/engine/directory/data-directory.ts";
+import { FORMAT_FILE } from "../../../../storage-node/engine/directory/data-directory.ts";
+import { DataDirectoryError } from "../../../../storage-node/engine/directory/errors.ts";
 import { type FileLayer, realFiles } from "../../../../storage-node/engine/wal/files.ts";
 import { DiskHarness, removeDirectory, temporaryDirectory } from "../../../support/engine/harness.ts";
 import { fixtureRecords } from "../../../support/engine/fixture.ts";
@@ -113,7 +114,7 @@ async function writeTable(bytes: Buffer): Promise<void> {
 test.each([4096, PROBE_BYTES])("%i zeros from an earlier release's probe for space are no damage", async (bytes) => {
   await writeTable(Buffer.alloc(bytes));
   await used();
-  expect((await readdir(join(directory, "table"))).sort()).toEqual(["data.mdb", "lock.mdb"]);
+  expect((await readdir(join(directory, "table"))).sort()).toEqual(["data.mdb", "lock.mdb", "state"]);
 });
 
 test.each([

@@ -6,7 +6,7 @@ import { SimulatedFiles } from "../../../support/engine/files.ts";
 
 const spaces: DiskSpace[] = [];
 
-const EMPTY: TableSpace = { free: 0, large: 0, growth: Infinity };
+const EMPTY: TableSpace = { free: 0, slack: 0, growth: Infinity, pageSize: 200, runs: () => [] };
 
 function spaceOn(files: SimulatedFiles, messages: string[] = [], more: Partial<SpaceOptions> = {}): DiskSpace {
   const space = new DiskSpace({
@@ -64,7 +64,7 @@ describe("disk space", () => {
   test("the log of two checkpoints fits on the disk, however many pages of the table are free", async () => {
     const files = new SimulatedFiles(1);
     const space = spaceOn(files, [], { table: () => ({ ...EMPTY, free: 1e9 }) });
-    for (const free of [60, 100, 200, 299, 300]) {
+    for (const free of [60, 100, 200, 299, 799, 800]) {
       files.free = free;
       await space.check();
       expect(2.25 * 100 * space.checkpointScale).toBeLessThan(free - 25);
@@ -85,33 +85,26 @@ describe("disk space", () => {
     await space.check();
     expect(space.admission).toBe("puts");
     expect(await seen(99)).toBe("deletes");
-    expect(await seen(24)).toBe("nothing");
-    expect(await seen(25)).toBe("deletes");
+    expect(await seen(37)).toBe("nothing");
+    expect(await seen(38)).toBe("deletes");
     expect(await seen(125)).toBe("puts");
   });
 
   test.each([
-    {
-      free: 90,
-      table: { free: 30, large: 0, growth: Infinity },
-      admission: "puts",
-      why: "the free pages of the table count",
-    },
+    { free: 90, table: { free: 30 }, admission: "puts", why: "the free pages of the table count" },
+    { free: 80, table: { slack: 30 }, admission: "puts", why: "small values fit into pages that are half empty" },
+    { free: 70, table: { slack: 1_000 }, admission: "deletes", why: "that has already cost a part of the reserve" },
     {
       free: 40,
-      table: { free: 1_000, large: 8_000, growth: Infinity },
+      table: { free: 1_000, runs: () => [2, 2, 1] },
+      size: 400,
       admission: "deletes",
-      why: "large values need free pages next to each other, so not all free pages count",
+      why: "a large value needs free pages next to each other",
     },
-    {
-      free: 40,
-      table: { free: 1_011, large: 8_000, growth: Infinity },
-      admission: "puts",
-      why: "there are enough free pages",
-    },
+    { free: 40, table: { free: 1_000, runs: () => [3, 2] }, size: 400, admission: "puts", why: "it finds them" },
     {
       free: 1_000,
-      table: { free: 0, large: 0, growth: 99 },
+      table: { growth: 99 },
       admission: "deletes",
       why: "the process has no addresses for a larger table",
     },
@@ -119,12 +112,12 @@ describe("disk space", () => {
     { free: 90, owed: -20, admission: "puts", why: "a checkpoint will delete a part of the log" },
   ])(
     "with $free free bytes the node accepts $admission: $why",
-    async ({ free, table = EMPTY, owed = 0, admission }) => {
+    async ({ free, table, size = 0, owed = 0, admission }) => {
       const files = new SimulatedFiles(1);
       files.free = free;
-      const space = spaceOn(files, [], { table: () => table, bytesNeeded: () => owed });
+      const space = spaceOn(files, [], { table: () => ({ ...EMPTY, ...table }), bytesNeeded: () => owed });
       await space.check();
-      expect(space.admission).toBe(admission);
+      expect(space.admissionOf(size)).toBe(admission);
     },
   );
 

@@ -37,9 +37,8 @@ async function transactions(
     commit: (commit: TableCommit) => {
       sizes.push(commit.changes?.length ?? 0);
       clockMs++;
-      return Promise.resolve();
+      return Promise.resolve(true);
     },
-    refresh: () => undefined,
   };
   const dependencies = {
     table,

@@ -5,40 +5,36 @@ import { join } from "node:path";
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { RecordWriter, valueSize, writeBody } from "../../../../storage-node/engine/codec.ts";
-import { Table, type TableChange } from "../../../../storage-node/engine/table/table.ts";
+import type { TableChange } from "../../../../storage-node/engine/table/table.ts";
 import { writeTableKey, writeTableValue, NEVER } from "../../../../storage-node/engine/table/format.ts";
 import { value } from "../../../contract/engine.ts";
-import { removeDirectory, temporaryDirectory } from "../../../support/engine/harness.ts";
+import { openTable, removeDirectory, temporaryDirectory } from "../../../support/engine/harness.ts";
 
 test("deleting most of the small values frees pages, and the file keeps its size", async () => {
   const directory = await temporaryDirectory();
-  const table = Table.open(directory, { mapBytes: 2 ** 30, stuckMs: 10_000 });
+  const table = await openTable(directory);
   const commit = async (text: string | null, keys: readonly number[]): Promise<void> => {
     await table.commit({ changes: keys.map((key) => change(key, text)) });
-    table.refresh();
   };
   const keys = Array.from({ length: 2_000 }, (_, key) => key);
   await commit("v".repeat(1_000), keys);
-  const before = table.space().free;
-  const usedBefore = table.size().tableUsedBytes;
+  const before = table.sizes().free;
   await commit(
     null,
     keys.filter((key) => key % 10 > 0),
   );
   await commit(null, []); // LMDB counts pages as free one transaction later
-  expect(table.space().free - before).toBeGreaterThan(1_500_000);
-  expect(usedBefore - table.size().tableUsedBytes).toBeGreaterThan(1_500_000);
-  expect(table.size().tableBytes).toBe(statSync(join(directory, "data.mdb")).size);
+  expect(table.sizes().free - before).toBeGreaterThan(1_500_000);
+  expect(table.sizes().size).toBe(statSync(join(directory, "data.mdb")).size);
   await table.close();
   await removeDirectory(directory);
 });
 
 test("a walk reads values of any size in place, and a bound may be longer than any key", async () => {
   const directory = await temporaryDirectory();
-  const table = Table.open(directory, { mapBytes: 2 ** 30, stuckMs: 10_000 });
+  const table = await openTable(directory);
   const sizes = [0, 10, 4 * 1024 * 1024, 3];
   await table.commit({ changes: sizes.map((size, key) => change(key, "v".repeat(size))) });
-  table.refresh();
   const long = "語".repeat(1_024);
   const found: [string, number][] = [];
   table.walk(
@@ -54,10 +50,9 @@ test("a walk reads values of any size in place, and a bound may be longer than a
 
 test("a table outgrows a small map many times, while a reader is in the middle of its keys", async () => {
   const directory = await temporaryDirectory();
-  const table = Table.open(directory, { mapBytes: 2 ** 18, stuckMs: 10_000 });
+  const table = await openTable(directory, 2 ** 18);
   const deleted = Array.from({ length: 1_000 }, (_, key) => key);
   await table.commit({ changes: deleted.map((key) => change(key, null)) });
-  table.refresh();
   const reader = table.tombstones(7)[Symbol.iterator]();
   const sizes = [1, 10, 100, 1_000].map((count) => count * 4_000);
   for (const [round, size] of sizes.entries()) {
@@ -65,7 +60,6 @@ test("a table outgrows a small map many times, while a reader is in the middle o
     const committed = table.commit({ changes: keys.map((key) => change(key, "v".repeat(size))) });
     for (let isDone = false; !isDone; isDone = await Promise.race([committed.then(() => true), nextIteration(false)]))
       expect(table.page(7, { from: "" }, 100)).toHaveLength(100);
-    table.refresh();
     expect(reader.next().value).toBe(`key 00000${round}`);
   }
   expect([...{ [Symbol.iterator]: () => reader }]).toHaveLength(deleted.length - sizes.length);
@@ -81,7 +75,7 @@ test.runIf(process.platform === "linux")(
   async () => {
     const directory = await temporaryDirectory();
     const isRandom = async (): Promise<boolean> => {
-      const table = Table.open(directory, { mapBytes: 2 ** 40, stuckMs: 10_000 });
+      const table = await openTable(directory, 2 ** 40);
       const maps = readFileSync("/proc/self/smaps", "utf8").split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m);
       await table.close();
       return maps.some((map) => map.includes(`${directory}/data.mdb`) && /^VmFlags:.* rr /m.test(map));

@@ -33,7 +33,7 @@ class Bench {
       freeBytesMin: 0,
       retryMs: 1_000,
       log: () => {},
-      table: () => ({ free: 0, large: 0, growth: Infinity }),
+      table: () => ({ free: 0, slack: 0, growth: Infinity, pageSize: 4096, runs: () => [] }),
       bytesNeeded: () => 0,
       whileFull: () => {},
     });

@@ -117,6 +117,7 @@ function showProblems(state) {
   const { nodes, underReplicatedSlots, rf, copies, voters, stateAt } = state;
   const { clocks, balance, zoneProblem, certificateProblem, purgeProblem } = state;
   const down = nodes.filter(({ state }) => state === "down");
+  const damaged = nodes.filter(({ damage }) => damage !== undefined);
   const silent = voters.filter(({ answers }) => !answers).length;
   const problems = [
     down.length === 0 &&
@@ -131,13 +132,14 @@ function showProblems(state) {
     zoneProblem !== undefined && `Zones: ${zoneProblem}.`,
     balance !== undefined && `Balance: ${balance}.`,
     purgeProblem !== undefined && `Purge: ${purgeProblem}.`,
+    ...damaged.map(({ id, problem }) => `${id}: ${problem}.`),
     certificateProblem !== undefined && `TLS: ${certificateProblem}.`,
     // Last, because the commands follow it.
     down.length > 0 &&
       `Down: ${down.map(({ id }) => id).join(", ")}. Start ${down.length === 1 ? "it" : "them"} again with:`,
   ].filter((text) => typeof text === "string");
   const commands = [...new Set(down.map(({ startCommand }) => startCommand))].map((text) => command(text));
-  showBanner(problems, down.length > 0 ? "bad" : "warn", ...commands);
+  showBanner(problems, down.length + damaged.length > 0 ? "bad" : "warn", ...commands);
 }
 
 /** There is no leader to show: which coordinator this is, and why. */

@@ -65,10 +65,12 @@ export function showNodes({ at, nodes, operations, slowFrom = NO_LIMITS }) {
 
 /** Below the table, which has no room for more columns. Older nodes report only their tombstones. */
 function showStorage(nodes) {
-  const chips = nodes.flatMap(({ id, tableBytes, tableUsedBytes, tombstones }) => {
+  const chips = nodes.flatMap(({ id, tableBytes, tableUsedBytes, tombstones, scrubbedAgoMs, damage }) => {
     if (tombstones === undefined) return [];
     const table = tableBytes === undefined ? "" : `${bytes(tableUsedBytes)} of ${bytes(tableBytes)} in use · `;
-    return [el("li.chip", el("b", id), el("span.small", table + plural(tombstones, "tombstone")))];
+    const scrubbed = scrubbedAgoMs === undefined ? "" : ` · scrubbed ${duration(scrubbedAgoMs)} ago`;
+    const scrub = damage === undefined ? scrubbed : " · damaged";
+    return [el("li.chip", el("b", id), el("span.small", table + plural(tombstones, "tombstone") + scrub))];
   });
   byId("storage").hidden = chips.length === 0;
   const list = byId("tables");

@@ -1,0 +1,159 @@
+// Heals storage nodes whose table is damaged (N13), one at a time.
+//
+// A damaged node may still have the only intact copy of other keys. So the other nodes scrub first.
+// Only if they cover each of its slots, it is ordered to start empty. It then joins like a node that
+// has lost its disk (requests/rejoin.ts), and keeps its old files until it has a new copy.
+
+import { type Coroutine, sleep, wait } from "../coroutine.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { SLOTS } from "../../../shared/limits.ts";
+import { sealQuorum, votesNeeded } from "../../../shared/model/cluster-state.ts";
+import type { NodeId } from "../../../shared/model/record.ts";
+import type { VerifiedNode, VerifyAnswer } from "../../../shared/protocol/repair-messages.ts";
+import type { Epoch } from "../epoch.ts";
+import type { Peer } from "../replicas/peers.ts";
+import { type Scrubbed, scrubNow } from "./scrubs.ts";
+
+const CHECK_MS = 500;
+/** Longer than a healing node is missing from the members, between its removal and its return. */
+const SETTLED_MS = 3_000;
+const ORDER_TIMEOUT_MS = 2_000;
+/** Each attempt makes the other nodes read their whole tables. */
+const BACKOFF_MS = { min: 1_000, max: 600_000 };
+/** Addresses that a healing node keeps, in case the leader changes. */
+const SEEDS_MAX = 8;
+
+const HEALS = "It heals from the other replicas";
+const SEE_MANUAL = 'See "A damaged table" in docs/failures.md';
+
+type VerifyProgress = Omit<VerifyAnswer, "id" | "status" | "done">;
+
+export class Healing {
+  readonly #epoch: Epoch;
+  readonly #voterAnswers: (id: string) => boolean;
+  readonly #notice: (text: string) => void;
+  /** Since when no topology operation has run, and the members have been the same. */
+  #settled: { readonly since: number; readonly members: string };
+  /** The node whose order may still be on its way. No other gets one meanwhile. */
+  #ordered: Peer | undefined;
+  /** Why the last attempt has failed. */
+  #failure: string | undefined;
+  readonly #announced = new WeakSet<Peer>();
+  #isVerifying = false;
+
+  constructor(epoch: Epoch, voterAnswers: (id: string) => boolean, notice: (text: string) => void) {
+    this.#epoch = epoch;
+    this.#voterAnswers = voterAnswers;
+    this.#notice = notice;
+    this.#settled = { since: epoch.timers.now, members: "" };
+  }
+
+  /** Runs until the leadership ends. */
+  *run(): Coroutine<void> {
+    const { timers, active } = this.#epoch;
+    let [retryAt, backoffMs] = [0, BACKOFF_MS.min];
+    while (active()) {
+      yield* wait(sleep(timers, timers.untilBeat(CHECK_MS)));
+      const peer = this.#next();
+      if (!peer || timers.now < retryAt) continue;
+      this.#failure = yield* this.#heal(peer);
+      retryAt = timers.now + backoffMs;
+      backoffMs = this.#failure === undefined ? BACKOFF_MS.min : Math.min(2 * backoffMs, BACKOFF_MS.max);
+    }
+  }
+
+  /** The command `verify`. */
+  *verify(progress: (so: VerifyProgress) => void): Coroutine<VerifyProgress | KvError> {
+    if (this.#isVerifying) return new KvError("OVERLOADED", "verify is already running. Wait until it ends");
+    this.#isVerifying = true;
+    const peers = this.#epoch.peers.all();
+    let latest = { slotsChecked: 0, slotsTotal: peers.length * SLOTS };
+    progress(latest);
+    const scrubbed = yield* scrubNow(this.#epoch, peers, (slotsChecked) =>
+      progress((latest = { ...latest, slotsChecked })),
+    );
+    this.#isVerifying = false;
+    if (!this.#epoch.active())
+      return new KvError("NOT_LEADER", "this coordinator is no longer the leader. Run verify again");
+    const resultOf = ({ peer, damage, failure }: Scrubbed): VerifiedNode => {
+      const { id } = peer;
+      if (damage) return { id, result: "damaged", damage: damage.text, problem: this.outlook(peer, scrubbed) };
+      return failure === undefined ? { id, result: "intact" } : { id, result: "unchecked", problem: `it ${failure}` };
+    };
+    return { ...latest, nodes: scrubbed.map(resultOf) };
+  }
+
+  /** For operators: what happens to a damaged node. */
+  outlook(peer: Peer, scrubbed: readonly Scrubbed[] = []): string {
+    return this.#obstacle(peer, scrubbed) ?? (this.#failure === undefined ? HEALS : `${HEALS}, but ${this.#failure}`);
+  }
+
+  /** The node to heal now. */
+  #next(): Peer | undefined {
+    const { timers, peers, state } = this.#epoch;
+    const members = state.members.map(({ incarnation }) => incarnation).join();
+    if (state.operations.length > 0 || members !== this.#settled.members)
+      this.#settled = { since: timers.now, members };
+    const damaged = peers.all().filter(({ damage }) => damage !== undefined);
+    for (const peer of damaged.filter((each) => !this.#announced.has(each))) {
+      this.#announced.add(peer);
+      this.#notice(`node ${peer.id} is damaged: ${peer.damage?.text}. ${this.outlook(peer)}`);
+    }
+    if (timers.now - this.#settled.since < SETTLED_MS) return undefined;
+    const candidates = this.#ordered && damaged.includes(this.#ordered) ? [this.#ordered] : damaged;
+    return candidates.find((peer) => peer.up && this.#obstacle(peer, []) === undefined);
+  }
+
+  /** @returns why the node has not taken the order */
+  *#heal(peer: Peer): Coroutine<string | undefined> {
+    const { peers, leading } = this.#epoch;
+    const others = peers.all().filter((other) => other !== peer && other.up);
+    const scrubbed = yield* scrubNow(this.#epoch, others); // N13
+    const failed = scrubbed.find(({ failure }) => failure !== undefined);
+    if (failed) return `node ${failed.peer.id} ${failed.failure}`;
+    const hasNewPeer = peers.all().some((other) => other !== peer && other.up && !others.includes(other));
+    if (!leading.active() || hasNewPeer || this.#next() !== peer) return "the cluster has changed meanwhile";
+    if (this.#obstacle(peer, scrubbed) !== undefined) return "other nodes are damaged, too";
+    const held = this.#epoch.slots.filter(({ members }) => members.includes(peer.id));
+    const [slots, stamps] = [held.map(({ slot }) => slot), held.map(({ stamp }) => stamp)];
+    const seeds = [leading.address, ...others.map(({ member }) => member.address)].slice(0, SEEDS_MAX);
+    const { address, weight } = peer.member;
+    this.#ordered = peer;
+    const result = yield* wait(peer.ask({ op: "heal", slots, stamps, address, weight, seeds }, ORDER_TIMEOUT_MS));
+    if (result.status === "error") return `it has not begun yet: ${result.message}`;
+    this.#notice(`node ${peer.id} starts empty, and copies everything from the other replicas`);
+    return undefined;
+  }
+
+  /**
+   * Why the node must keep its files, and what to do. Undefined: nothing stands in the way.
+   * @param scrubbed What nodes have just reported. Heartbeats may not have it yet.
+   */
+  #obstacle(peer: Peer, scrubbed: readonly Scrubbed[]): string | undefined {
+    const { peers, slots, state } = this.#epoch;
+    const reported = new Map(scrubbed.map((each) => [each.peer, each.damage]));
+    const held = slots.filter(({ members }) => members.includes(peer.id));
+    if (held.some(({ members }) => members.length === 1))
+      return "Some keys have no other copy. Stop it, and run compact --salvage on its directory";
+    if ((reported.get(peer) ?? peer.damage)?.hasRoom === false)
+      return "It heals once its disk has room for a second copy";
+    const isNeeded = (id: NodeId): boolean => slots.some(({ members }) => members.includes(id));
+    const silent = peers.all().find((other) => other !== peer && !other.up && isNeeded(other.id));
+    if (silent) return `It heals once node ${silent.id} is back or replaced`;
+    // The node also gives up its vote.
+    const votes = state.voters.filter(({ id }) => id !== peer.id && this.#voterAnswers(id));
+    if (state.voters.length > 0 && votes.length < votesNeeded(state.voters)) return "It heals once more voters answer";
+    const damagedIn = new Map([...reported].map(([other, damage]) => [other, new Set(damage?.slots)]));
+    const covers = (other: Peer | undefined, slot: number): boolean =>
+      other !== undefined &&
+      other !== peer &&
+      other.confirmed[slot] === 1 &&
+      !other.isDamaged(slot) &&
+      damagedIn.get(other)?.has(slot) !== true;
+    // Any write that was confirmed is on at least one of so many others (M2).
+    const bare = held.find(
+      ({ slot, members }) => members.filter((id) => covers(peers.get(id), slot)).length < sealQuorum(members.length),
+    );
+    return bare && `It keeps its files, because slot ${bare.slot} has too few other intact copies. ${SEE_MANUAL}`;
+  }
+}

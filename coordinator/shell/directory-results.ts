@@ -1,0 +1,37 @@
+// What `verify` and `compact` report about a directory. With `--json`, these are their `nodes`.
+
+import type { VerifiedNode } from "../../shared/protocol/repair-messages.ts";
+
+/** It may throw to cancel. @param done The share of the step, from 0 to 1. */
+export type DirectoryProgress = (directory: string, step: string, done: number) => void;
+
+export interface VerifiedDirectory extends VerifiedNode {
+  readonly directory: string;
+}
+
+export interface CompactedDirectory {
+  readonly id: string;
+  readonly directory: string;
+  readonly bytesBefore: number;
+  readonly bytesAfter: number;
+  readonly tombstones: number;
+  readonly salvage?: Salvage;
+}
+
+export interface Salvage {
+  /** The path of the damaged file. */
+  readonly kept: string;
+  readonly lost: readonly LostKeys[];
+  /** They may have old values, or lack keys. */
+  readonly doubtfulSlots: readonly number[];
+  readonly isOldCopy: boolean;
+}
+
+interface LostKeys {
+  readonly slot: number;
+  readonly keys: readonly string[];
+  /** Keys whose names are lost, too. */
+  readonly unnamed: number;
+  /** An intact key beside those. */
+  readonly near?: string;
+}

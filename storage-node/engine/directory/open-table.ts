@@ -1,0 +1,155 @@
+// The steps of a start that concern the table: read its state, check it, compact it if that is
+// quick, and only then let LMDB open it.
+
+import { randomUUID } from "node:crypto";
+import { dirname } from "node:path";
+import { type Incarnation, ZERO } from "../../../shared/model/record.ts";
+import { monotonicMs } from "../../../shared/process/clock.ts";
+import { blankControlState } from "../control-state.ts";
+import type { EngineLimits } from "../engine.ts";
+import { totalOf } from "../slot-summary.ts";
+import { AT_ANY_TIME, type TableMeta } from "../table/format.ts";
+import type { GuardedTable, StoredState } from "../table/guarded-table.ts";
+import { copyBytes, rebuild } from "../table/rebuild.ts";
+import { type FileLayer, isIoError, isNoSpace, systemCode } from "../wal/files.ts";
+import { DataDirectoryError, START_EMPTY } from "./errors.ts";
+
+/** What copying takes on a slow machine, for each register and for each byte. */
+const COPY_MS = { register: 0.01, byte: 1 / 64_000 };
+/** The fixed part of a small table is mostly free pages. */
+const GAIN_BYTES_MIN = 4 * 1024 * 1024;
+
+export interface TableState extends StoredState {
+  readonly meta: TableMeta;
+  /** Why no register can be read. The state is then that of the record's copy. */
+  readonly lost: DataDirectoryError | undefined;
+}
+
+/**
+ * Reads the state record, or its copy if it is damaged. In a new directory, writes the first one.
+ * @throws DataDirectoryError if both are damaged
+ */
+export async function readTableState(
+  table: GuardedTable,
+  {
+    limits,
+    isNew,
+    created,
+  }: { readonly limits: EngineLimits; readonly isNew: boolean; readonly created?: (() => Promise<void>) | undefined },
+): Promise<TableState> {
+  const stored = table.readState();
+  if (stored.meta) return { ...stored, meta: stored.meta, lost: undefined };
+  const { fileBytes, isLost } = table.snapshot;
+  const isEmpty = fileBytes === 0 || (!isLost && table.snapshot.tree("meta").depth === 0);
+  if (isNew && isEmpty) {
+    const control = blankControlState(randomUUID() as string as Incarnation);
+    const meta: TableMeta = { control, applied: 0, batch: 0, position: 0, newest: ZERO, indexed: true };
+    connect(table, limits);
+    await table.commit({ meta });
+    await created?.();
+    return { ...stored, meta, hasChecksum: true, hasHole: false, lost: undefined };
+  }
+  const what = isEmpty ? "is missing or empty, but the directory was in use" : "is damaged";
+  const error = new DataDirectoryError(`the table in ${dirname(table.directory)} ${what}. ${START_EMPTY}`);
+  const meta = table.readStateCopy();
+  if (!meta) throw error;
+  return { ...stored, meta, lost: isEmpty || isLost ? error : undefined };
+}
+
+/**
+ * Checks all of a small table, unless a scrub has just done so. The rest is left to the background.
+ * @param progress Checks all of a table of any size.
+ */
+export async function checkAtStart(
+  table: GuardedTable,
+  { lost, hasHole }: TableState,
+  { limits, progress }: { readonly limits: EngineLimits; readonly progress: ((slots: number) => void) | undefined },
+): Promise<void> {
+  const { scrub } = table;
+  const { usedBytes, bytes, fileBytes } = table.snapshot;
+  const isSmall = usedBytes <= limits.checkedAtStartBytesMax;
+  // LMDB ends the process if it reads beyond the end of the file.
+  const mayBeCut = fileBytes < bytes;
+  if (progress) await scrub.checkAll(progress);
+  else if (!lost) {
+    await scrub.checkFile();
+    // A scrub of an empty table would excuse the next start, which may find it filled.
+    const isEmpty = table.snapshot.tree("registers").depth === 0;
+    const isSuspect = hasHole || mayBeCut || !scrub.findings.isEmpty;
+    if (isSmall && (isSuspect || (!scrub.isRecent && !isEmpty))) await scrub.checkAll();
+    else if (mayBeCut) scrub.hurry();
+  }
+  if (lost) scrub.add({ kind: "slot", text: "nothing in the file can be read" });
+  else if (hasHole && !table.isFrozen) scrub.add({ kind: "structure", text: "the slots' summaries are damaged" });
+}
+
+/**
+ * Compacts the table if that halves its file within about a second.
+ * @returns whether it has
+ */
+export async function compactAtStart(
+  table: GuardedTable,
+  { meta, summaries }: TableState,
+  {
+    limits,
+    files,
+    log,
+  }: { readonly limits: EngineLimits; readonly files: FileLayer; readonly log: (message: string) => void },
+): Promise<boolean> {
+  const total = totalOf(summaries);
+  const sizes = table.sizes();
+  const bytes = copyBytes(sizes, total);
+  const expectedMs = (total.keys + total.tombstones) * COPY_MS.register + bytes * COPY_MS.byte;
+  const pays = 2 * bytes <= sizes.size && sizes.size - bytes >= GAIN_BYTES_MIN && expectedMs <= limits.compactAtStartMs;
+  if (!pays || !table.scrub.findings.isEmpty || (await files.freeBytes(table.directory)) < bytes) return false;
+  const deadline = monotonicMs() + 2 * limits.compactAtStartMs;
+  const progress = (): void => {
+    if (monotonicMs() > deadline) throw new Error("it takes too long");
+  };
+  try {
+    await rebuild(table, { limits, meta, summaries, progress });
+    table.indexed = true;
+    return true;
+  } catch (error) {
+    log(`continuing with the table as it is, because it could not be compacted: ${(error as Error).message}`);
+    return false;
+  } finally {
+    table.release();
+  }
+}
+
+/** @throws DataDirectoryError, or an error of the system */
+export function connect(table: GuardedTable, limits: EngineLimits): void {
+  try {
+    table.connect(limits);
+  } catch (error) {
+    if (systemCode(error) !== undefined) throw error; // a limit of the process, and no damage
+    const { message } = error as Error;
+    throw new DataDirectoryError(
+      `the table in ${dirname(table.directory)} cannot be opened (${message}). ${START_EMPTY}`,
+    );
+  }
+}
+
+/**
+ * Adds what earlier releases lack: the checksum of the state record, and the index of tombstones,
+ * without which they would never be purged (N9). If the disk is too full, the next start tries again.
+ */
+export async function upgrade(table: GuardedTable, state: TableState, limits: EngineLimits): Promise<void> {
+  if (table.indexed && state.hasChecksum) return await table.copyState(state.meta);
+  let tombstones: Buffer[] = [];
+  try {
+    for (const [slot, summary] of state.summaries.entries()) {
+      if (table.indexed || summary.tombstones === 0) continue;
+      for (let page = table.keys(slot, undefined); page.length > 0; page = table.keys(slot, page.at(-1)?.[0])) {
+        for (const [key, at] of page) if (at === AT_ANY_TIME) tombstones.push(key);
+        if (tombstones.length < limits.transactionOperationsMax) continue;
+        if (!(await table.commit({ tombstones }))) return;
+        tombstones = [];
+      }
+    }
+    if (await table.commit({ tombstones, meta: { ...state.meta, indexed: true } })) table.indexed = true;
+  } catch (error) {
+    if (!isNoSpace(error) && !isIoError(error)) throw error; // LMDB also reports a full disk as EIO
+  }
+}

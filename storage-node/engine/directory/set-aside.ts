@@ -1,0 +1,143 @@
+// Moves a node's files into a folder of its directory, so that it starts empty, with a new
+// incarnation, and gets everything from the other replicas. They may be the last copy of some keys.
+//
+// - `before-restored-1`: the directory was restored from a backup, so the node has lost writes and
+//   votes that it had acknowledged. It must neither serve that data (N7) nor vote again (V2). The
+//   operator deletes the folder.
+// - `before-healing-1`: the table is damaged (N13). The folder has a note on how to join again, and
+//   the node deletes it once it has. If the move is interrupted, the next start undoes it.
+
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { NodeId } from "../../../shared/model/record.ts";
+import { DirectoryInUseError, isLockFile, lockDirectory } from "../../../shared/process/directory-lock.ts";
+import { removeDirectory, syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
+import { isPreparing, segmentNumber } from "../wal/segments.ts";
+import { ASIDE, FORMAT_FILE, openParts, TABLE_DIRECTORY } from "./data-directory.ts";
+
+const RESTORED = `${ASIDE}restored`;
+const HEALING = `${ASIDE}healing`;
+/** The folder while the files are being moved. */
+const MOVING = `${ASIDE}moving`;
+const NOTE_FILE = "rejoin";
+
+interface Restored {
+  /** The id in the old data. Undefined if there was none, or if it could not be read. */
+  readonly id: NodeId | undefined;
+  /** Where the old files are now. Undefined if there were none. */
+  readonly aside: string | undefined;
+}
+
+/** What a healing node was in its cluster. */
+export interface Rejoin {
+  readonly id: NodeId;
+  readonly address: string;
+  readonly weight: number;
+  /** Addresses of the leader and of other nodes. */
+  readonly seeds: readonly string[];
+}
+
+/** @throws DirectoryInUseError if a running process uses the directory */
+export async function setRestoredDataAside(directory: string): Promise<Restored> {
+  if (!existsSync(directory)) return { id: undefined, aside: undefined };
+  const id = dataNames(directory).length === 0 ? undefined : await storedId(directory);
+  return await whileLocked(directory, () => {
+    const names = dataNames(directory);
+    if (names.length === 0) return { id, aside: undefined };
+    const aside = freeName(directory, RESTORED);
+    mkdirSync(aside);
+    // The format file goes first. If the move is interrupted, the next start refuses the rest, and
+    // the operator repeats it.
+    move([FORMAT_FILE, ...names], directory, aside);
+    return { id, aside };
+  });
+}
+
+/** @returns where the files are now */
+export function setDamagedDataAside(directory: string, rejoin: Rejoin): Promise<string> {
+  return whileLocked(directory, () => {
+    const [moving, aside] = [join(directory, MOVING), freeName(directory, HEALING)];
+    const isOurs = (name: string): boolean => segmentNumber(name) !== undefined || isPreparing(name);
+    mkdirSync(moving);
+    writeFileSync(join(moving, NOTE_FILE), `${JSON.stringify(rejoin)}\n`, { mode: 0o600, flush: true });
+    move([FORMAT_FILE, TABLE_DIRECTORY, ...readdirSync(directory).filter(isOurs)], directory, moving);
+    renameSync(moving, aside);
+    syncDirectoryBlocking(directory);
+    return aside;
+  });
+}
+
+/**
+ * Call it before the directory is opened.
+ * @returns undefined unless the node has not finished healing
+ */
+export async function resumeHealing(directory: string): Promise<Rejoin | undefined> {
+  const moving = join(directory, MOVING);
+  if (existsSync(moving)) {
+    // The leader decides again, because other nodes may have failed since.
+    await whileLocked(directory, () =>
+      move(
+        readdirSync(moving).filter((name) => name !== NOTE_FILE),
+        moving,
+        directory,
+      ),
+    );
+    await removeDirectory(moving);
+  }
+  const note = healingFolders(directory)
+    .map((folder) => join(folder, NOTE_FILE))
+    .findLast((file) => existsSync(file));
+  return note === undefined ? undefined : (JSON.parse(readFileSync(note, "utf8")) as Rejoin);
+}
+
+/** The note goes last, so that the next start finishes an interrupted deletion. */
+export async function deleteDamagedData(directory: string): Promise<void> {
+  for (const folder of healingFolders(directory)) {
+    for (const name of readdirSync(folder)) if (name !== NOTE_FILE) await removeDirectory(join(folder, name));
+    await removeDirectory(folder);
+  }
+}
+
+/** A path in the directory that does not exist yet: the name, and a number. */
+export function freeName(directory: string, name: string, suffix = ""): string {
+  for (let number = 1; ; number++) {
+    const path = join(directory, `${name}-${number}${suffix}`);
+    if (!existsSync(path)) return path;
+  }
+}
+
+function healingFolders(directory: string): string[] {
+  const names = existsSync(directory) ? readdirSync(directory) : [];
+  return names.filter((name) => name.startsWith(HEALING)).map((name) => join(directory, name));
+}
+
+function move(names: readonly string[], from: string, to: string): void {
+  for (const name of names) if (existsSync(join(from, name))) renameSync(join(from, name), join(to, name));
+  for (const directory of [to, from]) syncDirectoryBlocking(directory);
+}
+
+async function whileLocked<Result>(directory: string, change: () => Result): Promise<Result> {
+  const lock = await lockDirectory(directory);
+  try {
+    return change();
+  } finally {
+    await lock.release();
+  }
+}
+
+function dataNames(directory: string): string[] {
+  return readdirSync(directory).filter((name) => !name.startsWith(ASIDE) && !isLockFile(name));
+}
+
+async function storedId(directory: string): Promise<NodeId | undefined> {
+  try {
+    const events = { durable: (): void => {}, failed: (): void => {} };
+    const { control, table, lock } = await openParts({ directory, events, limits: { compactAtStartMs: 0 } });
+    await table.close();
+    await lock.release();
+    return control.identity.id;
+  } catch (error) {
+    if (error instanceof DirectoryInUseError) throw error;
+    return undefined; // a damaged backup is moved as well
+  }
+}

@@ -1,0 +1,109 @@
+// What is known to be damaged in the table, and what follows from that.
+//
+// A damaged value costs only its key, and a write replaces it. Any damage to the tree itself
+// freezes the table: LMDB no longer touches the file, so checkpoints stop.
+
+import { KvError } from "../../../shared/errors.ts";
+import { SLOTS } from "../../../shared/limits.ts";
+import type { DamageReport } from "../../../shared/protocol/node-messages.ts";
+
+/**
+ * - `value`: the record of `key` fails its checksum, and nothing else is wrong.
+ * - `state`: the state record does. Its copy stands in until the next checkpoint.
+ * - `structure`: all keys can be read, but a write could do harm.
+ * - `keys`: the slot has lost keys, so an absent key proves nothing.
+ * - `slot`: the slot's records are intact, but not those that were written.
+ */
+export const DAMAGE_KINDS = ["value", "state", "structure", "keys", "slot"] as const;
+
+export interface Damage {
+  readonly kind: (typeof DAMAGE_KINDS)[number];
+  /** Undefined if it concerns the whole file, or all slots. */
+  readonly slot?: number;
+  readonly key?: string;
+  /** For people. */
+  readonly text: string;
+}
+
+/** Findings that a summary names. */
+const NAMED_MAX = 2;
+const KEY_CHARS_MAX = 200;
+
+export function freezes({ kind }: Damage): boolean {
+  return kind !== "value" && kind !== "state";
+}
+
+export function costsKeys({ kind }: Damage): boolean {
+  return kind !== "state" && kind !== "structure";
+}
+
+/** The latest findings of each slot. */
+export class Findings {
+  readonly #bySlot = new Map<number | undefined, readonly Damage[]>();
+  #all: readonly Damage[] | undefined;
+  #isFrozen = false;
+
+  /** The same array until they change. Those that cost keys come first. */
+  get all(): readonly Damage[] {
+    return (this.#all ??= [...this.#bySlot.values()]
+      .flat()
+      .sort((a, b) => Number(costsKeys(b)) - Number(costsKeys(a))));
+  }
+
+  get isEmpty(): boolean {
+    return this.#bySlot.size === 0;
+  }
+
+  get isFrozen(): boolean {
+    return this.#isFrozen;
+  }
+
+  in(slot: number | undefined): readonly Damage[] {
+    return this.#bySlot.get(slot) ?? [];
+  }
+
+  /**
+   * Replaces the findings of a slot. But a frozen table does not change, so it cannot get better.
+   * @returns those that are new
+   */
+  set(slot: number | undefined, found: readonly Damage[]): readonly Damage[] {
+    const known = this.in(slot);
+    const isKnown = (damage: Damage): boolean =>
+      known.some(({ kind, key }) => kind === damage.kind && key === damage.key);
+    const added = found.filter((damage) => !isKnown(damage));
+    const next = known.some(freezes) ? [...known, ...added] : found;
+    if (next.length === known.length && added.length === 0) return added;
+    if (next.length === 0) this.#bySlot.delete(slot);
+    else this.#bySlot.set(slot, next);
+    this.#all = undefined;
+    this.#isFrozen ||= found.some(freezes);
+    return added;
+  }
+}
+
+/** One line about all findings. */
+export function damageText(found: readonly Damage[]): string {
+  const texts = [...new Set(found.map(({ text }) => text))];
+  const more = texts.length - NAMED_MAX;
+  return [...texts.slice(0, NAMED_MAX), ...(more > 0 ? [`and ${more} more`] : [])].join("; ");
+}
+
+export function damageReport(found: readonly Damage[], hasRoom: boolean): DamageReport {
+  const slots = found.filter(costsKeys).flatMap(({ slot }) => slot ?? Array.from({ length: SLOTS }, (_, each) => each));
+  return { text: damageText(found), slots: [...new Set(slots)], hasRoom };
+}
+
+export function quotedKey(key: string): string {
+  return JSON.stringify(
+    key.length > KEY_CHARS_MAX ? `${key.slice(0, KEY_CHARS_MAX).replace(/[\ud800-\udbff]$/, "")}…` : key,
+  );
+}
+
+/** @param key Undefined: a listing of the slot. */
+export function damagedError(slot: number, key: string | undefined): KvError {
+  const text =
+    key === undefined
+      ? `slot ${slot} cannot be listed, because it is damaged on disk. Run \`holdfast verify\``
+      : `the key ${quotedKey(key)} is damaged on disk. Put a new value, or run \`holdfast verify\``;
+  return new KvError("DAMAGED", text);
+}

@@ -1,0 +1,321 @@
+// Scrubs the table in the background (check.ts), and keeps the findings.
+//
+// A pass is spread over six days, slot by slot, and catches up if it is behind. It hurries when a
+// leader asks for it, and when there is new damage, which rarely comes alone. A slot in which a
+// request has met damage is checked first, and checkpoints wait until that is done.
+//
+// The file `scrub` beside the table has the position and the findings. If it is lost, the pass
+// begins again.
+
+import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { SLOTS } from "../../../shared/limits.ts";
+import { monotonicMs, wallClockMs } from "../../../shared/process/clock.ts";
+import { renameFileBlocking } from "../../../shared/process/file-system.ts";
+import { clearTimeout, nextIteration, setTimeout } from "../../../shared/process/timers.ts";
+import { BackgroundTask } from "../background-task.ts";
+import { systemCode } from "../wal/files.ts";
+import { type Check, type CheckedTable, type SlotCursor, TableCheck } from "./check.ts";
+import { type Damage, DAMAGE_KINDS, damageText, Findings } from "./damage.ts";
+import { SCRUB_FILE, TABLE_FILE } from "./files.ts";
+
+const DAY_MS = 24 * 60 * 60_000;
+/** Leaves a day of the week for downtime and for large slots. */
+const PASS_MS = 6 * DAY_MS;
+/** The background takes a tenth of the time while it has work, and a hurried pass takes half. */
+const REST_FACTORS = { background: 9, hurried: 1 };
+const SAVE_EVERY_MS = 1_000;
+/** How long a check without pauses blocks the event loop at a time. */
+const SLICE_MS = 10;
+/** After an error such as too many open files. */
+const RETRY_MS = 10_000;
+
+/** The file `scrub`. Times are in ms since 1970. */
+interface Saved {
+  readonly startedAt: number;
+  readonly slot: number;
+  /** The last table key that was checked in that slot, as base64. */
+  readonly after?: string;
+  readonly finishedAt?: number;
+  /** Of the table's file. A copy has not been scrubbed. */
+  readonly inode?: string;
+  readonly isHurried?: boolean;
+  readonly damage: readonly Damage[];
+}
+
+interface ScrubOptions {
+  readonly directory: string;
+  readonly table: CheckedTable;
+  /** Drops what is cached of the file, and closes it. */
+  readonly release: () => void;
+  readonly log: (message: string) => void;
+}
+
+export class Scrub {
+  findings = new Findings();
+  /** When the last complete pass ended. */
+  finishedAt: number | undefined;
+  readonly #options: ScrubOptions;
+  readonly #check: TableCheck;
+  #startedAt: number;
+  #slot = 0;
+  #cursor: SlotCursor = { after: undefined };
+  #isHurried = false;
+  /** The pass, up to the end of its current slot. */
+  #step: Check<void> | undefined;
+  #hasCheckedFile = false;
+  readonly #suspects = new Set<number>();
+  #suspectStep: Check<void> | undefined;
+  #task: BackgroundTask | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #savedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(options: ScrubOptions) {
+    this.#options = options;
+    this.#check = new TableCheck(options.table);
+    const saved = load(options.directory);
+    this.finishedAt = saved?.finishedAt;
+    this.#startedAt = wallClockMs();
+    if (!saved) return;
+    this.#startedAt = saved.startedAt;
+    this.#slot = saved.slot;
+    this.#cursor.after = saved.after === undefined ? undefined : Buffer.from(saved.after, "base64");
+    this.#isHurried = saved.isHurried === true;
+    for (const slot of new Set(saved.damage.map((damage) => damage.slot)))
+      this.findings.set(
+        slot,
+        saved.damage.filter((damage) => damage.slot === slot),
+      );
+  }
+
+  /** Whether the file must not be written. */
+  get isFrozen(): boolean {
+    return this.findings.isFrozen || this.#suspects.size > 0;
+  }
+
+  /** The slots that the pass of the last `hurry` has checked. */
+  get hurriedSlots(): number {
+    return this.#isHurried ? Math.min(this.#slot, SLOTS - 1) : SLOTS;
+  }
+
+  /** Whether a pass has ended within the last day. */
+  get isRecent(): boolean {
+    const ageMs = wallClockMs() - (this.finishedAt ?? Number.NEGATIVE_INFINITY);
+    return ageMs >= 0 && ageMs < DAY_MS;
+  }
+
+  /** Checks what belongs to no slot. */
+  checkFile(): Promise<void> {
+    return this.#run(() => !this.#hasCheckedFile && this.findings.isEmpty);
+  }
+
+  /** Forgets the findings, and runs a whole pass without pauses. */
+  checkAll(progress?: (slots: number) => void): Promise<void> {
+    this.findings = new Findings();
+    this.hurry();
+    return this.#run(() => this.#isHurried, progress);
+  }
+
+  async #run(isPending: () => boolean, progress?: (slots: number) => void): Promise<void> {
+    while (isPending()) {
+      const until = monotonicMs() + SLICE_MS;
+      while (isPending() && monotonicMs() < until) this.#advance();
+      progress?.(this.hurriedSlots);
+      if (isPending()) await nextIteration();
+    }
+    this.#options.release();
+  }
+
+  /** Continues in the background. @param failed Gets errors other than those of the system. */
+  start(failed: (error: Error) => void): void {
+    const isUrgent = (): boolean => this.#isHurried || this.#suspects.size > 0;
+    const task = {
+      isPending: (): boolean => this.#isPending,
+      work: (isOver: () => boolean): boolean => this.#work(isOver),
+      get restFactor(): number {
+        return isUrgent() ? REST_FACTORS.hurried : REST_FACTORS.background;
+      },
+    };
+    this.#task = new BackgroundTask(task, monotonicMs, failed);
+    this.#wakeIn(this.#isPending ? 0 : this.#untilDueMs);
+  }
+
+  stop(): void {
+    this.#task?.stop();
+    this.#task = undefined;
+    clearTimeout(this.#timer);
+  }
+
+  /** The file is a new one, which has just passed a check. */
+  replaced(): void {
+    this.findings = new Findings();
+    this.#endPass();
+  }
+
+  /** Begins a new pass at once. */
+  hurry(): void {
+    this.#beginPass();
+    this.#isHurried = true;
+    this.#options.release();
+    this.#task?.startSoon();
+  }
+
+  /** A read has met damage in this slot. */
+  suspect(slot: number): void {
+    this.#suspects.add(slot);
+    this.#task?.startSoon();
+  }
+
+  /** Records damage that no check has found. */
+  add(damage: Damage): void {
+    this.#found(damage.slot, [...this.findings.in(damage.slot), damage]);
+  }
+
+  /** Forgets the damage that a checkpoint has overwritten. */
+  forget(isReplaced: (damage: Damage) => boolean): void {
+    const replaced = this.findings.all.filter(isReplaced);
+    for (const { slot } of replaced)
+      this.findings.set(
+        slot,
+        this.findings.in(slot).filter((damage) => !replaced.includes(damage)),
+      );
+    if (replaced.length > 0) this.#save();
+  }
+
+  get #isPending(): boolean {
+    return this.#isHurried || !this.#hasCheckedFile || this.#suspects.size > 0 || this.#untilDueMs === 0;
+  }
+
+  get #untilDueMs(): number {
+    const now = wallClockMs();
+    const dueAt = (): number => this.#startedAt + ((this.#slot + 1) / SLOTS) * PASS_MS;
+    // The clock was set back.
+    if (dueAt() - now > (2 * PASS_MS) / SLOTS) this.#startedAt = now - (this.#slot / SLOTS) * PASS_MS;
+    return Math.max(0, dueAt() - now);
+  }
+
+  #wakeIn(delayMs: number): void {
+    clearTimeout(this.#timer);
+    const wake = (): void => (this.#isPending ? this.#task?.start() : this.#wakeIn(this.#untilDueMs));
+    this.#timer = setTimeout(wake, delayMs).unref();
+  }
+
+  /** @returns false if it needs another time slice */
+  #work(isOver: () => boolean): boolean {
+    let retryMs = 0;
+    try {
+      do this.#advance();
+      while (this.#isPending && !isOver());
+    } catch (error) {
+      if (systemCode(error) === undefined) throw error;
+      this.#step = this.#suspectStep = undefined;
+      retryMs = RETRY_MS;
+    }
+    const isDone = retryMs > 0 || !this.#isPending;
+    if (isDone || monotonicMs() - this.#savedAt >= SAVE_EVERY_MS) this.#save();
+    if (!isDone) return false;
+    this.#options.release();
+    this.#wakeIn(Math.max(retryMs, this.#untilDueMs));
+    return true;
+  }
+
+  #advance(): void {
+    const [suspect] = this.#suspects;
+    if (suspect !== undefined) {
+      this.#suspectStep ??= this.#checkSuspect(suspect);
+      if (this.#suspectStep.next().done === true) this.#suspectStep = undefined;
+    } else if (this.#slot < SLOTS) {
+      this.#step ??= this.#hasCheckedFile ? this.#checkSlot() : this.#checkFile();
+      if (this.#step.next().done === true) this.#step = undefined;
+    } else this.#endPass();
+  }
+
+  *#checkFile(): Check<void> {
+    const found = yield* this.#check.file();
+    this.#hasCheckedFile = true;
+    this.#found(undefined, found);
+  }
+
+  *#checkSlot(): Check<void> {
+    const slot = this.#slot;
+    const found = yield* this.#check.slot(slot, this.#cursor);
+    this.#slot++;
+    this.#cursor = { after: undefined };
+    if (found) this.#found(slot, found);
+    else this.#suspects.add(slot);
+  }
+
+  /** Runs again if a transaction that had begun before the freeze has changed the slot. */
+  *#checkSuspect(slot: number): Check<void> {
+    const found = yield* this.#check.slot(slot);
+    if (!found) return;
+    this.#found(slot, found);
+    this.#suspects.delete(slot);
+  }
+
+  #endPass(): void {
+    this.finishedAt = wallClockMs();
+    this.#isHurried = false;
+    this.#beginPass();
+    this.#save();
+  }
+
+  #beginPass(): void {
+    this.#startedAt = wallClockMs();
+    this.#slot = 0;
+    this.#cursor = { after: undefined };
+    this.#step = undefined;
+    this.#hasCheckedFile = false;
+  }
+
+  #found(slot: number | undefined, found: readonly Damage[]): void {
+    const wasIntact = this.findings.isEmpty;
+    const added = this.findings.set(slot, found);
+    if (added.length === 0) return;
+    if (wasIntact) this.#options.log(`the table in ${this.#options.directory} is damaged: ${damageText(added)}`);
+    if (!this.#isHurried) this.hurry();
+    if (wasIntact) this.#save();
+  }
+
+  /** Best effort: the disk may be full. */
+  #save(): void {
+    const { directory } = this.#options;
+    const { finishedAt, findings } = this;
+    const { after } = this.#cursor;
+    this.#savedAt = monotonicMs();
+    try {
+      const saved: Saved = {
+        startedAt: this.#startedAt,
+        slot: this.#slot,
+        ...(after && { after: after.toString("base64") }),
+        ...(finishedAt !== undefined && { finishedAt, inode: inodeOf(directory) }),
+        isHurried: this.#isHurried,
+        damage: findings.all,
+      };
+      const file = join(directory, SCRUB_FILE);
+      writeFileSync(`${file}.tmp`, `${JSON.stringify(saved)}\n`, { mode: 0o600, flush: !findings.isEmpty });
+      renameFileBlocking(`${file}.tmp`, file);
+    } catch (error) {
+      if (systemCode(error) === undefined) throw error;
+    }
+  }
+}
+
+function inodeOf(directory: string): string {
+  return String(statSync(join(directory, TABLE_FILE), { bigint: true }).ino);
+}
+
+/** Undefined if the file is missing or damaged. */
+function load(directory: string): Saved | undefined {
+  try {
+    const { finishedAt, ...saved } = JSON.parse(readFileSync(join(directory, SCRUB_FILE), "utf8")) as Saved;
+    const isSlot = (slot: number): boolean => Number.isInteger(slot) && slot >= 0 && slot <= SLOTS;
+    const isDamage = ({ kind, slot = 0, text }: Damage): boolean =>
+      DAMAGE_KINDS.includes(kind) && isSlot(slot) && typeof text === "string";
+    if (!Number.isFinite(saved.startedAt) || !isSlot(saved.slot) || !saved.damage.every(isDamage)) return undefined;
+    if (!["string", "undefined"].includes(typeof saved.after)) return undefined;
+    return typeof finishedAt === "number" && saved.inode === inodeOf(directory) ? { ...saved, finishedAt } : saved;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,27 @@
+// Checks N13 against the truth: the simulator also knows the damage that no node has found yet.
+import { sealQuorum } from "../../../shared/model/cluster-state.ts";
+import type { MemoryDisk } from "../../support/engine/memory-engine.ts";
+
+interface Disks {
+  readonly nodes: ReadonlyMap<string, { readonly disk: MemoryDisk }>;
+}
+
+/**
+ * Called when a node gives up its disk.
+ * @returns a description of the first slot in which it may have the last intact copy of a write
+ */
+export function uncoveredCopy({ nodes }: Disks, given: MemoryDisk): string | undefined {
+  const others = [...nodes.values()].map(({ disk }) => disk).filter((disk) => disk !== given);
+  for (const [slot, { role }] of given.control.slots.entries()) {
+    const members = others.filter(({ control }) => control.slots[slot]?.role === "member");
+    const intact = members.filter(({ damage }) => !damage.slots.includes(slot));
+    if (role === "member" && intact.length < sealQuorum(members.length + 1))
+      return `N13: ${given.control.identity.id} gives up slot ${slot}, which has ${intact.length} other intact copies`;
+  }
+  return undefined;
+}
+
+/** The nodes whose disks are damaged. */
+export function damagedNodes({ nodes }: Disks): string[] {
+  return [...nodes].filter(([, { disk }]) => disk.damage.slots.length > 0).map(([address]) => address);
+}

@@ -1,0 +1,52 @@
+// Damages the disks of one or two nodes, in different slots (N13).
+import { highest, ZERO } from "../../../shared/model/record.ts";
+import type { MemoryDisk } from "../../support/engine/memory-engine.ts";
+import { damagedNodes } from "../checkers/damage.ts";
+import { between, chance, pick, type Random } from "../world/random.ts";
+import type { World } from "../world/world.ts";
+
+/** Until the background scrub comes to the damage. */
+const SCRUB_MS_MAX = 15_000;
+
+/** Only while every slot has three copies and no other is damaged, so that no key is lost. */
+export function damageDisks(world: World, random: Random): void {
+  const state = world.leader?.core?.state;
+  const isWhole = state?.operations.length === 0 && state.slots.every(({ members }) => members.length >= 3);
+  if (!isWhole || world.rejoining.size > 0 || damagedNodes(world).length > 0) return;
+  const addresses = state.members.map(({ address }) => address);
+  const taken = new Set<number>();
+  for (let count = chance(random, 0.3) ? 2 : 1; count > 0; count--) {
+    const [address = ""] = addresses.splice(between(random, 0, addresses.length - 1), 1);
+    const disk = world.nodes.get(address)?.disk;
+    const slots = [...state.slots.keys()].filter((slot) => !taken.has(slot) && disk && keysIn(disk, slot).length > 0);
+    if (!disk || slots.length === 0) return;
+    const slot = pick(random, slots) as number;
+    const isPage = chance(random, 0.6);
+    const keys = isPage ? keysIn(disk, slot) : [pick(random, keysIn(disk, slot)) as string];
+    taken.add(slot);
+    world.trace(`the disk of ${address} damages ${isPage ? "a page" : "a value"} of slot ${slot}: ${keys.join(", ")}`);
+    damage(disk, slot, keys, isPage);
+    world.timers.after(random() * SCRUB_MS_MAX, () => disk.damage.findAll());
+  }
+}
+
+export function damage(disk: MemoryDisk, slot: number, keys: readonly string[], isPage: boolean): void {
+  const versions = disk
+    .slot(slot)
+    .page({ from: "" }, Infinity)
+    .map(({ version }) => version);
+  disk.damage.add(slot, keys, { newest: versions.reduce((a, b) => highest(a, b), ZERO), isPage });
+}
+
+/**
+ * Two damaged nodes wait for an operator. Here the errors of one turn out to be transient, and the
+ * other one must then heal by itself.
+ */
+export function leaveOneDamaged(world: World): void {
+  for (const address of damagedNodes(world).slice(1)) world.nodes.get(address)?.disk.damage.clear();
+}
+
+function keysIn(disk: MemoryDisk, slot: number): string[] {
+  const entries = disk.control.slots[slot]?.role === "member" ? disk.slot(slot).page({ from: "" }, Infinity) : [];
+  return entries.map(({ key }) => key);
+}

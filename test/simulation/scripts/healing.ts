@@ -1,0 +1,67 @@
+// Scripted scenarios for the healing of damaged nodes (N13).
+import { damage } from "../scenarios/damage.ts";
+import { A, B, C, KEY, type ScriptedCluster, type Scripts, step, writes } from "./script.ts";
+
+/** Damages a slot other than that of `KEY`, and lets the node find that. */
+function damageOtherSlot(cluster: ScriptedCluster, address: string): void {
+  const slot = (cluster.slotOf(KEY) + 1) % 16;
+  const { disk } = cluster.node(address);
+  damage(disk, slot, [], true);
+  disk.damage.findAll();
+}
+
+/** @returns "N13" if a node gives up its disk although other nodes may need it */
+function violationIn({ world }: ScriptedCluster, durationMs: number): string {
+  try {
+    world.runFor(durationMs);
+    return "none";
+  } catch (error) {
+    if (String(error).includes("N13:")) return "N13";
+    throw error;
+  }
+}
+
+/** C has missed the latest write, and B's copy of it is damaged. So A has the last intact one. */
+function damageLastCopy(cluster: ScriptedCluster, isKnown: boolean): unknown {
+  cluster.put("old");
+  cluster.drop(writes({ to: [C], value: "new" }));
+  cluster.put("new");
+  // Anti-entropy would find the damage when it lists B's keys.
+  cluster.drop((passing) => passing.to === B && step("list")(passing));
+  const { disk } = cluster.node(B);
+  damage(disk, cluster.slotOf(KEY), [KEY], true);
+  if (isKnown) disk.damage.findAll();
+  damageOtherSlot(cluster, A);
+  const violation = violationIn(cluster, 15_000);
+  return violation === "none" ? cluster.get() : violation;
+}
+
+export const HEALING_SCRIPTS: Scripts = {
+  N13: { run: (cluster) => damageLastCopy(cluster, true), withRule: "new", withoutRule: "N13" },
+
+  "N13-scrub": { run: (cluster) => damageLastCopy(cluster, false), withRule: "new", withoutRule: "N13" },
+
+  // The order is stuck on a connection that the leader has given up.
+  "N13-late": {
+    run(cluster) {
+      const { world } = cluster;
+      damageOtherSlot(cluster, A);
+      const release = cluster.hold(step("heal"));
+      cluster.runUntilSent(step("heal"));
+      cluster.node(A).disk.damage.hasRoom = false;
+      cluster.must({ op: "setreplica", rf: 1 });
+      world.runFor(1_000);
+      damageOtherSlot(cluster, A);
+      cluster.node(A).disk.damage.hasRoom = true;
+      try {
+        release();
+      } catch (error) {
+        if (String(error).includes("N13:")) return "N13";
+        throw error;
+      }
+      return violationIn(cluster, 100);
+    },
+    withRule: "none",
+    withoutRule: "N13",
+  },
+};
