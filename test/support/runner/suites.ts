@@ -41,6 +41,9 @@ export const SLOW = [
   "test/storage-node/engine/engine.test.ts",
   "test/storage-node/engine/power-cut.test.ts",
   "test/storage-node/engine/table/changing-sizes.test.ts",
+  "test/storage-node/engine/table/random-damage.test.ts",
+  "test/storage-node/engine/table/rebuild.test.ts",
+  "test/storage-node/engine/table/scrub.test.ts",
 ];
 
 /** Each test file is in one of these lists. `npm test` runs the first two. */

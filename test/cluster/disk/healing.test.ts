@@ -1,0 +1,132 @@
+// A node of a real cluster whose table is damaged heals from the others (N13).
+import fs from "node:fs";
+import { afterEach, expect, test } from "vitest";
+import { connect } from "../../../shared/client/client.ts";
+import { SLOTS } from "../../../shared/limits.ts";
+import { compactDirectory } from "../../../storage-node/engine/directory/offline.ts";
+import { damageTable, flipBitIn, tableFile, zeroPageOf } from "../../support/engine/table-damage.ts";
+import { LONG, longTest } from "../../support/long.ts";
+import { PATIENT } from "../../support/patient.ts";
+import { soon, until } from "../../support/polling.ts";
+import { closeEverything, expectFilled, expectKept, fill, loadOn } from "../../support/processes/cluster-checks.ts";
+import { ClusterProcess } from "../../support/processes/cluster-process.ts";
+import { startProgram } from "../../support/processes/node-process.ts";
+import { seededRandom } from "../../support/random.ts";
+import { SEED } from "../../support/seed.ts";
+
+const KEYS = 1_000;
+const DAMAGES = Number(process.env["DAMAGES"] ?? 3);
+/** The end of a value that `fill` writes. */
+const valueOf = (index: number): string => `xxxx ${index}`;
+
+afterEach(() => closeEverything());
+
+/** Stops a node, moves its log into its table, and starts it again after the change. */
+async function whileStopped(
+  cluster: ClusterProcess,
+  id: string,
+  change: (directory: string) => unknown,
+): Promise<void> {
+  await cluster.kill(id, "SIGTERM");
+  await compactDirectory(cluster.dataOf(id), { salvage: false, progress: () => {} });
+  await change(cluster.dataOf(id));
+  await cluster.startNode(id);
+}
+
+async function verify(cluster: ClusterProcess): Promise<{ readonly code: number | null; readonly stdout: string }> {
+  return await startProgram("runtime", ["verify", "--connect", cluster.address], cluster.folder).ended;
+}
+
+async function healed(cluster: ClusterProcess, id: string): Promise<void> {
+  await until(`${id} to heal`, () => cluster.node(id).said().includes("has deleted its damaged files"), 180_000);
+  expect(fs.readdirSync(cluster.dataOf(id)).filter((name) => name.startsWith("before-"))).toEqual([]);
+}
+
+async function expectThreeIntactCopies(cluster: ClusterProcess): Promise<void> {
+  await soon(async () => {
+    const { nodes } = await cluster.call({ op: "status" });
+    expect(nodes.map(({ slots, damage }) => [slots, damage])).toEqual(
+      Array.from({ length: 3 }, () => [SLOTS, undefined]),
+    );
+  });
+  expect(await verify(cluster)).toMatchObject({ code: 0, stdout: expect.stringMatching(/^(?:[ABC]: intact\n){3}$/) });
+  await expectFilled(cluster, KEYS);
+}
+
+test("a node with a lost page heals beside clients, and nobody gets a wrong answer", async () => {
+  const cluster = await ClusterProcess.start();
+  await fill(cluster, KEYS);
+  const load = await loadOn(cluster, PATIENT);
+  await whileStopped(cluster, "B", (directory) => zeroPageOf(directory, valueOf(777)));
+  await expectFilled(cluster, KEYS);
+  await healed(cluster, "B");
+  expect(await load.stop()).toMatchObject({ failed: 0 });
+  await expectKept(load);
+  await expectThreeIntactCopies(cluster);
+  expect(cluster.coordinator.said()).toContain("node B is damaged");
+});
+
+test("verify finds a bit that flips in a running node, which waits for a node that is down", async () => {
+  const cluster = await ClusterProcess.start();
+  await fill(cluster, KEYS);
+  await whileStopped(cluster, "A", () => {});
+  await cluster.healthy();
+  await cluster.kill("C");
+  expect(await verify(cluster)).toMatchObject({ code: 3, stdout: expect.stringContaining("C: not checked") });
+  flipBitIn(cluster.dataOf("A"), valueOf(555));
+  const { code, stdout } = await verify(cluster);
+  expect([code, stdout]).toEqual([
+    1,
+    expect.stringMatching(/A: damaged: the key "filled:555".*\n.*once node C is back/),
+  ]);
+  await cluster.startNode("C");
+  await healed(cluster, "A");
+  await expectThreeIntactCopies(cluster);
+});
+
+if (LONG) {
+  test("a node that is killed while it heals keeps its old files, and continues", async () => {
+    const cluster = await ClusterProcess.start();
+    await fill(cluster, 20 * KEYS);
+    await whileStopped(cluster, "C", (directory) => fs.truncateSync(tableFile(directory), 8_192));
+    await until("the old files to move", () => fs.existsSync(`${cluster.dataOf("C")}/before-healing-1`));
+    await cluster.kill("C");
+    await cluster.startNode("C");
+    await healed(cluster, "C");
+    await expectThreeIntactCopies(cluster);
+  });
+
+  test(`a cluster has three intact copies again after each of ${DAMAGES} random damages`, async () => {
+    const random = seededRandom(SEED);
+    const cluster = await ClusterProcess.start();
+    await fill(cluster, KEYS);
+    for (let number = 0; number < DAMAGES; number++) {
+      const id = cluster.nodeIds[number % 3] as string;
+      await whileStopped(cluster, id, (directory) => {
+        console.log(`${id}: ${damageTable(directory, random)}`);
+        fs.rmSync(`${directory}/table/scrub`); // a week later
+      });
+      await expectFilled(cluster, KEYS);
+      if (cluster.node(id).said().includes("is damaged")) await healed(cluster, id);
+      await expectThreeIntactCopies(cluster);
+    }
+  });
+}
+
+longTest("two nodes that are damaged in different keys keep their files, until one is removed", async () => {
+  const cluster = await ClusterProcess.start();
+  await fill(cluster, KEYS);
+  await cluster.kill("C"); // or the first one would heal at once
+  await whileStopped(cluster, "A", (directory) => flipBitIn(directory, valueOf(111)));
+  await whileStopped(cluster, "B", (directory) => flipBitIn(directory, valueOf(222)));
+  await cluster.startNode("C");
+  await cluster.healthy();
+  await soon(async () => expect((await verify(cluster)).stdout.match(/It keeps its files/g)).toHaveLength(2));
+  await expectFilled(cluster, KEYS);
+  await using kv = await connect(cluster.addresses, PATIENT);
+  await kv.put("apple", "1");
+  await cluster.removeNode("A");
+  await cluster.kill("A");
+  await healed(cluster, "B");
+  await expectFilled(cluster, KEYS);
+});

@@ -1,0 +1,110 @@
+// When the scrub runs, and that it finds nothing in an intact table. What it finds in a damaged one
+// is in random-damage.test.ts.
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterEach, expect, test } from "vitest";
+import { SLOTS } from "../../../../shared/limits.ts";
+import type { EngineLimits } from "../../../../storage-node/engine/engine.ts";
+import { value, write } from "../../../contract/engine.ts";
+import { DiskHistory } from "../../../support/engine/disk-history.ts";
+import { DiskHarness, SMALL_LIMITS } from "../../../support/engine/harness.ts";
+import { randomRecord } from "../../../support/engine/model.ts";
+import { flipBitIn } from "../../../support/engine/table-damage.ts";
+import { LONG } from "../../../support/long.ts";
+import { until } from "../../../support/polling.ts";
+import { seededRandom } from "../../../support/random.ts";
+import { SEED } from "../../../support/seed.ts";
+
+const DAY_MS = 86_400_000;
+const PASSES = Number(process.env["PASSES"] ?? (LONG ? 20 : 2));
+const LARGE = { checkedAtStartBytesMax: 0 };
+
+let harness: DiskHarness;
+afterEach(() => harness.dispose());
+
+const savedFile = (): string => join(harness.directory, "table", "scrub");
+const saved = (): Record<string, number> => JSON.parse(readFileSync(savedFile(), "utf8")) as Record<string, number>;
+
+/** A closed engine with one value in each of the slots 100 and 4000, which was just scrubbed. */
+async function scrubbed(limits: Partial<EngineLimits> = {}): Promise<void> {
+  harness = await DiskHarness.open({ limits: { ...SMALL_LIMITS, ...limits } });
+  await harness.settled(
+    harness.engine.append([write("a", value(1, "early"), 100), write("b", value(2, "later"), 4_000)]),
+  );
+  await harness.compact();
+  await harness.engine.verify();
+  await harness.close();
+}
+
+function letPass(days: number): void {
+  const { startedAt = 0, finishedAt = 0, ...rest } = saved();
+  const times = { startedAt: startedAt - days * DAY_MS, finishedAt: finishedAt - days * DAY_MS };
+  writeFileSync(savedFile(), JSON.stringify({ ...rest, ...times }));
+}
+
+test("a start checks a small table, unless a scrub has finished within a day", async () => {
+  await scrubbed();
+  flipBitIn(harness.directory, "later");
+  await harness.reopen();
+  expect(harness.engine.damage).toBeUndefined();
+  await harness.close();
+  letPass(1.1);
+  await harness.reopen();
+  expect(harness.engine.damage).toMatchObject({ slots: [4_000], text: 'the key "b" fails its checksum' });
+});
+
+test("the background scrub resumes after a restart, and covers everything within a week", async () => {
+  await scrubbed(LARGE);
+  letPass(0.3);
+  await harness.reopen();
+  await until("the slots that are due", () => (saved()["slot"] ?? 0) >= 200);
+  await harness.close();
+  expect(saved()["slot"]).toBeLessThan(300);
+  flipBitIn(harness.directory, "early");
+  letPass(0.3);
+  await harness.reopen();
+  await until("the next ones", () => (saved()["slot"] ?? 0) >= 400);
+  expect(harness.engine.damage).toBeUndefined();
+  await harness.close();
+  flipBitIn(harness.directory, "later");
+  letPass(6);
+  await harness.reopen();
+  await until("the end", () => Date.now() - (harness.engine.scrubbedAt ?? 0) < DAY_MS);
+  expect(harness.engine.damage?.slots).toEqual([100, 4_000]);
+});
+
+test("a read that meets damage names the key, and starts a scrub", async () => {
+  await scrubbed(LARGE);
+  for (const text of ["early", "later"]) flipBitIn(harness.directory, text);
+  await harness.reopen();
+  expect(() => harness.engine.read(100, "a")).toThrow('the key "a" is damaged');
+  await until("the other key", () => harness.engine.damage?.slots.length === 2);
+  expect(harness.reported.failures).toEqual([]);
+});
+
+test("a damaged state record is replaced from its copy", async () => {
+  await scrubbed();
+  flipBitIn(harness.directory, '"applied');
+  await harness.reopen();
+  expect(harness.engine.read(100, "a")?.value).toBe("early");
+  await harness.compact();
+  await harness.engine.verify();
+  expect(harness.engine.damage).toBeUndefined();
+});
+
+test("a scrub beside checkpoints, purges and wipes finds no damage", async () => {
+  const history = new DiskHistory(seededRandom(SEED));
+  harness = await DiskHarness.open();
+  const { engine } = harness;
+  let number = 0;
+  for (let pass = 0; pass < PASSES; pass++) {
+    engine.scrub();
+    while (engine.scrubbedSlots < SLOTS) {
+      const size = history.random() < 0.3 ? null : history.size(20_000);
+      const writes = Array.from({ length: 10 }, () => history.write(history.below(2_000), size));
+      await history.apply(harness, [...writes, randomRecord(history.random, ++number)]);
+    }
+    expect(engine.damage).toBeUndefined();
+  }
+  expect(harness.messages).toEqual([]);
+});
