@@ -52,6 +52,7 @@ export function misplacedOptions(program: Command, own: readonly string[]): Misp
   const others = unused.filter((name) => !places.includes(name));
   const warnings = others.map((name) => `--${name} is not an option of this command`);
   if (places.length === 0) return { unused: others, warnings };
+  if (places.includes("host") && /^[^:]+:\d+$/.test(host)) return { connect: [host], unused: others, warnings };
   const address = advertisedAddress({ host, port }, undefined);
   const configured = places.every((name) => name === "host") ? configuredCluster() : undefined;
   if (configured === undefined) return { connect: join ?? [address], unused: others, warnings };

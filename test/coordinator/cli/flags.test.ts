@@ -84,6 +84,7 @@ describe.each([
 
   test.each([
     ["put apple 1 --host db1 --port 7401", ["db1:7401"]],
+    ["put apple 1 --host db1:7404", ["db1:7404"]],
     ["put apple 1 --port 7403", ["127.0.0.1:7403"]],
     ["put apple 1 --join db1:5001", ["db1:5001"]],
     ["redis --host 127.0.0.2", undefined],
