@@ -9,7 +9,7 @@ export const USAGE = `usage: npm run bench -- [--quick] [--only text] [--alone] 
        npm run bench -- --only growth [--keys 10000,100000,1000000] [--nodes 1,3,5] [--values 100,1024,65536]
        npm run bench -- --only greedy [--against dir] [--seconds 8]
        npm run bench -- --only redis-benchmark --against dir [--rounds 4] [--seconds 3]
-       npm run bench -- --only idle [--against dir] | --only applications | --only streams [--rounds 5] [--seconds 3]
+       npm run bench -- --only idle [--against dir] | --only scrub | --only applications | --only streams [--rounds 5] [--seconds 3]
        npm run bench -- --only embedded | --only leader [--rounds 5] [--seconds 3]
        npm run bench -- --only redis-benchmark | --only pubsub | --only jobs | --only backlog [--rounds 5] [--seconds 3]
        npm run bench -- --only addnode | --only expiry [--rounds 5] | --only failover [--kills 20] | --only watches`;

@@ -36,6 +36,7 @@
 //   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost
 //   --only idle      CPU time of an idle `./runtime up`; also with --against
 //   --only applications  puts and gets with an application's token, beside an admin's
+//   --only scrub     puts and gets of `open` while a scrub catches up
 //   --only watches   10,000 readers of streams: opening them, their idle cost, and a failover; then
 //                    100,000 watches
 //   --only failover  kills the leader again and again, and measures how long writes stop;
@@ -59,6 +60,7 @@ import { growth } from "./growth.ts";
 import { largestNodeMiB } from "./systems/holdfast-store.ts";
 import { hasWrk, measureHttp } from "./http-rounds.ts";
 import { idle } from "./idle.ts";
+import { scrub } from "./scrub.ts";
 import { backlog, jobs } from "./jobs.ts";
 import { leader } from "./leader.ts";
 import { pubsub } from "./pubsub.ts";
@@ -141,6 +143,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   streams: async (flags, systems) => await streams(systems, flags, planOf(flags)),
   embedded: async (flags, systems) => await embedded(systems, flags, planOf(flags)),
   idle: async ({ against }) => ({ singles: await idle(against, note) }),
+  scrub: async () => ({ singles: await scrub(note) }),
   applications: async (flags, systems) => ({ rows: await applications(systems, planOf(flags)) }),
   leader: async (flags, systems) => ({ rows: await leader(systems, planOf(flags)) }),
   watches: async () => ({ singles: await watches(note) }),
