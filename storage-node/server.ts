@@ -151,7 +151,7 @@ export class NodeServer {
   /** For an embedded store, which decides about checkpoints itself. */
   get engine(): Pick<
     DiskEngine,
-    "recovered" | "position" | "admission" | "logFiles" | "logRecords" | "checkpoint" | "checkpointed"
+    "recovered" | "position" | "admission" | "logFiles" | "logRecords" | "deletedBytes" | "checkpoint" | "checkpointed"
   > {
     return this.#engine;
   }

@@ -9,6 +9,8 @@ import type { NodeServer } from "../../storage-node/server.ts";
 const LOG_FILES_MAX = 8;
 /** Replaying so many records takes about 10 ms. */
 const RESTING_RECORDS_MAX = 5_000;
+/** The next `open` can only give back the space of deletes that have reached the table. */
+const RESTING_DELETED_BYTES_MAX = 4 * 1024 * 1024;
 const IDLE_CHECK_MS = 5_000;
 /** Between two checks. An idle application still renews its locks. */
 const IDLE_RECORDS_MAX = 100;
@@ -26,6 +28,7 @@ export function keepLogShort(engine: NodeServer["engine"], failed: (error: unkno
     const isIdle = engine.position - position <= IDLE_RECORDS_MAX;
     position = engine.position;
     const hasSpace = engine.admission === "puts"; // otherwise the engine starts checkpoints itself
-    if (isIdle && hasSpace && !isRunning && engine.logRecords > RESTING_RECORDS_MAX) checkpoint();
+    if (!isIdle || !hasSpace || isRunning || engine.logRecords === 0) return;
+    if (engine.logRecords > RESTING_RECORDS_MAX || engine.deletedBytes > RESTING_DELETED_BYTES_MAX) checkpoint();
   }, IDLE_CHECK_MS).unref();
 }

@@ -9,13 +9,15 @@ import { DirectoryInUseError, lockDirectory } from "../../shared/process/directo
 import { ASIDE, FORMAT_FILE } from "../../storage-node/engine/directory/data-directory.ts";
 import { DataDirectoryError } from "../../storage-node/engine/directory/errors.ts";
 import { compactDirectory, type OfflineOptions, verifyDirectory } from "../../storage-node/engine/directory/offline.ts";
-import { damageText } from "../../storage-node/engine/table/damage.ts";
+import { damageText, remedyOf } from "../../storage-node/engine/table/damage.ts";
 import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
 import { DamagedLogError } from "../../storage-node/engine/wal/recovery.ts";
 import { fileNamed } from "../backup/folder/format.ts";
 import { causeOf, logCheck } from "./damage.ts";
 import type { CompactedDirectory, DirectoryProgress, VerifiedDirectory } from "../shell/directory-results.ts";
 import { UsageError } from "../shell/failure.ts";
+
+const WHICH = "name the --data-dir of a node, or the directory of open() or up";
 
 /** @throws UsageError, KvError LOCKED */
 export async function verify(given: string, progress: DirectoryProgress): Promise<VerifiedDirectory[]> {
@@ -24,8 +26,8 @@ export async function verify(given: string, progress: DirectoryProgress): Promis
     try {
       const { id = "", hasReplicas, damage } = await withNode(directory, progress, verifyDirectory);
       const problem = hasReplicas
-        ? "Start the node: it heals from the other replicas"
-        : `This is the only copy. To keep what is intact: ./runtime compact ${given} --salvage`;
+        ? "Start the node: it heals if the other replicas are intact"
+        : `This is the only copy. ${remedyOf(damage, `./runtime compact ${given} --salvage`)}`;
       const found =
         damage.length === 0
           ? ({ result: "intact" } as const)
@@ -78,7 +80,7 @@ async function withNode<Result>(
       const who = error.pid === "" ? "another process" : `another process (pid ${error.pid})`;
       throw new KvError(
         "LOCKED",
-        `${who} uses ${directory}; stop it first. A running cluster needs no directory: ./runtime verify`,
+        `${who} uses ${directory}; stop it first. Only \`verify\` without a directory works on running nodes`,
       );
     }
     if (isNoSpace(error))
@@ -98,7 +100,7 @@ function checkOwner(directory: string): void {
 
 function nodeDirectories(given: string): string[] {
   if (statSync(given, { throwIfNoEntry: false })?.isDirectory() !== true)
-    throw new UsageError(`there is no directory ${given}`);
+    throw new UsageError(`${given} is no directory`, { hint: WHICH });
   const isNode = (directory: string): boolean => existsSync(path.join(directory, FORMAT_FILE));
   if (isNode(given)) return [given];
   const nodes = [storeDirectory(given), given]
@@ -115,7 +117,5 @@ function nodeDirectories(given: string): string[] {
     throw new UsageError(`${given} is a backup`, {
       hint: `to verify it: ./runtime restore ${given} --at now --dry-run`,
     });
-  throw new UsageError(`${given} has no data of Holdfast`, {
-    hint: "name the --data-dir of a node, or the directory of open() or up",
-  });
+  throw new UsageError(`${given} has no data of Holdfast`, { hint: WHICH });
 }

@@ -21,6 +21,8 @@ export interface RepairAnswer extends Ok, RepairProgress {
   readonly done: boolean;
   /** Nodes that did not answer, so their replicas were not compared. */
   readonly nodesLeft?: readonly NodeId[];
+  /** Nodes with known damage. Their digests describe what was written, and not what can be read. */
+  readonly nodesDamaged?: readonly NodeId[];
 }
 
 /** One answer of `verify`. The last one has `done: true` and the nodes, or is an error. */

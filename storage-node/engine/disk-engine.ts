@@ -362,6 +362,11 @@ export class DiskEngine implements Engine {
     return this.#walRecords + this.#parts.registers.markers.count;
   }
 
+  /** About how much the next checkpoint will free in the table. */
+  get deletedBytes(): number {
+    return deletedBytes(this.#parts);
+  }
+
   /** Resolves when the checkpoint that is due or running has ended, or cannot. */
   async checkpointed(): Promise<void> {
     const mayWait = (): boolean => this.isOpen && this.admission === "puts" && !this.isFrozen;

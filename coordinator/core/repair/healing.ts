@@ -134,7 +134,7 @@ export class Healing {
     const reported = new Map(scrubbed.map((each) => [each.peer, each.damage]));
     const held = slots.filter(({ members }) => members.includes(peer.id));
     if (held.some(({ members }) => members.length === 1))
-      return "Some keys have no other copy. Stop it, and run compact --salvage on its directory";
+      return "Some keys have no other copy. If only keys fail their checksum, put new values. Otherwise stop it, and run compact --salvage on its directory";
     if ((reported.get(peer) ?? peer.damage)?.hasRoom === false)
       return "It heals once its disk has room for a second copy";
     const isNeeded = (id: NodeId): boolean => slots.some(({ members }) => members.includes(id));

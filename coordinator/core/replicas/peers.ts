@@ -311,7 +311,7 @@ export class Peers {
     if (answer["status"] === "ok" && peer.refusedBecause === undefined) {
       const position = this.#host.logs.check(answer["log"], asked);
       peer.refusedBecause =
-        wrongNodeReason(member, this.#host.state().cluster, answer) ??
+        wrongNodeReason(peer, this.#host.state().cluster, answer) ??
         (position === undefined ? undefined : this.replaceOldCopy({ member, address: member.address, position }).text);
     }
     if (peer.refusedBecause !== undefined && peer.refusedBecause !== before) this.#host.notice(peer.refusedBecause);
@@ -417,9 +417,11 @@ export class Peers {
  * Describes which node answers at a member's address instead of it, and what to do. Undefined: the
  * right one.
  */
-function wrongNodeReason({ id, address, incarnation }: Member, ours: string, hello: Answer): string | undefined {
+function wrongNodeReason({ member, damage }: Peer, ours: string, hello: Answer): string | undefined {
+  const { id, address, incarnation } = member;
   const { cluster, node } = hello as { readonly cluster?: unknown; readonly node?: unknown };
   if (cluster === ours && node === id && hello["incarnation"] === incarnation) return undefined;
+  if (cluster === null && damage) return `${id} has started empty; it joins by itself to heal, or else needs --join`;
   let who = `node ${String(node)}`;
   if (cluster === null) who = "a blank node";
   else if (cluster !== ours) who = "a node of another cluster";

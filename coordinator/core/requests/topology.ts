@@ -87,7 +87,9 @@ export class TopologyRequests {
     const result = yield* leader.antiEntropy.repair(node, report);
     if (result instanceof KvError) return result;
     const nodesLeft = leader.epoch.peers.all().flatMap((peer) => (peer.up ? [] : [peer.id]));
-    return withOldNames({ ...result, done: true, ...(nodesLeft.length > 0 && { nodesLeft }) });
+    const nodesDamaged = leader.epoch.peers.all().flatMap((peer) => (peer.damage ? [peer.id] : []));
+    const nodes = { ...(nodesLeft.length > 0 && { nodesLeft }), ...(nodesDamaged.length > 0 && { nodesDamaged }) };
+    return withOldNames({ ...result, done: true, ...nodes });
   }
 
   *#verify({ client, id }: Requester, leader: Leader): Coroutine<object | KvError> {

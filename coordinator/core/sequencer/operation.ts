@@ -240,6 +240,7 @@ function refusedByAll(needed: number, codes: readonly string[]): KvError {
   if (codes.every((code) => code === "NODE_UNREACHABLE")) return tooFewReplicas({ type: "write" }, 0, needed);
   if (codes.includes("DAMAGED"))
     return new KvError("DAMAGED", "the table is damaged, so nothing was stored. Run `holdfast verify`");
-  const code = codes.includes("DISK_FULL") ? "DISK_FULL" : "NO_QUORUM";
-  return new KvError(code, `refused by every replica (${codes.join(", ")}), so nothing was stored`);
+  if (codes.includes("DISK_FULL"))
+    return new KvError("DISK_FULL", "the disk is full, so nothing was stored. Delete data, or free some space");
+  return new KvError("NO_QUORUM", `refused by every replica (${codes.join(", ")}), so nothing was stored`);
 }

@@ -99,7 +99,10 @@ export const REPAIR: CommandSpec = {
   group: "cluster",
   args: [{ name: "id", kind: "node", optional: true }],
   help: "compare all replicas, and repair differences",
-  details: ["Anti-entropy also does this in the background. Clients are not affected."],
+  details: [
+    "Anti-entropy also does this in the background. Clients are not affected.",
+    "It does not search the disks for damage: verify does.",
+  ],
   examples: ["repair", "repair A"],
   writes: true,
   checkWith: () => "nodes",
@@ -110,13 +113,13 @@ export const REPAIR: CommandSpec = {
     return {
       lines: repairLines(answer, context),
       json: withoutId(answer),
-      status: answer.slotsLeft > 0 || answer.nodesLeft ? 1 : 0,
+      status: answer.slotsLeft > 0 || answer.nodesLeft || answer.nodesDamaged ? 1 : 0,
     };
   },
 };
 
 function repairLines(answer: RepairAnswer, { style }: ShellContext): readonly string[] {
-  const { slotsCompared, slotsDifferent, keysRepaired, slotsLeft, nodesLeft } = answer;
+  const { slotsCompared, slotsDifferent, keysRepaired, slotsLeft, nodesLeft, nodesDamaged } = answer;
   const differences =
     slotsDifferent === 0
       ? "no differences"
@@ -126,6 +129,9 @@ function repairLines(answer: RepairAnswer, { style }: ShellContext): readonly st
     ...(slotsCompared === 0 && slotsLeft > 0 ? [] : [`Compared ${countOf(slotsCompared, "slot")}: ${differences}.`]),
     ...(slotsLeft === 0 ? [] : [style.yellow(left)]),
     ...(nodesLeft ? [style.yellow(`Not compared, because they do not answer: ${nodesLeft.join(", ")}.`)] : []),
+    ...(nodesDamaged
+      ? [style.red(`Damaged on disk, which repair cannot mend: ${nodesDamaged.join(", ")}. Run verify.`)]
+      : []),
   ];
 }
 

@@ -84,8 +84,13 @@ function compactedLines(
 ): string[] {
   const sizes = `${escaped(directory)}: ${sizeText(bytesBefore)} -> ${sizeText(bytesAfter)}`;
   if (salvage) return [`${sizes}, salvaged`, ...salvageLines(salvage, style)];
-  const note = `It still has ${countOf(tombstones, "tombstone")}. A running store purges each after ten minutes.`;
-  return [sizes, ...(tombstones === 0 ? [] : [style.dim(note)])];
+  const notes = [
+    ...(bytesAfter > bytesBefore ? ["The table has grown, because it now has the writes of the log, too."] : []),
+    ...(tombstones > 0
+      ? [`It has ${countOf(tombstones, "tombstone")}. A running store purges them within 25 minutes.`]
+      : []),
+  ];
+  return [sizes, ...notes.map((note) => style.dim(note))];
 }
 
 function salvageLines({ kept, lost, doubtfulSlots, isOldCopy }: Salvage, style: Style): string[] {
@@ -98,17 +103,32 @@ function salvageLines({ kept, lost, doubtfulSlots, isOldCopy }: Salvage, style: 
           `${countOf(count, "unnamed key")} of slot ${slot}${near === undefined ? "" : `, near ${JSON.stringify(near)}`}`,
         ],
   );
-  const doubtful = `${countOf(doubtfulSlots.length, "slot")} may have old values, or lack keys: ${doubtfulSlots.join(", ")}`;
-  const all = [...named, ...unnamed, ...(doubtfulSlots.length === 0 ? [] : [doubtful])];
+  const all = [...named, ...unnamed];
+  const slots = countOf(doubtfulSlots.length, "slot");
+  const losses = [
+    ...(doubtfulSlots.length === 0
+      ? []
+      : [`Lost: an unknown number of writes in ${slots}: ${rangesText(doubtfulSlots)}.`]),
+    ...(total === 0 ? [] : [`Lost: ${countOf(total, "key")}. The damage may have changed a name.`]),
+  ];
   const next = isOldCopy
     ? "This node now counts as an old copy: start it, and the others refill it."
     : "To get lost keys from a backup: ./runtime restore <folder> --at <time> --if-absent";
   return [
-    total === 0
-      ? "No key is known to be lost."
-      : style.yellow(`Lost: ${countOf(total, "key")}. The damage may have changed a name.`),
+    ...(losses.length === 0 ? ["No key is lost."] : losses.map((line) => style.yellow(line))),
     ...all.map((line) => `  ${escaped(line)}`),
     `The damaged file stays as ${escaped(kept)}.`,
-    ...(isOldCopy || all.length > 0 ? [next] : []),
+    ...(isOldCopy || losses.length > 0 ? [next] : []),
   ];
+}
+
+/** Such as `3, 7-9`. */
+function rangesText(numbers: readonly number[]): string {
+  const ranges: [first: number, last: number][] = [];
+  for (const number of numbers.toSorted((a, b) => a - b)) {
+    const range = ranges.at(-1);
+    if (range && number <= range[1] + 1) range[1] = number;
+    else ranges.push([number, number]);
+  }
+  return ranges.map(([first, last]) => (first === last ? first : `${first}-${last}`)).join(", ");
 }

@@ -10,7 +10,7 @@ import { hasReplicas } from "../control-state.ts";
 import { DiskEngine } from "../disk-engine.ts";
 import type { ControlRecord } from "../engine.ts";
 import { totalOf } from "../slot-summary.ts";
-import { type Damage, damageText } from "../table/damage.ts";
+import { type Damage, damageReport, damageText, remedyOf } from "../table/damage.ts";
 import { GuardedTable } from "../table/guarded-table.ts";
 import { copyBytes, type Loss, rebuild } from "../table/rebuild.ts";
 import type { CheckLog } from "../wal/recovery.ts";
@@ -82,7 +82,9 @@ export async function compactDirectory(
   const bytesBefore = table.snapshot.fileBytes;
   const isDamaged = verified.damage.length > 0;
   const checkSpace = async (source: GuardedTable): Promise<void> => {
-    const needed = copyBytes(source.sizes(), totalOf(summaries)) * (1 + SPARE.share) + SPARE.bytes;
+    // The counts behind the estimate may be damaged.
+    const bytes = Math.min(copyBytes(source.sizes(), totalOf(summaries)), source.snapshot.fileBytes);
+    const needed = bytes * (1 + SPARE.share) + SPARE.bytes;
     const free = await files.freeBytes(directory);
     if (free >= needed) return;
     const text = `the copy of the table in ${directory} needs about ${Math.ceil(needed / 1e6)} MB, and ${Math.floor(free / 1e6)} MB are free`;
@@ -93,7 +95,7 @@ export async function compactDirectory(
       const text = `the table in ${directory} is damaged: ${damageText(verified.damage)}`;
       throw new KvError(
         "DAMAGED",
-        `${text}; ${verified.hasReplicas ? "start the node, so that it heals" : "use --salvage to copy what is intact"}`,
+        `${text}. ${verified.hasReplicas ? "Start the node, so that it heals" : remedyOf(verified.damage, "add --salvage")}`,
       );
     }
     if (isDamaged) await checkSpace(table);
@@ -117,8 +119,9 @@ export async function compactDirectory(
       progress: (done) => options.progress("copying", done),
     });
     const isLost = (slot: number, key: string): boolean => !isJournal(key) && registers.isInTable(slot, key);
+    const damagedSlots = new Set(damageReport(verified.damage, false).slots);
     const lost = found
-      .filter(({ slot }) => !registers.isWiped(slot))
+      .filter(({ slot }) => damagedSlots.has(slot) && !registers.isWiped(slot))
       .map((loss) => ({ ...loss, keys: loss.keys.filter((key) => isLost(loss.slot, key)) }))
       .filter(({ keys, unnamed }) => keys.length + unnamed > 0);
     const lacksSummary = (slot: number): boolean => state.hasHole && state.summaries[slot]?.keys === 0;

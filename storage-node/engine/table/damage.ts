@@ -83,7 +83,10 @@ export class Findings {
 
 /** One line about all findings. */
 export function damageText(found: readonly Damage[]): string {
-  const texts = [...new Set(found.map(({ text }) => text))];
+  // One page can hold keys of many slots.
+  const slots = new Set(found.flatMap(({ kind, slot }) => (kind === "keys" ? [slot] : []))).size;
+  const joined = (text: string): string => text.replace(/^slot \d+ has lost/, `${slots} slots have lost`);
+  const texts = [...new Set(found.map(({ text }) => (slots > 1 ? joined(text) : text)))];
   const more = texts.length - NAMED_MAX;
   return [...texts.slice(0, NAMED_MAX), ...(more > 0 ? [`and ${more} more`] : [])].join("; ");
 }
@@ -104,6 +107,13 @@ export function damagedError(slot: number, key: string | undefined): KvError {
   const text =
     key === undefined
       ? `slot ${slot} cannot be listed, because it is damaged on disk. Run \`holdfast verify\``
-      : `the key ${quotedKey(key)} is damaged on disk. Put a new value, or run \`holdfast verify\``;
+      : `the key ${quotedKey(key)} is damaged on disk. A put replaces it. To check the rest, run \`holdfast verify\``;
   return new KvError("DAMAGED", text);
+}
+
+/** What to do if the table has no replicas. @param command Salvages it. */
+export function remedyOf(found: readonly Damage[], command: string): string {
+  if (found.some(freezes)) return `To keep what is intact: ${command}`;
+  if (!found.some(costsKeys)) return "The next checkpoint repairs it";
+  return `Put a new value under each damaged key. Or drop them: ${command}`;
 }

@@ -177,15 +177,12 @@ export function encodeSummary(summary: MutableSummary): Buffer {
   return bytes;
 }
 
-/** Undefined if it has the wrong size. */
+/** Undefined if it has the wrong size, or impossible counts. */
 export function decodeSummary(bytes: Buffer | undefined): MutableSummary | undefined {
   if (bytes?.length !== SUMMARY_BYTES) return undefined;
-  return {
-    digest: [bytes.readUInt32BE(0), bytes.readUInt32BE(4)],
-    keys: bytes.readDoubleBE(8),
-    tombstones: bytes.readDoubleBE(16),
-    bytes: bytes.readDoubleBE(24),
-  };
+  const counts = { keys: bytes.readDoubleBE(8), tombstones: bytes.readDoubleBE(16), bytes: bytes.readDoubleBE(24) };
+  if (!Object.values(counts).every((count) => Number.isSafeInteger(count))) return undefined;
+  return { digest: [bytes.readUInt32BE(0), bytes.readUInt32BE(4)], ...counts };
 }
 
 /** What the table stores beside the registers. */

@@ -6,8 +6,9 @@ import { expect, test } from "vitest";
 import { open } from "../../../coordinator/embedded/embedded.ts";
 import { verifyDirectory } from "../../../storage-node/engine/directory/offline.ts";
 import { flipBitIn, tableFile, zeroPageOf } from "../../support/engine/table-damage.ts";
-import { LONG } from "../../support/long.ts";
+import { LONG, longTest } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
+import { until } from "../../support/polling.ts";
 import { killingAt, killPoints, listingCalls, wasKilled } from "../../support/processes/kill-points.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
 import { folder, useOwnFolders } from "../../support/processes/own-folder.ts";
@@ -80,6 +81,23 @@ test("salvage keeps all that a lost page has not held, and counts the rest", asy
   expect([status, out]).toEqual([0, expect.stringContaining(`Lost: ${damaged.length} keys`)]);
   expect(await readAll()).toEqual({ absent: damaged, damaged: [] });
   expect(fs.existsSync(path.join(node(), "before-salvage-1.mdb"))).toBe(true);
+});
+
+longTest("open gives back the space of a few large values that an idle store has deleted", async () => {
+  const large = KEYS.slice(0, 40);
+  let kv = await open(store(), PATIENT);
+  await kv.putMany(large.map((key) => [key, "v".repeat(400_000)]));
+  await kv.close();
+  runtime(["compact", "data"]);
+  const { size } = fs.statSync(tableFile(node()));
+  const stateCopy = (): string => fs.readFileSync(path.join(node(), "table", "state"), "utf8");
+  kv = await open(store(), PATIENT);
+  const state = stateCopy();
+  await kv.deleteMany(large);
+  await until("the checkpoint", () => stateCopy() !== state);
+  await kv.close();
+  await (await open(store(), PATIENT)).close();
+  expect(fs.statSync(tableFile(node())).size).toBeLessThan(size / 4);
 });
 
 test("both commands refuse an open store, and a directory without data", async () => {

@@ -64,6 +64,7 @@ test("a node with a lost page heals beside clients, and nobody gets a wrong answ
   await expectKept(load);
   await expectThreeIntactCopies(cluster);
   expect(cluster.coordinator.said()).toContain("node B is damaged");
+  expect(cluster.coordinator.said()).not.toContain("give it up");
 });
 
 test("verify finds a bit that flips in a running node, which waits for a node that is down", async () => {
@@ -79,6 +80,7 @@ test("verify finds a bit that flips in a running node, which waits for a node th
     1,
     expect.stringMatching(/A: damaged: the key "filled:555".*\n.*once node C is back/),
   ]);
+  await soon(async () => expect(await cluster.call({ op: "repair" })).toMatchObject({ nodesDamaged: ["A"] }));
   await cluster.startNode("C");
   await healed(cluster, "A");
   await expectThreeIntactCopies(cluster);

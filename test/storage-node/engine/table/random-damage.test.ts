@@ -159,7 +159,8 @@ async function salvage(directory: string, all: readonly Register[], { failed, fo
   expect(readFileSync(kept).equals(damaged)).toBe(true);
   const { engine } = await openScrubbed(directory, false);
   expect(engine.damage).toBeUndefined();
-  expect(doubtfulSlots.filter((slot) => !found.includes(slot))).toEqual([]);
+  const named = [...doubtfulSlots, ...losses.map(({ slot }) => slot)];
+  expect(named.filter((slot) => !found.includes(slot))).toEqual([]);
   const registers = all.filter(([slot]) => !doubtfulSlots.includes(slot));
   const lost = registers.filter(([slot, key]) => engine.read(slot, key) === undefined);
   expect(lost.filter((register) => !failed.includes(register))).toEqual([]);
