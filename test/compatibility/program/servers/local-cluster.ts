@@ -10,8 +10,11 @@ import { RedisConnection } from "./resp.ts";
 const USUAL_PORT = 7401;
 
 export async function useLocalCluster(library: Library): Promise<void> {
-  // This fails if the port is taken, so no command can reach a cluster that is not the program's.
-  const usual = await library["./embedded"].open("usual", { port: USUAL_PORT, timeoutMs: PATIENCE_MS });
+  // So no command can reach a cluster that is not the program's. Another test may have the port for
+  // a moment, because `serve` takes it whenever it is free.
+  const usual = await eventually(() =>
+    library["./embedded"].open("usual", { port: USUAL_PORT, timeoutMs: PATIENCE_MS }),
+  );
   await usual.put("who", "the cluster at the usual port");
   for (const folder of ["project/below", "elsewhere"]) mkdirSync(folder, { recursive: true });
   const [port, http, redis] = [freePort(), freePort(), freePort()];
