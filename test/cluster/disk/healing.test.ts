@@ -8,6 +8,7 @@ import { damageTable, flipBitIn, tableFile, zeroPageOf } from "../../support/eng
 import { LONG, longTest } from "../../support/long.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { soon, until } from "../../support/polling.ts";
+import { freePort } from "../../support/ports.ts";
 import { closeEverything, expectFilled, expectKept, fill, loadOn } from "../../support/processes/cluster-checks.ts";
 import { ClusterProcess } from "../../support/processes/cluster-process.ts";
 import { startProgram } from "../../support/processes/node-process.ts";
@@ -68,7 +69,8 @@ test("a node with a lost page heals beside clients, and nobody gets a wrong answ
 });
 
 test("verify finds a bit that flips in a running node, which waits for a node that is down", async () => {
-  const cluster = await ClusterProcess.start();
+  const http = await freePort();
+  const cluster = await ClusterProcess.start({ http });
   await fill(cluster, KEYS);
   await whileStopped(cluster, "A", () => {});
   await cluster.healthy();
@@ -81,6 +83,11 @@ test("verify finds a bit that flips in a running node, which waits for a node th
     expect.stringMatching(/A: damaged: the key "filled:555".*\n.*once node C is back/),
   ]);
   await soon(async () => expect(await cluster.call({ op: "repair" })).toMatchObject({ nodesDamaged: ["A"] }));
+  const metrics = await (await fetch(`http://127.0.0.1:${http}/metrics`, { headers: { connection: "close" } })).text();
+  expect(metrics).toMatch(/^kv_node_damaged\{node="A"\} 1\nkv_node_damaged\{node="B"\} 0$/m);
+  expect(metrics).toMatch(/^kv_node_scrub_age_seconds\{node="B"\} \d/m);
+  const status = await startProgram("runtime", ["status", "--connect", cluster.address], cluster.folder).ended;
+  expect(status.stdout).toContain("Scrub     damage on A");
   await cluster.startNode("C");
   await healed(cluster, "A");
   await expectThreeIntactCopies(cluster);

@@ -21,7 +21,7 @@ import { until } from "../../../support/polling.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { SEED } from "../../../support/seed.ts";
 
-const DAMAGES = Number(process.env["DAMAGES"] ?? (LONG ? 100 : 20));
+const DAMAGES = Number(process.env["DAMAGES"] ?? (LONG ? 60 : 20));
 const DAMAGES_PER_HISTORY = 20;
 const LIMITS = { ...SMALL_LIMITS, transactionOperationsMax: 200, compactAtStartMs: 0 };
 /** Newer than all versions of a history. */

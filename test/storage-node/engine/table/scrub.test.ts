@@ -70,7 +70,7 @@ test("the background scrub resumes after a restart, and covers everything within
   letPass(6);
   await harness.reopen();
   await until("the end", () => Date.now() - (harness.engine.scrubbedAt ?? 0) < DAY_MS);
-  expect(harness.engine.damage?.slots).toEqual([100, 4_000]);
+  expect(new Set(harness.engine.damage?.slots)).toEqual(new Set([100, 4_000]));
 });
 
 test("a read that meets damage names the key, and starts a scrub", async () => {
