@@ -115,6 +115,13 @@ function diskLines(nodes: readonly NodeStatus[]): readonly string[] {
   ];
 }
 
+/** That of a damaged node has several sentences. */
+function problemLines({ id, problem, damage }: NodeStatus): readonly string[] {
+  if (problem === undefined) return [];
+  const text = escaped(`${id}: ${problem}`);
+  return damage === undefined ? [text] : breakLines(text, FACT_COLUMNS).split("\n");
+}
+
 /** Names the damaged nodes, or else the one whose last scrub is the oldest. */
 function scrubLines(nodes: readonly NodeStatus[], style: Style): readonly string[] {
   const damaged = nodes.filter(({ damage }) => damage !== undefined).map(({ id }) => id);
@@ -248,10 +255,10 @@ export function nodeLines(nodes: readonly NodeStatus[], style: Style): readonly 
     ...(hasZones ? [node.zone ?? style.yellow("none")] : []),
   ]);
   const problems = nodes.flatMap((node) => {
-    const { id, problem, eventLoopDelayMs, diskDelayMs, missed, behindMs } = node;
+    const { id, eventLoopDelayMs, diskDelayMs, missed, behindMs } = node;
     const slowness = slownessText({ eventLoopDelayMs: eventLoopDelayMs ?? 0, diskDelayMs: diskDelayMs ?? 0 }, limits);
     return [
-      ...(problem === undefined ? [] : [style.yellow(escaped(`${id}: ${problem}`))]),
+      ...problemLines(node).map((line) => style.yellow(line)),
       ...(behindMs === null ? [] : [(missed > 0 ? style.yellow : String)(`${id} is behind: ${lagText(node)}`)]),
       ...(slowness === undefined ? [] : [style.yellow(`${id} is slow: ${slowness}`)]),
     ];

@@ -68,11 +68,13 @@ function showNoTraffic(error) {
 /** @param slow Names of nodes that are slower than the others. */
 function showHealth(state, slow) {
   const { nodes, operations, underReplicatedSlots } = state;
-  const isDegraded = underReplicatedSlots > 0 || nodes.some(({ state }) => state === "down" || state === "suspect");
+  const lacksCopies = underReplicatedSlots > 0 || nodes.some(({ state }) => state === "down" || state === "suspect");
+  const isDegraded = lacksCopies || nodes.some(({ damage }) => damage !== undefined);
   const isGood = !isDegraded && slow.length === 0;
   setText("tile-health", isDegraded ? "Degraded" : isGood ? "Healthy" : "Slow");
   byId("tile-health").className = `tile-value ${isGood ? "good-text" : "warn-text"}`;
-  const quiet = isDegraded ? "copies missing" : isStore(state) ? "embedded, with one copy" : "all copies in place";
+  const degraded = lacksCopies ? "copies missing" : "damage on disk";
+  const quiet = isDegraded ? degraded : isStore(state) ? "embedded, with one copy" : "all copies in place";
   const slowNote = `slow: ${slow.join(", ")}`;
   const moving = operations.find(isOpen);
   setText("tile-health-note", slow.length > 0 ? slowNote : moving ? `rebalancing, ${movedPart(moving)} %` : quiet);

@@ -177,6 +177,8 @@ async function readMore() {
   } catch (error) {
     if (own !== attempt) return;
     isLoaded = false;
+    isPart = false; // its note would continue the error's text
+    showTotal();
     setText("search-note", wordsOf(error));
   }
 }
