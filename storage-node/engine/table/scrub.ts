@@ -22,8 +22,8 @@ import { SCRUB_FILE, TABLE_FILE } from "./files.ts";
 const DAY_MS = 24 * 60 * 60_000;
 /** Leaves a day of the week for downtime and for large slots. */
 const PASS_MS = 6 * DAY_MS;
-/** The background takes a tenth of the time while it has work, and a hurried pass takes half. */
-const REST_FACTORS = { background: 9, hurried: 1 };
+/** The background takes a twentieth of the time while it has work, and a hurried pass takes half. */
+const REST_FACTORS = { background: 19, hurried: 1 };
 const SAVE_EVERY_MS = 1_000;
 /** How long a check without pauses blocks the event loop at a time. */
 const SLICE_MS = 10;
