@@ -177,10 +177,11 @@ export class NodeServer {
     return this.#stopping;
   }
 
-  /** Like `status`, but waits until all keys are counted, for up to 250 ms. */
+  /** Like `status`, with the space that is left. Waits up to 250 ms until all keys are counted. */
   async report(): Promise<Readonly<Record<string, unknown>>> {
     await this.#engine.counted(COUNTED_MS_MAX);
-    return this.status();
+    const diskWritableBytes = this.#engine.writableBytes;
+    return { ...this.status(), ...(diskWritableBytes !== undefined && { diskWritableBytes }) };
   }
 
   status(): Readonly<Record<string, unknown>> {

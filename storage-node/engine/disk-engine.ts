@@ -192,11 +192,14 @@ export class DiskEngine implements Engine {
   get tableSize(): Engine["tableSize"] {
     if (!this.isOpen) return undefined;
     const { size, free } = this.#reading(() => this.#parts.table.sizes());
+    return { tableBytes: size, tableUsedBytes: size - free };
+  }
+
+  /** About how much the table can still take before puts are refused. Takes about a millisecond. */
+  get writableBytes(): number | undefined {
     const { freeBytes } = this.#watch;
-    const writable =
-      freeBytes === undefined ? undefined : this.#space.writableBytes(freeBytes) + deletedBytes(this.#parts);
-    const diskWritableBytes = writable === undefined ? {} : { diskWritableBytes: Math.max(0, Math.round(writable)) };
-    return { tableBytes: size, tableUsedBytes: size - free, ...diskWritableBytes };
+    if (!this.isOpen || freeBytes === undefined) return undefined;
+    return Math.max(0, Math.round(this.#reading(() => this.#space.writableBytes(freeBytes)) + this.deletedBytes));
   }
 
   get damage(): DamageReport | undefined {

@@ -210,8 +210,6 @@ export interface TableSize {
   readonly tableBytes: number;
   /** Its pages that are in use. New data reuses the others. */
   readonly tableUsedBytes: number;
-  /** About how much the table can still take before puts are refused. */
-  readonly diskWritableBytes?: number;
 }
 
 /** Names one register. */

@@ -60,7 +60,7 @@ class SmallDisk {
   }
 
   get isAlerting(): boolean {
-    return (this.harness.engine.tableSize?.diskWritableBytes ?? Infinity) < ALERT_SHARE * this.bytes;
+    return (this.harness.engine.writableBytes ?? Infinity) < ALERT_SHARE * this.bytes;
   }
 
   /** Puts values until one is refused, or until they have so many bytes. */
