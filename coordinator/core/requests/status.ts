@@ -183,7 +183,7 @@ function nodeStatus(
   const lag = leader.epoch.hints.lag(id);
   // One sentence about all dead nodes, at the first of them.
   const lostSlots = lost.nodes.values().next().value === id ? lostText(lost) : undefined;
-  // A node that has begun to heal answers no longer.
+  // A healing node does not answer `stats`, so its last heartbeat counts.
   const damage =
     typeof stats["damage"] === "string" ? stats["damage"] : stats["status"] === "ok" ? undefined : peer.damage?.text;
   const damaged = damage === undefined ? undefined : `its table is damaged: ${damage}. ${leader.healing.outlook(peer)}`;

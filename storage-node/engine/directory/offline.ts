@@ -10,7 +10,7 @@ import { hasReplicas } from "../control-state.ts";
 import { DiskEngine } from "../disk-engine.ts";
 import type { ControlRecord } from "../engine.ts";
 import { totalOf } from "../slot-summary.ts";
-import { type Damage, damageReport, damageText, remedyOf } from "../table/damage.ts";
+import { type Damage, damagedSlots, damageText, remedyOf } from "../table/damage.ts";
 import { GuardedTable } from "../table/guarded-table.ts";
 import { copyBytes, type Loss, rebuild } from "../table/rebuild.ts";
 import type { CheckLog } from "../wal/recovery.ts";
@@ -119,9 +119,9 @@ export async function compactDirectory(
       progress: (done) => options.progress("copying", done),
     });
     const isLost = (slot: number, key: string): boolean => !isJournal(key) && registers.isInTable(slot, key);
-    const damagedSlots = new Set(damageReport(verified.damage, false).slots);
+    const damaged = damagedSlots(verified.damage);
     const lost = found
-      .filter(({ slot }) => damagedSlots.has(slot) && !registers.isWiped(slot))
+      .filter(({ slot }) => damaged.has(slot) && !registers.isWiped(slot))
       .map((loss) => ({ ...loss, keys: loss.keys.filter((key) => isLost(loss.slot, key)) }))
       .filter(({ keys, unnamed }) => keys.length + unnamed > 0);
     const lacksSummary = (slot: number): boolean => state.hasHole && state.summaries[slot]?.keys === 0;

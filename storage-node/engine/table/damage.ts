@@ -91,9 +91,15 @@ export function damageText(found: readonly Damage[]): string {
   return [...texts.slice(0, NAMED_MAX), ...(more > 0 ? [`and ${more} more`] : [])].join("; ");
 }
 
+/** The slots in which some key cannot be read. */
+export function damagedSlots(found: readonly Damage[]): Set<number> {
+  return new Set(
+    found.filter(costsKeys).flatMap(({ slot }) => slot ?? Array.from({ length: SLOTS }, (_, each) => each)),
+  );
+}
+
 export function damageReport(found: readonly Damage[], hasRoom: boolean): DamageReport {
-  const slots = found.filter(costsKeys).flatMap(({ slot }) => slot ?? Array.from({ length: SLOTS }, (_, each) => each));
-  return { text: damageText(found), slots: [...new Set(slots)], hasRoom };
+  return { text: damageText(found), slots: [...damagedSlots(found)], hasRoom };
 }
 
 export function quotedKey(key: string): string {
