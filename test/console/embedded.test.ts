@@ -94,3 +94,32 @@ test.skipIf(CHROMIUM === undefined)(
     expect(problems).toEqual([]);
   },
 );
+
+test.skipIf(CHROMIUM === undefined)(
+  "a click opens a folder although keys are added while the button is down (skipped without Chromium)",
+  { timeout: 180_000 },
+  async () => {
+    const http = await freePort();
+    const kv = await opened(data, { http });
+    for (const key of ["fruit:apple", "fruit:pear", "tea"]) await kv.put(key, "1");
+    await using browser = await openBrowser();
+    const { page } = await openPage(browser, `http://127.0.0.1:${http}/`);
+    page.setDefaultTimeout(60_000);
+    let added = 0;
+    const addUntilCounted = async (): Promise<void> => {
+      const before = await page.locator("#search-note").textContent();
+      const noteAfterAdd = async (): Promise<string | null> => {
+        await kv.put(`z${added++}`, "1");
+        return await page.locator("#search-note").textContent();
+      };
+      await expect.poll(noteAfterAdd, { interval: 300, timeout: 60_000 }).not.toBe(before);
+    };
+
+    await page.locator("summary", { hasText: "fruit:" }).hover();
+    await page.mouse.down();
+    await addUntilCounted();
+    await page.mouse.up();
+    await page.locator('[data-key="fruit:pear"]').waitFor();
+    await page.locator(`[data-key="z${added - 1}"]`).waitFor();
+  },
+);

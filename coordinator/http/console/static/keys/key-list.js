@@ -37,6 +37,8 @@ let total;
 /** The keys in the list, each with the text that it is sorted by. */
 let listed = new Map();
 let showing;
+/** Whether a mouse button or a finger is down on the list. Rendering it would lose the click. */
+let isPressed = false;
 /** Whether the present search has shown its keys, or is about to. */
 let isLoaded = false;
 let isReading = false;
@@ -80,6 +82,8 @@ export function startList(on) {
   });
   reverse.addEventListener("change", search);
   byId("more-keys").addEventListener("click", () => void readMore());
+  place.addEventListener("pointerdown", () => (isPressed = true));
+  for (const end of ["pointerup", "pointercancel", "contextmenu"]) addEventListener(end, () => (isPressed = false));
 }
 
 /** Shows the keys with a prefix. */
@@ -104,6 +108,10 @@ export function keep(key, hasValue) {
   if (listed.has(key) === hasValue || !key.startsWith(prefix)) return;
   if (hasValue) listed.set(key, orderOf(key));
   else listed.delete(key);
+  showSoon();
+}
+
+function showSoon() {
   showing ??= setTimeout(() => {
     showing = undefined;
     if (!isReading) showList();
@@ -211,8 +219,8 @@ function sortKeyStart(key) {
   return at > 0 ? at + 1 : key.length;
 }
 
-/** Skips an unchanged list, because rendering it again would lose a click in progress. */
 function show(keys) {
+  if (isPressed) return showSoon();
   const next = JSON.stringify([prefix, isPart, keys]);
   if (next === shown) return showSizes();
   shown = next;
@@ -300,14 +308,20 @@ function groupItem(keys, group, begin) {
   const name = el("span.mono", keyText(group.slice(begin.length)));
   const search = () => searchFor(group);
   const rest = isPart && group !== prefix && el("button.small", { onclick: search }, `Search for ${keyText(group)}`);
-  const details = el("details", { open: opened.has(group) }, el("summary", name, size), inner, rest);
+  // Not on `toggle`, which comes a task later: the list may have been rendered again by then.
+  const toggle = () => {
+    if (details.open) return void opened.delete(group);
+    opened.set(group, LINES);
+    fill(inner, keys, group);
+  };
+  const details = el(
+    "details",
+    { open: opened.has(group) },
+    el("summary", { onclick: toggle }, name, size),
+    inner,
+    rest,
+  );
   if (details.open) fill(inner, keys, group);
-  details.addEventListener("toggle", () => {
-    if (details.open === opened.has(group)) return;
-    if (details.open) opened.set(group, LINES);
-    else opened.delete(group);
-    if (details.open) fill(inner, keys, group);
-  });
   return el("li", details);
 }
 
