@@ -240,13 +240,14 @@ class Page {
    * have one.
    */
   *#take(found: readonly ListedKey[], upTo: Position): Coroutine<Blocked | undefined> {
-    const { taken, position } = cutAt(found, this.#missing, upTo);
     const keysBefore = this.#keys.length;
     const firstSlot = this.#position.slot;
     const mustRead = (one: ListedKey): boolean =>
       this.#range
         ? !one.isAgreed || one.hasExpired || (this.#withValues && one.content === undefined)
         : isUnclear(one) || (this.#withValues && !one.tombstone);
+    // A key that is listed with a tombstone may have a value when it is read.
+    const { taken, position } = cutAt(found, (one) => !one.tombstone || mustRead(one), this.#missing, upTo);
     const bytesToRead = (one: ListedKey): number => (mustRead(one) ? one.bytes : 0);
     for (const { keys: group } of valueGroups(taken, bytesToRead, () => READS_AT_ONCE, VALUES_BYTES)) {
       if (!this.#hasRoomFor(bytesToRead(group[0] as ListedKey))) return undefined;
@@ -315,12 +316,13 @@ class Page {
 /** The start of a window, with at most `limit` keys, and the position after it. */
 function cutAt(
   found: readonly ListedKey[],
+  mayHaveValue: (key: ListedKey) => boolean,
   limit: number,
   upTo: Position,
 ): { taken: readonly ListedKey[]; position: Position } {
   let keys = 0;
   for (const [index, one] of found.entries()) {
-    if (!one.tombstone || isUnclear(one)) keys++;
+    if (mayHaveValue(one)) keys++;
     const next = found[index + 1];
     if (keys < limit || next === undefined) continue;
     const position = next.slot === one.slot ? { slot: one.slot, key: one.key } : { slot: next.slot };

@@ -5,6 +5,7 @@
 // random. planted-bugs.ts lists the rules that each shape exercises.
 import { APPLICATION_SHAPES } from "./application-shapes.ts";
 import { rotting } from "./damage-shape.ts";
+import { flickering } from "./scan-shape.ts";
 import type { ClientPlan } from "../workloads/clients.ts";
 import { between, chance, pick, type Random } from "../world/random.ts";
 import { COUNTER } from "../workloads/operations.ts";
@@ -560,6 +561,7 @@ export const SHAPES = {
   full,
   decimated,
   grouped,
+  flickering,
   divided,
   counted,
   zoned,

@@ -72,6 +72,8 @@ export class Scanner {
       rpc.close();
       if (answer["status"] !== "ok") return this.start();
       const { entries, cursor } = answer as unknown as Page;
+      if (entries.length > Number(options["limit"]))
+        this.violation ??= `scan: a page has ${entries.length} keys, and its limit is ${Number(options["limit"])}`;
       const last = cursor?.split(".").slice(2).join(".");
       const covered = last === undefined ? left.length : left.indexOf(last) + 1;
       this.#check(
