@@ -132,8 +132,9 @@ async function readAll(
   const valueBytesMax = await context.valueBytesMax();
   const grant = await context.grant();
   const name = nameOf(file);
+  const { isoTime } = context.files;
   const read = (): AsyncIterable<readonly PlacedEntry[]> =>
-    groupsOf(readEntries(context.files.chunks(file), { file: name, grant, valueBytesMax, ignored }));
+    groupsOf(readEntries(context.files.chunks(file), { file: name, grant, valueBytesMax, isoTime, ignored }));
   const store = async ({ entry }: PlacedEntry): Promise<boolean> => {
     // It would turn this cluster into a copy, which a follower may overwrite.
     if (isCheckpoint(entry)) return false;

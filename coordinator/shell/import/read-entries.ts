@@ -1,12 +1,13 @@
 // Parses the entries of a file for `import`. The first line decides the format:
 //
 //   {"key":"apple","value":"123"}        one entry a line, as `export` writes them
+//   the same over several lines          as jq prints them
 //   [{"key":"apple","value":"123"}, …]   a JSON array of entries
 //   {"apple":"123", …}                   a JSON object of keys and values
 //   key;value                            CSV, separated by commas, semicolons or tabs
 //
-// Exports of other stores are JSON, too (foreign-formats.ts). NDJSON and CSV are streamed, so they
-// can be of any size. The other two are buffered in memory.
+// Exports of other stores are JSON, too (foreign-formats.ts). An array or object is buffered in
+// memory. The others are streamed, so they can be of any size.
 
 import { parse as parseCsv } from "csv-parse/sync";
 import { KvError } from "../../../shared/errors.ts";
@@ -46,6 +47,7 @@ interface Reading {
   /** Undefined for an operator. */
   readonly grant: Grant | undefined;
   readonly valueBytesMax: number;
+  readonly isoTime: (text: string) => number | undefined;
   /** Collects JSON fields that resemble an expiry, but are not imported. */
   readonly ignored: Set<string>;
 }
@@ -104,13 +106,47 @@ async function* jsonLines(first: Line, lines: Lines, reading: Reading): Entries 
 }
 
 async function* jsonDocument(first: Line, lines: Lines, reading: Reading): Entries {
-  let { number, text } = first;
-  for await (const line of lines) {
-    number = line.number;
+  const start = await joinedWhile(first, lines, (line) => !endsObject(line));
+  const next = await nextLine(lines);
+  if (next && isJson(start.text)) return yield* jsonLines(start, objectsFrom(next, lines), reading);
+  const whole = next ? await joinedWhile({ ...next, text: start.text + next.text }, lines, () => true) : start;
+  yield* documentEntries(parsedJson({ text: whole.text }), whole.last, reading);
+}
+
+/** In indented JSON, only the end of the outermost object has no indentation. */
+function endsObject({ text }: Line): boolean {
+  return text.trimEnd() === "}";
+}
+
+/** Each indented object as one line. */
+async function* objectsFrom(first: Line, lines: Lines): Lines {
+  for (let line: Line | undefined = first; line !== undefined; line = await nextLine(lines))
+    yield line.text.trim() === "{" ? await joinedWhile(line, lines, (one) => !endsObject(one)) : line;
+}
+
+/** Joins lines up to the first one that fails the test, or to the end. `last` is its number. */
+async function joinedWhile(
+  first: Line,
+  lines: Lines,
+  continues: (line: Line) => boolean,
+): Promise<Line & { readonly last: number }> {
+  let { number: last, text } = first;
+  for (let line = (await lines.next()).value; line !== undefined; line = (await lines.next()).value) {
+    last = line.number;
     text += line.text;
-    if (text.length > IMPORT_LINE_BYTES_MAX) throw tooLong(number, text);
+    if (text.length > IMPORT_LINE_BYTES_MAX) throw tooLong(last, text);
+    if (!continues(line)) break;
   }
-  yield* documentEntries(parsedJson({ text }), number, reading);
+  return { number: first.number, text, last };
+}
+
+function isJson(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /** All of them are checked before the first one is returned. */
@@ -133,7 +169,8 @@ function itemsIn(found: unknown): readonly unknown[] {
 
 async function* csvTable(first: Line, lines: Lines, reading: Reading): Entries {
   const named = /^"?sep=(.)"?$/i.exec(first.text.replace(/[\r\n]+$/, ""))?.[1]; // for Excel
-  const header = named === undefined ? first : await nextLine(lines);
+  const isPreamble = named !== undefined || /^#TYPE [\w.]/.test(first.text); // the latter is PowerShell's
+  const header = isPreamble ? await nextLine(lines) : first;
   if (header === undefined) return;
   const separators = named === undefined ? [",", ";", "\t"] : [named];
   const [separator, names] = at(`:${header.number}`, () => columnsIn(header.text, separators));
@@ -144,7 +181,7 @@ async function* csvTable(first: Line, lines: Lines, reading: Reading): Entries {
     // With a space after each separator of the header, those in the rows do not count either.
     ltrim: headerCells(header.text, separator).every((name, index) => index === 0 || name.startsWith(" ")),
   };
-  for await (const rows of rowsIn(lines)) {
+  for await (const rows of rowsIn(lines, separator)) {
     for (const [index, cells] of cellsOf(rows, options).entries()) {
       if (cells.every((cell) => cell.trim() === "")) continue; // spreadsheets leave such rows
       const line = rows[index]?.number ?? 0;
@@ -157,12 +194,13 @@ async function* csvTable(first: Line, lines: Lines, reading: Reading): Entries {
 const CHARS_AT_ONCE = 256 * 1024;
 
 /** A row ends with a line in which all quotes are closed, so this only has to count them. */
-async function* rowsIn(lines: Lines): AsyncGenerator<readonly Line[]> {
+async function* rowsIn(lines: Lines, separator: string): AsyncGenerator<readonly Line[]> {
   let rows: Line[] = [];
   let chars = 0;
   let open: Line | undefined;
-  for await (const { number, text } of lines) {
-    if (open === undefined && text.trim() === "") continue;
+  for await (const { number, text: given } of lines) {
+    if (open === undefined && given.trim() === "") continue;
+    const text = separator === "\t" ? withLiteralsQuoted(given, open !== undefined) : given;
     const row: Line = open === undefined ? { number, text } : { number: open.number, text: open.text + text };
     const opensOrCloses = text.split('"').length % 2 === 0;
     open = opensOrCloses === (open === undefined) ? row : undefined;
@@ -176,6 +214,21 @@ async function* rowsIn(lines: Lines): AsyncGenerator<readonly Line[]> {
   }
   if (open !== undefined) throw notClosed(open);
   yield rows;
+}
+
+/** A cell in quotes, which may continue in the next line, or else any other cell. */
+const TABBED_CELL = / *"[^"]*(?:""[^"]*)*"?[^\t\r\n]*|([^\t\r\n]+)/g;
+
+/**
+ * Most programs that separate by tabs quote nothing. So there, a quote within a cell is text, as in
+ * `{"name":"Ann"}`.
+ * @param isOpen Whether the line begins within quotes.
+ */
+function withLiteralsQuoted(line: string, isOpen: boolean): string {
+  if (!line.includes('"')) return line;
+  const quoted = (cell: string, literal?: string): string =>
+    literal?.includes('"') === true ? `"${literal.replaceAll('"', '""')}"` : cell;
+  return isOpen ? `"${line}`.replace(TABBED_CELL, quoted).slice(1) : line.replace(TABBED_CELL, quoted);
 }
 
 function notClosed({ number }: Line): UsageError {
@@ -279,9 +332,9 @@ function jsonEntry(found: unknown, reading: Reading): Entry {
 }
 
 /** @throws UsageError */
-function entryOf(fields: Fields, { grant, valueBytesMax }: Reading): Entry {
+function entryOf(fields: Fields, { grant, valueBytesMax, isoTime }: Reading): Entry {
   const key = typeof fields["key"] === "number" ? valueOf(fields["key"]) : fields["key"];
-  const entry = { key, value: valueOf(fields["value"]), ...lifetimeOf(fields) } as Entry;
+  const entry = { key, value: valueOf(fields["value"]), ...lifetimeOf(fields, isoTime) } as Entry;
   try {
     parseCoordinatorRequest({ id: 0, op: "put", ...entry }, valueBytesMax);
     if (grant?.hidden === true) new HiddenPrefix(grant.prefix).wholeKey(entry.key);
@@ -315,11 +368,17 @@ function valueOf(found: unknown): WireValue {
 const EXPIRES_AT_MIN = 100_000_000_000;
 
 /** If both are given, as in the answer to a get, expiresAt wins. @throws UsageError */
-function lifetimeOf({ expiresAt, ttl, ttlMs }: Fields): Pick<Entry, "expiresAt" | "ttlMs"> {
+function lifetimeOf(
+  { expiresAt, ttl, ttlMs }: Fields,
+  isoTime: Reading["isoTime"],
+): Pick<Entry, "expiresAt" | "ttlMs"> {
   if (isGiven(expiresAt)) {
-    const time = /^\d+$/.test(String(expiresAt).trim()) ? Number(expiresAt) : 0;
+    const text = String(expiresAt).trim();
+    const time = /^\d+$/.test(text) ? Number(text) : (isoTime(text) ?? 0);
     if (time >= EXPIRES_AT_MIN) return { expiresAt: time };
-    throw new UsageError("expiresAt is not a time in ms since 1970", { hint: "for example 1893456000000" });
+    throw new UsageError("expiresAt is not a time in ms since 1970", {
+      hint: "for example 1893456000000, or 2030-01-01T00:00:00Z",
+    });
   }
   if (isGiven(ttl)) return { ttlMs: parseDuration(String(ttl).trim(), TTL_MS_MAX) };
   return isGiven(ttlMs) ? { ttlMs: Number(ttlMs) } : {};

@@ -19,7 +19,7 @@ import type { Completion } from "../complete.ts";
 import { UsageError } from "../failure.ts";
 import { SERVE_REDIS_FILE } from "../import/decode-lines.ts";
 import { withoutLogin } from "../text.ts";
-import { parseRestoreTime } from "./moment.ts";
+import { parseIsoTime, parseRestoreTime } from "./moment.ts";
 
 interface StandardStreams {
   readonly input: Readable;
@@ -75,6 +75,7 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
     },
     chunks: chunksOf,
     pastState: openBackup,
+    isoTime: parseIsoTime,
     // Loaded lazily, because they need LMDB.
     verify: async (typed, progress) =>
       await (await import("../../embedded/data-directories.ts")).verify(withHome(typed), progress),

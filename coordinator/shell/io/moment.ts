@@ -92,6 +92,11 @@ export function parseRestoreTime(typed: string, now: number): RestoreTime {
   return zone === undefined ? localMoment(wall, shown) : { at: wall - offsetOfZone(zone, wall) };
 }
 
+/** Only the form in which `JSON.stringify` writes a Date, with any offset. @throws UsageError */
+export function parseIsoTime(text: string): number | undefined {
+  return /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/.test(text) ? parseRestoreTime(text, 0).at : undefined;
+}
+
 /** Ten digits are also a date without separators, which as seconds is years ahead. @throws UsageError */
 function unixTime(text: string, now: number): RestoreTime {
   const at = Math.round(Number(text.replace("@", "")) * 1_000);

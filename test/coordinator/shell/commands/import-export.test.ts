@@ -7,6 +7,7 @@ import { Readable } from "node:stream";
 import { gzipSync } from "node:zlib";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { FOLLOW_KEY } from "../../../../coordinator/backup/checkpoint.ts";
+import { Entry } from "../../../../shared/client/entry.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import type { WireValue } from "../../../../shared/model/record.ts";
 import { runLines, runWords } from "../run-shell.ts";
@@ -245,6 +246,11 @@ describe("import reads files as people save them", () => {
     ["no last newline", JSON_LINES.trimEnd()],
     ["UTF-16 from PowerShell", Buffer.from(`\uFEFF${JSON_LINES}`, "utf16le")],
     ["UTF-16 with the other byte order", utf16be(JSON_LINES)],
+    [
+      "indented entries, as jq prints them",
+      ENTRIES.map((entry) => `${JSON.stringify(entry, undefined, 2)}\n`).join(""),
+    ],
+    ["CSV from PowerShell", `#TYPE System.Collections.DictionaryEntry\r\n${CSV}`],
     ["an array", JSON.stringify(ENTRIES)],
     ["an indented array", JSON.stringify(ENTRIES, undefined, 2)],
     ["an object of keys and values", JSON.stringify(WANTED)],
@@ -315,7 +321,38 @@ describe("import reads files as people save them", () => {
     expect(Object.fromEntries(cluster.values)).toEqual(values);
   });
 
+  test("between tabs, a quote within a cell is text, and a quoted cell stays one", async () => {
+    const values = { a: '{"name":"Ann"}', b: '["5\\""]', c: 'x\t"y"\n"z"', 'd"': "{}" };
+    fs.writeFileSync(file, `key\tvalue\tnote\na\t${values.a}\nb\t${values.b}\nc\t"x\t""y""\n""z"""\t5"\nd"\t{}\n`);
+    const cluster = clusterOf({});
+    expect(await run(cluster, "import", file)).toMatchObject({ status: 0 });
+    expect(Object.fromEntries(cluster.values)).toEqual(values);
+  });
+
+  test("an indented object whose inner ones end at the margin is one document", async () => {
+    fs.writeFileSync(file, '{\n"a": {\n"b": 1\n}\n,"c": 2\n}\n');
+    const cluster = clusterOf({});
+    expect(await run(cluster, "import", file)).toMatchObject({ status: 0 });
+    expect(Object.fromEntries(cluster.values)).toEqual({ a: '{"b":1}', c: "2" });
+  });
+
+  test.each(["2100-02-30T00:00:00Z", "2100-01-01T00:00:00", "2100-01-01"])(
+    "the expiry %s is refused",
+    async (expiresAt) => {
+      fs.writeFileSync(file, JSON.stringify({ key: "a", value: "1", expiresAt }));
+      expect(await run(clusterOf({}), "import", file)).toMatchObject({
+        status: 2,
+        errors: expect.stringContaining(":1: ") as string,
+      });
+    },
+  );
+
   test.each([
+    [
+      JSON.stringify(new Entry({ key: "a", value: "1", version: "1.1", expiresAt: 4_102_444_800_123 })),
+      { expiresAt: 4_102_444_800_123 },
+    ],
+    ["key,value,expiresAt\na,1,2100-01-01T01:00:00+01:00\n", { expiresAt: 4_102_444_800_000 }],
     ["key,value,TTL\na,1,30m\n", { ttlMs: 1_800_000 }],
     ["key,value,Expires At,ttl\na,1,4102444800000,\n", { expiresAt: 4_102_444_800_000 }],
     ['{"key":"a","value":"1","expiresAt":4102444800000,"ttlMs":5}', { expiresAt: 4_102_444_800_000 }],
