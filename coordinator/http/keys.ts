@@ -20,6 +20,7 @@ import { fitsOlderLines } from "../../shared/model/value.ts";
 import { preferred } from "./answers.ts";
 import { type Backend, type DataMessage, fieldsOf, type RawAnswer } from "./backend.ts";
 import { appOf } from "./callers.ts";
+import { decodeCursor, encodeCursor } from "./cursors.ts";
 import type { PlainRequest, PlainRoute } from "./plain.ts";
 import { textIn } from "./routes.ts";
 import {
@@ -201,9 +202,10 @@ function listRoute(backend: Backend): PlainRoute {
     answers: { 200: { description: "a page", json: "KeyPage" } },
     refusals: [400, 429, 503],
     handle: async (request) => {
-      const query = request.query as SortedScan;
-      const answer = await backend.for(request).call<"scan">({ op: "scan", ...query });
-      return fieldsOf(answer);
+      const { cursor, ...query } = request.query as SortedScan & { readonly cursor?: string };
+      const from = cursor !== undefined && { cursor: decodeCursor(cursor) };
+      const answer = await backend.for(request).call<"scan">({ op: "scan", ...query, ...from });
+      return fieldsOf(answer.cursor === undefined ? answer : { ...answer, cursor: encodeCursor(answer.cursor) });
     },
   };
 }

@@ -4,6 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { decodeCursor } from "../../../coordinator/http/cursors.ts";
 import { quoteWord } from "../../../coordinator/shell/parse.ts";
 import { LONG } from "../../support/long.ts";
 import { FakeCluster } from "../shell/fake-cluster.ts";
@@ -28,6 +29,7 @@ const RUNS = { numRuns: LONG ? 10 : 3 };
 /** Without what differs from one write or key to the next. */
 function comparable(text: string): string {
   return text
+    .replaceAll(/(?<="cursor":")k[\w-]+/g, decodeCursor)
     .replaceAll(/\b\d+\.\d+(?:-[\w.]+)?\b/g, "VERSION")
     .replaceAll(/"cursor":"\d+/g, '"cursor":"')
     .replaceAll(/"(?:requestId|slot|expiresAt|ttlMs)":[^,}]+/g, "");

@@ -354,3 +354,17 @@ test("a range of a scan that cannot be decoded gets 400, and its neighbours in U
       expect((await api.get(target + text)).status).toBe(200);
   }
 });
+
+test("a cursor can be pasted into a URL, and that of an earlier release stays valid", async () => {
+  const keys = ["#", "%41", "&limit=9", "+", "/ ?", "é😀"].map((end) => `pasted~${end}`);
+  for (const key of keys) await api.put(`/keys/${encodeURIComponent(key)}`, { value: "" });
+  const found: unknown[] = [];
+  for (let from: string | undefined = ""; from !== undefined;) {
+    const { json } = await api.get(`/keys?prefix=pasted~&limit=1${from}`);
+    found.push(...(json["keys"] as string[]));
+    from = json["cursor"] === undefined ? undefined : `&cursor=${json["cursor"] as string}`;
+  }
+  expect(found).toEqual(keys);
+  const { json } = await api.get(`/keys?prefix=pasted~&cursor=${encodeURIComponent("17.up.pasted~+")}`);
+  expect(json["keys"]).toEqual(keys.slice(4));
+});
