@@ -1,11 +1,14 @@
-// Ends the connections of the HTTP server: one whose input is malformed, and all of them when the
-// server closes. Both depend on the responses that are still open.
+// Accepts the connections of the HTTP server, and ends them: one whose input is malformed, and all of
+// them when the server closes. Both depend on the responses that are still open.
 
+import dns from "node:dns/promises";
+import { once } from "node:events";
 import type { ServerResponse } from "node:http";
 import { Server as SecureServer } from "node:https";
-import type { Socket } from "node:net";
+import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import type { FastifyInstance } from "fastify";
 import { KvError } from "../../shared/errors.ts";
+import type { Address } from "../../shared/model/address.ts";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../../shared/process/timers.ts";
 import { rawProblem } from "./answers.ts";
 
@@ -14,6 +17,8 @@ const END_STREAMS_MS = 20;
 export class HttpConnections {
   /** The latest response of each connection. Undefined before its first request. */
   readonly #latest = new Map<Socket, ServerResponse | undefined>();
+  /** They listen at the other addresses of `localhost`. */
+  readonly #others: Server[] = [];
   #isClosing = false;
 
   track({ server }: FastifyInstance): void {
@@ -22,10 +27,31 @@ export class HttpConnections {
       this.#latest.set(socket, undefined);
       socket.once("close", () => this.#latest.delete(socket));
     });
-    server.on("request", ({ socket }, response) => {
+    server.prependListener("request", ({ socket }, response) => {
       this.#latest.set(socket, response);
       if (this.#isClosing) closeAfter(response, socket);
     });
+  }
+
+  /**
+   * Listens at the address. `localhost` can have two, and clients try either. Fastify would start a
+   * second server for that, with none of our limits and listeners. Here both lead to the same one.
+   */
+  async listen(app: FastifyInstance, { host, port }: Address): Promise<void> {
+    const found = host === "localhost" ? await dns.lookup(host, { all: true }).catch(() => []) : [];
+    const [first = host, ...others] = new Set(found.map(({ address }) => address));
+    // Otherwise workers of `node:cluster` would share the port, each with its own data.
+    await app.listen({ host: first, port, exclusive: true });
+    const bound = (app.server.address() as AddressInfo).port;
+    for (const address of others) {
+      const other = createServer({ allowHalfOpen: true, noDelay: true }, (socket) =>
+        app.server.emit("connection", socket),
+      );
+      other.maxConnections = app.server.maxConnections;
+      this.#others.push(other.on("error", () => {}));
+      // The machine may lack IPv6, although its hosts file has that address.
+      await once(other.listen({ host: address, port: bound, exclusive: true }), "listening").catch(() => {});
+    }
   }
 
   /** For a connection whose request cannot be parsed, or never comes. */
@@ -49,7 +75,7 @@ export class HttpConnections {
     }
     // Repeated, because an open request can still begin a stream.
     const ending = setInterval(() => this.#endEventStreams(), END_STREAMS_MS);
-    await app.close();
+    await Promise.all([app.close(), ...this.#others.map((other) => new Promise((resolve) => other.close(resolve)))]);
     clearInterval(ending);
     clearTimeout(late);
   }
@@ -59,7 +85,9 @@ export class HttpConnections {
   }
 }
 
+/** Without the header, a client would send its next request into a connection that is closing. */
 function closeAfter(response: ServerResponse, socket: Socket): void {
+  if (!response.headersSent) response.setHeader("connection", "close");
   response.once("close", () => socket.destroySoon());
 }
 

@@ -137,11 +137,9 @@ export async function startHttp(options: HttpOptions): Promise<HttpServer> {
   const { app, routes } = build(options, timeouts, connections);
   connections.track(app);
   const close = (): Promise<void> => connections.close(app, timeouts.drainMs);
-  // Otherwise workers of `node:cluster` would share the port, each with its own data.
-  const where = { host: options.host, port: options.port, exclusive: true };
-  await app.listen(where).catch(async (error: NodeJS.ErrnoException) => {
+  await connections.listen(app, options).catch(async (error: NodeJS.ErrnoException) => {
     await close(); // the console's sampling has begun
-    throw listenError(error, where);
+    throw listenError(error, options);
   });
   const { address, port } = app.server.address() as AddressInfo;
   const reachable = advertisedAddress({ host: address, port }, options.advertise && { ...options.advertise, port });
@@ -359,7 +357,7 @@ function refusal(options: HttpOptions): PlainOptions["refuse"] {
     void reply.headers(commonHeaders(request.id));
     // Fastify would close the connection if a body is refused. Clients that still send it would
     // then see a broken connection and no answer. Node.js reads and drops the rest of the body.
-    void reply.removeHeader("connection");
+    if (!reply.raw.hasHeader("connection")) void reply.removeHeader("connection"); // unless the port is stopping
     if (!request.raw.complete) awaitRestOfBody(request.raw, reply.raw);
     if (leaderHttp !== undefined)
       return void reply

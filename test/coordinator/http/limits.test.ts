@@ -1,8 +1,9 @@
 // Limits of the HTTP server: slow and silent clients are disconnected, and closing the server has a
 // time limit.
+import dns from "node:dns/promises";
 import { connect, type Socket } from "node:net";
 import { once } from "node:events";
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import type { RawAnswer, OpenLocal } from "../../../coordinator/http/backend.ts";
 import { always, closeAll, serveFake, type Api } from "./rest.ts";
 
@@ -115,8 +116,36 @@ test("closing waits for open requests, refuses new ones, and does not wait for i
   await idle.ended;
   await expect(fetch(`http://${api.server.address}/livez`)).rejects.toThrow("fetch failed");
   release();
-  expect(await busy.ended).toContain("HTTP/1.1 200 ");
+  expect(await busy.ended).toMatch(/^HTTP\/1.1 200 [^]*\r\nconnection: close\r\n/i);
   await closed;
+});
+
+test("a refusal of a port that is closing says so, too", async () => {
+  const api = await serveFake(always(ANSWER), { timeouts: GENEROUS });
+  const { socket, ended } = dial(api);
+  const head = "PUT /keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 2\r\n";
+  socket.write(`${head}Expect: 100-continue\r\n\r\n`);
+  await once(socket, "data");
+  const closed = api.server.close();
+  socket.write("{}");
+  expect(await ended).toMatch(/HTTP\/1.1 400 [^]*\r\nconnection: close\r\n/i);
+  await closed;
+});
+
+test("closing ends the streams at both addresses of localhost", async () => {
+  const addresses = ["127.0.0.1", "127.0.0.2"]; // not every machine has IPv6
+  const lookup = vi
+    .spyOn(dns, "lookup")
+    .mockResolvedValueOnce(addresses.map((address) => ({ address, family: 4 })) as never);
+  onTestFinished(() => lookup.mockRestore());
+  const api = await serveFake(always({ status: "ok", cursor: "1.1" }), {
+    host: "localhost",
+    timeouts: { ...GENEROUS, drainMs: 60_000 },
+  });
+  const streams = await Promise.all(addresses.map((address) => fetch(`http://${address}:${api.server.port}/watch`)));
+  await api.server.close();
+  for (const stream of streams) expect(await stream.text()).toContain("id: 1.1");
+  await expect(fetch(`http://127.0.0.2:${api.server.port}/livez`)).rejects.toThrow("fetch failed");
 });
 
 test("closing gives up on open requests after a while", async () => {
