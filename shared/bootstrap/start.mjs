@@ -11,6 +11,7 @@
 
 import { closeSync, existsSync } from "node:fs";
 import module from "node:module";
+import { constants } from "node:os";
 import path from "node:path";
 import { isatty } from "node:tty";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -29,6 +30,7 @@ const NODE_MIN = [20, 19];
 export async function launch(entry) {
   requireNode();
   leaveTerminalAlone();
+  if (process.pid === 1) endOnSignals();
   if (existsSync(path.join(ROOT, "tsconfig.build.json")) && process.env.HOLDFAST_SKIP_BUILD !== "1") {
     await prepare(PROGRAM, entry);
   }
@@ -42,6 +44,15 @@ export async function launch(entry) {
  */
 function leaveTerminalAlone() {
   process.on("exit", () => [0, 1, 2].filter(isatty).forEach((file) => closeSync(file)));
+}
+
+/**
+ * The kernel drops the signals that process 1 of a container has no handler for. These handlers do
+ * what it does for any other process, while the program has none of its own.
+ */
+function endOnSignals() {
+  for (const signal of /** @type {const} */ (["SIGTERM", "SIGINT"]))
+    process.on(signal, () => process.listenerCount(signal) === 1 && process.exit(128 + constants.signals[signal]));
 }
 
 /**

@@ -1,6 +1,7 @@
 // The signals that stop one of our programs. Not for code that runs in an application's process.
 
 import { fstatSync, readSync } from "node:fs";
+import { constants } from "node:os";
 import { basename } from "node:path";
 import { isatty } from "node:tty";
 import { monotonicMs } from "./clock.ts";
@@ -41,6 +42,7 @@ export function onStopSignal(stop: Handler, again?: Handler): void {
 
 function dieOf(signal: NodeJS.Signals): void {
   process.removeAllListeners(signal).kill(process.pid, signal);
+  if (process.pid === 1) process.exit(128 + constants.signals[signal]); // the kernel has dropped it
 }
 
 /**

@@ -54,3 +54,24 @@ test("two signals that arrive together are one request to stop", async () => {
   for (const signal of ["SIGSTOP", "SIGINT", "SIGTERM"] as const) node.child.kill(signal);
   expect(await killProcess(node, "SIGCONT")).toMatchObject({ code: 0 });
 });
+
+test.each([
+  ["node_server", ["0", "--data-dir", "here"]],
+  ["runtime", ["serve", "--no-http", "--port", "0"]],
+] as const)("as process 1 of a container, %s heeds a SIGTERM during its start", async (program, args) => {
+  // It holds the start up where the program is loaded, and signals itself.
+  const hook = `export async function load(url, context, next) {
+    if (!url.endsWith("/main.js")) return next(url, context);
+    process.kill(process.pid, "SIGTERM");
+    await new Promise((resolve) => setTimeout(resolve, 30_000));
+    return next(url, context);
+  }`;
+  fs.writeFileSync(path.join(folder, "hook.mjs"), hook);
+  const container = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"];
+  const started = startProgram(program, args, folder, [
+    ...container,
+    "env",
+    "NODE_OPTIONS=--no-warnings --loader ./hook.mjs",
+  ]);
+  expect(await started.ended).toMatchObject({ code: 143, stdout: "" });
+});
