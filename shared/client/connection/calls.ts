@@ -164,13 +164,20 @@ export class Calls {
     const call = this.#inFlight.get(message["id"] as number);
     if (call === undefined) this.#lineRefused(message); // or the answer came after the deadline
     else if (message["status"] !== "ok") this.#reject(call, errorOf(message, this.#address));
-    else if (message["done"] === false) call.progressed(message as unknown as PlainAnswer);
+    else if (message["done"] === false) this.#progressed(call, message as unknown as PlainAnswer);
     else {
       this.#remove(call);
       call.answered(message as unknown as PlainAnswer);
       return call.op;
     }
     return null;
+  }
+
+  /** The call loses its deadline, whose timer would keep an embedded store's process alive. */
+  #progressed(call: Call, answer: PlainAnswer): void {
+    const { deadlineAtMs } = call;
+    call.progressed(answer);
+    if (call.deadlineAtMs !== deadlineAtMs && this.#timerAtMs < Infinity) this.#setTimer(monotonicMs());
   }
 
   /** Resolves when no call is pending. */

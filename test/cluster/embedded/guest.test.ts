@@ -53,6 +53,19 @@ test("it changes nothing in its process, which ends by itself after the last ope
   });
 });
 
+test("a process ends as soon as its last watch has", async () => {
+  const output = await runApplication(
+    `const kv = await open();
+     await kv.put("a", "1");
+     await new Promise((resolve) => setTimeout(resolve, 10));
+     for await (const _ of kv.watch()) break;
+     (await kv.live()).close();
+     const endedAt = performance.now();
+     process.on("exit", () => console.log(performance.now() - endedAt));`,
+  );
+  expect(Number(output)).toBeLessThan(9_000); // an unused link is closed after 10 s
+});
+
 test("a watch keeps its process alive, another process is refused, and a killed one blocks nothing", async () => {
   const first = startApplication(
     `const kv = await open();
