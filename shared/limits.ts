@@ -66,6 +66,11 @@ export const RESERVED_NAMES_MAX = 1_000;
 /** Estimated memory of the leader's reservations. Beyond it, the older ones end early. */
 export const RESERVATIONS_BYTES_MAX = 16 * 1024 * 1024;
 
+/** A client that waits for a lock asks the leader again after this time. */
+export const LOCK_POLL_MS = 250;
+/** Estimated memory of the leader's queues for locks. Further waiters poll their locks instead. */
+export const LOCK_QUEUES_BYTES_MAX = 32 * 1024 * 1024;
+
 export const DEADLINE_MS_DEFAULT = 2_000;
 export const DEADLINE_MS_MAX = 60_000;
 

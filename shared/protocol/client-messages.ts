@@ -545,6 +545,10 @@ interface Answers extends ApplicationAnswers {
   subscribers: Ok & { readonly counts: readonly number[]; readonly patterns: number };
   where: WhereAnswer;
   reserve: ReserveAnswer;
+  /** `isFirst`: no other client waits before this one. */
+  waitlock: Ok & { readonly isFirst: boolean };
+  /** From a leader: as in its hello. */
+  ping: PlainAnswer & Pick<ClientHelloAnswer, "latest">;
   status: StatusAnswer;
   nodes: Ok & Pick<StatusAnswer, "nodes">;
   ring: RingAnswer;

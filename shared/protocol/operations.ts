@@ -15,6 +15,7 @@ import {
   DEADLINE_MS_MAX,
   EPOCH_MAX,
   HOT_KEYS_MAX,
+  LOCK_POLL_MS,
   OPERATION_ID_CHARS_MAX,
   REPLICAS_MAX,
   RESERVED_NAMES_MAX,
@@ -351,6 +352,20 @@ export const OPERATIONS = {
       count: { type: "integer", min: 1, max: RESERVED_NAMES_MAX },
     },
     app: ["prefix", "names", "count"],
+  },
+  /** Advice for clients that wait for a lock: when to try it (lock-queues.ts). */
+  waitlock: {
+    kind: "view",
+    access: "admin",
+    fields: {
+      key: KEY,
+      /** The value that the client would store. */
+      waiter: { type: "text", charsMax: 64 },
+      /** 0: the waiter leaves the queue, or does not join it. */
+      waitMs: { type: "integer", min: 0, max: LOCK_POLL_MS },
+    },
+    app: ["key", "waiter", "waitMs"],
+    since: { revision: 3 },
   },
   where: { ...VIEW, fields: { key: KEY }, app: ["key"] },
   status: VIEW,

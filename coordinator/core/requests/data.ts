@@ -24,6 +24,7 @@ import { atomicOperation, reservedKey } from "../transactions/request.ts";
 import type { CompactAnswers } from "./compact-answers.ts";
 import type { Leader } from "../leader.ts";
 import type { Replies } from "../replies.ts";
+import type { LockQueues } from "./lock-queues.ts";
 import type { Metrics } from "./metrics.ts";
 import {
   type AtomicOperation,
@@ -62,6 +63,7 @@ export interface DataRequestsHost extends Replies {
   /** @throws KvError if this coordinator does not lead */
   readonly leader: () => Leader;
   readonly staleConnections: StaleConnectionCheck;
+  readonly lockQueues: LockQueues;
 }
 
 export class DataRequests {
@@ -194,6 +196,7 @@ export class DataRequests {
     this.openWrites--;
     this.#count(operation.op, operation, outcome, timing);
     if (outcome.type === "error") return this.#host.refuse(client, id, outcome.error);
+    if (operation.update) this.#host.lockQueues.written(operation.key, operation.value);
     const { version, replicas, answer } = outcome;
     if (replicas === undefined && answer === undefined) {
       if (this.#host.compact.written(client, id, version)) return;

@@ -3,7 +3,7 @@
 //   read, update, atomic   data.ts
 //   topology               topology.ts
 //   application            applications.ts
-//   view                   scans.ts, status.ts, ../usage/requests.ts
+//   view                   scans.ts, status.ts, lock-queues.ts, ../usage/requests.ts
 //   watch                  ../watch/watches.ts
 //   relay                  ../pubsub/relay.ts
 //   votes                  ../election/local-voter.ts, because a coordinator can be a voter
@@ -13,6 +13,7 @@
 
 import { type AppTable, isPrintable } from "../../../shared/model/applications.ts";
 import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
+import { format } from "../../../shared/model/record.ts";
 import { type Coroutine, type Future, run, sleep, wait } from "../coroutine.ts";
 import { errorAnswer, faultText, KvError, parserRefusal } from "../../../shared/errors.ts";
 import { withOldNames } from "../../../shared/metrics/deprecated-names.ts";
@@ -34,6 +35,7 @@ import { ApplicationRequests, type ApplicationRequestsHost } from "./application
 import { CompactAnswers } from "./compact-answers.ts";
 import { DataRequests, type DataRequestsHost, type LineContext } from "./data.ts";
 import type { Leader, RoleChange } from "../leader.ts";
+import { LockQueues } from "./lock-queues.ts";
 import { Metrics } from "./metrics.ts";
 import { Relay } from "../pubsub/relay.ts";
 import type { Answer } from "../replicas/link.ts";
@@ -69,7 +71,7 @@ export interface RouterHost extends TopologyRequestsHost, ApplicationRequestsHos
 const DRAIN_POLL_MS = 5;
 
 /** The views that have one answer, which the core makes. */
-type ReportRequest = Exclude<RequestOfKind<"view">, RequestOf<"ping" | "clients" | "scan">>;
+type ReportRequest = Exclude<RequestOfKind<"view">, RequestOf<"ping" | "clients" | "scan" | "waitlock">>;
 
 export class Router {
   /** Everything that this process has answered since it started. */
@@ -90,6 +92,7 @@ export class Router {
   readonly #backlogged = new Set<ClientNumber>();
   readonly #scans = new ScanQueue();
   readonly #reservations = new Reservations();
+  readonly #lockQueues: LockQueues;
   #watches: Watches | undefined;
   #relay: Relay | undefined;
 
@@ -107,6 +110,7 @@ export class Router {
     const compact = new CompactAnswers(host.send);
     this.#compact = compact;
     this.#staleConnections = new StaleConnectionCheck(host.address);
+    this.#lockQueues = new LockQueues(timers, this.#replies);
     const data: DataRequestsHost = {
       ...this.#replies,
       timers,
@@ -114,6 +118,7 @@ export class Router {
       compact,
       leader: () => this.#leader(),
       staleConnections: this.#staleConnections,
+      lockQueues: this.#lockQueues,
     };
     this.#data = new DataRequests(data);
     this.#uncounted = new DataRequests({ ...data, metrics: new Metrics() });
@@ -158,6 +163,7 @@ export class Router {
     this.#topology.disconnected(client);
     this.#host.leader()?.standbys.disconnected(client);
     this.#compact.disconnected(client);
+    this.#lockQueues.disconnected(client);
     this.#staleConnections.disconnected(client);
     this.#transitTimes.delete(client);
     this.#backlogged.delete(client);
@@ -235,10 +241,12 @@ export class Router {
     if (request.op === "ping") {
       this.#watches?.pinged(client, request);
       this.#relay?.heard(client);
-      return this.#answer(client, id, {});
+      const leading = this.#host.leader();
+      return this.#answer(client, id, leading?.active === true ? { latest: format(leading.epoch.latest) } : {}); // C8
     }
     const leader = this.#leader();
     if (request.op === "clients") this.#host.listClients(client, id, this.#clientDetails(leader));
+    else if (request.op === "waitlock") this.#lockQueues.wait(client, request);
     else if (request.op === "scan") this.#answerWith(client, id, this.#scans.page(leader, line, request, metrics));
     else this.#answerWith(client, id, this.#report(leader, line, request));
   }

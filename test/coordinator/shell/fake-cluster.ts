@@ -211,6 +211,8 @@ export class FakeCluster {
         return { ...ok, readsPerSecond: 0, writesPerSecond: 0, reads: [], writes: [] };
       case "reserve":
         return { ...ok, granted: [] };
+      case "waitlock":
+        return { ...ok, isFirst: true };
       case "where":
         return { ...ok, key: message.key, slot: 17, replicas: [] };
       case "repair":

@@ -163,6 +163,7 @@ describe("with a valid token", () => {
     const changes = [
       "publish",
       "reserve",
+      "waitlock",
       "put",
       "delete",
       "expire",
