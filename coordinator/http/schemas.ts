@@ -125,7 +125,7 @@ function schemaOf({ type, min, max, about }: FieldSpec): Schema {
 }
 
 /** Fields for our own client, and fields that come in the query or in headers. */
-const NOT_IN_BODIES = ["operation", "firstEpoch", "firstAfter", "report", "timeoutMs", "found"];
+const NOT_IN_BODIES = ["operation", "firstEpoch", "firstAfter", "report", "timeoutMs", "found", "omitLarge"];
 
 /** The fields of an operation as a request body. */
 function bodyOf(op: DataName, more: Properties, without: readonly string[] = []): Schema {

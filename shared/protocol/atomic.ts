@@ -9,15 +9,24 @@ export interface AtomicCheck {
   readonly version: string | null;
 }
 
+/** A condition that does not hold fails the transaction. */
+interface Conditional {
+  readonly key: string;
+  readonly ifVersion?: string;
+  readonly ifValue?: WireValue;
+}
+
 export type AtomicChange =
-  | {
+  | (Conditional & {
       readonly op: "put";
-      readonly key: string;
       readonly value: WireValue;
       readonly ttlMs?: number;
       readonly expiresAt?: number;
-    }
-  | { readonly op: "delete"; readonly key: string }
+      readonly keepTtl?: boolean;
+      readonly ifAbsent?: boolean;
+      readonly ifPresent?: boolean;
+    })
+  | (Conditional & { readonly op: "delete" })
   /** 64-bit integers as text. `by` is 1 by default. A sum out of bounds fails the transaction. */
   | {
       readonly op: "increment";
@@ -25,6 +34,7 @@ export type AtomicChange =
       readonly by?: string;
       readonly min?: string;
       readonly max?: string;
+      readonly ttlMs?: number;
     };
 
 export interface AtomicRequest {
@@ -32,18 +42,42 @@ export interface AtomicRequest {
   readonly changes: readonly AtomicChange[];
 }
 
+/** A write has at most one of each, alone or in a transaction. */
+export const CONDITIONS = ["ifVersion", "ifValue", "ifAbsent", "ifPresent"] as const;
+export const LIFETIMES = ["ttlMs", "expiresAt", "keepTtl"] as const;
+
 /** The fields that each change may have besides `op` and `key`. */
 export const ATOMIC_FIELDS = {
-  put: ["value", "ttlMs", "expiresAt"],
-  delete: [],
-  increment: ["by", "min", "max"],
+  put: ["value", ...LIFETIMES, ...CONDITIONS],
+  delete: ["ifVersion", "ifValue"],
+  increment: ["by", "min", "max", "ttlMs"],
 } as const;
+
+/** Those of the names that a write has. A flag that is false does not count. */
+export function givenOf<Name extends string>(write: object, names: readonly Name[]): Name[] {
+  const fields = write as Readonly<Record<string, unknown>>;
+  return names.filter((name) => fields[name] !== undefined && fields[name] !== false);
+}
+
+/** Whether the leader has to read the key of a change. */
+export function dependsOnKey(change: AtomicChange): boolean {
+  if (change.op === "increment" || change.ifVersion !== undefined || change.ifValue !== undefined) return true;
+  return change.op === "put" && (change.ifAbsent === true || change.ifPresent === true || change.keepTtl === true);
+}
+
+/** Whether a change has a field that leaders before revision 3 refuse. */
+export function hasOptions(change: AtomicChange): boolean {
+  return change.op === "increment" ? change.ttlMs !== undefined : dependsOnKey(change);
+}
 
 /** The size of a transaction's keys and values. */
 export function sizeOf({ checks = [], changes = [] }: Partial<AtomicRequest>): number {
   let bytes = 0;
   for (const { key } of checks) bytes += utf8Bytes(key);
-  for (const change of changes) bytes += utf8Bytes(change.key) + (change.op === "put" ? valueBytes(change.value) : 0);
+  for (const change of changes) {
+    bytes += utf8Bytes(change.key) + (change.op === "put" ? valueBytes(change.value) : 0);
+    if (change.op !== "increment" && change.ifValue !== undefined) bytes += valueBytes(change.ifValue);
+  }
   return bytes;
 }
 

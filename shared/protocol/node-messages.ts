@@ -326,7 +326,10 @@ export interface ReadResult {
   readonly expiresAt: number;
 }
 
-/** The result of a `versionOnly` read, or of a read whose value was omitted. */
+/** What a node sends of a record whose value is too large for a batch. */
+export type Metadata = Pick<ReadResult, "status" | "version" | "origin" | "expiresAt">;
+
+/** The result of a `versionOnly` read. */
 export interface VersionResult {
   readonly status: "ok";
   readonly version: Version;

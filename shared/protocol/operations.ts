@@ -26,7 +26,7 @@ import {
   WEIGHT_MAX,
 } from "../limits.ts";
 import type { Application } from "../model/applications.ts";
-import type { AtomicChange, AtomicCheck } from "./atomic.ts";
+import { type AtomicChange, type AtomicCheck, hasOptions } from "./atomic.ts";
 import type { WireMessage } from "./channels.ts";
 import type { Ballot, NodeId, OwnerId, WireValue } from "../model/record.ts";
 
@@ -226,8 +226,14 @@ export const OPERATIONS = {
   get: {
     kind: "read",
     access: "read",
-    fields: { key: KEY, consistency: CONSISTENCY, timeoutMs: TIMEOUT },
-    app: ["key", "consistency", "timeoutMs"],
+    fields: {
+      key: KEY,
+      consistency: CONSISTENCY,
+      timeoutMs: TIMEOUT,
+      /** The answer may have `omitted` in place of a large value. An older leader ignores it. */
+      omitLarge: { ...FLAG, since: { revision: 3, when: (): boolean => false } },
+    },
+    app: ["key", "consistency", "timeoutMs", "omitLarge"],
   },
   put: update(
     {
@@ -277,7 +283,16 @@ export const OPERATIONS = {
     access: "admin",
     fields: {
       checks: { type: "checks", optional: true, about: "keys with the versions that they must have; null: absent" },
-      changes: { type: "changes", optional: true, about: "puts, deletes and increments, applied in order" },
+      changes: {
+        type: "changes",
+        optional: true,
+        about: "puts, deletes and increments, applied in order",
+        since: {
+          revision: 3,
+          when: (changes: unknown): boolean => (changes as readonly AtomicChange[]).some(hasOptions),
+          what: "a condition, keepTtl or an increment's ttlMs in a transaction",
+        },
+      },
       timeoutMs: TIMEOUT,
       ...ATTEMPT,
     },

@@ -11,7 +11,7 @@ import {
 } from "../limits.ts";
 import { checkClientName, parseApplications } from "../model/applications.ts";
 import { isWireValue, parsePair, valueBytes } from "../model/record.ts";
-import { ATOMIC_FIELDS } from "./atomic.ts";
+import { ATOMIC_FIELDS, CONDITIONS, givenOf, LIFETIMES } from "./atomic.ts";
 import { checkMessageBytes, checkName } from "./channels.ts";
 import type { CoordinatorRequest, BatchableRequest, TopologyChange } from "./client-messages.ts";
 import { parseRows } from "./compact.ts";
@@ -81,8 +81,15 @@ function changeOfKey(item: unknown, bytesMax: number): void {
   const known = ["op", "key", ...ATOMIC_FIELDS[op]];
   const other = Object.keys(fields).find((name) => !known.includes(name));
   if (other !== undefined) field.malformed(other, `no such field: ${op} has ${known.join(", ")}`);
-  if (fields["ttlMs"] !== undefined && fields["expiresAt"] !== undefined)
-    throw new KvError("BAD_REQUEST", "use only one of ttlMs, expiresAt");
+  checkExclusive(fields);
+}
+
+/** @throws KvError BAD_REQUEST if a write has two conditions, or two lifetimes */
+export function checkExclusive(write: Fields): void {
+  for (const names of [CONDITIONS, LIFETIMES]) {
+    const given = givenOf(write, names);
+    if (given.length > 1) throw new KvError("BAD_REQUEST", `use only one of ${given.join(", ")}`);
+  }
 }
 
 /** The fields of each operation, precomputed as a list. */

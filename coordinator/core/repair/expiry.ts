@@ -122,8 +122,8 @@ function* sweep(epoch: Epoch, sequencer: Sequencer, { first, end }: SlotRange, l
 }
 
 /**
- * @param sure The keys that need no read. The values of the others pass through the leader, so
- *   they are read in groups of limited size.
+ * @param sure The keys that need no read. The values of the others may pass through the leader,
+ *   so they are read in groups of limited size.
  * @returns the keys that are gone
  */
 function* deleteExpired(
@@ -132,8 +132,10 @@ function* deleteExpired(
   found: readonly ComparedKey[],
   sure: ReadonlySet<ComparedKey>,
 ): Coroutine<ComparedKey[]> {
-  const readOf = ({ key, compared }: ComparedKey): ReadOperation =>
-    ownRead({ key, slot: compared.slot.slot }, epoch.timers.now);
+  const readOf = ({ key, compared }: ComparedKey): ReadOperation => ({
+    ...ownRead({ key, slot: compared.slot.slot }, epoch.timers.now),
+    omitsLarge: true,
+  });
   const writes = new Map<ComparedKey, Future<WriteOutcome>>();
   for (const each of sure) {
     const write = sequencer.deleteNow(readOf(each));

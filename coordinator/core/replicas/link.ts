@@ -13,14 +13,7 @@ import { Future, resolved } from "../coroutine.ts";
 import type { ErrorCode } from "../../../shared/errors.ts";
 import { BATCH_LINE_BYTES, BATCH_OPS_MAX, LINK_UNANSWERED_BYTES_MAX, WRITE_STUCK_MS } from "../../../shared/limits.ts";
 import { FOUND_FIELDS, foundAt } from "../../../shared/protocol/compact.ts";
-import type {
-  Addressed,
-  DataOp,
-  OpResult,
-  ReadOp,
-  Refusal,
-  VersionResult,
-} from "../../../shared/protocol/node-messages.ts";
+import type { Addressed, DataOp, OpResult, ReadOp, Refusal, Metadata } from "../../../shared/protocol/node-messages.ts";
 import { type NodeId, weightOf } from "../../../shared/model/record.ts";
 import { GenerationalMap } from "../../../shared/generational-map.ts";
 import { SetQueue } from "../../../shared/set-queue.ts";
@@ -38,7 +31,7 @@ export interface OpListener {
    * Called instead if the value is large: the node has sent only its version. Without this method,
    * the node is asked for the value.
    */
-  leftOut?(node: NodeId, found: VersionResult): void;
+  leftOut?(node: NodeId, found: Metadata): void;
   /** Called when it is the turn of a large value. If false, the read is settled as CANCELLED. */
   isWanted?(): boolean;
 }
@@ -428,7 +421,7 @@ function settleWith(waiter: Waiter, message: Answer, link: Link): Operations | u
     const result = results?.[index] ?? noResult ?? (message as unknown as Refusal);
     const listener = listeners[index] as OpListener;
     if (result.status !== "error" || result.code !== "TOO_LARGE") listener.settled(node, result);
-    else if (listener.leftOut && "found" in result) listener.leftOut(node, result["found"] as VersionResult);
+    else if (listener.leftOut && "found" in result) listener.leftOut(node, result["found"] as Metadata);
     else link.enqueueLarge(ops[index] as DataOp, listener);
   }
   return answered < listeners.length ? operations.slice(answered) : undefined;

@@ -18,6 +18,7 @@ import type {
 } from "../../../shared/protocol/client-messages.ts";
 import { isIncrementRow } from "../../../shared/protocol/compact.ts";
 import type { Level, RequestOf, UpdateName } from "../../../shared/protocol/operations.ts";
+import { checkExclusive } from "../../../shared/protocol/parse-client-request.ts";
 import { Encoded, format, valueWeight, type Version } from "../../../shared/model/record.ts";
 import type { Timers } from "../../../shared/timers.ts";
 import { atomicOperation, reservedKey } from "../transactions/request.ts";
@@ -35,7 +36,7 @@ import {
   type WriteOperation,
   type WriteOutcome,
 } from "../sequencer/operation.ts";
-import { lifetimeOf } from "../sequencer/apply-update.ts";
+import { lifetimeOf, OMITTED } from "../sequencer/apply-update.ts";
 import { earliestOf } from "../sequencer/first-attempt.ts";
 import type { StaleConnectionCheck } from "./stale-connections.ts";
 
@@ -101,7 +102,8 @@ export class DataRequests {
     }
   }
 
-  #get(leader: Leader, { client, transitMs }: LineContext, { id, key, consistency, timeoutMs }: GetRequest): void {
+  #get(leader: Leader, { client, transitMs }: LineContext, request: GetRequest): void {
+    const { id, key, consistency, timeoutMs, omitLarge } = request;
     const now = this.#host.timers.now - transitMs;
     const operation: ReadOperation = {
       type: "read",
@@ -110,6 +112,7 @@ export class DataRequests {
       key,
       slot: slotOf(key, leader.state.seed),
       level: consistency ?? "quorum",
+      omitsLarge: omitLarge === true,
       startedAt: now,
       deadline: Math.ceil(now + (timeoutMs ?? DEADLINE_MS_DEFAULT)),
     };
@@ -121,6 +124,7 @@ export class DataRequests {
     this.#count("get", operation, outcome, timing);
     if (outcome.type === "error") return this.#host.refuse(client, id, outcome.error);
     const { value, expiresAt, origin, stale } = outcome;
+    if (value === OMITTED) return this.#host.answer(client, id, { omitted: true });
     const lifetime = expiresAt === 0 ? undefined : lifetimeOf(outcome, this.#host.leader().epoch.time());
     if (!stale && this.#host.compact.found(client, id, { origin, value }, lifetime)) return;
     if (value === null) return this.#host.refuse(client, id, new KvError("NOT_FOUND", `no value under "${key}"`));
@@ -244,16 +248,11 @@ function isPlainWrite(request: RequestOf<UpdateName>): boolean {
   return consistency === "one" || !(request.found || request.report);
 }
 
-/** Refuses mutually exclusive fields. @throws KvError BAD_REQUEST */
+/** @throws KvError BAD_REQUEST */
 function checkUpdate(request: RequestOf<UpdateName>, level: Level): void {
   if (level === "one")
     throw new KvError("BAD_REQUEST", `consistency: ${request.op} depends on the value, which needs quorum or all`);
-  const conditions = ["ifVersion", "ifValue", "ifAbsent", "ifPresent"].filter(
-    (name) => ![undefined, false].includes((request as unknown as Readonly<Record<string, undefined>>)[name]),
-  );
-  if (conditions.length > 1) throw new KvError("BAD_REQUEST", `use only one of ${conditions.join(", ")}`);
-  const lifetimes = ["ttlMs", "expiresAt", "keepTtl"].filter((name) => name in request);
-  if (lifetimes.length > 1) throw new KvError("BAD_REQUEST", `use only one of ${lifetimes.join(", ")}`);
-  if (request.op === "expire" && lifetimes.length === 0)
+  checkExclusive(request);
+  if (request.op === "expire" && request.ttlMs === undefined && request.expiresAt === undefined)
     throw new KvError("BAD_REQUEST", "expire needs ttlMs or expiresAt; with ttlMs null, the key never expires");
 }

@@ -294,9 +294,10 @@ class Page {
   #read(key: string): Future<ReadOutcome> {
     const { state, sequencer, epoch } = this.#leader;
     const about = { client: this.#asker.client, id: 0, key, slot: slotOf(key, state.seed) };
+    const omitsLarge = !this.#withValues;
     const outcome = new Future<ReadOutcome>();
     sequencer.read(
-      { type: "read", ...about, level: "quorum", startedAt: epoch.timers.now, deadline: this.#deadline },
+      { type: "read", ...about, level: "quorum", omitsLarge, startedAt: epoch.timers.now, deadline: this.#deadline },
       (read, _operation, timing) => {
         this.#asker.waits.add(timing);
         outcome.resolve(read);

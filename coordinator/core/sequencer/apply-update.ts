@@ -8,6 +8,12 @@ import type { RequestOf, UpdateName } from "../../../shared/protocol/operations.
 import { format, valueBytes, type Version, type WireValue } from "../../../shared/model/record.ts";
 import { concatValues, sameValue, textOf } from "../../../shared/model/value.ts";
 
+/**
+ * Stands for a value that was not fetched or kept. It is present, no counter, and equal to no other
+ * value. It must never be stored.
+ */
+export const OMITTED: WireValue = Object.freeze({ base64: "" });
+
 export interface Content {
   /** Null: the key is absent. */
   readonly value: WireValue | null;
@@ -48,6 +54,13 @@ export function applyUpdate(current: Current, request: RequestOf<UpdateName>, no
   return (UPDATES[request.op] as Update<UpdateName>)(current, request, now);
 }
 
+/** Whether the update needs more than the version, the expiry, and a value as short as a counter. */
+export function needsValue(request: RequestOf<UpdateName>): boolean {
+  if (request.op === "put" || request.op === "delete")
+    return request.ifValue !== undefined || request.previous === true;
+  return request.op !== "increment";
+}
+
 /**
  * The answer for a retry whose first attempt has written `content`. Undefined if that attempt's
  * answer is not known any more.
@@ -73,14 +86,14 @@ export function answerAgain(
 }
 
 function put(current: Current, request: RequestOf<"put">, { time }: UpdateContext): Change {
-  const error = unmet(current, request);
+  const error = unmetCondition(current, request);
   if (error) return { type: "refuse", error };
   const expiresAt = request.keepTtl === true ? current.expiresAt : expiryOf(request, time);
   return { type: "write", content: { value: request.value, expiresAt }, ...previousOf(current, request) };
 }
 
 function remove(current: Current, request: RequestOf<"delete">): Change {
-  const error = unmet(current, request);
+  const error = unmetCondition(current, request);
   if (error) return { type: "refuse", error };
   if (current.value === null) return { type: "refuse", error: absent(request.key) };
   const { answer } = previousOf(current, request);
@@ -146,7 +159,7 @@ export function lifetimeOf({ expiresAt }: Pick<Content, "expiresAt">, time: numb
 }
 
 /** The error, if a condition of the request does not hold. */
-function unmet(current: Current, request: RequestOf<"put" | "delete">): KvError | undefined {
+export function unmetCondition(current: Current, request: RequestOf<"put" | "delete">): KvError | undefined {
   const wanted = brokenCondition(current, request);
   if (wanted === undefined) return undefined;
   const { value, version } = current;
@@ -161,7 +174,8 @@ function brokenCondition({ value, version }: Current, request: RequestOf<"put" |
   if (request.op === "put" && request.ifAbsent === true && value !== null) return "be absent";
   if (request.op === "put" && request.ifPresent === true && value === null) return "have a value";
   if (ifVersion !== undefined && (value === null || format(version) !== ifVersion)) return `be at version ${ifVersion}`;
-  if (ifValue !== undefined && (value === null || !sameValue(value, ifValue))) return "have the given value";
+  if (ifValue !== undefined && (value === null || value === OMITTED || !sameValue(value, ifValue)))
+    return "have the given value";
   return undefined;
 }
 

@@ -109,6 +109,8 @@ export interface ReadOperation {
   readonly key: string;
   readonly slot: number;
   readonly level: Level;
+  /** Whether `OMITTED` may stand for a large value. */
+  readonly omitsLarge: boolean;
   readonly deadline: number;
   readonly startedAt: number;
 }
@@ -120,7 +122,17 @@ export function ownRead(
   timeoutMs = DEADLINE_MS_DEFAULT,
 ): ReadOperation {
   const deadline = Math.ceil(startedAt + timeoutMs);
-  return { type: "read", client: MAINTENANCE, id: 0, key, slot, level: "quorum", startedAt, deadline };
+  return {
+    type: "read",
+    client: MAINTENANCE,
+    id: 0,
+    key,
+    slot,
+    level: "quorum",
+    omitsLarge: false,
+    startedAt,
+    deadline,
+  };
 }
 
 export interface Failed {

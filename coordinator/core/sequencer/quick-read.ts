@@ -1,7 +1,7 @@
 // The fast path of a quorum read (Q1), like the client's in quorum-read.ts. One replica sends
 // the value, and the rest of a quorum sends only its version. If all versions match, that is the
 // answer. Otherwise the turn falls back to reading all replicas (turn.ts).
-import type { OpResult, ReadOp, ReadResult, VersionResult } from "../../../shared/protocol/node-messages.ts";
+import type { OpResult, ReadOp, ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { equal, type NodeId, type Stamp, type Version } from "../../../shared/model/record.ts";
 import type { OpListener } from "../replicas/link.ts";
 import type { Replicas } from "../replicas/replicas.ts";
@@ -58,7 +58,7 @@ export class QuickRead implements OpListener {
   }
 
   /** The value is large, so the replica has sent only its version. */
-  leftOut(_node: NodeId, _version: VersionResult): void {
+  leftOut(): void {
     this.end();
   }
 

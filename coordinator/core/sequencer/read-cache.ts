@@ -10,6 +10,7 @@
 // because moving a slot may write keys without invalidating the cache.
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { originOf, type Stamp, valueWeight, type Version } from "../../../shared/model/record.ts";
+import { OMITTED } from "./apply-update.ts";
 import type { Slot } from "./slot.ts";
 
 /** The newest value of a key. */
@@ -69,6 +70,7 @@ export class ReadCache {
   /** An update found this value, or a quorum has it. A counter or a lock is soon updated again. */
   found(key: string, result: ReadResult | WriteOp, { stamp }: Pick<Slot, "stamp">, wasUsed = true): void {
     const { value, expiresAt, version } = result;
+    if (value === OMITTED) return;
     this.#put(key, { value, expiresAt, version, origin: originOf(result), stamp, issued: undefined, wasUsed });
   }
 

@@ -5,8 +5,9 @@
 // coroutine then finds fewer answers than it needs.
 import { type Coroutine, Future, run, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
-import type { OpResult, ReadResult, VersionResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
+import type { Metadata, OpResult, ReadResult, VersionResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { compare, equal, type NodeId, originOf } from "../../../shared/model/record.ts";
+import { OMITTED } from "./apply-update.ts";
 import type { Slot } from "./slot.ts";
 import type { Epoch } from "../epoch.ts";
 import { readLarge } from "./large-value.ts";
@@ -48,6 +49,16 @@ export function* askReplicas<T>(
   }
   return neverBegan(slot.held);
 }
+
+/** What to do about a value that is so large that the replicas have sent only its metadata. */
+export interface Fetching {
+  /** If false, the result has `OMITTED` and no operation id, unless it needs read repair. */
+  readonly isNeeded: boolean;
+  /** Backpressure: it is fetched only once this returns true. */
+  readonly hasCapacity?: () => boolean;
+}
+
+const FETCH: Fetching = { isNeeded: true };
 
 interface Found {
   /** How many of them have answered. */
@@ -116,18 +127,17 @@ export class ReplicaIo implements Timing {
   /**
    * The newest value of the key. Settles what is in doubt (C5) and reads the replicas. If too few
    * of them agree, read repair writes the newest value again under a new version (C6).
-   * @param hasCapacity See `read`.
    */
   *quorumRead(
     { type, level }: Pick<ReadOperation | WriteOperation, "type" | "level">,
-    hasCapacity?: () => boolean,
+    fetching = FETCH,
   ): Coroutine<ReadResult | KvError> {
     if (!(yield* this.settleInDoubt())) return notSettled();
     const epoch = this.#epoch;
     const slot = this.#slot;
     const isAll = type === "read" && level === "all";
     const needed = isAll ? slot.members.length : slot.quorum; // C7
-    const { answered, isAgreed, result } = yield* this.read(needed, hasCapacity);
+    const { answered, isAgreed, result } = yield* this.read(needed, fetching);
     if (answered < needed || this.interrupted) return this.tooFewAnswers({ type }, answered, needed);
     if (!result) return new KvError("NO_QUORUM", "no replica sent the value in time");
     if (isAgreed) return result;
@@ -141,11 +151,8 @@ export class ReplicaIo implements Timing {
     return isEnough ? { ...result, version, origin } : tooFewReplicas({ type }, replication.acks, needed);
   }
 
-  /**
-   * Reads the value that `enough` replicas hold, or else the newest that one of them holds.
-   * @param hasCapacity Backpressure: a large value is fetched only once this returns true.
-   */
-  *read(enough: number, hasCapacity: () => boolean = () => true): Coroutine<Found> {
+  /** Reads the value that `enough` replicas hold, or else the newest that one of them holds. */
+  *read(enough: number, { isNeeded, hasCapacity = () => true } = FETCH): Coroutine<Found> {
     const answers = yield* this.#askAll(enough);
     const reported = [...answers.values()];
     if (reported.length === 0) return { answered: 0, isAgreed: false, result: undefined };
@@ -154,7 +161,8 @@ export class ReplicaIo implements Timing {
     const holders = [...answers].filter(([, answer]) => equal(answer.version, version));
     const small = holders.map(([, answer]) => answer).find((answer): answer is ReadResult => "value" in answer);
     const nodes = holders.map(([node]) => node);
-    const result = small ?? (yield* this.#readLarge(nodes, hasCapacity));
+    const omitted = agreed && !isNeeded ? { ...agreed, value: OMITTED } : undefined;
+    const result = small ?? omitted ?? (yield* this.#readLarge(nodes, hasCapacity));
     // A large value may have been replaced meanwhile. Then only its one replica is known to have
     // it.
     const isAgreed = agreed !== undefined && (enough === 1 || !result || equal(result.version, version));
@@ -179,12 +187,12 @@ export class ReplicaIo implements Timing {
 
   /**
    * Asks all replicas. Returns when `enough` of them agree, all have answered, or the deadline has
-   * passed. Those with a large value send only its version.
+   * passed. Those with a large value send only its metadata.
    */
-  *#askAll(enough: number): Coroutine<ReadonlyMap<NodeId, ReadResult | VersionResult>> {
+  *#askAll(enough: number): Coroutine<ReadonlyMap<NodeId, ReadResult | Metadata>> {
     const { timers, replicas } = this.#epoch;
     const { members, slot } = this.#slot;
-    const answers = new Map<NodeId, ReadResult | VersionResult>();
+    const answers = new Map<NodeId, ReadResult | Metadata>();
     const askedAt = new Map<NodeId, number>();
     this.#damaged = undefined;
     // TCP delivers what was sent. Repeating it would only add to the work of a node that is behind.
@@ -203,7 +211,8 @@ export class ReplicaIo implements Timing {
       const intact = members.length - (this.#damaged?.size ?? 0);
       if (answers.size === intact || intact < enough || agreedAmong([...answers.values()], enough)) done.resolve();
     };
-    const leftOut = (node: NodeId, { version }: VersionResult): void => settled(node, { status: "ok", version });
+    const leftOut = (node: NodeId, { version, origin, expiresAt }: Metadata): void =>
+      settled(node, { status: "ok", version, expiresAt, ...(origin && { origin }) });
     const ask = (now: number): void => {
       for (const node of members) {
         const last = askedAt.get(node);

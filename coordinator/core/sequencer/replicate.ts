@@ -3,6 +3,8 @@
 // A write keeps its version forever (C2). When an answer is lost, the same version is sent again,
 // so a replica can never apply it twice. The caller decides how many acknowledgements are enough,
 // and when to give up. A write that was given up may still arrive: it is in doubt (in-doubt.ts).
+import { assert } from "../../../shared/assert.ts";
+import { OMITTED } from "./apply-update.ts";
 import type { ReplicaReport } from "../../../shared/protocol/client-messages.ts";
 import type { OpResult, Refusal, WriteOp } from "../../../shared/protocol/node-messages.ts";
 import { type Encoded, equal, type NodeId, type Version, type WireValue } from "../../../shared/model/record.ts";
@@ -29,6 +31,7 @@ export function buildWrite({ slot, stamp }: Slot, version: Version, content: Wri
   const { key, encoded, operation, origin } = content;
   if (encoded) return encoded.addTo({ op: "write", slot, stamp, key, version, expiresAt, operation } as const);
   const { value } = content;
+  assert(value !== OMITTED, "a value is fetched before it is written again");
   if (origin !== undefined && !equal(origin, version)) {
     const repair = { op: "write", slot, stamp, key, version, value, expiresAt, origin } as const;
     return operation === "" ? repair : { ...repair, operation };

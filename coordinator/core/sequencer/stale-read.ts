@@ -23,7 +23,8 @@ export class StaleRead implements Ticking {
     this.#reply = reply;
     this.#io = new ReplicaIo(epoch, epoch.slot(operation.slot), operation.key, operation.deadline);
     epoch.ticks.add(this);
-    run(this.#io.read(1, () => epoch.clientHasCapacity(operation.client))).whenDone(({ answered, result }) => {
+    const fetching = { isNeeded: !operation.omitsLarge, hasCapacity: () => epoch.clientHasCapacity(operation.client) };
+    run(this.#io.read(1, fetching)).whenDone(({ answered, result }) => {
       if (!result) return this.#answer(failed(this.#io.tooFewAnswers(operation, answered, 1)));
       const isOver = isExpired(result, epoch.time());
       const { value, expiresAt } = isOver ? { value: null, expiresAt: 0 } : result;

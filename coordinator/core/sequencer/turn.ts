@@ -16,6 +16,7 @@ import { KvError } from "../../../shared/errors.ts";
 import type { ReadResult } from "../../../shared/protocol/node-messages.ts";
 import { type NodeId, originOf, valueWeight, type Version, ZERO } from "../../../shared/model/record.ts";
 import type { Epoch } from "../epoch.ts";
+import { needsValue } from "./apply-update.ts";
 import { firstAttempt, isRetry } from "./first-attempt.ts";
 import type { KeyTask } from "./key-queue.ts";
 import { type Applied, KeyState } from "./key-state.ts";
@@ -280,6 +281,15 @@ class Turn implements ReplicationListener, Timing {
     return undefined;
   }
 
+  /** A retry searches the whole record for its first attempt, and may write it again. */
+  get #needsValue(): boolean {
+    return this.#requests.some(({ operation }) =>
+      operation.type === "read"
+        ? !operation.omitsLarge
+        : isRetry(operation) || (operation.update !== undefined && needsValue(operation.update)),
+    );
+  }
+
   /** Returns what a quorum holds (C6). If the replicas disagree, the requests get another turn. */
   *#read(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
     const { clientHasCapacity } = this.#epoch;
@@ -287,7 +297,8 @@ class Turn implements ReplicationListener, Timing {
     const needed = next.level === "all" ? members.length : quorum;
     const hasCapacity = ({ answered, operation }: KeyRequest): boolean =>
       !answered && clientHasCapacity(operation.client);
-    const { answered, isAgreed, result } = yield* io.read(needed, () => this.#requests.some(hasCapacity));
+    const fetching = { isNeeded: this.#needsValue, hasCapacity: () => this.#requests.some(hasCapacity) };
+    const { answered, isAgreed, result } = yield* io.read(needed, fetching);
     if (answered < needed) return io.tooFewAnswers(next, answered, needed);
     if (!result) return new KvError("NO_QUORUM", "no replica sent the value in time");
     if (isAgreed) return result;
@@ -307,7 +318,8 @@ class Turn implements ReplicationListener, Timing {
   *#agree(io: ReplicaIo, next: Operation): Coroutine<ReadResult | KvError | undefined> {
     const { readCache } = this.#epoch;
     const retry = isRetry(next) ? next : undefined;
-    const agreed = yield* io.quorumRead(next, () => this.#epoch.updatingBytes < UPDATING_BYTES_MAX);
+    const hasCapacity = (): boolean => this.#epoch.updatingBytes < UPDATING_BYTES_MAX;
+    const agreed = yield* io.quorumRead(next, { isNeeded: this.#needsValue, hasCapacity });
     if (agreed instanceof KvError || io.interrupted) return agreed;
     // U2: search for the first attempt before checking the expiry. Its own value may have expired.
     const earlier = retry && firstAttempt(this.#epoch, retry, agreed);

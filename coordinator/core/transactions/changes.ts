@@ -1,9 +1,9 @@
-// Validates a transaction's version checks and bounds, and computes its write set, as one pure
-// function. It takes the current values, and returns the new ones or the reason to abort.
+// Validates a transaction's version checks, conditions and bounds, and computes its write set, as
+// one pure function. It takes the current values, and returns the new ones or the reason to abort.
 //
 // Checks come first. After a conflict, the client's next run may not want the increment at all.
 import { KvError } from "../../../shared/errors.ts";
-import type { AtomicChange, AtomicCheck } from "../../../shared/protocol/atomic.ts";
+import { type AtomicChange, type AtomicCheck, CONDITIONS, givenOf } from "../../../shared/protocol/atomic.ts";
 import { format } from "../../../shared/model/record.ts";
 import { textOf } from "../../../shared/model/value.ts";
 import {
@@ -12,11 +12,12 @@ import {
   type Current,
   expiryOf,
   isExpired,
+  unmetCondition,
   type UpdateContext,
 } from "../sequencer/apply-update.ts";
 
 /**
- * @param before The value of each key that is checked or incremented
+ * @param before The value of each key that is checked, or that a change depends on
  * @returns the new value of each key that changes
  */
 export function changesOf(
@@ -32,22 +33,32 @@ export function changesOf(
   const after = new Map<string, Content>();
   for (const change of changes) {
     const { key } = change;
-    if (change.op === "put") {
-      const content = { value: change.value, expiresAt: expiryOf(change, now.time) };
-      after.set(key, isExpired(content, now.time) ? ABSENT : content); // E7
-    } else if (change.op === "delete") after.set(key, ABSENT);
-    else {
-      const current = { ...(before.get(key) ?? ABSENT), ...after.get(key) };
-      const counted = applyUpdate(current, { id: 0, ...change }, now);
-      if (counted.type === "refuse") return new KvError(counted.error.code, counted.error.message, { key });
-      if (counted.type === "keep") return outOfBounds(change, current);
-      after.set(key, counted.content);
-    }
+    const current = { ...(before.get(key) ?? ABSENT), ...after.get(key) };
+    const content = contentAfter(change, current, now);
+    if (content instanceof KvError) return content;
+    after.set(key, isExpired(content, now.time) ? ABSENT : content); // E7
   }
   return after;
 }
 
 const ABSENT: Current = { value: null, expiresAt: 0, version: [0, 0] };
+
+/** T14: as for the single operation, except that deleting an absent key is no error. */
+function contentAfter(change: AtomicChange, current: Current, now: UpdateContext): Content | KvError {
+  const request = { id: 0, ...change };
+  const broken = request.op === "increment" ? undefined : unmetCondition(current, request);
+  if (broken) {
+    const [condition] = givenOf(change, CONDITIONS);
+    const details = { key: change.key, condition, ...broken.details };
+    return new KvError(broken.code, `${broken.message}; nothing was changed`, details);
+  }
+  if (change.op === "delete") return ABSENT;
+  if (change.op === "put")
+    return { value: change.value, expiresAt: change.keepTtl === true ? current.expiresAt : expiryOf(change, now.time) };
+  const counted = applyUpdate(current, request, now);
+  if (counted.type === "refuse") return new KvError(counted.error.code, counted.error.message, { key: change.key });
+  return counted.type === "keep" ? outOfBounds(change, current) : counted.content;
+}
 
 function outOfBounds(
   { key, by = "1", min, max }: AtomicChange & { readonly op: "increment" },

@@ -122,13 +122,13 @@ export class LockedKey implements KeyTask, Ticking {
   }
 
   /** The value that a quorum agrees on (C5, C6). */
-  *quorumRead(waits?: Waits): Coroutine<ReadResult | KvError> {
+  *quorumRead(waits?: Waits, isValueNeeded = true): Coroutine<ReadResult | KvError> {
     const { timers, readCache } = this.#epoch;
     const predecessor = this.#predecessor;
     predecessor?.onContention?.();
     if (predecessor) yield* wait(gather(timers, [predecessor.#written], this.#deadline - timers.now, () => false));
     if (this.#predecessor) return notSettled();
-    const agreed = yield* this.#ask(this.#deadline, (io) => io.quorumRead(this.operation));
+    const agreed = yield* this.#ask(this.#deadline, (io) => io.quorumRead(this.operation, { isNeeded: isValueNeeded }));
     waits?.add(this.#io);
     this.#io = undefined; // it refers to the value of each replica
     if (!(agreed instanceof Error)) readCache.found(this.key, agreed, this.#slot);

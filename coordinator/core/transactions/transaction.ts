@@ -7,7 +7,7 @@
 // keys that a transaction names are validated, not ranges. An example with keys in two slots:
 //
 //   lock      a and b, entering both queues in one step, so that there is no deadlock
-//   validate  read the keys that are checked or incremented (changes.ts)
+//   validate  read the keys that are checked, or that a change depends on (changes.ts)
 //   commit    store "3.7: a = 1, b = 2" in the journals of both slots (journals.ts)
 //   apply     write a = 1 and b = 2 like any other write, and unlock them
 //
@@ -19,8 +19,9 @@ import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { JournalRecord, JournalWrite } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
+import { dependsOnKey } from "../../../shared/protocol/atomic.ts";
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
-import { originOf, valueWeight, type Version } from "../../../shared/model/record.ts";
+import { originOf, type Version } from "../../../shared/model/record.ts";
 import { type Content, type Current, isExpired } from "../sequencer/apply-update.ts";
 import type { Epoch } from "../epoch.ts";
 import { isOlder, isRetry } from "../sequencer/first-attempt.ts";
@@ -37,6 +38,7 @@ import {
 import type { WriteGroup } from "../sequencer/settled-versions.ts";
 import { Waits } from "../sequencer/waits.ts";
 import { changesOf } from "./changes.ts";
+import { readAll } from "./read-keys.ts";
 import type { Journals } from "./journals.ts";
 import { type KeyWrite, LockedKey, type OwnVersion } from "./locked-key.ts";
 
@@ -52,10 +54,6 @@ const DEFERRED_BYTES_MAX = 8 * 1024;
  * slots, so their cost is quadratic. Beyond this number, two more round trips cost less (T12).
  */
 const CHECKED_SLOTS_MAX = 16;
-/** Admission control counts a transaction as one operation, so it must not flood the nodes. */
-const CONCURRENT_READS_MAX = 128;
-/** No counter is longer, as text or as base64. */
-const COUNTER_WEIGHT_MAX = 64;
 const NOTHING: ReadonlyMap<string, Current> = new Map();
 
 type KeysBySlot = ReadonlyMap<number, readonly string[]>;
@@ -166,7 +164,7 @@ export class LeaderTransaction implements Ticking {
     const { earliest } = this.operation;
     const keys = this.#readKeys;
     if (keys.length === 0) return NOTHING;
-    const found = yield* readAll(keys, this.#waits);
+    const found = yield* readAll(keys, this.#waits, this.operation);
     if (found instanceof KvError) return found;
     const earlier = earliest && this.#firstAttempt(found, earliest);
     if (earlier) return earlier;
@@ -194,11 +192,11 @@ export class LeaderTransaction implements Ticking {
   /** The keys whose current values are needed. */
   get #readKeys(): LockedKey[] {
     const { checks, changes } = this.operation;
-    const read = isRetry(this.operation) ? changes : changes.filter(({ op }) => op === "increment");
+    const read = isRetry(this.operation) ? changes : changes.filter(dependsOnKey);
     return [...new Set([...checks, ...read].map(({ key }) => key))].map((key) => this.#keys.get(key) as LockedKey);
   }
 
-  /** T14: one check or bound that does not hold fails all changes. */
+  /** T14: one check, condition or bound that does not hold fails all changes. */
   #changes(before: ReadonlyMap<string, Current>): Changes | KvError {
     const { time, valueBytesMax } = this.#epoch;
     const now = { time: time(), valueBytesMax };
@@ -245,7 +243,7 @@ export class LeaderTransaction implements Ticking {
     const named = [...slots, ...[...checked.keys()].slice(0, 1)];
     for (const [slot, keys] of changed) this.#journals.add(slot, this.#recordOf(id, named, keys, after));
     const stored = yield* wait(all(slots.map((slot) => run(this.#store(slot)))));
-    const read = stored.find(Boolean) ?? (yield* readAll([...checked.values()], this.#waits));
+    const read = stored.find(Boolean) ?? (yield* readAll([...checked.values()], this.#waits, this.operation));
     const error = read instanceof KvError ? read : undefined;
     if (!error && !this.#epoch.ticks.ended) return id;
     this.#journals.remove(slots, id);
@@ -419,30 +417,6 @@ function bySlot(keys: readonly LockedKey[]): KeysBySlot {
     else slots.set(slot, [key]);
   }
   return slots;
-}
-
-/** `readBriefly` for each key. */
-function* readAll(keys: readonly LockedKey[], waits: Waits): Coroutine<Map<string, ReadResult> | KvError> {
-  const found = new Map<string, ReadResult>();
-  for (let start = 0; start < keys.length; start += CONCURRENT_READS_MAX) {
-    const batch = keys.slice(start, start + CONCURRENT_READS_MAX);
-    const results = yield* wait(all(batch.map((key) => run(readBriefly(key, waits)))));
-    for (const [index, { key }] of batch.entries()) {
-      const result = results[index] as ReadResult | KvError;
-      if (result instanceof KvError) return result;
-      found.set(key, result);
-    }
-  }
-  return found;
-}
-
-/**
- * The value that a quorum agrees on. A long one becomes "", which validates in the same way: it is
- * present, and no counter. Otherwise the checks of one transaction could hold 1,000 large values.
- */
-function* readBriefly(key: LockedKey, waits: Waits): Coroutine<ReadResult | KvError> {
-  const found = yield* key.quorumRead(waits);
-  return found instanceof KvError || valueWeight(found.value) <= COUNTER_WEIGHT_MAX ? found : { ...found, value: "" };
 }
 
 function firstOf<T>(futures: readonly Future<T>[]): Future<T> {

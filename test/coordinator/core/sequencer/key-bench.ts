@@ -104,12 +104,12 @@ export class KeyBench {
 
   get(change: Partial<ReadOperation> = {}): number {
     const id = ++this.#ids;
-    const operation: ReadOperation = { type: "read", ...this.#about(id), ...change };
+    const operation: ReadOperation = { type: "read", ...this.#about(id), omitsLarge: false, ...change };
     this.sequencer.read(operation, (outcome) => void (this.results[id] = outcome));
     return id;
   }
 
-  #about(id: number): Omit<ReadOperation, "type"> {
+  #about(id: number): Omit<ReadOperation, "type" | "omitsLarge"> {
     const startedAt = this.timers.now;
     const deadline = startedAt + DEADLINE_MS;
     return { client: 1, id, key: "k", slot: SLOT, level: "quorum", deadline, startedAt };

@@ -46,3 +46,25 @@ test("updates fetch no more large values while the replicas have not stored thos
   }
   expect(ids.filter((id) => bench.results[id]?.type !== "written")).toEqual([]);
 });
+
+test.each([
+  [{ op: "delete", found: true }, "3.1"],
+  [{ op: "put", value: "new", ifPresent: true }, "3.1"],
+  [{ op: "put", value: "new", keepTtl: true }, "3.1"],
+  [{ op: "put", value: "new", ifAbsent: true }, "CONDITION_FAILED"],
+  [{ op: "delete", ifVersion: "9.9" }, "CONDITION_FAILED"],
+  [{ op: "increment" }, "NOT_A_NUMBER"],
+] as const)("%j fetches no large value, and the next update still gets it", (update, outcome) => {
+  const bench = new KeyBench();
+  bench.isLarge = true;
+  const id = bench.update(update);
+  bench.answer("ABC");
+  expect(bench.sendingLarge).toBe("");
+  bench.settle();
+  expect(bench.outcomes[id]).toBe(outcome);
+  const before = bench.held["A"]?.value ?? "";
+  bench.isLarge = before !== "";
+  bench.update({ op: "append", value: "!" });
+  bench.settle();
+  expect(bench.held["A"]).toMatchObject({ value: `${before as string}!` });
+});

@@ -27,23 +27,24 @@ function begin(request: AtomicRequest) {
   const journals = new Journals(epoch, 0, () => resolved<KvError | undefined>(undefined));
   const outcomes: WriteOutcome[] = [];
   new LeaderTransaction(epoch, journals, { ...operation, slots }, (outcome) => void outcomes.push(outcome)).start();
+  const fetched: string[] = [];
   const answer = (key: string, value: WireValue, isLeftOut = false): void => {
-    if (isLeftOut) reads.get(key)?.leftOut?.(NODE, { status: "ok", version: [1, 1] });
+    const first = reads.get(key);
+    if (isLeftOut) reads.delete(key);
+    if (isLeftOut) first?.leftOut?.(NODE, { status: "ok", version: [1, 1], expiresAt: 0 });
     const listener = reads.get(key);
+    if (isLeftOut && listener) fetched.push(key);
     reads.delete(key);
     listener?.settled(NODE, { status: "ok", version: [1, 1], value, expiresAt: 0 });
     timers.advance(timers.now + 10);
   };
-  return { answer, outcomes };
+  return { answer, outcomes, fetched };
 }
 
-test.each([
-  ["that comes with its version", false],
-  ["that is fetched separately", true],
-])("a transaction does not keep a checked value %s", async (_what, isLeftOut) => {
+test("a transaction does not keep a checked value", async () => {
   const { answer, outcomes } = begin({ checks: ["a", "b"].map((key) => ({ key, version: "1.1" })), changes: [] });
   const value = new WeakRef({ base64: "A".repeat(60_000) });
-  answer("a", value.deref() as WireValue, isLeftOut);
+  answer("a", value.deref() as WireValue);
   await collected(() => value.deref() === undefined);
   expect(outcomes).toEqual([]);
   answer("b", "small");
@@ -57,4 +58,18 @@ test.each([
   const { answer, outcomes } = begin(request);
   answer("a", "1".repeat(60_000));
   expect(outcomes).toMatchObject([{ error: { code } }]);
+});
+
+test("a large value is fetched only for ifValue, and no other value passes for it", () => {
+  const { answer, outcomes, fetched } = begin({
+    checks: [{ key: "checked", version: "1.1" }],
+    changes: [
+      { op: "put", key: "kept", value: "", keepTtl: true },
+      { op: "delete", key: "versioned", ifVersion: "1.1" },
+      { op: "delete", key: "compared", ifValue: "" },
+    ],
+  });
+  for (const key of ["checked", "kept", "versioned", "compared"]) answer(key, "v".repeat(70_000), true);
+  expect(fetched).toEqual(["compared"]);
+  expect(outcomes).toMatchObject([{ error: { code: "CONDITION_FAILED", details: { key: "compared" } } }]);
 });
