@@ -140,7 +140,7 @@ class SourceWrites implements Disposable {
 
   constructor(finder: LeaderFinder) {
     // A cursor stays below writes that are in flight, and level `one` has confirmed some of those.
-    this.needed = parsePair(finder.session?.latest ?? "") ?? ZERO;
+    this.needed = parsePair(finder.session?.latest.version ?? "") ?? ZERO;
     this.#feed = new ChangeFeed(
       finder,
       { prefix: "", clientPrefix: "", since: "now" },

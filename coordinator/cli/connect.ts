@@ -12,6 +12,7 @@ import {
   checkOwner,
   DEFAULT_PORT,
   findDefaultSeeds,
+  overriddenVariable,
   UP_CLUSTER_FILE,
 } from "../../shared/client/connection/default-cluster.ts";
 import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
@@ -75,7 +76,7 @@ export function shellOptions(flags: Flags, addresses?: readonly string[]): Shell
   const named = addresses ?? flags.connect;
   const connectHome = async (): Promise<Session> =>
     named === undefined
-      ? await sessionForCommands(await candidates(flags), identity, NOT_RUNNING)
+      ? await sessionAtHome(flags, identity)
       : await sessionForCommands([{ addresses: named }], identity, WRONG_ADDRESS);
   return {
     connect: (address) => (address === undefined ? connectHome() : sessionWith(address, identity)),
@@ -102,6 +103,28 @@ export function shellOptions(flags: Flags, addresses?: readonly string[]): Shell
       );
     },
   };
+}
+
+let hasWarned = false;
+
+/** Says so if the cluster of this directory has won against HOLDFAST_CONNECT. */
+async function sessionAtHome(flags: Flags, identity: Identity): Promise<Session> {
+  const wanted = await candidates(flags);
+  const file = flags.clusterFileGiven ? undefined : wanted[0]?.file;
+  const ignored = (session?: Session): string | undefined => {
+    const text = file === undefined ? undefined : overriddenVariable(file, session);
+    return text && `${text}. To use the variable, add --connect "$HOLDFAST_CONNECT"`;
+  };
+  const session = await sessionForCommands(wanted, identity, NOT_RUNNING).catch((error: unknown) => {
+    const note = ignored();
+    throw note && error instanceof KvError
+      ? new KvError(error.code, `${error.message}. ${note}`, error.details)
+      : error;
+  });
+  const warning = hasWarned ? undefined : ignored(session);
+  if (warning) process.stderr.write(`runtime: warning: ${warning}\n`);
+  hasWarned = true;
+  return session;
 }
 
 function tokenKindOf({ token }: Credentials): TokenKind {

@@ -4,10 +4,18 @@
 import { KvError } from "../errors.ts";
 import { type AtomicChange, atomicBytes, type AtomicCheck, type AtomicRequest } from "../protocol/atomic.ts";
 import type { WireValue } from "../model/record.ts";
-import { atomicBounds } from "./bounds.ts";
-import { warnIfIgnored } from "./warnings.ts";
+import { wireBounds } from "./bounds.ts";
+import { knownOptions } from "./warnings.ts";
 import { toJson } from "./json.ts";
-import { type Bounds, checkKey, checkOptions, type CommitOptions, NO_OPTIONS, type PutOptions } from "./options.ts";
+import {
+  type ChangeOptions,
+  checkKey,
+  checkOptions,
+  type CommitOptions,
+  type Conditions,
+  type CounterOptions,
+  NO_OPTIONS,
+} from "./options.ts";
 import type { Committed } from "./results.ts";
 import type { NewMessage } from "./streams/format.ts";
 import type { StreamOf } from "./streams/stream.ts";
@@ -25,15 +33,19 @@ export interface AtomicHost {
   ) => Promise<Committed>;
 }
 
+type Precondition = (options: CommitOptions) => Promise<void>;
+
 /**
  * A set of version checks and changes that commit atomically. Nothing is sent before `commit`. The
- * checks see the state before the changes, and changes to one key apply in order.
+ * checks see the state before the changes. Changes to one key apply in order, and the condition of
+ * one sees the earlier ones. If a check or a condition does not hold, nothing changes.
  */
 export class Atomic {
   readonly #host: AtomicHost;
   readonly #checks: AtomicCheck[] = [];
   readonly #changes: AtomicChange[] = [];
   readonly #messages: NewMessage[] = [];
+  readonly #preconditions: Precondition[] = [];
   #isCommitted = false;
 
   /** Use `kv.atomic()`. */
@@ -41,9 +53,14 @@ export class Atomic {
     this.#host = host;
   }
 
-  /** For adapters: the client that commits the changes, if they are an `Atomic`. */
+  /** For adapters: the client that commits the changes, if they are an `Atomic` of this module. */
   static clientOf(changes: object): object | undefined {
     return #host in changes ? changes.#host.client : undefined;
+  }
+
+  /** For adapters: the commit waits for this before it sends anything, and fails with it. */
+  static require(changes: Atomic, precondition: Precondition): void {
+    changes.#preconditions.push(precondition);
   }
 
   /**
@@ -60,46 +77,61 @@ export class Atomic {
     return this;
   }
 
-  put(key: string, value: string | Uint8Array, options: Pick<PutOptions, "ttlMs" | "expiresAt"> = NO_OPTIONS): this {
+  /** Stores a value, with the expiry and the condition that `kv.put` takes. */
+  put(key: string, value: string | Uint8Array, options: ChangeOptions = NO_OPTIONS): this {
     this.#checkIsOpen();
     checkKey(key);
     checkOptions("atomicPut", options);
-    const { ttlMs, expiresAt } = options;
+    const { ttlMs, expiresAt, keepTtl = false, ifAbsent = false, ifPresent = false } = options;
     this.#changes.push({
       op: "put",
       key,
       value: this.#host.wireValue(value),
       ...(ttlMs !== undefined && { ttlMs }),
       ...(expiresAt && { expiresAt: expiresAt.getTime() }),
+      ...(keepTtl && { keepTtl }),
+      ...(ifAbsent && { ifAbsent }),
+      ...(ifPresent && { ifPresent }),
+      ...this.#wireConditions(options),
     });
     return this;
   }
 
   /** Stores a value as JSON, as `kv.putJson` does. */
-  putJson<Value>(key: string, value: Value, options?: Pick<PutOptions, "ttlMs" | "expiresAt">): this {
+  putJson<Value>(key: string, value: Value, options?: ChangeOptions): this {
     return this.put(key, toJson(key, value), options);
   }
 
-  /** Deletes the key if it exists. */
+  /** Deletes the key if it exists, or on a condition, as `kv.delete` does. */
+  delete(key: string, options: Conditions | undefined): this;
+  // A signature of its own, so that it can be the callback of `forEach`.
   delete(key: string): this;
-  delete(key: string, options?: unknown): this {
+  delete(key: string, options?: Conditions): this {
     this.#checkIsOpen();
     checkKey(key);
-    warnIfIgnored("atomic.delete", options, "it has no options. For a condition, use check");
-    this.#changes.push({ op: "delete", key });
+    const conditions = knownOptions("delete in a transaction", options, ["ifVersion", "ifValue"]);
+    checkOptions("delete", conditions);
+    this.#changes.push({ op: "delete", key, ...this.#wireConditions(conditions) });
     return this;
   }
 
+  #wireConditions({ ifVersion, ifValue }: Conditions): { readonly ifVersion?: string; readonly ifValue?: WireValue } {
+    if (ifVersion !== undefined) return { ifVersion };
+    return ifValue === undefined ? {} : { ifValue: this.#host.wireValue(ifValue) };
+  }
+
   /**
-   * Adds to a counter, as `kv.increment` does.
-   * @param bounds If the counter would pass one, the whole commit fails with OUT_OF_BOUNDS.
+   * Adds to a counter, as `kv.increment` does. If the counter would pass `min` or `max`, the whole
+   * commit fails with OUT_OF_BOUNDS.
    */
-  increment(key: string, by: number | bigint = 1, bounds?: Bounds): this {
+  increment(key: string, by: number | bigint = 1, options?: CounterOptions): this {
     this.#checkIsOpen();
     checkKey(key);
     if (typeof by !== "bigint" && !Number.isSafeInteger(by))
       throw new KvError("BAD_REQUEST", `by must be a whole number, not ${String(by)}; nothing was sent`);
-    this.#changes.push({ op: "increment", key, by: String(by), ...atomicBounds(bounds) });
+    const { ttlMs, ...bounds } = knownOptions("increment in a transaction", options, ["ttlMs", "min", "max"]);
+    checkOptions("increment", { ttlMs });
+    this.#changes.push({ op: "increment", key, by: String(by), ...wireBounds(bounds), ...(ttlMs && { ttlMs }) });
     return this;
   }
 
@@ -112,7 +144,7 @@ export class Atomic {
 
   /**
    * Applies all changes atomically. On failure, check `error.outcome`, as for `put`.
-   * @throws KvError CONDITION_FAILED if a check fails: `details.key` is its key, and
+   * @throws KvError CONDITION_FAILED if a check or a condition fails: `details.key` is its key, and
    * `details.version` the current version. OUT_OF_BOUNDS if an increment would pass `min` or `max`.
    * Also NOT_A_NUMBER, TOO_LARGE, TIMEOUT, …
    */
@@ -121,6 +153,7 @@ export class Atomic {
     this.#checkIsOpen();
     this.#isCommitted = true;
     atomicBytes(this.#checks, this.#changes);
+    if (this.#preconditions.length > 0) await Promise.all(this.#preconditions.map((holds) => holds(options)));
     return await this.#host.commit({ checks: this.#checks, changes: this.#changes }, this.#messages, options);
   }
 

@@ -2,7 +2,6 @@
 
 import { KvError } from "../errors.ts";
 import { isDecimal } from "../protocol/fields.ts";
-import { warnIfIgnored } from "./warnings.ts";
 import type { Bounds } from "./options.ts";
 
 /** As decimal text. */
@@ -25,13 +24,6 @@ export function wireBounds({ min, max }: Bounds): WireBounds {
   if (lower !== undefined && upper !== undefined && BigInt(lower) > BigInt(upper))
     throw new KvError("BAD_REQUEST", `min must not be above max, but ${lower} is above ${upper}; nothing was sent`);
   return { ...(lower !== undefined && { min: lower }), ...(upper !== undefined && { max: upper }) };
-}
-
-/** Like `wireBounds`. Other options only cause a warning. */
-export function atomicBounds(options: Bounds | undefined): WireBounds {
-  if (typeof options !== "object" || options === null) return NO_BOUNDS;
-  warnIfIgnored("increment in a transaction", options, "it has only the options min and max", ["min", "max"]);
-  return wireBounds(options);
 }
 
 /** The coordinator would refuse the whole line, with the other operations in it. */

@@ -12,9 +12,13 @@
 import { KvError } from "../errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../limits.ts";
 import { monotonicMs } from "../process/clock.ts";
+import { clearTimeout, setTimeout } from "../process/timers.ts";
+import { type DefaultCluster, defaultCluster, overriddenVariable } from "./connection/default-cluster.ts";
 import { finderAt, finderAtHome } from "./connection/discovery.ts";
+import type { LeaderFinder } from "./connection/leader-finder.ts";
 import { KvClient } from "./kv-client.ts";
-import { checkOptions, type ConnectOptions } from "./options.ts";
+import { checkConnect, type ConnectOptions } from "./options.ts";
+import { warnOnce } from "./warnings.ts";
 
 export { KvClient };
 export { attempt } from "./attempt.ts";
@@ -79,7 +83,7 @@ export type {
  * commas. One reachable address is enough to discover the others. Default: the cluster of this
  * directory, or else the one in the environment variable HOLDFAST_CONNECT.
  * @throws KvError NO_LEADER if no leader was found in time. The message has the reason for each
- * address.
+ * address. UNAUTHORIZED if the token is missing or wrong.
  */
 export function connect(options?: ConnectOptions): Promise<KvClient>;
 export function connect(addresses: string | readonly string[], options?: ConnectOptions): Promise<KvClient>;
@@ -88,14 +92,28 @@ export async function connect(
   second: ConnectOptions = {},
 ): Promise<KvClient> {
   const [addresses, options] = isAddresses(first) ? [first, second] : [undefined, first ?? second];
-  checkOptions("connect", options);
-  const finder = addresses === undefined ? finderAtHome(options) : finderAt(addresses, options);
-  const timeoutMs = options.timeoutMs ?? DEADLINE_MS_DEFAULT;
-  const result = await finder.wait({ deadlineAtMs: monotonicMs() + timeoutMs, signal: options.signal });
+  checkConnect(options);
+  const home = addresses === undefined ? defaultCluster() : undefined;
+  const finder = home ? finderAtHome(home, options) : finderAt(addresses as string | readonly string[], options);
+  const { timeoutMs = DEADLINE_MS_DEFAULT, connectTimeoutMs = timeoutMs, signal } = options;
+  const longWait = setTimeout(() => warnOfVariable(home, finder), timeoutMs); // it may never end
+  const result = await finder.wait({ deadlineAtMs: monotonicMs() + connectTimeoutMs, signal });
+  clearTimeout(longWait);
+  const ignored = warnOfVariable(home, finder);
   if (result === "done") return new KvClient(finder, options);
   await finder.close();
   if (result === "aborted") throw new KvError("CANCELLED", "connecting was aborted by the caller", { aborted: true });
-  throw finder.noLeader(`searched for ${timeoutMs} ms`);
+  const error = finder.noLeader(`searched for ${connectTimeoutMs} ms`);
+  throw ignored === undefined ? error : new KvError(error.code, `${error.message}. ${ignored}`, error.details);
+}
+
+/** @returns the warning, if the cluster of this directory has won against HOLDFAST_CONNECT */
+function warnOfVariable(home: DefaultCluster | undefined, { session }: LeaderFinder): string | undefined {
+  const ignored = home?.file && overriddenVariable(home.file, session);
+  if (!ignored) return undefined;
+  const text = `${ignored}. To use the variable, pass it to connect`;
+  warnOnce("connect:", text);
+  return text;
 }
 
 function isAddresses(given: unknown): given is string | readonly string[] {

@@ -1,7 +1,6 @@
 // The methods of the client. They validate their arguments, and give every write an operation id,
 // which makes retries idempotent. requests/operation.ts sends the operations.
 
-import { types } from "node:util";
 import { KvError } from "../errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../limits.ts";
 import { hiddenPrefix } from "../model/applications.ts";
@@ -15,8 +14,10 @@ import { toJson } from "./json.ts";
 import { CLIENT_INTERNALS } from "./connection/client-internals.ts";
 import type { LeaderFinder } from "./connection/leader-finder.ts";
 import { LiveMap } from "./live.ts";
-import { acquire, type Lock } from "./lock.ts";
+import { acquire, type Lock, queueAtLeader } from "./lock.ts";
+import { READ_UNITS, sizeOf, unitsReadBy } from "./requests/bulk.ts";
 import { OperationIds } from "./requests/operation-ids.ts";
+import { Pacer } from "./requests/pacer.ts";
 import { OperationRunner, type RunOptions, type ToResult } from "./requests/operation.ts";
 import {
   checkKey,
@@ -48,6 +49,7 @@ import {
   type Committed,
   type Counter,
   type Found,
+  rejected,
   type ScanPageWithEntries,
   toAppended,
   toBigCounter,
@@ -59,10 +61,9 @@ import {
   toWritten,
   type Written,
 } from "./results.ts";
-import { scanAll } from "./scan.ts";
+import { deletePrefix, scanAll } from "./scan.ts";
 import { checkStreamName } from "./streams/format.ts";
-import { Pacer } from "./streams/pacer.ts";
-import type { StreamStore } from "./streams/store.ts";
+import { CONCURRENT_STREAMS_MAX, type StreamStore } from "./streams/store.ts";
 import { commitWithMessages, Stream, type StreamHost } from "./streams/stream.ts";
 import { Streams } from "./streams/streams.ts";
 import { runTransaction, type Transaction } from "./transaction.ts";
@@ -252,6 +253,7 @@ export class KvClient implements AsyncDisposable {
    *
    * Writes are buffered, and commit atomically when the function returns. If another client has
    * changed a key that it read, the function runs again, so it should have no side effects.
+   * @param options A `timeoutMs` here bounds all runs together.
    * @throws KvError CONDITION_FAILED after 20 conflicts in a row. If the function throws, the
    * transaction is aborted and nothing is written.
    */
@@ -272,7 +274,9 @@ export class KvClient implements AsyncDisposable {
    */
   async lock(name: string, options: LockOptions = NO_OPTIONS): Promise<Lock> {
     checkOptions("lock", options);
-    return await acquire(this, name, options);
+    checkKey(name);
+    const queue = queueAtLeader(this.#finder, wholeKey(this.#prefix, name), this.#timeoutMs);
+    return await acquire(this, queue, name, options);
   }
 
   /**
@@ -298,7 +302,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Reads many keys, thousands of them concurrently. Returns one result per key, in the form of
+   * Reads many keys, hundreds of them concurrently. Returns one result per key, in the form of
    * `Promise.allSettled`. The reads are not atomic.
    */
   getMany(
@@ -310,6 +314,7 @@ export class KvClient implements AsyncDisposable {
       writes: false,
       keyOf: (key) => this.#bulkKey(key),
       start: (key) => this.get(key, options),
+      unitsOf: () => READ_UNITS,
     });
   }
 
@@ -322,6 +327,7 @@ export class KvClient implements AsyncDisposable {
     entries: Iterable<readonly [key: string, value: string | Uint8Array]>,
     options: PutOptions = NO_OPTIONS,
   ): Promise<PromiseSettledResult<Written>[]> {
+    const read = unitsReadBy("put", options);
     return this.#runner.many.run({
       items: entries,
       writes: true,
@@ -330,18 +336,30 @@ export class KvClient implements AsyncDisposable {
         Array.isArray(pair)
           ? this.put(pair[0], pair[1], options)
           : rejected(new KvError("BAD_REQUEST", "putMany needs pairs of [key, value]; nothing was sent")),
-      unitsOf: (pair) => (Array.isArray(pair) ? sizeOf(pair[1]) : 0),
+      unitsOf: (pair) => read + (Array.isArray(pair) ? sizeOf(pair[1]) : 0),
     });
   }
 
   /** Deletes many keys concurrently, with one result per key, like `getMany`. It is not atomic. */
   deleteMany(keys: readonly string[], options: DeleteOptions = NO_OPTIONS): Promise<PromiseSettledResult<Found>[]> {
+    const read = unitsReadBy("delete", options);
     return this.#runner.many.run({
       items: keys,
       writes: true,
       keyOf: (key) => this.#bulkKey(key),
       start: (key) => this.delete(key, options),
+      unitsOf: () => read,
     });
+  }
+
+  /**
+   * Deletes all keys that begin with a prefix, and returns how many. It is not atomic: a key that
+   * is written meanwhile may stay. `timeoutMs` applies to each request.
+   * @throws KvError BAD_REQUEST if the prefix is empty. Once keys are deleted, an error has
+   * `details.deleted`, and its outcome is unknown.
+   */
+  deletePrefix(prefix: string, options: CommitOptions = NO_OPTIONS): Promise<number> {
+    return deletePrefix(this, prefix, options);
   }
 
   /** An invalid key is rejected only when its operation starts. */
@@ -482,7 +500,7 @@ export class KvClient implements AsyncDisposable {
   #streamStore(): StreamStore {
     return {
       client: this,
-      pacer: new Pacer(),
+      pacer: new Pacer(CONCURRENT_STREAMS_MAX),
       timeoutMs: this.#timeoutMs,
       valueBytesMax: () => this.#finder.valueBytesMax,
       reserve: (request) => this.#runner.reserve(request, this.#prefix),
@@ -579,15 +597,4 @@ export class KvClient implements AsyncDisposable {
   ): Promise<Result> {
     return this.#runner.run(message, options, toResult, this.#prefix);
   }
-}
-
-/** In bytes or UTF-16 units. 0 for an invalid value, which `put` rejects. */
-function sizeOf(value: unknown): number {
-  if (types.isUint8Array(value)) return value.byteLength;
-  return typeof value === "string" ? value.length : 0;
-}
-
-/** Bad arguments reject the promise, like all other errors. */
-function rejected(error: unknown): Promise<never> {
-  return Promise.reject(error instanceof Error || error instanceof KvError ? error : new Error(String(error)));
 }

@@ -6,21 +6,30 @@
 //
 // A holder that was paused for longer than the TTL does not know that it has lost the lock. So the
 // system that it writes to should reject a fencing token that is lower than the last one.
+//
+// The leader queues the waiters, and tells each when to try (U5). Without its advice, they poll.
 import { randomUUID } from "node:crypto";
 import { KvError } from "../errors.ts";
-import { DEADLINE_MS_MAX } from "../limits.ts";
+import { DEADLINE_MS_MAX, LOCK_POLL_MS } from "../limits.ts";
 import { monotonicMs } from "../process/clock.ts";
 import { parsePair } from "../model/record.ts";
-import { clearTimeout, setTimeout } from "../process/timers.ts";
+import { clearTimeout, setTimeout, TIMER_MS_MAX } from "../process/timers.ts";
+import type { LeaderFinder } from "./connection/leader-finder.ts";
 import type { DeleteOptions, LockOptions, PutOptions } from "./options.ts";
 import { isFinal } from "./requests/retry-transient.ts";
-import { pause } from "./requests/retry.ts";
+import { type Deadline, pause, remainingMs } from "./requests/retry.ts";
 import { type TestClock, testClockOf } from "./test-clock.ts";
 
 interface Store {
   put(key: string, value: string, options: PutOptions): Promise<{ readonly version: string }>;
   delete(key: string, options: DeleteOptions): Promise<unknown>;
 }
+
+/**
+ * Waits in the lock's queue at the leader. With a `waitMs` of 0, it leaves the queue. Never rejects.
+ * @returns whether the waiter is the first. Undefined: the leader has not said
+ */
+export type WaitInQueue = (waiter: string, waitMs: number, signal?: AbortSignal) => Promise<boolean | undefined>;
 
 const TTL_MS_DEFAULT = 10_000;
 /** A shorter lease could expire during a normal failover. */
@@ -31,10 +40,10 @@ const CLOCK_TOLERANCE = 0.01;
 const RENEWALS = 3;
 /** For deleting the lease of a failed attempt. `close` waits for that. */
 const GIVE_UP_MS = 1_000;
+/** How much longer than its `waitMs` the leader's advice may take. */
+const ADVICE_MS_MAX = 1_000;
 const RETRY_MS_MIN = 10;
 const RETRY_MS_MAX = 250;
-/** Node.js takes a longer delay for 1 ms. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
 /** A version is an epoch and a number below 2^48. */
 const NUMBER_BITS = 48n;
 
@@ -180,8 +189,17 @@ export class Lock {
   }
 }
 
+/** @param key With the client's prefix. */
+export function queueAtLeader(finder: LeaderFinder, key: string, timeoutMs: number): WaitInQueue {
+  return async (waiter, waitMs, signal) => {
+    const limits = { timeoutMs: waitMs + Math.min(timeoutMs, ADVICE_MS_MAX), signal };
+    const answer = finder.session?.call({ op: "waitlock", key, waiter, waitMs }, undefined, limits);
+    return (await answer?.catch(() => undefined))?.isFirst; // the put finds out what is wrong
+  };
+}
+
 /** @throws KvError LOCKED if another client holds the lock for all of `waitMs` */
-export async function acquire(kv: Store, name: string, options: LockOptions): Promise<Lock> {
+export async function acquire(kv: Store, queue: WaitInQueue, name: string, options: LockOptions): Promise<Lock> {
   const { ttlMs = TTL_MS_DEFAULT, waitMs = 0, signal } = options;
   if (ttlMs < TTL_MS_MIN)
     throw new KvError("BAD_REQUEST", `ttlMs of a lock must be at least ${TTL_MS_MIN}, not ${ttlMs}; nothing was sent`);
@@ -189,18 +207,21 @@ export async function acquire(kv: Store, name: string, options: LockOptions): Pr
     throw new KvError("BAD_REQUEST", `waitMs must be a number of ms, not ${String(waitMs)}; nothing was sent`);
   const claim = new LockClaim(randomUUID(), ttlMs);
   try {
-    return await contend(kv, name, claim, waitMs, signal);
+    return await contend(kv, queue, name, claim, { deadlineAtMs: monotonicMs() + waitMs, signal });
   } catch (error) {
+    if (waitMs > 0) void queue(claim.secret, 0);
     // The caller has no lock to release, so others would wait for the whole TTL.
     if (claim.mayBeOurs) deleteLease(kv, name, claim, { timeoutMs: GIVE_UP_MS }).catch(() => {});
     throw error;
   }
 }
 
-async function contend(kv: Store, name: string, claim: LockClaim, waitMs: number, signal?: AbortSignal): Promise<Lock> {
-  const until = monotonicMs() + waitMs;
+async function contend(kv: Store, queue: WaitInQueue, name: string, claim: LockClaim, until: Deadline): Promise<Lock> {
+  const { signal } = until;
   const put = { ttlMs: claim.ttlMs, consistency: "quorum", ...(signal && { signal }) } as const;
   for (let retryMs = RETRY_MS_MIN; ; retryMs = Math.min(retryMs * 2, RETRY_MS_MAX)) {
+    const isFirst = claim.mayBeOurs ? undefined : await untilFirst(queue, claim.secret, until);
+    if (isFirst === false) throw lockedError(name);
     const askedAt = monotonicMs();
     try {
       const { version } = await kv.put(name, claim.secret, { ...put, ...claim.condition });
@@ -213,12 +234,21 @@ async function contend(kv: Store, name: string, claim: LockClaim, waitMs: number
       if (signal?.aborted === true) throw error;
       const isTaken = error.code === "CONDITION_FAILED";
       if (!isTaken && (!error.retryable || isFinal(error))) throw error;
-      const leftMs = until - monotonicMs();
+      const leftMs = remainingMs(until);
       if (leftMs <= 0) throw isTaken ? lockedError(name) : error;
-      const delayMs = Math.min(leftMs, retryMs * (0.5 + Math.random() / 2));
+      const delayMs = isTaken && isFirst ? 0 : Math.min(leftMs, retryMs * (0.5 + Math.random() / 2));
       if ((await pause({ deadlineAtMs: monotonicMs() + delayMs, signal }, delayMs)) === "aborted")
         throw new KvError("CANCELLED", "waiting for the lock was aborted by the caller", { aborted: true });
     }
+  }
+}
+
+/** @returns false if others still wait before it at the deadline */
+async function untilFirst(queue: WaitInQueue, waiter: string, until: Deadline): Promise<boolean | undefined> {
+  for (;;) {
+    const waitMs = Math.min(Math.ceil(remainingMs(until)), LOCK_POLL_MS);
+    const isFirst = await queue(waiter, waitMs, until.signal);
+    if (isFirst !== false || waitMs === 0) return isFirst;
   }
 }
 

@@ -10,6 +10,7 @@ import { DEADLINE_MS_MAX, KEY_BYTES_MAX, SCAN_LIMIT_MAX, TTL_MS_MAX } from "../l
 import { type Credentials, parseTokens } from "../net/auth.ts";
 import { secretText } from "../model/secret-file.ts";
 import type { TlsMaterial } from "../net/sockets.ts";
+import { CONDITIONS, givenOf, LIFETIMES } from "../protocol/atomic.ts";
 import { type Level, LEVELS } from "../protocol/operations.ts";
 import { checkSortedScan } from "../protocol/sorted-scan.ts";
 import type { WireValue } from "../model/record.ts";
@@ -23,11 +24,10 @@ import { checkSchema, type StandardSchema } from "./schema.ts";
 type Pem = any; // oxlint-disable-line typescript/no-explicit-any
 
 export interface ConnectOptions {
-  /**
-   * Time to find the leader, and the default timeout of each operation, in ms. 1 to 60,000.
-   * Default: 2000.
-   */
+  /** The default timeout of each operation, in ms. 1 to 60,000. Default: 2000. */
   readonly timeoutMs?: number | undefined;
+  /** How long `connect` waits for a leader, in ms. It may be `Infinity`. Default: `timeoutMs`. */
+  readonly connectTimeoutMs?: number | undefined;
   /** The default consistency level of operations. Default: `quorum`. */
   readonly consistency?: Level | undefined;
   /**
@@ -110,7 +110,13 @@ export interface IncrementOptions extends OperationOptions, Bounds {
   readonly ttlMs?: number | undefined;
 }
 
-/** For `commit` and `transaction`. */
+/** For a put in `atomic` or `transaction`. */
+export type ChangeOptions = Omit<PutOptions, keyof OperationOptions | "previous">;
+
+/** For an increment in `atomic` or `transaction`. */
+export type CounterOptions = Omit<IncrementOptions, keyof OperationOptions>;
+
+/** For `commit`, `transaction` and others that always need a quorum. */
 export type CommitOptions = Omit<OperationOptions, "consistency">;
 
 export interface ScanOptions {
@@ -263,8 +269,13 @@ export function checkOptions(
   checkCombination(options, consistency);
 }
 
-const CONDITIONS = ["ifVersion", "ifValue", "ifAbsent", "ifPresent"] as const;
-const LIFETIMES = ["ttlMs", "expiresAt", "keepTtl"] as const;
+/** @throws KvError BAD_REQUEST */
+export function checkConnect(options: ConnectOptions): void {
+  checkOptions("connect", options);
+  const { connectTimeoutMs: ms = 1 } = options;
+  if (typeof ms === "number" && ms >= 1) return;
+  throw bad(`connectTimeoutMs must be a number from 1 to Infinity, not ${typeof ms === "number" ? ms : kindOf(ms)}`);
+}
 
 function checkCombination(options: PutOptions | ExpireOptions, level: Level | undefined): void {
   const { ifVersion, expiresAt } = options as PutOptions;
@@ -272,14 +283,10 @@ function checkCombination(options: PutOptions | ExpireOptions, level: Level | un
     throw bad("ifVersion must be a version that put or get returned, such as 3.1042");
   if (expiresAt !== undefined && !(types.isDate(expiresAt) && expiresAt.getTime() > 0))
     throw bad("expiresAt must be a Date after 1970");
-  const isGiven = (name: keyof PutOptions): boolean => {
-    const value = (options as PutOptions)[name];
-    return value !== undefined && value !== false;
-  };
-  const conditions = CONDITIONS.filter(isGiven);
+  const conditions = givenOf(options, CONDITIONS);
   if (conditions.length > 1) throw bad(`use either ${conditions.join(" or ")}, not both`);
   if (conditions.length > 0 && level === "one") throw bad("a condition needs consistency quorum or all, not one");
-  const lifetimes = LIFETIMES.filter(isGiven);
+  const lifetimes = givenOf(options, LIFETIMES);
   if (lifetimes.length > 1) throw bad(`use either ${lifetimes.join(" or ")}, not both`);
 }
 
@@ -391,6 +398,16 @@ export type Names<Options> = Readonly<Record<keyof Options, true>>;
 
 const OPERATION: Names<OperationOptions> = { consistency: true, timeoutMs: true, signal: true };
 
+const CHANGE: Names<ChangeOptions> = {
+  ttlMs: true,
+  expiresAt: true,
+  keepTtl: true,
+  ifVersion: true,
+  ifValue: true,
+  ifAbsent: true,
+  ifPresent: true,
+};
+
 const SCAN_PAGE: Names<ScanPageOptions> = {
   prefix: true,
   reverse: true,
@@ -406,6 +423,7 @@ const SCAN_PAGE: Names<ScanPageOptions> = {
 const NAMES = {
   connect: {
     timeoutMs: true,
+    connectTimeoutMs: true,
     consistency: true,
     token: true,
     name: true,
@@ -414,17 +432,7 @@ const NAMES = {
   } satisfies Names<ConnectOptions>,
   get: OPERATION,
   delete: { ...OPERATION, ifVersion: true, ifValue: true, found: true, previous: true } satisfies Names<DeleteOptions>,
-  put: {
-    ...OPERATION,
-    ttlMs: true,
-    expiresAt: true,
-    keepTtl: true,
-    ifVersion: true,
-    ifValue: true,
-    ifAbsent: true,
-    ifPresent: true,
-    previous: true,
-  } satisfies Names<PutOptions>,
+  put: { ...OPERATION, ...CHANGE, previous: true } satisfies Names<PutOptions>,
   expire: { ...OPERATION, ttlMs: true, expiresAt: true, previous: true } satisfies Names<ExpireOptions>,
   increment: { ...OPERATION, ttlMs: true, min: true, max: true } satisfies Names<IncrementOptions>,
   append: OPERATION,
@@ -438,7 +446,9 @@ const NAMES = {
     signal: true,
   } satisfies Names<CountOptions>,
   commit: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
-  atomicPut: { ttlMs: true, expiresAt: true },
+  atomicPut: CHANGE,
+  deletePrefix: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
+  "stream.delete": { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   watch: { prefix: true, since: true, signal: true } satisfies Names<WatchOptions>,
   live: { prefix: true, parse: true, schema: true } satisfies Names<LiveOptions>,
   waitFor: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
@@ -468,7 +478,8 @@ export function unknownOption(call: string, options: object, names: object): str
   return undefined;
 }
 
-function checkTimeout(timeoutMs: number | undefined): void {
+/** @throws KvError BAD_REQUEST */
+export function checkTimeout(timeoutMs: number | undefined): void {
   if (timeoutMs !== undefined && typeof timeoutMs !== "number")
     throw bad(`timeoutMs must be a number, not ${kindOf(timeoutMs)}`);
   if (timeoutMs === undefined || (timeoutMs >= 1 && timeoutMs <= DEADLINE_MS_MAX)) return;

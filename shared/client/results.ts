@@ -144,3 +144,8 @@ export function toPage({ keys, entries, cursor }: ScanAnswer): ScanPage {
 export function toCount({ distinctKeys }: StatsAnswer): { readonly estimate: number } {
   return { estimate: distinctKeys };
 }
+
+/** Bad arguments reject the promise, like all other errors. */
+export function rejected(error: unknown): Promise<never> {
+  return Promise.reject(error instanceof Error || error instanceof KvError ? error : new Error(String(error)));
+}

@@ -1,13 +1,27 @@
 // `kv.scan`: the pages of a scan as one async iterator. It reads a page when the loop asks for more.
-import { SCAN_LIMIT_DEFAULT } from "../limits.ts";
+// And `kv.deletePrefix`, which deletes each page before it reads the next.
+import { badRequest } from "../errors.ts";
+import { SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX } from "../limits.ts";
+import { deletePages, partlyDeleted } from "../protocol/delete-pages.ts";
 import { closable } from "./closable.ts";
 import type { Entry } from "./entry.ts";
-import { checkScan, type ScanOptions, type ScanPageOptions } from "./options.ts";
+import {
+  checkOptions,
+  checkScan,
+  type CommitOptions,
+  type DeleteOptions,
+  type ScanOptions,
+  type ScanPageOptions,
+} from "./options.ts";
 import { onAbort } from "./requests/abort.ts";
 import type { ScanPage } from "./results.ts";
 
 interface PageReader {
   scanPage(options: ScanPageOptions): Promise<ScanPage>;
+}
+
+interface PageDeleter extends PageReader {
+  deleteMany(keys: readonly string[], options: DeleteOptions): Promise<PromiseSettledResult<unknown>[]>;
 }
 
 /** @param clientPrefix Of `client`. */
@@ -57,4 +71,27 @@ export function scanAll(
     isClosed = true;
     reading?.abort();
   });
+}
+
+export async function deletePrefix(client: PageDeleter, prefix: string, options: CommitOptions): Promise<number> {
+  if (typeof prefix !== "string" || prefix === "")
+    throw badRequest("deletePrefix needs a prefix of at least one character; nothing was sent");
+  checkOptions("deletePrefix", options);
+  const { timeoutMs, signal } = options;
+  async function* pages(): AsyncGenerator<ScanPage> {
+    let cursor: string | undefined;
+    do {
+      const page = await client.scanPage({ prefix, cursor, pageKeys: SCAN_LIMIT_MAX, timeoutMs, signal });
+      yield page;
+      ({ cursor } = page);
+    } while (cursor !== undefined);
+  }
+  let deleted = 0;
+  try {
+    const deleteKeys = (keys: readonly string[]): Promise<PromiseSettledResult<unknown>[]> =>
+      client.deleteMany(keys, { found: false, timeoutMs, signal });
+    return await deletePages(pages(), deleteKeys, (total) => (deleted = total));
+  } catch (error) {
+    throw partlyDeleted("deletePrefix", error, deleted);
+  }
 }

@@ -6,12 +6,22 @@
 // set has been validated.
 import { allSettled } from "../all-settled.ts";
 import { type ErrorCode, KvError } from "../errors.ts";
+import { monotonicMs } from "../process/clock.ts";
+import { clearTimeout, setTimeout, within } from "../process/timers.ts";
 import type { Atomic } from "./atomic.ts";
 import type { Committed } from "./results.ts";
 import type { Entry } from "./entry.ts";
-import { warnIfIgnored } from "./warnings.ts";
 import { toJson } from "./json.ts";
-import { type Bounds, type CommitOptions, NO_OPTIONS, type OperationOptions, type PutOptions } from "./options.ts";
+import {
+  type ChangeOptions,
+  checkTimeout,
+  type CommitOptions,
+  type Conditions,
+  type CounterOptions,
+  NO_OPTIONS,
+  type OperationOptions,
+} from "./options.ts";
+import { onAbort } from "./requests/abort.ts";
 import { retryConflicts, CONCURRENT } from "./requests/retry-conflicts.ts";
 import type { StreamOf } from "./streams/stream.ts";
 
@@ -27,6 +37,8 @@ interface Store {
 export class Transaction {
   readonly #store: Store;
   readonly #options: CommitOptions;
+  /** Of all runs, on the monotonic clock. */
+  readonly #deadlineAtMs: number;
   readonly #atomic: Atomic;
   readonly #read = new Map<string, Promise<Entry | null>>();
   readonly #written = new Set<string>();
@@ -34,15 +46,16 @@ export class Transaction {
   #isCommitted = false;
 
   /** Use `kv.transaction`. */
-  constructor(store: Store, options: CommitOptions) {
+  constructor(store: Store, options: CommitOptions, deadlineAtMs = Infinity) {
+    this.#deadlineAtMs = deadlineAtMs;
     this.#store = store;
     this.#options = options;
     this.#atomic = store.atomic();
   }
 
-  /** For adapters: the client that commits the changes, if they are a `Transaction`. */
-  static clientOf(changes: object): object | undefined {
-    return #store in changes ? changes.#store : undefined;
+  /** For adapters: what the commit sends, if the changes are a `Transaction` of this module. */
+  static atomicOf(changes: object): Atomic | undefined {
+    return #atomic in changes ? changes.#atomic : undefined;
   }
 
   /** Reads a value. If another client changes it before the commit, the transaction runs again. */
@@ -50,36 +63,37 @@ export class Transaction {
     if (this.#written.has(key))
       throw new KvError("BAD_REQUEST", `read "${key}" before you write it: writes are buffered until the commit`);
     // At level `one`, every run might read the same stale value.
-    const known = this.#read.get(key) ?? this.#store.get(key, { ...this.#options, consistency: "quorum" });
+    const known = this.#read.get(key) ?? this.#store.get(key, { ...this.#limits, consistency: "quorum" });
     this.#read.set(key, known);
     return await known;
   }
 
-  /** Stores a value at commit. */
-  put(key: string, value: string | Uint8Array, options?: Pick<PutOptions, "ttlMs" | "expiresAt">): void {
+  /** Stores a value at commit. If its condition does not hold, the transaction fails. */
+  put(key: string, value: string | Uint8Array, options?: ChangeOptions): void {
     this.#changes.put(key, value, options);
     this.#written.add(key);
   }
 
   /** Stores a value as JSON at commit. */
-  putJson<Value>(key: string, value: Value, options?: Pick<PutOptions, "ttlMs" | "expiresAt">): void {
+  putJson<Value>(key: string, value: Value, options?: ChangeOptions): void {
     this.put(key, toJson(key, value), options);
   }
 
   /** Deletes a key at commit. */
+  delete(key: string, options: Conditions | undefined): void;
+  // A signature of its own, so that it can be the callback of `forEach`.
   delete(key: string): void;
-  delete(key: string, options?: unknown): void {
-    warnIfIgnored("tx.delete", options, "it has no options. For a condition, read the key with tx.get");
-    this.#changes.delete(key);
+  delete(key: string, options?: Conditions): void {
+    this.#changes.delete(key, options);
     this.#written.add(key);
   }
 
   /**
-   * Adds to a counter at commit. Concurrent increments do not conflict with it.
-   * @param bounds If the counter would pass one, the transaction fails with OUT_OF_BOUNDS.
+   * Adds to a counter at commit. Concurrent increments do not conflict with it. If the counter would
+   * pass `min` or `max`, the transaction fails with OUT_OF_BOUNDS.
    */
-  increment(key: string, by?: number | bigint, bounds?: Bounds): void {
-    this.#changes.increment(key, by, bounds);
+  increment(key: string, by?: number | bigint, options?: CounterOptions): void {
+    this.#changes.increment(key, by, options);
     this.#written.add(key);
   }
 
@@ -104,11 +118,52 @@ export class Transaction {
     this.#isCommitted = !hasFailed;
     if (this.#read.size === 0 && this.#written.size === 0 && !this.#hasMessages) return undefined;
     try {
-      return await atomic.commit(this.#options);
+      return await (this.#hasMessages && !hasFailed ? this.#commitMessages() : atomic.commit(this.#limits));
     } catch (error) {
       if (hasFailed && error instanceof KvError && NOT_CHECKABLE.has(error.code)) return undefined;
       throw error;
     }
+  }
+
+  /** A commit with messages has several requests, and its `timeoutMs` applies to each. */
+  async #commitMessages(): Promise<Committed> {
+    const { timeoutMs: leftMs, signal } = this.#limits;
+    if (leftMs === undefined || signal?.aborted) return await this.#atomic.commit(this.#options);
+    const ending = new AbortController();
+    const timer = setTimeout(() => ending.abort(), leftMs);
+    const unsubscribe = onAbort(signal, () => ending.abort());
+    try {
+      return await this.#atomic.commit({ ...this.#options, signal: ending.signal });
+    } catch (error) {
+      if (!(error instanceof KvError) || error.details["aborted"] !== true || signal?.aborted) throw error;
+      if (error.outcome === "failed") throw this.#tooLate();
+      throw new KvError("TIMEOUT", "the commit was not confirmed within timeoutMs: it may have happened");
+    } finally {
+      clearTimeout(timer);
+      unsubscribe();
+    }
+  }
+
+  /**
+   * Called by `kv.transaction` if the function outlasts the deadline.
+   * @returns the error of a read that it has waited for, or else one that says so
+   */
+  static async errorAtDeadline(transaction: Transaction): Promise<unknown> {
+    const reads = await allSettled(transaction.#read.values());
+    return reads.find((read) => read.status === "rejected")?.reason ?? transaction.#tooLate();
+  }
+
+  /** The options of a request that is sent now. @throws KvError CANCELLED after the deadline */
+  get #limits(): CommitOptions {
+    if (this.#deadlineAtMs === Infinity) return this.#options;
+    const timeoutMs = Math.ceil(this.#deadlineAtMs - monotonicMs());
+    if (timeoutMs < 1) throw this.#tooLate();
+    return { ...this.#options, timeoutMs: Math.min(timeoutMs, this.#options.timeoutMs ?? timeoutMs) };
+  }
+
+  #tooLate(): KvError {
+    const cause = `the transaction did not reach its commit within its timeoutMs of ${this.#options.timeoutMs} ms`;
+    return new KvError("CANCELLED", `${cause}; nothing was changed`);
   }
 
   /** @throws KvError BAD_REQUEST if a write could not be part of the commit */
@@ -124,14 +179,20 @@ export async function runTransaction<Result>(
   work: (transaction: Transaction) => Promise<Result> | Result,
   options: CommitOptions = NO_OPTIONS,
 ): Promise<Result> {
+  const { timeoutMs, signal } = options;
+  checkTimeout(timeoutMs);
+  const deadlineAtMs = monotonicMs() + (timeoutMs ?? Infinity);
   const run = async (): Promise<PromiseSettledResult<Result>> => {
-    const transaction = new Transaction(store, options);
-    const [ended] = await allSettled([(async () => await work(transaction))()]);
+    const transaction = new Transaction(store, options, deadlineAtMs);
+    let ended: PromiseSettledResult<Result> | undefined;
+    const running = allSettled([(async () => await work(transaction))()]).then(([result]) => (ended = result));
+    await (timeoutMs === undefined ? running : within(running, deadlineAtMs - monotonicMs()));
+    if (!ended) throw await Transaction.errorAtDeadline(transaction);
     await transaction.commit(ended.status === "rejected");
     return ended;
   };
   // Thrown outside the loop: a CONDITION_FAILED from the function itself is no conflict.
-  const ended = await retryConflicts(run, { runsMax: RUNS_MAX, backoff: CONCURRENT, signal: options.signal });
+  const ended = await retryConflicts(run, { runsMax: RUNS_MAX, backoff: CONCURRENT, deadlineAtMs, signal });
   if (ended.status === "rejected") throw ended.reason;
   return ended.value;
 }

@@ -11,12 +11,16 @@ export function warnOnce(topic: string, text: string): void {
 }
 
 /**
- * For options that only a similar call takes, such as `kv.increment`.
- * @param advice What the call takes, or what to use instead.
- * @param known The options that it does take.
+ * The options that a lenient call takes. Any other one causes a warning.
+ * @param options Anything but an object counts as none, such as the index that `forEach` passes.
  */
-export function warnIfIgnored(call: string, options: unknown, advice: string, known: readonly string[] = []): void {
-  if (typeof options !== "object" || options === null) return;
-  const other = Object.keys(options).find((name) => !known.includes(name));
-  if (other !== undefined) warnOnce(call, `ignores ${other}: ${advice}`);
+export function knownOptions<Options extends object>(
+  call: string,
+  options: Options | undefined,
+  known: readonly (keyof Options & string)[],
+): Partial<Options> {
+  if (typeof options !== "object" || options === null) return {};
+  const other = Object.keys(options).find((name) => !(known as readonly string[]).includes(name));
+  if (other !== undefined) warnOnce(call, `ignores ${other}: it has only the options ${known.join(", ")}`);
+  return Object.fromEntries(known.map((name) => [name, options[name]])) as Partial<Options>;
 }

@@ -6,6 +6,9 @@
 
 import { timeSource } from "./time-source.ts";
 
+/** Node.js takes a longer delay for 1 ms. */
+export const TIMER_MS_MAX = 2 ** 31 - 1;
+
 export function setTimeout(callback: () => void, delayMs: number): NodeJS.Timeout {
   return timeSource.setTimeout(callback, delayMs);
 }

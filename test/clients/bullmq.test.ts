@@ -122,14 +122,27 @@ describe("holdfast/bullmq", () => {
     expect(() => addJob(kv.atomic(), onRedis, "job", {})).toThrow("a queue that uses bullmqBackend");
   });
 
-  test("a queue that was still connecting reports a job that was stored out of its reach", async () => {
-    const queue = new (withBackend(bullmqBackend(async () => kv.prefix("late:"))).Queue)("late", OPTIONS);
-    const errors: string[] = [];
-    queue.on("error", ({ message }) => errors.push(message));
-    addJob(kv.prefix("late:").atomic(), queue, "reachable", {});
-    const id = addJob(kv.atomic(), queue, "lost", {});
-    await start(queue);
-    await expect.poll(() => errors).toEqual([expect.stringMatching(`${id} .* another prefix`)]);
+  test("while the backend connects, a commit waits for it, and fails if no worker would get its job", async () => {
+    let connected = (): void => {};
+    const connecting = new Promise<void>((resolve) => (connected = resolve));
+    const late = kv.prefix("late:");
+    const queue = new (withBackend(bullmqBackend(() => connecting.then(() => late))).Queue)("late", OPTIONS);
+    const commit = (client: typeof kv, timeoutMs?: number): Promise<unknown> => {
+      const changes = client.atomic().increment("commits");
+      addJob(changes, queue, "job", {});
+      return changes.commit({ timeoutMs });
+    };
+    await expect(commit(late, 20)).rejects.toMatchObject({ code: "NO_LEADER", outcome: "failed" });
+    const results = Promise.allSettled([
+      commit(late),
+      commit(kv),
+      kv.transaction((tx) => addJob(tx, queue, "job", {})),
+    ]);
+    connected();
+    const refused = { reason: { code: "BAD_REQUEST", message: expect.stringContaining("another prefix") as string } };
+    expect(await results).toMatchObject([{ status: "fulfilled" }, refused, refused]);
+    expect(await (await start(queue)).count()).toBe(1);
+    expect([(await late.get("commits"))?.text(), await kv.get("commits")]).toEqual(["1", null]);
   });
 
   test("a parent starts when its children are finished, and gets their results", async () => {

@@ -4,14 +4,13 @@
 // is not atomic, and an interrupted run is finished by running it again.
 
 import { KvError } from "../../../shared/errors.ts";
+import { deletePages } from "../../../shared/protocol/delete-pages.ts";
 import type { Level } from "../../../shared/protocol/operations.ts";
 import type { Arguments, OptionSpec, Reply, ShellContext } from "../command.ts";
 import { throwIfCancelled, UsageError } from "../failure.ts";
 import { quoteWord } from "../parse.ts";
 import { countOf, escaped, truncate } from "../text.ts";
 import { pagesOf } from "./data.ts";
-
-const CONCURRENT_DELETES = 500;
 
 export const YES: OptionSpec = { name: "yes", help: "do not ask; scripts and --json need it" };
 
@@ -86,22 +85,14 @@ export async function deleteKeys(context: ShellContext, deletion: Deletion): Pro
     await context.retry(() => context.call<"delete">({ op: "delete", key, consistency: level }));
     context.reached({ writes: true, deleted: ++deleted, resumeWith, isBegun: true });
   };
+  const deleteBatch = (keys: readonly string[]): Promise<PromiseSettledResult<void>[]> => {
+    throwIfCancelled(context);
+    return Promise.allSettled(keys.map(deleteKey));
+  };
   context.reached({ writes: true, deleted, resumeWith, isBegun });
-  for await (const { keys } of pagesOf(context, { prefix, values: false })) {
-    for (let start = 0; start < keys.length; start += CONCURRENT_DELETES) {
-      throwIfCancelled(context);
-      throwWorst(await Promise.allSettled(keys.slice(start, start + CONCURRENT_DELETES).map(deleteKey)));
-      context.progress(`deleted ${deleted} of ${countOf(Math.max(counted, deleted), "key")}`);
-    }
-  }
-  return deleted;
-}
-
-/** One delete with an unknown outcome makes that of the command unknown. */
-function throwWorst(results: readonly PromiseSettledResult<void>[]): void {
-  const errors = results.flatMap((result) => (result.status === "rejected" ? [result.reason as Error] : []));
-  const worst = errors.find((error) => error instanceof KvError && error.outcome === "unknown") ?? errors[0];
-  if (worst) throw worst;
+  return await deletePages(pagesOf(context, { prefix, values: false }), deleteBatch, (total) =>
+    context.progress(`deleted ${total} of ${countOf(Math.max(counted, total), "key")}`),
+  );
 }
 
 /** `3 keys with the prefix "user:"`. */

@@ -11,7 +11,7 @@ import { checkFitsLine, fitted } from "../../../shared/client/connection/line-fi
 import type { Session } from "../../../shared/client/connection/session.ts";
 import { OperationIds } from "../../../shared/client/requests/operation-ids.ts";
 import { RetryLoop } from "../../../shared/client/requests/retry-loop.ts";
-import { mayChange, RetryBudget } from "../../../shared/client/requests/retry.ts";
+import { mayChange, RetryBudget, waitFor } from "../../../shared/client/requests/retry.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { hiddenPrefix } from "../../../shared/model/applications.ts";
 import { isEmbeddedAddress } from "../../../shared/model/embedded-address.ts";
@@ -39,6 +39,8 @@ interface CallOptions<Answer> {
 export const FAILOVER_MS = 10_000;
 /** A change of the cluster state first answers when it is stored, which a failover delays. */
 const BEGIN_MS = 15_000;
+/** A leader that ignores the ping before a write is replaced by then, which ends its session. */
+const PING_MS_MAX = 4_000;
 
 export class CoordinatorConnection {
   readonly #options: ConnectionOptions;
@@ -85,7 +87,9 @@ export class CoordinatorConnection {
     const send = (to: Session): Promise<AnswerTo<Op>> =>
       to.call(fitted(request, to.hello), options.onProgress, limitsOf(request));
     const { signal = this.#options.closing } = options;
-    const [after, startedAtMs] = [session.latest, wallClockMs()];
+    if (mayChange(request) && !session.latest.isRecentFor(monotonicMs()))
+      await waitFor({ deadlineAtMs: monotonicMs() + PING_MS_MAX, signal }, (done) => session.latest.onRefresh(done));
+    const [after, startedAtMs] = [session.latest.version, wallClockMs()];
     const recover = async (error: KvError): Promise<AnswerTo<Op>> => {
       if (!changesCluster(request) && (await this.#isFailover(error, session))) {
         const deadlineAtMs = monotonicMs() + (limitsOf(request).timeoutMs ?? FAILOVER_MS);

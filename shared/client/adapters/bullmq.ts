@@ -8,10 +8,14 @@
 
 import { randomUUID } from "node:crypto";
 import { badRequest, KvError } from "../../errors.ts";
+import { DEADLINE_MS_DEFAULT } from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";
+import { monotonicMs } from "../../process/clock.ts";
 import { Atomic } from "../atomic.ts";
-import type { KvClient } from "../client.ts";
+import type { CommitOptions, KvClient } from "../client.ts";
 import { CLIENT_INTERNALS } from "../connection/client-internals.ts";
+import { waitFor } from "../requests/retry.ts";
+import { retryTransient } from "../requests/retry-transient.ts";
 import { Transaction } from "../transaction.ts";
 import { BullmqBackend } from "./bullmq/backend.ts";
 import { newJobKeys } from "./bullmq/operations/jobs.ts";
@@ -20,6 +24,8 @@ import type { JobOptions } from "./bullmq/store/schema.ts";
 import type { BackendNeeds } from "./bullmq/options.ts";
 import { QueueRegistry } from "./bullmq/store/queue-state.ts";
 import { checkAdapter } from "./common.ts";
+
+const RECONNECT_PAUSE_MS = 50;
 
 const registries = new WeakMap<object, QueueRegistry>();
 /** Marks our backends, also for another copy of this module, such as the CommonJS one. */
@@ -89,9 +95,9 @@ export function addJob(
     );
   const id = randomUUID();
   const client = clientOf(queue);
-  const committing = Atomic.clientOf(changes) ?? Transaction.clientOf(changes);
-  const mismatch = mismatchOf(committing, client);
-  if (mismatch) throw badRequest(`${mismatch}; nothing was sent`);
+  const atomic = Transaction.atomicOf(changes) ?? changes;
+  const committing = Atomic.clientOf(atomic);
+  checkMatch(committing, client);
   const timestamp = processNowMs() + advancedMsOf(client);
   const job = { name, data: JSON.stringify(data ?? {}) ?? "{}", opts, timestamp };
   const { sizeLimit } = opts as { readonly sizeLimit?: number };
@@ -102,7 +108,8 @@ export function addJob(
     // `queue.add` takes options that `putJson` refuses, such as a `priority` of NaN.
     changes.putJson(key, JSON.parse(JSON.stringify(value)), { ttlMs });
   }
-  if (!client) void reportMismatchLater(committing, queue, id);
+  if (!client && committing)
+    Atomic.require(atomic as Atomic, (limits) => checkOnceConnected(committing, queue, limits));
   return id;
 }
 
@@ -119,23 +126,33 @@ function clientOf(queue: JobQueue): KvClient | undefined {
   return (backend ?? (queue as Marked))[CLIENT]?.();
 }
 
-/** Why the job would be stored where no worker of its queue looks, if so. */
-function mismatchOf(committing: object | undefined, ofQueue: KvClient | undefined): string | undefined {
+/** @throws KvError BAD_REQUEST if the job would be stored where no worker of its queue looks */
+function checkMatch(committing: object | undefined, ofQueue: KvClient | undefined): void {
   const [one, other] = [committing, ofQueue].map((client) => client && CLIENT_INTERNALS.get(client));
-  if (!one || !other) return undefined;
-  const advice = "begin the transaction on the client that bullmqBackend got";
+  if (!one || !other) return;
+  const advice = "begin the transaction on the client that bullmqBackend got; nothing was sent";
   const [cluster, otherCluster] = [one.finder.cluster, other.finder.cluster];
-  if (cluster && otherCluster && cluster !== otherCluster) return `the queue is in another cluster: ${advice}`;
-  return one.prefix === other.prefix ? undefined : `the queue's client has another prefix: ${advice}`;
+  if (cluster && otherCluster && cluster !== otherCluster)
+    throw badRequest(`the queue is in another cluster: ${advice}`);
+  if (one.prefix !== other.prefix) throw badRequest(`the queue's client has another prefix: ${advice}`);
 }
 
 /**
- * For a backend that is still connecting. The commit does not wait for that, so all that is left is
- * an `error` event of the queue. If the attempt fails, the queue reports that instead.
+ * `checkMatch` for a backend that is still connecting.
+ * @throws KvError also if it does not connect in time
  */
-async function reportMismatchLater(committing: object | undefined, queue: JobQueue, id: string): Promise<void> {
-  const source = queue as { readonly backend?: Marked; emit?(event: "error", error: Error): unknown };
-  const client = await source.backend?.[CONNECT]?.().catch(() => undefined);
-  const mismatch = mismatchOf(committing, client);
-  if (mismatch) source.emit?.("error", new Error(`no worker will get the job ${id} of addJob, because ${mismatch}`));
+async function checkOnceConnected(committing: object, queue: JobQueue, limits: CommitOptions): Promise<void> {
+  const connect = (queue as { readonly backend?: Marked }).backend?.[CONNECT];
+  if (!connect) return;
+  const { timeoutMs = CLIENT_INTERNALS.get(committing)?.timeoutMs ?? DEADLINE_MS_DEFAULT, signal } = limits;
+  const deadline = { deadlineAtMs: monotonicMs() + timeoutMs, signal };
+  const connecting = retryTransient(connect, { ...deadline, pauseMs: RECONNECT_PAUSE_MS });
+  const result = await waitFor(deadline, (done) => {
+    connecting.finally(done).catch(() => {}); // it is awaited below
+    return () => {};
+  });
+  if (result === "done") return checkMatch(committing, await connecting);
+  if (result === "aborted")
+    throw new KvError("CANCELLED", "aborted by the caller; nothing was sent", { aborted: true });
+  throw new KvError("NO_LEADER", `the backend of ${queue.qualifiedName} did not connect in time; nothing was sent`);
 }

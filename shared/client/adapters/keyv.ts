@@ -73,7 +73,8 @@ export class KeyvStore {
 
   async clear(): Promise<void> {
     const prefix = this.#keyPrefix();
-    await deleteAll(this.#kv, prefix, (key) => this.#isOwn(key.slice(prefix.length)));
+    const isOwn = (key: string): boolean => this.#isOwn(key.slice(prefix.length));
+    await deleteAll(this.#kv, prefix, this.namespace === undefined ? isOwn : undefined);
   }
 
   /** @param namespace If it is given, Keyv 6 filters the keys by it. */

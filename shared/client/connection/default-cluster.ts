@@ -90,6 +90,26 @@ export interface DefaultCluster {
   readonly addresses: readonly string[];
   /** @throws KvError if this process belongs to another cluster */
   readonly check: (hello: ClientHelloAnswer, address: string) => void;
+  /** The cluster file that has chosen the cluster, if one has. */
+  readonly file?: string;
+}
+
+/**
+ * Says that a cluster file has won against HOLDFAST_CONNECT. Undefined if the variable is not set, or
+ * names the same cluster.
+ * @param reached A process of the file's cluster, if one has answered.
+ */
+export function overriddenVariable(
+  file: string,
+  reached?: { readonly address: string; readonly hello: ClientHelloAnswer } | null,
+): string | undefined {
+  const { addresses, isGuess } = findDefaultSeeds();
+  if (isGuess) return undefined;
+  const { leader, others = [] } = reached?.hello ?? {};
+  const own = [reached?.address, leader, ...others, ...(readClusterFile(file)?.addresses ?? [])];
+  if (addresses.some((address) => own.includes(address.replace(/^localhost:/, "127.0.0.1:")) || own.includes(address)))
+    return undefined;
+  return `HOLDFAST_CONNECT (${addresses.join(",")}) is ignored, because this directory has its own data: ${file}`;
 }
 
 /** @throws KvError if two clusters belong to this directory, or a file is damaged */
@@ -107,6 +127,7 @@ export function defaultCluster(): DefaultCluster {
     throw new KvError("BAD_REQUEST", `there are two clusters, in ${where}: name one, as in connect("127.0.0.1:7401")`);
   return {
     addresses: found.flatMap((file) => file.addresses),
+    file: files[0] as string,
     check: ({ cluster }) => {
       if (cluster !== first) throw new KvError("BAD_REQUEST", `it does not belong to the cluster in ${where}`);
     },

@@ -3,7 +3,7 @@
 
 import { KvError } from "../../errors.ts";
 import { parseAddress } from "../../model/address.ts";
-import { defaultCluster } from "./default-cluster.ts";
+import type { DefaultCluster } from "./default-cluster.ts";
 import { LeaderFinder } from "./leader-finder.ts";
 import { type ConnectOptions, credentialsOf } from "../options.ts";
 import { openSession } from "./session.ts";
@@ -15,9 +15,8 @@ export function finderAt(addresses: string | readonly string[], options: Connect
   return new LeaderFinder(seeds, credentialsOf(options));
 }
 
-/** @throws KvError BAD_REQUEST if it is not clear which cluster is meant */
-export function finderAtHome(options: ConnectOptions): LeaderFinder {
-  const { addresses, check } = defaultCluster();
+/** @throws KvError BAD_REQUEST */
+export function finderAtHome({ addresses, check }: DefaultCluster, options: ConnectOptions): LeaderFinder {
   return new LeaderFinder(addresses, credentialsOf(options), async (address, sessionOptions) => {
     const session = await openSession(address, sessionOptions);
     try {

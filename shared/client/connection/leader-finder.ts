@@ -15,7 +15,7 @@ import { isIP } from "node:net";
 import { KvError } from "../../errors.ts";
 import { VALUE_BYTES_MAX_DEFAULT } from "../../limits.ts";
 import type { Grant } from "../../model/applications.ts";
-import type { Credentials } from "../../net/auth.ts";
+import { type Credentials, NO_TOKEN, WRONG_TOKEN } from "../../net/auth.ts";
 import { lookupHost } from "../../net/lookup.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearInterval, setInterval, setTimeout } from "../../process/timers.ts";
@@ -63,6 +63,10 @@ interface Probe {
   readonly hint?: string | undefined;
   /** Why it is not the leader. */
   readonly why?: string;
+  /** Whether a process of the cluster has accepted the token. */
+  readonly isAccepted?: boolean;
+  /** A seed's refusal of an operator's token, or of none. */
+  readonly unauthorized?: KvError | undefined;
 }
 
 /** The result of `LeaderFinder.searchOnce`. */
@@ -96,7 +100,7 @@ export class LeaderFinder {
   /** Opens a session with the credentials of this client. */
   readonly open: OpenSession;
   readonly store: LocalStore | undefined;
-  /** Resolves when the leader has refused an application's token, also while the client is idle. */
+  /** Resolves when the token is refused. An application learns that also while it is idle. */
   readonly refused: Promise<KvError>;
   #resolveRefused: (error: KvError) => void = () => {};
   /** That refusal, until the next search. */
@@ -350,6 +354,7 @@ export class LeaderFinder {
       let running = 0;
       let found: Session | null = null;
       let fallback: Session | null = null;
+      const probes: Probe[] = [];
       const take = (session: Session): void => {
         if (found !== null || session.epoch <= newerThan) this.#retire(session);
         else if (session.hello.role === "leader") resolve((found = session));
@@ -364,7 +369,9 @@ export class LeaderFinder {
           asked.add(address);
           running++;
           // Never rejects.
-          void this.#probe(address).then(({ session, hint, why }) => {
+          void this.#probe(address).then((probe) => {
+            const { session, hint, why } = probe;
+            probes.push(probe);
             running--;
             if (why !== undefined) this.#reasons.set(address, why);
             if (hint !== undefined) queue.unshift(hint);
@@ -374,6 +381,7 @@ export class LeaderFinder {
         }
         if (running > 0) return;
         if (found !== null && fallback !== null) this.#retire(fallback);
+        this.#refuseIfUnauthorized(probes);
         resolve(found ?? fallback);
       };
       proceed();
@@ -391,21 +399,29 @@ export class LeaderFinder {
       if (!isForeign && !session.isNode) this.#sawEpoch(epoch);
       // A deposed leader may still claim the role, but its epoch is stale.
       const leads = role === "leader" ? epoch >= this.#seen.epoch : role === "new" && this.#cluster === null;
-      if (leads && !isForeign) return { session };
+      if (leads && !isForeign) return { session, isAccepted: true };
       this.#retire(session);
       if (isForeign) return { why: "it belongs to another cluster" };
-      if (role === "leader") return { hint: leader, why: "it is no longer the leader" };
-      return { hint: leader, why: session.isNode ? "it is a storage node" : NOT_LEADING[role] };
+      if (role === "leader") return { hint: leader, why: "it is no longer the leader", isAccepted: true };
+      return { hint: leader, why: session.isNode ? "it is a storage node" : NOT_LEADING[role], isAccepted: true };
     } catch (error) {
       const { final, cluster, leader } = error instanceof KvError ? error.details : ({} as KvError["details"]);
       // An address that this client remembers may belong to another cluster by now.
       const isOurs = this.#cluster === null || cluster === this.#cluster;
       if (final === true && isOurs && this.session === null) this.#refuse(error as KvError);
       const why = error instanceof Error ? error.message : String(error);
-      return typeof leader === "string" ? { why, hint: leader } : { why };
+      const unauthorized = isTokenRefusal(error) && this.#seeds.includes(address) ? error : undefined;
+      return typeof leader === "string" ? { why, hint: leader } : { why, unauthorized };
     } finally {
       this.#probing.delete(address);
     }
+  }
+
+  /** Each process has its own token file, so while tokens are rotated, one refusal proves nothing. */
+  #refuseIfUnauthorized(probes: readonly Probe[]): void {
+    const refusal = probes.find(({ unauthorized }) => unauthorized)?.unauthorized;
+    if (!refusal || this.session !== null || this.#probing.size > 0) return;
+    if (!probes.some(({ isAccepted }) => isAccepted)) this.#refuse(refusal);
   }
 
   #refuse(error: KvError): void {
@@ -426,6 +442,12 @@ export class LeaderFinder {
       .then(() => session.close())
       .finally(() => this.#retiring.delete(session));
   }
+}
+
+/** The refusal of an application's token says itself whether it is final. */
+function isTokenRefusal(error: unknown): error is KvError {
+  if (!(error instanceof KvError) || error.code !== "UNAUTHORIZED") return false;
+  return [NO_TOKEN, WRONG_TOKEN].some((text) => error.message.startsWith(text));
 }
 
 function pauseMs(ms: number): Promise<void> {

@@ -28,9 +28,9 @@ import { monotonicMs } from "../../process/clock.ts";
 import type { AnswerTo, ClientHelloAnswer, PlainAnswer } from "../../protocol/client-messages.ts";
 import { answersIn } from "../../protocol/compact.ts";
 import { PROTOCOL_VERSIONS, refusalIfTooNew, refusalIfTooOld, REVISION, revisionOf } from "../../protocol/version.ts";
-import { parsePair, ZERO } from "../../model/record.ts";
 import { onAbort } from "../requests/abort.ts";
 import { type Call, type CallOptions, Calls, type OnProgress, PromiseCall } from "./calls.ts";
+import { LatestVersion } from "./latest-version.ts";
 import { fitsInSomeForm } from "./line-fit.ts";
 import { batchBytesMax, LINE_OPS_MAX, requestOf, type SessionMessage } from "./wire.ts";
 
@@ -126,6 +126,8 @@ export class Session {
   readonly isLocal: boolean;
   /** Resolves with the reason when the connection has ended. Never rejects. */
   readonly closed: Promise<string>;
+  /** A new write gets a later version. */
+  readonly latest = new LatestVersion();
   readonly #connection: SessionConnection;
   readonly #calls: Calls;
   readonly #timeoutMs: number;
@@ -133,10 +135,6 @@ export class Session {
   #revision = REVISION;
   #isNode = false;
   #incarnation: string | null = null;
-  #epoch = 0;
-  /** The prefix of this epoch's versions. */
-  #epochText = "0.";
-  #latest = "0.0";
   #flushScheduled = false;
   #chunksReceived = 0;
   /** Whether something was sent since the last chunk arrived. */
@@ -185,16 +183,11 @@ export class Session {
 
   /**
    * A lower bound for the epoch in which the coordinator executes new requests. It comes from the
-   * hello and from the versions of writes. Reads do not count: at level `one`, their versions may
+   * hello, pings and the versions of writes. Reads do not count: at level `one`, their versions may
    * come from a newer leader.
    */
   get epoch(): number {
-    return this.#epoch;
-  }
-
-  /** The latest version received from the coordinator. A new write gets a later one. */
-  get latest(): string {
-    return this.#latest;
+    return this.latest.epoch;
   }
 
   /** Grows whenever something arrives. */
@@ -346,8 +339,13 @@ export class Session {
       ...(this.#isNode ? { role: "standby", epoch: 0 } : {}),
       valueBytesMax: numberOr(hello.valueBytesMax, VALUE_BYTES_MAX_DEFAULT),
     };
-    if (!this.#isNode) this.#noteVersion(hello["latest"] ?? `${numberOr(hello.epoch, 0)}.0`);
-    if (!this.#isNode) this.#calls.useCompactLines();
+    if (this.#isNode) return;
+    this.latest.note(hello["latest"] ?? `${numberOr(hello.epoch, 0)}.0`);
+    this.#calls.useCompactLines();
+    const mayLead = hello["latest"] !== undefined || role === "new";
+    const limits = { timeoutMs: DEADLINE_MS_MAX }; // it may queue behind large requests
+    if (mayLead && !this.isLocal)
+      this.latest.refreshWith(async () => (await this.call({ op: "ping" }, undefined, limits)).latest);
   }
 
   /**
@@ -391,25 +389,7 @@ export class Session {
 
   #answered(answer: Record<string, unknown>): void {
     const op = this.#calls.answered(answer);
-    if (changesKeys(op)) this.#noteVersion(answer["version"]);
-  }
-
-  /**
-   * Nearly all versions are from the known epoch, so a prefix check saves parsing them. Within an
-   * epoch, a longer version is a later one.
-   */
-  #noteVersion(version: unknown): void {
-    if (typeof version !== "string") return;
-    if (version.startsWith(this.#epochText)) {
-      const longer = version.length - this.#latest.length;
-      if (longer > 0 || (longer === 0 && version > this.#latest)) this.#latest = version;
-      return;
-    }
-    const [epoch] = parsePair(version) ?? ZERO;
-    if (epoch <= this.#epoch) return;
-    this.#epoch = epoch;
-    this.#epochText = `${epoch}.`;
-    this.#latest = version;
+    if (changesKeys(op)) this.latest.note(answer["version"]);
   }
 
   #ended(reason: string): void {

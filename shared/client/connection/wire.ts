@@ -65,6 +65,7 @@ export interface GetMessage {
   readonly op: "get";
   readonly key: string;
   readonly consistency: Level | undefined;
+  readonly omitLarge?: true;
 }
 
 export type ScanMessage = Pick<ScanRequest, "op"> & {
@@ -110,7 +111,7 @@ export function operationJson(message: ClientMessage, receiver = DEFAULT_LIMIT):
 }
 
 function usualJson(message: ClientMessage): string {
-  if (!("key" in message)) return JSON.stringify(message).slice(1);
+  if (!("key" in message) || "omitLarge" in message) return JSON.stringify(message).slice(1);
   const key = jsonEscaped(message.key);
   const end = ENDS[message.consistency ?? ""];
   if (message.op === "get") return `"op":"get","key":"${key}${end}`;
@@ -138,7 +139,7 @@ function base64Of(text: string): string {
  */
 export function operationRow(message: ClientMessage, receiver = DEFAULT_LIMIT): string | undefined {
   if (!("key" in message) || (message.consistency ?? "quorum") !== "quorum") return undefined;
-  if (message.op === "get") return `"${jsonEscaped(message.key)}",false,"",0`;
+  if (message.op === "get") return message.omitLarge ? undefined : `"${jsonEscaped(message.key)}",false,"",0`;
   const { op, value, ttlMs = 0, operation, more } = message;
   if (op === "increment") return incrementRow(message);
   if (op !== "put" || more !== undefined || typeof value !== "string") return undefined;

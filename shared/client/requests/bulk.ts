@@ -3,15 +3,35 @@
 // All bulk calls of a client share the limits, which leave capacity for its other operations. The
 // calls take turns, and bulk-backlog.ts keeps the program order of each key.
 
+import { types } from "node:util";
 import { allSettled } from "../../all-settled.ts";
 import { KvError } from "../../errors.ts";
 import { BULK_ORDERED_KEYS_MAX } from "../../limits.ts";
+import { CONDITIONS, givenOf } from "../../protocol/atomic.ts";
+import type { DeleteOptions, PutOptions } from "../options.ts";
 import { BulkBacklog, type BulkOperation } from "./bulk-backlog.ts";
 import type { KeyOrder, Place } from "./per-key-ordering.ts";
 
 const OPERATIONS_MAX = 4_096;
-/** Size of the values that are being written, in bytes or UTF-16 units. */
+/** Size of the values that are being written or read, in bytes or UTF-16 units. */
 const VALUE_UNITS_MAX = 4 * 1024 * 1024;
+/** What a read counts as. The replicas omit a large value, and a get then fetches it separately. */
+export const READ_UNITS = 16 * 1024;
+/** What an update counts as if the leader fetches the whole value for it. */
+const FETCH_UNITS = 128 * 1024;
+
+/** What a put or delete with these options reads. */
+export function unitsReadBy(op: "put" | "delete", options: PutOptions & DeleteOptions): number {
+  const given = (names: readonly string[]): boolean => givenOf(options ?? {}, names).length > 0;
+  if (given(["ifValue", "previous"])) return FETCH_UNITS;
+  return given([...CONDITIONS, "keepTtl"]) || (op === "delete" && options?.found !== false) ? READ_UNITS : 0;
+}
+
+/** In bytes or UTF-16 units. 0 for an invalid value, which `put` rejects. */
+export function sizeOf(value: unknown): number {
+  if (types.isUint8Array(value)) return value.byteLength;
+  return typeof value === "string" ? value.length : 0;
+}
 
 export interface Many<Item, Result> {
   /** An array or a map is copied, so the caller may change it. A generator is read lazily. */
@@ -21,8 +41,8 @@ export interface Many<Item, Result> {
   readonly keyOf: (item: Item) => string;
   /** Starts the operation. Must not throw. */
   readonly start: (item: Item) => Promise<Result>;
-  /** Size of the value that belongs to an item. */
-  readonly unitsOf?: (item: Item) => number;
+  /** Size of the values that an item writes and reads. */
+  readonly unitsOf: (item: Item) => number;
 }
 
 export class BulkRunner {
@@ -55,7 +75,7 @@ export class BulkRunner {
         [results[index]] = await allSettled([start(item)]);
         if (--missing === 0) resolveLast?.();
       };
-      const units = unitsOf?.(item) ?? 0;
+      const units = unitsOf(item);
       const operation = {
         key: keyOf(item),
         writes,
@@ -78,6 +98,11 @@ export class BulkRunner {
     } finally {
       if (--this.#calls === 0) this.#onIdle?.();
     }
+  }
+
+  /** Whether the operation that is being started belongs to a bulk call. */
+  get isStarting(): boolean {
+    return this.#starting !== undefined;
   }
 
   /** Whether the operation that is being started belongs to a call that `close` waits for. */

@@ -24,6 +24,7 @@ import { LocalReads } from "../reads/local-read.ts";
 import type { LeaderFinder } from "../connection/leader-finder.ts";
 import { checkFitsLine } from "../connection/line-fit.ts";
 import { BulkRunner } from "./bulk.ts";
+import { Pacer } from "./pacer.ts";
 import { NodeSessions } from "../connection/node-sessions.ts";
 import { errorWithoutPrefix, keysIn, withoutPrefix, withPrefix } from "../prefix.ts";
 import type { OperationOptions } from "../options.ts";
@@ -39,7 +40,10 @@ const OPERATIONS_MAX = 16_384;
 /** Memory for the values of running writes, in UTF-16 units. */
 const VALUE_UNITS_MAX = 128 * 1024 * 1024;
 
-/** Stands for the connection of a direct read in `KeyOrder`. */
+/** Large values that the gets of bulk calls fetch at a time. */
+const LARGE_GETS_MAX = 8;
+
+/** Stands for the connection of a direct read in `KeyOrder`. Later writes wait for its end. */
 const DIRECT = {};
 
 /** The leader's answer. Null if the key has no value. */
@@ -70,6 +74,7 @@ export class OperationRunner {
   readonly #largeReads: LargeReads;
   readonly #quorumReads: QuorumReads;
   readonly #localReads: LocalReads | undefined;
+  readonly #largeGets = new Pacer(LARGE_GETS_MAX);
   readonly #keyOrder = new KeyOrder();
   readonly many = new BulkRunner(this.#keyOrder);
   readonly #retryContext: RetryContext;
@@ -123,7 +128,8 @@ export class OperationRunner {
       const found = local.read(message.key);
       if (found !== undefined) return local.deliver((toResult as AnyToResult)(found, asked) as Result);
     }
-    const operation = this.#start(message, options, toResult as AnyToResult); // the protocol says which answer it gets
+    const sent = message.op === "get" && this.many.isStarting ? ({ ...message, omitLarge: true } as const) : message;
+    const operation = this.#start(sent, options, toResult as AnyToResult); // the protocol says which answer it gets
     operation.asked = asked;
     operation.prefix = prefix;
     if (message.op !== "get") this.#send(operation);
@@ -171,16 +177,36 @@ export class OperationRunner {
   #readElsewhere(operation: Operation): void {
     const { message, place } = operation;
     const mayBeStale = "consistency" in message && message.consistency === "one";
-    if (mayBeStale && place?.maySend(DIRECT) !== false) void this.#fetch(operation);
-    else this.#send(operation);
+    if (!mayBeStale || place?.maySend(DIRECT) === false) this.#send(operation);
+    else if (!operation.omitsLarge) void this.#fetch(operation);
+    else if (this.#finder.session) this.#send(operation);
+    else void this.#getAgain(operation);
   }
 
   /** A quorum has this version of a large value. Called by the operation. */
   async fetchLarge(operation: Operation, answer: Omit<GetAnswer, "id">): Promise<void> {
+    if (operation.omitsLarge) return await this.#getAgain(operation);
     const { key } = operation.message as GetMessage;
     const found = await this.#largeReads.read(key, answer.version, operation);
     if (found) this.succeeded(operation, { ...answer, ...found });
     else this.askLeader(operation); // the value is being replaced
+  }
+
+  /**
+   * For a get of a bulk call whose value may be large. When there is capacity, a second get fetches
+   * it, with a deadline of its own. The first one keeps their place in the key's order. Never rejects.
+   */
+  async #getAgain(operation: Operation): Promise<void> {
+    const { timeoutMs, signal } = operation;
+    const { key, consistency } = operation.message as GetMessage;
+    const message = { op: "get", key, consistency } as const;
+    const get = (): Promise<GetAnswer | null> =>
+      this.#run(message, { timeoutMs, signal, isReserved: true }, (answer) => answer, message, "");
+    try {
+      this.succeeded(operation, await this.#largeGets.run(1, timeoutMs, get));
+    } catch (error) {
+      this.#fail(operation, error);
+    }
   }
 
   /** Refuses new operations and waits until the running ones have ended. */
@@ -193,6 +219,7 @@ export class OperationRunner {
 
   /** The first attempt was answered. Called by the operation. */
   succeeded(operation: Operation, answer: object | null): void {
+    if (operation.omitsLarge && answer !== null && "omitted" in answer) return void this.#getAgain(operation);
     this.#end(operation, "effect");
     operation.succeed(answer);
   }
@@ -205,7 +232,7 @@ export class OperationRunner {
 
   #start(message: ClientMessage, options: RunOptions, toResult: AnyToResult): Operation {
     const valueUnits = valueUnitsOf(message);
-    if (this.#closed && !this.many.isContinuing)
+    if (this.#closed && !this.many.isContinuing && options.isReserved !== true)
       throw new KvError("SHUTTING_DOWN", "the client is closed; nothing was sent", { final: true });
     if (this.#running >= OPERATIONS_MAX || (this.#running > 0 && this.#valueUnits + valueUnits > VALUE_UNITS_MAX)) {
       const limit = `${OPERATIONS_MAX} operations or ${VALUE_UNITS_MAX / 1024 / 1024} MiB of values`;
@@ -218,7 +245,7 @@ export class OperationRunner {
     this.#retryContext.budget.earn();
     const place = options.isReserved === true ? null : this.#placeOf(message);
     const { timeoutMs = this.#timeoutMs, signal } = options;
-    return new Operation(this, { message, deadlineAtMs: monotonicMs() + timeoutMs, signal, toResult, place });
+    return new Operation(this, { message, timeoutMs, signal, toResult, place });
   }
 
   #placeOf(message: ClientMessage): Place | null {
@@ -233,13 +260,18 @@ export class OperationRunner {
     if (--this.#running === 0) this.#onIdle?.();
   }
 
-  /** Makes the first attempt, if there is a leader and no earlier operation blocks the key. */
+  /** Makes the first attempt, unless it has to wait for a leader, its key or a ping. */
   #send(operation: Operation): void {
     const { session } = this.#finder;
-    if (session === null || operation.place?.maySend(session) === false) return void this.#retry(operation, null);
-    operation.place?.sent(session);
+    const { place, route, message, deadlineAtMs, timeoutMs } = operation;
+    const isReady =
+      session !== null &&
+      place?.maySend(route ?? session) !== false &&
+      (message.op === "get" || !mayChange(message) || session.latest.isRecentFor(deadlineAtMs - timeoutMs));
+    if (!isReady) return void this.#retry(operation, null);
+    place?.sent(route ?? session);
     operation.session = session;
-    operation.after = session.latest;
+    operation.after = session.latest.version;
     session.submit(operation);
   }
 
@@ -288,6 +320,7 @@ class Operation implements Call, QuorumReader, RetriedOperation {
   /** The message as the caller gave it, without the client's prefix. */
   asked: ClientMessage;
   prefix = "";
+  readonly timeoutMs: number;
   readonly deadlineAtMs: number;
   /** On the wall clock. */
   readonly startedAtMs = wallClockMs();
@@ -314,7 +347,7 @@ class Operation implements Call, QuorumReader, RetriedOperation {
     runner: OperationRunner,
     fields: {
       message: ClientMessage;
-      deadlineAtMs: number;
+      timeoutMs: number;
       signal: AbortSignal | undefined;
       toResult: AnyToResult;
       place: Place | null;
@@ -323,7 +356,8 @@ class Operation implements Call, QuorumReader, RetriedOperation {
     const { promise, resolve, reject } = deferred();
     this.message = fields.message;
     this.asked = fields.message;
-    this.deadlineAtMs = fields.deadlineAtMs;
+    this.timeoutMs = fields.timeoutMs;
+    this.deadlineAtMs = monotonicMs() + fields.timeoutMs;
     this.signal = fields.signal;
     this.place = fields.place;
     this.promise = promise;
@@ -335,6 +369,15 @@ class Operation implements Call, QuorumReader, RetriedOperation {
 
   get op(): ClientMessage["op"] {
     return this.message.op;
+  }
+
+  get omitsLarge(): boolean {
+    return this.message.op === "get" && this.message.omitLarge === true;
+  }
+
+  /** A get that may need a second request must not be overtaken on its connection. */
+  get route(): object | undefined {
+    return this.omitsLarge ? DIRECT : undefined;
   }
 
   json(): string {

@@ -1,25 +1,28 @@
-// Limits how many streams a client works on at a time. Work on a stream often needs a scan, and the
-// leader refuses scans when too many wait.
+// Limits how much work of one kind a client does at a time. The rest waits in order, before its
+// deadlines begin.
 import { clearTimeout, setTimeout } from "../../process/timers.ts";
 import { SetQueue } from "../../set-queue.ts";
-import { isTransient } from "../requests/retry-transient.ts";
-
-const STREAMS_MAX = 256;
+import { isTransient } from "./retry-transient.ts";
 
 export class Pacer {
   readonly #waiting = new SetQueue<() => void>();
-  #streams = 0;
+  readonly #weightMax: number;
+  #weight = 0;
   /** Turns that the cluster has answered. */
   #answered = 0;
 
+  constructor(weightMax: number) {
+    this.#weightMax = weightMax;
+  }
+
   /**
-   * Runs work on so many streams when it is its turn. If no turn is answered for `waitMsMax`, it
+   * Runs work of this weight when it is its turn. If no turn is answered for `waitMsMax`, it
    * starts out of turn, so that in an outage it does not wait for the timeouts of all before it.
    * @param work Returns undefined if it got no answer. It must not wait for other paced work.
    */
-  async run<Result>(streams: number, waitMsMax: number, work: () => Promise<Result>): Promise<Result> {
-    if (this.#streams < STREAMS_MAX) this.#streams += streams;
-    else await this.#turn(streams, waitMsMax);
+  async run<Result>(weight: number, waitMsMax: number, work: () => Promise<Result>): Promise<Result> {
+    if (this.#weight < this.#weightMax) this.#weight += weight;
+    else await this.#turn(weight, waitMsMax);
     try {
       const result = await work();
       if (result !== undefined) this.#answered++;
@@ -28,18 +31,18 @@ export class Pacer {
       if (!isTransient(error)) this.#answered++;
       throw error;
     } finally {
-      this.#streams -= streams;
-      while (this.#streams < STREAMS_MAX && this.#waiting.size > 0) this.#waiting.shift()?.();
+      this.#weight -= weight;
+      while (this.#weight < this.#weightMax && this.#waiting.size > 0) this.#waiting.shift()?.();
     }
   }
 
-  #turn(streams: number, waitMsMax: number): Promise<void> {
+  #turn(weight: number, waitMsMax: number): Promise<void> {
     return new Promise((resolve) => {
       let answered = this.#answered;
       const start = (): void => {
         clearTimeout(timer);
         this.#waiting.delete(start);
-        this.#streams += streams;
+        this.#weight += weight;
         resolve();
       };
       const startIfStalled = (): void => {

@@ -29,15 +29,21 @@ export const SERIALIZED: Backoff = (run) => (run > 2 ? 20 : 0);
 export interface ConflictOptions {
   readonly runsMax: number;
   readonly backoff: Backoff;
+  /** On the monotonic clock. No run begins that would probably end after it. Default: none. */
+  readonly deadlineAtMs?: number;
   /** Ends a pause. It does not interrupt a run. */
   readonly signal?: AbortSignal | undefined;
   /** Called before each pause, with the key whose check has failed. */
   readonly onConflict?: (key: string, run: number) => Promise<void>;
 }
 
-/** The key whose version check has failed, or undefined for any other error. */
+/**
+ * The key whose version check has failed. Undefined for any other error, also for the condition of
+ * a change: that is validated after the checks, so another run would fail in the same way.
+ */
 export function conflictingKey(error: unknown): string | undefined {
-  return error instanceof KvError && error.code === "CONDITION_FAILED" ? String(error.details["key"]) : undefined;
+  if (!(error instanceof KvError) || error.code !== "CONDITION_FAILED") return undefined;
+  return error.details["condition"] === undefined ? String(error.details["key"]) : undefined;
 }
 
 /**
@@ -46,23 +52,27 @@ export function conflictingKey(error: unknown): string | undefined {
  */
 export async function retryConflicts<Result>(
   transaction: (run: number) => Promise<Result>,
-  { runsMax, backoff, signal, onConflict }: ConflictOptions,
+  { runsMax, backoff, deadlineAtMs = Infinity, signal, onConflict }: ConflictOptions,
 ): Promise<Result> {
   for (let run = 1; ; run++) {
     const startedAtMs = monotonicMs();
+    let spareMs: number;
     try {
       return await transaction(run);
     } catch (error) {
       const key = conflictingKey(error);
       if (key === undefined) throw error;
-      if (run === runsMax) {
-        const text = `conflict on "${key}" in all ${runsMax} attempts; nothing was changed`;
+      // Twice the last run, because the outcome of a commit that is cut short would be unknown.
+      spareMs = deadlineAtMs - monotonicMs() - 2 * (monotonicMs() - startedAtMs);
+      if (run === runsMax || spareMs <= 0) {
+        const attempts = run === runsMax ? `all ${run} attempts` : `every attempt that timeoutMs allows (${run})`;
+        const text = `conflict on "${key}" in ${attempts}; nothing was changed`;
         throw new KvError("CONDITION_FAILED", text, (error as KvError).details);
       }
       await onConflict?.(key, run);
     }
     const endedAtMs = monotonicMs();
-    const delayMs = Math.random() * backoff(run, endedAtMs - startedAtMs);
+    const delayMs = Math.random() * Math.min(backoff(run, endedAtMs - startedAtMs), spareMs);
     if ((await pause({ deadlineAtMs: endedAtMs + PAUSE_MS_MAX, signal }, delayMs)) === "aborted")
       throw new KvError("CANCELLED", "the transaction was aborted by the caller; nothing was changed", {
         aborted: true,

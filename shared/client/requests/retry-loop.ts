@@ -3,7 +3,7 @@
 
 import { KvError } from "../../errors.ts";
 import { DEADLINE_MS_MAX } from "../../limits.ts";
-import { wallClockMs } from "../../process/clock.ts";
+import { monotonicMs, wallClockMs } from "../../process/clock.ts";
 import type { CoordinatorMessage } from "../../protocol/client-messages.ts";
 import { ANSWER_MARGIN_MS } from "../connection/calls.ts";
 import type { Place } from "./per-key-ordering.ts";
@@ -14,6 +14,7 @@ import {
   backoffMs,
   type Deadline,
   endOf,
+  mayChange,
   type OperationMessage,
   pause,
   remainingMs,
@@ -31,6 +32,8 @@ export interface RetriedOperation extends Deadline {
   readonly startedAtMs: number;
   /** Null if it has no key. */
   readonly place: Place | null;
+  /** Stands for its connection in the order of its key. Default: the session with the leader. */
+  readonly route?: object | undefined;
 }
 
 /** What all retries of one client share. */
@@ -50,6 +53,7 @@ export class RetryLoop {
   readonly #operation: RetriedOperation;
   readonly #context: RetryContext;
   readonly #attempts: AttemptHistory;
+  readonly #beganAtMs = monotonicMs();
 
   constructor(operation: RetriedOperation, context: RetryContext) {
     this.#operation = operation;
@@ -63,7 +67,7 @@ export class RetryLoop {
    * @throws KvError for the caller
    */
   async run(failed: FailedAttempt | null): Promise<object> {
-    const { place, signal } = this.#operation;
+    const { place, route, signal } = this.#operation;
     let failure = failed;
     for (;;) {
       if (failure !== null) await this.#prepareRetry(failure);
@@ -73,8 +77,8 @@ export class RetryLoop {
       const hasSlept = wallClockMs() - this.#operation.startedAtMs > DEADLINE_MS_MAX;
       if (hasSlept && failure !== null && this.#attempts.mayHaveHappened)
         throw this.#attempts.finalError(failure.error);
-      place?.sent(session);
-      const after = session.latest;
+      place?.sent(route ?? session);
+      const after = session.latest.version;
       try {
         const timeoutMs = Math.max(1, remainingMs(this.#operation));
         return await session.call(fitted(this.#attempts.message, session.hello), undefined, { timeoutMs, signal });
@@ -104,16 +108,25 @@ export class RetryLoop {
    */
   async #waitForLeader(last: KvError | null): Promise<Session> {
     const { finder } = this.#context;
-    const { place } = this.#operation;
+    const { place, route, message } = this.#operation;
+    const isFirstWrite = mayChange(message) && !this.#attempts.mayHaveHappened;
     for (;;) {
       if (last !== null && place?.overtaken) throw this.#attempts.finalError(last);
       const { session } = finder;
       if (session === null) {
         const result = await finder.wait(this.#operation);
         this.#check(result, finder.noLeader("waited until the deadline"));
-      } else if (place?.maySend(session) === false) await this.#waitForKey(last);
+      } else if (place?.maySend(route ?? session) === false) await this.#waitForKey(last);
+      else if (isFirstWrite && !session.latest.isRecentFor(this.#beganAtMs)) await this.#waitForPing(session);
       else return session;
     }
+  }
+
+  async #waitForPing({ latest, address }: Session): Promise<void> {
+    const result = await waitFor(this.#operation, (done) => latest.onRefresh(done));
+    if (result === "done") return;
+    const cause = `${address} did not answer in time, or the event loop of this process was blocked`;
+    this.#check(result, new KvError("NO_LEADER", `${cause}; nothing was sent`, { address }));
   }
 
   /** Returns when the operation may be sent again. Throws the caller's error if it may not. */

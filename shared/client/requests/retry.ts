@@ -8,7 +8,7 @@
 import type { ErrorCode } from "../../errors.ts";
 import { KvError } from "../../errors.ts";
 import { monotonicMs } from "../../process/clock.ts";
-import { clearTimeout, setTimeout } from "../../process/timers.ts";
+import { clearTimeout, setTimeout, TIMER_MS_MAX } from "../../process/timers.ts";
 import type { DataRequest, ScanRequest, WithoutId } from "../../protocol/client-messages.ts";
 import { changesKeys, type RequestOf } from "../../protocol/operations.ts";
 import { parsePair } from "../../model/record.ts";
@@ -183,7 +183,11 @@ export function waitFor(deadline: Deadline, subscribe: (done: () => void) => () 
       unsubscribe();
       resolve(result);
     };
-    const timer = setTimeout(() => end("deadline"), remainingMs(deadline));
+    const start = (): NodeJS.Timeout =>
+      remainingMs(deadline) > TIMER_MS_MAX
+        ? setTimeout(() => (timer = start()), TIMER_MS_MAX)
+        : setTimeout(() => end("deadline"), remainingMs(deadline));
+    let timer = start();
     const unsubscribeAbort = onAbort(signal, () => end("aborted"));
     unsubscribe = subscribe(() => end("done"));
   });

@@ -9,10 +9,12 @@
 //   message then shows whether it had committed.
 import { randomBytes } from "node:crypto";
 import { KvError } from "../../errors.ts";
+import { compare, parsePair, ZERO } from "../../model/record.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { sleep } from "../../process/timers.ts";
 import type { AtomicChange, AtomicCheck, AtomicRequest } from "../../protocol/atomic.ts";
 import type { Entry } from "../entry.ts";
+import type { OperationOptions } from "../options.ts";
 import type { Committed } from "../results.ts";
 import { attempt } from "../attempt.ts";
 import { conflictingKey } from "../requests/retry-conflicts.ts";
@@ -23,11 +25,12 @@ import {
   encodeChunks,
   headKey,
   headOf,
+  messageKey,
   type NewMessage,
   seriesOf,
   lockKey,
 } from "./format.ts";
-import { lastStoredId, readChunks, type StreamStore } from "./store.ts";
+import { lastStoredId, readChunks, type StreamClient, type StreamStore } from "./store.ts";
 
 /**
  * How long a writer stays away after another has taken the stream from it. A change of writer costs
@@ -35,7 +38,7 @@ import { lastStoredId, readChunks, type StreamStore } from "./store.ts";
  */
 const YIELD_MS = 40;
 /** How long the other writers wait if the one with the lock dies. */
-const LOCK_MS = 1_000;
+export const LOCK_MS = 1_000;
 /** The same for a commit that is so slow that its locks keep expiring. */
 const SLOW_LOCK_MS_MAX = 32 * LOCK_MS;
 /** What is left of a lock after the clocks were set back, at most. */
@@ -215,18 +218,11 @@ export class StreamCommit {
       this.#locks.clear();
       await Promise.all(expired.map((key) => this.#store.client.delete(key, this.#options)));
     }
-    for (const key of this.#streams.map(lockKey)) if (!this.#locks.has(key)) await this.#takeLock(key);
-  }
-
-  async #takeLock(key: string): Promise<void> {
-    const { client } = this.#store;
-    const options = { ...this.#options, ifAbsent: true, ttlMs: this.#lockMs };
-    const { error } = await attempt(client.put(key, this.#id, options));
-    if (!error) return void this.#locks.add(key);
-    const holder = await client.get(key, this.#options);
-    if (!holder || isLock(holder)) throw new KvError(error.code, error.message, { key });
-    const text = `${JSON.stringify(key)} is not the lock of a stream: delete it, or give the stream another name`;
-    throw new KvError("BAD_REQUEST", `${text}; nothing was changed`, { key });
+    for (const key of this.#streams.map(lockKey)) {
+      if (!this.#locks.has(key))
+        await takeLock(this.#store.client, key, this.#id, { ...this.#options, ttlMs: this.#lockMs });
+      this.#locks.add(key);
+    }
   }
 
   async #readHeads(): Promise<Heads> {
@@ -299,12 +295,24 @@ export class StreamCommit {
    */
   async #lookUp(stream: string, head: Head): Promise<string | undefined> {
     if (await this.#fence(stream, head)) return undefined;
-    if ((await this.#readHead(stream)).id <= head.id) return undefined; // another writer's fence
-    const [first] = await readChunks(this.#store, stream, { after: head.id, pageKeys: 1 }, this.#options.timeoutMs);
-    const chunk = first && decodeChunk(first);
-    if (chunk instanceof KvError) throw chunk;
-    if (!first || !chunk || chunk.firstId > head.id + 1) throw new Error("the message has expired since");
-    return chunk.commit === commitInSeries(this.#id, head.series) ? first.version : undefined;
+    const { id, version } = await this.#readHead(stream);
+    // Otherwise another writer's fence has changed the head.
+    if (id > head.id) {
+      const [first] = await readChunks(this.#store, stream, { after: head.id, pageKeys: 1 }, this.#options.timeoutMs);
+      const chunk = first && decodeChunk(first);
+      if (chunk instanceof KvError) throw chunk;
+      if (!first || !chunk || chunk.firstId > head.id + 1) throw new Error("the message has expired since");
+      if (chunk.commit === commitInSeries(this.#id, head.series)) return first.version;
+    }
+    if (version === null || !(await this.#stillHas(stream, head))) throw new Error("it may have been deleted since");
+    return undefined;
+  }
+
+  /** Whether the last message of that head is still there. A deletion takes it before later ones. */
+  async #stillHas(stream: string, { id, version }: Head): Promise<boolean> {
+    if (id === 0) return true;
+    const last = await this.#store.client.get(messageKey(stream, id), this.#options);
+    return last !== null && compare(parsePair(last.version) ?? ZERO, parsePair(version ?? "") ?? ZERO) <= 0;
   }
 
   /** Gives the head a new version. @returns false if it had one already */
@@ -312,6 +320,21 @@ export class StreamCommit {
     const condition = version === null ? { ifAbsent: true } : { ifVersion: version };
     return (await attempt(this.#store.client.put(headKey(stream), String(id), { ...this.#options, ...condition }))).ok;
   }
+}
+
+/** @throws KvError CONDITION_FAILED if another writer has it, BAD_REQUEST */
+export async function takeLock(
+  client: StreamClient,
+  key: string,
+  id: string,
+  { ttlMs, ...options }: OperationOptions & { readonly ttlMs: number },
+): Promise<void> {
+  const { error } = await attempt(client.put(key, id, { ...options, ifAbsent: true, ttlMs }));
+  if (!error) return;
+  const holder = await client.get(key, options);
+  if (!holder || isLock(holder)) throw new KvError(error.code, error.message, { key });
+  const text = `${JSON.stringify(key)} is not the lock of a stream: delete it, or give the stream another name`;
+  throw new KvError("BAD_REQUEST", `${text}; nothing was changed`, { key });
 }
 
 /** Whether a writer has stored it. Waiting for any other key might never end. */

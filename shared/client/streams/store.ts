@@ -4,10 +4,13 @@ import type { AtomicRequest } from "../../protocol/atomic.ts";
 import type { ChangeFeed, FeedListener } from "../change-feed.ts";
 import type { Entry } from "../entry.ts";
 import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPageOptions } from "../options.ts";
+import type { Pacer } from "../requests/pacer.ts";
 import type { Place } from "../requests/per-key-ordering.ts";
 import type { Committed, ScanPage } from "../results.ts";
 import { lastIdOf, messagePrefix, sortKey } from "./format.ts";
-import type { Pacer } from "./pacer.ts";
+
+/** Work on a stream often needs a scan, and the leader refuses scans when too many wait. */
+export const CONCURRENT_STREAMS_MAX = 256;
 
 export interface StreamClient {
   get(key: string, options: OperationOptions): Promise<Entry | null>;

@@ -2,6 +2,7 @@
 //
 //   format.ts    its keys
 //   writers.ts   batches concurrent adds; commit.ts commits one batch
+//   delete.ts    deletes a stream
 //   reader.ts    delivers the messages; source.ts reads and watches for all readers of a stream
 //
 // The cluster knows nothing of streams. There are no consumer groups: that is what BullMQ is for.
@@ -93,6 +94,17 @@ export class Stream<Input = unknown, Output = Input> {
    */
   read(options: ReadOptions = NO_OPTIONS): StreamReader<Output> {
     return this.#read(options);
+  }
+
+  /**
+   * Deletes the stream with all its messages. Its readers end with CURSOR_EXPIRED, and a later `add`
+   * begins a new stream, at id 1. `timeoutMs` applies to each request.
+   * @throws KvError as `kv.deletePrefix` does
+   */
+  async delete(options: CommitOptions = NO_OPTIONS): Promise<void> {
+    checkOptions("stream.delete", options);
+    this.#host.checkIsOpen();
+    await this.#host.streams.writers.delete(this.#host.prefix + this.name, options);
   }
 
   /** For the REST API, which keeps messages in another form. */

@@ -3,6 +3,8 @@
 // There is one queue for each stream, or combination of streams, and it commits in order. Atomic
 // commits share a commit, too, as long as none names a key that an earlier one changes.
 //
+// A deletion waits in the queue of its stream, too, and runs alone.
+//
 // An atomic commit takes its place among the client's operations on its keys when it is queued.
 // There, the queue counts as its connection, because it keeps the order just as one does.
 import { KvError } from "../../errors.ts";
@@ -23,6 +25,7 @@ import { Batcher, rejected } from "../requests/batcher.ts";
 import type { Place } from "../requests/per-key-ordering.ts";
 import { isTransient } from "../requests/retry-transient.ts";
 import { type Added, type Addition, StreamHeadCache, StreamCommit } from "./commit.ts";
+import { StreamDeletion } from "./delete.ts";
 import { headKey, type NewMessage, lockKey } from "./format.ts";
 import type { StreamStore } from "./store.ts";
 
@@ -30,6 +33,8 @@ import type { StreamStore } from "./store.ts";
 const STREAM_KEYS = 2;
 /** What a key and a value of a stream have at most besides its name and the message. */
 const FORMAT_BYTES = 64;
+
+const DELETED: PromiseSettledResult<Added> = { status: "fulfilled", value: { id: 0, version: "" } };
 
 interface Size {
   readonly keys: number;
@@ -42,6 +47,8 @@ interface Queued extends Addition {
   readonly queuedAtMs: number;
   /** Set while it waits for earlier operations on its keys. */
   blocked?: Promise<void> | undefined;
+  /** It runs this in place of a commit. */
+  readonly deletion?: StreamDeletion;
 }
 
 export class StreamWriters {
@@ -86,6 +93,20 @@ export class StreamWriters {
       this.#release(size.bytes);
     });
     return await (signal ? unlessAborted(added, queued, signal) : added);
+  }
+
+  async delete(stream: string, { timeoutMs = this.#store.timeoutMs, signal }: CommitOptions): Promise<void> {
+    const deletion = new StreamDeletion(this.#store, stream, { timeoutMs, signal });
+    const nothing = { checks: [], changes: [], messages: [], size: { keys: 0, bytes: 0 } };
+    const queuedAtMs = monotonicMs();
+    await this.#queueOf([stream]).submit({
+      ...nothing,
+      timeoutMs,
+      queuedAtMs,
+      isInDoubt: false,
+      isAborted: false,
+      deletion,
+    });
   }
 
   #sizeOf({ checks, changes }: AtomicRequest, messages: readonly NewMessage[]): Size {
@@ -142,10 +163,11 @@ export class StreamWriters {
       const overdue = outage ? leading(waiting, isOverdue) : [];
       if (overdue.length > 0) return overdue.map(() => rejected(neverSent(outage as KvError)));
       const first = waiting[0] as Queued;
+      if (first.deletion) return [await first.deletion.run().then(() => DELETED, rejected)];
       while (first.blocked && this.#patienceMs(first) > 0) await within(first.blocked, this.#patienceMs(first));
       if (first.blocked) return [rejected(neverUnblocked())];
       const batch = leading(
-        leading(waiting, ({ blocked }) => !blocked),
+        leading(waiting, ({ blocked, deletion }) => !blocked && !deletion),
         fitsInto(room),
       );
       const { timeoutMs } = first;

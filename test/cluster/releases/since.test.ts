@@ -65,6 +65,46 @@ describe.skipIf(!hasReleases())("the previous release", () => {
     expect(unmarked(before, later)).toEqual(["scan.limit", "scan.glob", "rename"]);
   });
 
+  test("refuses the options of a change, and serves the other new calls", async () => {
+    const release = buildRelease(PREVIOUS_RELEASE);
+    const cluster = await ClusterProcess.start({ build: release, nodes: 1 });
+    await using kv = await connect(cluster.address, PATIENT);
+    const commits = [
+      kv.atomic().put("a", "1", { keepTtl: true }),
+      kv.atomic().put("a", "1", { ifAbsent: true }),
+      kv.atomic().delete("a", { ifValue: "1" }),
+      kv.atomic().increment("a", 1, { ttlMs: 1_000 }),
+    ];
+    for (const changes of commits)
+      await expect(changes.commit()).rejects.toMatchObject({ code: "UNSUPPORTED_PROTOCOL" });
+    await kv.atomic().put("a", "x".repeat(100_000), { ttlMs: 60_000, ifAbsent: false }).commit();
+    expect(await kv.getMany(["a"], { consistency: "all" })).toMatchObject([{ value: { bytes: { length: 100_000 } } }]);
+    const lock = await kv.lock("job");
+    const waiting = kv.lock("job", { waitMs: 60_000 });
+    await kv.stream("feed").add(1);
+    await kv.stream("feed").delete();
+    await lock.release();
+    await (await waiting).release();
+    expect([await kv.deletePrefix("a"), (await kv.scanPage({ prefix: "feed~" })).keys]).toEqual([1, []]);
+  });
+
+  test("has locks that exclude ours", async () => {
+    const cluster = await ClusterProcess.start({ nodes: 1 });
+    const old = await previous<{ connect: typeof connect }>("client/client.js");
+    await using older = await old.connect(cluster.address, PATIENT);
+    await using newer = await connect(cluster.address, PATIENT);
+    for (const [holder, other] of [
+      [older, newer],
+      [newer, older],
+    ] as const) {
+      const lock = await holder.lock("job", { ttlMs: 60_000 });
+      await expect(other.lock("job", { waitMs: 50 })).rejects.toMatchObject({ code: "LOCKED" });
+      const waiting = other.lock("job", { waitMs: 60_000 });
+      await lock.release();
+      await (await waiting).release();
+    }
+  });
+
   test("is sent nothing that has a since, until its leader is upgraded", async () => {
     const cluster = await ClusterProcess.start({ build: buildRelease(PREVIOUS_RELEASE), nodes: 1 });
     await using kv = await connect(cluster.address, PATIENT);

@@ -2,6 +2,7 @@
 // real ones. A test can run topology operations step by step.
 //
 // It has no replicas, quorums or other rules of the protocol.
+import { LatestVersion } from "../../../shared/client/connection/latest-version.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { Session } from "../../../shared/client/connection/session.ts";
 import type { SessionMessage } from "../../../shared/client/connection/wire.ts";
@@ -50,10 +51,12 @@ export class FakeCluster {
       state.open = false;
       resolveClosed(reason);
     };
+    const latest = new LatestVersion();
+    latest.note("3.0");
     const session: Partial<Session> = {
       address,
       epoch: 3,
-      latest: "3.0",
+      latest,
       hello: {
         id: 1,
         status: "ok",

@@ -182,7 +182,7 @@ describe("bad input gets one clear sentence, and nothing changes", () => {
     expect(() => kv.atomic().put("", "1")).toThrow("at least one character");
     expect(() => kv.atomic().increment("a", 0.5)).toThrow("whole number");
     expect(() => kv.atomic().check("a", undefined as unknown as null)).toThrow("check needs a version");
-    expect(() => kv.atomic().put("a", "1", { ifAbsent: true } as object)).toThrow("no option ifAbsent");
+    expect(() => kv.atomic().put("a", "1", { previous: true } as object)).toThrow("no option previous");
   });
 });
 

@@ -115,7 +115,7 @@ test.for<Bounds>([{ min: 0.5 }, { max: NaN }, { min: Infinity }, { min: null as 
 test("a program that passes other options in a transaction keeps working, with one warning", async () => {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(() => warn.mockRestore());
-  const options = { ttlMs: 60_000, max: 5 };
+  const options = { consistency: "all", max: 5 };
   await kv
     .atomic()
     .increment("old", 1, options)
@@ -123,22 +123,19 @@ test("a program that passes other options in a transaction keeps working, with o
     .increment("old", 1, 7 as never)
     .commit();
   expect(await kv.get("old")).toMatchObject({ bytes: new TextEncoder().encode("3"), expiresAt: undefined });
-  expect(warn.mock.calls).toEqual([[expect.stringContaining("ignores ttlMs")]]);
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("ignores consistency")]]);
 });
 
-test("a delete in a transaction warns that it ignores a condition", async () => {
+test("a delete in a transaction warns that it ignores other options", async () => {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(() => warn.mockRestore());
   const deleteFromJavaScript = (changes: { delete(key: string, options: unknown): unknown }): void => {
     changes.delete("unconditional", 0); // as `forEach` passes an index
-    changes.delete("unconditional", { ifVersion: "1.1" });
+    changes.delete("unconditional", { previous: true });
   };
   deleteFromJavaScript(kv.atomic());
   await kv.transaction(deleteFromJavaScript);
-  expect(warn.mock.calls).toEqual([
-    [expect.stringContaining("atomic.delete ignores ifVersion")],
-    [expect.stringContaining("tx.delete ignores ifVersion")],
-  ]);
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("delete in a transaction ignores previous")]]);
 });
 
 async function withLeader(script: Script): Promise<{ server: FakeServer; client: KvClient }> {

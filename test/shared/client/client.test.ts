@@ -215,7 +215,10 @@ test("an unknown option is refused, and the error names it", async () => {
       kv.scan(ttl).next(),
       "scan has no option ttl, only prefix, reverse, from, to, pageKeys, cursor, values, timeoutMs, signal, limit;",
     ],
-    [connect("127.0.0.1:1", ttl), "connect has no option ttl, only timeoutMs, consistency, token, name, tls, signal;"],
+    [
+      connect("127.0.0.1:1", ttl),
+      "connect has no option ttl, only timeoutMs, connectTimeoutMs, consistency, token, name, tls, signal;",
+    ],
     [kv.put("k", "x", "all" as unknown as object), "the options of put must be an object, not string"],
   ] as const;
   for (const [call, text] of refusals)

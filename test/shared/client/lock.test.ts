@@ -5,6 +5,9 @@ import type { PutOptions } from "../../../shared/client/options.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { followFakeTime } from "../../support/fake-time.ts";
 
+/** As at a leader of the previous release. */
+const noQueue = async () => undefined;
+
 beforeEach(() => {
   followFakeTime();
   vi.spyOn(performance, "now").mockImplementation(() => Date.now()); // which is a fake now, too
@@ -26,7 +29,7 @@ test("U4: the TTL counts from before the request, even if the answer takes most 
     },
     delete: async () => {},
   };
-  const acquiring = acquire(store, "job", { ttlMs: 1_000 });
+  const acquiring = acquire(store, noQueue, "job", { ttlMs: 1_000 });
   await vi.advanceTimersByTimeAsync(800);
   const { signal } = await acquiring;
   expect(signal.aborted).toBe(false);
@@ -51,7 +54,7 @@ class LateStore {
 
 test("U4: a lock whose answer comes later than its TTL is not held, and acquiring continues", async () => {
   const store = new LateStore();
-  const acquiring = acquire(store, "job", { ttlMs: 1_000, waitMs: 10_000 });
+  const acquiring = acquire(store, noQueue, "job", { ttlMs: 1_000, waitMs: 10_000 });
   await vi.advanceTimersByTimeAsync(5_000);
   expect(store.conditions.slice(0, 3)).toMatchObject([
     { ifAbsent: true },
@@ -66,7 +69,7 @@ test("U4: a lock whose answer comes later than its TTL is not held, and acquirin
 });
 
 test("U4: without time to wait, a late answer is an unknown outcome, and never a lock", async () => {
-  const acquiring = acquire(new LateStore(), "job", { ttlMs: 1_000 });
+  const acquiring = acquire(new LateStore(), noQueue, "job", { ttlMs: 1_000 });
   const refused = expect(acquiring).rejects.toMatchObject({ code: "TIMEOUT", outcome: "unknown" });
   await vi.advanceTimersByTimeAsync(1_500);
   await refused;
@@ -74,7 +77,7 @@ test("U4: without time to wait, a late answer is an unknown outcome, and never a
 
 test("U4: after its process was paused, a holder sees at once that its time is over", async () => {
   const store = { put: async () => ({ version: "3.1" }), delete: async () => {} };
-  const lock = await acquire(store, "job", { ttlMs: 1_000 });
+  const lock = await acquire(store, noQueue, "job", { ttlMs: 1_000 });
   vi.setSystemTime(Date.now() + 1_000); // no timer has run
   expect(lock.signal.aborted).toBe(true);
 });
@@ -83,7 +86,7 @@ test("a wait that is longer than any timer of Node.js still pauses between its a
   const put = vi.fn(() => Promise.reject(new KvError("CONDITION_FAILED", "it is taken")));
   const stop = new AbortController();
   const options = { waitMs: Number.MAX_SAFE_INTEGER, signal: stop.signal };
-  const acquiring = acquire({ put, delete: async () => {} }, "job", options);
+  const acquiring = acquire({ put, delete: async () => {} }, noQueue, "job", options);
   const cancelled = expect(acquiring).rejects.toMatchObject({ code: "CANCELLED" });
   await vi.advanceTimersByTimeAsync(1_000);
   stop.abort();
@@ -103,7 +106,9 @@ test.each([
     Promise.reject(new KvError(codes[Math.min(attempts++, codes.length - 1)] ?? "INTERNAL", "no lock")),
   );
   const remove = vi.fn(() => Promise.reject(new KvError("NO_LEADER", "this error is not the caller's")));
-  const refused = expect(acquire({ put, delete: remove }, "job", options)).rejects.not.toThrow("not the caller's");
+  const refused = expect(acquire({ put, delete: remove }, noQueue, "job", options)).rejects.not.toThrow(
+    "not the caller's",
+  );
   await vi.advanceTimersByTimeAsync(2_000);
   await refused;
   const own = ["job", { ifValue: put.mock.calls[0]?.[1], consistency: "quorum", timeoutMs: 1_000 }];

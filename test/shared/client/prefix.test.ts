@@ -54,6 +54,7 @@ const CLIENT: Uses<KvClient> = {
   putMany: [(it) => it.putMany([["k", "1"]]), [{ ...done, value: written }]],
   deleteMany: [(it) => it.deleteMany(["k"]), [{ ...done, value: { found: true, ...written } }]],
   delete: [(it) => it.delete("k"), { found: true, ...written }],
+  deletePrefix: [(it) => it.deletePrefix("k"), 1],
   expire: [(it) => it.expire("k", { ttlMs: 60_000 }), { found: true, ...written }],
   increment: [(it) => it.increment("k"), { value: 2, applied: true, ...written }],
   append: [(it) => it.append("k", "0"), { bytes: 2, ...written }],
@@ -64,7 +65,15 @@ const CLIENT: Uses<KvClient> = {
   scanPage: [(it) => it.scanPage({ values: true }), { keys: ["k"], entries: [entry] }],
   watch: [(it) => firstChange(it.watch({ prefix: "k" })), expect.objectContaining({ key: "k", entry })],
   live: [async (it) => [...(await it.live({ prefix: "k" }))], [["k", entry]]],
-  stream: [(it) => it.stream("k").add(1), { id: 1 }],
+  stream: [
+    (it) =>
+      it
+        .stream("k")
+        .add(1)
+        .then(() => it.stream("k").delete())
+        .then(() => it.stream("k").add(2)),
+    { id: 1 },
+  ],
   count: [(it) => it.count(), "BAD_REQUEST undefined"],
   prefix: [(it) => it.prefix("k:").put("2", "1"), written],
   isReachable: [(it) => it.isReachable, true],

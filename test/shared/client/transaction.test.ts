@@ -138,3 +138,34 @@ test("many transactions on one key all get through, also if each run takes long"
   expect((await results).filter(({ status }) => status === "rejected")).toEqual([]);
   expect(store.changes).toBe(40);
 });
+
+/** Runs a transaction whose function takes `workMs`, and returns its error and when that came. */
+async function timed(store: SlowStore, timeoutMs: number, workMs: number, work: () => unknown = () => {}) {
+  const startedAt = Date.now();
+  const run = async (tx: Transaction): Promise<void> => {
+    await tx.get("stock");
+    await new Promise((resolve) => setTimeout(resolve, workMs));
+    work();
+    tx.put("stock", "");
+  };
+  const ended = runTransaction(store, run, { timeoutMs }).then(
+    () => ({ error: undefined, tookMs: Date.now() - startedAt }),
+    (error: KvError) => ({ error, tookMs: Date.now() - startedAt }),
+  );
+  await vi.runAllTimersAsync();
+  return await ended;
+}
+
+test("timeoutMs bounds all runs together", async () => {
+  const store = new SlowStore();
+  const { error, tookMs } = await timed(store, 5_000, 50, () => store.changes++);
+  expect(error).toMatchObject({ code: "CONDITION_FAILED", outcome: "failed" });
+  expect(store.changes).toBeGreaterThan(1);
+  expect(tookMs).toBeLessThanOrEqual(5_000);
+});
+
+test("a function that outlasts timeoutMs does not hold its caller, and never commits", async () => {
+  const store = new SlowStore();
+  expect(await timed(store, 1_000, 30_000)).toMatchObject({ error: { code: "CANCELLED" }, tookMs: 1_000 });
+  expect(store.changes).toBe(0);
+});

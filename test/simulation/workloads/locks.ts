@@ -4,7 +4,8 @@
 // At times a client cannot renew its lease. Then the next one gets the lock as soon as the key has
 // expired.
 import type { KvClient } from "../../../shared/client/client.ts";
-import { acquire, type Lock } from "../../../shared/client/lock.ts";
+import { type ClientInternals, CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
+import { acquire, type Lock, queueAtLeader, type WaitInQueue } from "../../../shared/client/lock.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
 import { chance, pick, type Random } from "../world/random.ts";
@@ -29,6 +30,9 @@ export class Locks implements Application {
   }
 
   begin(kv: KvClient, number: number, random: Random): () => Promise<void> {
+    const { finder, timeoutMs } = CLIENT_INTERNALS.get(kv) as ClientInternals;
+    // Clients of earlier releases do not queue.
+    const queue: WaitInQueue = number % 4 === 0 ? async () => undefined : queueAtLeader(finder, KEY, timeoutMs);
     return async () => {
       let isCutOff = false;
       const store: Parameters<typeof acquire>[0] = {
@@ -40,7 +44,7 @@ export class Locks implements Application {
       };
       const ttlMs = pick(random, TTLS_MS);
       try {
-        const lock = await acquire(store, KEY, { ttlMs, waitMs: WAIT_MS });
+        const lock = await acquire(store, queue, KEY, { ttlMs, waitMs: WAIT_MS });
         this.#got(`client ${number}`, lock);
         isCutOff = chance(random, CUT_OFF);
         await sleep(isCutOff ? LOST_MS_MAX : random() * HELD_MS_MAX, lock.signal);

@@ -2,10 +2,11 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../../shared/client/client.ts";
 import { checkOwner, defaultCluster, findDefaultSeeds } from "../../../../shared/client/connection/default-cluster.ts";
 import type { ClientHelloAnswer } from "../../../../shared/protocol/client-messages.ts";
+import { PATIENT } from "../../../support/patient.ts";
 import { CLUSTER, FakeServer } from "../fake-server.ts";
 
 let folder = "";
@@ -82,6 +83,21 @@ describe("connect without an address", () => {
     expect(() => check(hello, server.address)).not.toThrow();
     const foreign = { ...hello, cluster: "another", directory: "/srv/shop" } as ClientHelloAnswer;
     expect(() => check(foreign, server.address)).toThrow("belongs to /srv/shop");
+  });
+
+  test("says that the directory's cluster wins against HOLDFAST_CONNECT, also if it is stopped", async () => {
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+    onTestFinished(() => warn.mockRestore());
+    const ignored = "HOLDFAST_CONNECT (127.0.0.1:1) is ignored, because this directory has its own data: data/up/";
+    write("data/up/cluster.json", { format: 1, cluster: CLUSTER, addresses: [server.address] });
+    vi.stubEnv("HOLDFAST_CONNECT", `localhost:${server.port}`);
+    await (await connect(PATIENT)).close();
+    expect(warn).not.toHaveBeenCalled();
+    vi.stubEnv("HOLDFAST_CONNECT", "127.0.0.1:1");
+    await (await connect(PATIENT)).close();
+    expect(warn.mock.calls).toEqual([[expect.stringContaining(ignored)]]);
+    await server.stop();
+    await expect(connect(SHORT)).rejects.toThrow(ignored);
   });
 
   test("uses HOLDFAST_CONNECT elsewhere", async () => {

@@ -221,10 +221,10 @@ test("the latest version of a session is that of a write, and never that of a re
   const versions = ["9.1", "5.9", "5.10", "5.7", "4.11"];
   const { session } = await serverAndSession(({ answer }) => answer({ version: versions.shift(), value: "" }));
   await session.call({ op: "get", key: "a", consistency: "one" });
-  const seen = [[session.epoch, session.latest]];
+  const seen = [[session.epoch, session.latest.version]];
   while (versions.length > 0) {
     await session.call({ op: "put", key: "a", value: "" });
-    seen.push([session.epoch, session.latest]);
+    seen.push([session.epoch, session.latest.version]);
   }
   expect(seen).toEqual([[3, "3.0"], ...["5.9", "5.10", "5.10", "5.10"].map((latest) => [5, latest])]);
 });

@@ -1,9 +1,10 @@
 // One client's calls on a key run in program order, also while a bulk call waits for capacity.
 // Random programs await nothing, and a Map that runs them one by one has the right results.
 import fc from "fast-check";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../../../coordinator/testing/cluster.ts";
 import type { KvClient } from "../../../../shared/client/client.ts";
+import { Pacer } from "../../../../shared/client/requests/pacer.ts";
 import { BULK_ORDERED_KEYS_MAX } from "../../../../shared/limits.ts";
 import { opened, useDataDirectories } from "../../../coordinator/embedded/folders.ts";
 import { LONG, longTest } from "../../../support/long.ts";
@@ -25,7 +26,7 @@ const numbers = (length: number) => Array.from({ length }, (_, index) => index);
 /** Each takes all capacity for bulk calls, or nearly all. */
 const CROWDS = {
   bytes: (kv: KvClient) => kv.putMany(numbers(5).map((at) => [`large${at}`, MEBIBYTE])),
-  operations: (kv: KvClient) => kv.getMany(numbers(4_094).map((at) => `absent${at}`)),
+  operations: (kv: KvClient) => kv.getMany(numbers(254).map((at) => `absent${at}`)),
 };
 
 const STEP = fc.record({
@@ -97,6 +98,29 @@ test("a call can follow more operations on its key than a client may run at once
   expect((await kv.get("same"))?.text()).toBe("19999");
   expect((await puts).filter(({ status }) => status === "rejected")).toEqual([]);
 });
+
+test.each(["one", "quorum", "all"] as const)(
+  "at %s, getMany fetches a few large values at a time, and a later delete waits",
+  async (consistency) => {
+    await using kv = await cluster.connect(PATIENT);
+    const keys = numbers(340).map((at) => `${consistency}:${at}`);
+    const sizeOf = (at: number): number => (at < 300 ? 1 : 70_000);
+    await kv.putMany(keys.map((key, at) => [key, "x".repeat(sizeOf(at))]));
+    const fetching = { now: 0, most: 0 };
+    const { run: paced } = Object.getOwnPropertyDescriptors(Pacer.prototype);
+    const spy = vi.spyOn(Pacer.prototype, "run").mockImplementation(function (this: Pacer, weight, waitMs, work) {
+      const counted = (): Promise<unknown> => {
+        fetching.most = Math.max(fetching.most, ++fetching.now);
+        return work().finally(() => fetching.now--);
+      };
+      return paced.value?.call(this, weight, waitMs, counted) as Promise<unknown>;
+    });
+    onTestFinished(() => spy.mockRestore());
+    const [found] = await Promise.all([kv.getMany(keys, { consistency }), kv.deleteMany(keys)]);
+    expect(found.map((one) => one.status === "fulfilled" && one.value?.bytes.length)).toEqual(numbers(340).map(sizeOf));
+    expect([spy.mock.calls.length, fetching.most <= 8]).toEqual([40, true]);
+  },
+);
 
 longTest("the order holds for a million waiting keys, and those past the limit still run", async () => {
   await using kv = await cluster.connect(PATIENT);

@@ -1,12 +1,12 @@
 // The limit on the streams that one client works on at a time.
 import { expect, test, vi } from "vitest";
-import { Pacer } from "../../../shared/client/streams/pacer.ts";
-import { KvError } from "../../../shared/errors.ts";
-import { sleep } from "../../../shared/process/timers.ts";
-import { soon } from "../../support/polling.ts";
+import { Pacer } from "../../../../shared/client/requests/pacer.ts";
+import { KvError } from "../../../../shared/errors.ts";
+import { sleep } from "../../../../shared/process/timers.ts";
+import { soon } from "../../../support/polling.ts";
 
 test("work waits for its turn, but no longer than its caller would", async () => {
-  const pacer = new Pacer();
+  const pacer = new Pacer(256);
   const started: string[] = [];
   let release = (): void => {};
   const running = pacer.run(1_000, 60_000, () => new Promise<void>((resolve) => (release = resolve)));
@@ -20,7 +20,7 @@ test("work waits for its turn, but no longer than its caller would", async () =>
 
 /** One turn ends with `outcome` and the next one hangs. @returns the work behind both */
 function afterOneTurn(outcome: () => Promise<unknown>, waitMsMax: number) {
-  const pacer = new Pacer();
+  const pacer = new Pacer(256);
   let release = (): void => {};
   const released = new Promise<void>((resolve) => (release = resolve));
   const work = vi.fn<() => Promise<void>>(async () => {});

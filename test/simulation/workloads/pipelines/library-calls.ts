@@ -30,7 +30,17 @@ export interface Call {
 type Way = (kv: KvClient, message: KeyMessage, random: Random) => Promise<Reply> | undefined;
 
 /** They cover ranges, have keys of their own, or touch no key. */
-type OtherMember = "scan" | "scanPage" | "count" | "watch" | "live" | "lock" | "stream" | "close" | "isReachable";
+type OtherMember =
+  | "scan"
+  | "scanPage"
+  | "deletePrefix"
+  | "count"
+  | "watch"
+  | "live"
+  | "lock"
+  | "stream"
+  | "close"
+  | "isReachable";
 /** `send` combines `prefix` with all others. A new method is a type error until it is listed. */
 type KeyMethod = Exclude<keyof KvClient, OtherMember | "prefix" | symbol>;
 
@@ -71,7 +81,7 @@ const METHODS: Readonly<Record<KeyMethod, Way>> = {
   transaction: (kv, message, random) => {
     if (message.op === "get") return kv.transaction((tx) => tx.get(message.key)).then(ofEntry);
     const change = changeOf(message, random);
-    if (!change || checkOf(message) !== undefined) return undefined;
+    if (!change) return undefined;
     return kv.transaction(change).then(() => ({ isPartial: message.op === "increment" }));
   },
 };
@@ -103,9 +113,9 @@ export function send(kv: KvClient, message: KeyMessage, random: Random): Call {
 }
 
 function commit(atomic: Atomic, message: KeyMessage, random: Random): Promise<Reply> | undefined {
-  const change = changeOf(message, random);
+  const required = chance(random, 0.5) ? checkOf(message) : undefined;
+  const change = changeOf(message, random, required === undefined);
   if (!change) return undefined;
-  const required = checkOf(message);
   if (required !== undefined) atomic.check(message.key, required);
   change(atomic);
   return atomic.commit().then(({ version }) => ({ version, isPartial: message.op === "increment" }));
@@ -122,15 +132,20 @@ async function readByCheck(kv: KvClient, key: string): Promise<Reply> {
   }
 }
 
-/** The operation as a part of a commit or a transaction, without its condition. */
-function changeOf(message: KeyMessage, random: Random): ((changes: Atomic | Transaction) => unknown) | undefined {
+/** The operation as a part of a commit or a transaction. */
+function changeOf(
+  message: KeyMessage,
+  random: Random,
+  withCondition = true,
+): ((changes: Atomic | Transaction) => unknown) | undefined {
   const { key } = message;
-  if ("ifValue" in message) return undefined;
-  if (message.op === "delete") return (changes) => changes.delete(key);
-  if (message.op === "increment" && message.ttlMs === undefined)
-    return (changes) => changes.increment(key, BigInt(message.by ?? 1), boundsOf(message));
-  if (message.op !== "put") return undefined;
-  const [value, options] = [textOf(message.value), { ttlMs: message.ttlMs }];
+  if (message.op === "increment")
+    return (changes) => changes.increment(key, BigInt(message.by ?? 1), { ...boundsOf(message), ttlMs: message.ttlMs });
+  if (message.op !== "put" && message.op !== "delete") return undefined;
+  const { consistency: _level, ...conditions } = withCondition ? conditionsOf(message) : {};
+  if (message.op === "delete") return (changes) => changes.delete(key, conditions);
+  const options = { ...conditions, ifAbsent: withCondition && message.ifAbsent, ttlMs: message.ttlMs };
+  const value = textOf(message.value);
   if (chance(random, 0.5)) return (changes) => changes.put(key, value, options);
   return (changes) => changes.putJson(key, JSON.parse(value), options);
 }
