@@ -115,7 +115,10 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["E4-batch", "isExpired(this, this.#time)", "!this.#changed && isExpired(this, this.#time)"],
     ["E7", "isExpired({ expiresAt: this.expiresAt }, this.#time)", "false"],
   ],
-  "coordinator/core/transactions/changes.ts": [["E7-atomic", "isExpired(content, now.time)", "false"]],
+  "coordinator/core/transactions/changes.ts": [
+    ["E7-atomic", "isExpired(content, now.time)", "false"],
+    ["T14-condition", "unmetCondition(current, request)", "undefined"],
+  ],
   "coordinator/core/sequencer/replica-io.ts": [
     ["C5", "!doubtful", "true"],
     ["C7-refusal", "slot.members.length : <<slot.quorum>>", 'type === "write" ? 1 : slot.quorum'],
@@ -307,7 +310,9 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
   // The client library.
   "shared/client/requests/per-key-ordering.ts": [["C3-retry", "this.queue?.hasOvertaken(this)", "false"]],
   "shared/client/change-feed.ts": [["W2-start", "start !== undefined", "false"]],
+  "shared/client/connection/latest-version.ts": [["C8-recent", "ageMs < PING_AFTER_MS", "true"]],
   "shared/client/lock.ts": [
+    ["U5", "await untilFirst(queue, claim.secret, until)", "undefined"],
     ["U4", "<<askedAt>> + this.ttlMs", "monotonicMs()"],
     ["U4-late", "now < this.heldUntil", "true"],
   ],
@@ -315,8 +320,10 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["S1", "this.#store.commit(<<request>>,", "{ ...request, checks: [] }"],
     ["S2", "await <<this.#takeLocks()>>", "undefined"],
     ["S3", "if (await this.#fence(", "return undefined;"],
+    ["S3-deleted", "version === null || !(await this.#stillHas(stream, head))", "false"],
     ["S3-fence", "this.#fence(stream, head)", "false"],
   ],
+  "shared/client/streams/delete.ts": [["S7", "this.#store.commit(<<{ checks, changes }>>,", "{ checks: [], changes }"]],
   "shared/client/streams/reader.ts": [
     ["S5", "stored && stored.commit !== last?.commit", "false"],
     ["S6", "push.replaced !== this.#lastOrigin?.version", "false"],

@@ -78,6 +78,17 @@ function pipelining(random: Random): Scenario {
   };
 }
 
+/** Clients write after seconds of silence, to a leader that may have hung meanwhile (C8). */
+function sporadic(random: Random): Scenario {
+  return {
+    ...only(random, 5, { does: "pipelines", clients: 4, turns: 8, pauseMsMax: 4_000, timeoutMs: 10_000 }),
+    faults: pick<readonly Fault[]>(random, [["stop leader"], ["freeze leader"], ["pause coordinator", "hand over"]]),
+    faultEveryMs: pick(random, [500, 2_000]),
+    downMsMax: 4_000,
+    delayMsMax: pick(random, [3, 20]),
+  };
+}
+
 /**
  * The leader reaches no storage node for a long time, and its standby does. So the standby has to
  * lead, and clients are served again within seconds.
@@ -179,14 +190,23 @@ function refilling(random: Random): Scenario {
   return { ...streaming(random), applications };
 }
 
+/** The same faults, while clients call `delete` beside each other's adds (S7). */
+function erasing(random: Random): Scenario {
+  const pauseMsMax = pick(random, [5, 100]);
+  const applications = { does: "erases", clients: 4, turns: 15, pauseMsMax, timeoutMs: 2_000 } as const;
+  return { ...streaming(random), applications };
+}
+
 export const APPLICATION_SHAPES = {
   locking,
   transferring,
   pipelining,
+  sporadic,
   secluded,
   retransmitting,
   publishing,
   revoking,
   streaming,
   refilling,
+  erasing,
 } as const;

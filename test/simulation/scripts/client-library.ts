@@ -1,6 +1,6 @@
 // Scripted scenarios for the rules that the client library keeps.
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { KvClient } from "../../../shared/client/client.ts";
+import { attempt, type KvClient } from "../../../shared/client/client.ts";
 import { headKey, messageKey } from "../../../shared/client/streams/format.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { sleep } from "../workloads/application.ts";
@@ -45,6 +45,10 @@ function failure(error: unknown): string {
   throw error;
 }
 
+function outcomeOf(error: KvError): string {
+  return error.outcome;
+}
+
 export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
   // The leader executes a get and the put behind it, and dies before its responses arrive.
   "C3-retry": {
@@ -84,6 +88,26 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withoutRule: "overtaken",
   },
 
+  // Another client's write has long ended. The leader dies before it reads the next one.
+  "C8-recent": {
+    run(cluster) {
+      const { world } = cluster;
+      cluster.startStandby();
+      return withClient(cluster, async (kv) => {
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        await other.increment("visits");
+        await sleep(1_000);
+        cluster.drop(({ from, to }) => from === CLIENT && to === FIRST);
+        const counted = kv.increment("visits").then(({ value }) => value, outcomeOf);
+        await sleep(50);
+        world.crashCoordinator(FIRST);
+        return await counted;
+      });
+    },
+    withRule: 2,
+    withoutRule: "unknown",
+  },
+
   // A watch has begun at "now". Its leader dies before a change or a cursor has arrived.
   "W2-start": {
     run(cluster) {
@@ -114,6 +138,33 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     },
     withRule: "failed",
     withoutRule: "acquired",
+  },
+
+  // The holder takes the lock again as soon as it has released it. The waiter's put is slow.
+  U5: {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using near = libraryClient(world, new Process("near", world.timers), 10_000);
+        const lock = await near.lock("lock");
+        const waiting = kv.lock("lock", { waitMs: 3_000 }).then((own) => own.release().then(() => "acquired"), failure);
+        await sleep(1_000);
+        const resume = cluster.hold(
+          ({ from, message }) => from === CLIENT && JSON.stringify(message).includes('"put"'),
+        );
+        await sleep(300);
+        await lock.release();
+        const again = attempt(near.lock("lock"));
+        await sleep(100);
+        resume();
+        const { value } = await again;
+        const result = await waiting;
+        await value?.release();
+        return result;
+      });
+    },
+    withRule: "acquired",
+    withoutRule: "failed",
   },
 
   // Another client adds all the time, and its round trips are much shorter.
@@ -155,6 +206,49 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     },
     withRule: ["first", "second"],
     withoutRule: ["first", "second", "second"],
+  },
+
+  // The same, but meanwhile another client deletes the stream, and it grows again.
+  "S3-deleted": {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        await other.get(KEY);
+        await kv.stream(STREAM).add("first");
+        const release = cluster.hold(({ to }) => to === CLIENT);
+        const order = kv.atomic().increment("orders").add(kv.stream(STREAM), "second");
+        const outcome = order.commit({ timeoutMs: 600 }).then(() => "ok", outcomeOf);
+        await sleep(200);
+        await other.stream(STREAM).delete();
+        for (const id of [1, 2]) await other.stream(STREAM).add(`new ${id}`);
+        await sleep(600);
+        release();
+        return [await outcome, (await other.get("orders"))?.text()];
+      });
+    },
+    withRule: ["unknown", "1"],
+    withoutRule: ["ok", "2"],
+  },
+
+  // A message is added after a deletion has listed the chunks, and before it commits.
+  S7: {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        await other.stream(STREAM).add("first");
+        const release = cluster.hold(({ from, message }) => from === CLIENT && message["op"] === "atomic");
+        const deleted = kv.stream(STREAM).delete();
+        await sleep(200);
+        await other.stream(STREAM).add("second");
+        release();
+        await deleted;
+        return (await kv.scanPage({ prefix: `${STREAM}~` })).keys;
+      });
+    },
+    withRule: [],
+    withoutRule: [messageKey(STREAM, 2)],
   },
 
   // The journal reaches the nodes after the timeout, and the leader dies before it can withdraw it.

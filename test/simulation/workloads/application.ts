@@ -9,7 +9,7 @@ import type { World } from "../world/world.ts";
 export interface ApplicationContext {
   readonly world: World;
   /** Generates and records operations on the shared keys. */
-  readonly clients: Pick<Clients, "draw" | "record">;
+  readonly clients: Pick<Clients, "draw" | "record" | "history">;
   /** Keys that all clients use. */
   readonly sharedKeys: readonly string[];
 }

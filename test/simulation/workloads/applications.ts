@@ -1,6 +1,7 @@
 // Runs applications on top of the real client library. Each of their clients repeats one task while
 // the cluster has faults.
 import { type Application, type ApplicationContext, sleep } from "./application.ts";
+import { ErasedStream } from "./erased-stream.ts";
 import { LateWriters } from "./late-writers.ts";
 import { libraryClient } from "./library-client.ts";
 import { Locks } from "./locks.ts";
@@ -31,6 +32,7 @@ const APPLICATIONS = {
   tokens: Tokens,
   streams: StreamUsers,
   refills: RefilledStream,
+  erases: ErasedStream,
 } as const;
 /** Numbers of their clients in the history start here. */
 const CLIENT_FIRST = 500;

@@ -4,6 +4,7 @@
 import type { KvClient } from "../../../../shared/client/client.ts";
 import { KvError } from "../../../../shared/errors.ts";
 import { compare, parsePair, type Version } from "../../../../shared/model/record.ts";
+import { needlesslyUnknown } from "../../checkers/unknown-outcomes.ts";
 import type { Application, ApplicationContext } from "../application.ts";
 import type { Answered } from "../client.ts";
 import { disorderIn } from "../clients.ts";
@@ -40,10 +41,11 @@ export class Pipelines implements Application {
   }
 
   async #send(kv: KvClient, client: number, key: string, random: Random): Promise<Sent> {
-    const { clients } = this.#context;
+    const { clients, world } = this.#context;
     const drawn = clients.draw(random, key).message as KeyMessage;
     const message = drawn.op === "put" ? { ...drawn, value: JSON.stringify(drawn.value) } : drawn;
     const recorded = clients.record(client, message);
+    const calledAt = world.timers.now;
     const { reply, ...call } = send(kv, message, random);
     try {
       const answer = await reply;
@@ -55,6 +57,7 @@ export class Pipelines implements Application {
     } catch (error) {
       // A refused request would be a mistake of this workload, and would test nothing.
       if (!(error instanceof KvError) || error.code === "BAD_REQUEST") throw error;
+      this.violation ??= needlesslyUnknown(error, calledAt, clients.history.operations());
       recorded.failed(error);
       return { ...call, message, version: undefined };
     }

@@ -1,0 +1,43 @@
+// Clients add to a stream, and delete it beside each other's adds (S7). Checks that no message is
+// ever there without its head, and that none is missing between the oldest one and the head.
+import { attempt, type KvClient } from "../../../shared/client/client.ts";
+import { decodeChunk, headKey, lastIdOf, messagePrefix } from "../../../shared/client/streams/format.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { chance, type Random } from "../world/random.ts";
+import type { Application } from "./application.ts";
+
+const STREAM = "room";
+const DELETES = 0.3;
+
+export class ErasedStream implements Application {
+  readonly keys = [headKey(STREAM)];
+  violation: string | undefined;
+
+  begin(kv: KvClient, _client: number, random: Random): () => Promise<void> {
+    return async () => {
+      try {
+        await (chance(random, DELETES) ? kv.stream(STREAM).delete() : kv.stream(STREAM).add("message"));
+        await this.#check(kv);
+      } catch (error) {
+        if (!(error instanceof KvError)) throw error;
+        if (error.code === "CONDITION_FAILED") this.violation ??= `contention has failed a call: ${error.message}`;
+      }
+    };
+  }
+
+  /** A scan is no snapshot, so a commit of checks has to confirm what it has found. */
+  async #check(kv: KvClient): Promise<void> {
+    const head = await kv.get(headKey(STREAM));
+    const { entries, cursor } = await kv.scanPage({ prefix: messagePrefix(STREAM), values: true });
+    const lastIds = entries.map(({ key }) => lastIdOf(key));
+    const follows = entries.every((entry, index) => {
+      const chunk = decodeChunk(entry);
+      return index === 0 || (!(chunk instanceof KvError) && chunk.firstId - 1 === lastIds[index - 1]);
+    });
+    if (cursor !== undefined || entries.length === 0 || (follows && lastIds.at(-1) === Number(head?.text()))) return;
+    const state = kv.atomic().check(headKey(STREAM), head);
+    for (const entry of entries) state.check(entry.key, entry);
+    if ((await attempt(state.commit())).ok)
+      this.violation ??= `S7: the head is ${head?.text() ?? "absent"}, and the chunks end with ${lastIds.join(", ")}`;
+  }
+}
