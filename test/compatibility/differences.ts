@@ -18,6 +18,27 @@ const NO_DATES = ["Infinity", "number as text", "non-ASCII text", "invalid Date"
 
 export const INTENDED: readonly Intended[] = [
   {
+    reason: "These calls and options are new.",
+    answers: [
+      "deletePrefix",
+      "stream.delete",
+      "connect with connectTimeoutMs",
+      ...["keepTtl", "ifAbsent", "ifPresent", "ifValue", "ifVersion"].map((option) => `atomic.put with ${option}`),
+    ],
+  },
+  {
+    reason: "A change in a commit ignored these options, so it deleted unconditionally, or a counter never expired.",
+    answers: ["atomic.delete with ifValue", "atomic.delete with ifVersion", "atomic.increment with ttlMs"],
+  },
+  {
+    reason: "The timeoutMs of a transaction bounds all of it, as that of every other call does.",
+    answers: ["transaction that outlasts its timeoutMs"],
+  },
+  {
+    reason: "A wrong token is UNAUTHORIZED, as errors.md says. It was a NO_LEADER that no retry could mend.",
+    answers: ["connect with a wrong token"],
+  },
+  {
     reason:
       "A reader that does not ask for text/event-stream takes each data line for a message, so it gets the id alone.",
     answers: [

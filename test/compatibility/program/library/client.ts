@@ -48,6 +48,8 @@ async function useConnect({ address, token, readToken }: Cluster, library: Libra
   await ask("connect", () => visit(connect([address], { ...options, consistency: "all", name: "shop" })));
   await ask("connect to a list as text", () => visit(connect(`${address},${address}`, options)));
   await ask("connect with a read-only token", () => visit(connect(address, { ...options, token: readToken })));
+  await ask("connect with connectTimeoutMs", () => visit(connect(address, { ...options, connectTimeoutMs: Infinity })));
+  await ask("connect with a wrong token", () => visit(connect(address, { token: `not-${token}` })));
   await ask("connect, aborted", () => visit(connect(address, { ...options, signal: AbortSignal.abort() })));
   await ask("connect to no address", () => visit(connect([], options)));
   await ask("connect to a port that is none", () => visit(connect("127.0.0.1:port", options)));
@@ -160,6 +162,7 @@ async function useReads(kv: KvClient): Promise<void> {
   await ask("getMany", () => kv.getMany(["text", "missing", ""], TIME_LIMITS));
   await ask("putMany of a Map", () => kv.putMany(new Map([["a", "1"]])));
   await ask("deleteMany", () => kv.deleteMany(["a", "missing", ""], { previous: true }));
+  await ask("deletePrefix", () => "deletePrefix" in (kv as object) && kv.deletePrefix("js", TIME_LIMITS));
   for (const method of ["getMany", "putMany", "deleteMany"] as const) {
     await askOdd(`${method} of a list`, (odd) => kv[method](odd));
     await askOdd(`${method} of an item`, (odd) => kv[method]([odd]));

@@ -1,5 +1,6 @@
 // The objects that a client returns: transactions, locks, watches, live maps and streams.
-import type { Change, KvClient, Watch } from "../../../../shared/client/client.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Atomic, Change, KvClient, Watch } from "../../../../shared/client/client.ts";
 import { all, ask, askOdd, askOddOptions, eventually, FAR_FUTURE, NON_ASCII, outcomeOf, TTL_MS } from "../answers.ts";
 import { BYTES, NUMBER, TIME_LIMITS, stored } from "./client.ts";
 import { track } from "./tracking.ts";
@@ -26,6 +27,22 @@ async function useAtomic(kv: KvClient): Promise<void> {
   await ask("atomic with a failed check", () => kv.atomic().check("a", null).put("d", "1").commit());
   await ask("atomic beyond a bound", () => kv.atomic().increment("c", 9, { max: 5 }).commit());
   await ask("atomic with a key twice", (key) => kv.atomic().put(key, "1").increment(key).commit());
+  const changes: Record<string, (atomic: Atomic, key: string) => Atomic> = {
+    "put with keepTtl": (atomic, key) => atomic.put(key, "6", { keepTtl: true }),
+    "put with ifAbsent": (atomic, key) => atomic.put(key, "6", { ifAbsent: true }),
+    "put with ifPresent": (atomic, key) => atomic.put(key, "6", { ifPresent: true }),
+    "put with ifValue": (atomic, key) => atomic.put(key, "6", { ifValue: "5" }),
+    "put with ifVersion": (atomic, key) => atomic.put(key, "6", { ifVersion: "1.99999" }),
+    "delete with ifValue": (atomic, key) => atomic.delete(key, { ifValue: "6" }),
+    "delete with ifVersion": (atomic, key) => atomic.delete(key, { ifVersion: "1.99999" }),
+    "delete with another option": (atomic, key) => atomic.delete(key, { found: false } as object),
+    "increment with ttlMs": (atomic, key) => atomic.delete(key).increment(key, 1, { ttlMs: TTL_MS }),
+  };
+  for (const [name, change] of Object.entries(changes))
+    await ask(`atomic.${name}`, async (key) => {
+      await kv.put(key, "5", { expiresAt: FAR_FUTURE });
+      return [await outcomeOf(() => change(kv.atomic(), key).commit()), await stored(kv, key)];
+    });
   await askOdd("atomic.check of a version", (odd, key) => kv.atomic().check(key, odd).commit());
   await askOdd("atomic.delete of a key", (odd) => kv.atomic().delete(odd).commit());
   await askOdd("atomic.add to a stream", (odd) => kv.atomic().add(odd, 1).commit());
@@ -72,6 +89,9 @@ async function useTransactions(kv: KvClient): Promise<void> {
     });
     return [await outcomeOf(() => failing), await stored(kv, key)];
   });
+  await ask("transaction that outlasts its timeoutMs", (key) =>
+    kv.transaction((tx) => sleep(1_100).then(() => tx.put(key, "1")), { timeoutMs: 1_000 }),
+  );
   await ask("transaction that commits itself", (key) =>
     kv.transaction((tx) => {
       tx.put(key, "1");
@@ -208,4 +228,5 @@ async function useStreams(kv: KvClient): Promise<void> {
   for (const option of ["after", "last", "signal", "unknown"])
     await askOdd(`stream.read with ${option}`, (odd) => all(stream.read({ wait: false, [option]: odd })));
   await askOdd("stream.read with wait", (wait) => stream.read({ wait }).close());
+  await ask("stream.delete", () => "delete" in (stream as object) && stream.delete(TIME_LIMITS));
 }
