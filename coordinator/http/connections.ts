@@ -1,5 +1,5 @@
-// Accepts the connections of the HTTP server, and ends them: one whose input is malformed, and all of
-// them when the server closes. Both depend on the responses that are still open.
+// Accepts the connections of the HTTP server, and ends them: one whose input is malformed, and all
+// of them when the server closes. Both depend on the responses that are still open.
 
 import dns from "node:dns/promises";
 import { once } from "node:events";

@@ -157,8 +157,8 @@ function getRoute(backend: Backend): PlainRoute {
       const key = keyOf(request);
       const answer = await backend.for(request).call<"get">({ op: "get", key, ...(request.query as DataQuery) });
       const { value, version } = answer;
-      // JSON and bytes have one ETag, so Chromium would revalidate one form and use it as the other.
-      // And a new cluster at this address has the same versions for other values.
+      // JSON and bytes have one ETag, so Chromium would revalidate one form and use it as the
+      // other. And a new cluster at this address has the same versions for other values.
       void reply.headers({ etag: etagOf(version), vary: "Accept", "cache-control": "private, no-store" });
       if (isCurrent(request.headers, version)) return reply.code(304).send();
       if (type === BYTES) return reply.type(BYTES).send(bytesOf(value));

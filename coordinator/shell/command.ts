@@ -194,13 +194,19 @@ export interface ShellFiles {
    * @throws UsageError if the time is invalid, or the backup is damaged or does not cover it
    */
   readonly pastState: (folder: string, moment: string, onRead: (bytes: number) => void) => Promise<OpenBackup>;
-  /** A time in ISO 8601 with its zone, in ms since 1970. @throws UsageError if there is no such day */
+  /**
+   * A time in ISO 8601 with its zone, in ms since 1970.
+   * @throws UsageError if there is no such day
+   */
   readonly isoTime: (text: string) => number | undefined;
   /** Whether it can be read twice. Standard input and pipes cannot. */
   readonly isRepeatable: (file: string) => Promise<boolean>;
   /** Checks each storage node in a directory. @throws UsageError, KvError LOCKED */
   readonly verify: (directory: string, progress: DirectoryProgress) => Promise<readonly VerifiedDirectory[]>;
-  /** Compacts them, one after the other. @throws UsageError, KvError LOCKED, DAMAGED or DISK_FULL */
+  /**
+   * Compacts them, one after the other.
+   * @throws UsageError, KvError LOCKED, DAMAGED or DISK_FULL
+   */
   readonly compact: (
     directory: string,
     salvage: boolean,

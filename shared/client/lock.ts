@@ -26,7 +26,8 @@ interface Store {
 }
 
 /**
- * Waits in the lock's queue at the leader. With a `waitMs` of 0, it leaves the queue. Never rejects.
+ * Waits in the lock's queue at the leader. With a `waitMs` of 0, it leaves the queue. Never
+ * rejects.
  * @returns whether the waiter is the first. Undefined: the leader has not said
  */
 export type WaitInQueue = (waiter: string, waitMs: number, signal?: AbortSignal) => Promise<boolean | undefined>;

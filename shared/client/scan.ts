@@ -1,5 +1,5 @@
-// `kv.scan`: the pages of a scan as one async iterator. It reads a page when the loop asks for more.
-// And `kv.deletePrefix`, which deletes each page before it reads the next.
+// `kv.scan`: the pages of a scan as one async iterator. It reads a page when the loop asks for
+// more. And `kv.deletePrefix`, which deletes each page before it reads the next.
 import { badRequest } from "../errors.ts";
 import { SCAN_LIMIT_DEFAULT, SCAN_LIMIT_MAX } from "../limits.ts";
 import { deletePages, partlyDeleted } from "../protocol/delete-pages.ts";

@@ -89,8 +89,8 @@ export class Transaction {
   }
 
   /**
-   * Adds to a counter at commit. Concurrent increments do not conflict with it. If the counter would
-   * pass `min` or `max`, the transaction fails with OUT_OF_BOUNDS.
+   * Adds to a counter at commit. Concurrent increments do not conflict with it. If the counter
+   * would pass `min` or `max`, the transaction fails with OUT_OF_BOUNDS.
    */
   increment(key: string, by?: number | bigint, options?: CounterOptions): void {
     this.#changes.increment(key, by, options);

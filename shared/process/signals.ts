@@ -14,7 +14,9 @@ const COPIES_MS = 1_000;
 
 type Handler = (signal: NodeJS.Signals) => void;
 
-/** Makes `nohup` work. It only sets SIGHUP to be ignored, and Node.js undoes that when it starts. */
+/**
+ * Makes `nohup` work. It only sets SIGHUP to be ignored, and Node.js undoes that when it starts.
+ */
 export function heedNohup(): void {
   if (isUnderNohup()) process.on("SIGHUP", () => {});
 }

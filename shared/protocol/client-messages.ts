@@ -123,7 +123,9 @@ export interface WatchedChange {
   readonly version: string;
   readonly expiresAt?: number;
   readonly ttlMs?: number;
-  /** Only for a watch with `siblings`, and for the key that equals its prefix. It may be missing. */
+  /**
+   * Only for a watch with `siblings`, and for the key that equals its prefix. It may be missing.
+   */
   readonly commit?: WatchedCommit;
 }
 

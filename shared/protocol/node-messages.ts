@@ -194,8 +194,8 @@ export const SLOT_OPS = {
   /** N13: begins a scrub of the whole table, or asks how far it is. */
   scrub: ["round"],
   /**
-   * N13: the node moves its damaged files aside, starts empty, and joins again with this address and
-   * weight. It refuses unless these are all of its slots.
+   * N13: the node moves its damaged files aside, starts empty, and joins again with this address
+   * and weight. It refuses unless these are all of its slots.
    */
   heal: ["slots", "stamps", "address", "weight", "seeds"],
 } as const satisfies FieldLists;
@@ -458,7 +458,9 @@ export interface InspectResult {
   readonly heard?: readonly LogPosition[];
 }
 
-/** What the node of an embedded store finds for a client in its process. Plain data, like a line. */
+/**
+ * What the node of an embedded store finds for a client in its process. Plain data, like a line.
+ */
 export interface LocalValue {
   readonly value: WireValue;
   readonly version: string;

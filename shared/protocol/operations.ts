@@ -459,8 +459,8 @@ export const OPERATIONS = {
   importapps: { ...APPLICATION, fields: { applications: { type: "applications" }, replace: FLAG } },
 
   /**
-   * Precedes the other pub/sub requests of a connection. Its answers carry the messages. It ends the
-   * earlier `listen` of the same `port`.
+   * Precedes the other pub/sub requests of a connection. Its answers carry the messages. It ends
+   * the earlier `listen` of the same `port`.
    */
   listen: { ...RELAY, app: ["port"], fields: { port: { type: "text", charsMax: 64 } } },
   publish: { kind: "relay", access: "admin", app: ["messages"], fields: { messages: { type: "messages" } } },

@@ -20,7 +20,10 @@ export interface Verdict {
   readonly text: string;
 }
 
-/** @param answers Whether a node answers for a slot: it is neither an old copy itself, nor damaged there. */
+/**
+ * @param answers Whether a node answers for a slot: it is neither an old copy itself, nor damaged
+ * there.
+ */
 export function judgeOldCopy(
   { member: { id }, address }: OldCopy,
   { slots }: ClusterState,

@@ -1,6 +1,6 @@
 // Handles the requests that manage the cluster's nodes. Most start a change
-// (rebalance/topology.ts), a repair or a scrub, and are answered with its progress: one line after another,
-// until one is `done`. If the client disconnects, the work continues.
+// (rebalance/topology.ts), a repair or a scrub, and are answered with its progress: one line after
+// another, until one is `done`. If the client disconnects, the work continues.
 
 import { type Coroutine, Future, run, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";

@@ -54,7 +54,9 @@ export function applyUpdate(current: Current, request: RequestOf<UpdateName>, no
   return (UPDATES[request.op] as Update<UpdateName>)(current, request, now);
 }
 
-/** Whether the update needs more than the version, the expiry, and a value as short as a counter. */
+/**
+ * Whether the update needs more than the version, the expiry, and a value as short as a counter.
+ */
 export function needsValue(request: RequestOf<UpdateName>): boolean {
   if (request.op === "put" || request.op === "delete")
     return request.ifValue !== undefined || request.previous === true;

@@ -90,7 +90,9 @@ export function shellFiles(standard: StandardStreams | undefined): ShellFiles {
   };
 }
 
-/** The file that a name stands for, even if it does not exist yet. A rename would replace a link. */
+/**
+ * The file that a name stands for, even if it does not exist yet. A rename would replace a link.
+ */
 async function behindLinks(file: string): Promise<string> {
   // Only `stat` heeds the kernel's refusal to follow the link of another user, as in /tmp.
   const problem = await stat(file).then(

@@ -97,7 +97,10 @@ export function parseIsoTime(text: string): number | undefined {
   return /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/.test(text) ? parseRestoreTime(text, 0).at : undefined;
 }
 
-/** Ten digits are also a date without separators, which as seconds is years ahead. @throws UsageError */
+/**
+ * Ten digits are also a date without separators, which as seconds is years ahead.
+ * @throws UsageError
+ */
 function unixTime(text: string, now: number): RestoreTime {
   const at = Math.round(Number(text.replace("@", "")) * 1_000);
   if (at > now + YEAR_MS && COMPACT_DATE.test(text))

@@ -95,8 +95,8 @@ export interface DefaultCluster {
 }
 
 /**
- * Says that a cluster file has won against HOLDFAST_CONNECT. Undefined if the variable is not set, or
- * names the same cluster.
+ * Says that a cluster file has won against HOLDFAST_CONNECT. Undefined if the variable is not set,
+ * or names the same cluster.
  * @param reached A process of the file's cluster, if one has answered.
  */
 export function overriddenVariable(

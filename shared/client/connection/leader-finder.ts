@@ -417,7 +417,9 @@ export class LeaderFinder {
     }
   }
 
-  /** Each process has its own token file, so while tokens are rotated, one refusal proves nothing. */
+  /**
+   * Each process has its own token file, so while tokens are rotated, one refusal proves nothing.
+   */
   #refuseIfUnauthorized(probes: readonly Probe[]): void {
     const refusal = probes.find(({ unauthorized }) => unauthorized)?.unauthorized;
     if (!refusal || this.session !== null || this.#probing.size > 0) return;

@@ -93,8 +93,8 @@ const BUFFERED_BYTES_MAX = 8 * 1024 * 1024;
 /**
  * Connects to a coordinator or storage node.
  * @param address `host:port`
- * @throws KvError NODE_UNREACHABLE if there is no answer in time, UNSUPPORTED_PROTOCOL if the server
- * is too old, BAD_REQUEST for a malformed address
+ * @throws KvError NODE_UNREACHABLE if there is no answer in time, UNSUPPORTED_PROTOCOL if the
+ * server is too old, BAD_REQUEST for a malformed address
  */
 export async function openSession(address: string, given: SessionOptions = {}): Promise<Session> {
   const options = given.isLocal ? { ...given, timeoutMs: DEADLINE_MS_MAX, helloMs: DEADLINE_MS_MAX } : given;

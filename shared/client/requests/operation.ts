@@ -194,7 +194,8 @@ export class OperationRunner {
 
   /**
    * For a get of a bulk call whose value may be large. When there is capacity, a second get fetches
-   * it, with a deadline of its own. The first one keeps their place in the key's order. Never rejects.
+   * it, with a deadline of its own. The first one keeps their place in the key's order. Never
+   * rejects.
    */
   async #getAgain(operation: Operation): Promise<void> {
     const { timeoutMs, signal } = operation;

@@ -308,7 +308,9 @@ export class StreamCommit {
     return undefined;
   }
 
-  /** Whether the last message of that head is still there. A deletion takes it before later ones. */
+  /**
+   * Whether the last message of that head is still there. A deletion takes it before later ones.
+   */
   async #stillHas(stream: string, { id, version }: Head): Promise<boolean> {
     if (id === 0) return true;
     const last = await this.#store.client.get(messageKey(stream, id), this.#options);

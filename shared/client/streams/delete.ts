@@ -1,4 +1,5 @@
-// `stream.delete`: deletes the chunks of a stream, oldest first, and the head with the last ones (S7).
+// `stream.delete`: deletes the chunks of a stream, oldest first, and the head with the last ones
+// (S7).
 //
 // Every commit checks the version that the head had before the chunks were listed. So the last one
 // leaves no chunk behind, and none touches a stream that has begun anew. A deletion that is

@@ -97,8 +97,8 @@ export class Stream<Input = unknown, Output = Input> {
   }
 
   /**
-   * Deletes the stream with all its messages. Its readers end with CURSOR_EXPIRED, and a later `add`
-   * begins a new stream, at id 1. `timeoutMs` applies to each request.
+   * Deletes the stream with all its messages. Its readers end with CURSOR_EXPIRED, and a later
+   * `add` begins a new stream, at id 1. `timeoutMs` applies to each request.
    * @throws KvError as `kv.deletePrefix` does
    */
   async delete(options: CommitOptions = NO_OPTIONS): Promise<void> {

@@ -190,7 +190,9 @@ export class StreamWriters {
   }
 }
 
-/** Keeps the add blocked until the earlier operations on its keys have ended, or are in its queue. */
+/**
+ * Keeps the add blocked until the earlier operations on its keys have ended, or are in its queue.
+ */
 function takeTurn(queued: Queued, place: Place, queue: object): void {
   queued.blocked = undefined;
   if (place.maySend(queue)) return place.sent(queue);

@@ -49,8 +49,8 @@ class SlowStore {
 }
 
 /**
- * A store that remembers how often its keys were checked. Another client moves 10 from a to b between two
- * reads.
+ * A store that remembers how often its keys were checked. Another client moves 10 from a to b
+ * between two reads.
  */
 class MovingStore {
   checks = 0;

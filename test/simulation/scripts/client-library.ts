@@ -68,7 +68,8 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withoutRule: "new",
   },
 
-  // A get shares its turn with the put behind it. The leader is deposed before it learns the result.
+  // A get shares its turn with the put behind it. The leader is deposed before it learns the
+  // result.
   "C3-deposed": {
     run(cluster) {
       cluster.startStandby();
@@ -304,8 +305,8 @@ export const CLIENT_LIBRARY_SCRIPTS: Scripts = {
     withoutRule: ["old 1", "old 2", "new 3"],
   },
 
-  // The client's watch lags while the stream gets message 3, is deleted, and grows to 2 again. A new
-  // reader waits there, and the watch then brings the deleted message.
+  // The client's watch lags while the stream gets message 3, is deleted, and grows to 2 again. A
+  // new reader waits there, and the watch then brings the deleted message.
   S6: {
     run(cluster) {
       return withClient(cluster, async (kv) => {
