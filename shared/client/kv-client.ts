@@ -302,7 +302,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Reads many keys, hundreds of them concurrently. Returns one result per key, in the form of
+   * Reads many keys concurrently. Returns one result per key, in the form of
    * `Promise.allSettled`. The reads are not atomic.
    */
   getMany(

@@ -299,7 +299,7 @@ export class Link {
     if (!waiter || typeof id !== "number") return; // its call has timed out
     this.#removeWaiter(id, waiter);
     const rest = settleWith(waiter, message, this);
-    if (rest) this.#askAgain(rest, waiter.channel);
+    for (const part of rest) this.#askAgain(part, waiter.channel);
     this.#sendLargeReads();
   }
 
@@ -401,12 +401,13 @@ function refuseAll({ listeners }: Operations, node: NodeId | undefined, refusal:
 
 /**
  * Passes on what the node answered.
- * @returns the operations that it has not run, because its line would have become too long
+ * @returns the operations that it has not run, because its line would have become too long or
+ * taken too long, as lines
  */
-function settleWith(waiter: Waiter, message: Answer, link: Link): Operations | undefined {
+function settleWith(waiter: Waiter, message: Answer, link: Link): readonly Operations[] {
   if (waiter.type === "call") {
     waiter.future.resolve(message);
-    return undefined;
+    return [];
   }
   const { node, operations } = waiter;
   const { ops, listeners } = operations;
@@ -424,7 +425,11 @@ function settleWith(waiter: Waiter, message: Answer, link: Link): Operations | u
     else if (listener.leftOut && "found" in result) listener.leftOut(node, result["found"] as Metadata);
     else link.enqueueLarge(ops[index] as DataOp, listener);
   }
-  return answered < listeners.length ? operations.slice(answered) : undefined;
+  if (answered === listeners.length) return [];
+  // A node checks only a few large values per line, so newer lines would starve a long one.
+  const isSplit = results?.[answered - 1]?.status === "error" && listeners.length > 2 * answered;
+  const middle = Math.ceil((answered + listeners.length) / 2);
+  return isSplit ? [operations.slice(answered, middle), operations.slice(middle)] : [operations.slice(answered)];
 }
 
 /** Undefined if the answer is one "ok" for all. */

@@ -202,7 +202,7 @@ class Turn implements ReplicationListener, Timing {
     const isReady = !this.#slot.held && this.#mayBegin();
     if (isReady && !this.#onlyReads && this.#sendAtOnce()) return;
     if (this.#onlyReads) this.#epoch.queues.share(this.#first.key);
-    if (isReady && this.#onlyReads && this.#first.level !== "all") this.#readQuickly();
+    if (isReady && this.#onlyReads && isQuick(this.#first)) this.#readQuickly();
     else run(this.#prepare());
   }
 
@@ -501,6 +501,11 @@ const QUICK_MS = 40;
  */
 const UPDATING_BYTES_MAX = 8 * 1024 * 1024;
 const NOT_READ = { value: null, expiresAt: 0, version: ZERO };
+
+/** A quick read gives up at a large value, after which the replicas would read it again. */
+function isQuick(operation: Operation): boolean {
+  return operation.type === "read" && operation.level !== "all" && !operation.omitsLarge;
+}
 
 function isOpen({ answered }: KeyRequest): boolean {
   return !answered;

@@ -15,10 +15,13 @@ import type { KeyOrder, Place } from "./per-key-ordering.ts";
 const OPERATIONS_MAX = 4_096;
 /** Size of the values that are being written or read, in bytes or UTF-16 units. */
 const VALUE_UNITS_MAX = 4 * 1024 * 1024;
-/** What a read counts as. The replicas omit a large value, and a get then fetches it separately. */
-export const READ_UNITS = 16 * 1024;
+/**
+ * What a read counts as. The replicas omit a large value, but still verify its checksum. With 128
+ * reads in flight, small ones are as fast as with thousands.
+ */
+export const READ_UNITS = 32 * 1024;
 /** What an update counts as if the leader fetches the whole value for it. */
-const FETCH_UNITS = 128 * 1024;
+const FETCH_UNITS = 256 * 1024;
 
 /** What a put or delete with these options reads. */
 export function unitsReadBy(op: "put" | "delete", options: PutOptions & DeleteOptions): number {

@@ -204,3 +204,14 @@ test("a node counts as silent if one connection has owed an answer for 12 s, eve
   link.received({ id: lines[0]?.id, status: "ok" });
   expect(link.isSilent(12_001)).toBe(false);
 });
+
+test("reads that a node has put off for large values are asked again in two lines, in their order", () => {
+  const { link, sent, ask } = connected();
+  ask(..."abcdefg".split(""));
+  const leftOut = { status: "error", code: "TOO_LARGE", message: "" };
+  link.received({ id: sent[0]?.id, status: "ok", results: [value("small"), leftOut] });
+  expect(sent.slice(-2).map(keysOf)).toEqual([
+    ["c", "d", "e"],
+    ["f", "g"],
+  ]);
+});
