@@ -81,7 +81,7 @@ export class Atomic {
   put(key: string, value: string | Uint8Array, options: ChangeOptions = NO_OPTIONS): this {
     this.#checkIsOpen();
     checkKey(key);
-    checkOptions("atomicPut", options);
+    checkOptions("put in a transaction", options);
     const { ttlMs, expiresAt, keepTtl = false, ifAbsent = false, ifPresent = false } = options;
     this.#changes.push({
       op: "put",

@@ -97,7 +97,10 @@ export async function connect(
   const finder = home ? finderAtHome(home, options) : finderAt(addresses as string | readonly string[], options);
   const { timeoutMs = DEADLINE_MS_DEFAULT, connectTimeoutMs = timeoutMs, signal } = options;
   const longWait = setTimeout(() => warnOfVariable(home, finder), timeoutMs); // it may never end
-  const result = await finder.wait({ deadlineAtMs: monotonicMs() + connectTimeoutMs, signal });
+  const deadline = { deadlineAtMs: monotonicMs() + connectTimeoutMs, signal };
+  const result = await (options.connectTimeoutMs === undefined
+    ? finder.wait(deadline)
+    : finder.waitForCluster(deadline));
   clearTimeout(longWait);
   const ignored = warnOfVariable(home, finder);
   if (result === "done") return new KvClient(finder, options);

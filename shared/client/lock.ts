@@ -201,14 +201,14 @@ export function queueAtLeader(finder: LeaderFinder, key: string, timeoutMs: numb
 
 /** @throws KvError LOCKED if another client holds the lock for all of `waitMs` */
 export async function acquire(kv: Store, queue: WaitInQueue, name: string, options: LockOptions): Promise<Lock> {
-  const { ttlMs = TTL_MS_DEFAULT, waitMs = 0, signal } = options;
+  const { ttlMs = TTL_MS_DEFAULT, waitMs = 0 } = options;
   if (ttlMs < TTL_MS_MIN)
     throw new KvError("BAD_REQUEST", `ttlMs of a lock must be at least ${TTL_MS_MIN}, not ${ttlMs}; nothing was sent`);
   if (!(Number.isFinite(waitMs) && waitMs >= 0))
     throw new KvError("BAD_REQUEST", `waitMs must be a number of ms, not ${String(waitMs)}; nothing was sent`);
   const claim = new LockClaim(randomUUID(), ttlMs);
   try {
-    return await contend(kv, queue, name, claim, { deadlineAtMs: monotonicMs() + waitMs, signal });
+    return await contend(kv, queue, name, claim, options);
   } catch (error) {
     if (waitMs > 0) void queue(claim.secret, 0);
     // The caller has no lock to release, so others would wait for the whole TTL.
@@ -217,12 +217,18 @@ export async function acquire(kv: Store, queue: WaitInQueue, name: string, optio
   }
 }
 
-async function contend(kv: Store, queue: WaitInQueue, name: string, claim: LockClaim, until: Deadline): Promise<Lock> {
-  const { signal } = until;
+async function contend(
+  kv: Store,
+  queue: WaitInQueue,
+  name: string,
+  claim: LockClaim,
+  { waitMs = 0, signal }: LockOptions,
+): Promise<Lock> {
+  const until = { deadlineAtMs: monotonicMs() + waitMs, signal };
   const put = { ttlMs: claim.ttlMs, consistency: "quorum", ...(signal && { signal }) } as const;
   for (let retryMs = RETRY_MS_MIN; ; retryMs = Math.min(retryMs * 2, RETRY_MS_MAX)) {
     const isFirst = claim.mayBeOurs ? undefined : await untilFirst(queue, claim.secret, until);
-    if (isFirst === false) throw lockedError(name);
+    if (isFirst === false) throw lockedError(name, waitMs);
     const askedAt = monotonicMs();
     try {
       const { version } = await kv.put(name, claim.secret, { ...put, ...claim.condition });
@@ -236,7 +242,7 @@ async function contend(kv: Store, queue: WaitInQueue, name: string, claim: LockC
       const isTaken = error.code === "CONDITION_FAILED";
       if (!isTaken && (!error.retryable || isFinal(error))) throw error;
       const leftMs = remainingMs(until);
-      if (leftMs <= 0) throw isTaken ? lockedError(name) : error;
+      if (leftMs <= 0) throw isTaken ? lockedError(name, waitMs) : error;
       const delayMs = isTaken && isFirst ? 0 : Math.min(leftMs, retryMs * (0.5 + Math.random() / 2));
       if ((await pause({ deadlineAtMs: monotonicMs() + delayMs, signal }, delayMs)) === "aborted")
         throw new KvError("CANCELLED", "waiting for the lock was aborted by the caller", { aborted: true });
@@ -258,8 +264,9 @@ function deleteLease(kv: Store, name: string, { secret }: LockClaim, options?: D
   return kv.delete(name, { ...options, ifValue: secret, consistency: "quorum" });
 }
 
-function lockedError(name: string): KvError {
-  return new KvError("LOCKED", `another client holds the lock "${name}"; set waitMs to wait for it`);
+function lockedError(name: string, waitMs: number): KvError {
+  const advice = waitMs === 0 ? "set waitMs to wait for it" : `${waitMs} ms have passed: raise waitMs to wait longer`;
+  return new KvError("LOCKED", `another client holds the lock "${name}", or is next in line; ${advice}`);
 }
 
 /** Later versions have higher tokens. */

@@ -446,7 +446,7 @@ const NAMES = {
     signal: true,
   } satisfies Names<CountOptions>,
   commit: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
-  atomicPut: CHANGE,
+  "put in a transaction": CHANGE,
   deletePrefix: { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   "stream.delete": { timeoutMs: true, signal: true } satisfies Names<CommitOptions>,
   watch: { prefix: true, since: true, signal: true } satisfies Names<WatchOptions>,

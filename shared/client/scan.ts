@@ -75,7 +75,7 @@ export function scanAll(
 
 export async function deletePrefix(client: PageDeleter, prefix: string, options: CommitOptions): Promise<number> {
   if (typeof prefix !== "string" || prefix === "")
-    throw badRequest("deletePrefix needs a prefix of at least one character; nothing was sent");
+    throw badRequest('deletePrefix needs text that is not empty, as in deletePrefix("cache:"); nothing was sent');
   checkOptions("deletePrefix", options);
   const { timeoutMs, signal } = options;
   async function* pages(): AsyncGenerator<ScanPage> {

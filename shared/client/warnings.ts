@@ -19,6 +19,7 @@ export function knownOptions<Options extends object>(
   options: Options | undefined,
   known: readonly (keyof Options & string)[],
 ): Partial<Options> {
+  if (typeof options === "string") warnOnce(call, `ignores text in place of its options: ${known.join(", ")}`);
   if (typeof options !== "object" || options === null) return {};
   const other = Object.keys(options).find((name) => !(known as readonly string[]).includes(name));
   if (other !== undefined) warnOnce(call, `ignores ${other}: it has only the options ${known.join(", ")}`);

@@ -18,13 +18,8 @@ const NO_DATES = ["Infinity", "number as text", "non-ASCII text", "invalid Date"
 
 export const INTENDED: readonly Intended[] = [
   {
-    reason: "These calls and options are new.",
-    answers: [
-      "deletePrefix",
-      "stream.delete",
-      "connect with connectTimeoutMs",
-      ...["keepTtl", "ifAbsent", "ifPresent", "ifValue", "ifVersion"].map((option) => `atomic.put with ${option}`),
-    ],
+    reason: "A put in a commit refused these options.",
+    answers: ["keepTtl", "ifAbsent", "ifPresent", "ifValue", "ifVersion"].map((option) => `atomic.put with ${option}`),
   },
   {
     reason: "A change in a commit ignored these options, so it deleted unconditionally, or a counter never expired.",

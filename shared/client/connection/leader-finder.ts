@@ -20,7 +20,7 @@ import { lookupHost } from "../../net/lookup.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { clearInterval, setInterval, setTimeout } from "../../process/timers.ts";
 import type { Attachment } from "../embedded/options.ts";
-import { backoffMs, type Deadline, waitFor, type WaitResult } from "../requests/retry.ts";
+import { backoffMs, type Deadline, pause, waitFor, type WaitResult } from "../requests/retry.ts";
 import { type OpenSession, openSession, type Session } from "./session.ts";
 
 /** Concurrent probes, so that one silent address does not block the others. */
@@ -220,6 +220,19 @@ export class LeaderFinder {
     if (result === "done" && this.session === null && this.#refusal) return "deadline";
     if (result === "deadline" && this.session === null) this.#hasTimedOut = true;
     return result;
+  }
+
+  /** Like `wait`, but a coordinator that has no nodes yet does not count. */
+  async waitForCluster(deadline: Deadline): Promise<WaitResult> {
+    for (;;) {
+      const result = await this.wait(deadline);
+      const { session } = this;
+      if (result !== "done" || session?.hello.role !== "new") return result;
+      this.notLeader(session, undefined);
+      this.#reasons.set(session.address, NOT_LEADING.new);
+      const paused = await pause(deadline, ROUND_MS_MAX);
+      if (paused !== "done") return paused;
+    }
   }
 
   /** The error for a caller whose `wait` timed out. @param waited How long, for the message. */

@@ -40,7 +40,7 @@ export class StreamDeletion {
         if (isContended) await this.#lock();
         return await this.#deleteAll();
       } catch (error) {
-        if (conflictingKey(error) === undefined) throw partlyDeleted("delete", error, this.#deleted);
+        if (conflictingKey(error) === undefined) throw partlyDeleted("stream.delete", error, this.#deleted);
         await sleep(Math.random() * PAUSE_MS_MAX);
       }
     }

@@ -6,6 +6,8 @@ import { startCluster, type TestCluster } from "../../../coordinator/testing/clu
 import { attempt, type Bounds, connect, type KvClient } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import { LONG } from "../../support/long.ts";
+import type { Conditions } from "../../../shared/client/options.ts";
+import { knownOptions } from "../../../shared/client/warnings.ts";
 import { PATIENT } from "../../support/patient.ts";
 import { FakeServer, type Script } from "./fake-server.ts";
 
@@ -124,6 +126,13 @@ test("a program that passes other options in a transaction keeps working, with o
     .commit();
   expect(await kv.get("old")).toMatchObject({ bytes: new TextEncoder().encode("3"), expiresAt: undefined });
   expect(warn.mock.calls).toEqual([[expect.stringContaining("ignores consistency")]]);
+});
+
+test("a version in place of the options of a delete causes a warning", () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  knownOptions<Conditions>("some call", "1.1" as never, ["ifVersion"]);
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("ignores text in place of its options: ifVersion")]]);
 });
 
 test("a delete in a transaction warns that it ignores other options", async () => {

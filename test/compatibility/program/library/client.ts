@@ -162,7 +162,7 @@ async function useReads(kv: KvClient): Promise<void> {
   await ask("getMany", () => kv.getMany(["text", "missing", ""], TIME_LIMITS));
   await ask("putMany of a Map", () => kv.putMany(new Map([["a", "1"]])));
   await ask("deleteMany", () => kv.deleteMany(["a", "missing", ""], { previous: true }));
-  await ask("deletePrefix", () => "deletePrefix" in (kv as object) && kv.deletePrefix("js", TIME_LIMITS));
+  await ask("deletePrefix", () => kv.deletePrefix("js", TIME_LIMITS));
   for (const method of ["getMany", "putMany", "deleteMany"] as const) {
     await askOdd(`${method} of a list`, (odd) => kv[method](odd));
     await askOdd(`${method} of an item`, (odd) => kv[method]([odd]));

@@ -228,5 +228,5 @@ async function useStreams(kv: KvClient): Promise<void> {
   for (const option of ["after", "last", "signal", "unknown"])
     await askOdd(`stream.read with ${option}`, (odd) => all(stream.read({ wait: false, [option]: odd })));
   await askOdd("stream.read with wait", (wait) => stream.read({ wait }).close());
-  await ask("stream.delete", () => "delete" in (stream as object) && stream.delete(TIME_LIMITS));
+  await ask("stream.delete", () => stream.delete(TIME_LIMITS));
 }

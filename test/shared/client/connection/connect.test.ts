@@ -27,6 +27,15 @@ test.each([Infinity, 2 ** 40])(
   },
 );
 
+test("only with connectTimeoutMs, it waits until a new cluster has its first node", async () => {
+  const empty = await server({ role: "new", cluster: null, epoch: 0 });
+  await (await connect(empty.address, PATIENT)).close();
+  const connecting = connect(empty.address, { connectTimeoutMs: Infinity });
+  await soon(() => expect(empty.connections).toBeGreaterThan(2));
+  empty.hello = { ...empty.hello, role: "leader", epoch: 1 };
+  await (await connecting).close();
+});
+
 test("connectTimeoutMs can be shorter than timeoutMs, and a signal ends any wait", async () => {
   const { address } = await server({ role: "waiting" });
   await expect(connect(address, { ...PATIENT, connectTimeoutMs: 20 })).rejects.toThrow("searched for 20 ms");
