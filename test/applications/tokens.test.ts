@@ -116,7 +116,7 @@ describe("a program with an application's token", () => {
     }
     expect((await admin.get("env/n"))?.text()).toBe("4");
     vi.stubEnv("HOLDFAST_TOKEN", ADMIN);
-    await expect(connect(cluster.leader.address, { timeoutMs: 100 })).rejects.toMatchObject({ code: "NO_LEADER" });
+    await expect(connect(cluster.leader.address, PATIENT)).rejects.toMatchObject({ code: "UNAUTHORIZED" });
   });
 });
 

@@ -40,14 +40,15 @@ test("it serves commands and metrics, and does not delete everything", async () 
   expect((await fetch(`http://127.0.0.1:${http}/livez`)).status).toBe(200);
 });
 
-test("an unknown outcome is an error reply, and the connection stays open", async () => {
+test("a write to a frozen leader gets an error reply, and the connection stays open", async () => {
   const socket = await open();
   const { child } = cluster.coordinator;
   child.kill("SIGSTOP");
   socket.write(request("SET", "frozen", "1") + request("PING"));
   const [refused, pong] = await replies(socket, 2);
   child.kill("SIGCONT");
-  expect(refused).toMatch(/^-UNKNOWN it may have happened: /);
+  // After a second of silence, the port sends no write before the leader has answered a ping.
+  expect(refused).toMatch(/^-(?:UNKNOWN it may have happened: |CLUSTERDOWN .*nothing was sent)/);
   expect(pong).toBe("+PONG");
   socket.write(request("SET", "frozen", "2") + request("GET", "frozen"));
   expect(await replies(socket, 2)).toEqual(["+OK", "2"]);
