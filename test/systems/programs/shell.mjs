@@ -25,6 +25,7 @@ for (const words of [
   statuses.push(status === 0 ? 0 : output);
 }
 const script = await command("runtime", ["shell"], { input: "put pear 2\r\nget apple\r\n" });
+process.removeAllListeners("warning"); // that HOLDFAST_CONNECT is ignored
 const kv = await connect(undefined, PATIENT);
 report({ statuses, script: script.output, pear: (await kv.get("pear")).text() });
 await kv.close();
