@@ -5,7 +5,8 @@ import { existsSync, readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { KvError } from "../../shared/errors.ts";
 import { EMBEDDED_MARKER, storeDirectory } from "../../shared/process/data-directory.ts";
-import { DirectoryInUseError, lockDirectory } from "../../shared/process/directory-lock.ts";
+import { HeldElsewhereError, lockDataDirectory } from "../../shared/process/data-lock.ts";
+import { DirectoryInUseError } from "../../shared/process/directory-lock.ts";
 import { ASIDE, FORMAT_FILE } from "../../storage-node/engine/directory/data-directory.ts";
 import { DataDirectoryError } from "../../storage-node/engine/directory/errors.ts";
 import { compactDirectory, type OfflineOptions, verifyDirectory } from "../../storage-node/engine/directory/offline.ts";
@@ -65,7 +66,7 @@ async function withNode<Result>(
   const isStore = existsSync(path.join(parent, EMBEDDED_MARKER));
   try {
     // `open` waits for this lock.
-    const lock = isStore ? await lockDirectory(parent) : undefined;
+    const lock = isStore ? await lockDataDirectory(parent) : undefined;
     const options = {
       checkLog: isStore ? logCheck(directory) : undefined,
       progress: (step: string, done: number) => progress(directory, step, done),
@@ -76,6 +77,7 @@ async function withNode<Result>(
       await lock?.release();
     }
   } catch (error) {
+    if (error instanceof HeldElsewhereError) throw new KvError("LOCKED", error.message);
     if (error instanceof DirectoryInUseError) {
       const who = error.pid === "" ? "another process" : `another process (pid ${error.pid})`;
       throw new KvError(

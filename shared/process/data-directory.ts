@@ -5,6 +5,8 @@
 //   data/up/A/              a storage node. `open` has only this one
 //   data/up/position        how long the log of A was when `open` last opened or closed it
 //   data/up/port            the address of the `port` of `open`, while it is open
+//   data/up/shared.sock     where other processes reach a store that was opened with `shared`
+//   data/up/secret          what they need for that
 //   data/up/embedded        an empty file: an application has opened this store
 //   data/up/grown           what that file is renamed to when the store has become a cluster
 //
@@ -17,6 +19,8 @@ import path from "node:path";
 export const EMBEDDED_MARKER = "embedded";
 export const GROWN_MARKER = "grown";
 export const PORT_FILE = "port";
+export const SHARED_SOCKET = "shared.sock";
+export const SECRET_FILE = "secret";
 export const POSITION_FILE = "position";
 /** Only read: release 3b11b5fd records the position under this name. */
 export const OLD_POSITION_FILE = "position.json";
@@ -32,6 +36,10 @@ export function storeDirectory(directory: string): string {
  * @throws Error of the system
  */
 export function createDataDirectory(directory: string): void {
-  if (mkdirSync(directory, { recursive: true }) === undefined) return;
+  if (mkdirSync(directory, { recursive: true }) !== undefined) ignoreInGit(directory);
+}
+
+/** For a directory that Holdfast has just created. @throws Error of the system */
+export function ignoreInGit(directory: string): void {
   writeFileSync(path.join(directory, ".gitignore"), "# The data of Holdfast.\n*\n");
 }

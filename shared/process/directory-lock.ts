@@ -1,4 +1,5 @@
-// An exclusive lock on a directory, so that only one process uses it.
+// An exclusive lock on a directory, so that only one process uses it. It works within one kernel
+// and one mount; data-lock.ts also covers the others.
 //
 // The lock is a listening Unix socket in the directory, so it ends with the process. Unlike a pid
 // file, it is safe from pid reuse, and it works between containers that share the directory.

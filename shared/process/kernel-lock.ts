@@ -1,6 +1,7 @@
 // The lock on a directory that each kernel offers to Node.js. It ends with its process or thread.
 //
-//   Windows      a file that is opened without sharing
+//   Windows      a named pipe, and a file that is opened without sharing. Earlier releases and other
+//                machines only see the file, but Bun and Deno drop its flag
 //   macOS, BSD   `flock` on the directory, which `open` takes with O_EXLOCK
 //   Linux        a socket in the abstract namespace. Other network namespaces do not see it
 //
@@ -9,7 +10,7 @@
 import { closeSync, constants, openSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { sleep } from "./timers.ts";
-import { announceOn, type Held, listenerOn } from "./unix-sockets.ts";
+import { announceOn, closeAll, type Held, listenerOn, pipeOf } from "./unix-sockets.ts";
 import { IS_WINDOWS } from "./windows.ts";
 
 /**
@@ -32,6 +33,18 @@ const NOTHING: Held = { close: () => {} };
 /** Undefined if it is taken. */
 export async function lockInKernel(directory: string): Promise<Held | undefined> {
   if (process.platform === "linux") return await announceOn(abstractPath(directory));
+  if (!IS_WINDOWS) return await lockFile(directory);
+  const pipe = await announceOn(pipeOf(join(directory, WINDOWS_FILE)));
+  let file: Held | undefined;
+  try {
+    file = pipe && (await lockFile(directory));
+  } finally {
+    if (!file) pipe?.close();
+  }
+  return pipe && file && { close: () => closeAll(file, pipe) };
+}
+
+async function lockFile(directory: string): Promise<Held | undefined> {
   for (let attempt = 1; ; attempt++) {
     const held = openExclusively(directory);
     if (held || attempt >= OPEN_ATTEMPTS_MAX) return held;
@@ -42,7 +55,9 @@ export async function lockInKernel(directory: string): Promise<Held | undefined>
 /** The holder's pid, or empty if that is unknown. Undefined if the lock is free. */
 export async function kernelHolder(directory: string): Promise<string | undefined> {
   if (process.platform === "linux") return await listenerOn(abstractPath(directory));
-  const held = await lockInKernel(directory);
+  const pid = IS_WINDOWS ? await listenerOn(pipeOf(join(directory, WINDOWS_FILE))) : undefined;
+  if (pid !== undefined) return pid;
+  const held = await lockFile(directory);
   held?.close();
   return held ? undefined : "";
 }

@@ -43,6 +43,15 @@ export function nextTick(callback: () => void): void {
 
 /** Resolves after the delay, or as soon as the signal is aborted. It never rejects. */
 export function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
+  return sleepWith((end) => setTimeout(end, delayMs), signal);
+}
+
+/** Like `sleep`, but the process may end meanwhile. */
+export function sleepUnref(delayMs: number, signal?: AbortSignal): Promise<void> {
+  return sleepWith((end) => setTimeout(end, delayMs).unref(), signal);
+}
+
+function sleepWith(start: (end: () => void) => NodeJS.Timeout, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted) return resolve();
     const end = (): void => {
@@ -50,7 +59,7 @@ export function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
       signal?.removeEventListener("abort", end);
       resolve();
     };
-    const timer = setTimeout(end, delayMs);
+    const timer = start(end);
     signal?.addEventListener("abort", end);
   });
 }

@@ -1,11 +1,13 @@
 // Unix sockets as signs of life: a process listens on one and answers with its pid, and the system
-// closes it when the process ends. Their directory may have a path of any length.
+// closes it when the process ends. Their directory may have a path of any length. On Windows, a
+// named pipe stands for the file.
 
-import { randomBytes } from "node:crypto";
-import { closeSync, existsSync, lstatSync, openSync, rmSync, symlinkSync } from "node:fs";
-import { connect, createServer, type Server } from "node:net";
+import { createHash, randomBytes } from "node:crypto";
+import { closeSync, existsSync, lstatSync, openSync, realpathSync, rmSync, symlinkSync } from "node:fs";
+import { connect, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, dirname, join, resolve as absolute } from "node:path";
+import { IS_WINDOWS } from "./windows.ts";
 
 const ANSWER_TIMEOUT_MS = 1000;
 /** Longest path of a socket. Some systems allow a little more. */
@@ -46,21 +48,27 @@ function noSocketsText(path: string): string {
   );
 }
 
+function answerPid(socket: Socket): void {
+  socket.on("error", () => {}).write(String(process.pid));
+  socket.destroySoon();
+}
+
 /** Like `listenOn`, but answers with the pid, and does not keep the process alive. */
-export async function announceOn(path: string, shown = path): Promise<Held | undefined> {
-  const server = await listenOn(path, shown);
-  return server?.unref().on("connection", (socket) => {
-    socket.on("error", () => {}).write(String(process.pid));
-    socket.destroySoon();
-  });
+export async function announceOn(path: string): Promise<Held | undefined> {
+  return (await listenOn(path))?.unref().on("connection", answerPid);
 }
 
 /** Like `announceOn`, for a file of any path. Closing the socket deletes the file. */
-export async function announceAt(file: string): Promise<Held | undefined> {
+export function announceAt(file: string): Promise<Held | undefined> {
+  return serveAt(file, answerPid);
+}
+
+/** Like `announceAt`, but the caller handles the connections. They outlive the socket. */
+export async function serveAt(file: string, accept: (socket: Socket) => void): Promise<Held | undefined> {
   const address = addressOf(file);
   let socket: Held | undefined;
   try {
-    socket = await announceOn(address.path, file);
+    socket = (await listenOn(address.path, file))?.unref().on("connection", accept);
   } finally {
     if (!socket || address.isLink) address.close(); // a killed process would leave the link behind
   }
@@ -107,6 +115,34 @@ export async function listenerAt(file: string, waits = true): Promise<string | u
   return await listenerOn(address.path, waits).finally(() => address.close());
 }
 
+/**
+ * Connects to a socket of any path. It does not keep the process alive, and can be half-closed.
+ * @returns undefined if no process listens there, or its backlog is full
+ * @throws an error of the system, such as EACCES
+ */
+export async function connectAt(file: string): Promise<Socket | undefined> {
+  let address: Address | undefined;
+  try {
+    address = addressOf(file);
+    const socket = connect({ path: address.path, allowHalfOpen: true });
+    // The listener stays, because "close" follows every later error.
+    await new Promise((resolve, reject) => socket.once("connect", resolve).on("error", reject));
+    return socket.unref();
+  } catch (error) {
+    if ([...NO_LISTENER, "EAGAIN", "ECONNRESET"].includes((error as NodeJS.ErrnoException).code ?? ""))
+      return undefined;
+    throw error;
+  } finally {
+    address?.close();
+  }
+}
+
+/** Names of pipes are global, and ignore case. */
+export function pipeOf(file: string): string {
+  const directory = realpathSync.native(dirname(file)).toLowerCase();
+  return String.raw`\\.\pipe\holdfast-${createHash("sha256").update(directory).digest("hex")}-${basename(file)}`;
+}
+
 /** Undefined if there is no such file. */
 export function inodeOf(file: string): bigint | undefined {
   return lstatSync(file, { bigint: true, throwIfNoEntry: false })?.ino;
@@ -124,6 +160,7 @@ interface Address extends Held {
 function addressOf(file: string): Address {
   const directory = dirname(file);
   const name = basename(file);
+  if (IS_WINDOWS) return { path: pipeOf(file), close: () => {} };
   if (process.platform === "linux" && existsSync("/proc/self/fd")) {
     // Also for short paths: if the directory is replaced, closing must not delete a file there.
     const descriptor = openSync(directory, "r");

@@ -72,10 +72,24 @@ export function imitateMacOS() {
   imitateExclusiveOpen(0x20, "EAGAIN");
 }
 
-export function imitateWindows() {
+/** Like a named pipe, an abstract socket has a global name, and ends with its process. */
+function imitateNamedPipes() {
+  const PIPE = "\\\\.\\pipe\\";
+  const abstract = (path) => (path.startsWith(PIPE) ? `\0${path.slice(PIPE.length)}` : path);
+  const translated = (where) => {
+    if (typeof where === "string") return abstract(where);
+    return where?.path === undefined ? where : { ...where, path: abstract(where.path) };
+  };
+  wrap(net.Server.prototype, "listen", (listen, where, ...rest) => listen(translated(where), ...rest));
+  wrap(net, "connect", (connect, where, ...rest) => connect(translated(where), ...rest));
+  refuseSockets((path) => (path.startsWith(PIPE) ? undefined : "EACCES"));
+}
+
+/** @param hasExclusiveOpen Bun and Deno drop that flag. */
+export function imitateWindows(hasExclusiveOpen = true) {
   setPlatform("win32");
-  imitateExclusiveOpen(0x1000_0000, "EBUSY");
-  refuseSockets(() => "EACCES"); // a server can only listen on a named pipe
+  if (hasExclusiveOpen) imitateExclusiveOpen(0x1000_0000, "EBUSY");
+  imitateNamedPipes();
   refuseWhatAHandleMayNot();
   imitateVirusScanner();
   for (const name of ["getuid", "geteuid", "getgid", "getegid"]) delete process[name];

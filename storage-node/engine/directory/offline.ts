@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { KvError } from "../../../shared/errors.ts";
 import { SLOTS } from "../../../shared/limits.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
-import { lockDirectory } from "../../../shared/process/directory-lock.ts";
+import { lockDataDirectory } from "../../../shared/process/data-lock.ts";
 import { clearInterval, setInterval } from "../../../shared/process/timers.ts";
 import { hasReplicas } from "../control-state.ts";
 import { DiskEngine } from "../disk-engine.ts";
@@ -106,7 +106,7 @@ export async function compactDirectory(
   // Keys are about to vanish without a delete. Replicas must refill them, or watchers read again.
   const record = isDamaged ? ({ type: verified.hasReplicas ? "salvaged" : "accept old data" } as const) : undefined;
   await prepare(new DiskEngine(engineOptions(directory, options), parts), record);
-  const lock = await lockDirectory(directory);
+  const lock = await lockDataDirectory(directory);
   const source = new GuardedTable(join(directory, TABLE_DIRECTORY), () => {});
   try {
     const state = await readTableState(source, { limits, isNew: false });

@@ -10,7 +10,8 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { NodeId } from "../../../shared/model/record.ts";
-import { DirectoryInUseError, isLockFile, lockDirectory } from "../../../shared/process/directory-lock.ts";
+import { isDataLockFile, lockDataDirectory } from "../../../shared/process/data-lock.ts";
+import { DirectoryInUseError } from "../../../shared/process/directory-lock.ts";
 import { removeDirectory, syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
 import { isPreparing, segmentNumber } from "../wal/segments.ts";
 import { ASIDE, FORMAT_FILE, openParts, TABLE_DIRECTORY } from "./data-directory.ts";
@@ -117,7 +118,7 @@ function move(names: readonly string[], from: string, to: string): void {
 }
 
 async function whileLocked<Result>(directory: string, change: () => Result): Promise<Result> {
-  const lock = await lockDirectory(directory);
+  const lock = await lockDataDirectory(directory);
   try {
     return change();
   } finally {
@@ -126,7 +127,7 @@ async function whileLocked<Result>(directory: string, change: () => Result): Pro
 }
 
 function dataNames(directory: string): string[] {
-  return readdirSync(directory).filter((name) => !name.startsWith(ASIDE) && !isLockFile(name));
+  return readdirSync(directory).filter((name) => !name.startsWith(ASIDE) && !isDataLockFile(name));
 }
 
 async function storedId(directory: string): Promise<NodeId | undefined> {

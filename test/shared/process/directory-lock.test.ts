@@ -19,11 +19,12 @@ import { buildRelease, hasReleases, RELEASES } from "../../support/processes/rel
 
 const ROOT = path.join(import.meta.dirname, "../../..");
 const UNIX = ["Linux", "containers", "macOS", "macOS without flock"] as const;
+const WINDOWS = ["Windows", "Windows with Bun"] as const;
 const LONG_NAME = "long-directory-name/".repeat(12);
 const ROUNDS = LONG ? 50 : 20;
 const REFUSED = expect.stringMatching(/^refused/) as string;
 
-type System = (typeof UNIX)[number] | "Windows";
+type System = (typeof UNIX)[number] | (typeof WINDOWS)[number];
 
 interface Fault {
   readonly signal: "SIGKILL" | "SIGSTOP";
@@ -104,20 +105,20 @@ async function race(all: readonly Contender[], directory: string, prepare: (roun
     await prepare(round);
     const answers = await Promise.all(all.map((contender) => contender.ask("lock", directory)));
     expect(answers.toSorted(), `round ${round}`).toEqual(["locked", ...all.slice(1).map(() => REFUSED)]);
-    expect(fs.readdirSync(directory)).toEqual([all[0]?.system === "Windows" ? WINDOWS_FILE : LOCK_FILE]);
+    expect(fs.readdirSync(directory)).toEqual([all[0]?.system.startsWith("Windows") ? WINDOWS_FILE : LOCK_FILE]);
     await all[answers.indexOf("locked")]?.ask("release");
   }
 }
 
-describe.each([...UNIX, "Windows"] as const)("%s", (system) => {
-  const isUnix = system !== "Windows";
+describe.each([...UNIX, ...WINDOWS])("%s", (system) => {
+  const isUnix = !system.startsWith("Windows");
 
   test.each(["short", LONG_NAME])("the lock lasts until it is released or its process is killed: %#", async (name) => {
     const directory = directoryOf(name);
     const [first, second] = [new Contender(system), new Contender(system)];
-    const pid = isUnix ? String(first.child.pid) : "";
+    const pid = String(first.child.pid);
     expect(await first.ask("lock", directory)).toBe("locked");
-    expect(await second.ask("lock", directory)).toBe(`refused ${pid}`.trim());
+    expect(await second.ask("lock", directory)).toBe(`refused ${pid}`);
     expect(await first.ask("lock", directory)).toEqual(REFUSED);
     expect(await second.ask("holder", directory)).toBe(`holder ${pid}`);
     await first.kill();

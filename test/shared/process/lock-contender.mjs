@@ -29,7 +29,7 @@ const pipe = pipePrototype();
 if (system === "containers") imitateContainer();
 if (system === "macOS without flock") imitateMacSockets();
 if (system === "macOS") imitateMacOS();
-if (system === "Windows") imitateWindows();
+if (system.startsWith("Windows")) imitateWindows(system === "Windows");
 
 /** @type {{ signal: string, step: number } | undefined} */
 let fault;
