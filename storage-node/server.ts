@@ -44,7 +44,10 @@ export interface NodeServerOptions {
   readonly security?: Security;
   /** For the node of an embedded store: it listens only there, and throws nothing uncaught. */
   readonly inside?: InsideNetwork;
-  readonly engine?: Pick<DiskEngineOptions, "baseLimits" | "unref" | "files" | "checkLog">;
+  readonly engine?: Pick<
+    DiskEngineOptions,
+    "baseLimits" | "unref" | "files" | "checkLog" | "isTakeover" | "isTemporary"
+  >;
   /** See `StorageNode`. */
   readonly advancedMs?: () => number;
   readonly ownTime?: OwnTime;
@@ -151,7 +154,15 @@ export class NodeServer {
   /** For an embedded store, which decides about checkpoints itself. */
   get engine(): Pick<
     DiskEngine,
-    "recovered" | "position" | "admission" | "logFiles" | "logRecords" | "deletedBytes" | "checkpoint" | "checkpointed"
+    | "recovered"
+    | "position"
+    | "isWriting"
+    | "admission"
+    | "logFiles"
+    | "logRecords"
+    | "deletedBytes"
+    | "checkpoint"
+    | "checkpointed"
   > {
     return this.#engine;
   }

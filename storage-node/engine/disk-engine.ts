@@ -39,6 +39,7 @@ import {
   type WalkRange,
 } from "./engine.ts";
 import { deletedBytes, tableSpace, unwrittenBytes } from "./directory/table-space.ts";
+import { openTemporaryParts } from "./directory/temporary.ts";
 import { damageReport } from "./table/damage.ts";
 import { systemCode } from "./wal/files.ts";
 import { Segments } from "./wal/segments.ts";
@@ -50,7 +51,7 @@ import { type DurableBatch, Wal } from "./wal/wal.ts";
  * @throws what `openParts` throws
  */
 export async function openDiskEngine(options: DiskEngineOptions): Promise<DiskEngine> {
-  return new DiskEngine(options, await openParts(options));
+  return new DiskEngine(options, await (options.isTemporary ? openTemporaryParts : openParts)(options));
 }
 
 /** While the table is frozen, the log may grow to this multiple of its limit. */
@@ -174,6 +175,11 @@ export class DiskEngine implements Engine {
 
   get position(): number {
     return this.#position;
+  }
+
+  /** Whether appended records are still on their way to the disk. */
+  get isWriting(): boolean {
+    return this.#wal.appended > this.#position;
   }
 
   get admission(): Admission {

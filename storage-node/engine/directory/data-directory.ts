@@ -10,7 +10,8 @@ import { chmod, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { PARTITIONED_SEED_MIN } from "../../../shared/model/hash.ts";
 import { monotonicMs } from "../../../shared/process/clock.ts";
-import { type DirectoryLock, lockDirectory } from "../../../shared/process/directory-lock.ts";
+import { lockDataDirectory } from "../../../shared/process/data-lock.ts";
+import type { DirectoryLock } from "../../../shared/process/directory-lock.ts";
 import { RecordCursor } from "../codec.ts";
 import { applyRecord, cloneControlState, hasReplicas, slotState } from "../control-state.ts";
 import { type ControlState, ENGINE_LIMITS, type EngineEvents, type EngineLimits } from "../engine.ts";
@@ -45,8 +46,14 @@ export interface DiskEngineOptions {
   readonly unref?: boolean;
   /** For a node without replicas, which would make up for a log that has lost its end. */
   readonly checkLog?: CheckLog;
-  /** Checks the whole table before it opens, and does not compact it. Gets the slots that are done. */
+  /**
+   * Checks the whole table before it opens, and does not compact it. Gets the slots that are done.
+   */
   readonly verify?: (slots: number) => void;
+  /** Clients are waiting, so the start neither checks nor compacts a table that looks intact. */
+  readonly isTakeover?: boolean;
+  /** Starts empty, and keeps nothing. See temporary.ts. */
+  readonly isTemporary?: boolean;
   /** Smaller limits, for tests. */
   readonly limits?: Partial<EngineLimits>;
   /** For tests: file operations that fail. */
@@ -72,7 +79,7 @@ export async function openParts(options: DiskEngineOptions): Promise<EngineParts
   const { directory, files = realFiles, baseLimits = ENGINE_LIMITS, log = () => undefined, verify } = options;
   await files.makeDirectory(directory);
   const limits = { ...fitTo(await files.volumeBytes(directory), baseLimits), ...options.limits };
-  const lock = await lockDirectory(directory);
+  const lock = await lockDataDirectory(directory);
   let table: GuardedTable | undefined;
   try {
     const format = await readFormat(files, directory);
@@ -94,8 +101,10 @@ export async function openParts(options: DiskEngineOptions): Promise<EngineParts
     // A node of a cluster needs no register to heal from the others (N13).
     if (state.lost && !hasReplicas(replayed.control)) throw state.lost;
     table.isWiped = (slot) => replayed.registers.isWiped(slot);
-    await checkAtStart(table, state, { limits, progress: verify });
-    const isCompacted = !verify && !table.isConnected && (await compactAtStart(table, state, { limits, files, log }));
+    const { isTakeover = false } = options;
+    await checkAtStart(table, state, { limits, isTakeover, progress: verify });
+    const mayCompact = !verify && !isTakeover && !table.isConnected;
+    const isCompacted = mayCompact && (await compactAtStart(table, state, { limits, files, log }));
     if (!table.isFrozen) {
       connect(table, limits);
       if (!isCompacted) await upgrade(table, state, limits);

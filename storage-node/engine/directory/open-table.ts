@@ -56,14 +56,21 @@ export async function readTableState(
   return { ...stored, meta, lost: isEmpty || isLost ? error : undefined };
 }
 
+interface CheckOptions {
+  readonly limits: EngineLimits;
+  /** Only checks a table that looks damaged. */
+  readonly isTakeover: boolean;
+  /** Checks all of a table of any size. */
+  readonly progress: ((slots: number) => void) | undefined;
+}
+
 /**
  * Checks all of a small table, unless a scrub has just done so. The rest is left to the background.
- * @param progress Checks all of a table of any size.
  */
 export async function checkAtStart(
   table: GuardedTable,
   { lost, hasHole }: TableState,
-  { limits, progress }: { readonly limits: EngineLimits; readonly progress: ((slots: number) => void) | undefined },
+  { limits, isTakeover, progress }: CheckOptions,
 ): Promise<void> {
   const { scrub } = table;
   const { usedBytes, bytes, fileBytes } = table.snapshot;
@@ -76,7 +83,7 @@ export async function checkAtStart(
     // A scrub of an empty table would excuse the next start, which may find it filled.
     const isEmpty = table.snapshot.tree("registers").depth === 0;
     const isSuspect = hasHole || mayBeCut || !scrub.findings.isEmpty;
-    if (isSmall && (isSuspect || (!scrub.isRecent && !isEmpty))) await scrub.checkAll();
+    if (isSmall && (isSuspect || (!scrub.isRecent && !isEmpty && !isTakeover))) await scrub.checkAll();
     else if (mayBeCut) scrub.hurry();
   }
   if (lost) scrub.add({ kind: "slot", text: "nothing in the file can be read" });
@@ -133,7 +140,8 @@ export function connect(table: GuardedTable, limits: EngineLimits): void {
 
 /**
  * Adds what earlier releases lack: the checksum of the state record, and the index of tombstones,
- * without which they would never be purged (N9). If the disk is too full, the next start tries again.
+ * without which they would never be purged (N9). If the disk is too full, the next start tries
+ * again.
  */
 export async function upgrade(table: GuardedTable, state: TableState, limits: EngineLimits): Promise<void> {
   if (table.indexed && state.hasChecksum) return await table.copyState(state.meta);

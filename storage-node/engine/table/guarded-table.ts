@@ -69,6 +69,7 @@ export class GuardedTable {
   #lmdb: Table | undefined;
   #snapshot: Snapshot | undefined;
   #runs: readonly number[] | undefined;
+  #keepsFileOpen = false;
 
   constructor(directory: string, log: (message: string) => void) {
     this.directory = directory;
@@ -101,7 +102,13 @@ export class GuardedTable {
   /** Drops the snapshot, and closes its file. A process may have hundreds of tables. */
   release(): void {
     this.#snapshot = undefined;
-    this.#file.close();
+    if (!this.#keepsFileOpen) this.#file.close();
+  }
+
+  /** Lets the table work until `close`, even if its directory is deleted. */
+  keepFileOpen(): void {
+    this.#keepsFileOpen = true;
+    this.#file.open();
   }
 
   get isFrozen(): boolean {
@@ -377,6 +384,7 @@ export class GuardedTable {
 
   async close(): Promise<void> {
     this.scrub.stop();
+    this.#keepsFileOpen = false;
     this.release();
     const lmdb = this.#lmdb;
     this.#lmdb = undefined;

@@ -75,7 +75,9 @@ interface Subtree {
 
 /** The size of a page number or a transaction id. */
 export const WORD = process.arch === "arm" || process.arch === "ia32" ? 4 : 8;
-/** Positions in the head of a page, after its number. An overflow page has its length in `lower`. */
+/**
+ * Positions in the head of a page, after its number. An overflow page has its length in `lower`.
+ */
 export const HEAD = { txn: WORD, kind: 2 * WORD + 2, lower: 2 * WORD + 4, upper: 2 * WORD + 6 } as const;
 export const PAGE_HEAD_BYTES = 2 * WORD + 8;
 const KIND = { branch: 1, leaf: 2, overflow: 4 } as const;
@@ -114,6 +116,11 @@ export class TableFile {
       throw error;
     }
     return bytes;
+  }
+
+  /** For a file that is about to lose its name. */
+  open(): void {
+    this.#open();
   }
 
   /** The next read opens it again. */
