@@ -7,6 +7,7 @@ import { appendFile, constants, mkdir, readFile } from "node:fs/promises";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { KvError } from "../../shared/errors.ts";
+import { ignoreInGit } from "../../shared/process/data-directory.ts";
 import type { Application } from "../../shared/model/applications.ts";
 import { within } from "../../shared/process/timers.ts";
 import type { WatchedChange } from "../../shared/protocol/client-messages.ts";
@@ -196,7 +197,10 @@ export class FolderSink implements Sink {
     if (this.#lock) return this.#lock;
     try {
       const created = await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-      if (created !== undefined) await syncParents(this.#folder, created);
+      if (created !== undefined) {
+        ignoreInGit(this.#folder);
+        await syncParents(this.#folder, created);
+      }
       this.#lock = await FolderLock.acquire(this.#folder, this.#closing.signal);
     } catch (error) {
       const { code = "", message } = error as NodeJS.ErrnoException;
