@@ -16,10 +16,11 @@ import {
   UP_CLUSTER_FILE,
 } from "../../shared/client/connection/default-cluster.ts";
 import { LeaderFinder } from "../../shared/client/connection/leader-finder.ts";
-import { openSession, type Session } from "../../shared/client/connection/session.ts";
+import type { Session } from "../../shared/client/connection/session.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Credentials } from "../../shared/net/auth.ts";
 import { EMBEDDED_NODE } from "../../shared/net/inside.ts";
+import { monotonicMs } from "../../shared/process/clock.ts";
 import { lastLines, readableLine } from "../../shared/process/log.ts";
 import { isAppToken, resemblesAppToken } from "../../shared/model/applications.ts";
 import { isNodeId } from "../../shared/model/record.ts";
@@ -32,6 +33,7 @@ import { directoryOf, peekRunningCluster } from "./up/control-socket.ts";
 import { copiedError, idleIncarnations, runsElsewhere } from "./up/copied-directory.ts";
 import { isEmbedded, unreachableStoreText } from "./up/embedded-store.ts";
 import type { Flags } from "./flags.ts";
+import { isSocketAddress, openAnySession, socketAddresses } from "./store-sessions.ts";
 
 const SESSION_TIMEOUT_MS = 2_000;
 const DEFAULT_ADDRESS = `127.0.0.1:${DEFAULT_PORT}`;
@@ -133,8 +135,12 @@ function tokenKindOf({ token }: Credentials): TokenKind {
 }
 
 async function openClient(address: string, { token, tls }: Credentials): Promise<KvClient> {
-  const { connect } = await import("../../shared/client/client.ts"); // other commands start faster without it
-  return await connect(address, { ...(token !== undefined && { token }), ...(tls && { tls }) });
+  const { connect, KvClient: Client } = await import("../../shared/client/client.ts"); // other commands start faster without it
+  const credentials = { ...(token !== undefined && { token }), ...(tls && { tls }) };
+  if (!isSocketAddress(address)) return await connect(address, credentials);
+  const finder = new LeaderFinder([address], credentials, openAnySession);
+  await finder.wait({ deadlineAtMs: monotonicMs() + SESSION_TIMEOUT_MS }); // or else the first operation fails
+  return new Client(finder, {});
 }
 
 /** The log file of a coordinator or node. @param directory Of the cluster file. */
@@ -198,8 +204,8 @@ export async function candidateIn(file: string): Promise<Candidate | undefined> 
     return { addresses: [running.address, ...running.nodes.map(({ address }) => address)], cluster, file };
   const idle = await idleIncarnations(path.dirname(file));
   if (!isEmbedded(path.dirname(file))) return { addresses: [DEFAULT_ADDRESS, ...known.addresses], cluster, file, idle };
-  const addresses = known.addresses.filter((address) => address !== EMBEDDED_NODE);
-  return { addresses, cluster, file, idle, isStore: true };
+  const ports = known.addresses.filter((address) => address !== EMBEDDED_NODE);
+  return { addresses: [...socketAddresses(path.dirname(file)), ...ports], cluster, file, idle, isStore: true };
 }
 
 /** @throws KvError if the data beside the cluster file is a copy, and the original is running */
@@ -306,7 +312,7 @@ function reasonsText(reasons: readonly KvError[]): string {
 }
 
 async function sessionAt(address: string, cluster: string | undefined, identity: Identity): Promise<Session> {
-  const session = await openSession(address, { timeoutMs: SESSION_TIMEOUT_MS, ...identity });
+  const session = await openAnySession(address, { timeoutMs: SESSION_TIMEOUT_MS, ...identity });
   if (cluster === undefined || session.hello.cluster === cluster) return session;
   await session.close();
   throw new KvError("NODE_UNREACHABLE", `${address} belongs to another cluster`);

@@ -20,6 +20,7 @@ import { describeFailure, UsageError } from "../shell/failure.ts";
 import { progressBar } from "../shell/io/progress-bar.ts";
 import { shellOptions } from "./connect.ts";
 import type { Flags } from "./flags.ts";
+import { openAnySession } from "./store-sessions.ts";
 
 const CONNECT_MS = 5_000;
 const OPERATION_MS = 10_000;
@@ -128,7 +129,7 @@ function checkTokens({ security, toCredentials }: Flags, command: string): void 
 async function sourceOf(flags: Flags): Promise<LeaderFinder> {
   const session = await shellOptions(flags).connect();
   await session.close();
-  const finder = new LeaderFinder(flags.connect ?? [session.address], flags.security.credentials);
+  const finder = new LeaderFinder(flags.connect ?? [session.address], flags.security.credentials, openAnySession);
   await finder.wait({ deadlineAtMs: monotonicMs() + CONNECT_MS, signal: undefined });
   return finder;
 }

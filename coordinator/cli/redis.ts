@@ -1,5 +1,6 @@
 // `./runtime redis`: runs the Redis port (redis/) as a client of a running cluster, until SIGTERM.
 import { connect } from "../../shared/client/client.ts";
+import { KvError } from "../../shared/errors.ts";
 import { checkBind } from "../../shared/net/security.ts";
 import { ownVersion } from "../../shared/process/command-line.ts";
 import { announce, openLog } from "../../shared/process/log.ts";
@@ -8,6 +9,7 @@ import { serveMetrics } from "../redis/http.ts";
 import { RedisServer } from "../redis/server.ts";
 import { logFileOf, shellOptions } from "./connect.ts";
 import { DEFAULT_REDIS_PORT, type Flags, UP_DIRECTORY } from "./flags.ts";
+import { isSocketAddress } from "./store-sessions.ts";
 
 /** Outlasts a failover on a busy machine. Workers such as Celery's exit at an error reply. */
 const TIMEOUT_MS = 10_000;
@@ -49,5 +51,6 @@ export async function redis(flags: Flags): Promise<number> {
 async function leaderOf(flags: Flags): Promise<string> {
   const session = await shellOptions(flags).connect();
   await session.close();
-  return session.address;
+  if (!isSocketAddress(session.address)) return session.address;
+  throw new KvError("BAD_REQUEST", "the Redis port needs a port of the store; pass one to open(), and use --connect");
 }

@@ -23,7 +23,7 @@ interface Resource {
 
 const RESOURCES: readonly Resource[] = [
   // A store that writes opens the next file of its log, and syncs its directory.
-  { name: "open files", setting: "ulimit -n", left: openFilesLeft, perStore: 16, spare: (stores) => 16 + 2 * stores },
+  { name: "open files", setting: "ulimit -n", left: openFilesLeft, perStore: 24, spare: (stores) => 16 + 2 * stores },
   // With less, a table cannot grow by its reserve, and refuses puts.
   { name: "address space", setting: "ulimit -v", left: addressBytesLeft, perStore: 16 * MIB, spare: () => 1024 * MIB },
   { name: "memory maps", setting: "sysctl vm.max_map_count", left: memoryMapsLeft, perStore: 32, spare: () => 4096 },
@@ -38,11 +38,27 @@ const RESOURCES: readonly Resource[] = [
 ];
 
 /**
- * @param stores The other stores of this process. Those that are opening may not have taken
- * anything yet.
- * @throws KvError STORE_FAILED
+ * The stores of this copy of the module. Those that are opening may not have taken anything yet.
  */
-export function checkCapacity(directory: string, stores: { readonly open: number; readonly opening: number }): void {
+const stores = { open: 0, opening: 0 };
+
+/**
+ * Counts a store from its start until it has closed.
+ * @throws KvError STORE_FAILED before the start, or what that throws
+ */
+export async function withinCapacity<Store extends { readonly closed: Promise<void> }>(
+  directory: string,
+  start: () => Promise<Store>,
+): Promise<Store> {
+  checkCapacity(directory);
+  stores.opening++;
+  const store = await start().finally(() => stores.opening--);
+  stores.open++;
+  void store.closed.then(() => stores.open--);
+  return store;
+}
+
+function checkCapacity(directory: string): void {
   const others = stores.open + stores.opening;
   if (others === 0) return;
   const short = RESOURCES.find(({ left, perStore, spare }) => left() < perStore * (stores.opening + 1) + spare(others));

@@ -20,12 +20,15 @@ import {
   POSITION_FILE,
   storeDirectory,
 } from "../../shared/process/data-directory.ts";
-import { DirectoryInUseError, type DirectoryLock, lockDirectory } from "../../shared/process/directory-lock.ts";
+import { HeldElsewhereError, lockDataDirectory, recordedPid } from "../../shared/process/data-lock.ts";
+import { DirectoryInUseError, type DirectoryLock } from "../../shared/process/directory-lock.ts";
 import { syncDirectoryBlocking } from "../../shared/process/file-system.ts";
 import { sleep } from "../../shared/process/timers.ts";
 import { isNoSpace } from "../../storage-node/engine/wal/files.ts";
 import { replaceClusterFile, replaceFile } from "../server/state-files.ts";
-import { RESTORE } from "./damage.ts";
+import { logCheck, recordPosition, RESTORE } from "./damage.ts";
+import type { Home } from "./home.ts";
+import { removeSocket } from "./sharing/socket.ts";
 
 export const NODE_ID = "A" as NodeId;
 
@@ -56,12 +59,13 @@ function createDurably(directory: string): void {
 }
 
 /** A directory that this process has checked and locked. */
-export class StoreDirectory {
+export class StoreDirectory implements Home {
   /** As given to `open`, but the real path. */
   readonly path: string;
   readonly node: string;
   readonly clusterFile: string;
-  readonly lock: DirectoryLock;
+  readonly engine: Home["engine"];
+  readonly #lock: DirectoryLock;
   readonly #identity: string | undefined;
 
   /**
@@ -72,27 +76,30 @@ export class StoreDirectory {
     checkContents(directory);
     createDurably(directory); // it may have been deleted while this waited in the queue
     createDurably(storeDirectory(directory));
-    return new StoreDirectory(directory, await lockWithin(directory, waitMs));
+    const lock = await lockWithin(directory, waitMs);
+    try {
+      removeSocket(storeDirectory(directory));
+      return new StoreDirectory(directory, lock);
+    } catch (error) {
+      await lock.release();
+      throw error;
+    }
   }
 
   private constructor(directory: string, lock: DirectoryLock) {
     this.path = directory;
     this.node = path.join(storeDirectory(directory), NODE_ID);
     this.clusterFile = path.join(storeDirectory(directory), "cluster.json");
-    this.lock = lock;
+    this.engine = { checkLog: logCheck(this.node) };
+    this.#lock = lock;
     this.#identity = identityOf(storeDirectory(directory));
   }
 
-  /** False if it was deleted, moved or replaced since it was locked. */
   get isInPlace(): boolean {
     return identityOf(storeDirectory(this.path)) === this.#identity;
   }
 
-  /**
-   * Other nodes may be on other machines, so the files do not show them.
-   * @param accepted The encoded state that the node has accepted. Empty if it does not vote.
-   * @throws KvError BAD_REQUEST
-   */
+  /** Other nodes may be on other machines, so the files do not show them. */
   checkIsAlone(accepted: string): void {
     if (accepted === "") throw ofCluster(this.path);
     const { members, voters, operations } = decodeState(accepted);
@@ -100,11 +107,6 @@ export class StoreDirectory {
     if (!isAlone || operations.length > 0) throw ofCluster(this.path);
   }
 
-  /**
-   * Writes what `up` and the tools read, unless it is there already.
-   * @param address Of the port, if there is one.
-   * @throws an error of the system
-   */
   describe(cluster: ClusterId, address?: string): void {
     const marker = path.join(storeDirectory(this.path), EMBEDDED_MARKER);
     if (!existsSync(marker)) writeFileSync(marker, "");
@@ -115,6 +117,14 @@ export class StoreDirectory {
     if (known?.cluster !== cluster || known.addresses.join() !== EMBEDDED_NODE)
       replaceClusterFile(this.clusterFile, { format: 1, cluster, addresses: [EMBEDDED_NODE] });
     if (address !== undefined) replaceFile(portFile, { format: 1, address });
+  }
+
+  recordPosition(position: number): void {
+    recordPosition(this.node, position);
+  }
+
+  release(): Promise<void> {
+    return this.#lock.release();
   }
 }
 
@@ -133,12 +143,13 @@ function intactClusterFile(file: string): ClusterFile | undefined {
 /** Writes nothing. @throws KvError BAD_REQUEST, or an Error if the store is damaged */
 function checkContents(directory: string): void {
   const store = storeDirectory(directory);
-  const nodes = namesIn(store).filter((name) => existsSync(path.join(store, name, "format.json")));
+  const names = namesIn(store); // only once, because another process may be creating the store
+  const nodes = names.filter((name) => existsSync(path.join(store, name, "format.json")));
   const others = nodes.filter((name) => name !== NODE_ID);
   if (others.length > 0) throw ofCluster(directory, nodes.includes(NODE_ID) ? others : []);
   if (intactClusterFile(path.join(store, "cluster.json"))?.copied) throw ofCluster(directory);
   if (nodes.length > 0) return;
-  if (namesIn(store).some((name) => SIGNS_OF_USE.has(name))) throw missingData(store);
+  if (names.some((name) => SIGNS_OF_USE.has(name))) throw missingData(store);
   if (path.basename(directory) === path.basename(store) && namesIn(directory).includes(EMBEDDED_MARKER)) {
     const parent = JSON.stringify(path.dirname(directory));
     throw new KvError("BAD_REQUEST", `${directory} is inside the directory of a store. Use open(${parent})`);
@@ -190,7 +201,9 @@ function ofCluster(directory: string, others: readonly string[] = []): KvError {
 }
 
 /** The lock of the node's directory is taken, although that of the store was free. */
-export function servedByCluster(directory: string, { pid }: DirectoryInUseError): KvError {
+export function servedByCluster(directory: string, error: DirectoryInUseError): KvError {
+  if (error instanceof HeldElsewhereError) return new KvError("LOCKED", error.message);
+  const { pid } = error;
   const text = `a storage node${pid === "" ? "" : ` (pid ${pid})`} runs with the data in ${directory}`;
   return new KvError("LOCKED", `${text}. Use connect() instead of open(), or stop it with \`npx holdfast down\``);
 }
@@ -198,18 +211,19 @@ export function servedByCluster(directory: string, { pid }: DirectoryInUseError)
 async function lockWithin(directory: string, waitMs: number): Promise<DirectoryLock> {
   for (const untilMs = monotonicMs() + waitMs; ; await sleep(LOCK_RETRY_MS)) {
     try {
-      return await lockDirectory(storeDirectory(directory));
+      return await lockDataDirectory(storeDirectory(directory));
     } catch (error) {
       if (!(error instanceof DirectoryInUseError)) throw error;
-      if (monotonicMs() >= untilMs) throw openElsewhere(directory, error.pid);
+      if (monotonicMs() >= untilMs) throw openElsewhere(directory, error);
     }
   }
 }
 
-function openElsewhere(directory: string, pid: string): KvError {
+function openElsewhere(directory: string, error: DirectoryInUseError): KvError {
+  if (error instanceof HeldElsewhereError) return new KvError("LOCKED", error.message);
+  const pid = error.pid || recordedPid(storeDirectory(directory));
   const other = pid === "" ? "another process" : `another process (pid ${pid})`;
-  const who = pid === String(process.pid) ? "another thread of this process" : other;
-  const byPort = "open it there with a port, such as { port: 7401 }, and connect() to that port here";
-  const advice = `To share the store, ${byPort}. Or ${useCluster(directory)}`;
+  const who = pid === String(process.pid) ? "another thread or call of this process" : other;
+  const advice = `To share the store, pass { shared: true } to every open() of it. Or ${useCluster(directory)}`;
   return new KvError("LOCKED", `${who} has opened ${directory}. ${advice}`);
 }

@@ -6,26 +6,30 @@
 
 import { allSettled } from "../../shared/all-settled.ts";
 import { KvError } from "../../shared/errors.ts";
-import { VALUE_BYTES_MAX_DEFAULT, WRITE_STUCK_MS } from "../../shared/limits.ts";
+import { DEADLINE_MS_DEFAULT, VALUE_BYTES_MAX_DEFAULT, WRITE_STUCK_MS } from "../../shared/limits.ts";
 import { OwnTime } from "../../shared/model/cluster-time.ts";
 import type { ClusterId } from "../../shared/model/record.ts";
 import { EMBEDDED_LEADER, EMBEDDED_NODE, InsideNetwork } from "../../shared/net/inside.ts";
 import { parseAddress } from "../../shared/model/address.ts";
 import type { Transport } from "../../shared/net/sockets.ts";
 import { monotonicMs, wallClockMs } from "../../shared/process/clock.ts";
+import { storeDirectory } from "../../shared/process/data-directory.ts";
 import { DirectoryInUseError } from "../../shared/process/directory-lock.ts";
-import { clearInterval, setInterval } from "../../shared/process/timers.ts";
+import { clearInterval, setInterval, within } from "../../shared/process/timers.ts";
 import type { LocalValue } from "../../shared/protocol/node-messages.ts";
 import { ENGINE_LIMITS, type EngineLimits } from "../../storage-node/engine/engine.ts";
 import { failIfStuck, type FileLayer, isNoSpace, StuckError } from "../../storage-node/engine/wal/files.ts";
 import { NodeServer } from "../../storage-node/server.ts";
 import { EventLog } from "../http/events.ts";
 import { CoordinatorServer } from "../server/server.ts";
+import { withinCapacity } from "./capacity.ts";
 import { keepLogShort } from "./checkpoints.ts";
-import { causeOf, logCheck, recordPosition } from "./damage.ts";
-import { diskIsFull, NODE_ID, servedByCluster, StoreDirectory } from "./directory.ts";
+import { causeOf } from "./damage.ts";
+import { diskIsFull, NODE_ID, servedByCluster } from "./directory.ts";
 import { followersCaughtUp } from "./followers.ts";
+import type { Home } from "./home.ts";
 import { type OpenPorts, openPorts, type PortSettings } from "./ports.ts";
+import { Guests, type Host } from "./sharing/guests.ts";
 import { insideApplication } from "./surroundings.ts";
 
 const MIB = 1024 * 1024;
@@ -43,13 +47,22 @@ const LIMITS: EngineLimits = {
 };
 
 interface StoreOptions {
-  /** How long another process may still hold the directory. */
-  readonly waitMs: number;
-  readonly files: FileLayer | undefined;
+  /** @throws KvError, or an error of the system */
+  readonly claim: () => Promise<Home>;
+  readonly files?: FileLayer | undefined;
+  /** Other processes can connect. */
+  readonly isShared?: boolean;
+  readonly isTakeover?: boolean;
 }
 
 export class Store {
-  readonly #directory: StoreDirectory;
+  /** Resolves if it fails. */
+  readonly failed: Promise<KvError>;
+  readonly closed: Promise<void>;
+  readonly #home: Home;
+  readonly #guests = new Guests();
+  /** The connections of the clients in this process. */
+  readonly #ownConnections = new Set<Transport>();
   readonly #network = new InsideNetwork((error) => this.#fail(error));
   readonly #time = new OwnTime(monotonicMs(), wallClockMs);
   /** For the console. Nothing is printed. */
@@ -63,14 +76,20 @@ export class Store {
   /** Then a synchronous write would block the application. */
   #isDiskStuck = false;
   #onFailure: (failure: KvError) => void = () => {};
+  #onClosed: () => void = () => {};
+  #hasPorts = false;
   #closing: Promise<void> | undefined;
 
   /** Resolves when it leads. @throws KvError */
-  static async open(directory: string, { waitMs, files }: StoreOptions): Promise<Store> {
+  static open(directory: string, options: StoreOptions): Promise<Store> {
+    return withinCapacity(directory, () => Store.#open(directory, options));
+  }
+
+  static async #open(directory: string, options: StoreOptions): Promise<Store> {
     let store: Store | undefined;
     try {
-      store = new Store(await StoreDirectory.claim(directory, waitMs));
-      await store.#start(files);
+      store = new Store(await options.claim());
+      await store.#start(options);
       return store;
     } catch (error) {
       await store?.close();
@@ -81,8 +100,14 @@ export class Store {
     }
   }
 
-  private constructor(directory: StoreDirectory) {
-    this.#directory = directory;
+  private constructor(home: Home) {
+    this.#home = home;
+    this.failed = new Promise((resolve) => (this.#onFailure = resolve));
+    this.closed = new Promise((resolve) => (this.#onClosed = resolve));
+  }
+
+  get hasGuests(): boolean {
+    return this.#guests.areConnected;
   }
 
   get cluster(): ClusterId {
@@ -96,12 +121,15 @@ export class Store {
 
   /** Returns whether it works. By itself, it notices a deleted directory only within a second. */
   checkHealth(): boolean {
-    if (!this.#directory.isInPlace) this.#fail(new Error("its directory was deleted, moved or replaced"));
+    if (!this.#home.isInPlace) this.#fail(new Error("its directory was deleted, moved or replaced"));
     return this.#failure === undefined;
   }
 
   dial(address: string): Transport {
-    return this.#network.dialAsClient(address === EMBEDDED_NODE ? address : EMBEDDED_LEADER);
+    const connection = this.#network.dialAsClient(address === EMBEDDED_NODE ? address : EMBEDDED_LEADER);
+    this.#ownConnections.add(connection);
+    connection.on("close", () => this.#ownConnections.delete(connection));
+    return connection;
   }
 
   /** Undefined if the client has to send a request, which also tells it of a failure. */
@@ -121,39 +149,57 @@ export class Store {
     if (this.#failure) throw this.#failure;
     if (known && JSON.stringify(known.settings) === JSON.stringify(settings)) return;
     if (known) {
-      const text = `this process has opened ${this.#directory.path} with other options for its ports`;
+      const text = `this process has opened ${this.#home.path} with other options for its ports`;
       throw new KvError("BAD_REQUEST", `${text}. To change them, close all of its clients, or restart the process`);
     }
     const opening = openPorts(this.#leader as CoordinatorServer, this.#events, settings);
     this.#ports = opening.catch(() => undefined);
     this.#publish((await opening).address);
+    this.#hasPorts = true;
   }
 
   /** Releases everything. Never rejects: what was acknowledged is on the disk already. */
   close(): Promise<void> {
-    return (this.#closing ??= this.#close());
+    return (this.#closing ??= this.#close().then(this.#onClosed));
   }
 
-  async #start(files: FileLayer | undefined): Promise<void> {
+  async #start({ files, isShared = false, isTakeover = false }: StoreOptions): Promise<void> {
+    if (isShared) await this.#guests.listen(storeDirectory(this.#home.path));
     const node = await NodeServer.start({
       ...parseAddress(EMBEDDED_NODE),
       inside: this.#network,
       ownTime: this.#time,
-      dataDirectory: this.#directory.node,
-      engine: { baseLimits: LIMITS, unref: true, checkLog: logCheck(this.#directory.node), ...(files && { files }) },
+      dataDirectory: this.#home.node,
+      engine: { baseLimits: LIMITS, unref: true, isTakeover, ...this.#home.engine, ...(files && { files }) },
       log: (text) => this.#events.notice("node", text),
       failed: (error) => this.#fail(error),
     });
     this.#node = node;
     // The node knows its cluster even if a crash came before the cluster file was written.
     const { identity, voter } = node.engine.recovered;
-    if (identity.cluster !== undefined) this.#directory.checkIsAlone(voter?.state ?? "");
+    if (identity.cluster !== undefined) this.#home.checkIsAlone(voter?.state ?? "");
     await this.#elect(node, identity.cluster);
     this.#cluster = node.cluster as ClusterId;
-    if (identity.cluster === undefined) this.#directory.describe(this.#cluster);
+    if (identity.cluster === undefined) this.#home.describe(this.#cluster);
     else this.#publish(undefined);
     this.#recordPosition();
-    if (!this.#closing) this.#checkpointTimer = keepLogShort(node.engine, (error) => this.#fail(error));
+    if (this.#closing) return;
+    this.#checkpointTimer = keepLogShort(node.engine, (error) => this.#fail(error));
+    if (isShared) this.#guests.admit(this.#asHost(node));
+  }
+
+  #asHost({ engine }: NodeServer): Host {
+    let sentBytes = 0;
+    return {
+      cluster: this.#cluster,
+      dial: (address) => this.#network.dialAsClient(address),
+      isWriting: () => engine.isWriting,
+      isInUse: () => {
+        const before = sentBytes;
+        sentBytes = [...this.#ownConnections].reduce((sum, { bytesWritten }) => sum + bytesWritten, 0);
+        return this.#hasPorts || sentBytes !== before;
+      },
+    };
   }
 
   /**
@@ -164,12 +210,11 @@ export class Store {
     let timer: NodeJS.Timeout | undefined;
     await new Promise<void>((resolve, reject) => {
       const checkSpace = (): void => {
-        if (node.engine.admission === "nothing") reject(diskIsFull(this.#directory.path));
+        if (node.engine.admission === "nothing") reject(diskIsFull(this.#home.path));
       };
       timer = setInterval(checkSpace, WRITE_STUCK_MS);
-      this.#onFailure = reject;
-      if (this.#failure) reject(this.#failure);
-      else this.#lead(cluster, resolve).catch(reject);
+      void this.failed.then(reject);
+      if (!this.#failure) this.#lead(cluster, resolve).catch(reject);
     }).finally(() => clearInterval(timer));
   }
 
@@ -178,9 +223,9 @@ export class Store {
     const leader = new CoordinatorServer({
       ...parseAddress(EMBEDDED_LEADER),
       surroundings: insideApplication(this.#network, this.#time),
-      clusterFile: this.#directory.clusterFile,
+      clusterFile: this.#home.clusterFile,
       foundCluster: cluster && { format: 1, cluster, addresses: [EMBEDDED_NODE] },
-      directory: this.#directory.path,
+      directory: this.#home.path,
       join: [],
       valueBytesMax: VALUE_BYTES_MAX_DEFAULT,
       role: (change) => {
@@ -203,17 +248,17 @@ export class Store {
   /** Best effort: the store itself does not need the cluster file, and must open on a full disk. */
   #publish(address: string | undefined): void {
     try {
-      if (this.#directory.isInPlace) this.#directory.describe(this.#cluster, address);
+      if (this.#home.isInPlace) this.#home.describe(this.#cluster, address);
     } catch (error) {
-      this.#events.notice("coordinator", `cannot write ${this.#directory.clusterFile}: ${causeOf(error)}`);
+      this.#events.notice("coordinator", `cannot write ${this.#home.clusterFile}: ${causeOf(error)}`);
     }
   }
 
   /** Best effort too. A directory that was refused stays as it is. */
   #recordPosition(): void {
-    if (!this.#node || this.#cluster === "" || this.#isDiskStuck || !this.#directory.isInPlace) return;
+    if (!this.#node || this.#cluster === "" || this.#isDiskStuck || !this.#home.isInPlace) return;
     try {
-      recordPosition(this.#directory.node, this.#node.engine.position);
+      this.#home.recordPosition(this.#node.engine.position);
     } catch (error) {
       this.#events.notice("node", `cannot record the position of the log: ${causeOf(error)}`);
     }
@@ -222,7 +267,7 @@ export class Store {
   #fail(error: unknown): void {
     if (this.#failure) return;
     this.#isDiskStuck = error instanceof StuckError;
-    const text = `the store in ${this.#directory.path} has failed: ${causeOf(error)}`;
+    const text = `the store in ${this.#home.path} has failed: ${causeOf(error)}`;
     this.#failure = new KvError("STORE_FAILED", `${text}. Open it again`);
     this.#network.cut("the store has failed");
     this.#leader?.halt();
@@ -232,18 +277,27 @@ export class Store {
 
   async #close(): Promise<void> {
     clearInterval(this.#checkpointTimer);
+    const guests = this.#guests;
+    guests.admitNoMore();
+    const { hasSuccessor } = guests;
     const ports = await this.#ports;
-    if (ports?.address !== undefined && this.#leader && !this.#failure) await followersCaughtUp(this.#leader);
+    if (this.#leader && !this.#failure) {
+      // A request that is cut off has an unknown outcome. One that is refused goes to the
+      // successor.
+      if (hasSuccessor) await Promise.all([within(this.#leader.drain(), DEADLINE_MS_DEFAULT), guests.dismiss()]);
+      else if (ports?.address !== undefined || guests.areConnected) await followersCaughtUp(this.#leader);
+    }
     // The leader answers the open requests of tools, which lets their ports drain.
     await allSettled([ports?.close(), this.#leader?.stop()]);
     this.#network.cut("the store was closed");
+    guests.close();
     // Otherwise a process that never lives long would never finish one, and its log would only
     // grow.
-    if (this.#node && !this.#failure)
+    if (this.#node && !this.#failure && !hasSuccessor)
       await failIfStuck("a checkpoint", this.#node.engine.checkpointed(), WRITE_STUCK_MS).catch(() => {});
     await this.#node?.abandon();
     this.#recordPosition();
     if (ports) this.#publish(undefined);
-    await this.#directory.lock.release().catch(() => {}); // its sockets are closed first
+    await this.#home.release().catch(() => {}); // its sockets are closed first
   }
 }

@@ -15,6 +15,7 @@ import {
   GROWN_MARKER,
   storeDirectory,
 } from "../../../shared/process/data-directory.ts";
+import { recordedPid } from "../../../shared/process/data-lock.ts";
 import { DirectoryInUseError, LOCK_FILE, lockHolder } from "../../../shared/process/directory-lock.ts";
 import { syncDirectoryBlocking } from "../../../shared/process/file-system.ts";
 import { causeOf, checkNode, RESTORE } from "../../embedded/damage.ts";
@@ -40,8 +41,9 @@ export function hasGrown(store: string): boolean {
 
 /** Such as `an application (pid 4711)`. Undefined if none has the store open. */
 export async function applicationOf(store: string): Promise<string | undefined> {
-  const pid = existsSync(path.join(store, LOCK_FILE)) ? await lockHolder(store) : undefined;
-  if (pid === undefined) return undefined;
+  const answer = existsSync(path.join(store, LOCK_FILE)) ? await lockHolder(store) : undefined;
+  if (answer === undefined) return undefined;
+  const pid = answer || recordedPid(store);
   return pid === "" ? "an application" : `an application (pid ${pid})`;
 }
 
@@ -53,7 +55,7 @@ export async function unreachableStoreText(store: string, hasPort: boolean): Pro
   const text = `the store in ${safeText(store)} is embedded in ${who ?? "an application"}`;
   if (who === undefined) return `${text} that is not running; start it, or serve the store with ./runtime up`;
   if (hasPort) return `${text}; if that is starting, ending or busy, try again`;
-  return `${text} that has no port open; pass one to its open(), or end it and type ./runtime up`;
+  return `${text} that has no port open; pass one or { shared: true } to its open(), or end it and type ./runtime up`;
 }
 
 /**

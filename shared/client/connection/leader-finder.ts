@@ -314,6 +314,7 @@ export class LeaderFinder {
   }
 
   #addAddress(address: string): void {
+    if (this.store) return; // every address leads to it
     const others = this.#foundAddresses.filter((known) => known !== address);
     this.#foundAddresses = [address, ...others].slice(0, FOUND_ADDRESSES_MAX);
   }

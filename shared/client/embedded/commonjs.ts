@@ -17,7 +17,9 @@ const ROOT = "../../../../../..";
 
 /**
  * Opens the store in a directory, or creates it, and returns a client like that of `connect`. The
- * store runs in this process, and keeps one copy of the data.
+ * store runs in this process, and keeps one copy of the data. With `shared`, several processes can
+ * open it.
+ * @param directory `":memory:"` for a new, private store that leaves no file behind.
  * @throws KvError LOCKED if another process has it open, BAD_REQUEST if the directory has other
  * files or belongs to a cluster, DISK_FULL or STORE_FAILED if it cannot be read or written
  */

@@ -8,7 +8,7 @@ import { existsSync, realpathSync } from "node:fs";
 import path from "node:path";
 import { runInThisContext } from "node:vm";
 import { KvError } from "../../errors.ts";
-import type { Attach, OpenOptions } from "./options.ts";
+import { type Attach, IN_MEMORY, type OpenOptions } from "./options.ts";
 
 export interface Stores {
   readonly attach: Attach;
@@ -16,11 +16,10 @@ export interface Stores {
 
 /** From the root of the package. Bundles of earlier versions look for it there. */
 const IMPORTER = "dist/coordinator/embedded/import-stores.cjs";
-/** Next.js does not trace the addon, and its build fails if a module names that file. */
 const ADVICE =
   "If the application is bundled, install the package beside the bundle, and set " +
   'external: ["holdfast"] in esbuild, or external: [/^holdfast/] in Rolldown. In Next.js, set ' +
-  'serverExternalPackages: ["holdfast"], outputFileTracingIncludes: { "/*": ["node_modules/@lmdb/**"] }';
+  'serverExternalPackages: ["holdfast"]';
 
 export function attachAfter(load: (options: OpenOptions) => Promise<Stores>): Attach {
   return async (directory, options) => {
@@ -30,7 +29,7 @@ export function attachAfter(load: (options: OpenOptions) => Promise<Stores>): At
       throw new KvError("STORE_FAILED", `the store cannot be loaded: ${cause}. ${ADVICE}`);
     });
     // The working directory may have changed meanwhile. Otherwise errors name the path as given.
-    return await attach(absolute(directory) === meant ? directory : meant, options);
+    return await attach(directory === IN_MEMORY || absolute(directory) === meant ? directory : meant, options);
   };
 }
 

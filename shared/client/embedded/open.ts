@@ -1,33 +1,73 @@
 // The client's half of `open`: an ordinary client, whose connections lead to a store in this
-// process (coordinator/embedded/). Only bytes and plain data cross that border, so the two halves
-// can come from different copies of the package.
+// process (coordinator/embedded/), or to the process that runs a shared one. Only bytes and plain
+// data cross that border, so the two halves can come from different copies of the package.
 
 import { isErrorCode, KvError } from "../../errors.ts";
-import { DEADLINE_MS_MAX } from "../../limits.ts";
+import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX } from "../../limits.ts";
 import { NdjsonConnection } from "../../net/connection.ts";
+import type { Transport } from "../../net/sockets.ts";
 import { monotonicMs } from "../../process/clock.ts";
 import { KvClient } from "../kv-client.ts";
 import { LeaderFinder } from "../connection/leader-finder.ts";
-import { CONNECTION, type OpenSession, openSession } from "../connection/session.ts";
-import { type Attach, type Attachment, checkOpen, type OpenOptions } from "./options.ts";
+import { CONNECTION, type OpenSession, openSession, type Session, type SessionOptions } from "../connection/session.ts";
+import { type Attach, type Attachment, checkOpen, type GuestLink, type OpenOptions } from "./options.ts";
+
+/** `open` waits in steps, so that a pause of this process costs only one. */
+const STEP_MS = 250;
 
 /** @throws KvError */
 export async function openWith(attach: Attach, directory: string, options: OpenOptions): Promise<KvClient> {
   checkOpen(directory, options);
   const finder = finderOf(await attach(directory, options).catch(throwAsOwn));
-  // The store leads already. The time only passes if the application blocks the event loop.
-  if ((await finder.wait({ deadlineAtMs: monotonicMs() + DEADLINE_MS_MAX })) === "done")
-    return new KvClient(finder, { timeoutMs: options.timeoutMs });
+  // The store leads already. The time only passes if its process blocks the event loop.
+  const waitMs = options.shared ? (options.timeoutMs ?? DEADLINE_MS_DEFAULT) : DEADLINE_MS_MAX;
+  for (let waitedMs = 0; waitedMs < waitMs + STEP_MS; waitedMs += STEP_MS)
+    if ((await finder.wait({ deadlineAtMs: monotonicMs() + STEP_MS })) === "done")
+      return new KvClient(finder, { timeoutMs: options.timeoutMs });
   await finder.close();
-  throw finder.noLeader(`searched for ${DEADLINE_MS_MAX} ms`);
+  throw finder.noLeader(`searched for ${waitMs} ms`);
 }
 
 /** It presents no token, whatever the environment has. Its `close` also releases the store. */
 function finderOf(attachment: Attachment): LeaderFinder {
-  const connect = async (address: string): Promise<NdjsonConnection> =>
-    new NdjsonConnection(attachment.dial(address), CONNECTION);
-  const open: OpenSession = (address, options) => openSession(address, { ...options, connect }).catch(throwAsOwn);
-  return new LeaderFinder([attachment.directory], {}, open, { store: attachment });
+  const open = async (address: string, options: SessionOptions = {}): Promise<Session> => {
+    const link = attachment.reach && (await attachment.reach(address, options.signal));
+    if (link) return await guestSession(link, options, finder);
+    return await openSession(address, { ...options, connect: async () => connectionOver(attachment.dial(address)) });
+  };
+  const openOwn: OpenSession = (address, options) => open(address, options).catch(throwAsOwn);
+  const finder = new LeaderFinder([attachment.directory], {}, openOwn, { store: attachment });
+  return finder;
+}
+
+/**
+ * The holder is a leader like that of a cluster. Its pid stands in errors in place of an address.
+ */
+async function guestSession(
+  { transport, holder }: GuestLink,
+  options: SessionOptions,
+  finder: LeaderFinder,
+): Promise<Session> {
+  const name = `the process that runs the store (pid ${holder.pid})`;
+  const connect = async (): Promise<NdjsonConnection> => connectionOver(transport);
+  const session = await openSession(name, { ...options, isLocal: false, connect });
+  if (holder.isLeaving) {
+    session.abandon("it is handing over");
+    throw new KvError("NODE_UNREACHABLE", `${name} is handing over`);
+  }
+  // Requests are read in order. So once the ping is answered, no earlier one can be cut off unread.
+  const stopSending = async (): Promise<void> => {
+    const answer = session.call({ op: "ping" });
+    finder.notLeader(session, undefined);
+    await answer;
+  };
+  holder.beforeLeaving.add(stopSending);
+  void session.closed.then(() => holder.beforeLeaving.delete(stopSending));
+  return session;
+}
+
+function connectionOver(transport: Transport): NdjsonConnection {
+  return new NdjsonConnection(transport, CONNECTION);
 }
 
 /** In Jest, an error from outside the sandbox is no `Error`, and so no `KvError` either. */

@@ -28,7 +28,15 @@ export interface OpenOptions extends PortOptions {
    * operation, in ms. 1 to 60,000. Default: 2000.
    */
   readonly timeoutMs?: number | undefined;
+  /**
+   * Lets any number of processes and threads open the directory, if all of them pass it. One runs
+   * the store, and the others are its clients, which take over when it ends. Default: false.
+   */
+  readonly shared?: boolean | undefined;
 }
+
+/** In place of a directory: a private store that leaves no file behind. */
+export const IN_MEMORY = ":memory:";
 
 /** Opens the store in a directory, or shares the open one. @throws KvError, of any copy */
 export type Attach = (directory: string, options: OpenOptions) => Promise<Attachment>;
@@ -39,13 +47,39 @@ export interface Attachment {
   readonly directory: string;
   /** Connects to the storage node if this is its address, else to the leader. @throws KvError */
   dial(address: string): Transport;
+  /**
+   * For a shared store: like `dial`, but to the process that runs it. Undefined if that is this
+   * one, and `dial` works. @throws KvError
+   */
+  readonly reach?: (address: string, signal: AbortSignal | undefined) => Promise<GuestLink | undefined>;
   /** Reads a key without a message. A store of another version may lack it. */
   readonly read?: ReadLocally;
   /** The store closes with its last attachment. Never rejects. */
   release(): Promise<void>;
 }
 
-const NAMES: Names<OpenOptions> = { timeoutMs: true, port: true, http: true, host: true, token: true, tls: true };
+export interface GuestLink {
+  readonly transport: Transport;
+  readonly holder: Holder;
+}
+
+/** Another process that runs a shared store. */
+export interface Holder {
+  readonly pid: number;
+  readonly isLeaving: boolean;
+  /** Called when it hands over. It keeps its connections open until they have all settled. */
+  readonly beforeLeaving: Set<() => Promise<unknown>>;
+}
+
+const NAMES: Names<OpenOptions> = {
+  timeoutMs: true,
+  shared: true,
+  port: true,
+  http: true,
+  host: true,
+  token: true,
+  tls: true,
+};
 const PORT_MAX = 65_535;
 
 /** @throws KvError BAD_REQUEST */
@@ -55,7 +89,8 @@ export function checkOpen(directory: unknown, options: OpenOptions): void {
   if (typeof options !== "object" || options === null) throw badRequest("the options of open must be an object");
   const problem = unknownOption("open", { ...options }, NAMES); // inherited names may be unknown
   if (problem !== undefined) throw badRequest(problem);
-  const { timeoutMs, port, http, host, token, tls } = options;
+  const { timeoutMs, shared, port, http, host, token, tls } = options;
+  if (shared !== undefined && typeof shared !== "boolean") throw badRequest("shared must be true or false");
   checkOptions("connect", { timeoutMs });
   checkPort("port", port);
   checkPort("http", http);

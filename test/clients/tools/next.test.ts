@@ -10,8 +10,8 @@ import { copyPackages, elsewhere, project, run, type Server, startServer, usePro
 useProject();
 
 const NEXT = "node_modules/next/dist/bin/next";
-const LINE = 'serverExternalPackages: ["holdfast"], outputFileTracingIncludes: { "/*": ["node_modules/@lmdb/**"] }';
-/** With webpack, the option `http` needs these too. */
+const LINE = 'serverExternalPackages: ["holdfast"]';
+/** What the error advises if the console's files are missing. */
 const CONSOLE_FILES = '"node_modules/holdfast/**", "node_modules/uplot/**"';
 const ROUTE = `import { open } from "holdfast/embedded";
 export async function POST() {
@@ -71,10 +71,7 @@ describe.skipIf(!HAS_PACKAGES)("Next.js", () => {
   test.each(variants(["--turbopack"], ["--turbopack", "--webpack"]))(
     "a standalone build with %s works with the lines that the errors name",
     async (bundler) => {
-      const deployed = await deploy(
-        bundler === "--webpack" ? LINE.replace("] }", `, ${CONSOLE_FILES}] }`) : LINE,
-        bundler,
-      );
+      const deployed = await deploy(LINE, bundler);
       await expectWorks(await serve(deployed));
       fs.rmSync(path.join(deployed, "node_modules/uplot"), { recursive: true });
       await expectAdvice(await serve(deployed), CONSOLE_FILES);

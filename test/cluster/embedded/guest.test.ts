@@ -28,7 +28,7 @@ test("it changes nothing in its process, which ends by itself after the last ope
      const { listen } = net.Server.prototype;
      net.Server.prototype.listen = function (where, ...rest) {
        const file = where.path.replace(/^\\/proc\\/self\\/fd\\/\\d+/, (link) => realpathSync(link));
-       sockets.push(file.replace(/^\\0holdfast-.*/, "abstract").replace(/.*\\/data\\//, "").replace(/-\\w+/, "-claim"));
+       sockets.push(file.replace(/^\\0holdfast-.*/, "abstract").replace(/.*\\/data\\//, "").replace(/-held-[^.]+/, " record").replace(/-\\w+/, "-claim"));
        return listen.call(this, where, ...rest);
      };
      net.Socket.prototype.connect = () => sockets.push("a connection");
@@ -48,7 +48,7 @@ test("it changes nothing in its process, which ends by itself after the last ope
   expect(JSON.parse(output)).toEqual({
     value: "1",
     isSame: true,
-    named: ["up/lock-claim.sock", "up/lock.sock", "up/A/lock-claim.sock", "up/A/lock.sock"],
+    named: ["up", "up/A"].flatMap((at) => ["lock-claim", "lock", "lock record"].map((name) => `${at}/${name}.sock`)),
     heavy: [],
   });
 });
@@ -79,7 +79,7 @@ test("a watch keeps its process alive, another process is refused, and a killed 
      console.log((await (await open()).get("a")).text());`,
   );
   expect((await second.ready).line).toMatch(
-    /^LOCKED another process .*has opened .*data\. .*port: .*connect\(.*`npx holdfast up`/,
+    /^LOCKED another process .*has opened .*data\. .*shared: true.*`npx holdfast up`/,
   );
   expect(await killProcess(first)).toMatchObject({ signal: "SIGKILL", stderr: "" });
   expect(await second.ended).toMatchObject({ code: 0, stdout: expect.stringMatching(/\n1\n$/) });

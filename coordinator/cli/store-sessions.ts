@@ -1,0 +1,38 @@
+// Lets commands reach a shared store without a port. For them, the path of its socket is an
+// address.
+
+import { existsSync } from "node:fs";
+import path from "node:path";
+import { CONNECTION, type OpenSession, openSession } from "../../shared/client/connection/session.ts";
+import { KvError } from "../../shared/errors.ts";
+import { DEADLINE_MS_DEFAULT } from "../../shared/limits.ts";
+import { NdjsonConnection } from "../../shared/net/connection.ts";
+import { SECRET_FILE, SHARED_SOCKET } from "../../shared/process/data-directory.ts";
+import { connectToHolder } from "../embedded/sharing/socket.ts";
+
+/** None unless the store was last opened with `shared`. */
+export function socketAddresses(store: string): string[] {
+  return existsSync(path.join(store, SECRET_FILE)) ? [path.join(store, SHARED_SOCKET)] : [];
+}
+
+export function isSocketAddress(address: string): boolean {
+  return path.basename(address) === SHARED_SOCKET;
+}
+
+/** Like `openSession`, but also for the socket of a store. */
+export const openAnySession: OpenSession = (address, options = {}) => {
+  if (!isSocketAddress(address)) return openSession(address, options);
+  return openSession(address, { ...options, connect: () => connect(address, options.timeoutMs) });
+};
+
+async function connect(address: string, timeoutMs = DEADLINE_MS_DEFAULT): Promise<NdjsonConnection> {
+  const unreachable = (why: string): KvError =>
+    new KvError("NODE_UNREACHABLE", `cannot reach ${address}: ${why}`, { address });
+  const timeout = new AbortController();
+  const timer = setTimeout(() => timeout.abort(), timeoutMs);
+  const found = await connectToHolder(path.dirname(address), "leader", timeout.signal)
+    .catch((error: NodeJS.ErrnoException) => Promise.reject(unreachable(error.code ?? error.message)))
+    .finally(() => clearTimeout(timer));
+  if (found) return new NdjsonConnection(found.socket.ref(), CONNECTION);
+  throw unreachable(timeout.signal.aborted ? `no answer within ${timeoutMs} ms` : "ECONNREFUSED");
+}

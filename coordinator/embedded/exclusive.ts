@@ -1,0 +1,53 @@
+// A store that only this process uses: `open` without `shared`.
+
+import type { OpenOptions } from "../../shared/client/embedded/options.ts";
+import { KvError } from "../../shared/errors.ts";
+import { DEADLINE_MS_DEFAULT } from "../../shared/limits.ts";
+import type { Transport } from "../../shared/net/sockets.ts";
+import { type PortSettings, portSettings } from "./ports.ts";
+import type { Store } from "./store.ts";
+import type { Access, ClientAccess } from "./stores.ts";
+
+export class ExclusiveAccess implements Access {
+  readonly #directory: string;
+  readonly #start: (waitMs: number) => Promise<Store>;
+  /** The latest one. After a failure it stays, until the next `open` replaces it. */
+  #store: Store | undefined;
+  /** What a client has asked for. A store that replaces a failed one opens them again. */
+  #ports: PortSettings | undefined;
+
+  /** @param start Gets how long another process may still hold the directory. */
+  constructor(directory: string, start: (waitMs: number) => Promise<Store>) {
+    this.#directory = directory;
+    this.#start = start;
+  }
+
+  async open(options: OpenOptions): Promise<ClientAccess> {
+    if (this.#store?.checkHealth() !== true) {
+      await this.#store?.close();
+      this.#store = await this.#start(options.timeoutMs ?? DEADLINE_MS_DEFAULT);
+    }
+    const ports = portSettings(options) ?? this.#ports;
+    if (ports) await this.#store.serve(ports);
+    this.#ports = ports;
+    const { cluster } = this.#store;
+    return {
+      dial: (address) => this.#dial(address, cluster),
+      read: (key) => (this.#store?.cluster === cluster ? this.#store.read(key) : undefined),
+    };
+  }
+
+  async close(): Promise<void> {
+    await this.#store?.close();
+    this.#store = undefined;
+    this.#ports = undefined;
+  }
+
+  /** `final` and `cluster` end a client's search for a leader at once. */
+  #dial(address: string, cluster: string): Transport {
+    const store = this.#store;
+    if (store?.cluster === cluster && store.failure === undefined) return store.dial(address);
+    const text = store?.failure?.message ?? `the store in ${this.#directory} was closed or replaced. Open it again`;
+    throw new KvError("STORE_FAILED", text, { final: true, cluster });
+  }
+}

@@ -1,0 +1,58 @@
+// Where an embedded store lives: in a directory (directory.ts), or only in memory.
+
+import { existsSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { IN_MEMORY } from "../../shared/client/embedded/options.ts";
+import { warnOnce } from "../../shared/client/warnings.ts";
+import type { ClusterId } from "../../shared/model/record.ts";
+import { storeDirectory } from "../../shared/process/data-directory.ts";
+import type { NodeServerOptions } from "../../storage-node/server.ts";
+
+export interface Home {
+  /** For messages. */
+  readonly path: string;
+  /** The directory of the storage node. */
+  readonly node: string;
+  readonly clusterFile: string;
+  readonly engine: NodeServerOptions["engine"];
+  /** False if it was deleted, moved or replaced since it was locked. */
+  readonly isInPlace: boolean;
+  /**
+   * @param accepted The encoded state that the node has accepted. Empty if it does not vote.
+   * @throws KvError BAD_REQUEST if the node belongs to a cluster
+   */
+  checkIsAlone(accepted: string): void;
+  /**
+   * Writes what `up` and the tools read, unless it is there already.
+   * @param address Of the port, if there is one.
+   * @throws an error of the system
+   */
+  describe(cluster: ClusterId, address?: string): void;
+  /** See damage.ts. @throws an error of the system */
+  recordPosition(position: number): void;
+  release(): Promise<void>;
+}
+
+/** Releases up to 0.5.0 took that name for a directory, and their data has to open. */
+export function isInMemory(given: string): boolean {
+  if (given !== IN_MEMORY) return false;
+  if (!existsSync(path.join(storeDirectory(given), "cluster.json"))) return true;
+  const advice = `Write open("./${given}") to keep it, or delete the folder for a store in memory`;
+  warnOnce(`open("${given}")`, `opens the store in the folder ${path.resolve(given)}. ${advice}`);
+  return false;
+}
+
+export function inMemory(): Promise<Home> {
+  return Promise.resolve({
+    path: IN_MEMORY,
+    node: tmpdir(),
+    clusterFile: IN_MEMORY,
+    engine: { isTemporary: true },
+    isInPlace: true,
+    checkIsAlone: () => {},
+    describe: () => {},
+    recordPosition: () => {},
+    release: () => Promise.resolve(),
+  });
+}

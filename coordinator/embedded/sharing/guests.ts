@@ -1,0 +1,122 @@
+// The holder's side of a shared store: the connections of the other processes, and of tools.
+//
+// The holder must not stay alive for them. Its sockets and timers are unreferenced, but Node.js
+// also waits for writes to the disk, and busy guests always have one running. So once a second,
+// their requests are held until the log is idle. If the application has nothing left to do, its
+// event loop runs empty then.
+
+import type { Socket } from "node:net";
+import { EMBEDDED_LEADER, EMBEDDED_NODE } from "../../../shared/net/inside.ts";
+import type { Transport } from "../../../shared/net/sockets.ts";
+import { clearInterval, setInterval, setTimeout, sleepUnref, within } from "../../../shared/process/timers.ts";
+import type { Held } from "../../../shared/process/unix-sockets.ts";
+import { Relay } from "./relay.ts";
+import { listenForGuests, type Visitor } from "./socket.ts";
+
+const CHECK_MS = 1_000;
+/** A transaction is idle between its writes, so one look at the log is not enough. */
+const IDLE_POLLS = 3;
+const HOLD_POLLS_MAX = 500;
+/** Node.js also waits for writes to a socket. A guest that reads nothing for so long is cut off. */
+const STALLED_CHECKS_MAX = 5;
+/** How long a blocked guest can delay a hand-over, and the end of the process after it. */
+const BLOCKED_GUEST_MS_MAX = 1_000;
+
+/** What the guests need of the store. */
+export interface Host {
+  readonly cluster: string;
+  dial(address: string): Transport;
+  isWriting(): boolean;
+  /** Whether the application itself has used the store since the last call. */
+  isInUse(): boolean;
+}
+
+export class Guests {
+  readonly #sockets = new Set<Socket>();
+  readonly #relays = new Map<Socket, Relay>();
+  readonly #tethers = new Set<Socket>();
+  /** Those that came while the store was opening. */
+  readonly #waiting: Visitor[] = [];
+  #server: Held | undefined;
+  #host: Host | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #isHolding = false;
+
+  /** Guests can connect, and wait for `admit`. @throws an error of the system */
+  async listen(store: string): Promise<void> {
+    const accepted = (socket: Socket): void => {
+      this.#sockets.add(socket);
+      socket.on("close", () => {
+        for (const sockets of [this.#sockets, this.#relays, this.#tethers]) sockets.delete(socket);
+      });
+    };
+    this.#server = await listenForGuests(store, accepted, (visitor) => this.#serve(visitor));
+  }
+
+  admit(host: Host): void {
+    this.#host = host;
+    for (const visitor of this.#waiting.splice(0)) this.#serve(visitor);
+    this.#timer = setInterval(() => this.#check(host), CHECK_MS).unref();
+  }
+
+  /** Whether another process has opened the store, and so can take it over. */
+  get hasSuccessor(): boolean {
+    return this.#tethers.size > 0;
+  }
+
+  get areConnected(): boolean {
+    return this.#sockets.size > 0;
+  }
+
+  /** Existing connections stay. */
+  admitNoMore(): void {
+    this.#server?.close();
+    this.#server = undefined;
+    this.#host = undefined;
+  }
+
+  /** Resolves when each process has stopped sending, and the store has read all that it sent. */
+  async dismiss(): Promise<void> {
+    const left = [...this.#tethers].map((tether) => new Promise((resolve) => tether.end().once("close", resolve)));
+    await within(Promise.all(left), BLOCKED_GUEST_MS_MAX);
+  }
+
+  /** The guests can still read their last answers. */
+  close(): void {
+    this.admitNoMore();
+    clearInterval(this.#timer);
+    for (const socket of this.#sockets) {
+      if (socket.writableLength === 0) socket.destroy();
+      else setTimeout(() => socket.destroy(), BLOCKED_GUEST_MS_MAX).unref();
+    }
+  }
+
+  #serve(visitor: Visitor): void {
+    const { socket, to } = visitor;
+    const host = this.#host;
+    if (socket.destroyed) return;
+    if (!host) return void this.#waiting.push(visitor);
+    visitor.greet(host.cluster);
+    if (to === "tether") this.#tethers.add(socket);
+    else this.#relays.set(socket, new Relay(socket, host.dial(to === "node" ? EMBEDDED_NODE : EMBEDDED_LEADER)));
+  }
+
+  #check(host: Host): void {
+    for (const [socket, relay] of this.#relays) if (relay.checkStall() >= STALLED_CHECKS_MAX) socket.destroy();
+    if (!host.isInUse() && this.#relays.size > 0 && !this.#isHolding) void this.#letProcessEnd(host);
+  }
+
+  async #letProcessEnd(host: Host): Promise<void> {
+    this.#hold(true);
+    for (let polls = 0, idle = 0; polls < HOLD_POLLS_MAX && idle < IDLE_POLLS && !host.isInUse(); polls++) {
+      await sleepUnref(1);
+      idle = host.isWriting() ? 0 : idle + 1;
+    }
+    this.#hold(false);
+  }
+
+  #hold(isHeld: boolean): void {
+    this.#isHolding = isHeld;
+    for (const relay of this.#relays.values()) relay.hold(isHeld);
+  }
+}

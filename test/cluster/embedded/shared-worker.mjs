@@ -1,0 +1,50 @@
+// One process of shared-faults.test.ts. It counts, adds to a stream, adds jobs and works on them,
+// and prints a line of JSON before and after each write. SIGTERM closes its client, and after
+// SIGINT it ends by itself.
+import { writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Queue, setDefaultBackendFactory, Worker } from "bullmq";
+import { addJob, bullmqBackend } from "holdfast/bullmq";
+import { open } from "holdfast/embedded";
+
+const kv = await open(process.argv[2], { shared: true, timeoutMs: 60_000 });
+setDefaultBackendFactory(bullmqBackend(kv));
+const queue = new Queue("work", { connection: {} });
+const short = { lockDuration: 5_000, stalledInterval: 2_000, maxStalledCount: 1_000 };
+const worker = new Worker("work", ({ data }) => kv.put(`done:${data}`, ""), { connection: {}, ...short });
+for (const emitter of [queue, worker]) emitter.on("error", () => {}); // an outage is expected
+
+const WRITES = {
+  count: async () => (await kv.increment("count")).value,
+  message: async (id) => void (await kv.stream("feed").add(id)),
+  job: async (id) => {
+    const commit = kv.atomic().increment(`added:${id}`);
+    addJob(commit, queue, "job", id, { attempts: 1_000, removeOnComplete: true });
+    await commit.commit();
+  },
+};
+const PAUSE_MS = { count: 20, message: 200, job: 200 };
+
+let ending;
+for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => (ending = signal));
+
+function print(line) {
+  writeSync(1, `${JSON.stringify({ ...line, at: Date.now() })}\n`);
+}
+
+async function repeat(kind) {
+  for (let number = 0; ; number++) {
+    if (ending) return;
+    const id = `${process.pid}-${process.argv[3]}-${kind}-${number}`;
+    print({ kind, id, outcome: "started" });
+    await WRITES[kind](id).then(
+      (value) => print({ kind, id, outcome: "confirmed", value }),
+      ({ outcome, message }) => print({ kind, id, outcome, message }),
+    );
+    await sleep(Math.random() * PAUSE_MS[kind]);
+  }
+}
+
+await Promise.all(Object.keys(WRITES).map(repeat));
+await Promise.all([worker.close(), queue.close()]);
+if (ending === "SIGTERM") await kv.close();

@@ -1,0 +1,80 @@
+// The lock's record keeps out a process on another machine or mount. Here the other side is a
+// renamed record, and a mocked type of file system.
+import fs from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import path from "node:path";
+import { afterEach, expect, test, vi } from "vitest";
+import { lockDataDirectory, recordedPid } from "../../../shared/process/data-lock.ts";
+import { folder, listing, opened, useDataDirectories } from "../../coordinator/embedded/folders.ts";
+
+const TYPES = { local: 0xef_53, shared: 0x69_69 };
+const OTHER_MOUNT = "0123456789ab";
+
+type Kind = keyof typeof TYPES;
+
+useDataDirectories();
+afterEach(() => {
+  vi.restoreAllMocks();
+  syncBuiltinESMExports();
+});
+
+function seeAs(kind: Kind): void {
+  vi.spyOn(fs, "statfsSync").mockReturnValue({ type: TYPES[kind] } as never);
+  syncBuiltinESMExports();
+}
+
+function leaveRecord(directory: string, kind: Kind, mount: string): string {
+  const file = path.join(directory, `lock-held-${kind}-${mount}-4711.sock`);
+  fs.writeFileSync(file, "");
+  return file;
+}
+
+async function ownMount(): Promise<string> {
+  const lock = await lockDataDirectory(folder);
+  const mount = /lock-held-\w+-(\w+)-/.exec(fs.readdirSync(folder).join())?.[1] ?? "";
+  await lock.release();
+  return mount;
+}
+
+test.each([
+  ["a kill on a local disk", "local", true],
+  ["a reboot on a local disk", "local", false],
+  ["a kill on the same mount of a shared file system", "shared", true],
+] as const)("after %s, the directory is free", async (_, kind, isSameMount) => {
+  seeAs(kind);
+  leaveRecord(folder, kind, isSameMount ? await ownMount() : OTHER_MOUNT);
+  const lock = await lockDataDirectory(folder);
+  expect(recordedPid(folder)).toBe(String(process.pid));
+  await lock.release();
+  expect(fs.readdirSync(folder)).toEqual([]);
+});
+
+test.each([
+  ["local", "shared"],
+  ["shared", "local"],
+  ["shared", "shared"],
+] as const)("a holder on a %s file system keeps out a process on another, %s one", async (holder, own) => {
+  seeAs(own);
+  const file = leaveRecord(folder, holder, OTHER_MOUNT);
+  const before = listing(folder);
+  await expect(lockDataDirectory(folder)).rejects.toThrow(`If it has ended, delete ${file}`);
+  expect(listing(folder)).toEqual(before);
+  fs.rmSync(file);
+  await (await lockDataDirectory(folder)).release();
+});
+
+test("a holder that appears while the lock is being taken wins", async () => {
+  const locking = lockDataDirectory(folder);
+  const file = leaveRecord(folder, "shared", OTHER_MOUNT);
+  await expect(locking).rejects.toThrow(file);
+  expect(fs.readdirSync(folder)).toEqual([path.basename(file)]);
+});
+
+test.each([false, true])("open names both files to delete (shared: %s)", async (shared) => {
+  await (await opened(folder)).close();
+  const files = ["up", "up/A"].map((name) => leaveRecord(path.join(folder, name), "shared", OTHER_MOUNT));
+  const refusal = { code: "LOCKED", message: expect.stringContaining(`delete ${files.join(" and ")}`) };
+  await expect(opened(folder, { shared, timeoutMs: 200 })).rejects.toMatchObject(refusal);
+  for (const file of files) fs.rmSync(file);
+  await opened(folder, { shared });
+});
