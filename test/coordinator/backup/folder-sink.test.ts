@@ -186,7 +186,7 @@ describe("retention", () => {
   test("stops when the sink is closed, and leaves a folder that restores", async () => {
     await (await sinkOfHours(30)).close();
     await (await merging()).close();
-    await soon(() => expect(fs.readdirSync(folder)).toEqual(backupNames(folder)));
+    await soon(() => expect(fs.readdirSync(folder)).toEqual([".gitignore", ...backupNames(folder)]));
     expect(await keysAt(Infinity)).toEqual(["30"]);
     expect(reports).toEqual([]);
   });

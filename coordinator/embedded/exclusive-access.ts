@@ -4,9 +4,9 @@ import type { OpenOptions } from "../../shared/client/embedded/options.ts";
 import { KvError } from "../../shared/errors.ts";
 import { DEADLINE_MS_DEFAULT } from "../../shared/limits.ts";
 import type { Transport } from "../../shared/net/sockets.ts";
+import type { Access, ClientAccess } from "./access.ts";
 import { type PortSettings, portSettings } from "./ports.ts";
 import type { Store } from "./store.ts";
-import type { Access, ClientAccess } from "./stores.ts";
 
 export class ExclusiveAccess implements Access {
   readonly #directory: string;

@@ -20,11 +20,11 @@ import { EMBEDDED_MARKER, storeDirectory } from "../../../shared/process/data-di
 import { recordedPid } from "../../../shared/process/data-lock.ts";
 import { clearTimeout, setTimeout, sleep, sleepUnref } from "../../../shared/process/timers.ts";
 import type { FileLayer } from "../../../storage-node/engine/wal/files.ts";
+import type { Access, ClientAccess } from "../access.ts";
 import { StoreDirectory } from "../directory.ts";
 import type { Home } from "../home.ts";
 import { type PortSettings, portSettings } from "../ports.ts";
 import { Store } from "../store.ts";
-import type { Access, ClientAccess } from "../stores.ts";
 import { onNaturalEnd } from "./natural-end.ts";
 import { connectToHolder } from "./socket.ts";
 
