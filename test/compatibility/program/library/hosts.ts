@@ -26,6 +26,10 @@ export async function useEmbedded(library: Library): Promise<void> {
     await again.close();
     return seen;
   });
+  await ask("open with shared", async () => {
+    const shared = await open("shared-store", { timeoutMs, shared: true });
+    return [await shared.put("apple", "1"), await shared.close()];
+  });
   writeFileSync("file", "");
   await ask("open of a file", () => open("file"));
   for (const directory of [undefined, null, 7, ""])

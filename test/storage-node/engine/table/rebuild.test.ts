@@ -77,10 +77,11 @@ test("a table of which 90 % were deleted shrinks to at most 1.5 times a new one,
   expectSame(harness, history);
 });
 
-test("a start compacts a table that is mostly free, and continues with the old one without space", async () => {
+test("a start compacts a table that is mostly free, but not without space or at a takeover", async () => {
   const { harness, history } = await mostlyDeleted();
   const before = sizeOf(harness);
   await (await opened({ directory: harness.directory, files: FULL })).close();
+  await (await opened({ directory: harness.directory, isTakeover: true })).close();
   expect(sizeOf(harness)).toBe(before);
   await harness.reopen();
   expect(sizeOf(harness)).toBeLessThan(before / 2);
