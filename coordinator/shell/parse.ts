@@ -454,7 +454,7 @@ export function withJsonQuoted(line: string): string | undefined {
   return `${before}${json.includes("'") ? quoteWord(json) : `'${json}'`}${after}`;
 }
 
-function isJson(text: string): boolean {
+export function isJson(text: string): boolean {
   try {
     JSON.parse(text);
     return true;

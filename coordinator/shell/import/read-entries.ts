@@ -19,7 +19,7 @@ import { isWireValue, type WireValue } from "../../../shared/model/record.ts";
 import { type Line, linesOf, tooLong } from "./decode-lines.ts";
 import { UsageError } from "../failure.ts";
 import { entriesOfOtherStore } from "./foreign-formats.ts";
-import { parseDuration } from "../parse.ts";
+import { isJson, parseDuration } from "../parse.ts";
 import { safeText, truncate } from "../text.ts";
 
 export interface Entry {
@@ -138,15 +138,6 @@ async function joinedWhile(
     if (!continues(line)) break;
   }
   return { number: first.number, text, last };
-}
-
-function isJson(text: string): boolean {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /** All of them are checked before the first one is returned. */
