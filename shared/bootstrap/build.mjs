@@ -1,10 +1,12 @@
-// Installs packages with npm and compiles with tsc. start.mjs loads this file only if something is
-// missing or outdated. A lock allows one process at a time (lock.mjs), and a stamp file records
-// each successful step (freshness.mjs). The output of npm and tsc is shown only if they fail.
+// Installs packages with npm, compiles with tsc, and bundles the library. start.mjs loads this file
+// only if something is missing or outdated. A lock allows one process at a time (lock.mjs), and a
+// stamp file records each successful step (freshness.mjs). The output of npm and tsc is shown only
+// if they fail.
 
 import { spawn } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs";
 import path from "node:path";
+import { bundle } from "./bundle.mjs";
 import {
   fingerprint,
   installStampOf,
@@ -114,6 +116,7 @@ async function build(root, target, lock) {
   }
   tidyDist(root, target);
   copyLua(root);
+  await bundle(root);
   writeStamp(root, PROGRAM, program); // every target includes the programs
   writeStamp(root, target, stamp);
   return true;

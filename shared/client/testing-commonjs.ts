@@ -4,7 +4,7 @@
 import { runInThisContext } from "node:vm";
 import { connect } from "./client.ts";
 
-const CLUSTER = "../../../coordinator/testing/test-cluster.js";
+const CLUSTER = "../../../bundle/coordinator/testing/test-cluster.js";
 
 /** The types of this entry are those of coordinator/testing/cluster.ts. */
 interface Testing {

@@ -5,9 +5,10 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { connect } from "holdfast";
-import { open } from "holdfast/embedded";
-import { startCluster } from "holdfast/testing";
+// Not through the package's bundle, which the fast clock and the small limits do not reach.
+import { connect } from "../../dist/shared/client/client.js";
+import { open } from "../../dist/coordinator/embedded/embedded.js";
+import { startCluster } from "../../dist/coordinator/testing/cluster.js";
 import { FolderSink } from "../../dist/coordinator/backup/folder-sink.js";
 import { backupFiles, stateAt } from "../../dist/coordinator/backup/folder/point-in-time.js";
 import { Follower } from "../../dist/coordinator/backup/follower.js";

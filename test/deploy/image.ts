@@ -5,7 +5,7 @@ import path from "node:path";
 
 const ROOT = path.join(import.meta.dirname, "../..");
 const PROGRAMS = ["package.json", "runtime", "node_server", "shared/bootstrap"];
-const BUILT = ["dist/shared", "dist/storage-node", "dist/coordinator"];
+const BUILT = ["dist/bundle", "dist/shared", "dist/storage-node", "dist/coordinator"];
 
 /** Call `buildProgram` first. */
 export function copyImage(folder: string): void {

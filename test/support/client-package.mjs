@@ -42,7 +42,7 @@ export async function buildClientPackage(root, compile) {
     .map(([name, target]) => ({
       name,
       module: /^\.\/dist\/client\/cjs\/(.*)\.js$/.exec(target.require.default)?.[1],
-      needsStore: !target.import.default.startsWith("./dist/shared/"),
+      needsStore: !target.import.default.startsWith("./dist/bundle/shared/"),
     }));
   const entries = required.filter(({ needsStore }) => !needsStore);
   rmSync(folder, { recursive: true, force: true });

@@ -32,7 +32,7 @@ beforeAll(async () => {
   fs.cpSync(import.meta.dirname, project, { recursive: true, filter: (file) => !file.endsWith(".ts") });
   fs.writeFileSync(path.join(project, "package.json"), "{}");
   const installed = path.join(project, "node_modules/holdfast");
-  for (const name of ["package.json", "LICENSE", "dist/shared", "dist/coordinator", "dist/storage-node"])
+  for (const name of ["package.json", "LICENSE", "dist/bundle", "dist/shared", "dist/coordinator", "dist/storage-node"])
     fs.cpSync(path.join(ROOT, name), path.join(installed, name), { recursive: true });
   fs.symlinkSync(path.join(ROOT, "node_modules"), path.join(installed, "node_modules"));
   for (const source of [path.join(ROOT, "node_modules/fast-check"), path.dirname(VITEST)])
