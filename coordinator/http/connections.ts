@@ -9,6 +9,8 @@ import { type AddressInfo, createServer, type Server, type Socket } from "node:n
 import type { FastifyInstance } from "fastify";
 import { KvError } from "../../shared/errors.ts";
 import type { Address } from "../../shared/model/address.ts";
+import { preferAccepts } from "../../shared/net/accepting.ts";
+import { BACKLOG } from "../../shared/net/listener.ts";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../../shared/process/timers.ts";
 import { rawProblem } from "./answers.ts";
 
@@ -22,6 +24,7 @@ export class HttpConnections {
   #isClosing = false;
 
   track({ server }: FastifyInstance): void {
+    preferAccepts(server);
     // With TLS, requests belong to the socket that the handshake created.
     server.on(server instanceof SecureServer ? "secureConnection" : "connection", (socket: Socket) => {
       this.#latest.set(socket, undefined);
@@ -41,7 +44,7 @@ export class HttpConnections {
     const found = host === "localhost" ? await dns.lookup(host, { all: true }).catch(() => []) : [];
     const [first = host, ...others] = new Set(found.map(({ address }) => address));
     // Otherwise workers of `node:cluster` would share the port, each with its own data.
-    await app.listen({ host: first, port, exclusive: true });
+    await app.listen({ host: first, port, exclusive: true, backlog: BACKLOG });
     const bound = (app.server.address() as AddressInfo).port;
     for (const address of others) {
       const other = createServer({ allowHalfOpen: true, noDelay: true }, (socket) =>
@@ -50,7 +53,9 @@ export class HttpConnections {
       other.maxConnections = app.server.maxConnections;
       this.#others.push(other.on("error", () => {}));
       // The machine may lack IPv6, although its hosts file has that address.
-      await once(other.listen({ host: address, port: bound, exclusive: true }), "listening").catch(() => {});
+      await once(other.listen({ host: address, port: bound, exclusive: true, backlog: BACKLOG }), "listening").catch(
+        () => {},
+      );
     }
   }
 

@@ -11,9 +11,10 @@ import { randomUUID } from "node:crypto";
 import { errorAnswer, KvError } from "../../shared/errors.ts";
 import type { AppIdentity, Grant } from "../../shared/model/applications.ts";
 import { newAppToken } from "../../shared/net/auth.ts";
-import { clearTimeout, setImmediate, setTimeout, sleep } from "../../shared/process/timers.ts";
+import { clearTimeout, setTimeout, sleep } from "../../shared/process/timers.ts";
 import type { Presented } from "../../shared/protocol/callers.ts";
 import { HEARTBEAT_MS, lineBytesMax, requestBytesMax, STORED_LINE_BYTES_MAX } from "../../shared/limits.ts";
+import { afterAccepts } from "../../shared/net/accepting.ts";
 import { Backpressure } from "../../shared/net/backpressure.ts";
 import type { NdjsonConnection } from "../../shared/net/connection.ts";
 import type { KeepValue } from "../../shared/net/large-values.ts";
@@ -331,14 +332,16 @@ export class CoordinatorServer {
     this.#events.push(event);
     if (this.#scheduled) return;
     this.#scheduled = true;
-    setImmediate(() => {
-      try {
-        this.#runIteration();
-      } catch (error) {
-        this.#surroundings.crashed(error);
-      }
-    });
+    this.#schedule();
   }
+
+  readonly #schedule = afterAccepts(() => {
+    try {
+      this.#runIteration();
+    } catch (error) {
+      this.#surroundings.crashed(error);
+    }
+  });
 
   #runIteration(): void {
     this.#scheduled = false;

@@ -4,6 +4,7 @@
 import { once } from "node:events";
 import type { AddressInfo, Server } from "node:net";
 import type { Port } from "../protocol/roles.ts";
+import { preferAccepts } from "./accepting.ts";
 import { type Guard, refusalLog, tokenGuard } from "./auth.ts";
 import { openFilesMax } from "../process/system-limits.ts";
 import { hasHiddenListener } from "./hidden-listener.ts";
@@ -44,7 +45,7 @@ export interface Listener {
 
 const ANSWER_GRACE_MS = 2_500;
 /** Connections that wait in the kernel until we accept them. */
-const BACKLOG = 4_096;
+export const BACKLOG = 4_096;
 /** Refused connections that get an error message. Further ones are dropped immediately. */
 const REFUSALS_MAX = 64;
 /** TLS connections whose handshake is not complete. */
@@ -192,6 +193,7 @@ export async function opened(
   sharing: { readonly exclusive?: boolean } = {},
 ): Promise<Address> {
   await checkUnused({ host, port });
+  preferAccepts(server);
   await once(server.listen({ host, port, backlog: BACKLOG, ...sharing }), "listening").catch(
     (error: NodeJS.ErrnoException) => Promise.reject(listenError(error, { host, port })),
   );
