@@ -9,7 +9,7 @@
 import type { KvClient } from "../../shared/client/client.ts";
 import { Entry } from "../../shared/client/entry.ts";
 import { retryTransient } from "../../shared/client/requests/retry-transient.ts";
-import { isHead } from "../../shared/client/streams/format.ts";
+import { isHead } from "../../shared/model/stream.ts";
 import { KvError } from "../../shared/errors.ts";
 import type { Application } from "../../shared/model/applications.ts";
 import { KeyTable } from "../../shared/model/key-hash-table.ts";

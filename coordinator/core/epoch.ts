@@ -20,6 +20,7 @@ import { type ClientNumber, MAINTENANCE, RECOVERY, tooFewReplicas } from "./sequ
 import { ReadCache } from "./sequencer/read-cache.ts";
 import { type ClientLoad, Throttle } from "./sequencer/throttle.ts";
 import { Ticks } from "./sequencer/ticks.ts";
+import { StreamEnds } from "./transactions/stream-ends.ts";
 
 /** What watchers need to know of a write. */
 export type StoredWrite = Pick<WriteOp, "key" | "value" | "expiresAt" | "version" | "origin">;
@@ -75,6 +76,7 @@ export class Epoch {
   readonly ticks: Ticks;
   readonly queues = new KeyQueues((task, reading) => this.#mayBegin(task, reading));
   readonly readCache: ReadCache;
+  readonly streamEnds = new StreamEnds();
   /** Number of read repairs that had to write, for operators. */
   readRepairs = 0;
   /** Size of the values that updates have read, until a quorum has their results. */

@@ -10,7 +10,7 @@ import { countPages } from "../../shared/protocol/count-pages.ts";
 import { checkKey, wireValue } from "../../shared/client/options.ts";
 import { badRequest, errorAnswer, KvError } from "../../shared/errors.ts";
 import { ATOMIC_BODY_BYTES_MAX } from "../../shared/limits.ts";
-import type { AtomicChange, AtomicRequest } from "../../shared/protocol/atomic.ts";
+import type { AtomicRequest, KeyChange } from "../../shared/protocol/atomic.ts";
 import { hiddenPrefix } from "../../shared/model/applications.ts";
 import { HiddenPrefix } from "../../shared/protocol/hidden-prefix.ts";
 import type { Level, UpdateName } from "../../shared/protocol/operations.ts";
@@ -277,7 +277,7 @@ function bodyOf({ body }: PlainRequest): object {
 }
 
 /** The operation as the protocol has it. @throws KvError BAD_REQUEST, TOO_LARGE */
-function toSend<Message extends DataMessage | AtomicChange>(message: Message, valueBytesMax: number): Message {
+function toSend<Message extends DataMessage | KeyChange>(message: Message, valueBytesMax: number): Message {
   const wire = (value: WireValue): WireValue => (typeof value === "string" ? wireValue(value, valueBytesMax) : value);
   const sent: Record<string, unknown> = { ...message };
   if ("value" in message) sent["value"] = wire(message.value);
@@ -361,7 +361,7 @@ function atomicRoute(backend: Backend, valueBytesMax: number): PlainRoute {
     refusals: [400, 409, 412, 413, 415, 429, 503, 504, 507],
     handle: async (request) => {
       refuseCondition(request.headers);
-      const { checks = [], changes = [] } = request.body as Partial<AtomicRequest>;
+      const { checks = [], changes = [] } = request.body as Partial<AtomicRequest<KeyChange>>;
       for (const { key } of [...checks, ...changes]) checkKey(key);
       const message = {
         op: "atomic",

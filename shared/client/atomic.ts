@@ -2,7 +2,7 @@
 //
 //   await kv.atomic().check("ann@b.c", null).put("ann@b.c", "1").put("user:1", json).commit();
 import { KvError } from "../errors.ts";
-import { type AtomicChange, atomicBytes, type AtomicCheck, type AtomicRequest } from "../protocol/atomic.ts";
+import { atomicBytes, type AtomicCheck, type AtomicRequest, type KeyChange } from "../protocol/atomic.ts";
 import type { WireValue } from "../model/record.ts";
 import { wireBounds } from "./bounds.ts";
 import { knownOptions } from "./warnings.ts";
@@ -27,7 +27,7 @@ export interface AtomicHost {
   /** @throws KvError BAD_REQUEST, INVALID_VALUE, TOO_LARGE */
   readonly message: <Value>(stream: StreamOf<Value>, value: Value) => NewMessage;
   readonly commit: (
-    request: AtomicRequest,
+    request: AtomicRequest<KeyChange>,
     messages: readonly NewMessage[],
     options: CommitOptions,
   ) => Promise<Committed>;
@@ -43,7 +43,7 @@ type Precondition = (options: CommitOptions) => Promise<void>;
 export class Atomic {
   readonly #host: AtomicHost;
   readonly #checks: AtomicCheck[] = [];
-  readonly #changes: AtomicChange[] = [];
+  readonly #changes: KeyChange[] = [];
   readonly #messages: NewMessage[] = [];
   readonly #preconditions: Precondition[] = [];
   #isCommitted = false;

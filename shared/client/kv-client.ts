@@ -49,6 +49,7 @@ import {
   type Committed,
   type Counter,
   type Found,
+  present,
   rejected,
   type ScanPageWithEntries,
   toAppended,
@@ -504,7 +505,7 @@ export class KvClient implements AsyncDisposable {
       timeoutMs: this.#timeoutMs,
       valueBytesMax: () => this.#finder.valueBytesMax,
       reserve: (request) => this.#runner.reserve(request, this.#prefix),
-      commit: (request, options) => this.#commit(request, { ...options, isReserved: true }),
+      commit: (request, options) => this.#run({ op: "atomic", ...request }, { ...options, isReserved: true }, present),
       feed: (prefix, listener) =>
         new ChangeFeed(this.#finder, { prefix, clientPrefix: this.#prefix, siblings: true }, listener),
     };

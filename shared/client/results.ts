@@ -119,7 +119,7 @@ export function toAppended(answer: WriteAnswer | null): Appended {
 }
 
 /** Only `delete` and `expire` fail if there is no value. */
-function present(answer: WriteAnswer | null): WriteAnswer {
+export function present(answer: WriteAnswer | null): WriteAnswer {
   assert(answer !== null, "this operation does not need a value");
   return answer;
 }

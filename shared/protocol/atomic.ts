@@ -16,7 +16,19 @@ interface Conditional {
   readonly ifValue?: WireValue;
 }
 
-export type AtomicChange =
+/** Appends a chunk to the stream whose head is `key`. The leader numbers its messages (S1). */
+export interface StreamAdd {
+  readonly op: "add";
+  readonly key: string;
+  /** The messages in the chunk. */
+  readonly count: number;
+  readonly value: string;
+  readonly ttlMs: number;
+}
+
+export type AtomicChange = KeyChange | StreamAdd;
+
+export type KeyChange =
   | (Conditional & {
       readonly op: "put";
       readonly value: WireValue;
@@ -37,9 +49,9 @@ export type AtomicChange =
       readonly ttlMs?: number;
     };
 
-export interface AtomicRequest {
+export interface AtomicRequest<Change = AtomicChange> {
   readonly checks: readonly AtomicCheck[];
-  readonly changes: readonly AtomicChange[];
+  readonly changes: readonly Change[];
 }
 
 /** A write has at most one of each, alone or in a transaction. */
@@ -59,13 +71,23 @@ export function givenOf<Name extends string>(write: object, names: readonly Name
   return names.filter((name) => fields[name] !== undefined && fields[name] !== false);
 }
 
+export function isAdd(change: AtomicChange): change is StreamAdd {
+  return change.op === "add";
+}
+
+/** How many messages the changes add to the stream with this head. */
+export function messageCount(changes: readonly AtomicChange[], head: string): number {
+  return changes.reduce((sum, change) => sum + (isAdd(change) && change.key === head ? change.count : 0), 0);
+}
+
 /** Whether the leader has to read the key of a change. */
 export function dependsOnKey(change: AtomicChange): boolean {
-  if (change.op === "increment" || change.ifVersion !== undefined || change.ifValue !== undefined) return true;
+  if (change.op === "increment" || change.op === "add") return true;
+  if (change.ifVersion !== undefined || change.ifValue !== undefined) return true;
   return change.op === "put" && (change.ifAbsent === true || change.ifPresent === true || change.keepTtl === true);
 }
 
-/** Whether a change has a field that leaders before revision 3 refuse. */
+/** Whether leaders before revision 3 refuse a change. */
 export function hasOptions(change: AtomicChange): boolean {
   return change.op === "increment" ? change.ttlMs !== undefined : dependsOnKey(change);
 }
@@ -75,8 +97,8 @@ export function sizeOf({ checks = [], changes = [] }: Partial<AtomicRequest>): n
   let bytes = 0;
   for (const { key } of checks) bytes += utf8Bytes(key);
   for (const change of changes) {
-    bytes += utf8Bytes(change.key) + (change.op === "put" ? valueBytes(change.value) : 0);
-    if (change.op !== "increment" && change.ifValue !== undefined) bytes += valueBytes(change.ifValue);
+    bytes += utf8Bytes(change.key) + ("value" in change ? valueBytes(change.value) : 0);
+    if ("ifValue" in change && change.ifValue !== undefined) bytes += valueBytes(change.ifValue);
   }
   return bytes;
 }

@@ -202,6 +202,8 @@ export interface WriteAnswer extends Ok {
   readonly ttlMs?: number;
   /** For `append`: the length of the whole value. */
   readonly bytes?: number;
+  /** For `atomic` with adds: the id of the first message of the first one. */
+  readonly firstId?: number;
 }
 
 export interface GetAnswer extends Ok {

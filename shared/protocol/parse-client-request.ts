@@ -3,6 +3,7 @@
 import { KvError } from "../errors.ts";
 import {
   ATOMIC_CHANGES_MAX,
+  ATOMIC_KEYS_MAX,
   BATCH_OPS_MAX,
   DEADLINE_MS_DEFAULT,
   DEADLINE_MS_MAX,
@@ -11,6 +12,7 @@ import {
 } from "../limits.ts";
 import { checkClientName, parseApplications } from "../model/applications.ts";
 import { isWireValue, parsePair, valueBytes } from "../model/record.ts";
+import { headKey, isChunk, messageKey, streamOf } from "../model/stream.ts";
 import { ATOMIC_FIELDS, CONDITIONS, givenOf, LIFETIMES } from "./atomic.ts";
 import { checkMessageBytes, checkName } from "./channels.ts";
 import type { CoordinatorRequest, BatchableRequest, TopologyChange } from "./client-messages.ts";
@@ -76,12 +78,26 @@ function checkOfKey(item: unknown): void {
 function changeOfKey(item: unknown, bytesMax: number): void {
   const fields = field.object(item, "");
   const { op } = fields;
+  if (op === "add") return addToStream(fields, bytesMax);
   if (op !== "put" && op !== "delete" && op !== "increment") field.malformed("op", "put, delete or increment");
   check(op, fields, bytesMax);
-  const known = ["op", "key", ...ATOMIC_FIELDS[op]];
-  const other = Object.keys(fields).find((name) => !known.includes(name));
-  if (other !== undefined) field.malformed(other, `no such field: ${op} has ${known.join(", ")}`);
+  checkHasOnly(fields, ["op", "key", ...ATOMIC_FIELDS[op]]);
   checkExclusive(fields);
+}
+
+function addToStream(fields: Fields, bytesMax: number): void {
+  check("put", fields, bytesMax);
+  checkHasOnly(fields, ["op", "key", "count", "value", "ttlMs"]);
+  const key = field.key(fields);
+  if (key !== headKey(streamOf(key))) field.malformed("key", "the head of a stream, such as chat~head");
+  field.keyIn(messageKey(streamOf(key), 0), "key");
+  if (!isChunk(fields["value"])) field.malformed("value", "a chunk of messages");
+  field.integer(fields, "count", 1, ATOMIC_KEYS_MAX);
+}
+
+function checkHasOnly(change: Fields, names: readonly string[]): void {
+  const other = Object.keys(change).find((name) => !names.includes(name));
+  if (other !== undefined) field.malformed(other, `no such field: ${String(change["op"])} has ${names.join(", ")}`);
 }
 
 /** @throws KvError BAD_REQUEST if a write has two conditions, or two lifetimes */

@@ -1,4 +1,5 @@
 // A stream whose keys an operator has deleted or put back, beneath its readers and writers.
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { startCluster, type TestCluster } from "../../coordinator/testing/cluster.ts";
 import type { Entry, KvClient, Stream } from "../../shared/client/client.ts";
@@ -83,7 +84,7 @@ test("old chunks that are restored in the way of a writer do not replace its mes
   await add("old", [1]);
   const deleted = await deleteKeys();
   await add("new", [2]);
-  // The same keys as if the restore came between two commits of a writer with a cached head.
+  // The same keys as if the restore came between two commits of a busy stream.
   await kv.putMany(deleted.filter(([key]) => key.includes("~msg:")));
   await kv.putMany(await deleteKeys("msg:0000000000000002"));
   const next = await readerOf({ after: 0 });
@@ -96,7 +97,8 @@ test("nor do old chunks that are restored afterwards, where their keys are absen
   await deleteKeys();
   await add("new", [1, 1]);
   await kv.put(old.key, old.text(), { ifAbsent: true, expiresAt: old.expiresAt });
-  await (await cluster.connect(PATIENT)).stream(chat.name).add("last");
+  await sleep(1_000); // until then, the leader takes the head for the end
+  await chat.add("last");
   const next = await readerOf({ after: 0 });
   expect([await next(), await next(), await next(), await next()]).toEqual(["new", "new", "old", "last"]);
 });

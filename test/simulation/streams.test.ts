@@ -1,7 +1,7 @@
 // What a stream costs its readers and writers, with the real client library on the virtual clock.
 import { expect, onTestFinished, test, vi } from "vitest";
-import { KvClient } from "../../shared/client/client.ts";
-import { headKey, messageKey } from "../../shared/client/streams/format.ts";
+import type { KvClient } from "../../shared/client/client.ts";
+import { headKey, messageKey } from "../../shared/model/stream.ts";
 import { StreamSource } from "../../shared/client/streams/source.ts";
 import { KvError } from "../../shared/errors.ts";
 import { WATCH_SIBLINGS_BYTES_MAX } from "../../shared/limits.ts";
@@ -57,7 +57,7 @@ test("it reads a commit that is too large, or that is not whole, and then needs 
     expect(await deliver(() => beside.commit())).toEqual([3, "no read"]);
     // As after an import: the next add continues behind a chunk that is beyond the head.
     await kv.put(messageKey(STREAM, 4), JSON.stringify({ commit: "imported", values: [4] }));
-    await sleep(1_000); // the writer forgets the head
+    await sleep(1_000); // the leader forgets the head
     expect(await deliver(() => stream.add(5))).toEqual([4, "read"]);
     expect(await deliver(async () => {})).toEqual([5, "no read"]); // the same page
     expect(await deliver(() => stream.add(6))).toEqual([6, "no read"]);
@@ -87,12 +87,12 @@ async function busyWriters(count: number): Promise<number[][]> {
   return (await withClient(cluster, writers)) as number[][];
 }
 
-test("four busy writers take turns, at half the rate of one or more", async () => {
+test("four busy writers share commits, and each gets its share", async () => {
   const [alone, four] = [(await busyWriters(1)).flat(), await busyWriters(4)];
   const adds = four.flat();
-  expect(adds.length).toBeGreaterThan(alone.length / 2);
-  expect(Math.max(...adds)).toBeLessThan(100);
-  for (const own of four) expect(own.length).toBeGreaterThan(adds.length / 8);
+  expect(adds.length).toBeGreaterThan(1.5 * alone.length);
+  expect(Math.max(...adds)).toBeLessThan(4 * Math.max(...alone));
+  for (const own of four) expect(own.length).toBeGreaterThan(adds.length / 5);
 });
 
 /** Whether a distant client's commit to `count` streams ends while each has a busy writer. */
@@ -122,13 +122,12 @@ function endsBesideBusyWriters(count: number, delayMs: number): Promise<unknown>
 
 test.each([
   { what: "to many streams", count: 8, delayMs: 50 },
-  { what: "that takes longer than a lock lasts", count: 1, delayMs: 700 },
-  { what: "to two streams that takes longer than a lock lasts", count: 2, delayMs: 700 },
+  { what: "of a very distant client", count: 2, delayMs: 700 },
 ])("busy writers do not starve a commit $what", async ({ count, delayMs }) => {
   expect(await endsBesideBusyWriters(count, delayMs)).toBe(true);
 });
 
-test("commits to overlapping streams never wait for a lock to expire", async () => {
+test("commits to overlapping streams do not deadlock", async () => {
   const cluster = new ScriptedCluster(1, new Set(), { readCache: true });
   const { timers, network, disks } = cluster.world;
   network.faults.delayMsMax = 0.4;
@@ -146,21 +145,35 @@ test("commits to overlapping streams never wait for a lock to expire", async () 
     return longestMs;
   };
   const longest = await withClient(cluster, () => Promise.all(["ab", "ba", "bc", "ca", "cba", "c"].map(write)));
-  expect(Math.max(...(longest as number[]))).toBeLessThan(1_000);
+  expect(Math.max(...(longest as number[]))).toBeLessThan(200);
 });
 
 test("an add whose response is lost is looked up again if a quorum is briefly missing", async () => {
   const cluster = new ScriptedCluster(1, new Set(), {});
-  const fence = vi.spyOn(KvClient.prototype, "put");
-  onTestFinished(() => fence.mockRestore());
   const added = await withClient(cluster, async (kv) => {
     await kv.stream(STREAM).add("first");
     const release = cluster.hold(({ to }) => to === "client");
-    fence.mockImplementationOnce(async () => {
-      release();
+    const read = vi.spyOn(kv, "get");
+    void sleep(700).then(release);
+    read.mockImplementationOnce(async () => {
       throw new KvError("NO_QUORUM", "only 0 of 2 required replicas answer");
     });
-    return await kv.stream(STREAM).add("second", { timeoutMs: 600 });
+    return { ...(await kv.stream(STREAM).add("second", { timeoutMs: 600 })), reads: read.mock.calls.length };
   });
-  expect(added).toMatchObject({ id: 2 });
+  expect(added).toEqual({ id: 2, reads: 2 });
+});
+
+test.each([
+  ["has no messages yet", 0],
+  ["has only expired ones", 1],
+])("an add that never reached the leader is sent again to a stream that %s", async (_what, expired) => {
+  const cluster = new ScriptedCluster(1, new Set(), {});
+  const added = await withClient(cluster, async (kv) => {
+    if (expired > 0) await kv.stream(STREAM, { ttlMs: 1 }).add("expired");
+    await sleep(10);
+    const restore = cluster.drop(({ from, message }) => from === "client" && JSON.stringify(message).includes("lost"));
+    void sleep(600).then(restore);
+    return await kv.stream(STREAM).add("lost", { timeoutMs: 600 });
+  });
+  expect(added).toEqual({ id: expired + 1 });
 });

@@ -147,7 +147,7 @@ export class DataRequests {
     const [key = ""] = slots.keys();
     this.#count("atomic", { key, ...operation }, outcome, timing);
     if (outcome.type === "error") this.#host.refuse(client, id, outcome.error);
-    else this.#host.answer(client, id, { version: format(outcome.version) });
+    else this.#host.answer(client, id, { version: format(outcome.version), ...outcome.answer });
   };
 
   #write(leader: Leader, { client, ageMs, transitMs }: LineContext, request: RequestOf<UpdateName>): void {

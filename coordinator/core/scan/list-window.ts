@@ -13,13 +13,20 @@ import {
   type Version,
   type WireValue,
 } from "../../../shared/model/record.ts";
-import type { Leader } from "../leader.ts";
+import type { Epoch } from "../epoch.ts";
 import { type Compared, type ComparedKey, comparePositions, Listing, type Position } from "../replicas/listing.ts";
 import type { Peer } from "../replicas/peers.ts";
 import { newestBytes } from "../replicas/value-groups.ts";
 import type { Slot } from "../sequencer/slot.ts";
 import { isExpired } from "../sequencer/apply-update.ts";
 import type { Waits } from "../sequencer/waits.ts";
+import type { Journals } from "../transactions/journals.ts";
+
+/** What a listing needs of the leader. */
+export interface Lister {
+  readonly epoch: Epoch;
+  readonly journals: Journals;
+}
 
 export function atEnd({ slot }: Position): boolean {
   return slot >= SLOTS;
@@ -100,7 +107,7 @@ interface WindowSlot extends Compared {
   readonly membership: readonly NodeId[];
 }
 
-export function* listWindow(leader: Leader, request: WindowRequest): Coroutine<WindowResult> {
+export function* listWindow(leader: Lister, request: WindowRequest): Coroutine<WindowResult> {
   const slots = planWindow(leader, request);
   if ("type" in slots) return slots;
   const { from, prefix, range } = request;
@@ -131,7 +138,7 @@ export function isIn({ from, to }: SortedRange, key: string): boolean {
 }
 
 function listingOf(
-  { epoch }: Leader,
+  { epoch }: Lister,
   { from, prefix, since, range }: WindowRequest,
   slots: readonly WindowSlot[],
 ): Listing<WindowSlot> {
@@ -154,7 +161,7 @@ function listingOf(
  * Chooses a majority of members for each slot. Ends before the first slot that cannot be listed
  * now.
  */
-function planWindow(leader: Leader, request: WindowRequest): readonly WindowSlot[] | WindowResult {
+function planWindow(leader: Lister, request: WindowRequest): readonly WindowSlot[] | WindowResult {
   const planned: WindowSlot[] = [];
   const widthMax = request.prefix === "" ? SLOTS : SEARCHED_SLOTS_MAX;
   const end = Math.min(request.from.slot + Math.min(request.width, widthMax), SLOTS);
@@ -175,7 +182,7 @@ function planWindow(leader: Leader, request: WindowRequest): readonly WindowSlot
 
 /** The members that are most likely to answer, as many as a quorum needs. */
 export function readersOf(
-  leader: Leader,
+  leader: Lister,
   { slot, members, quorum }: Slot,
   { avoid }: Pick<WindowRequest, "avoid">,
 ): NodeId[] {

@@ -78,7 +78,7 @@ export function scanRange(
  * The part of a slot that a sorted scan lists. Undefined if the scan is not sorted.
  * @throws KvError BAD_REQUEST
  */
-export function rangeOf(request: ScanRequest, seed: number): SortedRange | undefined {
+export function rangeOf(request: Omit<ScanRequest, "id" | "op">, seed: number): SortedRange | undefined {
   const { prefix = "", from = "", to, reverse = false, values = false } = request;
   checkSortedScan(request, prefix);
   if (seed < PARTITIONED_SEED_MIN && needsOrder(request))

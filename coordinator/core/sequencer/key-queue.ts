@@ -67,6 +67,12 @@ export class KeyQueues {
     return holder instanceof KeyQueue && holder.waiting.length > 0;
   }
 
+  /** Whether a task waits, and no other waits behind it. */
+  isLast(task: KeyTask): boolean {
+    const holder = this.#holders.get(task.operation.key);
+    return holder instanceof KeyQueue && holder.waiting.at(-1) === task;
+  }
+
   /** Whether a committed transaction has not written the key yet. */
   hasCommitted(key: string): boolean {
     return this.#tasksOf(key).some(({ isCommitted }) => isCommitted === true);

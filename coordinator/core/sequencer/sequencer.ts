@@ -12,8 +12,8 @@
 import { Future, resolved } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { IN_FLIGHT_MAX, QUEUED_MAX } from "../../../shared/limits.ts";
+import { AddGroups } from "../transactions/add-groups.ts";
 import type { Journals } from "../transactions/journals.ts";
-import { LeaderTransaction } from "../transactions/transaction.ts";
 import type { Epoch } from "../epoch.ts";
 import { asRetry, isRetry } from "./first-attempt.ts";
 import {
@@ -49,7 +49,7 @@ export class Sequencer {
   /** Operations refused because too many were waiting. */
   shed = 0;
   readonly ttlThrottle: TtlThrottle;
-  readonly #journals: Journals;
+  readonly #addGroups: AddGroups;
   readonly #paused: () => Paused;
   readonly #load: ClientLoad;
   /** Operations that wait to be started. */
@@ -63,7 +63,7 @@ export class Sequencer {
     this.epoch = epoch;
     this.ttlThrottle = new TtlThrottle(epoch.timers, epoch.ticks);
     this.#load = epoch.load;
-    this.#journals = journals;
+    this.#addGroups = new AddGroups(epoch, journals);
     this.#paused = paused;
   }
 
@@ -208,16 +208,11 @@ export class Sequencer {
     const { client, operation: id } = operation;
     const attempt = id === "" ? "first" : this.epoch.dedup.begin(id, this.epoch.timers.now, isRetry(operation));
     if (attempt === "known") return this.#joinAttempt(operation, reply);
-    new LeaderTransaction(
-      this.epoch,
-      this.#journals,
-      attempt === "retry" ? asRetry(operation) : operation,
-      (outcome, timing) => {
-        reply(outcome, operation, timing);
-        this.#operationEnded(client);
-        this.#remember(id, outcome, operation.slots.keys());
-      },
-    ).start();
+    this.#addGroups.start(attempt === "retry" ? asRetry(operation) : operation, (outcome, timing) => {
+      reply(outcome, operation, timing);
+      this.#operationEnded(client);
+      this.#remember(id, outcome, operation.slots.keys());
+    });
   };
 
   readonly #startRead = (operation: ReadOperation, reply: Reply<ReadOperation, ReadOutcome>): void => {

@@ -5,6 +5,7 @@
 import { KvError } from "../../../shared/errors.ts";
 import { type AtomicChange, type AtomicCheck, CONDITIONS, givenOf } from "../../../shared/protocol/atomic.ts";
 import { format } from "../../../shared/model/record.ts";
+import { isHead, notAHead } from "../../../shared/model/stream.ts";
 import { textOf } from "../../../shared/model/value.ts";
 import {
   applyUpdate,
@@ -45,6 +46,9 @@ const ABSENT: Current = { value: null, expiresAt: 0, version: [0, 0] };
 
 /** T14: as for the single operation, except that deleting an absent key is no error. */
 function contentAfter(change: AtomicChange, current: Current, now: UpdateContext): Content | KvError {
+  // The head moves when the messages are numbered (number-adds.ts).
+  if (change.op === "add")
+    return current.value === null || isHead(change.key, current.value) ? current : notAHead(change.key);
   const request = { id: 0, ...change };
   const broken = request.op === "increment" ? undefined : unmetCondition(current, request);
   if (broken) {

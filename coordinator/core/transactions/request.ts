@@ -3,8 +3,10 @@ import { KvError } from "../../../shared/errors.ts";
 import { slotOf } from "../../../shared/model/hash.ts";
 import { isJournal } from "../../../shared/model/journal.ts";
 import { ATOMIC_CHECKED_KEYS_MAX, ATOMIC_KEYS_MAX, DEADLINE_MS_DEFAULT } from "../../../shared/limits.ts";
-import { atomicBytes } from "../../../shared/protocol/atomic.ts";
+import { messagePrefix, streamOf } from "../../../shared/model/stream.ts";
+import { atomicBytes, type AtomicChange, isAdd } from "../../../shared/protocol/atomic.ts";
 import type { RequestOf } from "../../../shared/protocol/operations.ts";
+import { rangeOf } from "../scan/scan.ts";
 import { earliestOf } from "../sequencer/first-attempt.ts";
 import type { AtomicOperation, ClientNumber } from "../sequencer/operation.ts";
 
@@ -22,7 +24,10 @@ export function atomicOperation(
   const changed = new Set(changes.map(({ key }) => key));
   const keys = new Set([...checked.keys(), ...changed]);
   if (keys.size === 0) throw new KvError("BAD_REQUEST", "a transaction needs at least one check or change");
-  if (changed.size > ATOMIC_KEYS_MAX) throw tooManyKeys("change", ATOMIC_KEYS_MAX, changed.size);
+  const adds = changes.filter(isAdd);
+  const written = changed.size + adds.length;
+  if (written > ATOMIC_KEYS_MAX) throw tooManyKeys("change", ATOMIC_KEYS_MAX, written);
+  for (const head of new Set(adds.map(({ key }) => key))) checkStream(head, changes, seed);
   if (checked.size > ATOMIC_CHECKED_KEYS_MAX) throw tooManyKeys("check", ATOMIC_CHECKED_KEYS_MAX, checked.size);
   for (const key of keys) if (isJournal(key)) throw reservedKey(key);
   const twice = checks.find(({ key, version }) => checked.get(key) !== version);
@@ -41,6 +46,14 @@ export function atomicOperation(
     startedAt,
     deadline: Math.ceil(startedAt + (timeoutMs ?? DEADLINE_MS_DEFAULT)),
   };
+}
+
+/** @throws KvError BAD_REQUEST */
+function checkStream(head: string, changes: readonly AtomicChange[], seed: number): void {
+  // The chunks have to be sorted, and in the slot of the head.
+  rangeOf({ prefix: messagePrefix(streamOf(head)), reverse: true }, seed);
+  if (changes.some((change) => change.key === head && !isAdd(change)))
+    throw new KvError("BAD_REQUEST", `changes: "${head}" is the head of a stream that this transaction adds to`);
 }
 
 function tooManyKeys(verb: "change" | "check", max: number, count: number): KvError {

@@ -8,6 +8,7 @@
 //
 //   lock      a and b, entering both queues in one step, so that there is no deadlock
 //   validate  read the keys that are checked, or that a change depends on (changes.ts)
+//   number    give the messages for streams their ids, if it has any (number-adds.ts)
 //   commit    store "3.7: a = 1, b = 2" in the journals of both slots (journals.ts)
 //   apply     write a = 1 and b = 2 like any other write, and unlock them
 //
@@ -19,9 +20,9 @@ import { all, type Coroutine, Future, run, sleep, wait } from "../coroutine.ts";
 import { KvError } from "../../../shared/errors.ts";
 import type { JournalRecord, JournalWrite } from "../../../shared/model/journal.ts";
 import { DEADLINE_MS_DEFAULT, JOURNAL_BYTES_MAX } from "../../../shared/limits.ts";
-import { dependsOnKey } from "../../../shared/protocol/atomic.ts";
+import { dependsOnKey, isAdd, messageCount } from "../../../shared/protocol/atomic.ts";
 import type { ReadResult, WriteOp } from "../../../shared/protocol/node-messages.ts";
-import { originOf, type Version } from "../../../shared/model/record.ts";
+import { format, originOf, type Version } from "../../../shared/model/record.ts";
 import { type Content, type Current, isExpired } from "../sequencer/apply-update.ts";
 import type { Epoch } from "../epoch.ts";
 import { isOlder, isRetry } from "../sequencer/first-attempt.ts";
@@ -38,6 +39,7 @@ import {
 import type { WriteGroup } from "../sequencer/settled-versions.ts";
 import { Waits } from "../sequencer/waits.ts";
 import { changesOf } from "./changes.ts";
+import { type Numbered, numberAdds } from "./number-adds.ts";
 import { readAll } from "./read-keys.ts";
 import type { Journals } from "./journals.ts";
 import { type KeyWrite, LockedKey, type OwnVersion } from "./locked-key.ts";
@@ -54,11 +56,22 @@ const DEFERRED_BYTES_MAX = 8 * 1024;
  * slots, so their cost is quadratic. Beyond this number, two more round trips cost less (T12).
  */
 const CHECKED_SLOTS_MAX = 16;
+/**
+ * How long it waits for the lock of a new chunk. It requests that after the others, so the holder
+ * may be waiting for the head.
+ */
+const CHUNK_LOCK_MS = 100;
 const NOTHING: ReadonlyMap<string, Current> = new Map();
 
 type KeysBySlot = ReadonlyMap<number, readonly string[]>;
 /** The new content of each key that changes. */
 type Changes = ReadonlyMap<string, Content>;
+
+interface Validated {
+  /** The values of the keys that were read. */
+  readonly before: ReadonlyMap<string, Current>;
+  readonly after: Changes;
+}
 
 interface Commit {
   readonly version: Version;
@@ -71,13 +84,15 @@ interface Commit {
 }
 
 export class LeaderTransaction implements Ticking {
-  readonly operation: AtomicOperation;
+  /** Until it has its locks, it may be replaced by one with the same keys (S8). */
+  operation: AtomicOperation;
   readonly #epoch: Epoch;
   readonly #journals: Journals;
   readonly #reply: (outcome: WriteOutcome, timing: Timing) => void;
-  readonly #keys: ReadonlyMap<string, LockedKey>;
+  readonly #keys: Map<string, LockedKey>;
   readonly #slots: readonly number[];
   readonly #waits: Waits;
+  #streams: readonly Numbered[] = [];
   #isAnswered = false;
   /** Whether it may be in a journal. */
   #isSent = false;
@@ -106,13 +121,24 @@ export class LeaderTransaction implements Ticking {
     run(this.#execute());
   }
 
+  isLastToWaitFor(key: string): boolean {
+    return this.#epoch.queues.isLast(this.#keys.get(key) as LockedKey);
+  }
+
   *#execute(): Coroutine<void> {
-    const after = (yield* this.#lock()) ?? (yield* this.#validate());
+    const validated = (yield* this.#lock([...this.#keys.values()])) ?? (yield* this.#validate());
+    if ("type" in validated) return this.#end(validated);
+    const after = this.operation.changes.some(isAdd) ? yield* this.#number(validated) : validated.after;
     if ("type" in after) return this.#end(after);
     const commit = yield* this.#commit(after);
     if ("type" in commit) return this.#end(commit);
     if (this.#epoch.ticks.ended) return;
-    this.#answer({ type: "written", version: commit.version });
+    const { version } = commit;
+    for (const { head, series } of this.#streams) this.#epoch.streamEnds.added(head, { version, series });
+    const [stream] = this.#streams;
+    this.#answer(
+      stream ? { type: "written", version, answer: { firstId: stream.firstId } } : { type: "written", version },
+    );
     yield* this.#apply(after, commit);
   }
 
@@ -122,8 +148,7 @@ export class LeaderTransaction implements Ticking {
    * T2: requests all locks in one step, so that transactions cannot deadlock.
    * @returns the outcome, if it did not get them in time
    */
-  *#lock(): Coroutine<WriteOutcome | undefined> {
-    const keys = [...this.#keys.values()];
+  *#lock(keys: readonly LockedKey[]): Coroutine<WriteOutcome | undefined> {
     for (const key of keys) key.lock();
     const acquired = yield* wait(all(keys.map((key) => key.acquired)));
     const late = keys.find((_key, index) => acquired[index] === false);
@@ -133,7 +158,7 @@ export class LeaderTransaction implements Ticking {
   // Validate.
 
   /** @returns what to write, or the outcome if that is nothing */
-  *#validate(): Coroutine<Changes | WriteOutcome> {
+  *#validate(): Coroutine<Validated | WriteOutcome> {
     const cached = this.#changesFromCache();
     if (cached) return cached;
     const before = yield* this.#readCurrent();
@@ -141,14 +166,14 @@ export class LeaderTransaction implements Ticking {
     if ("type" in before) return before;
     const after = this.#changes(before);
     if (after instanceof KvError) return failed(after);
-    return after.size > 0 ? after : { type: "written", version: this.#epoch.nextVersion() };
+    return after.size > 0 ? { before, after } : { type: "written", version: this.#epoch.nextVersion() };
   }
 
   /**
    * The fast path: validates against cached values (C7). Undefined if the replicas must be read.
    * That includes a failed check or bound: no write would confirm that this leader still leads.
    */
-  #changesFromCache(): Changes | undefined {
+  #changesFromCache(): Validated | undefined {
     if (isRetry(this.operation)) return undefined; // T10
     const before = new Map<string, Current>();
     for (const { key, known } of this.#readKeys) {
@@ -156,7 +181,7 @@ export class LeaderTransaction implements Ticking {
       before.set(key, known);
     }
     const after = this.#changes(before);
-    return after instanceof KvError || after.size === 0 ? undefined : after;
+    return after instanceof KvError || after.size === 0 ? undefined : { before, after };
   }
 
   /** @returns the values of `#readKeys`, or the outcome of the first attempt */
@@ -183,10 +208,21 @@ export class LeaderTransaction implements Ticking {
     const { changes, operation } = this.operation;
     const written = changes.map(({ key }) => [key, found.get(key) as ReadResult] as const);
     const own = written.find(([, result]) => operation !== "" && result.operation === operation);
-    if (own) return { type: "written", version: originOf(own[1]) };
+    if (own) return this.#committedBefore(originOf(own[1]), found);
     if (written.some(([key, result]) => isOlder(this.#epoch, key, result, earliest))) return undefined;
     const text = "all keys were written since, so it is unknown whether the first attempt committed";
     return failed(new KvError("TIMEOUT", text));
+  }
+
+  /** The ids of its messages follow from the head, unless that was written since (S3). */
+  #committedBefore(version: Version, found: ReadonlyMap<string, ReadResult>): WriteOutcome {
+    const { changes, operation } = this.operation;
+    const key = changes.find(isAdd)?.key;
+    if (key === undefined) return { type: "written", version };
+    const head = found.get(key) as ReadResult;
+    if (head.operation !== operation)
+      return failed(new KvError("TIMEOUT", "it was committed, but the ids of its messages are not known any more"));
+    return { type: "written", version, answer: { firstId: Number(head.value) - messageCount(changes, key) + 1 } };
   }
 
   /** The keys whose current values are needed. */
@@ -201,6 +237,25 @@ export class LeaderTransaction implements Ticking {
     const { time, valueBytesMax } = this.#epoch;
     const now = { time: time(), valueBytesMax };
     return changesOf(this.operation, before, now);
+  }
+
+  // Number.
+
+  /** S1. @returns the changes with the chunks, or the outcome if it cannot commit them */
+  *#number({ before, after }: Validated): Coroutine<Changes | WriteOutcome> {
+    const { operation } = this;
+    const streams = yield* numberAdds({ epoch: this.#epoch, journals: this.#journals }, operation, before, this.#waits);
+    if (streams instanceof KvError) return this.#failure(streams);
+    this.#streams = streams;
+    const deadline = Math.min(operation.deadline, this.#epoch.timers.now + CHUNK_LOCK_MS);
+    const chunks: LockedKey[] = [];
+    for (const { head, writes } of streams) {
+      const { slot } = this.#keys.get(head) as LockedKey;
+      for (const key of writes.keys())
+        if (!this.#keys.has(key)) chunks.push(new LockedKey(this.#epoch, key, slot, operation.client, deadline));
+    }
+    for (const chunk of chunks) this.#keys.set(chunk.key, chunk);
+    return (yield* this.#lock(chunks)) ?? new Map([...after, ...streams.flatMap(({ writes }) => [...writes])]);
   }
 
   // Commit.
@@ -340,7 +395,11 @@ export class LeaderTransaction implements Ticking {
 
   /** W6: publishes all changes to watchers together, ahead of any later write. */
   #publish(after: Changes, version: Version): void {
-    const commit = { checks: this.operation.checks, after };
+    // W11: an add depends on the version of the head, as if it had checked it.
+    const heads = this.#streams
+      .filter(({ replaced }) => replaced.value !== null)
+      .map(({ head, replaced }) => ({ key: head, version: format(replaced.version) }));
+    const commit = { checks: [...this.operation.checks, ...heads], after };
     for (const [key, { value, expiresAt }] of after) this.#epoch.onStored?.({ key, value, expiresAt, version }, commit);
   }
 

@@ -137,7 +137,7 @@ function isRefusal(error: unknown): boolean {
 
 /** The names of the streams that some of these keys belong to. */
 async function streamsOf(keys: readonly string[]): Promise<readonly string[]> {
-  const { headKey, messagePrefix } = await import("../../../shared/client/streams/format.ts"); // rarely needed
+  const { headKey, messagePrefix } = await import("../../../shared/model/stream.ts"); // rarely needed
   const names = keys.flatMap((key) => {
     const [name = ""] = key.split("~", 1);
     return key === headKey(name) || key.startsWith(messagePrefix(name)) ? [name] : [];

@@ -29,7 +29,7 @@ import { NodeSessions } from "../connection/node-sessions.ts";
 import { errorWithoutPrefix, keysIn, withoutPrefix, withPrefix } from "../prefix.ts";
 import type { OperationOptions } from "../options.ts";
 import { type QuorumReader, QuorumReads } from "../reads/quorum-read.ts";
-import { isAboutKey, mayChange, RetryBudget } from "./retry.ts";
+import { type Doubt, isAboutKey, mayChange, RetryBudget } from "./retry.ts";
 import { type FailedAttempt, type RetriedOperation, type RetryContext, RetryLoop } from "./retry-loop.ts";
 import type { Session } from "../connection/session.ts";
 import { operations, traced } from "../tracing.ts";
@@ -66,6 +66,7 @@ export type TimeLimits = Pick<OperationOptions, "timeoutMs" | "signal">;
 export interface RunOptions extends TimeLimits {
   /** It takes no place in the order of its keys, because its caller has one from `reserve`. */
   readonly isReserved?: boolean;
+  readonly doubt?: Doubt | undefined;
 }
 
 export class OperationRunner {
@@ -245,8 +246,8 @@ export class OperationRunner {
     this.#valueUnits += valueUnits;
     this.#retryContext.budget.earn();
     const place = options.isReserved === true ? null : this.#placeOf(message);
-    const { timeoutMs = this.#timeoutMs, signal } = options;
-    return new Operation(this, { message, timeoutMs, signal, toResult, place });
+    const { timeoutMs = this.#timeoutMs, signal, doubt } = options;
+    return new Operation(this, { message, timeoutMs, signal, toResult, place, doubt });
   }
 
   #placeOf(message: ClientMessage): Place | null {
@@ -267,6 +268,7 @@ export class OperationRunner {
     const { place, route, message, deadlineAtMs, timeoutMs } = operation;
     const isReady =
       session !== null &&
+      operation.doubt?.first === undefined &&
       place?.maySend(route ?? session) !== false &&
       (message.op === "get" || !mayChange(message) || session.latest.isRecentFor(deadlineAtMs - timeoutMs));
     if (!isReady) return void this.#retry(operation, null);
@@ -328,6 +330,7 @@ class Operation implements Call, QuorumReader, RetriedOperation {
   readonly signal: AbortSignal | undefined;
   /** Null if it has no key, or its caller has the place. */
   readonly place: Place | null;
+  readonly doubt: Doubt | undefined;
   readonly promise: Promise<unknown>;
   /** Where the first attempt was sent. Null before. */
   session: Session | null = null;
@@ -352,6 +355,7 @@ class Operation implements Call, QuorumReader, RetriedOperation {
       signal: AbortSignal | undefined;
       toResult: AnyToResult;
       place: Place | null;
+      doubt: Doubt | undefined;
     },
   ) {
     const { promise, resolve, reject } = deferred();
@@ -361,6 +365,7 @@ class Operation implements Call, QuorumReader, RetriedOperation {
     this.deadlineAtMs = monotonicMs() + fields.timeoutMs;
     this.signal = fields.signal;
     this.place = fields.place;
+    this.doubt = fields.doubt;
     this.promise = promise;
     this.#runner = runner;
     this.#toResult = fields.toResult;

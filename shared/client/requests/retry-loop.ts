@@ -13,6 +13,7 @@ import {
   AttemptHistory,
   backoffMs,
   type Deadline,
+  type Doubt,
   endOf,
   mayChange,
   type OperationMessage,
@@ -34,6 +35,7 @@ export interface RetriedOperation extends Deadline {
   readonly place: Place | null;
   /** Stands for its connection in the order of its key. Default: the session with the leader. */
   readonly route?: object | undefined;
+  readonly doubt?: Doubt | undefined;
 }
 
 /** What all retries of one client share. */
@@ -58,7 +60,8 @@ export class RetryLoop {
   constructor(operation: RetriedOperation, context: RetryContext) {
     this.#operation = operation;
     this.#context = context;
-    this.#attempts = new AttemptHistory(requestOf(operation.message as ClientMessage) as OperationMessage);
+    const request = requestOf(operation.message as ClientMessage) as OperationMessage;
+    this.#attempts = new AttemptHistory(request, operation.doubt);
   }
 
   /**

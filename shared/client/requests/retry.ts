@@ -60,17 +60,23 @@ export type Decision =
   | { readonly kind: "fail"; readonly error: KvError }
   | { readonly kind: "find leader" | "retry"; readonly times: number };
 
+/** A caller that sends a write again after an unknown outcome passes the same object each time. */
+export interface Doubt {
+  /** The first attempt that may have had an effect. */
+  first?: { readonly error: KvError; readonly epoch: number; readonly after: string };
+}
+
 /** The failed attempts of one operation, and what follows from them. */
 export class AttemptHistory<Message extends OperationMessage | AtomicMessage = OperationMessage> {
   readonly #message: Message;
   readonly #writes: boolean;
   #attempts = 0;
   #moves = 0;
-  /** The first attempt that may have had an effect. */
-  #firstUnknown: { readonly error: KvError; readonly epoch: number; readonly after: string } | null = null;
+  readonly #doubt: Doubt;
 
-  constructor(message: Message) {
+  constructor(message: Message, doubt: Doubt = {}) {
     this.#message = message;
+    this.#doubt = doubt;
     this.#writes = mayChange(message);
   }
 
@@ -79,14 +85,14 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
    * outcome was sent, which bounds how far back the leader has to search for it.
    */
   get message(): Message {
-    const first = this.#firstUnknown;
-    if (!this.#writes || first === null) return this.#message;
+    const { first } = this.#doubt;
+    if (!this.#writes || first === undefined) return this.#message;
     return { ...this.#message, firstEpoch: first.epoch, firstAfter: first.after };
   }
 
   /** Whether an attempt may have changed something. */
   get mayHaveHappened(): boolean {
-    return this.#writes && this.#firstUnknown !== null;
+    return this.#writes && this.#doubt.first !== undefined;
   }
 
   /**
@@ -95,10 +101,10 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
    * none is known: a write with an unknown outcome is then not retried.
    */
   failed(error: KvError, after: string): Decision {
-    if (error.outcome === "unknown") this.#firstUnknown ??= { error, epoch: parsePair(after)?.[0] ?? 0, after };
+    if (error.outcome === "unknown") this.#doubt.first ??= { error, epoch: parsePair(after)?.[0] ?? 0, after };
     const reaction = REACTIONS[error.code];
     if (reaction === undefined || error.details["aborted"] === true) return this.#fail(error);
-    if (this.#writes && this.#firstUnknown?.epoch === 0) return this.#fail(error);
+    if (this.#writes && this.#doubt.first?.epoch === 0) return this.#fail(error);
     if (reaction === "find leader") return { kind: reaction, times: ++this.#moves };
     return ++this.#attempts < ATTEMPTS_MAX ? { kind: reaction, times: this.#attempts } : this.#fail(error);
   }
@@ -110,7 +116,7 @@ export class AttemptHistory<Message extends OperationMessage | AtomicMessage = O
    * the last attempt was refused with. Only an answer about the key itself settles it.
    */
   finalError(last: KvError): KvError {
-    const first = this.#firstUnknown?.error;
+    const first = this.#doubt.first?.error;
     if (!this.#writes || first === undefined || last.outcome === "unknown" || isAboutKey(last)) return last;
     const text = `${first.message}; the retry failed: ${last.message}`;
     const isAborted = last.details["aborted"] === true;

@@ -4,15 +4,17 @@
 // Every commit checks the version that the head had before the chunks were listed. So the last one
 // leaves no chunk behind, and none touches a stream that has begun anew. A deletion that is
 // interrupted leaves a stream whose first messages seem to have expired.
-import { randomBytes } from "node:crypto";
+import { KvError } from "../../errors.ts";
 import { ATOMIC_KEYS_MAX } from "../../limits.ts";
+import { headKey, lockKey, messagePrefix } from "../../model/stream.ts";
 import { sleep } from "../../process/timers.ts";
 import type { AtomicChange } from "../../protocol/atomic.ts";
 import { partlyDeleted } from "../../protocol/delete-pages.ts";
+import { attempt } from "../attempt.ts";
 import type { CommitOptions } from "../options.ts";
 import { conflictingKey } from "../requests/retry-conflicts.ts";
-import { LOCK_MS, takeLock } from "./commit.ts";
-import { headKey, headOf, lockKey, messagePrefix } from "./format.ts";
+import { headOf, randomId } from "./format.ts";
+import { checkIsLock, LOCK_MS } from "./lock.ts";
 import type { StreamStore } from "./store.ts";
 
 /** Each commit has room for the head and the lock. */
@@ -23,7 +25,7 @@ export class StreamDeletion {
   readonly #store: StreamStore;
   readonly #stream: string;
   readonly #options: CommitOptions;
-  readonly #id = randomBytes(12).toString("base64url");
+  readonly #id = randomId();
   /** The lock keeps busy writers away, which would otherwise fail every commit (S2). */
   #hasLock = false;
   #deleted = 0;
@@ -46,7 +48,7 @@ export class StreamDeletion {
     }
   }
 
-  /** @throws KvError CONDITION_FAILED if a writer has it */
+  /** @throws KvError CONDITION_FAILED if another client has it */
   async #lock(): Promise<void> {
     const { client } = this.#store;
     const options = { ...this.#options, consistency: "quorum" } as const;
@@ -54,8 +56,11 @@ export class StreamDeletion {
     // It has lost a commit in spite of the lock, so that may have expired.
     if (this.#hasLock) await client.delete(key, { ...options, found: false });
     this.#hasLock = false;
-    await takeLock(client, key, this.#id, { ...options, ttlMs: LOCK_MS });
-    this.#hasLock = true;
+    const { error } = await attempt(client.put(key, this.#id, { ...options, ifAbsent: true, ttlMs: LOCK_MS }));
+    this.#hasLock = !error;
+    if (!error) return;
+    await checkIsLock(client, key, options);
+    throw new KvError(error.code, error.message, { key });
   }
 
   /** @throws KvError CONDITION_FAILED if the head has changed */
@@ -74,7 +79,7 @@ export class StreamDeletion {
       const changes = keys.map((key): AtomicChange => ({ op: "delete", key }));
       const renewal = { op: "put", key: lock, value: this.#id, ttlMs: LOCK_MS } as const;
       if (this.#hasLock) changes.push(cursor === undefined ? { op: "delete", key: lock } : renewal);
-      if (changes.length > 0) await this.#store.commit({ checks, changes }, this.#options);
+      if (changes.length > 0) await this.#store.commit({ checks, changes, operation: randomId() }, this.#options);
       this.#deleted += page.keys.length;
     } while (cursor !== undefined);
   }

@@ -10,7 +10,7 @@ import type { ReadOptions } from "../options.ts";
 import { onAbort } from "../requests/abort.ts";
 import { isRetryable, retryTransient } from "../requests/retry-transient.ts";
 import { backoffMs } from "../requests/retry.ts";
-import { lastIdOf, seriesOf } from "./format.ts";
+import { lastIdOf, seriesOf } from "../../model/stream.ts";
 import { decodePage, type Origin, originOf, type Stored } from "./page.ts";
 import type { Push, StreamSource } from "./source.ts";
 

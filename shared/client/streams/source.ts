@@ -9,7 +9,8 @@ import { SCAN_LIMIT_MAX } from "../../limits.ts";
 import type { WatchedChange } from "../../protocol/client-messages.ts";
 import type { ChangeFeed } from "../change-feed.ts";
 import { Entry } from "../entry.ts";
-import { headKey, headOf, messageKey, messagePrefix, parseHead } from "./format.ts";
+import { headKey, messageKey, messagePrefix, parseHead } from "../../model/stream.ts";
+import { headOf } from "./format.ts";
 import { readChunks, type StreamStore } from "./store.ts";
 
 /** Overrides the consistency level of the application's client. */

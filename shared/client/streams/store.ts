@@ -1,13 +1,15 @@
 // What streams need of the root client. All keys and stream names here are relative to it, so
 // clients with different prefixes share writers and watches.
+import { messagePrefix, sortKey } from "../../model/stream.ts";
 import type { AtomicRequest } from "../../protocol/atomic.ts";
+import type { WriteAnswer } from "../../protocol/client-messages.ts";
 import type { ChangeFeed, FeedListener } from "../change-feed.ts";
 import type { Entry } from "../entry.ts";
 import type { CommitOptions, DeleteOptions, OperationOptions, PutOptions, ScanPageOptions } from "../options.ts";
 import type { Pacer } from "../requests/pacer.ts";
 import type { Place } from "../requests/per-key-ordering.ts";
-import type { Committed, ScanPage } from "../results.ts";
-import { lastIdOf, messagePrefix, sortKey } from "./format.ts";
+import type { Doubt } from "../requests/retry.ts";
+import type { ScanPage } from "../results.ts";
 
 /** Work on a stream often needs a scan, and the leader refuses scans when too many wait. */
 export const CONCURRENT_STREAMS_MAX = 256;
@@ -28,16 +30,22 @@ export interface StreamStore {
   valueBytesMax(): number;
   /** A place among the client's operations on these keys. The caller must `leave` it. */
   reserve(request: AtomicRequest): Place;
-  /** It does not wait for other operations on its keys: that is what `reserve` is for. */
-  commit(request: AtomicRequest, options: CommitOptions): Promise<Committed>;
+  /**
+   * It does not wait for other operations on its keys: that is what `reserve` is for.
+   * @param request Its `operation` is unique, or undefined if it has no changes.
+   */
+  commit(
+    request: AtomicRequest & { readonly operation: string | undefined },
+    options: CommitOptions & { readonly doubt?: Doubt },
+  ): Promise<WriteAnswer>;
   /** Its changes come with their siblings (W11). */
   feed(prefix: string, listener: FeedListener): ChangeFeed;
 }
 
 interface ChunkRange {
   readonly after: number;
-  /** The id of a head, which always ends a chunk. Default: no limit. */
-  readonly upTo?: number;
+  /** The id of a head, which always ends a chunk. */
+  readonly upTo: number;
   readonly pageKeys: number;
 }
 
@@ -48,20 +56,12 @@ interface ChunkRange {
 export async function readChunks(
   { client }: StreamStore,
   stream: string,
-  { after, upTo = Number.MAX_SAFE_INTEGER - 1, pageKeys }: ChunkRange,
-  timeoutMs?: number,
+  { after, upTo, pageKeys }: ChunkRange,
 ): Promise<readonly Entry[]> {
   const range = { prefix: messagePrefix(stream), from: sortKey(after + 1), to: sortKey(upTo + 1) };
   for (let cursor: string | undefined; ;) {
-    const page = await client.scanPage({ ...range, values: true, pageKeys, cursor, timeoutMs });
+    const page = await client.scanPage({ ...range, values: true, pageKeys, cursor });
     if (page.keys.length > 0 || page.cursor === undefined) return page.entries ?? [];
     ({ cursor } = page);
   }
-}
-
-/** The last id of the last chunk. 0 if there is none, or a page of expired ones hides it. */
-export async function lastStoredId({ client }: StreamStore, stream: string, timeoutMs: number): Promise<number> {
-  const { keys } = await client.scanPage({ prefix: messagePrefix(stream), reverse: true, pageKeys: 1, timeoutMs });
-  const id = keys[0] === undefined ? 0 : lastIdOf(keys[0]);
-  return Number.isSafeInteger(id) ? id : 0;
 }

@@ -1,11 +1,11 @@
 // `kv.stream`: a log of JSON messages with consecutive ids, built on sorted keys.
 //
-//   format.ts    its keys
+//   format.ts    its chunks
 //   writers.ts   batches concurrent adds; commit.ts commits one batch
 //   delete.ts    deletes a stream
 //   reader.ts    delivers the messages; source.ts reads and watches for all readers of a stream
 //
-// The cluster knows nothing of streams. There are no consumer groups: that is what BullMQ is for.
+// The leader only numbers the messages. There are no consumer groups: that is what BullMQ is for.
 import { KvError } from "../../errors.ts";
 import { STREAM_MESSAGE_BYTES_MAX, STREAM_TTL_MS_DEFAULT } from "../../limits.ts";
 import { utf8Bytes } from "../../model/record.ts";

@@ -24,9 +24,10 @@ import { onAbort } from "../requests/abort.ts";
 import { Batcher, rejected } from "../requests/batcher.ts";
 import type { Place } from "../requests/per-key-ordering.ts";
 import { isTransient } from "../requests/retry-transient.ts";
-import { type Added, type Addition, StreamHeadCache, StreamCommit } from "./commit.ts";
+import { type Added, type Addition, StreamCommit } from "./commit.ts";
 import { StreamDeletion } from "./delete.ts";
-import { headKey, type NewMessage, lockKey } from "./format.ts";
+import { headKey, lockKey } from "../../model/stream.ts";
+import { type NewMessage } from "./format.ts";
 import type { StreamStore } from "./store.ts";
 
 /** The head and the lock of a stream. A commit names each up to twice. */
@@ -55,7 +56,6 @@ export class StreamWriters {
   readonly #store: StreamStore;
   /** Of the root client. It counts towards the size of each key. */
   readonly #prefixBytes: number;
-  readonly #heads = new StreamHeadCache();
   /** Only those with waiting adds. */
   readonly #queues = new Map<string, Batcher<Queued, Added>>();
   readonly #waiting = { adds: 0, bytes: 0 };
@@ -173,7 +173,7 @@ export class StreamWriters {
       const { timeoutMs } = first;
       outage = undefined;
       try {
-        const added = await new StreamCommit(this.#store, this.#heads, streams, batch, timeoutMs).run();
+        const added = await new StreamCommit(this.#store, streams, batch, timeoutMs).run();
         this.#committedAtMs = monotonicMs();
         return batch.map((queued) => outcomeOf(added.get(queued)));
       } catch (error) {

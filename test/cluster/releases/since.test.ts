@@ -3,7 +3,7 @@
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
-import { connect } from "../../../shared/client/client.ts";
+import { connect, type KvClient } from "../../../shared/client/client.ts";
 import * as limits from "../../../shared/limits.ts";
 import { type FieldSpec, OPERATIONS, type OperationSpec, type Since } from "../../../shared/protocol/operations.ts";
 import { REVISION } from "../../../shared/protocol/version.ts";
@@ -102,6 +102,35 @@ describe.skipIf(!hasReleases())("the previous release", () => {
       const waiting = other.lock("job", { waitMs: 60_000 });
       await lock.release();
       await (await waiting).release();
+    }
+  });
+
+  test.each([
+    ["our leader", undefined],
+    ["its leader", PREVIOUS_RELEASE],
+  ])("has writers that share a stream with ours at %s, and none starves", async (_leader, release) => {
+    const cluster = await ClusterProcess.start({ nodes: 1, ...(release && { build: buildRelease(release) }) });
+    const old = await previous<{ connect: typeof connect }>("client/client.js");
+    const writers = await Promise.all(
+      [old.connect, old.connect, connect, connect].map((to) => to(cluster.address, PATIENT)),
+    );
+    const added = writers.map(() => new Map<number, string>());
+    // Each one stays busy until all have had their share.
+    const write = async (kv: KvClient, writer: number): Promise<void> => {
+      await using client = kv;
+      const own = added[writer] as Map<number, string>;
+      while (added.some(({ size }) => size < 10)) {
+        const text = `${writer}/${own.size}`;
+        own.set((await client.stream("feed").add(text)).id, text);
+      }
+    };
+    await Promise.all(writers.map(write));
+    const expected = added.flatMap((own) => [...own]).toSorted(([one], [other]) => one - other);
+    for (const to of [old.connect, connect]) {
+      await using kv = await to(cluster.address, PATIENT);
+      const read = [];
+      for await (const { id, value } of kv.stream("feed").read({ after: 0, wait: false })) read.push([id, value]);
+      expect(read).toEqual(expected);
     }
   });
 

@@ -8,7 +8,7 @@ import type { Route } from "../../../coordinator/http/routes.ts";
 import type { ArgumentKind, CommandSpec } from "../../../coordinator/shell/command.ts";
 import { COMMANDS } from "../../../coordinator/shell/commands/catalogue.ts";
 import type { KvClient } from "../../../shared/client/client.ts";
-import { headKey, messageKey } from "../../../shared/client/streams/format.ts";
+import { headKey, messageKey } from "../../../shared/model/stream.ts";
 import { LONG } from "../../support/long.ts";
 import { runLines } from "../shell/run-shell.ts";
 import { quoteWord } from "../../../coordinator/shell/parse.ts";

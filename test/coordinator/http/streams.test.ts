@@ -4,7 +4,7 @@ import { get as httpGet, type IncomingMessage } from "node:http";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { HTTP_TIMEOUTS, type HttpServer } from "../../../coordinator/http/http-server.ts";
-import { messageKey } from "../../../shared/client/streams/format.ts";
+import { messageKey } from "../../../shared/model/stream.ts";
 import { HTTP_STREAM_READERS_MAX, STREAM_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
 import { LONG, longTest } from "../../support/long.ts";
 import { ADMIN, READER, Team } from "../applications/team.ts";

@@ -2,7 +2,7 @@
 // it reads through to that store, and buffers its writes until `commit`.
 import { expect } from "vitest";
 import { Atomic } from "../../../shared/client/atomic.ts";
-import type { AtomicRequest } from "../../../shared/protocol/atomic.ts";
+import type { AtomicRequest, KeyChange } from "../../../shared/protocol/atomic.ts";
 import type { Counter } from "../../../shared/client/client.ts";
 import type { Store } from "../../../coordinator/redis/store.ts";
 import { Entry } from "../../../shared/client/entry.ts";
@@ -128,7 +128,7 @@ export class StagedStore {
     if (seen.size > 0 || this.#changes > 0) await atomic.commit();
   }
 
-  async #changeSeveral({ checks, changes }: AtomicRequest): Promise<Committed> {
+  async #changeSeveral({ checks, changes }: AtomicRequest<KeyChange>): Promise<Committed> {
     for (const { key, version } of checks)
       if (((await this.get(key))?.version ?? null) !== version) throw new KvError("CONDITION_FAILED", CHANGED, { key });
     for (const change of changes) await (change.op === "delete" ? this.delete(change.key) : this.#update(change));

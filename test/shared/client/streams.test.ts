@@ -7,7 +7,7 @@ import { startCluster, type TestCluster } from "../../../coordinator/testing/clu
 import { attempt, type KvClient, type Message, type ReadOptions, type Stream } from "../../../shared/client/client.ts";
 import { openSession } from "../../../shared/client/connection/session.ts";
 import type { StandardSchema } from "../../../shared/client/schema.ts";
-import { messageKey } from "../../../shared/client/streams/format.ts";
+import { messageKey } from "../../../shared/model/stream.ts";
 import {
   ATOMIC_KEYS_MAX,
   SCANS_WAITING_MAX,

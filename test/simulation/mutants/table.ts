@@ -165,7 +165,7 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
        };`,
     ],
     ["T2-order", "key.lock()", "key.lock(), yield* wait(key.acquired)"],
-    ["T2-version", "const after = (yield* this.#lock())", "this.earlyVersion = this.#epoch.nextVersion();"],
+    ["T2-version", "const validated = (yield* this.#lock(", "this.earlyVersion = this.#epoch.nextVersion();"],
     ["T2-version", "const version = <<this.#epoch.nextVersion()>>", "this.earlyVersion"],
     ["T3", "bySlot(<<[...this.#keys.values()]>>)", "[...this.#keys.values()].filter(({ key }) => after.has(key))"],
     ["T4", "!after.has(key.key)", "true"],
@@ -316,14 +316,21 @@ export const MUTANTS: Readonly<Record<string, readonly Mutant[]>> = {
     ["U4", "<<askedAt>> + this.ttlMs", "monotonicMs()"],
     ["U4-late", "now < this.heldUntil", "true"],
   ],
-  "shared/client/streams/commit.ts": [
-    ["S1", "this.#store.commit(<<request>>,", "{ ...request, checks: [] }"],
-    ["S2", "await <<this.#takeLocks()>>", "undefined"],
-    ["S3", "if (await this.#fence(", "return undefined;"],
-    ["S3-deleted", "version === null || !(await this.#stillHas(stream, head))", "false"],
-    ["S3-fence", "this.#fence(stream, head)", "false"],
+  "coordinator/core/transactions/number-adds.ts": [["S1", "<<continued === undefined>> ?", "false"]],
+  "coordinator/core/transactions/stream-ends.ts": [["S5-series", "equal(latest.version, version)", "true"]],
+  "coordinator/core/transactions/add-groups.ts": [
+    ["S8", "messageCount(operation.changes, head)", "0"],
+    ["S8-retry", 'bytes, operation: <<"">>', "operation.operation"],
   ],
-  "shared/client/streams/delete.ts": [["S7", "this.#store.commit(<<{ checks, changes }>>,", "{ checks: [], changes }"]],
+  "shared/client/streams/commit.ts": [
+    ["S2", "checks.push({ key: lockKey(stream), version: null })", "undefined"],
+    ["S3", "const found = await lookUp(", "return undefined;"],
+    ["S3-deleted", "if (!shouldResend())", "return undefined;"],
+  ],
+  "shared/client/streams/look-up.ts": [["S3-fence", "await <<fence(store, stream, timeoutMs)>>", "undefined"]],
+  "shared/client/streams/delete.ts": [
+    ["S7", "const checks = <<[{ key: head, version: entry?.version ?? null }]>>", "[]"],
+  ],
   "shared/client/streams/reader.ts": [
     ["S5", "stored && stored.commit !== last?.commit", "false"],
     ["S6", "push.replaced !== this.#lastOrigin?.version", "false"],

@@ -3,6 +3,7 @@ import { ADDRESS_SCRIPTS } from "./addresses.ts";
 import { ALONE_SCRIPTS } from "./alone.ts";
 import { APPLICATION_SCRIPTS } from "./applications.ts";
 import { CLIENT_LIBRARY_SCRIPTS } from "./client-library.ts";
+import { STREAM_SCRIPTS } from "./streams.ts";
 import { COUNT_SCRIPTS } from "./counts.ts";
 import { EXPIRY_SCRIPTS } from "./expiry.ts";
 import { FULL_DISK_SCRIPTS } from "./full-disks.ts";
@@ -23,6 +24,7 @@ export const SCRIPTS: Scripts = {
   ...HAND_OVER_SCRIPTS,
   ...LEADER_SCRIPTS,
   ...CLIENT_LIBRARY_SCRIPTS,
+  ...STREAM_SCRIPTS,
   ...COUNT_SCRIPTS,
   ...EXPIRY_SCRIPTS,
   ...FULL_DISK_SCRIPTS,

@@ -1,7 +1,8 @@
 // Clients add to a stream, and delete it beside each other's adds (S7). Checks that no message is
 // ever there without its head, and that none is missing between the oldest one and the head.
 import { attempt, type KvClient } from "../../../shared/client/client.ts";
-import { decodeChunk, headKey, lastIdOf, messagePrefix } from "../../../shared/client/streams/format.ts";
+import { headKey, lastIdOf, messagePrefix } from "../../../shared/model/stream.ts";
+import { decodeChunk } from "../../../shared/client/streams/format.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { chance, type Random } from "../world/random.ts";
 import type { Application } from "./application.ts";

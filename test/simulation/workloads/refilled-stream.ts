@@ -1,7 +1,7 @@
 // Clients add to a stream and read it, while it is deleted again and again (S5, S6). Each deletion
 // begins a generation, which the messages name. Checks that no reader mixes generations.
 import type { KvClient } from "../../../shared/client/client.ts";
-import { headKey } from "../../../shared/client/streams/format.ts";
+import { headKey } from "../../../shared/model/stream.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { chance, type Random } from "../world/random.ts";
 import type { Application, ApplicationContext } from "./application.ts";

@@ -1,7 +1,7 @@
 // Clients that add to two streams, and read both (S1 to S4). Checks that there is one order without
 // gaps, that every confirmed message is in it once and no failed one, and that readers catch up.
 import type { KvClient } from "../../../shared/client/client.ts";
-import { headKey, messageKey } from "../../../shared/client/streams/format.ts";
+import { headKey, messageKey } from "../../../shared/model/stream.ts";
 import { CLIENT_INTERNALS } from "../../../shared/client/connection/client-internals.ts";
 import { KvError } from "../../../shared/errors.ts";
 import { type Application, type ApplicationContext, sleep } from "./application.ts";

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { quoteWord } from "../../../../coordinator/shell/parse.ts";
-import { messageKey } from "../../../../shared/client/streams/format.ts";
+import { messageKey } from "../../../../shared/model/stream.ts";
 import { LONG } from "../../../support/long.ts";
 import { ADMIN, READER, Team } from "../../applications/team.ts";
 import { FakeCluster } from "../fake-cluster.ts";

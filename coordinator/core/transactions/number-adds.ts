@@ -1,0 +1,107 @@
+// Numbers the messages that a transaction adds to streams (S1). It runs under the locks of their
+// heads, and turns each change `add` into the write of a chunk.
+//
+// A restore or an import can set a head back, and leave newer chunks. Readers would get those in
+// place of the new messages. So the ids follow the last chunk, unless an add has just written the head.
+import { all, type Coroutine, run, sleep, wait } from "../coroutine.ts";
+import { KvError } from "../../../shared/errors.ts";
+import { endOfPrefix, type NodeId } from "../../../shared/model/record.ts";
+import {
+  inSeries,
+  lastIdOf,
+  messageKey,
+  messagePrefix,
+  seriesOfChunk,
+  streamOf,
+} from "../../../shared/model/stream.ts";
+import { isAdd, type StreamAdd } from "../../../shared/protocol/atomic.ts";
+import { type Lister, listWindow } from "../scan/list-window.ts";
+import { type Content, type Current, expiryOf } from "../sequencer/apply-update.ts";
+import type { AtomicOperation } from "../sequencer/operation.ts";
+import type { Waits } from "../sequencer/waits.ts";
+
+/** The last keys of a stream that are listed. Most or all of them may be recent tombstones. */
+const LISTED_KEYS_MAX = 128;
+const RETRY_MS = 20;
+
+/** The adds of one transaction to one stream. */
+export interface Numbered {
+  /** The key of the head. */
+  readonly head: string;
+  /** The head before them. */
+  readonly replaced: Current;
+  readonly firstId: number;
+  readonly series: string;
+  /** The chunks, and the head. */
+  readonly writes: ReadonlyMap<string, Content>;
+}
+
+/**
+ * @param before Has the heads, which are valid.
+ * @returns one entry for each stream, in the order of their first adds
+ */
+export function* numberAdds(
+  lister: Lister,
+  operation: AtomicOperation,
+  before: ReadonlyMap<string, Current>,
+  waits: Waits,
+): Coroutine<readonly Numbered[] | KvError> {
+  const adds = operation.changes.filter(isAdd);
+  function* numberOne(head: string): Coroutine<Numbered | KvError> {
+    const { streamEnds, timers, time } = lister.epoch;
+    const own = adds.filter(({ key }) => key === head);
+    const replaced = before.get(head) as Current;
+    const continued = streamEnds.seriesOf(head, replaced.version, timers.now);
+    const headId = Number(replaced.value);
+    const end = continued === undefined ? yield* lastId(lister, operation, { head, headId }, waits) : headId;
+    if (end instanceof KvError) return end;
+    const series = continued ?? seriesOfChunk((own[0] as StreamAdd).value);
+    return { head, replaced, firstId: end + 1, series, writes: writesOf(own, end, series, time()) };
+  }
+  const heads = new Set(adds.map(({ key }) => key));
+  const results = yield* wait(all([...heads].map((head) => run(numberOne(head)))));
+  return results.find((result) => result instanceof KvError) ?? (results as Numbered[]);
+}
+
+/** @param end The id that the messages follow. */
+function writesOf(adds: readonly StreamAdd[], end: number, series: string, time: number): Map<string, Content> {
+  const writes = new Map<string, Content>();
+  const { key: head } = adds[0] as StreamAdd;
+  let id = end;
+  for (const add of adds) {
+    id += add.count;
+    writes.set(messageKey(streamOf(head), id), { value: inSeries(add.value, series), expiresAt: expiryOf(add, time) });
+  }
+  return writes.set(head, { value: String(id), expiresAt: 0 });
+}
+
+/**
+ * The id of the head, or of the last chunk beyond it. It only lists: a read would wait for the lock
+ * of a chunk, which a transaction may hold that waits for the head.
+ */
+function* lastId(
+  lister: Lister,
+  { slots, deadline }: AtomicOperation,
+  { head, headId }: { readonly head: string; readonly headId: number },
+  waits: Waits,
+): Coroutine<number | KvError> {
+  const { timers, ticks } = lister.epoch;
+  const [stream, slot] = [streamOf(head), slots.get(head) as number];
+  const prefix = messagePrefix(stream);
+  const to = endOfPrefix(prefix) as string;
+  const range = { from: messageKey(stream, headId + 1), to, reverse: true, values: false };
+  const avoid = new Set<NodeId>();
+  const request = { from: { slot }, width: 1, prefix, range, limit: LISTED_KEYS_MAX, avoid, waits };
+  while (timers.now < deadline && !ticks.ended) {
+    const window = yield* listWindow(lister, request);
+    if (window.type === "listed" && (window.found.length > 0 || window.upTo.slot > slot)) {
+      const kept = window.found.filter(({ tombstone, hasExpired }) => !tombstone && !hasExpired);
+      return Math.max(headId, ...kept.map(({ key }) => lastIdOf(key)).filter((id) => Number.isSafeInteger(id)));
+    }
+    if (window.type === "refused") for (const node of window.refusals.keys()) avoid.add(node);
+    const refusal = lister.epoch.missingQuorum(slot, "write");
+    if (refusal) return refusal;
+    yield* wait(sleep(timers, RETRY_MS));
+  }
+  return new KvError("NO_QUORUM", "too few replicas listed the end of the stream in time; nothing was changed");
+}

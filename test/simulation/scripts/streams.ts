@@ -1,0 +1,246 @@
+// Scripted scenarios for the rules of streams.
+import type { KvClient } from "../../../shared/client/client.ts";
+import type { KvError } from "../../../shared/errors.ts";
+import { headKey, messageKey } from "../../../shared/model/stream.ts";
+import { sleep } from "../workloads/application.ts";
+import { libraryClient } from "../workloads/library-client.ts";
+import { Process } from "../world/process.ts";
+import { CLIENT, failure, outcomeOf, withClient } from "./client-library.ts";
+import { FIRST, KEY, type Script, type ScriptedCluster, type Scripts, writes } from "./script.ts";
+
+const STREAM = "chat";
+
+async function messagesOf(kv: KvClient): Promise<unknown[]> {
+  const values = [];
+  for await (const { value } of kv.stream(STREAM).read({ after: 0, wait: false })) values.push(value);
+  return values;
+}
+
+/**
+ * Two clients add while a slow commit has the head, so they share the next one.
+ * @param meanwhile Runs when their adds are on their way.
+ * @returns for each add, the message that has its id
+ */
+function addInOneGroup(cluster: ScriptedCluster, meanwhile = async (): Promise<void> => {}): Promise<unknown> {
+  const { world } = cluster;
+  return withClient(cluster, async (kv) => {
+    await using ahead = libraryClient(world, new Process("ahead", world.timers), 10_000);
+    await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+    for (const client of [ahead, other, kv]) await client.stream(STREAM).add("first");
+    const release = cluster.hold(writes({ from: FIRST }));
+    const adds = [];
+    for (const [name, client] of Object.entries({ ahead, kv, other })) {
+      adds.push(client.stream(STREAM).add(name));
+      await sleep(30);
+    }
+    release();
+    const [added] = await Promise.all([Promise.all(adds), meanwhile()]);
+    const messages = await messagesOf(kv);
+    return added.map(({ id }) => messages[id - 1]);
+  });
+}
+
+// While a reader is busy with message 2, the stream is deleted, and grows to 4 again.
+const REFILLED: Script = {
+  run(cluster) {
+    return withClient(cluster, async (kv) => {
+      const stream = kv.stream(STREAM);
+      for (const id of [1, 2]) await stream.add(`old ${id}`);
+      using reader = stream.read({ after: 0 });
+      const messages = reader[Symbol.asyncIterator]();
+      const next = (): Promise<unknown> =>
+        messages.next().then(
+          ({ value }) => value?.value,
+          (error: KvError) => error.code,
+        );
+      const before = [await next(), await next()];
+      for (const key of [headKey(STREAM), messageKey(STREAM, 1), messageKey(STREAM, 2)]) await kv.delete(key);
+      for (const id of [1, 2, 3, 4]) await stream.add(`new ${id}`);
+      return [...before, await next()];
+    });
+  },
+  withRule: ["old 1", "old 2", "CURSOR_EXPIRED"],
+  withoutRule: ["old 1", "old 2", "new 3"],
+};
+
+export const STREAM_SCRIPTS: Scripts = {
+  // An import has set the head back, and left the later messages.
+  S1: {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        for (const text of ["first", "second"]) await kv.stream(STREAM).add(text);
+        await kv.put(headKey(STREAM), "1");
+        await kv.stream(STREAM).add("new");
+        return await messagesOf(kv);
+      });
+    },
+    withRule: ["first", "second", "new"],
+    withoutRule: ["first", "new"],
+  },
+
+  // Another client adds all the time, and its round trips are much shorter.
+  S2: {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using near = libraryClient(world, new Process("near", world.timers), 10_000);
+        await near.stream(STREAM).add("near");
+        cluster.delay(40, ({ to }) => to === CLIENT);
+        const far = { result: "starved" };
+        const deleted = kv
+          .stream(STREAM)
+          .delete()
+          .then(() => (far.result = "deleted"));
+        const endMs = world.timers.now + 1_500;
+        while (far.result !== "deleted" && world.timers.now < endMs) await near.stream(STREAM).add("near");
+        const { result } = far;
+        await deleted;
+        return result;
+      });
+    },
+    withRule: "deleted",
+    withoutRule: "starved",
+  },
+
+  S8: {
+    run: (cluster) => addInOneGroup(cluster),
+    withRule: ["ahead", "kv", "other"],
+    withoutRule: ["ahead", "kv", "kv"],
+  },
+
+  // The first member of the group gets no response, and retries at the next leader.
+  "S8-retry": {
+    run(cluster) {
+      cluster.startStandby();
+      return addInOneGroup(cluster, async () => {
+        cluster.drop(({ from, to }) => from === FIRST && to === CLIENT);
+        await sleep(200);
+        cluster.world.crashCoordinator(FIRST);
+      });
+    },
+    withRule: ["ahead", "kv", "other"],
+    withoutRule: ["ahead", "other", "other"],
+  },
+
+  // The commit succeeds, and its response arrives after the timeout.
+  S3: {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        await kv.stream(STREAM).add("first");
+        const release = cluster.hold(({ to }) => to === CLIENT);
+        const added = kv.stream(STREAM).add("second", { timeoutMs: 600 });
+        await sleep(1_000);
+        release();
+        await added;
+        return await messagesOf(kv);
+      });
+    },
+    withRule: ["first", "second"],
+    withoutRule: ["first", "second", "second"],
+  },
+
+  // The same, but meanwhile another client deletes the stream, and it grows again.
+  "S3-deleted": {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        await other.get(KEY);
+        await kv.stream(STREAM).add("first");
+        const release = cluster.hold(({ to }) => to === CLIENT);
+        const order = kv.atomic().increment("orders").add(kv.stream(STREAM), "second");
+        const outcome = order.commit({ timeoutMs: 600 }).then(() => "ok", outcomeOf);
+        await sleep(200);
+        await other.stream(STREAM).delete();
+        for (const id of [1, 2]) await other.stream(STREAM).add(`new ${id}`);
+        await sleep(600);
+        release();
+        return [await outcome, (await other.get("orders"))?.text()];
+      });
+    },
+    withRule: ["unknown", "1"],
+    withoutRule: ["ok", "2"],
+  },
+
+  // A message is added after a deletion has listed the chunks, and before it commits.
+  S7: {
+    run(cluster) {
+      const { world } = cluster;
+      return withClient(cluster, async (kv) => {
+        await using other = libraryClient(world, new Process("other", world.timers), 10_000);
+        await other.stream(STREAM).add("first");
+        const release = cluster.hold(({ from, message }) => from === CLIENT && message["op"] === "atomic");
+        const deleted = kv.stream(STREAM).delete();
+        await sleep(200);
+        await other.stream(STREAM).add("second");
+        release();
+        await deleted;
+        return (await kv.scanPage({ prefix: `${STREAM}~` })).keys;
+      });
+    },
+    withRule: [],
+    withoutRule: [messageKey(STREAM, 2)],
+  },
+
+  // The journal reaches the nodes after the timeout, and the leader dies before it can withdraw it.
+  // Meanwhile the client reads the old head from the nodes.
+  "S3-fence": {
+    run(cluster) {
+      const { world } = cluster;
+      cluster.startStandby();
+      return withClient(cluster, async (kv) => {
+        await kv.stream(STREAM).add("first");
+        for (let read = 0; read < 3; read++) await sleep(200).then(() => kv.get(KEY)); // connects to the nodes
+        // Replaces the slot's journal. While that names the head, only the leader serves it (Q3).
+        await kv.atomic().put(`${STREAM}~other`, "").commit();
+        await sleep(200);
+        const [isWrite, sentAtMs] = [writes({ from: FIRST }), world.timers.now];
+        const release = cluster.hold((passing) => isWrite(passing) && world.timers.now < sentAtMs + 100);
+        cluster.drop(isWrite);
+        const added = kv.stream(STREAM).add("second", { timeoutMs: 300 });
+        const outcome = await added.then(
+          () => "ok",
+          (error: KvError) => error.outcome,
+        );
+        release();
+        await sleep(20);
+        world.crashCoordinator(FIRST);
+        return [outcome, await messagesOf(kv)];
+      });
+    },
+    withRule: ["unknown", ["first", "second"]],
+    withoutRule: ["failed", ["first", "second"]],
+  },
+
+  S5: REFILLED,
+  "S5-series": REFILLED,
+
+  // The client's watch lags while the stream gets message 3, is deleted, and grows to 2 again. A
+  // new reader waits there, and the watch then brings the deleted message.
+  S6: {
+    run(cluster) {
+      return withClient(cluster, async (kv) => {
+        const stream = kv.stream(STREAM);
+        const waitingReader = async (): Promise<{ next: Promise<unknown> }> => {
+          const messages = stream.read()[Symbol.asyncIterator]();
+          const next = messages.next().then(({ value }) => value?.value, failure);
+          await sleep(100);
+          return { next };
+        };
+        for (const id of [1, 2]) await stream.add(`old ${id}`);
+        await waitingReader(); // starts the watch
+        const release = cluster.hold(({ to, message }) => to === CLIENT && "watches" in message);
+        await stream.add("old 3");
+        await sleep(20); // or the leader skips this state of the head
+        await kv.deleteMany([headKey(STREAM), ...[1, 2, 3].map((id) => messageKey(STREAM, id))]);
+        for (const id of [1, 2]) await stream.add(`new ${id}`);
+        const { next } = await waitingReader();
+        await stream.add("new 3");
+        release();
+        return await next;
+      });
+    },
+    withRule: "new 3",
+    withoutRule: "old 3",
+  },
+};
