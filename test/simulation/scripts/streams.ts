@@ -158,7 +158,7 @@ export const STREAM_SCRIPTS: Scripts = {
         return [await outcome, (await other.get("orders"))?.text()];
       });
     },
-    withRule: ["unknown", "1"],
+    withRule: ["ok", "1"],
     withoutRule: ["ok", "2"],
   },
 
