@@ -24,12 +24,18 @@ function configure(settings: string): void {
   fs.writeFileSync(path.join(project, "next.config.js"), `module.exports = { ${settings} };`);
 }
 
-/** Returns a copy of the standalone folder. For the rest of the test, the project is gone. */
-async function deploy(settings: string, ...flags: string[]): Promise<string> {
+/** Returns a copy of the standalone folder. */
+async function build(settings: string, ...flags: string[]): Promise<string> {
   configure(`output: "standalone", ${settings}`);
   expect(await run(process.execPath, [NEXT, "build", ...flags], project)).not.toMatch(/warning/i);
   const deployed = elsewhere();
   fs.cpSync(path.join(project, ".next/standalone"), deployed, { recursive: true, verbatimSymlinks: true });
+  return deployed;
+}
+
+/** The same, and for the rest of the test, the project is gone. */
+async function deploy(settings: string, ...flags: string[]): Promise<string> {
+  const deployed = await build(settings, ...flags);
   fs.renameSync(project, `${project}-away`);
   onTestFinished(() => fs.renameSync(`${project}-away`, project));
   return deployed;
@@ -82,6 +88,19 @@ describe.skipIf(!HAS_PACKAGES)("Next.js", () => {
 
   longTest("a standalone build without that line names it", async () => {
     await expectAdvice(await serve(await deploy("")));
+  });
+
+  longTest("a site that opens the store on import builds beside the running one", async () => {
+    const route = path.join(project, "app/visits/route.js");
+    const store = JSON.stringify(elsewhere());
+    const opening = `const kv = await open(${store}, { shared: true, timeoutMs: 60_000 });`;
+    fs.writeFileSync(route, ROUTE.replace(/(export.*)\n.*/, `${opening}\n$1`));
+    onTestFinished(() => fs.writeFileSync(route, ROUTE));
+    const visit = async ({ visits }: Site): Promise<string> => await (await fetch(visits, { method: "POST" })).text();
+    const running = await serve(await build(LINE));
+    expect(await visit(running)).toBe("1");
+    const next = await serve(await deploy(LINE));
+    expect([await visit(next), await visit(running)]).toEqual(["2", "3"]);
   });
 
   longTest("the development server needs no configuration", async () => {
