@@ -88,7 +88,11 @@ export async function lockDataDirectory(directory: string): Promise<DirectoryLoc
 
 /** Whether a name in a directory belongs to its lock, and so is no data. */
 export function isDataLockFile(name: string): boolean {
-  return isLockFile(name) || RECORD.test(name);
+  return isLockFile(name) || isHolderRecord(name);
+}
+
+export function isHolderRecord(name: string): boolean {
+  return RECORD.test(name);
 }
 
 /** The pid of the latest holder, also if it is blocked. Empty if it has left no record. */

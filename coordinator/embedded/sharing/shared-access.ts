@@ -175,7 +175,7 @@ export class SharedAccess implements Access {
     };
     const store = await Store.open(directory, { claim, files: this.#files, isShared: true, isTakeover });
     // A port that another program has taken meanwhile must not stop the store.
-    if (this.#ports) await store.serve(this.#ports).catch(() => {});
+    if (this.#ports) await store.serve(this.#ports).catch(warnOfPorts);
     return store;
   }
 
@@ -226,6 +226,10 @@ export class SharedAccess implements Access {
     const text = `cannot connect to the process that runs the store in ${this.#directory}: ${message}`;
     return new KvError("LOCKED", `${text}. Run all processes as the user that owns its files`);
   }
+}
+
+function warnOfPorts({ message }: Error): void {
+  process.emitWarning(`holdfast: this process now runs the store, but without its ports: ${message}`);
 }
 
 function untilAborted(signal: AbortSignal, event: Promise<unknown>): Promise<void> {

@@ -2,10 +2,14 @@
 // writing to the open files, but the next start would not find them, and every acknowledged write
 // would be lost. Each check also reads the free space of the disk, for `status`.
 //
+// It also detects that another process has taken the directory, after a user has deleted the record
+// of this one's lock (data-lock.ts). Two writers would destroy the table.
+//
 // Files are checked one at a time, so a hung disk blocks only one thread. A hung disk is never
 // mistaken for an empty one: only ENOENT counts, or a different file under the same name.
 
 import { join } from "node:path";
+import { isHolderRecord } from "../../../shared/process/data-lock.ts";
 import { clearTimeout, setTimeout } from "../../../shared/process/timers.ts";
 import { type FileLayer, failIfStuck } from "../wal/files.ts";
 
@@ -17,6 +21,13 @@ export class LostFilesError extends Error {
     super(
       `${join(directory, name)} was deleted, moved or replaced while the node was running. What the node has confirmed is lost, unless you put it back. Start the node with an empty data directory to copy everything from the other replicas`,
     );
+  }
+}
+
+class LostLockError extends LostFilesError {
+  constructor(directory: string) {
+    super(directory);
+    this.message = `another process has taken ${directory}, because this one's lock was deleted. Both may have written to it: stop all processes, and run verify on it`;
   }
 }
 
@@ -35,6 +46,8 @@ export class DirectoryWatch {
   readonly #options: DirectoryWatchOptions;
   /** The identity of each file when it was first seen. */
   #known = new Map<string, string>();
+  /** The records of the lock at the first check. */
+  #ownRecords: readonly string[] | undefined;
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
 
@@ -66,7 +79,16 @@ export class DirectoryWatch {
       if (identity !== undefined) seen.set(name, identity);
     }
     this.#known = seen;
-    return undefined;
+    return (await this.#isTaken()) ? new LostLockError(directory) : undefined;
+  }
+
+  /** A missing record alone is harmless: a cleaner of temporary files may have deleted it. */
+  async #isTaken(): Promise<boolean> {
+    const { files, directory } = this.#options;
+    const records = (await files.names(directory).catch(() => [])).filter(isHolderRecord);
+    if (records.length === 0) return false;
+    this.#ownRecords ??= records;
+    return !this.#ownRecords.some((name) => records.includes(name));
   }
 
   /** Checks one last time and stops. Returns what is lost, if the disk answers in time. */

@@ -1,7 +1,7 @@
 // `open` with `shared`, in several processes: takeovers, hand-overs, and who may connect.
 import { once } from "node:events";
 import fs from "node:fs";
-import { connect } from "node:net";
+import { type AddressInfo, connect, createServer } from "node:net";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { freePort } from "../../support/ports.ts";
@@ -178,6 +178,16 @@ test("an idle guest takes over, with its port", async () => {
   await expect
     .poll(async () => (await command("get", "a", "--connect", `127.0.0.1:${port}`).ended).stdout)
     .toBe("a -> 1\n");
+});
+
+test("a guest whose port is taken still takes over, and warns", async () => {
+  const holder = await idleProcess();
+  await using other = createServer().listen(await freePort(), "127.0.0.1");
+  await once(other, "listening");
+  const guest = await idleProcess(`await open({ shared: true, port: ${(other.address() as AddressInfo).port} });`);
+  await killProcess(holder);
+  await expect.poll(guest.said).toMatch(/runs the store, but without its ports: .* is already in use/);
+  expect(await runApplication(`${OPEN} console.log(await kv.get("a"));`)).toBe("null");
 });
 
 test("a guest does not bring back a store that was deleted, until it calls open", async () => {

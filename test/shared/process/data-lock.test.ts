@@ -3,9 +3,11 @@
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, test, vi } from "vitest";
-import { lockDataDirectory, recordedPid } from "../../../shared/process/data-lock.ts";
+import { isHolderRecord, lockDataDirectory, recordedPid } from "../../../shared/process/data-lock.ts";
 import { folder, listing, opened, useDataDirectories } from "../../coordinator/embedded/folders.ts";
+import { soon } from "../../support/polling.ts";
 
 const TYPES = { local: 0xef_53, shared: 0x69_69 };
 const OTHER_MOUNT = "0123456789ab";
@@ -77,4 +79,15 @@ test.each([false, true])("open names both files to delete (shared: %s)", async (
   await expect(opened(folder, { shared, timeoutMs: 200 })).rejects.toMatchObject(refusal);
   for (const file of files) fs.rmSync(file);
   await opened(folder, { shared });
+});
+
+test("a holder stops when another process has taken its lock, but not when that is only deleted", async () => {
+  const kv = await opened(folder);
+  const node = path.join(folder, "up/A");
+  for (const name of fs.readdirSync(node).filter(isHolderRecord)) fs.rmSync(path.join(node, name));
+  await sleep(1_200);
+  await kv.put("a", "1");
+  leaveRecord(node, "shared", OTHER_MOUNT);
+  const stopped = { code: "STORE_FAILED", message: expect.stringContaining("another process has taken") };
+  await soon(() => expect(kv.put("a", "2")).rejects.toMatchObject(stopped));
 });
