@@ -17,8 +17,9 @@ import { tableOf } from "./report/report-text.ts";
 import { dueMs, dueWithin } from "./load/schedule.ts";
 
 test("flags: defaults are filled in, and values that make no sense are refused", () => {
-  expect(parseFlags([])).toMatchObject({ only: "", rounds: 5, seconds: 3, kills: 20, quick: false });
-  expect(parseFlags(["--quick"])).toMatchObject({ rounds: 1, seconds: 2 });
+  expect(parseFlags([])).toMatchObject({ only: "", rounds: 4, seconds: 3, kills: 20, quick: false });
+  expect(parseFlags(["--quick"])).toMatchObject({ rounds: 2, seconds: 1 });
+  expect(parseFlags(["--rounds", "3"])).toMatchObject({ rounds: 4 });
   expect(parseFlags(["--only", "greedy", "--against", "other"])).toMatchObject({
     seconds: 8,
     rounds: 4,

@@ -7,19 +7,16 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { EmbeddedApplications, measureStarts, REST_MS } from "./embedded-applications.ts";
 import type { Flags } from "./flags.ts";
 import { needPackages, turn as jobsTurn } from "./jobs.ts";
-import type { LoadProcess, RunFigures } from "./load/load-process.ts";
+import type { LoadProcess } from "./load/load-process.ts";
 import { KEYS, VALUE_BYTES, WARM_UP, workload } from "./load/workload.ts";
-import { short } from "./report/figure-text.ts";
-import { OURS, rateOf, type Report, type Row, rowOf, type Single } from "./report/figures.ts";
-import { orderOfRound, type Plan, type Turn } from "./rounds.ts";
+import { OURS, type Report, type Row, type Single } from "./report/figures.ts";
+import { inRounds, measureTurn, type Plan, rowsOf, type Turn, withShortWarmUp } from "./rounds.ts";
 import { sqliteVersion } from "./systems/sqlite-driver.ts";
 import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
-import { undisturbed } from "./undisturbed.ts";
 
 /** While the peers have their turns, the idle store must not begin a checkpoint. */
 const TURN_MS_MAX = 500;
-const WARM_SHARE = 0.1;
 const MANY = 64;
 const NO_SQLITE = "SQLite has no binary (npm rebuild better-sqlite3, in HOLDFAST_CLIENTS): its column stays empty";
 
@@ -37,7 +34,7 @@ const TARGETS = [
 type Contestant = Store & { readonly load: LoadProcess };
 
 export async function embedded(systems: Systems, { alone }: Flags, given: Plan): Promise<Partial<Report>> {
-  const plan = { ...given, measureMs: Math.min(given.measureMs, TURN_MS_MAX) };
+  const plan = withShortWarmUp({ ...given, measureMs: Math.min(given.measureMs, TURN_MS_MAX) });
   await using applications = new EmbeddedApplications();
   needPackages();
   const starts = await measureStarts([applications], plan);
@@ -92,9 +89,7 @@ async function putsAndGets(
   { redis, sqlite }: Readonly<Record<"redis" | "sqlite", readonly Contestant[]>>,
   plan: Plan,
 ): Promise<Row[]> {
-  const { measureMs } = plan;
   const rows: Row[] = [];
-  let seed = 0;
   for (const [work, inFlight, peers] of [
     ["get", 1, [...redis, ...sqlite]],
     ["get", MANY, [...redis.map(batched), ...sqlite]],
@@ -102,33 +97,17 @@ async function putsAndGets(
     ["put", MANY, [...redis.map(batched), ...sqlite, ...sqlite.map(batched)]],
   ] as const) {
     const asked = workload(`${work}, ${inFlight} in flight`, work, inFlight);
-    const order = { workload: asked, warmMs: measureMs * WARM_SHARE, measureMs };
-    const turn = async ({ load, target, roles }: Contestant): Promise<Turn> => [
-      [asked.name, await load.measure({ ...order, target, seed: ++seed }, roles)],
+    const turn = async (store: Contestant, ms: number): Promise<Turn> => [
+      [asked.name, await measureTurn(store.load, store, asked, ms)],
     ];
-    rows.push(...(await inRounds([ours, ...peers], turn, plan)));
+    rows.push(...rowsOf(await inRounds([ours, ...peers], turn, plan)));
   }
   return rows;
 }
 
 async function jobs(stores: readonly Contestant[], plan: Plan): Promise<Row[]> {
   for (const store of stores) await jobsTurn(store.load, store, 1, warmUpMs(store.target, plan.measureMs));
-  return await inRounds(stores, (store) => jobsTurn(store.load, store, 1, plan.measureMs), plan);
-}
-
-async function inRounds(
-  stores: readonly Contestant[],
-  turn: (store: Contestant) => Promise<Turn>,
-  { rounds, note }: Plan,
-): Promise<Row[]> {
-  const runs: Record<string, Record<string, RunFigures[]>> = {};
-  for (let round = 1; round <= rounds; round++)
-    for (const store of orderOfRound(stores, round))
-      for (const [row, figures] of await undisturbed(() => turn(store))) {
-        ((runs[row] ??= {})[store.name] ??= []).push(figures);
-        note(`embedded · ${row} · round ${round} · ${store.name}: ${short(rateOf(figures))}/s`);
-      }
-  return Object.entries(runs).map(([row, byStore]) => rowOf(row, byStore));
+  return rowsOf(await inRounds(stores, (store, ms) => jobsTurn(store.load, store, 1, ms), plan));
 }
 
 /** A missed target fails nothing. */

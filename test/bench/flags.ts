@@ -4,21 +4,22 @@ import { parseArgs } from "node:util";
 import type { GrowthAxes } from "./growth-plan.ts";
 
 export const BASELINE = "test/bench/baseline.json";
-export const USAGE = `usage: npm run bench -- [--quick] [--only text] [--alone] [--rounds 5] [--seconds 3] [--json file] [--check [file]]
+export const USAGE = `usage: npm run bench -- [--quick] [--only text] [--alone] [--rounds 4] [--seconds 3] [--json file] [--check [file]]
        npm run bench -- --against dir [--quick] [--only text] [--rounds 4] [--seconds 3]
        npm run bench -- --only growth [--keys 10000,100000,1000000] [--nodes 1,3,5] [--values 100,1024,65536]
        npm run bench -- --only greedy [--against dir] [--seconds 8]
        npm run bench -- --only redis-benchmark --against dir [--rounds 4] [--seconds 3]
-       npm run bench -- --only idle [--against dir] | --only scrub | --only applications | --only streams [--rounds 5] [--seconds 3]
-       npm run bench -- --only embedded | --only leader [--rounds 5] [--seconds 3]
-       npm run bench -- --only redis-benchmark | --only pubsub | --only jobs | --only backlog [--rounds 5] [--seconds 3]
-       npm run bench -- --only addnode | --only expiry [--rounds 5] | --only failover [--kills 20] | --only watches`;
+       npm run bench -- --only idle [--against dir] | --only scrub | --only applications | --only streams [--rounds 4] [--seconds 3]
+       npm run bench -- --only embedded | --only leader [--rounds 4] [--seconds 3]
+       npm run bench -- --only redis-benchmark | --only pubsub | --only jobs | --only backlog [--rounds 4] [--seconds 3]
+       npm run bench -- --only addnode | --only expiry [--rounds 4] | --only failover [--kills 20] | --only watches`;
 
 export interface Flags {
   readonly quick: boolean;
   readonly alone: boolean;
   readonly only: string;
   readonly against: string | undefined;
+  /** Even, so that both orders of the stores count alike. */
   readonly rounds: number;
   readonly seconds: number;
   readonly kills: number;
@@ -37,14 +38,14 @@ export function parseFlags(argv: readonly string[]): Flags | string {
     const { quick, alone, only = "", json, check } = values;
     // Absolute, because the programs of a build run in temporary folders.
     const against = values.against === undefined ? undefined : path.resolve(values.against);
-    const rounds = Number(values.rounds ?? (against === undefined ? (quick ? 1 : 5) : 4));
-    const seconds = Number(values.seconds ?? (only === "greedy" ? 8 : quick ? 2 : 3));
+    const rounds = Number(values.rounds ?? (quick && against === undefined ? 2 : 4));
+    const seconds = Number(values.seconds ?? (only === "greedy" ? 8 : quick ? (against === undefined ? 1 : 2) : 3));
     const kills = Number(values.kills);
     const growth = { keys: list(values.keys), nodes: list(values.nodes), values: list(values.values) };
     if (!(isCount(rounds) && isCount(kills) && seconds > 0)) return "--rounds, --seconds, --kills: numbers above zero";
     if (!Object.values(growth).every((numbers) => numbers.every(isCount)))
       return "--keys, --nodes, --values: whole numbers above zero, with commas between them";
-    return { quick, alone, only, against, rounds, seconds, kills, growth, json, check };
+    return { quick, alone, only, against, rounds: rounds + (rounds % 2), seconds, kills, growth, json, check };
   } catch (error) {
     return (error as Error).message;
   }

@@ -4,13 +4,11 @@ import { spawn, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { rateOf, type Row, rowOf } from "./report/figures.ts";
+import type { Row } from "./report/figures.ts";
 import type { RunFigures } from "./load/load-process.ts";
 import { cpuByRole, cpuMicros } from "./systems/process-figures.ts";
-import { short } from "./report/figure-text.ts";
-import type { Plan } from "./rounds.ts";
+import { inRounds, type Plan, rowsOf, type Turn } from "./rounds.ts";
 import type { Store } from "./systems/store.ts";
-import { undisturbed } from "./undisturbed.ts";
 import { VALUE_BYTES, valueOf } from "./load/workload.ts";
 
 type Work = "put" | "get";
@@ -27,20 +25,14 @@ export function hasWrk(): boolean {
 
 /** @returns one row per kind of operation and number of connections. */
 export async function measureHttp(stores: readonly Store[], plan: Plan): Promise<Row[]> {
+  const served = stores.filter(({ http }) => http !== null);
   const rows: Row[] = [];
   for (const work of ["put", "get"] as const) {
     for (const connections of CONNECTIONS) {
-      const name = `HTTP ${work}, ${connections} connections`;
-      const runs: Record<string, RunFigures[]> = {};
-      for (let round = 1; round <= plan.rounds; round++) {
-        for (const store of stores) {
-          if (store.http === null) continue;
-          const figures = await undisturbed(() => wrk(store, { work, connections, seconds: plan.measureMs / 1_000 }));
-          (runs[store.name] ??= []).push(figures);
-          plan.note(`${name} · round ${round} · ${store.name}: ${short(rateOf(figures))}/s`);
-        }
-      }
-      rows.push(rowOf(name, runs));
+      const turn = async (store: Store, ms: number): Promise<Turn> => [
+        [`HTTP ${work}, ${connections} connections`, await wrk(store, { work, connections, seconds: ms / 1_000 })],
+      ];
+      rows.push(...rowsOf(await inRounds(served, turn, plan)));
     }
   }
   return rows;

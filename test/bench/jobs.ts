@@ -5,20 +5,16 @@
 // finishes as many.
 import { HAS_PACKAGES } from "../clients/packages.ts";
 import { medianOf } from "./report/average.ts";
-import { short } from "./report/figure-text.ts";
-import { rateOf, type Report, type Row, rowOf, type Single } from "./report/figures.ts";
+import type { Report, Row, Single } from "./report/figures.ts";
 import type { Flags } from "./flags.ts";
 import type { JobOrder, LoadProcess, RunFigures } from "./load/load-process.ts";
 import { newCluster } from "./new-cluster.ts";
-import { orderOfRound, type Plan, WARM_UP_MS } from "./rounds.ts";
+import { inRounds, type Plan, rowsOf, WARM_UP_MS } from "./rounds.ts";
 import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
-import { undisturbed } from "./undisturbed.ts";
 import { PROCESSES, workerProcesses } from "./worker-processes.ts";
 
 const MANY_AT_ONCE = 50;
-/** Holdfast warms up this many times as long as its peers. */
-const WARM_UPS = 2;
 const BACKLOG = 1_000_000;
 
 type Figures = Pick<Report, "rows" | "versions">;
@@ -72,23 +68,11 @@ export function needPackages(): void {
 }
 
 async function compare(load: LoadProcess, stores: readonly Store[], plan: Plan, isEmpty = true): Promise<Figures> {
-  const { rounds, measureMs, note } = plan;
-  const runs = new Map<string, Record<string, RunFigures[]>>();
-  // After 12,000 jobs, V8's compiler and collector still take a fifth of the CPU time.
-  for (const store of stores) {
-    const isNode = store.target.store === "holdfast";
-    await turn(load, store, MANY_AT_ONCE, (isNode ? WARM_UPS : 1) * WARM_UP_MS);
-  }
+  // A second warm-up: after 12,000 jobs, V8's compiler and collector still take a fifth of the CPU.
+  for (const store of stores) if (store.target.store === "holdfast") await turn(load, store, MANY_AT_ONCE, WARM_UP_MS);
+  const rows: Row[] = [];
   for (const atOnce of [MANY_AT_ONCE, 1, ...(isEmpty ? [0] : [])])
-    for (let round = 1; round <= rounds; round++)
-      for (const store of orderOfRound(stores, round))
-        for (const [name, figures] of await undisturbed(() => turn(load, store, atOnce, measureMs))) {
-          const row = runs.get(name) ?? {};
-          runs.set(name, row);
-          (row[store.name] ??= []).push(figures);
-          note(`${name} · round ${round} · ${store.name}: ${short(rateOf(figures))}/s`);
-        }
-  const rows: Row[] = [...runs].map(([name, row]) => rowOf(name, row));
+    rows.push(...rowsOf(await inRounds(stores, (store, ms) => turn(load, store, atOnce, ms), plan)));
   return { rows, versions: Object.fromEntries(stores.map(({ name, version }) => [name, version])) };
 }
 

@@ -1,16 +1,16 @@
 // `npm run bench`: compares Holdfast with Redis and etcd on this machine.
 //
-// The stores take turns, round after round, and each figure is the median of the rounds. Read the
-// ratios rather than the absolute numbers: all processes, including the load, share the cores.
+// In each row the stores warm up, and then take turns in both orders. Each figure is the median of
+// the rounds. Read the ratios rather than the absolute numbers: all processes, including the load,
+// share the cores.
 //
 //   --quick          takes about a minute: fewer workloads, shorter rounds
 //   --only <text>    only workloads whose name contains this text (`HTTP`: those with wrk)
 //   --alone          without Redis and etcd
-//   --rounds <n>     turns of every store (default 5)
+//   --rounds <n>     turns of every store (default 4), rounded up to an even number
 //   --seconds <n>    measured in each turn (default 3)
 //   --against <dir>  compares with another built checkout instead: puts, gets, REST, streams, jobs
-//                    and `open`, or what --only names. --quick: some puts, gets and jobs. The
-//                    rounds (default 4) are rounded up to an even number
+//                    and `open`, or what --only names. --quick: some puts, gets and jobs
 //   --json <file>    writes the report to a file
 //   --check [file]   compares the ratios with a committed report, and exits with 1 if one fell by
 //                    more than a quarter

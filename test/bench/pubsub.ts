@@ -5,12 +5,10 @@
 import type { LoadProcess, MessageOrder, RunFigures } from "./load/load-process.ts";
 import { KEYS, VALUE_BYTES, workload } from "./load/workload.ts";
 import { medianOf } from "./report/average.ts";
-import { short } from "./report/figure-text.ts";
 import { OURS, rateOf, type Report, type Row, rowOf, type Single } from "./report/figures.ts";
-import { orderOfRound, type Plan, WARM_UP_MS } from "./rounds.ts";
+import { inRounds, type Plan, rowsOf, type Turn } from "./rounds.ts";
 import { type RedisPair, type Server, startRedisPair } from "./systems/redis-pair.ts";
 import type { Systems } from "./systems/systems.ts";
-import { undisturbed } from "./undisturbed.ts";
 
 type Traffic = Omit<MessageOrder, "port" | "ms">;
 
@@ -30,10 +28,10 @@ export async function pubsub(systems: Systems, plan: Plan): Promise<Partial<Repo
   const load = systems.load();
   const rows: Row[] = [];
   for (const [name, traffic] of Object.entries(ROWS)) {
-    for (const { port } of pair.servers) await load.measureMessages({ port, ...traffic, ms: WARM_UP_MS }, []);
-    const measure = ({ port, roles }: Server): Promise<RunFigures> =>
-      load.measureMessages({ port, ...traffic, ms: plan.measureMs }, roles);
-    rows.push(rowOf(name, await inTurns(name, pair.servers, measure, plan)));
+    const turn = async ({ port, roles }: Server, ms: number): Promise<Turn> => [
+      [name, await load.measureMessages({ port, ...traffic, ms }, roles)],
+    ];
+    rows.push(...rowsOf(await inRounds(pair.servers, turn, plan)));
   }
   const puts = await putsBesideMessages(pair, load, systems.load(), plan);
   await pair.stop();
@@ -52,16 +50,15 @@ async function putsBesideMessages(
   plan: Plan,
 ): Promise<Record<string, RunFigures[]>> {
   const { target, roles } = holdfast;
-  const puts = { target, workload: PUTS, seed: 1, warmMs: MARGIN_MS, measureMs: plan.measureMs };
+  const puts = { target, workload: PUTS, seed: 1, warmMs: MARGIN_MS };
   await putLoad.fill(target, KEYS, VALUE_BYTES);
-  await putLoad.measure({ ...puts, measureMs: WARM_UP_MS }, roles);
-  const measure = async ({ port }: { readonly port?: number }): Promise<RunFigures> => {
-    const traffic = { ...FLOOD, pace: { perSecond: PER_SECOND }, ms: plan.measureMs + 2 * MARGIN_MS };
+  const turn = async ({ port }: { readonly name: string; readonly port?: number }, ms: number): Promise<Turn> => {
+    const traffic = { ...FLOOD, pace: { perSecond: PER_SECOND }, ms: ms + 2 * MARGIN_MS };
     const messages = port === undefined ? undefined : messageLoad.measureMessages({ port, ...traffic }, []);
-    const [figures] = await Promise.all([putLoad.measure(puts, roles), messages]);
-    return figures;
+    const [figures] = await Promise.all([putLoad.measure({ ...puts, measureMs: ms }, roles), messages]);
+    return [[PUTS.name, figures]];
   };
-  return await inTurns<{ name: string; port?: number }>(PUTS.name, [{ name: "none" }, ...servers], measure, plan);
+  return (await inRounds([{ name: "none" }, ...servers], turn, plan))[PUTS.name] ?? {};
 }
 
 /** The median over the rounds. */
@@ -70,21 +67,4 @@ function costOf(server: string, puts: Readonly<Record<string, readonly RunFigure
   const shares = (puts[server] ?? []).map((run, round) => rateOf(run) / rateOf(alone[round] as RunFigures));
   const name = `${OURS}: fewer puts beside ${PER_SECOND} messages a second through ${server}`;
   return { name, value: 100 * (1 - medianOf(shares)), unit: "%" };
-}
-
-async function inTurns<Contestant extends { readonly name: string }>(
-  title: string,
-  contestants: readonly Contestant[],
-  measure: (contestant: Contestant) => Promise<RunFigures>,
-  { rounds, note }: Plan,
-): Promise<Record<string, RunFigures[]>> {
-  const runs: Record<string, RunFigures[]> = {};
-  for (let round = 1; round <= rounds; round++) {
-    for (const contestant of orderOfRound(contestants, round)) {
-      const figures = await undisturbed(() => measure(contestant));
-      (runs[contestant.name] ??= []).push(figures);
-      note(`${title} · round ${round} · ${contestant.name}: ${short(rateOf(figures))}/s`);
-    }
-  }
-  return runs;
 }

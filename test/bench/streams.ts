@@ -5,12 +5,10 @@
 import type { Flags } from "./flags.ts";
 import { type LoadProcess, type RunFigures, type StreamOrder, together } from "./load/load-process.ts";
 import { medianOf } from "./report/average.ts";
-import { short } from "./report/figure-text.ts";
-import { OURS, rateOf, type Report, rowOf, type Single } from "./report/figures.ts";
-import { orderOfRound, type Plan, WARM_UP_MS } from "./rounds.ts";
+import { OURS, rateOf, type Report, type Single } from "./report/figures.ts";
+import { inRounds, type Plan, rowsOf, type Runs } from "./rounds.ts";
 import type { Store } from "./systems/store.ts";
 import type { Systems } from "./systems/systems.ts";
-import { undisturbed } from "./undisturbed.ts";
 import { PROCESSES } from "./worker-processes.ts";
 
 const IN_FLIGHT = 64;
@@ -23,8 +21,6 @@ export const READS = `stream: read ${OLD.messages} old messages`;
 
 /** @param ms How long to measure, unless the work has an end. */
 type Turn = (loads: readonly LoadProcess[], store: Store, ms: number) => Promise<RunFigures>;
-/** By workload and store, one for each round. */
-type Runs = Record<string, Record<string, RunFigures[]>>;
 
 /** By the name of their row. `READS` needs `addOldMessages` first. */
 export const STREAM_TURNS: Readonly<Record<string, Turn>> = {
@@ -41,9 +37,17 @@ export async function streams(systems: Systems, { alone }: Flags, plan: Plan): P
   const stores = all.filter((store) => store !== undefined);
   const loads = Array.from({ length: PROCESSES }, () => systems.load());
   for (const store of stores) await addOldMessages(loads[0] as LoadProcess, store);
-  const runs = await inRounds(loads, stores, plan);
+  // A round has all rows, because the singles compare rows with each other.
+  const contestants = Object.entries(STREAM_TURNS).flatMap(([row, turn]) =>
+    stores.map((store) => ({ name: store.name, store, row, turn })),
+  );
+  const runs = await inRounds(
+    contestants,
+    async ({ store, row, turn }, ms) => [[row, await turn(loads, store, ms)]],
+    plan,
+  );
   return {
-    rows: Object.entries(runs).map(([name, byStore]) => rowOf(name, byStore)),
+    rows: rowsOf(runs),
     singles: singlesOf(runs),
     versions: Object.fromEntries(stores.map(({ name, version }) => [name, version])),
   };
@@ -59,24 +63,6 @@ function measure(load: LoadProcess, store: Store, order: Omit<StreamOrder, "targ
 
 function newName(): string {
   return `orders:${++streamsUsed}`;
-}
-
-async function inRounds(
-  loads: readonly LoadProcess[],
-  stores: readonly Store[],
-  { rounds, measureMs, note }: Plan,
-): Promise<Runs> {
-  const runs: Runs = {};
-  for (const turn of Object.values(STREAM_TURNS))
-    for (const store of stores) await turn(loads, store, Math.min(measureMs, WARM_UP_MS));
-  for (let round = 1; round <= rounds; round++)
-    for (const [name, turn] of Object.entries(STREAM_TURNS))
-      for (const store of orderOfRound(stores, round)) {
-        const figures = await undisturbed(() => turn(loads, store, measureMs));
-        ((runs[name] ??= {})[store.name] ??= []).push(figures);
-        note(`${name} · round ${round} · ${store.name}: ${short(rateOf(figures))}/s`);
-      }
-  return runs;
 }
 
 /** All processes add to one stream. */

@@ -8,20 +8,11 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import { EmbeddedApplications, measureStarts } from "../embedded-applications.ts";
 import type { Flags } from "../flags.ts";
-import type { RunFigures } from "../load/load-process.ts";
-import { short } from "../report/figure-text.ts";
-import { nameOfBuild, rateOf, type Report, rowOf, type Single } from "../report/figures.ts";
-import { orderOfRound, type Plan, WARM_UP_MS } from "../rounds.ts";
+import { nameOfBuild, type Report, type Single } from "../report/figures.ts";
+import { inRounds, orderOfRound, type Plan, rowsOf, type Runs } from "../rounds.ts";
 import { Counters } from "../systems/counters.ts";
 import type { Systems } from "../systems/systems.ts";
-import { undisturbed } from "../undisturbed.ts";
 import { type Side, type Trial, trialsFor } from "./trials.ts";
-
-/** A warm-up takes at most as long as this many turns, so that a short run stays short. */
-const WARM_UP_TURNS_MAX = 3;
-
-/** By row and build, one for each round. */
-type Runs = Record<string, Record<string, RunFigures[]>>;
 
 /** @returns why the other build cannot be started, or undefined if it can. */
 export function notBuilt(folder: string): string | undefined {
@@ -37,7 +28,7 @@ export async function compareBuilds(
   systems: Systems,
   plan: Plan,
 ): Promise<Pick<Report, "rows" | "singles">> {
-  const half = { ...plan, rounds: Math.ceil(plan.rounds / 2) };
+  const half = { ...plan, rounds: plan.rounds / 2 };
   const runs: Runs = {};
   for (const isEmbedded of [undefined, true]) {
     const trials = trialsFor(flags).filter((trial) => trial.isEmbedded === isEmbedded);
@@ -57,8 +48,8 @@ export async function compareBuilds(
   }
   const hasStarts = !flags.quick && ["", "embedded"].includes(flags.only);
   return {
-    rows: Object.entries(runs).map(([name, byBuild]) => rowOf(name, byBuild)),
-    singles: hasStarts ? await compareStarts(other, { ...plan, rounds: 2 * half.rounds }) : [],
+    rows: rowsOf(runs),
+    singles: hasStarts ? await compareStarts(other, plan) : [],
   };
 }
 
@@ -85,20 +76,14 @@ async function startSide(
 
 /** Warms both builds up, and adds their turns to `runs`. */
 export async function measureTrial(
-  { name, prepare, turn }: Trial,
+  { prepare, turn }: Trial,
   sides: readonly Side[],
-  { rounds, measureMs, note }: Plan,
+  plan: Plan,
   runs: Runs,
 ): Promise<void> {
-  note(`${name} · warming up …`);
   for (const side of sides) await prepare?.(side);
-  for (const side of sides) await turn(side, Math.min(WARM_UP_MS, WARM_UP_TURNS_MAX * measureMs));
-  for (let round = 1; round <= rounds; round++)
-    for (const side of orderOfRound(sides, round))
-      for (const [row, figures] of await undisturbed(() => turn(side, measureMs))) {
-        const count = ((runs[row] ??= {})[side.store.name] ??= []).push(figures);
-        note(`${row} · round ${count} · ${side.store.name}: ${short(rateOf(figures))}/s`);
-      }
+  const contestants = sides.map((side) => ({ name: side.store.name, side }));
+  await inRounds(contestants, ({ side }, ms) => turn(side, ms), plan, runs);
 }
 
 async function compareStarts(other: string, plan: Plan): Promise<Single[]> {

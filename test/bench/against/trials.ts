@@ -4,7 +4,7 @@ import { turn as jobsTurn } from "../jobs.ts";
 import type { LoadProcess } from "../load/load-process.ts";
 import { LARGE, MAIN, OURS, QUICK_KEYS, SMALL, VALUE_BYTES, type Workload, workload } from "../load/workload.ts";
 import { inNewCluster } from "../new-cluster.ts";
-import { type Turn, WARM_SHARE } from "../rounds.ts";
+import { measureTurn, type Turn } from "../rounds.ts";
 import { addOldMessages, READS, STREAM_TURNS } from "../streams.ts";
 import type { Store } from "../systems/store.ts";
 import type { Systems } from "../systems/systems.ts";
@@ -31,8 +31,6 @@ export interface Trial {
   readonly turn: (side: Side, ms: number) => Promise<Turn>;
 }
 
-let seed = 0;
-
 function keys(asked: Workload, over: "library" | "rest" = "library"): Trial {
   return {
     name: asked.name,
@@ -44,8 +42,7 @@ function keys(asked: Workload, over: "library" | "rest" = "library"): Trial {
     },
     turn: async ({ store, loads: [load] }, measureMs) => {
       const target = over === "rest" ? { store: over, address: store.http ?? "" } : store.target;
-      const order = { target, workload: asked, seed: ++seed, warmMs: measureMs * WARM_SHARE, measureMs };
-      return [[asked.name, await load.measure(order, store.roles)]];
+      return [[asked.name, await measureTurn(load, { target, roles: store.roles }, asked, measureMs)]];
     },
   };
 }

@@ -2,16 +2,14 @@
 //
 // The tool does not send WAIT. So Redis has no replicas here: it confirms a write when it is on one
 // disk, and Holdfast when it is on two.
-import { short } from "../report/figure-text.ts";
-import { rateOf, type Report, type Row, rowOf } from "../report/figures.ts";
+import type { Report, Row } from "../report/figures.ts";
 import { outputOf } from "../http-rounds.ts";
 import type { RunFigures } from "../load/load-process.ts";
 import { cpuByRole, cpuMicros } from "./process-figures.ts";
 import { type Server, startPort, startRedisPair } from "./redis-pair.ts";
-import { orderOfRound, type Plan } from "../rounds.ts";
+import { inRounds, type Plan, rowsOf, type Turn, withShortWarmUp } from "../rounds.ts";
 import { versionOf } from "./store.ts";
 import type { Systems } from "./systems.ts";
-import { undisturbed } from "../undisturbed.ts";
 
 const KEYS = 100_000;
 const TESTS = ["set", "get", "incr"] as const;
@@ -43,22 +41,16 @@ export async function besideOtherPort(systems: Systems, build: string, plan: Pla
   return { rows };
 }
 
-async function measure(servers: readonly Server[], { rounds, measureMs, note }: Plan): Promise<Row[]> {
+async function measure(servers: readonly Server[], plan: Plan): Promise<Row[]> {
   const rows: Row[] = [];
   for (const test of TESTS) {
     for (const server of servers) await run(server, { test, pipeline: 16, requests: WARM_UP });
     for (const [pipeline, perSecond] of Object.entries(PIPELINES)) {
-      const name = `redis-benchmark ${test}, pipeline ${pipeline}`;
-      const runs: Record<string, RunFigures[]> = {};
-      for (let round = 1; round <= rounds; round++) {
-        for (const server of orderOfRound(servers, round)) {
-          const requests = Math.ceil((perSecond * measureMs) / 1_000);
-          const figures = await undisturbed(() => run(server, { test, pipeline: Number(pipeline), requests }));
-          (runs[server.name] ??= []).push(figures);
-          note(`${name} · round ${round} · ${server.name}: ${short(rateOf(figures))}/s`);
-        }
-      }
-      rows.push(rowOf(name, runs));
+      const turn = async (server: Server, ms: number): Promise<Turn> => {
+        const asked = { test, pipeline: Number(pipeline), requests: Math.ceil((perSecond * ms) / 1_000) };
+        return [[`redis-benchmark ${test}, pipeline ${pipeline}`, await run(server, asked)]];
+      };
+      rows.push(...rowsOf(await inRounds(servers, turn, withShortWarmUp(plan))));
     }
   }
   return rows;
