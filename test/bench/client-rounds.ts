@@ -2,6 +2,7 @@
 // Redis and etcd are measured twice: callers send their own operations, or the application collects
 // what its callers want in one turn of the event loop, and sends it as one command ("batched").
 import { HAS_PACKAGES } from "../clients/packages.ts";
+import { withBestBatchSize } from "./etcd-batches.ts";
 import type { Row } from "./report/figures.ts";
 import type { Flags } from "./flags.ts";
 import { type Contestants, fillIn, measureRow, type Plan, warmUp } from "./rounds.ts";
@@ -34,7 +35,11 @@ export async function measureClients(
       // A single caller has nothing to batch.
       const fitting = workload.inFlight === 1 ? rivals.filter((peer) => !isBatched(peer)) : rivals;
       const asked = { ...workload, keys: Math.min(keys, workload.keys) };
-      rows.push(await measureRow(asked, { load, stores: [holdfast, ...fitting] }, plan));
+      const others = fitting.filter((peer) => !isBatchedEtcd(peer));
+      const etcd = fitting.find(isBatchedEtcd);
+      const tuned = etcd && (await withBestBatchSize(etcd, asked, load, plan));
+      const row = await measureRow(asked, { load, stores: [holdfast, ...others, ...(tuned ? [tuned] : [])] }, plan);
+      rows.push({ ...row, etcdBatchSize: tuned?.target.batchSize });
     }
   };
   await measure(MAIN, peers);
@@ -54,4 +59,8 @@ function bothWays(peer: Store): Store[] {
 
 function isBatched({ target }: Store): boolean {
   return target.batched === true;
+}
+
+function isBatchedEtcd(store: Store): boolean {
+  return store.target.store === "etcd" && isBatched(store);
 }

@@ -92,6 +92,7 @@ export async function main(argv: string[]): Promise<void> {
     process.on(signal, () => void (interrupted ??= systems.stopAll().finally(() => process.exit(130))));
   try {
     const report = await run(flags, systems);
+    for (const [name, version] of Object.entries(report.versions)) note(`${name}: ${version}`);
     for (const line of tableOf(report)) print(line);
     save(report, flags);
     if (flags.check !== undefined) process.exitCode = check(report, flags.check);

@@ -27,6 +27,8 @@ export interface Row {
   readonly stores: Readonly<Record<string, StoreFigures>>;
   /** Holdfast divided by the peer: the median of the ratios of the single rounds. */
   readonly ratios: Readonly<Record<string, Ratios>>;
+  /** The most operations in a transaction of the batched etcd, as its probe chose. */
+  readonly etcdBatchSize?: number | undefined;
 }
 
 export interface Ratios {

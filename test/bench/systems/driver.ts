@@ -22,6 +22,8 @@ export interface Target {
    * client of Holdfast does that by itself.
    */
   readonly batched?: boolean;
+  /** The most operations in one batch of etcd. */
+  readonly batchSize?: number;
   /** Of an application of Holdfast. */
   readonly token?: string;
 }
@@ -33,7 +35,7 @@ export async function openDriver(target: Target, workload: Workload): Promise<Dr
   const { store, address, batched = false } = target;
   if (store === "rest") return await openRest(address, workload.inFlight);
   if (store === "redis") return await openRedis(address, workload.inFlight, batched);
-  if (store === "etcd") return openEtcd(address, batched);
+  if (store === "etcd") return openEtcd(address, batched, target.batchSize);
   if (store === "sqlite") return openSqlite(address, batched);
   const { connections = 1, timeoutMs = TIMEOUT_MS, level } = workload;
   const clients = await Promise.all(

@@ -1,5 +1,5 @@
 // Drives etcd with etcd3. Callers send their own requests, or the application sends those of each
-// turn of the event loop together, as one transaction. Both kinds of reads are linearizable.
+// turn of the event loop together, in transactions. Both kinds of reads are linearizable.
 import { load } from "../../clients/packages.ts";
 import { type Driver, peerCaller } from "../load/caller.ts";
 import { inBatches } from "../load/turn-batches.ts";
@@ -21,9 +21,9 @@ interface Answer {
 }
 
 /** The largest transaction that etcd accepts by default. */
-const OPERATIONS_MAX = 128;
+const BATCH_SIZE = 128;
 
-export function openEtcd(url: string, batched: boolean): Driver {
+export function openEtcd(url: string, batched: boolean, batchSize = BATCH_SIZE): Driver {
   const { Etcd3 } = load<{ Etcd3: new (options: { hosts: string }) => Client }>("etcd3");
   const client = new Etcd3({ hosts: url });
   const each = peerCaller({
@@ -34,7 +34,7 @@ export function openEtcd(url: string, batched: boolean): Driver {
     const success = keys.map((key) => ({ request_range: { key: Buffer.from(key) } }));
     const { responses } = await client.kv.txn({ success });
     return responses.map(({ response_range }) => response_range.kvs[0]?.value.toString() ?? null);
-  }, OPERATIONS_MAX);
+  }, batchSize);
   const putTogether = inBatches(async (pairs: readonly (readonly [string, string])[]) => {
     // A transaction may write a key only once. The last value wins.
     const success = [...new Map(pairs)].map(([key, value]) => ({
@@ -42,7 +42,7 @@ export function openEtcd(url: string, batched: boolean): Driver {
     }));
     await client.kv.txn({ success });
     return [];
-  }, OPERATIONS_MAX);
+  }, batchSize);
   const together = peerCaller({ get: getTogether, put: (key, value) => putTogether([key, value]) });
   return { caller: () => (batched ? together : each), close: async () => client.close() };
 }

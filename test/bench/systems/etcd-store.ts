@@ -1,5 +1,6 @@
-// Starts etcd with three members and default settings, which are durable. Only the size of the
-// database is not limited to 2 GB, because its history is never compacted here.
+// Starts the first `etcd` on the PATH, with three members and default settings, which are durable.
+// Two limits are raised: the size of the database, because its history is never compacted here, and
+// that of a transaction, so that one can hold all operations in flight.
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "../../support/ports.ts";
 import { PeerProcesses, type Store, versionOf } from "./store.ts";
@@ -32,6 +33,8 @@ export async function startEtcd(): Promise<Store | undefined> {
       cluster,
       "--quota-backend-bytes",
       "8589934592",
+      "--max-txn-ops",
+      "1024",
     ];
     return { role: "members", pid: processes.start("etcd", all) };
   });
