@@ -21,7 +21,8 @@
 //   --only redis-benchmark  the load tool of Redis, against Redis and against `./runtime redis`;
 //                    also with --against
 //   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts
-//   --only streams   adds, delivery and reads of streams, beside those of Redis
+//   --only streams   adds, delivery and reads of streams, beside those of Redis; four writers beside
+//                    one, also with pauses, and in a commit with an order and a job
 //   --only leader    the most puts that pass through one leader
 //   --only addnode   puts while a fourth node joins
 //   --only expiry    puts while many expired keys are deleted

@@ -41,10 +41,14 @@ interface Side {
   close(): Promise<void>;
 }
 
+export async function loadBullMq(): Promise<typeof Package> {
+  // That copy is installed beside ioredis and pg, which BullMQ needs for the other stores.
+  return HAS_PACKAGES ? load<typeof Package>("bullmq") : await import("bullmq");
+}
+
 async function open(target: Target): Promise<Side> {
   const { store, address, build } = target;
-  // That copy is installed beside ioredis and pg, which BullMQ needs for the other stores.
-  const bullmq = HAS_PACKAGES ? load<typeof Package>("bullmq") : await import("bullmq");
+  const bullmq = await loadBullMq();
   if (store === "holdfast" || store === "embedded") {
     const { bullmqBackend } = await libraryOf("./bullmq", build);
     const kv = await openClient(target);

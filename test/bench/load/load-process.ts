@@ -55,9 +55,14 @@ export interface MessageOrder {
 export interface StreamOrder {
   readonly target: Target;
   readonly name: string;
-  /** `deliver`: how long it takes until an idle reader has a new message. `read`: old messages. */
-  readonly work: "add" | "deliver" | "read";
+  /**
+   * `commit`: adds each message atomically with an order and a job, on Holdfast. `deliver`: how
+   * long it takes until an idle reader has a new message. `read`: old messages.
+   */
+  readonly work: "add" | "commit" | "deliver" | "read";
   readonly inFlight?: number;
+  /** A writer pauses for a random time up to this after each add. It counts in the rate only. */
+  readonly pauseMsMax?: number;
   /** It ends after so many messages, or after this time. */
   readonly messages?: number;
   readonly ms?: number;

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { load } from "../../clients/packages.ts";
 import { openClient } from "../systems/driver.ts";
 import type { Measured, StreamOrder } from "./load-process.ts";
+import { openShop } from "./order-commits.ts";
 import { Tally } from "./tally.ts";
 
 type Notify = (moment: "measuring" | "measuredUntil") => void;
@@ -26,6 +27,7 @@ interface Side {
 }
 
 export async function measureStream(order: StreamOrder, notify: Notify): Promise<Measured> {
+  if (order.work === "commit") return await commit(order, notify);
   const open = order.target.store === "holdfast" ? openHoldfast : openRedis;
   const [writer, reader] = [await open(order), await open(order)];
   try {
@@ -36,8 +38,17 @@ export async function measureStream(order: StreamOrder, notify: Notify): Promise
   }
 }
 
-async function add(writer: Side, order: StreamOrder, notify: Notify): Promise<Measured> {
-  const { inFlight = 1, messages = Infinity, ms = Infinity } = order;
+async function commit(order: StreamOrder, notify: Notify): Promise<Measured> {
+  const shop = await openShop(order.target, order.name);
+  try {
+    return await add(shop, order, notify);
+  } finally {
+    await shop.close();
+  }
+}
+
+async function add(writer: Pick<Side, "add">, order: StreamOrder, notify: Notify): Promise<Measured> {
+  const { inFlight = 1, messages = Infinity, ms = Infinity, pauseMsMax } = order;
   const tally = new Tally();
   notify("measuring");
   const beganAtMs = performance.now();
@@ -46,6 +57,7 @@ async function add(writer: Side, order: StreamOrder, notify: Notify): Promise<Me
     for (let nowMs = beganAtMs; nowMs - beganAtMs < ms && left-- > 0; nowMs = performance.now()) {
       await writer.add();
       tally.done(performance.now() - nowMs);
+      if (pauseMsMax !== undefined) await sleep(Math.random() * pauseMsMax);
     }
   };
   await Promise.all(Array.from({ length: inFlight }, caller));

@@ -155,6 +155,11 @@ export function withLimit(single: Single, atMost: number): Single {
   return { ...single, note: `${verdict} the limit of ${atMost} ${single.unit}` };
 }
 
+/** The median of the ratios of the rounds. */
+export function ratioOfRounds(name: string, values: readonly number[], bases: readonly number[]): Single {
+  return { name, value: medianOf(values.map((value, round) => value / (bases[round] as number))), unit: "×" };
+}
+
 /** A count that must be zero: any other value fails the run. */
 export function mustBeZero(name: string, value: number, unit: string): Single {
   return { name, value, unit, ...(value > 0 && { broken: true }) };
