@@ -23,6 +23,7 @@
 //   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts
 //   --only streams   adds, delivery and reads of streams, beside those of Redis; four writers beside
 //                    one, also with pauses, and in a commit with an order and a job
+//   --only connections  syncs per put over REST, with a new connection for each put
 //   --only leader    the most puts that pass through one leader
 //   --only addnode   puts while a fourth node joins
 //   --only expiry    puts while many expired keys are deleted
@@ -52,6 +53,7 @@ import { compareBuilds, notBuilt } from "./against/against.ts";
 import { trialsFor } from "./against/trials.ts";
 import { medianOf } from "./report/average.ts";
 import { measureClients } from "./client-rounds.ts";
+import { connections } from "./connections.ts";
 import { embedded } from "./embedded.ts";
 import { failover } from "./failover.ts";
 import { OURS, regressions, type Report, type Single } from "./report/figures.ts";
@@ -140,6 +142,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   greedy: async (flags, systems) => ({ greedy: await greedy(systems, flags, note) }),
   failover: async ({ kills }) => ({ singles: await failover(kills, note) }),
   jobs: async (flags, systems) => await jobs(systems, flags, planOf(flags)),
+  connections: async (flags, systems) => await connections(systems, planOf(flags)),
   backlog: async (flags, systems) => await backlog(systems, planOf(flags)),
   pubsub: async (flags, systems) => await pubsub(systems, planOf(flags)),
   streams: async (flags, systems) => await streams(systems, flags, planOf(flags)),
@@ -160,6 +163,7 @@ const ALONE: Readonly<Record<string, Measurement>> = {
 /** What follows the puts and gets. The report is saved after each, because they take long. */
 const WHOLE_RUN = [
   "leader",
+  "connections",
   "redis-benchmark",
   "pubsub",
   "jobs",

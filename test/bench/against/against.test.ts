@@ -75,6 +75,14 @@ test("the REST driver writes and reads keys, and fails on a status other than 2x
   await expect(driver.caller(0).get("apple")).rejects.toThrow("connection closed");
 });
 
+test("the REST driver can open a connection for each request", async () => {
+  const driver = await openDriver({ store: "rest", address: store.http ?? "" }, { ...PUTS, reconnects: true });
+  // One keep-alive connection would lose the first of two concurrent requests.
+  await Promise.all(["fig", "date"].map((key) => driver.caller(0).put(key, "1")));
+  await driver.caller(0).get("fig");
+  await expect(driver.caller(0).get("pear")).rejects.toThrow("HTTP 404");
+});
+
 test("a lone put is counted with its sync, and the three messages of the leader and the node", async () => {
   const puts = 200;
   const kv = await openClient(store.target);

@@ -1,4 +1,5 @@
 // The workloads of a comparison of two builds, and which of them the flags select.
+import { NEW_CONNECTIONS } from "../connections.ts";
 import type { Flags } from "../flags.ts";
 import { turn as jobsTurn } from "../jobs.ts";
 import type { LoadProcess } from "../load/load-process.ts";
@@ -68,6 +69,7 @@ const QUICK: readonly Trial[] = [...FEW.map((asked) => keys({ ...asked, keys: QU
 const USUAL: readonly Trial[] = [
   ...SMALL.map((asked) => keys(asked)),
   ...(["put", "get"] as const).map((work) => keys(workload(`REST ${work}, 64 connections`, work, 64), "rest")),
+  keys(NEW_CONNECTIONS, "rest"),
   ...Object.entries(STREAM_TURNS).map(([name, turn]): Trial => ({
     name,
     processes: PROCESSES,

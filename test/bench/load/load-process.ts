@@ -91,7 +91,7 @@ export interface Measured {
 /** Figures of one run. `cpu` is in microseconds per operation, by role, including the load. */
 export interface RunFigures extends Measured {
   readonly cpu: Readonly<Record<string, number>>;
-  /** Per operation, of the store and its clients. Only in a comparison of two builds. */
+  /** Per operation, of the store and its clients. Only if the load process has counters. */
   readonly counts?: Counts;
 }
 

@@ -20,6 +20,8 @@ export interface Workload {
   readonly character?: string;
   /** Number of clients, each with its own connection, that share `inFlight`. Default 1. */
   readonly connections?: number;
+  /** Over REST, each operation opens a connection of its own. */
+  readonly reconnects?: true;
   /** Timeout of each operation. The driver has a default. */
   readonly timeoutMs?: number;
   /** With `distinct`, every put writes a new key. */

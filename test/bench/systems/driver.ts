@@ -4,7 +4,7 @@ import type { Caller, Driver } from "../load/caller.ts";
 import { openEtcd } from "./etcd-driver.ts";
 import { libraryOf } from "./library.ts";
 import { openRedis } from "./redis-driver.ts";
-import { openRest } from "./rest-driver.ts";
+import { openReconnectingRest, openRest } from "./rest-driver.ts";
 import { openSqlite } from "./sqlite-driver.ts";
 import type { Workload } from "../load/workload.ts";
 
@@ -33,7 +33,8 @@ const TIMEOUT_MS = 10_000;
 
 export async function openDriver(target: Target, workload: Workload): Promise<Driver> {
   const { store, address, batched = false } = target;
-  if (store === "rest") return await openRest(address, workload.inFlight);
+  if (store === "rest")
+    return workload.reconnects ? openReconnectingRest(address) : await openRest(address, workload.inFlight);
   if (store === "redis") return await openRedis(address, workload.inFlight, batched);
   if (store === "etcd") return openEtcd(address, batched, target.batchSize);
   if (store === "sqlite") return openSqlite(address, batched);

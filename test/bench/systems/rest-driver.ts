@@ -1,8 +1,9 @@
-// Drives the REST API, with a keep-alive connection for each caller. It writes HTTP by hand:
-// `node:http` would take about as much CPU time as the server, and hide half of a difference.
+// Drives the REST API, with a keep-alive connection for each caller, or a new one for each request.
+// It writes HTTP by hand: `node:http` would take about as much CPU time as the server, and hide
+// half of a difference.
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { type Driver, peerCaller } from "../load/caller.ts";
+import { type Caller, type Driver, peerCaller } from "../load/caller.ts";
 
 const HEAD_END = "\r\n\r\n";
 
@@ -12,15 +13,26 @@ export async function openRest(address: string, callers: number): Promise<Driver
   const connections = Array.from({ length: callers }, () => new Connection(url));
   await Promise.all(connections.map(({ socket }) => once(socket, "connect")));
   return {
-    caller: (index) => {
-      const connection = connections[index] as Connection;
-      return peerCaller({
-        put: (key, value) => connection.request("PUT", key, JSON.stringify({ value })),
-        get: (key) => connection.request("GET", key, ""),
-      });
-    },
+    caller: (index) => callerOf((...request) => (connections[index] as Connection).request(...request)),
     close: async () => connections.forEach(({ socket }) => socket.destroy()),
   };
+}
+
+/** Opens a connection for each request, and closes it after the response. */
+export function openReconnectingRest(address: string): Driver {
+  const url = new URL(address);
+  const caller = callerOf((...request) => {
+    const connection = new Connection(url);
+    return connection.request(...request).finally(() => connection.socket.destroy());
+  });
+  return { caller: () => caller, close: async () => {} };
+}
+
+function callerOf(request: Connection["request"]): Caller {
+  return peerCaller({
+    put: (key, value) => request("PUT", key, JSON.stringify({ value })),
+    get: (key) => request("GET", key, ""),
+  });
 }
 
 /** Has one request in flight. */
