@@ -1,5 +1,6 @@
-// What `open` costs a new process: the time until its first answer, and its CPU time and memory
-// while it is idle. Each process is a plain script that loads nothing of the benchmark.
+// What `open` costs a new process: the time until its first answer, that of a takeover, and its CPU
+// time and memory while it is idle. Each process is a plain script that loads nothing of the
+// benchmark, and imports the file that the package's `exports` name.
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
@@ -7,7 +8,7 @@ import os from "node:os";
 import path from "node:path";
 import { KEYS, keyOf, VALUE_BYTES } from "./load/workload.ts";
 import { medianOf } from "./report/average.ts";
-import { type Single, withLimit } from "./report/figures.ts";
+import { ratioOfRounds, type Single, withLimit } from "./report/figures.ts";
 import { orderOfRound, type Plan } from "./rounds.ts";
 import { urlOf } from "./systems/library.ts";
 import { cpuSeconds, residentMiB } from "./systems/process-figures.ts";
@@ -15,23 +16,49 @@ import { cpuSeconds, residentMiB } from "./systems/process-figures.ts";
 /** An idle store has finished its checkpoint by then. */
 export const REST_MS = 15_000;
 const START_MS_MAX = 1_000;
+const IN_MEMORY_MS_MAX = 50;
+/** As many as a test file opens. More would measure code that V8 has optimized. */
+const IN_MEMORY_STORES = 50;
 const IDLE_PERCENT_MAX = 1;
 const IDLE_MB_MAX = 40;
 const MB_PER_MIB = 1.048576;
 
-/** The time includes loading the library, and not the start of Node.js. */
-const OPEN = `const began = performance.now();
-  const kv = await (await import(process.argv[2])).open(process.argv[1], { timeoutMs: 60_000 });
-  const entry = await kv.get(${JSON.stringify(keyOf(0))});
-  ms = performance.now() - began;`;
+const OPEN = opening({});
 const FILL = `${OPEN}
   let next = 0;
   const put = () => kv.put("key:" + String(next++).padStart(9, "0"), "v".repeat(${VALUE_BYTES}));
   await Promise.all(Array.from({ length: 512 }, async () => { while (next < ${KEYS}) await put(); }));`;
 const REOPEN = `${OPEN} if (entry === null) throw new Error("the store has lost its keys");`;
+const SHARE = opening({ shared: true });
+const IN_MEMORY = `const { open } = await import(process.argv[2]);
+  const cycle = async () => await (await open(":memory:")).close();
+  await cycle();
+  const began = performance.now();
+  for (let count = 0; count < ${IN_MEMORY_STORES}; count++) await cycle();
+  ms = (performance.now() - began) / ${IN_MEMORY_STORES};`;
 
 const ENDINGS = ["closed when idle", "killed under load"] as const;
 type Ending = (typeof ENDINGS)[number];
+
+/** The time includes loading the library, and not the start of Node.js. */
+function opening(options: { readonly shared?: true }): string {
+  return `const began = performance.now();
+    const { open } = await import(process.argv[2]);
+    const kv = await open(process.argv[1], ${JSON.stringify({ timeoutMs: 60_000, ...options })});
+    const entry = await kv.get(${JSON.stringify(keyOf(0))});
+    ms = performance.now() - began;`;
+}
+
+/** The time from the kill until a write is confirmed. The one in flight can end unknown. */
+function takingOver(holder: number): string {
+  return `${SHARE}
+    const put = () => kv.put("takeover", "v");
+    await put();
+    const killed = performance.now();
+    process.kill(${holder}, "SIGKILL");
+    await put().catch(put);
+    ms = performance.now() - killed;`;
+}
 
 /** @param builds This one, and maybe another. */
 export async function measureStarts(
@@ -42,22 +69,59 @@ export async function measureStarts(
   await Promise.all(builds.map((build) => build.prepare()));
   const singles: Single[] = [];
   for (const ending of ENDINGS) {
-    for (const build of builds) await build.startMs(ending); // warms the page cache
-    const times = new Map(builds.map((build) => [build, [] as number[]]));
-    for (let round = 1; round <= rounds; round++)
-      for (const build of orderOfRound(builds, round)) times.get(build)?.push(await build.startMs(ending));
-    const [ours = [], other] = times.values();
+    const [ours = [], other] = await timesOf(
+      builds.map((build) => () => build.startMs(ending)),
+      rounds,
+    );
     const name = `embedded: open of ${KEYS} keys until the first answer, ${ending}`;
     singles.push(withLimit({ name, value: medianOf(ours), unit: "ms" }, START_MS_MAX));
-    const ratios = other?.map((ms, round) => (ours[round] as number) / ms);
-    if (ratios) singles.push({ name: `${name}, times the other build`, value: medianOf(ratios), unit: "×" });
+    if (other) singles.push(ratioOfRounds(`${name}, times the other build`, ours, other));
   }
   return singles;
 }
 
+/** @param other Folder of another build, to compare with. */
+export async function compareStarts(other: string | undefined, plan: Plan): Promise<Single[]> {
+  await using ours = new EmbeddedApplications();
+  await using theirs = other === undefined ? undefined : new EmbeddedApplications(other);
+  return await measureStarts(theirs ? [ours, theirs] : [ours], plan);
+}
+
+export async function measureTakeovers(plan: Plan): Promise<Single[]> {
+  plan.note(`shared · taking over ${KEYS} keys …`);
+  await using build = new EmbeddedApplications();
+  await build.prepare();
+  const singles: Single[] = [];
+  for (const ending of ENDINGS) {
+    const timed = [() => build.takeoverMs(ending), () => build.startMs(ending)];
+    const [pauses = [], starts = []] = await timesOf(timed, plan.rounds);
+    const name = `shared: pause after a kill of the holder, ${KEYS} keys, last ${ending}`;
+    singles.push(
+      { name, value: medianOf(pauses), unit: "ms" },
+      ratioOfRounds(`${name}, times an open`, pauses, starts),
+    );
+  }
+  return singles;
+}
+
+export async function measureInMemory(): Promise<Single[]> {
+  await using build = new EmbeddedApplications();
+  const name = `embedded: a further open(":memory:") with its close, mean of ${IN_MEMORY_STORES}`;
+  return [withLimit({ name, value: await build.inMemoryMs(), unit: "ms" }, IN_MEMORY_MS_MAX)];
+}
+
+/** @returns the times of each measurement, one for each round. */
+async function timesOf(measurements: readonly (() => Promise<number>)[], rounds: number): Promise<number[][]> {
+  for (const measure of measurements) await measure(); // warms the page cache
+  const times = new Map(measurements.map((measure) => [measure, [] as number[]]));
+  for (let round = 1; round <= rounds; round++)
+    for (const measure of orderOfRound(measurements, round)) times.get(measure)?.push(await measure());
+  return [...times.values()];
+}
+
 interface Application {
   readonly child: ChildProcess;
-  /** Until the first answer. */
+  /** What its script has timed. */
   readonly ms: number;
 }
 
@@ -87,6 +151,20 @@ export class EmbeddedApplications implements AsyncDisposable {
     const application = await this.#start(REOPEN, "copy");
     await kill(application);
     return application.ms;
+  }
+
+  /** A second process kills the holder, which has opened the same files as `startMs` does. */
+  async takeoverMs(ending: Ending): Promise<number> {
+    this.#copy(ending, "copy");
+    const holder = await this.#start(SHARE, "copy");
+    const second = await this.#start(takingOver(holder.child.pid as number), "copy");
+    await kill(second);
+    return second.ms;
+  }
+
+  /** The first store loads the modules, and does not count. */
+  async inMemoryMs(): Promise<number> {
+    return (await this.#start(IN_MEMORY, "none")).ms;
   }
 
   /** Starts idle processes, after `prepare`. Call `begin` when they have settled. */

@@ -8,8 +8,8 @@ import { EmbeddedApplications, measureStarts, REST_MS } from "./embedded-applica
 import type { Flags } from "./flags.ts";
 import { needPackages, turn as jobsTurn } from "./jobs.ts";
 import type { LoadProcess } from "./load/load-process.ts";
-import { KEYS, VALUE_BYTES, WARM_UP, workload } from "./load/workload.ts";
-import { OURS, type Report, type Row, type Single } from "./report/figures.ts";
+import { KEYS, VALUE_BYTES, WARM_UP, type Work, workload } from "./load/workload.ts";
+import { OURS, type Report, type Row, rowOf, type Single } from "./report/figures.ts";
 import { inRounds, measureTurn, type Plan, rowsOf, type Turn, withShortWarmUp } from "./rounds.ts";
 import { sqliteVersion } from "./systems/sqlite-driver.ts";
 import type { Store } from "./systems/store.ts";
@@ -17,7 +17,7 @@ import type { Systems } from "./systems/systems.ts";
 
 /** While the peers have their turns, the idle store must not begin a checkpoint. */
 const TURN_MS_MAX = 500;
-const MANY = 64;
+export const MANY = 64;
 const NO_SQLITE = "SQLite has no binary (npm rebuild better-sqlite3, in HOLDFAST_CLIENTS): its column stays empty";
 
 /** The least throughput that we aim for, as a multiple of a peer's. */
@@ -31,10 +31,10 @@ const TARGETS = [
   { row: "jobs finished, 1 at once", peer: "postgres", atLeast: 0.8 },
 ];
 
-type Contestant = Store & { readonly load: LoadProcess };
+export type Contestant = Store & { readonly load: LoadProcess };
 
 export async function embedded(systems: Systems, { alone }: Flags, given: Plan): Promise<Partial<Report>> {
-  const plan = withShortWarmUp({ ...given, measureMs: Math.min(given.measureMs, TURN_MS_MAX) });
+  const plan = withShortTurns(given);
   await using applications = new EmbeddedApplications();
   needPackages();
   const starts = await measureStarts([applications], plan);
@@ -58,6 +58,11 @@ export async function embedded(systems: Systems, { alone }: Flags, given: Plan):
   };
 }
 
+/** The long warm-up is that of `prepare`. */
+export function withShortTurns(plan: Plan): Plan {
+  return withShortWarmUp({ ...plan, measureMs: Math.min(plan.measureMs, TURN_MS_MAX) });
+}
+
 function startSqlite(systems: Systems, { note }: Plan): Contestant[] {
   const version = sqliteVersion();
   if (version === undefined) note(NO_SQLITE);
@@ -69,7 +74,7 @@ function batched(store: Contestant): Contestant {
   return { ...store, name: `${store.name}, batched`, target: { ...store.target, batched: true } };
 }
 
-async function prepare(stores: readonly Contestant[], { measureMs, note }: Plan): Promise<void> {
+export async function prepare(stores: readonly Contestant[], { measureMs, note }: Plan): Promise<void> {
   note("embedded · filling in the keys …");
   for (const { load, target } of stores.map(batched)) {
     await load.fill(target, KEYS, VALUE_BYTES);
@@ -96,13 +101,17 @@ async function putsAndGets(
     ["put", 1, [...redis, ...sqlite]],
     ["put", MANY, [...redis.map(batched), ...sqlite, ...sqlite.map(batched)]],
   ] as const) {
-    const asked = workload(`${work}, ${inFlight} in flight`, work, inFlight);
-    const turn = async (store: Contestant, ms: number): Promise<Turn> => [
-      [asked.name, await measureTurn(store.load, store, asked, ms)],
-    ];
-    rows.push(...rowsOf(await inRounds([ours, ...peers], turn, plan)));
+    rows.push(await keysRow([ours, ...peers], work, inFlight, plan));
   }
   return rows;
+}
+
+export async function keysRow(stores: readonly Contestant[], work: Work, inFlight: number, plan: Plan): Promise<Row> {
+  const name = `${work}, ${inFlight} in flight`;
+  const turn = async (store: Contestant, ms: number): Promise<Turn> => [
+    [name, await measureTurn(store.load, store, workload(name, work, inFlight), ms)],
+  ];
+  return rowOf(name, (await inRounds(stores, turn, plan))[name] ?? {});
 }
 
 async function jobs(stores: readonly Contestant[], plan: Plan): Promise<Row[]> {

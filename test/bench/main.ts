@@ -21,8 +21,8 @@
 //   --only redis-benchmark  the load tool of Redis, against Redis and against `./runtime redis`;
 //                    also with --against
 //   --only pubsub    PUBLISH and SUBSCRIBE beside Redis, and what messages cost other clients' puts
-//   --only streams   adds, delivery and reads of streams, beside those of Redis; four writers beside
-//                    one, also with pauses, and in a commit with an order and a job
+//   --only streams   adds, delivery and reads of streams, beside those of Redis; four writers
+//                    beside one, also with pauses, and in a commit with an order and a job
 //   --only connections  syncs per put over REST, with a new connection for each put
 //   --only leader    the most puts that pass through one leader
 //   --only addnode   puts while a fourth node joins
@@ -36,6 +36,9 @@
 //                    worker processes
 //   --only backlog   BullMQ while a million jobs wait, beside a thousand
 //   --only embedded  `open` beside Redis, SQLite and PostgreSQL; its start, and its idle cost
+//   --only open      that start alone; also with --against
+//   --only shared    `open` with `shared`: a second process, the holder, and a takeover
+//   --only in-memory  a further `open(":memory:")` with its `close`
 //   --only idle      CPU time of an idle `./runtime up`; also with --against
 //   --only applications  puts and gets with an application's token, beside an admin's
 //   --only scrub     puts and gets of `open` while a scrub catches up
@@ -54,6 +57,7 @@ import { trialsFor } from "./against/trials.ts";
 import { medianOf } from "./report/average.ts";
 import { measureClients } from "./client-rounds.ts";
 import { connections } from "./connections.ts";
+import { compareStarts, measureInMemory } from "./embedded-applications.ts";
 import { embedded } from "./embedded.ts";
 import { failover } from "./failover.ts";
 import { OURS, regressions, type Report, type Single } from "./report/figures.ts";
@@ -70,6 +74,7 @@ import { pubsub } from "./pubsub.ts";
 import { besideOtherPort, besideRedis } from "./systems/redis-tool.ts";
 import { tableOf } from "./report/report-text.ts";
 import type { Plan } from "./rounds.ts";
+import { sharedStore } from "./shared-store.ts";
 import { streams } from "./streams.ts";
 import type { Store } from "./systems/store.ts";
 import { Systems } from "./systems/systems.ts";
@@ -77,7 +82,7 @@ import { addedNode, expiredKeys } from "./upkeep.ts";
 import { watches } from "./watches.ts";
 
 /** Measurements of `ALONE` that take `--against`. */
-const COMPARES_BUILDS = ["greedy", "idle", "redis-benchmark"];
+const COMPARES_BUILDS = ["greedy", "idle", "open", "redis-benchmark"];
 
 const note = (line: string): void => void process.stderr.write(`${line}\n`);
 
@@ -147,6 +152,9 @@ const ALONE: Readonly<Record<string, Measurement>> = {
   pubsub: async (flags, systems) => await pubsub(systems, planOf(flags)),
   streams: async (flags, systems) => await streams(systems, flags, planOf(flags)),
   embedded: async (flags, systems) => await embedded(systems, flags, planOf(flags)),
+  open: async (flags) => ({ singles: await compareStarts(flags.against, planOf(flags)) }),
+  shared: async (flags, systems) => await sharedStore(systems, flags, planOf(flags)),
+  "in-memory": async () => ({ singles: await measureInMemory() }),
   idle: async ({ against }) => ({ singles: await idle(against, note) }),
   scrub: async () => ({ singles: await scrub(note) }),
   applications: async (flags, systems) => ({ rows: await applications(systems, planOf(flags)) }),
@@ -169,6 +177,8 @@ const WHOLE_RUN = [
   "jobs",
   "streams",
   "embedded",
+  "shared",
+  "in-memory",
   "applications",
   "failover",
   "idle",
@@ -227,7 +237,7 @@ async function compare(flags: Flags, systems: Systems): Promise<Report> {
 async function withWholeRun(first: Report, flags: Flags, systems: Systems): Promise<Report> {
   const skipped = [
     ...(flags.alone ? ["redis-benchmark", "pubsub"] : []),
-    ...(HAS_PACKAGES ? [] : ["jobs", "embedded"]),
+    ...(HAS_PACKAGES ? [] : ["jobs", "embedded", "shared"]),
   ];
   let report = first;
   for (const name of WHOLE_RUN.filter((each) => !skipped.includes(each))) {

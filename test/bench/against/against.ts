@@ -6,9 +6,9 @@
 // started twice, once in each order, and each start gets half of the rounds.
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { EmbeddedApplications, measureStarts } from "../embedded-applications.ts";
+import { compareStarts } from "../embedded-applications.ts";
 import type { Flags } from "../flags.ts";
-import { nameOfBuild, type Report, type Single } from "../report/figures.ts";
+import { nameOfBuild, type Report } from "../report/figures.ts";
 import { inRounds, orderOfRound, type Plan, rowsOf, type Runs } from "../rounds.ts";
 import { Counters } from "../systems/counters.ts";
 import type { Systems } from "../systems/systems.ts";
@@ -84,10 +84,4 @@ export async function measureTrial(
   for (const side of sides) await prepare?.(side);
   const contestants = sides.map((side) => ({ name: side.store.name, side }));
   await inRounds(contestants, ({ side }, ms) => turn(side, ms), plan, runs);
-}
-
-async function compareStarts(other: string, plan: Plan): Promise<Single[]> {
-  await using ours = new EmbeddedApplications();
-  await using theirs = new EmbeddedApplications(other);
-  return await measureStarts([ours, theirs], plan);
 }

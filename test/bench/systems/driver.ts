@@ -24,6 +24,8 @@ export interface Target {
   readonly batched?: boolean;
   /** The most operations in one batch of etcd. */
   readonly batchSize?: number;
+  /** Several processes open this embedded store. */
+  readonly shared?: true;
   /** Of an application of Holdfast. */
   readonly token?: string;
 }
@@ -53,7 +55,7 @@ const keptOpen = new Map<string, KvClient>();
 
 /** Of a cluster or an embedded store, with the library of the target's build. */
 export async function openClient(
-  { store, address, build, token }: Target,
+  { store, address, build, token, shared }: Target,
   options: { readonly timeoutMs?: number; readonly consistency?: Workload["level"] } = {},
 ): Promise<KvClient> {
   if (store !== "embedded") {
@@ -61,9 +63,10 @@ export async function openClient(
     return await connect(address, { timeoutMs: TIMEOUT_MS, ...options, token });
   }
   const { open } = await libraryOf("./embedded", build);
+  const sharing = shared && { shared }; // an older build refuses the option
   // The store stays open between turns, as in an application.
-  if (!keptOpen.has(address)) keptOpen.set(address, await open(address));
-  return await open(address, { timeoutMs: TIMEOUT_MS });
+  if (!keptOpen.has(address)) keptOpen.set(address, await open(address, sharing));
+  return await open(address, { timeoutMs: TIMEOUT_MS, ...sharing });
 }
 
 /** One client for many callers, as in an application. */
