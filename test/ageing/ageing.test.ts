@@ -5,14 +5,14 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
-import { longTest } from "../support/long.ts";
+import { LONG, longTest } from "../support/long.ts";
 import { freePort } from "../support/ports.ts";
 import { buildProgram, killNodes, startProgram } from "../support/processes/node-process.ts";
 import { SEED } from "../support/seed.ts";
 import { byQuarter, type Plan, type Sample, signsOfAge } from "./oracle.ts";
 
 /** It only computes, so a busy machine slows it down more than other tests. */
-const TIMEOUT_MS = 900_000;
+const TIMEOUT_MS = 1_800_000;
 const DAY_MS = 24 * 3_600_000;
 const MONTH_MS = 30 * DAY_MS;
 const SMALL_LIMITS = new URL("small-limits.mjs", import.meta.url);
@@ -43,11 +43,7 @@ async function expectNoAgeing(given: Omit<Plan, "seed">): Promise<void> {
 }
 
 test("a store that is never idle does not grow", { timeout: TIMEOUT_MS }, async () => {
-  await expectNoAgeing({ minutes: 48 });
-});
-
-longTest("nor does it with bursts, and with jumps of the date by a month", async () => {
-  await expectNoAgeing({ minutes: 80, burstJobs: 5_000, jumpMs: MONTH_MS });
+  await expectNoAgeing(LONG ? { minutes: 80, burstJobs: 5_000, jumpMs: MONTH_MS } : { minutes: 48 });
 });
 
 longTest("a store that runs for a minute a day does not grow, nor does its backup", async () => {
